@@ -1,7 +1,7 @@
 /** The test projects. `unit` runs with `npm test`, and `long` takes minutes. `clusters` starts real nodes, one file
  * at a time, and `browser` also opens their dashboard in Chromium. `platforms` uses systemd and containers.
- * `packages` needs the dependencies from `test/packages/run.sh`. `suites.ts` runs all of those, while `trials`
- * tests full upgrades with `npm run test:release`.
+ * `packages` needs the dependencies from `test/packages/run.sh`, and `apps` builds real web frameworks.
+ * `suites.ts` runs all of those, while `trials` tests full upgrades with `npm run test:release`.
  *
  * A file's path selects its project: `test/e2e` is `clusters`, `test/browser` is `browser`, `test/platforms` is
  * `platforms`, `*.long.test.ts` is `long`, and the rest are `unit`.
@@ -20,6 +20,7 @@ const clusters = ["test/e2e/**/*.test.ts"]
 const browser = ["test/browser/**/*.test.ts"]
 const platforms = ["test/platforms/**/*.test.ts"]
 const packages = ["test/packages/**/*.test.ts"]
+const apps = ["test/apps/*.test.ts"]
 const trials = ["test/platforms/releases/*.trial.ts"]
 const long = ["test/sim/Control.test.ts", "test/**/*.long.test.ts"]
 
@@ -41,14 +42,15 @@ export default defineConfig({
     projects: [
       project("unit", 0, {
         include: ["test/**/*.test.ts"],
-        exclude: [...clusters, ...browser, ...platforms, ...long, ...packages]
+        exclude: [...clusters, ...browser, ...platforms, ...long, ...packages, ...apps]
       }),
       project("long", 1, { include: long, isolate: true }),
       project("clusters", 2, { include: clusters, fileParallelism: false }),
       project("browser", 3, { include: browser }),
       project("platforms", 4, { include: platforms, fileParallelism: false }),
       project("packages", 5, { include: packages }),
-      project("trials", 6, { include: trials, fileParallelism: false })
+      project("apps", 6, { include: apps }),
+      project("trials", 7, { include: trials, fileParallelism: false })
     ]
   }
 })

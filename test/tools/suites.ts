@@ -40,6 +40,7 @@ const suites: ReadonlyArray<Suite> = [
   vitest("browser"),
   vitest("platforms"),
   bash("packages", "test/packages/run.sh"),
+  vitest("apps"),
   bash("compat-api", "test/compat/api.sh"),
   bash("compat-cli", "test/compat/cli.sh"),
   bash("compat-data", "test/compat/data.sh"),
