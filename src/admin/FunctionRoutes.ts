@@ -65,10 +65,11 @@ const prepareRollout = Effect.fnUntraced(function*(
 const deploy = Effect.fnUntraced(function*({ body, grant, starter }: RouteRequest, options: Options) {
   const catalog = yield* Catalog
   const example = `{ "service": "hello", "bundle": "BASE64", "env": {}, "limits": { "timeoutMs": 30000 } }`
-  const { lost, payload } = yield* Effect.flatMap(decodeBody(DeployBody, body, example), DeployEnvironment.resolve)
+  const requested = yield* decodeBody(DeployBody, body, example)
+  yield* Permissions.require(grant, "functions", [requested.service])
+  const { lost, payload } = yield* DeployEnvironment.resolve(requested)
   const { bundle: sent, env, limits, service, typescript = false } = payload
   const { placer } = options
-  yield* Permissions.require(grant, "functions", [service])
   yield* Permissions.require(grant, "secrets", Object.values(payload.options?.secrets ?? {}))
   if (options.secrets !== undefined) yield* SecretRoutes.checkDeploy(options.secrets, payload)
   const bundle = typescript ? yield* stripTypes(sent, options.strip) : sent

@@ -81,6 +81,7 @@ const rules: { readonly [Id in Endpoint | "openApi"]?: readonly [Grant.Scope, Ch
   "jobs.get": ["deploy", inHandler],
   "jobs.retry": ["deploy", inHandler],
   "jobs.cancel": ["deploy", inHandler],
+  "certificates.list": ["read", clusterWide],
   "secrets.list": ["read", inHandler],
   "secrets.set": ["deploy", secretInPath],
   "secrets.remove": ["deploy", secretInPath]

@@ -43,7 +43,8 @@ describe("a limited deploy token", () => {
     const { ask, cluster } = started()
     const bank = deployment("bank", { env: { PIN: "pin-4711" }, domains: ["bank.example.com", "*.example.org"] })
     assert.strictEqual(ask("a", "POST", "/system/functions", bank).status, 200)
-    assert.strictEqual(ask("a", "POST", "/system/functions", deployment("shop", { domains: ["old.test"] })).status, 200)
+    const shop = deployment("shop", { domains: ["old.test"], options: { secrets: { SHARED: "BANK_KEY" } } })
+    assert.strictEqual(ask("a", "POST", "/system/functions", shop).status, 200)
     cluster.world.runFor(100)
     const as = (grant: Grant, method: string, url: string, body?: object) => ask("b", method, url, body, grant)
     return { ask, as }
@@ -58,6 +59,9 @@ describe("a limited deploy token", () => {
       ["POST", "functions", deployment("bank")],
       ["PUT", "functions", deployment("bank", { alias: "test" })],
       ["POST", "functions", deployment("shop-2")],
+      ["POST", "functions", deployment("shop", { keepEnv: true })],
+      // A size error would reveal the length of the kept variables.
+      ["POST", "functions", deployment("bank", { keepEnv: true, env: { A: "x".repeat(16_380) } })],
       ["POST", "functions", deployment("shop", { options: { secrets: { SHOP_KEY: "BANK_KEY" } } })],
       ...["bank.example.com", "BANK.example.com/login", "www.example.org", "*.example.com", "node1.internal"].flatMap((
         domain

@@ -5,12 +5,17 @@ import { hash, randomBytes } from "node:crypto"
 import { once } from "node:events"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import * as TestCertificates from "../certificates/TestCertificates.ts"
 import { bundled } from "../tools/Command.ts"
 import { ended, LocalCluster, type Node, persist, request, waitUntil } from "./LocalCluster.ts"
 
 const random = (): string => randomBytes(32).toString("base64")
 const [first, second, third, control] = [random(), random(), random(), random()]
 const [oldKey, newKey] = [random(), random()]
+
+const certificate = TestCertificates.create(["hook.example.com"])
+/** The line of the PEM text that contains most of the private scalar. */
+const privateKey = certificate.key.split("\n")[2] ?? ""
 
 let cluster: LocalCluster
 /** Everything that the CLI and the admin API returned. */
@@ -172,6 +177,8 @@ while (!existsSync(${JSON.stringify(gate)})) await new Promise((done) => setTime
   })
 
   it("survive a key rotation that one node misses, and a full restart", async () => {
+    await admin("POST", "/system/certificates", certificate)
+    await admin("POST", "/system/domains", { domain: "hook.example.com", function: "hook" })
     await stop([cluster.node("n3")])
     await cluster.settled(2)
     await admin("POST", "/system/keys", { key: newKey })
@@ -200,6 +207,12 @@ while (!existsSync(${JSON.stringify(gate)})) await new Promise((done) => setTime
       at: "other"
     })
     await serves("hook", third, nodes)
+    await shoal(["restore", file, "--passphrase-file", Path.join(cluster.folder, "passphrase")], { at: "other" })
+    for (const node of nodes) {
+      const { body } = await node.call("/system/certificates")
+      responses.push(body)
+      assert.deepInclude(JSON.parse(body)[0], { host: "hook.example.com", status: "valid", inUse: true })
+    }
   })
 
   it("come from .env in shoal dev, without a cluster key", async () => {
@@ -210,8 +223,7 @@ while (!existsSync(${JSON.stringify(gate)})) await new Promise((done) => setTime
     const closed = once(dev, "close")
     let output = ""
     for (const stream of [dev.stdout, dev.stderr]) {
-      stream.setEncoding("utf8").on("data", (text: string) =>
-        output += text)
+      stream.setEncoding("utf8").on("data", (text: string) => output += text)
     }
     try {
       const url = await waitUntil("dev is ready", async () => /http:\S+\/function\/project/.exec(output)?.[0] ?? false)
@@ -239,7 +251,9 @@ while (!existsSync(${JSON.stringify(gate)})) await new Promise((done) => setTime
       value: string
     ) => [value, Buffer.from(value).toString("hex"), ...[0, 1, 2].map((at) => btoa(value.slice(at, at + 30)))]
     for (const [place, text] of Object.entries(places)) {
-      const found = [first, second, third, control].filter((value) => forms(value).some((form) => text.includes(form)))
+      const found = [first, second, third, privateKey, control].filter((value) =>
+        forms(value).some((form) => text.includes(form))
+      )
       assert.deepStrictEqual(found, [control], place)
     }
   })

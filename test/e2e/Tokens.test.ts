@@ -101,6 +101,20 @@ describe("access tokens", { concurrent: false }, () => {
     assert.strictEqual(await call(tokens.read, "/function/shop"), 403)
   })
 
+  it("cannot reach the jobs of a function that they do not cover", async () => {
+    await ask(tokens.deploy, "POST", "/system/functions", { service: "bank", bundle: btoa("export default () => 1") })
+    const queued = await cluster.node("n1").call("/async-function/bank", {
+      method: "POST",
+      headers: { "x-shoal-delay": "1h" }
+    })
+    const job = `/system/jobs/${(JSON.parse(queued.body) as { readonly callId: string }).callId}`
+    for (const [method, path] of [["GET", job], ["POST", `${job}/retry`], ["POST", `${job}/cancel`]] as const) {
+      assert.strictEqual((await ask(tokens.ci, method, path)).status, 403, path)
+    }
+    assert.notInclude((await ask(tokens.ci, "GET", "/system/queues")).body, "bank")
+    assert.include((await ask(tokens.read, "GET", "/system/queues")).body, "bank")
+  })
+
   it("expire", async () => {
     const token = await create({ name: "brief", scope: "read", expiresInMs: 1 })
     await waitUntil(

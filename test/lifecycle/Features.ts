@@ -1,10 +1,11 @@
 /** The features that the lifecycle test covers besides functions, and the log of their writes. */
 import type { Change, Feature, State } from "./Feature.ts"
+import { certificates } from "./features/Certificates.ts"
 import { domains } from "./features/Domains.ts"
 import { secrets } from "./features/Secrets.ts"
 import { tokens } from "./features/Tokens.ts"
 
-export const all: readonly [Feature, ...ReadonlyArray<Feature>] = [domains, secrets, tokens]
+export const all: readonly [Feature, ...ReadonlyArray<Feature>] = [certificates, domains, secrets, tokens]
 
 export interface Entry {
   /** The position of the write in real time. */
