@@ -41,6 +41,9 @@ const tickOf = (sequence: number): number => Math.max(origin, sequence - sequenc
  * exhaust the range. */
 export const sequenceAt = (millis: number): number => Math.min(origin + Math.floor(millis) * tick, Reign.limit - origin)
 
+/** Converts a timed stamp to Unix time in milliseconds. The result is negative for other stamps. */
+export const timeOf = ({ sequence }: Stamp): number => Math.floor((sequence - origin) / tick)
+
 /** Returns the sequence number for an ordinary write: the tick for `now` or the first tick after `latest`, whichever
  * is higher. */
 export const advance = ({ latest, now }: { readonly latest: number; readonly now: number }): number =>

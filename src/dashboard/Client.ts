@@ -13,11 +13,20 @@ export class RequestError extends Error {
   }
 }
 
+export const messageOf = (error: unknown): string => error instanceof Error ? error.message : String(error)
+
 let token = ""
 
 export const setToken = (given: string): void => {
   token = given
 }
+
+/** Whether the user entered an access token rather than the node's dashboard token. */
+export const hasAccessToken = (): boolean => token.startsWith("shoal_")
+
+/** Whether a request failed only because the token does not cover it. */
+export const isOutOfScope = (error: unknown): boolean =>
+  error instanceof RequestError && error.answer["reason"] === "out-of-scope"
 
 const isObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
   typeof value === "object" && value !== null

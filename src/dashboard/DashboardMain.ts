@@ -7,6 +7,7 @@ import * as ClusterDiagram from "./ClusterDiagram.ts"
 import * as Deployment from "./Deployment.ts"
 import { type Child, type Element, h, render } from "./Dom.ts"
 import * as Functions from "./Functions.ts"
+import * as Jobs from "./Jobs.ts"
 import * as Log from "./Log.ts"
 import * as Nodes from "./Nodes.ts"
 import * as Polling from "./Polling.ts"
@@ -46,7 +47,7 @@ const renderLogin = (): Element =>
       }
     },
     h("h1", {}, "Welcome to Shoal."),
-    h("p", {}, "Run ", h("code", {}, "shoal ui"), " in a terminal, and paste the token it prints."),
+    h("p", {}, "Run ", h("code", {}, "shoal ui"), " in a terminal, and paste the token it prints, or an access token."),
     h(
       "div",
       {},
@@ -146,7 +147,7 @@ const view = (): ReadonlyArray<Child> => {
     h(
       "main",
       { key: "main", class: trouble === undefined ? undefined : "stale" },
-      Functions.view(cluster),
+      h("div", {}, Functions.view(cluster), Jobs.view()),
       Nodes.view(cluster)
     ),
     Toasts.view(),

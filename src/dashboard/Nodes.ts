@@ -14,7 +14,7 @@ const forget = async (name: string): Promise<void> => {
   try {
     await Client.fetchJson("system/forget", { method: "POST", body: { name } })
   } catch (error) {
-    Toasts.show({ kind: "bad", title: error instanceof Error ? error.message : String(error), lines: [] })
+    Toasts.show({ kind: "bad", title: Client.messageOf(error), lines: [] })
   }
   await Polling.refresh()
 }

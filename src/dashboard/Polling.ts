@@ -1,6 +1,7 @@
 /** Polls the node every two seconds while the page is visible, backing off after failures. */
 import type * as Schemas from "../admin/Schemas.ts"
 import * as Client from "./Client.ts"
+import * as JobPolling from "./JobPolling.ts"
 import { changed, type Cluster, maxRates, rates, state } from "./State.ts"
 
 const interval = 2000
@@ -52,15 +53,15 @@ const updateRates = (before: Cluster | undefined, now: Cluster): void => {
 
 const onError = (error: unknown): void => {
   const status = error instanceof Client.RequestError ? error.status : 0
-  const message = error instanceof Error ? error.message : String(error)
-  if (status === 403) {
+  const message = Client.messageOf(error)
+  if (status === 403 && !Client.isOutOfScope(error)) {
+    const refusal = Client.hasAccessToken()
+      ? message
+      : state.phase === "open"
+      ? "The node has restarted and has a new token."
+      : "Invalid token. The token changes whenever the node restarts."
     Client.setToken("")
-    Object.assign(state, {
-      phase: "locked",
-      refusal: state.phase === "open"
-        ? "The node has restarted and has a new token."
-        : "Invalid token. The token changes whenever the node restarts."
-    })
+    Object.assign(state, { phase: "locked", refusal })
   } else if (state.phase === "opening") Object.assign(state, { phase: "locked", refusal: message })
   else state.trouble = message
 }
@@ -85,6 +86,7 @@ export const refresh = async (): Promise<void> => {
     updateRates(state.cluster, cluster)
     Object.assign(state, { cluster, phase: "open", trouble: undefined, refusal: undefined })
     failures = 0
+    void JobPolling.refresh()
     if (state.tab === "load") await describe()
   } catch (error) {
     failures++

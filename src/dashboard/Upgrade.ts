@@ -22,7 +22,7 @@ const sendAction = async (action: Action): Promise<void> => {
   try {
     await Client.fetchJson("system/release", { method: "POST", body: { action } })
   } catch (error) {
-    Toasts.show({ kind: "bad", title: error instanceof Error ? error.message : String(error), lines: [] })
+    Toasts.show({ kind: "bad", title: Client.messageOf(error), lines: [] })
   }
   await Polling.refresh()
 }

@@ -5,12 +5,15 @@ import type * as Control from "./Control.ts"
 import * as Handler from "./Handler.ts"
 import * as HandlerSignature from "./HandlerSignature.ts"
 import * as ListenInterceptor from "./ListenInterceptor.ts"
+import * as ScheduledHandler from "./ScheduledHandler.ts"
 import * as StackTraces from "./StackTraces.ts"
 
 export class NoHandler extends StackTraces.UsageError {}
 
 /** How long to wait for a module with no exports to call `listen`. */
 const listenMs = 5000
+/** How long a newly started module that exports only `scheduled` holds HTTP requests before it responds with 404. */
+const lateListenMs = 1000
 
 type Method = (...values: ReadonlyArray<unknown>) => unknown
 
@@ -57,15 +60,34 @@ export const detect = async (module: unknown, about: Control.StartHead): Promise
   return handler
 }
 
+/** Finds a Workers-style `scheduled` handler on the default export or among the named exports. */
+export const detectScheduled = async (module: unknown): Promise<ScheduledHandler.Scheduled | undefined> =>
+  ScheduledHandler.of((await defaultOf(module)).exported) ?? ScheduledHandler.of(module)
+
 /** Rejects with `NoHandler`, or with any error that the app throws while initializing. */
 export const find = async (module: unknown, about: Control.StartHead): Promise<Handler.Handler> => {
-  const handler = await detect(module, about)
-  if (handler !== undefined) return handler
+  const handler = await detect(module, about) ?? await detectLate(module, about)
+  const scheduled = await detectScheduled(module)
+  if (scheduled !== undefined) return ScheduledHandler.route(scheduled, handler ?? awaitServer(about), about)
+  if (handler === undefined) throw new NoHandler(await explain(module))
+  return handler
+}
+
+const detectLate = async (module: unknown, about: Control.StartHead): Promise<Handler.Handler | undefined> => {
   const isSilent = (await defaultOf(module)).exported === undefined && namesOf(module).length === 0
   await ListenInterceptor.wait(isSilent ? listenMs : 0)
-  const late = await detect(undefined, about)
-  if (late === undefined) throw new NoHandler(await explain(module))
-  return late
+  return detect(undefined, about)
+}
+
+/** Serves HTTP for a module that exports only `scheduled`, in case it goes on to call `listen`. */
+export const awaitServer = (about: Control.StartHead): Handler.Handler => {
+  const late = ListenInterceptor.wait(lateListenMs)
+  let handler: Handler.Handler | undefined
+  return async (call) => {
+    await late
+    handler ??= await detect(undefined, about)
+    return (handler ?? ScheduledHandler.notFound)(call)
+  }
 }
 
 /** Describes what a module exports instead of a handler, and how to fix that. */
@@ -100,7 +122,8 @@ const detectNamed = async (exports: unknown, about: Control.StartHead): Promise<
     fieldOf(exports, method) ?? (method === "HEAD" ? routeOf("GET") : undefined)
   const allowed = methods.filter((method) => isFunction(routeOf(method)))
   if (allowed.length === 0) {
-    const functions = namesOf(exports).map((name) => fieldOf(exports, name)).filter(isFunction)
+    const functions = namesOf(exports).filter((name) => name !== "scheduled").map((name) => fieldOf(exports, name))
+      .filter(isFunction)
     return functions.length === 1
       ? detectLambdaBySignature(functions[0], about, HandlerSignature.takesEvent)
       : undefined

@@ -21,11 +21,15 @@ import * as LogCapture from "./LogCapture.ts"
 import * as LaunchFile from "./process/LaunchFile.ts"
 import * as ModuleHooks from "./process/ModuleHooks.ts"
 import * as Ports from "./process/Ports.ts"
+import * as ScheduledHandler from "./ScheduledHandler.ts"
 import * as Shutdown from "./Shutdown.ts"
 import * as StackTraces from "./StackTraces.ts"
 import * as Uncaught from "./Uncaught.ts"
 
 const { listenMs, path, port, root }: Control.ProcessData = JSON.parse(process.argv[2] ?? "")
+
+/** How long a scheduled run waits for the exports of an app that is already listening. */
+const exportsMs = 5000
 
 /** Writes synchronously, so that the message arrives even if the app hangs or exits. An IPC channel would define
  * `process.send`, which changes how some apps behave. */
@@ -54,12 +58,22 @@ const load = async (head: Control.StartHead): Promise<Handler> => {
   const deadline = AbortSignal.timeout(listenMs)
   const about = { ...head, bundlePath: entry }
   const listening = ListenInterceptor.assign(port)
-  const module = await Promise.race([runMain(entry), listening])
+  const running = runMain(entry)
+  const handler = await findHandler(await Promise.race([running, listening]), about, deadline)
+  // A server can listen before its module has finished loading, and some modules never finish.
+  const exports = Promise.race([running, new Promise((resolve) => setTimeout(resolve, exportsMs).unref())])
+  return ScheduledHandler.route(exports.then(HandlerDetection.detectScheduled).catch(() => undefined), handler, about)
+}
+
+const findHandler = async (module: unknown, about: Control.StartHead, deadline: AbortSignal): Promise<Handler> => {
   const exported = ListenInterceptor.hasAssigned() ? undefined : await HandlerDetection.detect(module, about)
   if (exported !== undefined) {
     // This loads the Fetch API, so servers on PORT start faster without it.
     AbortSignals.install()
     return exported
+  }
+  if (!ListenInterceptor.hasAssigned() && await HandlerDetection.detectScheduled(module) !== undefined) {
+    return HandlerDetection.awaitServer(about)
   }
   // The port may also be opened by a child process, a native add-on or a raw TCP server.
   const found = new AbortController()

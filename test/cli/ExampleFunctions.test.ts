@@ -3,6 +3,7 @@ import { assert, describe, it } from "@effect/vitest"
 import api from "../../examples/functions/api.ts"
 import counter from "../../examples/functions/counter.ts"
 import echo from "../../examples/functions/echo.ts"
+import heartbeat from "../../examples/functions/heartbeat/index.ts"
 import hello from "../../examples/functions/hello.ts"
 
 const at = (path: string, init?: RequestInit) => new Request(`http://shoal${path}`, init)
@@ -40,6 +41,11 @@ describe("example functions", () => {
       JSON.parse(await (await counter(at("/?ms=0"))).text())
     const first = await call()
     assert.deepStrictEqual(await call(), { count: first.count + 1, since: first.since })
+  })
+
+  it("heartbeat reports its last scheduled run", async () => {
+    heartbeat.scheduled({ scheduledTime: Date.UTC(2026, 0, 31, 12, 0, 30) })
+    assert.deepStrictEqual(await heartbeat.fetch().json(), { lastRun: "2026-01-31T12:00:30.000Z" })
   })
 
   it("api converts single values and batches, and explains invalid input", async () => {

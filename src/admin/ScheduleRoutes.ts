@@ -1,0 +1,103 @@
+/** The admin routes that list schedules and run them on demand. Loaded on first use. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Order from "effect/Order"
+import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import { Catalog } from "../catalog/Catalog.ts"
+import * as Grant from "../functions/protocol/Grant.ts"
+import type { Jobs } from "../jobs/Jobs.ts"
+import * as LiveSchedules from "../jobs/schedule/LiveSchedules.ts"
+import * as ScheduleRecord from "../jobs/schedule/ScheduleRecord.ts"
+import * as Timetable from "../jobs/schedule/Timetable.ts"
+import type { JobStore } from "../jobs/store/JobStore.ts"
+import { badRequest, decodeBody, json, notFound, unavailable } from "./AdminError.ts"
+import { paginate, type RouteRequest } from "./AdminRouter.ts"
+import * as Permissions from "./Permissions.ts"
+import * as ScheduleSchemas from "./ScheduleSchemas.ts"
+
+const { iso } = LiveSchedules
+
+/** How long a listing waits for the state of a run. */
+const lookupTimeout = "1 second"
+
+const schedulesOf = Effect.fnUntraced(function*(name: string) {
+  const catalog = yield* Catalog
+  yield* catalog.resolve(name, undefined)
+  return LiveSchedules.of(Option.getOrUndefined(yield* catalog.describe(name)))
+})
+
+const lastRun = Effect.fnUntraced(
+  function*(store: JobStore["Service"], schedule: LiveSchedules.LiveSchedule, time: number) {
+    const callId = LiveSchedules.runId(schedule, time)
+    const job = Option.flatten(yield* Effect.option(Effect.timeout(store.get(callId), lookupTimeout)))
+    return { scheduledAt: iso(time), callId, state: Option.getOrUndefined(job)?.state ?? null }
+  }
+)
+
+const describe = Effect.fnUntraced(function*(
+  { catalog, store }: { readonly catalog: Catalog["Service"]; readonly store: JobStore["Service"] },
+  schedule: LiveSchedules.LiveSchedule
+): Effect.fn.Return<ScheduleSchemas.Schedule> {
+  const { key, since: _, timetable, ...settings } = schedule
+  const record = Option.getOrUndefined(
+    yield* catalog.value(ScheduleRecord.kind, ScheduleRecord.nameOf(schedule.function))
+  )
+  const { last, runs = 0, skipped = { missed: 0, overlap: 0 }, skips = [], starting = [], waiting = [] } =
+    record?.schedules.find((progress) => progress.key === key) ?? {}
+  return {
+    ...settings,
+    id: key,
+    ...(Result.isSuccess(timetable)
+      ? { next: Timetable.preview(timetable.success, yield* Clock.currentTimeMillis) }
+      : { next: [], error: timetable.failure }),
+    last: last === undefined ? null : yield* lastRun(store, schedule, last),
+    runs,
+    waiting: waiting.length + starting.length,
+    skipped,
+    skips: skips.map((skip) => ({ ...skip, from: iso(skip.from), to: iso(skip.to) }))
+  }
+})
+
+const cursorOf = ({ function: name, key }: LiveSchedules.LiveSchedule): string => `${name} ${key}`
+
+export const list = Effect.fnUntraced(function*(store: JobStore["Service"], { grant, query }: RouteRequest) {
+  const catalog = yield* Catalog
+  const name = new URLSearchParams(query).get("function")
+  if (name !== null) yield* Permissions.require(grant, "functions", [name])
+  const all = name === null ? (yield* catalog.list).flatMap(LiveSchedules.of) : yield* schedulesOf(name)
+  return yield* paginate(
+    query,
+    all.filter((schedule) => Grant.covers(grant, "functions", schedule.function)).sort(
+      Order.mapInput(Order.String, cursorOf)
+    ),
+    cursorOf,
+    (page) =>
+      Effect.flatMap(
+        Effect.forEach(page, (schedule) => describe({ catalog, store }, schedule), { concurrency: 16 }),
+        (described) => json(200, described)
+      )
+  )
+})
+
+const RunBody = Schema.fromJsonString(ScheduleSchemas.Run)
+
+/** Enqueues an extra run. It is not subject to the schedule's policies and does not affect its scheduled runs. */
+export const run = Effect.fnUntraced(
+  function*(enqueue: Jobs["Service"]["enqueue"], { body, params: { name } }: RouteRequest) {
+    const { schedule: wanted } = body?.length ? yield* decodeBody(RunBody, body, `{ "schedule": "0 3 * * *" }`) : {}
+    const all = yield* schedulesOf(name)
+    if (all.length === 0) return yield* notFound(`${name} has no schedule: deploy it with --schedule "0 3 * * *"`)
+    const [schedule, ...others] = all.filter(({ cron, key }) =>
+      wanted === undefined || wanted === cron || wanted === key
+    )
+    const choices = all.map(({ cron, key }) => `"${cron}" (${key})`).join(", ")
+    if (schedule === undefined) return yield* notFound(`${name} has no such schedule: choose one of ${choices}`)
+    if (others.length > 0) return yield* badRequest(`${name} has several schedules: choose one of ${choices}`)
+    const job = LiveSchedules.toJob(schedule, Math.floor(yield* Clock.currentTimeMillis))
+    const callId = `${job.id}-manual`
+    yield* Effect.mapError(enqueue({ ...job, id: callId }), ({ message }) => unavailable("unavailable", message))
+    return yield* json(202, { function: name, cron: schedule.cron, callId } satisfies ScheduleSchemas.Started)
+  }
+)

@@ -1,0 +1,92 @@
+/** `shoal schedules`: lists schedules and runs them on demand. */
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
+import * as Schema from "effect/Schema"
+import { type Schedule, Schedule as ScheduleSchema, Started } from "../../admin/ScheduleSchemas.ts"
+import * as Client from "../Client.ts"
+import { localTime } from "../options/ScheduleOption.ts"
+import * as Report from "../Report.ts"
+import { Session } from "../Session.ts"
+import * as Table from "../Table.ts"
+import * as Inspect from "./Inspect.ts"
+
+const path = "/system/schedules"
+const Schedules = Schema.Array(ScheduleSchema)
+const hint = "add one with `shoal deploy PATH --schedule \"0 3 * * *\"`"
+
+const toRow = (
+  { cron, function: name, last, next: [next], runs, skipped, timezone }: Schedule
+): ReadonlyArray<Table.Cell> => {
+  const skips = skipped.missed + skipped.overlap
+  return [
+    name,
+    cron,
+    timezone,
+    next === undefined ? { text: "invalid", color: "red" } : localTime(next),
+    { text: last === null ? "-" : last.state ?? "unknown", color: last?.state === "dead" ? "red" : undefined },
+    String(runs),
+    { text: String(skips), color: skips > 0 ? "yellow" : undefined }
+  ]
+}
+
+export const list = Inspect.makeCommand(path, Schedules, (schedules, style) =>
+  schedules.length === 0
+    ? `no schedules; ${hint}`
+    : Table.render(
+      ["FUNCTION", "SCHEDULE", "TIME ZONE", "NEXT RUN", "LAST RUN", "RUNS", "SKIPPED"],
+      schedules.map(toRow),
+      style
+    ))
+
+const describeSkip = ({ count, from, reason, to }: Schedule["skips"][number]): string =>
+  count === 1
+    ? `${Report.time(from)}: ${reason}`
+    : `${Report.time(from)} to ${Report.time(to)}: ${reason} (${count} runs)`
+
+const describe = (schedule: Schedule): string => {
+  const { cron, error, id, last, missed, missedWindowMs, next, overlap, runs, skipped, skips, timezone, waiting } =
+    schedule
+  const window = missed === "none" ? "" : ` within ${Duration.format(Duration.millis(missedWindowMs))}`
+  const rows = [
+    ["schedule", `"${cron}" (${timezone}), ID ${id}`],
+    ["path", schedule.path],
+    ["policies", `missed: ${missed}${window}; overlap: ${overlap}`],
+    error === undefined ? ["next runs", next.map(localTime).join(", ")] : ["error", error],
+    [
+      "last run",
+      last === null ? "none" : `${Report.time(last.scheduledAt)}, ${last.state ?? "unknown"}, job ${last.callId}`
+    ],
+    ["runs", `${runs} started, ${waiting} waiting`],
+    ["skipped", `${skipped.missed} missed, ${skipped.overlap} overlapping`],
+    ...skips.map((skip) => ["", describeSkip(skip)])
+  ]
+  return rows.map(([label = "", text = ""]) => `${label.padEnd(11)}${Table.clean(text)}`).join("\n")
+}
+
+interface Flags extends Inspect.Flags {
+  readonly name: string
+}
+
+export const show = (flags: Flags) =>
+  Inspect.makeCommand(
+    `${path}?function=${encodeURIComponent(flags.name)}`,
+    Schedules,
+    (schedules) =>
+      schedules.length === 0 ? `${flags.name} has no schedule; ${hint}` : schedules.map(describe).join("\n\n")
+  )(flags)
+
+export const run = Effect.fn("Schedules.run")(function*(flags: Flags & { readonly schedule: string | undefined }) {
+  const session = yield* Session
+  const server = yield* Client.serverUrl(flags.server, session.env)
+  const request = {
+    method: "POST",
+    path: `${path}/${encodeURIComponent(flags.name)}/run`,
+    body: Formatter.formatJson(flags.schedule === undefined ? {} : { schedule: flags.schedule }),
+    contentType: "application/json"
+  } as const
+  const value = yield* Client.json(server, request, "30 seconds")
+  if (flags.json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
+  const { callId, function: name } = yield* Inspect.decode(Started, value, request.path)
+  yield* session.print(`queued a run of ${name}; follow it with \`shoal jobs show ${callId}\`\n`)
+})

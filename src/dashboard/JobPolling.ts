@@ -1,0 +1,42 @@
+/** Fetches schedules and jobs. They are polled apart from the rest of the page, so that a slow or failed job store
+ * affects only their panel. */
+import type * as JobSchemas from "../admin/JobSchemas.ts"
+import type * as ScheduleSchemas from "../admin/ScheduleSchemas.ts"
+import * as Client from "./Client.ts"
+import { changed } from "./State.ts"
+
+/** The maximum number of rows in each table. */
+export const maxRows = 20
+
+export const state = {
+  schedules: [] as ReadonlyArray<ScheduleSchemas.Schedule>,
+  queues: [] as ReadonlyArray<JobSchemas.Queue>,
+  /** The newest jobs that match `filter`. */
+  jobs: [] as ReadonlyArray<JobSchemas.Job>,
+  filter: undefined as JobSchemas.Job["state"] | undefined,
+  /** The error from the latest poll, if it failed. */
+  error: undefined as string | undefined
+}
+
+let isPolling = false
+
+const load = async (): Promise<void> => {
+  const { filter } = state
+  state.schedules = (await Client.fetchJson<typeof state.schedules>(`system/schedules?limit=${maxRows}`)).value
+  state.queues = (await Client.fetchJson<typeof state.queues>("system/queues")).value
+  const path = `system/jobs?limit=10${filter === undefined ? "" : `&state=${filter}`}`
+  state.jobs = state.queues.length === 0 ? [] : (await Client.fetchJson<typeof state.jobs>(path)).value
+  if (state.filter !== filter) await load()
+}
+
+export const refresh = async (): Promise<void> => {
+  if (isPolling) return
+  isPolling = true
+  // A token that is limited to some functions cannot list the jobs of all functions.
+  state.error = await load().then(
+    () => undefined,
+    (error) => Client.isOutOfScope(error) ? undefined : Client.messageOf(error)
+  )
+  isPolling = false
+  changed()
+}

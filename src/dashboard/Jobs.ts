@@ -1,0 +1,130 @@
+/** The panel for schedules, job counts and recent jobs. It is hidden until the cluster has a schedule or a job. */
+import type { Job, Queue } from "../admin/JobSchemas.ts"
+import type { Schedule } from "../admin/ScheduleSchemas.ts"
+import * as Client from "./Client.ts"
+import { type Child, type Element, h } from "./Dom.ts"
+import { maxRows, refresh, state } from "./JobPolling.ts"
+import * as Text from "./Text.ts"
+import * as Toasts from "./Toasts.ts"
+
+const colors: Partial<Record<Job["state"], string>> = { succeeded: "good", dead: "bad" }
+
+const post = async (path: string, body?: object): Promise<void> => {
+  await Client.fetchJson(path, { method: "POST", body }).catch((error: unknown) =>
+    Toasts.show({ kind: "bad", title: Client.messageOf(error), lines: [] })
+  )
+  await refresh()
+}
+
+const action = (label: string, path: string, body?: object): Element =>
+  h("button", { type: "button", class: "link", on: { click: () => void post(path, body) } }, label)
+
+/** Renders a table whose first cell in each row is the row's heading, or nothing if there are no rows. */
+const table = (
+  headings: ReadonlyArray<string>,
+  rows: ReadonlyArray<readonly [key: string, ...cells: ReadonlyArray<ReadonlyArray<Child>>]>
+): Child =>
+  rows.length > 0 && h(
+    "table",
+    { key: headings.join() },
+    h("thead", {}, h("tr", {}, ...headings.map((text) => h("th", { scope: "col" }, text)))),
+    h(
+      "tbody",
+      {},
+      ...rows.map(([key, ...cells]) =>
+        h(
+          "tr",
+          { key },
+          ...cells.map((cell, at) => at === 0 ? h("th", { scope: "row" }, ...cell) : h("td", {}, ...cell))
+        )
+      )
+    )
+  )
+
+const stateOf = (name: Job["state"] | null): Element => h("span", { class: colors[name ?? "waiting"] }, name ?? "")
+
+const ago = (iso: string): Element => h("small", { title: iso }, `${Text.age(Date.now() - Date.parse(iso))} ago`)
+
+const scheduleRow = ({ cron, error, function: name, id, last, next: [next], runs, skipped, timezone }: Schedule) =>
+  [
+    `${name} ${id}`,
+    [name],
+    [h("code", {}, cron), h("small", {}, timezone)],
+    [
+      next === undefined
+        ? h("span", { class: "bad" }, error)
+        : h("span", { title: next }, `in ${Text.age(Date.parse(next) - Date.now())}`)
+    ],
+    last === null ? ["–"] : [stateOf(last.state), ago(last.scheduledAt)],
+    [
+      Text.amount(runs),
+      skipped.missed > 0 && h("small", { class: "trouble" }, `${Text.amount(skipped.missed)} missed`),
+      skipped.overlap > 0 && h("small", { class: "trouble" }, `${Text.amount(skipped.overlap)} skipped for overlap`)
+    ],
+    [action("Run now", `system/schedules/${name}/run`, { schedule: id })]
+  ] as const
+
+const queueRow = ({ dead, function: name, lagMs, running, succeeded, waiting }: Queue) =>
+  [
+    name,
+    [name],
+    [Text.amount(waiting), lagMs >= 1000 && h("small", {}, `${Text.age(lagMs)} behind`)],
+    [Text.amount(running)],
+    [Text.amount(succeeded)],
+    [h("span", { class: dead > 0 ? "bad" : undefined }, Text.amount(dead))]
+  ] as const
+
+const jobRow = ({ attempts, createdAt, error, function: name, id, state }: Job) => {
+  const path = `system/jobs/${encodeURIComponent(id)}`
+  return [
+    id,
+    [
+      name,
+      h("small", {}, id),
+      error !== null && state !== "succeeded" && h("small", { class: "bad" }, Text.sanitize(error).slice(0, 200))
+    ],
+    [stateOf(state), ago(createdAt)],
+    [String(attempts)],
+    [
+      state === "dead" || state === "cancelled"
+        ? action("Retry", `${path}/retry`)
+        : state !== "succeeded" && action("Cancel", `${path}/cancel`)
+    ]
+  ] as const
+}
+
+const tab = (filter: Job["state"] | undefined): Element =>
+  h("button", {
+    type: "button",
+    role: "tab",
+    "aria-selected": String(state.filter === filter),
+    on: {
+      click: () => {
+        state.filter = filter
+        void refresh()
+      }
+    }
+  }, filter ?? "recent")
+
+const renderMore = (count: number, command: string): Child =>
+  count >= maxRows &&
+  h("p", { class: "quiet" }, `Showing the first ${maxRows}. Run `, h("code", {}, command), " for more.")
+
+export const view = (): Child => {
+  const { error, jobs, queues, schedules } = state
+  return (schedules.length > 0 || queues.length > 0 || error !== undefined) && h(
+    "section",
+    { class: "jobs", "aria-label": "Schedules and jobs" },
+    schedules.length > 0 && h("h2", {}, "Schedules"),
+    table(["Function", "Schedule", "Next run", "Last run", "Runs", ""], schedules.map(scheduleRow)),
+    renderMore(schedules.length, "shoal schedules"),
+    (queues.length > 0 || error !== undefined) && h("h2", {}, "Jobs"),
+    error !== undefined && h("p", { class: "trouble" }, error),
+    table(["Function", "Waiting", "Running", "Succeeded", "Dead"], queues.slice(0, maxRows).map(queueRow)),
+    renderMore(queues.length, "shoal jobs"),
+    queues.length > 0 &&
+      h("div", { class: "tabs", role: "tablist" }, ...([undefined, "waiting", "running", "dead"] as const).map(tab)),
+    table(["Job", "State", "Attempts", ""], jobs.map(jobRow)) ||
+      queues.length > 0 && h("p", { class: "quiet" }, "No jobs to show.")
+  )
+}

@@ -1,0 +1,53 @@
+/** A version's schedules. PURE.
+ *
+ * The schema checks only their shape. Expressions and time zones are validated at deploy time (see `Timetable`), so
+ * that a stored version can be read on a node with different time zone data. */
+import * as Schema from "effect/Schema"
+
+const maxSchedules = 10
+
+const printable = (maximum: number, expected: string) =>
+  Schema.String.check(Schema.isPattern(new RegExp(`^[ -~]{1,${maximum}}$`), { message: `expected ${expected}` }))
+
+export const Schedule = Schema.Struct({
+  cron: printable(200, "a cron expression of up to 200 ASCII characters, such as \"0 3 * * *\""),
+  /** An IANA time zone. Default: UTC. */
+  timezone: Schema.optionalKey(printable(64, "a time zone such as \"Europe/Berlin\"")),
+  /** The path and query that a run requests. Default: `/`. */
+  path: Schema.optionalKey(
+    Schema.String.check(
+      Schema.isPattern(/^\/[!-~]{0,199}$/, { message: "expected a URL path such as \"/tasks/nightly\"" })
+    )
+  ),
+  /** How many missed runs to make up for. */
+  missed: Schema.optionalKey(Schema.Literals(["one", "all", "none"])),
+  /** How late a missed run may start. */
+  missedWindowMs: Schema.optionalKey(
+    Schema.Int.check(
+      Schema.isBetween({ minimum: 60_000, maximum: 366 * 86_400_000 }, { message: "expected 1 minute to 366 days" })
+    )
+  ),
+  /** What happens to a run that is due before the previous one has finished. */
+  overlap: Schema.optionalKey(Schema.Literals(["skip", "queue", "allow"]))
+})
+export type Schedule = typeof Schedule.Type
+
+export const Schedules = Schema.Array(Schedule).check(
+  Schema.makeFilter(({ length }: ReadonlyArray<Schedule>) =>
+    length >= 1 && length <= maxSchedules ? undefined : `expected 1 to ${maxSchedules} schedules`
+  )
+)
+
+export const defaults: Required<Omit<Schedule, "cron">> = {
+  timezone: "UTC",
+  path: "/",
+  missed: "one",
+  missedWindowMs: 86_400_000,
+  overlap: "skip"
+}
+
+export const withDefaults = (schedule: Schedule): Required<Schedule> => ({ ...defaults, ...schedule })
+
+/** Identifies a schedule within its function. A schedule keeps its identity when only its policies change. */
+export const identity = ({ cron, path = defaults.path, timezone = defaults.timezone }: Schedule): string =>
+  `${cron}\n${timezone}\n${path}`

@@ -1,0 +1,27 @@
+/** Loads and starts `ScheduleRunner` once the catalog contains a schedule. Until then, schedules cost no timers. */
+import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
+import * as Layer from "effect/Layer"
+import { CatalogNode } from "../../catalog/CatalogNode.ts"
+import * as CatalogState from "../../catalog/CatalogState.ts"
+import * as ScheduleRecord from "./ScheduleRecord.ts"
+import type * as ScheduleRunner from "./ScheduleRunner.ts"
+
+const awaitSchedule = Effect.scoped(Effect.gen(function*() {
+  const { ledger } = yield* CatalogNode
+  const found = yield* Latch.make()
+  const check = (name: string): void => {
+    if (ScheduleRecord.ownerOf(ledger.state, name) !== undefined) found.openUnsafe()
+  }
+  yield* Effect.acquireRelease(Effect.sync(() => ledger.feed.onChanged(check)), Effect.sync)
+  for (const { name } of CatalogState.records(ledger.state)) check(name)
+  yield* found.await
+}))
+
+export const layer: Layer.Layer<never, never, ScheduleRunner.Services> = Layer.effectDiscard(
+  awaitSchedule.pipe(
+    Effect.andThen(Effect.promise(() => import("./ScheduleRunner.ts"))),
+    Effect.flatMap(({ run }) => run),
+    Effect.forkScoped
+  )
+)
