@@ -5,6 +5,7 @@ import type { Catalog } from "../catalog/Catalog.ts"
 import type { Certificates } from "../certificates/Certificates.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import type { Keys } from "../cluster/keys/Keys.ts"
+import type { Jobs } from "../jobs/Jobs.ts"
 import type { JobStore } from "../jobs/store/JobStore.ts"
 import type { SealedBackup } from "../secrets/SealedBackup.ts"
 import type { Logs } from "../telemetry/logs/Logs.ts"
@@ -32,6 +33,7 @@ import * as UpgradeRoutes from "./UpgradeRoutes.ts"
 export interface Options extends FunctionRoutes.Options, Omit<MemberRoutes.Options, "view"> {
   readonly keys?: Keys["Service"]
   readonly jobs?: JobStore["Service"]
+  readonly enqueue?: Jobs["Service"]["enqueue"]
   readonly sealed?: SealedBackup
   readonly tokens?: Tokens["Service"]
   readonly certificates?: Certificates
@@ -42,11 +44,12 @@ export interface Options extends FunctionRoutes.Options, Omit<MemberRoutes.Optio
   readonly reigns?: ReignRecorder.Record
 }
 
+const loadSchedules = Effect.promise(() => import("./ScheduleRoutes.ts"))
 const loadBackup = Effect.promise(() => import("./backup/BackupRoutes.ts"))
 
 export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalog | ClusterManager> =>
   Layer.effect(AdminHandler)(Effect.gen(function*() {
-    const { doctor, keys, logs, upgrades } = options
+    const { doctor, enqueue, jobs, keys, logs, upgrades } = options
     const { view } = yield* ClusterManager
     return yield* AdminRouter.make<Catalog | ClusterManager>({
       ...MemberRoutes.make({ ...options, view }),
@@ -65,6 +68,8 @@ export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalo
       "functions.restore": ({ body }) => Effect.flatMap(loadBackup, (_) => _.restore(body)),
       "functions.sendBundle": ({ body, params }) =>
         Effect.flatMap(loadBackup, (_) => _.receiveBundle(params.digest, body)),
+      "schedules.list": jobs && ((request) => Effect.flatMap(loadSchedules, (_) => _.list(jobs, request))),
+      "schedules.run": enqueue && ((request) => Effect.flatMap(loadSchedules, (_) => _.run(enqueue, request))),
       "release.status": () => UpgradeRoutes.read(upgrades),
       "release.change": ({ body }) => UpgradeRoutes.runCommand(upgrades, body),
       ...AdminRouter.common,

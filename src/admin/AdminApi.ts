@@ -19,6 +19,7 @@ import * as BackupSchemas from "./backup/BackupSchemas.ts"
 import * as DomainSchemas from "./DomainSchemas.ts"
 import * as GossipSchemas from "./GossipSchemas.ts"
 import * as JobSchemas from "./JobSchemas.ts"
+import * as ScheduleSchemas from "./ScheduleSchemas.ts"
 import * as Schemas from "./Schemas.ts"
 
 export * from "./Schemas.ts"
@@ -313,6 +314,21 @@ export class CertificatesGroup extends HttpApiGroup.make("certificates").add(
   }).annotateMerge(summary("Start an ACME order for a host"))
 ) {}
 
+/** Endpoints for schedules. Schedules are created by deploying a version with `options.schedules`. */
+export class SchedulesGroup extends HttpApiGroup.make("schedules").add(
+  HttpApiEndpoint.get("list", "/system/schedules", {
+    query: { ...query, function: Schema.optionalKey(Schema.String) },
+    success: paged(ScheduleSchemas.Schedule),
+    error
+  }).annotateMerge(summary("List schedules with their next, last and skipped runs")),
+  HttpApiEndpoint.post("run", "/system/schedules/:name/run", {
+    params: name,
+    payload: ScheduleSchemas.Run,
+    success: ScheduleSchemas.Started.pipe(HttpApiSchema.status(202)),
+    error
+  }).annotateMerge(summary("Run a function's schedule now"))
+) {}
+
 /** Endpoints for managing secrets. They never return a secret's value. */
 export class SecretsGroup extends HttpApiGroup.make("secrets").add(
   HttpApiEndpoint.get("list", "/system/secrets", { success: Schema.Array(SecretSchemas.Listed), error })
@@ -374,6 +390,7 @@ export class PageGroup extends HttpApiGroup.make("page").add(
 export class Api
   extends HttpApi.make("shoal").add(ClusterGroup).add(FunctionsGroup).add(ReleaseGroup).add(KeysGroup).add(PageGroup)
     .add(GossipGroup).add(SecretsGroup).add(DomainsGroup).add(TokensGroup).add(JobsGroup).add(CertificatesGroup)
+    .add(SchedulesGroup)
     .annotateMerge(
       annotations({
         title: "Shoal",

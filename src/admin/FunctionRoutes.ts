@@ -1,4 +1,5 @@
 /** The admin routes for deploying, listing and removing functions. */
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
@@ -22,6 +23,7 @@ import * as DomainRoutes from "./DomainRoutes.ts"
 import * as Listings from "./Listings.ts"
 import * as Permissions from "./Permissions.ts"
 import * as RolloutRoutes from "./RolloutRoutes.ts"
+import * as ScheduleCheck from "./ScheduleCheck.ts"
 import * as Schemas from "./Schemas.ts"
 import * as SecretRoutes from "./SecretRoutes.ts"
 import * as StartupError from "./StartupError.ts"
@@ -72,6 +74,7 @@ const deploy = Effect.fnUntraced(function*({ body, grant, starter }: RouteReques
   const { placer } = options
   yield* Permissions.require(grant, "secrets", Object.values(payload.options?.secrets ?? {}))
   if (options.secrets !== undefined) yield* SecretRoutes.checkDeploy(options.secrets, payload)
+  const nextRuns = yield* ScheduleCheck.prepare(payload)
   const bundle = typescript ? yield* stripTypes(sent, options.strip) : sent
   const rollout = yield* prepareRollout(payload, options)
   const alias = rollout === undefined ? payload.alias : RolloutRecord.alias
@@ -89,6 +92,7 @@ const deploy = Effect.fnUntraced(function*({ body, grant, starter }: RouteReques
         nodes,
         ...more,
         ...begun,
+        ...nextRuns(yield* Clock.currentTimeMillis),
         ...yield* domains.commit
       }
       const warnings = [...ProcessVariables.warnings(env ?? {}), ...(placer ? yield* placer.warnings(manifest) : [])]

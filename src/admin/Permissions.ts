@@ -82,6 +82,8 @@ const rules: { readonly [Id in Endpoint | "openApi"]?: readonly [Grant.Scope, Ch
   "jobs.retry": ["deploy", inHandler],
   "jobs.cancel": ["deploy", inHandler],
   "certificates.list": ["read", clusterWide],
+  "schedules.list": ["read", inHandler],
+  "schedules.run": ["deploy", functionInPath],
   "secrets.list": ["read", inHandler],
   "secrets.set": ["deploy", secretInPath],
   "secrets.remove": ["deploy", secretInPath]

@@ -306,6 +306,8 @@ export const Deployed = Struct({
   version: String,
   /** All of the function's domains, if it has any. */
   domains: optionalKey(Array(String)),
+  /** The version's schedules, if it has any, each with its next three run times in ISO 8601 format. */
+  schedules: optionalKey(Array(Struct({ cron: String, timezone: String, next: Array(String) }))),
   /** The names of all live nodes. */
   nodes: Array(String),
   /** The node that ran the startup check, and how long startup took. */

@@ -22,6 +22,7 @@ import { init } from "./definitions/Init.ts"
 import { jobs } from "./definitions/Jobs.ts"
 import { key } from "./definitions/Keys.ts"
 import { agent, dev, simulate, up } from "./definitions/Nodes.ts"
+import { schedules } from "./definitions/Schedules.ts"
 import { secret } from "./definitions/Secrets.ts"
 import { context, login, logout, token } from "./definitions/Tokens.ts"
 
@@ -51,6 +52,7 @@ const command = Command.make("shoal").pipe(
     restore,
     invoke,
     jobs,
+    schedules,
     logs,
     event,
     query,

@@ -20,6 +20,7 @@ import * as Environment from "../config/Environment.ts"
 import { type Addresses, defaultLingerMs, maxLingerMs, type NodeConfig, type Settings } from "../config/NodeConfig.ts"
 import * as ProgramSettings from "../config/ProgramSettings.ts"
 import * as PublicSettings from "../config/PublicSettings.ts"
+import * as ScheduleWatcher from "../jobs/schedule/ScheduleWatcher.ts"
 import { JobStore } from "../jobs/store/JobStore.ts"
 import * as Membership from "../membership/Membership.ts"
 import { formatAddress, Transport } from "../membership/Transport.ts"
@@ -96,6 +97,7 @@ const assemble = (boot: NodeLayers.Boot) => {
   )
   const operations = NodeLayers.upgrades(boot).pipe(
     andThen(RolloutController.layer),
+    andThen(ScheduleWatcher.layer),
     andThen(NodeLayers.admin(boot)),
     andThen(LinkServer.layer),
     andThen(NodeLayers.background),

@@ -12,6 +12,7 @@ import * as CertificateBackup from "../certificates/CertificateBackup.ts"
 import * as Certificates from "../certificates/Certificates.ts"
 import type { ClusterManager } from "../cluster/ClusterManager.ts"
 import { Keys } from "../cluster/keys/Keys.ts"
+import { Jobs } from "../jobs/Jobs.ts"
 import { JobStore } from "../jobs/store/JobStore.ts"
 import { Membership } from "../membership/Membership.ts"
 import type { Peers } from "../peers/Peers.ts"
@@ -34,6 +35,7 @@ export type Services =
   | Catalog
   | ClusterManager
   | Figures
+  | Jobs
   | JobStore
   | Keys
   | Logs
@@ -55,6 +57,7 @@ export const make = Effect.fnUntraced(function*(
     ...options,
     strip: TypeScript.strip,
     jobs,
+    enqueue: (yield* Jobs).enqueue,
     keys,
     secrets,
     tokens,

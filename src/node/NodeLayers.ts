@@ -29,6 +29,7 @@ import * as MembersFile from "../hooks/MembersFile.ts"
 import * as Starter from "../hooks/Starter.ts"
 import * as JobPermits from "../jobs/JobPermits.ts"
 import * as Jobs from "../jobs/Jobs.ts"
+import * as ScheduleRecord from "../jobs/schedule/ScheduleRecord.ts"
 import { Keyring } from "../membership/Keyring.ts"
 import * as Membership from "../membership/Membership.ts"
 import { formatAddress, Transport } from "../membership/Transport.ts"
@@ -189,6 +190,7 @@ export const catalog = Layer.provideMerge(
       DomainRecord.kind,
       OrderRecord.kind,
       RolloutRecord.kind,
+      ScheduleRecord.kind,
       Sealing.kind,
       SecretRecord.kind,
       TokenRecord.kind,

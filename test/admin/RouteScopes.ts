@@ -25,6 +25,8 @@ const expected: Readonly<Record<string, readonly [Scope, Limited]>> = {
   "GET /system/functions/:name/rollout": ["read", "own"],
   "GET /system/domains": ["read", "always"],
   "GET /system/certificates": ["read", "never"],
+  "GET /system/schedules": ["read", "always"],
+  "POST /system/schedules/:name/run": ["deploy", "own"],
   "GET /system/secrets": ["read", "always"],
   "GET /system/queues": ["read", "always"],
   "GET /system/jobs": ["read", "never"],

@@ -31,7 +31,7 @@ const longestFunction = 69
 
 const pureEffectModules = new Set(
   [
-    "Array BigInt Boolean Brand ByteSize Chunk Combiner Data DateTime Duration Equal Equivalence Exit Filter Function Hash",
+    "Array BigInt Boolean Brand ByteSize Chunk Combiner Cron Data DateTime Duration Equal Equivalence Exit Filter Function Hash",
     "HashMap HashSet Iterable Match MutableHashMap MutableHashSet MutableList Newtype NonEmptyIterable Number Option Order",
     "Ordering Pipeable Predicate Record Redacted Reducer Result Schema SchemaGetter SchemaIssue SchemaTransformation SemVer",
     "String Struct Tuple Types UndefinedOr"

@@ -22,6 +22,7 @@ import * as DeployOption from "../options/DeployOption.ts"
 import * as DeployOptions from "../options/DeployOptions.ts"
 import * as Domains from "../options/Domains.ts"
 import type * as OptionFlags from "../options/OptionFlags.ts"
+import * as ScheduleOption from "../options/ScheduleOption.ts"
 import * as Progress from "../Progress.ts"
 import * as Report from "../Report.ts"
 import { pick } from "../Responses.ts"
@@ -62,7 +63,7 @@ export interface Bundle extends Bundled {
 
 /** The response to a deploy request. */
 export const Deployed = Schema.Struct({
-  ...pick(Schemas.Deployed, "name", "version", "started", "domains", "warnings").fields,
+  ...pick(Schemas.Deployed, "name", "version", "started", "domains", "schedules", "warnings").fields,
   /** The rollout that a canary deploy started, or null if the version was already live. */
   rollout: Schema.optional(Schema.NullOr(Rollout.Rollout))
 })
@@ -377,7 +378,7 @@ const describeRollout = ({ name, rollout, version }: Deployed, style: Table.Styl
 /** Formats a successful deploy, with the function's URL on the last line. */
 const describe = (
   server: URL,
-  { domains = [], name, started, version }: Deployed,
+  { domains = [], name, schedules, started, version }: Deployed,
   { code, parcel }: Bundle,
   uploaded: number
 ): string => {
@@ -387,5 +388,6 @@ const describe = (
   const where = started === undefined ? "" : `, started on ${started.node} in ${StartupReport.duration(started.tookMs)}`
   const urls = [...domains.map((domain) => Domains.urlOf(server, domain)), new URL(`/function/${name}`, server).href]
     .join("\n")
-  return `deployed ${name} (${Report.shortVersion(version)}, ${content})${where}\n${urls}\n`
+  const runs = ScheduleOption.describe(schedules)
+  return `deployed ${name} (${Report.shortVersion(version)}, ${content})${where}\n${runs}${urls}\n`
 }

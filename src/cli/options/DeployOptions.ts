@@ -6,6 +6,7 @@ import * as Domains from "./Domains.ts"
 import * as JobsOption from "./JobsOption.ts"
 import * as KeepPrefix from "./KeepPrefix.ts"
 import type * as OptionFlags from "./OptionFlags.ts"
+import * as ScheduleOption from "./ScheduleOption.ts"
 import * as Secrets from "./Secrets.ts"
 import * as SessionsOption from "./SessionsOption.ts"
 
@@ -13,6 +14,7 @@ const all: ReadonlyArray<DeployOption> = [
   Secrets.option,
   SessionsOption.option,
   JobsOption.option,
+  ScheduleOption.option,
   Domains.option,
   KeepPrefix.option
 ]

@@ -1,6 +1,7 @@
 /** The flags of `shoal deploy` that set function options. Every command loads this file, so it only declares them. */
 import { type Flag, texts, toggle } from "../Cli.ts"
 import * as JobFlags from "./JobFlags.ts"
+import * as ScheduleFlags from "./ScheduleFlags.ts"
 import * as SessionsFlags from "./SessionsFlags.ts"
 
 export const flags = {
@@ -11,6 +12,7 @@ export const flags = {
   }),
   ...SessionsFlags.flags,
   ...JobFlags.flags,
+  ...ScheduleFlags.flags,
   domain: texts({
     flag: "domain",
     metavar: "HOST",

@@ -6,12 +6,14 @@ import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
 import { Jobs } from "./Jobs.ts"
 import * as RuntimeOptions from "./RuntimeOptions.ts"
+import { Schedules } from "./Schedules.ts"
 import { Secrets } from "./Secrets.ts"
 import * as Sessions from "./Sessions.ts"
 
 /** A version's optional settings. They require Shoal 0.3.0 or later on every node. */
 export const Options = Schema.Struct({
   secrets: Schema.optionalKey(Secrets),
+  schedules: Schema.optionalKey(Schedules),
   ...Sessions.fields,
   jobs: Schema.optionalKey(Jobs),
   /** Whether the function receives the full request path, including the prefix that it is served under. */
