@@ -41,24 +41,26 @@ const pause = Effect.sleep("250 millis")
 
 interface Pool {
   readonly name: string
-  readonly counters: Readonly<Record<JobLink.Outcome["_tag"], typeof JobMetrics.attempts>>
+  /** The outcomes that have not been added to the metrics yet. */
+  readonly uncounted: Array<JobLink.Outcome["_tag"]>
   limit: number
   workers: number
   running: number
   isStoreDown: boolean
 }
 
-const makePool = (name: string): Pool => {
-  const counter = (outcome: string) => Metric.withAttributes(JobMetrics.attempts, { function: name, outcome })
-  return {
-    name,
-    counters: { Done: counter("succeeded"), Retry: counter("retried"), Dead: counter("dead"), Shed: counter("shed") },
-    limit: 1,
-    workers: 0,
-    running: 0,
-    isStoreDown: false
-  }
-}
+const labels = { Done: "succeeded", Retry: "retried", Dead: "dead", Shed: "shed" }
+
+/** Counts outcomes in batches, because updating a labeled metric costs about as much as running a small job. */
+const count = ({ name, uncounted }: Pool): Effect.Effect<void> =>
+  Effect.suspend(() =>
+    Effect.forEach(
+      Map.groupBy(uncounted.splice(0), (tag) => labels[tag]),
+      ([outcome, { length }]) =>
+        Metric.update(Metric.withAttributes(JobMetrics.attempts, { function: name, outcome }), length),
+      { discard: true }
+    )
+  )
 
 /** Creates a function that runs a delivery while holding a permit from the master, or sheds the job without one. */
 const makeWithPermit = Effect.gen(function*() {
@@ -136,7 +138,7 @@ export const make = Effect.fnUntraced(function*(
       const job = { id, function: pool.name, request }
       const outcome = yield* run(pool, job, attempts)
       if (outcome._tag === "Retry") retryDelay = Duration.millis(outcome.delayMs)
-      yield* Metric.update(pool.counters[outcome._tag], 1)
+      if (pool.uncounted.push(outcome._tag) === 1) yield* Effect.forkIn(count(pool), scope)
       yield* settle(job, attempts, outcome)
     })).pipe(
       Effect.catchTag(["AttemptFailed", "Postponed"], () => Effect.void),
@@ -155,7 +157,7 @@ export const make = Effect.fnUntraced(function*(
     watch: (name) =>
       Effect.suspend(() => {
         if (pools.has(name)) return Effect.void
-        const pool = makePool(name)
+        const pool = { name, uncounted: [], limit: 1, workers: 0, running: 0, isStoreDown: false }
         pools.set(name, pool)
         return addWorker(pool)
       })

@@ -86,7 +86,9 @@ const make = Effect.fnUntraced(function*(gateway: Gateway): Effect.fn.Return<
     Effect.provideContext(yield* Effect.context<JobRunner.Services | Scope.Scope>()),
     Effect.cached
   )
-  yield* Effect.forkScoped(Stream.runForEach(store.queues, (name) => Effect.flatMap(runner, (_) => _.watch(name))))
+  // Yielding lets the store merge the announcements of a burst of jobs.
+  const watch = (name: string) => Effect.andThen(Effect.flatMap(runner, (_) => _.watch(name)), Effect.yieldNow)
+  yield* Effect.forkScoped(Stream.runForEach(store.queues, watch))
 
   const offer = ({ delayMs = 0, function: name, id, isCustomId, request }: JobLink.Offer) =>
     store.enqueue({ name, id, element: request, isCustomId, delay: delayMs > 0 ? Duration.millis(delayMs) : undefined })
