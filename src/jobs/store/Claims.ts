@@ -8,6 +8,7 @@ import * as Effect from "effect/Effect"
 import * as FiberSet from "effect/FiberSet"
 import * as Latch from "effect/Latch"
 import * as Schedule from "effect/Schedule"
+import * as Scope from "effect/Scope"
 import type { JobDisk } from "./JobDisk.ts"
 import * as JobRecord from "./JobRecord.ts"
 import type { Service } from "./JobStore.ts"
@@ -140,7 +141,8 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, ready, replic
   const take: Service["take"] = Effect.fnUntraced(function*(options) {
     const taker: Taker = {}
     let isDelivered = false
-    yield* Effect.addFinalizer((exit) => {
+    // `Effect.addFinalizer` would copy the context for every job.
+    yield* Scope.addFinalizerExit(yield* Effect.scope, (exit) => {
       const { record } = taker
       if (record === undefined) return Effect.sync(() => withdraw(options.name, taker))
       if (!isDelivered) return Effect.sync(() => settle(record, { _tag: "Released", delayMs: 0 }))

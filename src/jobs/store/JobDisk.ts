@@ -1,5 +1,5 @@
 /** Asynchronous access to one node's `Ledger`. Operations run in the order of submission, and complete once their
- * changes are durable. */
+ * changes are durable. Only a power failure can undo a completed `claim` or `settle`. */
 import * as Effect from "effect/Effect"
 import type { JobStoreError } from "./JobStore.ts"
 import * as JobTable from "./JobTable.ts"

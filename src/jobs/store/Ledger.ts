@@ -45,6 +45,8 @@ export class Ledger {
   readonly #table: JobTable
   readonly #options: Options
   readonly #totals = new Map<string, Total>()
+  /** The jobs that are running here, which saves reading them back when they settle. */
+  readonly #running = new Map<string, Record>()
   #pending = 0
 
   constructor(table: JobTable, options: Options) {
@@ -67,6 +69,8 @@ export class Ledger {
 
   #put(before: Record | undefined, after: Record): Record {
     this.#table.put(after)
+    if (this.#isRunningHere(after)) this.#running.set(after.id, JobRecord.withoutElement(after))
+    else this.#running.delete(after.id)
     if (before !== undefined) this.#tally(before, -1)
     this.#tally(after, 1)
     return after
@@ -74,6 +78,7 @@ export class Ledger {
 
   #remove(record: Record): void {
     this.#table.remove(record.id)
+    this.#running.delete(record.id)
     this.#tally(record, -1)
   }
 
@@ -150,7 +155,7 @@ export class Ledger {
       readonly outcome: JobRecord.Outcome
     }
   ): Record | undefined {
-    const record = this.#table.get(id)
+    const record = this.#running.get(id) ?? this.#table.get(id)
     if (record?.generation !== generation) return undefined
     const applies = outcome._tag === "Succeeded"
       ? JobRecord.isPending(record)

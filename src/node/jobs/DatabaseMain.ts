@@ -52,7 +52,9 @@ const openOrReplace = () => {
 const handle = (commands: ReadonlyArray<Ledger.Command>): Reply => {
   try {
     const { ledger, table } = opened ??= openOrReplace()
-    const results = table.transact(() => commands.map((command) => Ledger.execute(ledger, command)))
+    // Losing a claim or an outcome only repeats an attempt, so those alone are not worth an fsync.
+    const sync = commands.some(([operation]) => operation !== "claim" && operation !== "settle")
+    const results = table.transact(() => commands.map((command) => Ledger.execute(ledger, command)), sync)
     if (commands.some(([operation]) => operation === "expire")) shrink(table)
     return { results, quarantined }
   } catch (cause) {

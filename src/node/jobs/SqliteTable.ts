@@ -59,24 +59,26 @@ const statements = {
   totals: "SELECT holders, queue, state, count(*) AS count FROM jobs GROUP BY queue, state, holders"
 }
 
-const toRecord = (row: Record<string, SQLOutputValue>): JobRecord.JobRecord => ({
-  id: row["id"] as string,
-  queue: row["queue"] as string,
-  state: row["state"] as Job.State,
-  attempts: row["attempts"] as number,
-  createdAt: row["created_at"] as number,
-  updatedAt: row["updated_at"] as number,
-  runAt: row["run_at"] as number,
-  error: row["error"] as string | null ?? undefined,
-  holders: JobRecord.holdersOf(row["holders"] as string),
-  generation: row["generation"] as number,
-  term: row["term"] as number,
-  revision: row["revision"] as number
+/** Reads a row of `columns`. Rows are arrays because SQLite builds them much faster than objects. */
+const toRecord = (row: Record<number, SQLOutputValue>): JobRecord.JobRecord => ({
+  id: row[0] as string,
+  queue: row[1] as string,
+  state: row[2] as Job.State,
+  attempts: row[3] as number,
+  createdAt: row[4] as number,
+  updatedAt: row[5] as number,
+  runAt: row[6] as number,
+  error: row[7] as string | null ?? undefined,
+  holders: JobRecord.holdersOf(row[8] as string),
+  generation: row[9] as number,
+  term: row[10] as number,
+  revision: row[11] as number
 })
 
 export interface SqliteTable extends JobTable {
-  /** Runs `body` in one transaction, which is durable when this returns. */
-  readonly transact: <A>(body: () => A) => A
+  /** Runs `body` in one transaction, which is durable when this returns. Without `sync`, it survives a crash of the
+   * process, but a power failure may undo it. */
+  readonly transact: <A>(body: () => A, sync?: boolean) => A
   /** Returns unused pages to the file system. */
   readonly shrink: () => void
 }
@@ -92,14 +94,16 @@ const migrate = (database: DatabaseSync): void => {
 export const make = (database: DatabaseSync, dir: string): SqliteTable => {
   migrate(database)
   const prepared = new Map(Object.entries(statements).map(([name, text]) => [name, database.prepare(text)]))
+  for (const statement of prepared.values()) statement.setReturnArrays(true)
   const sql = (name: keyof typeof statements) => prepared.get(name) ?? database.prepare(statements[name])
+  let isSynced = true
   let freeBytes: number | undefined
   return {
     get: (id) => {
       const row = sql("get").get(id)
       return row && toRecord(row)
     },
-    element: (id) => sql("element").get(id)?.["element"] as string | undefined,
+    element: (id) => sql("element").get(id)?.[0] as string | undefined,
     put: (record) => {
       const { attempts, createdAt, element, error = null, holders: [owner = ""], id, queue, runAt, state } = record
       const version = [JobRecord.groupOf(record), record.generation, record.term, record.revision]
@@ -120,13 +124,15 @@ export const make = (database: DatabaseSync, dir: string): SqliteTable => {
     olderThan: (query) => sql("olderThan").all(query).map(toRecord),
     totals: () =>
       sql("totals").all().map((row) => ({
-        group: row["holders"] as string,
-        queue: row["queue"] as string,
-        state: row["state"] as Job.State,
-        count: row["count"] as number
+        group: row[0] as string,
+        queue: row[1] as string,
+        state: row[2] as Job.State,
+        count: row[3] as number
       })),
     hasRoom: () => (freeBytes ??= measure(dir)) > reserveBytes,
-    transact: (body) => {
+    transact: (body, sync = true) => {
+      if (sync !== isSynced) database.exec(`PRAGMA synchronous = ${sync ? "FULL" : "NORMAL"}`)
+      isSynced = sync
       freeBytes = undefined
       database.exec("BEGIN")
       try {
