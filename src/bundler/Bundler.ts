@@ -4,6 +4,7 @@
 import * as Effect from "effect/Effect"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import { compileFunction } from "node:vm"
 import type { Launch } from "../functions/Launch.ts"
 import { maxBundleBytes } from "../functions/Manifest.ts"
 import * as AssetPack from "./AssetPack.ts"
@@ -60,6 +61,8 @@ export interface Bundled {
 }
 
 const codeName = "shoal-function.mjs"
+const temporaryFiles = "files written to relative paths are private to one instance and deleted when it stops. " +
+  "Keep lasting data in a database or at an absolute path"
 const requested = "that runtime was requested"
 
 /** Creates a tree that starts with the files that the user listed. */
@@ -202,14 +205,27 @@ const styleOf = (entry: string, bundle: WorkerBundle.WorkerBundle): Bundled["sty
   return isLambda && !/\(\s*req\w*,\s*res/.test(code) ? "lambda" : undefined
 }
 
-const packFunction = async (entry: string, options: Options): Promise<Bundled> => {
-  if (options.runtime === "process") {
-    // Node.js can run some code that cannot be bundled.
-    const bundle = await WorkerBundle.make(entry, options).catch(() => undefined)
-    const style = bundle && styleOf(entry, bundle)
-    return { ...await packFiles(entry, bundle, options), runtime: "process", reason: requested, entry, style }
+/** Whether a problem is in a script that Node.js accepts, such as one with syntax that ES modules forbid. */
+const isValidScript = ({ file, line, message }: Problem): boolean => {
+  try {
+    compileFunction(FileTree.read(file).toString())
+    return line > 0 && !message.startsWith("Could not resolve")
+  } catch {
+    return false
   }
-  const bundle = await WorkerBundle.make(entry, options)
+}
+
+const packFunction = async (entry: string, options: Options): Promise<Bundled> => {
+  const isRequested = options.runtime === "process"
+  const bundle = await WorkerBundle.make(entry, options).catch((cause: unknown) => {
+    const isProcess = isRequested ||
+      (options.runtime === undefined && toBundleError(entry, cause).problems.every(isValidScript))
+    return isProcess ? undefined : Promise.reject(cause)
+  })
+  if (isRequested || bundle === undefined) {
+    const [reason, style] = [isRequested ? requested : "it cannot be bundled", bundle && styleOf(entry, bundle)]
+    return { ...await packFiles(entry, bundle, options), runtime: "process", reason, entry, style }
+  }
   const { code, inputs, warnings } = bundle
   const needs = Needs.of(entry, bundle, options)
   const common = { entry, style: styleOf(entry, bundle) }
@@ -217,6 +233,7 @@ const packFunction = async (entry: string, options: Options): Promise<Bundled> =
   if (first !== undefined && options.runtime === undefined) {
     const worksInWorker = needs.every(({ worker }) => worker !== "none")
     const packed = await packFiles(entry, bundle, options)
+    if (Needs.writesRelativePath(bundle)) packed.notices.push(temporaryFiles)
     return { ...packed, ...common, runtime: "process", reason: first.reason, worksInWorker }
   }
   const reason = options.runtime === undefined ? "it is a self-contained handler" : requested

@@ -8,6 +8,7 @@ import * as Path from "node:path"
 import { ResolverFactory } from "rolldown/experimental"
 import { transformSync } from "rolldown/utils"
 import * as AssetLoader from "./AssetLoader.ts"
+import * as Decorators from "./Decorators.ts"
 import * as FileTree from "./FileTree.ts"
 import * as Packages from "./Packages.ts"
 import * as Syntax from "./Syntax.ts"
@@ -43,7 +44,12 @@ const commonJsVariables: Readonly<Record<string, string>> = {
 }
 
 const transform = (file: string, source: string): string | undefined => {
-  const { code, errors, map } = transformSync(file, source, { sourcemap: true, tsconfig: true })
+  const lowered = Decorators.compile(file, source)
+  const { code, errors, map } = transformSync(file, lowered?.code ?? source, {
+    sourcemap: true,
+    tsconfig: true,
+    ...(lowered === undefined ? {} : { inputMap: JSON.parse(lowered.map) })
+  })
   if (errors.length > 0) return undefined
   const json = JSON.stringify({ version: 3, sources: [Path.basename(file)], names: [], mappings: map?.mappings ?? "" })
   // Removing the last type import leaves an empty export, which would turn CommonJS into an ES module.
@@ -139,7 +145,9 @@ export class Compiler {
     file: string,
     source: string
   ): Promise<{ readonly code: string; readonly program: Syntax.Node } | undefined> {
-    const plain = needsTransform(file) ? transform(file, source) : source
+    const plain = needsTransform(file) || Decorators.compile(file, source) !== undefined
+      ? transform(file, source)
+      : source
     let code = plain === undefined || !/\bwith\s*:?\s*\{/.test(plain)
       ? plain
       : AssetLoader.mark(plain, "module.js") ?? plain

@@ -130,21 +130,19 @@ export class FileTree {
     this.#visit(from, options.as ?? from, options, [])
   }
 
-  /** Like `addAll`, but adds nothing if the files cannot be deployed or exceed `limit`. */
-  addIfPossible(
-    path: string,
-    options: DirectoryOptions,
-    limit = { files: AssetIndex.maxFiles, bytes: AssetIndex.maxBytes }
-  ): boolean {
+  /** Runs `add` unless its files cannot be deployed or exceed `limit`. */
+  attempt(add: (tree: FileTree) => void, limit = { files: AssetIndex.maxFiles, bytes: AssetIndex.maxBytes }): boolean {
     const trial = new FileTree(this.#options)
     try {
-      trial.addAll(path, options)
+      add(trial)
     } catch {
       return false
     }
-    const fits = trial.#sources.size <= Math.min(limit.files, AssetIndex.maxFiles - this.#sources.size) &&
-      trial.#bytes <= Math.min(limit.bytes, AssetIndex.maxBytes - this.#bytes)
-    if (fits) this.addAll(path, options)
+    const added = [...trial.#sources.keys()].filter((path) => !this.has(path))
+    const bytes = added.reduce((sum, path) => sum + (statOf(path)?.size ?? 0), 0)
+    const fits = added.length <= Math.min(limit.files, AssetIndex.maxFiles - this.#sources.size) &&
+      bytes <= Math.min(limit.bytes, AssetIndex.maxBytes - this.#bytes)
+    if (fits) add(this)
     return fits
   }
 

@@ -26,18 +26,20 @@ const ownNeeds = (module: string, entry: string, bundle: WorkerBundle): Readonly
   const [name, folder] = [displayPath(module), Path.dirname(module)]
   const project = Packages.projectOf(Path.dirname(entry))
   const needs: Array<Need> = []
-  const file = Usage.referencedPaths(usage, { module, project, bases: [project, Path.dirname(entry), folder] })
-    .find(({ path }) => !bundle.modules.has(path))
-  if (file !== undefined) {
-    // Without a reference to the module's location, the path is relative to the working directory.
-    const worker = usage.location === undefined ? "none" : "files"
-    needs.push({ reason: `${name} refers to ${displayPath(file.path)}`, worker })
+  const bases = [project, Path.dirname(entry), folder]
+  for (const { isCertain, path } of Usage.referencedPaths(usage, { module, project, bases })) {
+    // Any other path may be relative to the working directory, which a worker shares with the node.
+    const worker = isCertain ? "files" : "none"
+    if (!bundle.modules.has(path)) needs.push({ reason: `${name} refers to ${displayPath(path)}`, worker })
   }
-  if (usage.hasComputedImport === true) needs.push({ reason: `${name} loads modules at runtime`, worker: "none" })
+  if (usage.computedImport !== undefined) needs.push({ reason: `${name} loads modules at runtime`, worker: "none" })
   const loaded = [...usage.packages].find((one) => !one.startsWith(".") && Packages.locate(one, folder) !== undefined)
   if (loaded !== undefined) needs.push({ reason: `${name} loads ${loaded} at runtime`, worker: "files" })
   if (usage.location !== undefined) needs.push({ reason: `${name} uses ${usage.location}`, worker: "files" })
   if (usage.processApi !== undefined) needs.push({ reason: `${name} uses ${usage.processApi}`, worker: "bundle" })
+  if (/\.c?js$/.test(module) && Usage.isSloppy(program)) {
+    needs.push({ reason: `${name} relies on sloppy mode`, worker: "none" })
+  }
   return needs
 }
 
@@ -57,6 +59,12 @@ const packageNeeds = (module: string, code: string, root: string): ReadonlyArray
   const location = program === undefined ? undefined : Usage.of(program).location
   return location === undefined ? [] : [{ reason: `the package ${name} uses ${location}`, worker: "optional-files" }]
 }
+
+const relativeWrite = /\b(?:Database(?:Sync)?|(?:write|append)File(?:Sync)?|createWriteStream)\(\s*["'`][\w.]/
+
+/** Whether the user's code visibly stores data in its working directory. */
+export const writesRelativePath = ({ modules }: WorkerBundle): boolean =>
+  [...modules].some(([module, code]) => !Packages.isInstalled(module) && relativeWrite.test(code))
 
 const handlerNames = /^(?:default|handler|GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS)$/
 

@@ -139,6 +139,13 @@ export const imports = (program: Node | undefined): ReadonlyArray<Import> => {
 export const isModule = (program: Node): boolean =>
   nodesOf(program["body"]).some(({ type }) => /^(?:Import|Export)\w*Declaration$/.test(type))
 
+/** Whether an identifier is part of a declaration, an import or a parameter list. */
+export const isBinding = (node: Node, around: ReadonlyArray<Node>): boolean =>
+  around.some((outer, at) => {
+    const inner = around[at + 1] ?? node
+    return [outer["id"], outer["local"], outer["param"], ...nodesOf(outer["params"])].includes(inner)
+  })
+
 /** Returns those of `names` that a module uses without declaring them or testing for them with `typeof`. */
 export const freeVariables = (program: Node, names: ReadonlyArray<string>): ReadonlyArray<string> => {
   const [used, handled] = [new Set<string>(), new Set<string>()]
@@ -146,8 +153,7 @@ export const freeVariables = (program: Node, names: ReadonlyArray<string>): Read
     const name = nameOf(node)
     const parent = around.at(-1)
     if (name === undefined || !names.includes(name) || parent === undefined) return
-    const isDeclared = around.some((outer, at) => outer["id"] === (around[at + 1] ?? node)) || parent["local"] === node
-    if (isDeclared || parent["operator"] === "typeof") handled.add(name)
+    if (isBinding(node, around) || parent["operator"] === "typeof") handled.add(name)
     else if (!isKey(node, parent) || parent["shorthand"] === true) used.add(name)
   })
   return [...used].filter((name) => !handled.has(name))

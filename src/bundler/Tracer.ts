@@ -28,14 +28,20 @@ const wholePackageLimit = { files: 1000, bytes: 32 * 1024 * 1024 }
 
 const isSource = (file: string): boolean => Entry.sources.includes(Path.extname(file))
 
-/** Reduces an ES module to its static imports if nothing else in it can refer to a file. This makes tracing large
- * libraries several times faster. */
+const literalRequire = /\brequire\s*\(\s*(["'])([^"'\n]+)\1\s*\)/g
+/** Matches everything that nft looks for, other than imports of fixed specifiers. */
+const needsAnalysis =
+  /\brequire\s*(?:\((?!\s*(["'])[^"'\n]+\1\s*\))|\.\w)|createRequire|import\.meta|__dirname|__filename|["'](?:node:)?(?:fs|module|bindings|pkginfo)["'/]|-gyp|export\s*\{\s*\}\s*from/
+
+/** Reduces a module to its imports if nothing else in it can refer to a file. This makes tracing large libraries
+ * several times faster. */
 const summarize = (file: string, source: string): string => {
-  if (/require|import\.meta|__dirname|__filename|["'](?:node:)?(?:fs|path|module)["'/]/.test(source)) return source
-  const { dynamicImports, hasModuleSyntax, staticExports, staticImports } = parseSync(file, source).module
-  if (!hasModuleSyntax || dynamicImports.length > 0) return source
-  return [...staticImports, ...staticExports.flatMap(({ entries }) => entries)]
-    .map(({ moduleRequest }) => moduleRequest === null ? "" : `import ${JSON.stringify(moduleRequest.value)};`).join("")
+  if (needsAnalysis.test(source)) return source
+  const { dynamicImports, staticExports, staticImports } = parseSync(file, source).module
+  if (dynamicImports.length > 0) return source
+  const imports = [...staticImports, ...staticExports.flatMap(({ entries }) => entries)]
+    .map(({ moduleRequest }) => moduleRequest === null ? "" : `import ${JSON.stringify(moduleRequest.value)}`)
+  return [...imports, ...source.match(literalRequire) ?? []].join(";")
 }
 
 /** Whether Node.js resolves `specifier` to `target` without help. */
@@ -52,7 +58,7 @@ const isNativeResolution = (specifier: string, importer: string, target: string,
 
 export class Tracer {
   readonly compiler: Compiler
-  /** Paths that a string may refer to, but that are too large or contain a bad symlink. */
+  /** Paths and packages that the code may use, but that are too large or contain a bad symlink. */
   readonly unshipped = new Set<string>()
   readonly #options: Options
   readonly #project: string
@@ -63,6 +69,7 @@ export class Tracer {
   readonly #wholePackages = new Set<string>()
   /** Credential files that the code names explicitly. */
   readonly #named = new Set<string>()
+  #mayLoadAnyPackage = false
 
   constructor(options: Options) {
     this.#options = options
@@ -83,7 +90,8 @@ export class Tracer {
       const { fileList } = await nft.nodeFileTrace([...next], {
         base,
         cache,
-        processCwd: cwd,
+        // Hide the working directory from packages, whose path patterns could otherwise match the whole project.
+        processCwd: Path.join(cwd, ".shoal", "none"),
         mixedModules: true,
         moduleSyncCatchall: true,
         ignore: (path) => !this.#isAllowed(Path.join(base, path)),
@@ -98,7 +106,11 @@ export class Tracer {
       for (const file of next) existing.add(file)
     }
     for (const folder of [...this.#wholePackages].sort()) {
-      tree.addIfPossible(folder, FileTree.packageOptions(folder), wholePackageLimit)
+      tree.attempt((target) => target.addAll(folder, FileTree.packageOptions(folder)), wholePackageLimit)
+    }
+    const { dependencies = {} } = this.#mayLoadAnyPackage ? Packages.manifestOf(this.#project) : {}
+    for (const name of Object.keys(dependencies)) {
+      if (!tree.attempt((target) => target.addPackage(name, cwd))) this.unshipped.add(name)
     }
   }
 
@@ -152,20 +164,23 @@ export class Tracer {
     }
     const compiled = await this.compiler.compile(file, source)
     if (compiled !== undefined && root === undefined) this.#addReferences(file, Usage.of(compiled.program))
-    return compiled?.code ?? ""
+    return compiled?.code.replaceAll("process.cwd()", () => JSON.stringify(this.#options.cwd)) ?? ""
   }
 
   #addReferences(module: string, usage: Usage.Usage): void {
     const { cwd, entry, tree } = this.#options
     const [folder, project] = [Path.dirname(module), this.#project]
     for (const name of usage.packages) if (!name.startsWith(".")) tree.addPackage(name, folder)
+    if (usage.computedImport === "any") this.#mayLoadAnyPackage = true
     for (const text of usage.paths) this.#named.add(Path.basename(text))
     // Let `new URL("../shared/page.html", import.meta.url)` reach outside the project.
     const depth = Math.max(0, ...[...usage.paths].map((text) => text.split("/").filter((name) => name === "..").length))
     const above = Packages.ancestors(folder)[depth] ?? folder
     if (usage.location !== undefined && !FileTree.isInside(above, Os.homedir())) this.#roots.add(above)
     const options = this.#directoryOptions(project)
-    if (usage.usesOwnDirectory === true) tree.addIfPossible(folder, { ...options, keepsKeys: false })
+    if (usage.usesOwnDirectory === true) {
+      tree.attempt((target) => target.addAll(folder, { ...options, keepsKeys: false }))
+    }
     const workingDirectories = [cwd, Path.dirname(entry), project]
     for (
       const { base, isCertain, path } of Usage.referencedPaths(usage, {
@@ -175,7 +190,7 @@ export class Tracer {
       })
     ) {
       if (isCertain) tree.addAll(path, options)
-      else if (!tree.addIfPossible(path, options)) this.unshipped.add(path)
+      else if (!tree.attempt((target) => target.addAll(path, options))) this.unshipped.add(path)
       if (isCertain || this.unshipped.has(path)) continue
       // A path may have been written for running the app from another directory.
       const [name = ".."] = Path.relative(base, path).split(Path.sep)

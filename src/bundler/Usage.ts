@@ -8,8 +8,8 @@ import * as Syntax from "./Syntax.ts"
 export interface Usage {
   /** An expression that refers to the module's own location, such as `__dirname`. */
   location?: string
-  /** Whether the module imports a specifier that is computed at runtime. */
-  hasComputedImport?: boolean
+  /** Set if the module imports a specifier that is computed at runtime: `path` if it clearly builds a path. */
+  computedImport?: "path" | "any"
   /** An API that needs a process or working directory of its own, such as `node:fs`. */
   processApi?: string
   /** Strings that may be relative paths. */
@@ -27,7 +27,7 @@ export const mayUseLocation =
   /__dirname|\(\s*__filename|import\.meta\.(?:url|dirname|filename|resolve)|require\.resolve\(/
 
 const processModules = /^(?:node:)?(?:fs|fs\/promises|cluster|worker_threads)$|^node:sqlite$/
-const processMembers = /^(?:process\.(?:cwd|chdir|loadEnvFile)|require\.main|module\.parent|import\.meta\.main)$/
+const processMembers = /^(?:process\.(?:cwd|chdir|umask|loadEnvFile)|require\.main|module\.parent|import\.meta\.main)$/
 const locationMembers = /^(?:import\.meta\.(?:url|dirname|filename|resolve)|require\.resolve)$/
 
 /** Files that packages read from the working directory without being told to. */
@@ -42,6 +42,9 @@ const receiverOf = (node: Syntax.Node, parent: Syntax.Node | undefined): readonl
     ? [Syntax.nameOf(parent["key"]) ?? "", [node]]
     : [Syntax.calledName(parent) ?? "", Syntax.argumentsOf(parent)]
 
+const isOwnLocation = (node: unknown): boolean =>
+  /^(?:__dirname|import\.meta\.(?:url|dirname))$/.test(Syntax.qualifiedName(node) ?? "")
+
 const visitString = (usage: Usage, text: string, [receiver, values]: ReturnType<typeof receiverOf>): void => {
   if (!/^[^/\\\n\0][^\n\0]{0,200}$/.test(text)) return
   const isFirst = Syntax.text(values[0]) === text
@@ -49,8 +52,7 @@ const visitString = (usage: Usage, text: string, [receiver, values]: ReturnType<
   if (receiver === "target" || setting === "view engine") usage.packages.add(text)
   if (receiver === "render" && isFirst && /\.\w+$/.test(text)) usage.packages.add(Path.extname(text).slice(1))
   if (receiver === "render" || setting === "view engine") usage.paths.add("views")
-  const others = values.map((value) => Syntax.qualifiedName(value) ?? "")
-  if (others.some((name) => /^(?:__dirname|import\.meta\.(?:url|dirname))$/.test(name))) usage.anchored.add(text)
+  if (values.some(isOwnLocation)) usage.anchored.add(text)
   // A source file only counts as a function argument, because generated code often lists the names of its sources.
   if (Entry.sources.includes(Path.extname(text)) && !Syntax.isNode(values[0])) return
   if (/[\\/]|\.\w+$/.test(text) || setting === "views" || takesDirectory.test(receiver)) usage.paths.add(text)
@@ -65,6 +67,28 @@ const visitLocation = (usage: Usage, name: string, [receiver, values]: ReturnTyp
   if (/^(?:join|resolve)$/.test(receiver) && Syntax.text(values[1]) === undefined) usage.usesOwnDirectory = true
 }
 
+const buildsPath = (node: Syntax.Node): boolean =>
+  Syntax.isNode(node["left"]) && node["operator"] === "+"
+    ? buildsPath(node["left"])
+    : /^[./]/.test(Syntax.text(node) ?? Syntax.templatePrefix(node) ?? "") ||
+      /^(?:join|resolve|pathToFileURL|URL)$/.test(Syntax.calledName(node) ?? "")
+
+/** Whether a script relies on sloppy mode, which an ES module bundle turns off. */
+export const isSloppy = (program: Syntax.Node): boolean => {
+  if (Syntax.isModule(program)) return false
+  const [assigned, declared] = [new Set<string>(), new Set(["exports", "module"])]
+  let hasLegacySyntax = false
+  Syntax.walk(program, (node, around) => {
+    if (node.type === "WithStatement" || Syntax.qualifiedName(node) === "arguments.callee") hasLegacySyntax = true
+    const [name, parent] = [Syntax.nameOf(node), around.at(-1)]
+    if (name === undefined || parent === undefined) return
+    if (/^(?:AssignmentExpression|For(?:In|Of)Statement)$/.test(parent.type) && parent["left"] === node) {
+      assigned.add(name)
+    } else if (Syntax.isBinding(node, around)) declared.add(name)
+  })
+  return hasLegacySyntax || !assigned.isSubsetOf(declared)
+}
+
 export const of = (program: Syntax.Node): Usage => {
   const usage: Usage = { paths: new Set(), anchored: new Set(), packages: new Set() }
   const specifiers = new Set<unknown>()
@@ -74,16 +98,20 @@ export const of = (program: Syntax.Node): Usage => {
       const specifier = Syntax.text(source)
       const implied = implicitPaths.get(specifier ?? "")
       specifiers.add(source)
-      if (specifier === undefined) usage.hasComputedImport = true
+      if (specifier === undefined) usage.computedImport = buildsPath(source) ? usage.computedImport ?? "path" : "any"
       else if (processModules.test(specifier) && node["importKind"] !== "type") usage.processApi ??= specifier
       if (implied !== undefined) usage.paths.add(implied)
     }
     const parent = around.at(-1)
     const text = Syntax.text(node) ?? Syntax.templatePrefix(node)
-    if (text !== undefined && !specifiers.has(node)) visitString(usage, text, receiverOf(node, parent))
+    // In `new URL("./pages/" + name, import.meta.url)`, the receiver gets the whole sum.
+    const isPrefix = parent?.["operator"] === "+" && parent["left"] === node
+    const receiver = () => isPrefix ? receiverOf(parent, around.at(-2)) : receiverOf(node, parent)
+    if (text !== undefined && !specifiers.has(node)) visitString(usage, text, receiver())
     const name = Syntax.qualifiedName(node) ?? ""
     if (name === "process.loadEnvFile") usage.paths.add(".env")
-    if (processMembers.test(name)) usage.processApi ??= name
+    // In a thread, setting the time zone has no effect.
+    if (processMembers.test(name) || (name === "process.env.TZ" && parent?.["left"] === node)) usage.processApi ??= name
     const isLocation = locationMembers.test(name) || (/^__(?:dir|file)name$/.test(name) && !Syntax.isKey(node, parent))
     if (isLocation) visitLocation(usage, name, receiverOf(node, parent))
   })

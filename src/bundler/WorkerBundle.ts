@@ -7,6 +7,7 @@ import * as Path from "node:path"
 import type { OutputChunk, Plugin } from "rolldown"
 import * as NativeTarget from "../os/NativeTarget.ts"
 import * as AssetLoader from "./AssetLoader.ts"
+import * as Decorators from "./Decorators.ts"
 import { BundleError, type Diagnostic, fileError, fromDiagnostic, maxProblems, type Problem } from "./Diagnostic.ts"
 import * as FileTree from "./FileTree.ts"
 import * as Packages from "./Packages.ts"
@@ -130,6 +131,17 @@ const locations = (entry: string): Plugin => ({
   }
 })
 
+const decorators: Plugin = {
+  name: "shoal-decorators",
+  transform: {
+    filter: { id: { include: /\.[mc]?[jt]sx?$/, exclude: /^\0|[\\/]node_modules[\\/]/ }, code: Decorators.pattern },
+    handler: (source, id) => {
+      const output = Decorators.compile(id, source)
+      return output === undefined ? null : { code: output.code, map: output.map }
+    }
+  }
+}
+
 const modulesOf = ({ modules }: OutputChunk): WorkerBundle["modules"] =>
   new Map(
     Object.entries(modules).filter(([id]) => Path.isAbsolute(id)).map((
@@ -147,7 +159,12 @@ export const make = async (entry: string, { external = [], keepsLocations }: Opt
     cwd: Path.dirname(entry),
     platform: "node",
     external: isBuiltin,
-    plugins: [externals(entry, external, unbundled), AssetLoader.plugin, keepsLocations === true && locations(entry)],
+    plugins: [
+      externals(entry, external, unbundled),
+      decorators,
+      AssetLoader.plugin,
+      keepsLocations === true && locations(entry)
+    ],
     onLog: (_, log) => {
       if (log.code === "UNRESOLVED_IMPORT") unresolved.push(log)
     }

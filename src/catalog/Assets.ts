@@ -48,8 +48,8 @@ export interface Assets {
   readonly missing: (digests: ReadonlyArray<string>) => Effect.Effect<ReadonlyArray<string>, OldNodes>
   /** Stores a part on min(N, 3) disks. */
   readonly receive: (digest: string, bytes: Uint8Array) => Effect.Effect<void, Invalid | NotDurable | OldNodes>
-  /** Checks that a bundle's assets can be deployed, and replicates their parts. */
-  readonly admit: (name: string, bundle: Uint8Array) => Effect.Effect<void, Invalid | NotDurable>
+  /** Checks that a bundle's assets can be deployed, and replicates their parts. Returns whether it has any. */
+  readonly admit: (name: string, bundle: Uint8Array) => Effect.Effect<boolean, Invalid | NotDurable>
   /** Stores durable copies of parts, fetching them from `holder`. */
   readonly keep: (digests: ReadonlyArray<string>, holder: string) => Effect.Effect<void, NoCopy>
   /** Extracts a bundle's assets and returns the entry point, or undefined if the bundle has no assets. */
@@ -134,7 +134,7 @@ const platformProblem = (
 const admit = Effect.fnUntraced(function*(parts: Dependencies, name: string, bundle: Uint8Array) {
   const index = AssetIndex.decode(bundle)
   if (Result.isFailure(index)) return yield* new Invalid({ detail: `invalid assets for ${name}: ${index.failure}` })
-  if (index.success === undefined) return
+  if (index.success === undefined) return false
   yield* Effect.mapError(checkSupported(parts), ({ message }) => new Invalid({ detail: message }))
   const { self } = yield* parts.peers.view
   const problem = platformProblem(parts, index.success, self)
@@ -152,6 +152,7 @@ const admit = Effect.fnUntraced(function*(parts: Dependencies, name: string, bun
       )
     )
   yield* replicate(parts, name, digests)
+  return true
 })
 
 /** Tracks the extracted asset directories and when each was last used. */
@@ -291,10 +292,11 @@ export const make = (parts: Dependencies): Assets => {
           detail: `the upload must be at most ${AssetIndex.maxPartBytes} bytes and match the SHA-256 in the URL`
         })
       }
-      const failed = (detail: string) => new NotDurable({ name: digest, copies: 0, needed: 1, detail })
+      const name = `an uploaded asset part (${digest.slice(0, 12)})`
+      const failed = (detail: string) => new NotDurable({ name, copies: 0, needed: 1, detail })
       yield* Effect.mapError(checkCapacity([digest]), ({ detail }) => failed(detail))
       yield* Effect.mapError(blobs.put(digest, bytes), ({ message }) => failed(message))
-      yield* replicate(parts, digest, [digest])
+      yield* replicate(parts, name, [digest])
     }),
     admit: (name, bundle) => admit(parts, name, bundle),
     keep: (digests, holder) =>

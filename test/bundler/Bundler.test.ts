@@ -307,6 +307,43 @@ export default async () => {
       ])
     }).pipe(Effect.scoped))
 
+  it.live("keeps self-contained handlers in a worker, and says why others need a process", () =>
+    Effect.gen(function*() {
+      const handler = "module.exports = () => 1"
+      const cases = {
+        "plain.js": [`let count; count = 1; ${handler}`, /^worker: it is a self-contained handler/],
+        "methods.js": ["export function GET() {}", /^worker/],
+        "lambda.js": ["export const hello = async (event) => 1", /^worker/],
+        "server.js": [`require("http").createServer().listen(3000)`, /^process: .* starts its own server/],
+        "sqlite.js": [`require("node:sqlite"); ${handler}`, /^process: .* uses node:sqlite/],
+        "zone.js": [`process.env.TZ = "UTC"; ${handler}`, /^process: .* uses process\.env\.TZ/],
+        "sloppy.js": [`total = 7; ${handler}`, /^process: .* relies on sloppy mode/],
+        "legacy.js": [`var await = 010; with (Math) ${handler}`, /^process/]
+      } as const
+      for (const [name, [source, expected]] of Object.entries(cases)) {
+        const { reason, runtime } = yield* Bundler.bundle(Path.join(yield* Project.of({ [name]: source }), name))
+        assert.match(`${runtime}: ${reason}`, expected, name)
+      }
+    }).pipe(Effect.scoped))
+
+  it.live("preserves the names of classes that collide", () =>
+    Effect.gen(function*() {
+      const folder = yield* Project.of({
+        "src/a.ts": "export class Order {}",
+        "src/index.ts": `import * as a from "./a"\nclass Order {}\nexport default () => [a.Order.name, Order.name]`
+      })
+      assert.deepStrictEqual((yield* load((yield* Bundler.bundle(folder)).code)).default(), ["Order", "Order"])
+    }).pipe(Effect.scoped))
+
+  it.live("asks for a compiler if there are standard decorators", () =>
+    Effect.gen(function*() {
+      const folder = yield* Project.of({ "index.ts": `const loud = (m) => m\nexport default class { @loud hi() {} }` })
+      assert.match(
+        (yield* Effect.flip(Bundler.bundle(folder))).message,
+        /index\.ts:2:24 Standard decorators need .*esbuild/
+      )
+    }).pipe(Effect.scoped))
+
   it("names a function after its file or directory", () => {
     assert.strictEqual(Bundler.nameOf("a/Hello_World.ts"), "hello-world")
     assert.strictEqual(Bundler.nameOf("a/thumb/index.ts"), "thumb")

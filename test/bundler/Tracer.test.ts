@@ -131,6 +131,25 @@ module.exports = (name) => [join(__dirname, "data", name), readFileSync("${outsi
       assert.match(bundled.notices?.join("\n") ?? "", /^left out .*\.env\.local\. .*\nthe deploy includes .*tls\.key$/)
     }).pipe(Effect.scoped))
 
+  it.live("includes the dependencies that a computed name may load, but no files that only a package's pattern matches", () =>
+    Effect.gen(function*() {
+      const folder = yield* Project.of({
+        "package.json": `{ "dependencies": { "parser": "1" } }`,
+        "index.js": `require("scan"); module.exports = () => require(require("./config.json").parser)`,
+        "config.json": `{ "parser": "parser" }`,
+        "private.js": "",
+        "node_modules/parser/package.json": "{}",
+        "node_modules/parser/index.js": `module.exports = "parsed"`,
+        "node_modules/scan/package.json": `{ "type": "module" }`,
+        "node_modules/scan/index.js": `import fs from "fs"\nimport path from "path"\nexport {} from "./types.js"
+export default (name) => fs.readFileSync(path.join(process.cwd(), name + ".js"))`,
+        "node_modules/scan/types.js": ""
+      })
+      const bundled = yield* Bundler.bundle(folder)
+      assert.notInclude(pathsOf(bundled), "private.js")
+      assert.strictEqual(yield* Project.run(bundled), "parsed")
+    }).pipe(Effect.scoped))
+
   it.live("omits files that only unused package code reads", () =>
     Effect.gen(function*() {
       const folder = yield* Project.of({

@@ -34,7 +34,10 @@ if (require.main === module) createServer((_, res) => res.end(next())).listen(30
       "--instances",
       "1"
     )
-    assert.match(stderr, /^counter runs as a process because .*index\.ts starts its own server\nhint: .*NODE_ENV/)
+    assert.match(
+      stderr,
+      /^counter runs as a process because .*index\.ts starts its own server\nwarning: files written .*\nhint: .*NODE_ENV/
+    )
     assert.deepStrictEqual([await get("counter"), await get("counter")], ["41", "42"])
   })
 

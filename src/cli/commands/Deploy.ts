@@ -7,6 +7,7 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import { readFile } from "node:fs/promises"
 import { dirname, resolve } from "node:path"
+import { gzipSync } from "node:zlib"
 import * as Schemas from "../../admin/Schemas.ts"
 import * as Manifest from "../../functions/Manifest.ts"
 import * as Options from "../../functions/options/Options.ts"
@@ -191,7 +192,8 @@ export interface DeployRequest {
 }
 
 /** Must exceed the node's own timeouts for the startup check and replication. */
-const requestTimeout = ({ parcel }: Bundle) => parcel === undefined ? "40 seconds" : "3 minutes"
+const requestTimeout = ({ code, parcel }: Bundle) =>
+  parcel === undefined && code.length < 2 ** 20 ? "40 seconds" : "3 minutes"
 
 const resolveSettings = ({ bundle: { defaultEnv, runtime, settings }, env, limits }: DeployRequest) => ({
   env: { ...defaultEnv, ...settings.env, ...env },
@@ -204,13 +206,16 @@ export const send = Effect.fn("Deploy.send")(function*(server: URL, wanted: Depl
   const { fallback, runtime = "worker" } = wanted.bundle
   if (wanted.keepEnv === true) yield* OldNodes.reject(server, "--keep-env")
   if (runtime === "worker") return yield* post(server, wanted)
-  const sending = Effect.andThen(OldNodes.reject(server, `the ${runtime} runtime`), post(server, wanted))
+  const sending = Effect.andThen(
+    OldNodes.reject(server, `running ${wanted.name} as a ${runtime === "static" ? "static site" : runtime}`),
+    post(server, wanted)
+  )
   if (fallback === undefined) return yield* sending
   return yield* Effect.catchIf(
     sending,
     OldNodes.isCause,
     Effect.fnUntraced(function*({ message }) {
-      yield* DeployReport.warn(`deploying ${wanted.name} as a worker instead, because ${message}`)
+      yield* DeployReport.warn(`${message}. Deploying it as a worker instead`)
       return yield* post(server, { ...wanted, bundle: yield* fallback })
     })
   )
@@ -225,9 +230,11 @@ const post = Effect.fnUntraced(function*(server: URL, wanted: DeployRequest) {
   )
   wanted.onProgress?.(`starting ${wanted.name}`)
   const { env, limits } = resolveSettings(wanted)
+  // Every node that has the newer runtimes also accepts compression.
+  const isCompressed = (wanted.bundle.runtime ?? "worker") !== "worker"
   const body = Formatter.formatJson({
     service: wanted.name,
-    bundle: Buffer.from(code).toString("base64"),
+    bundle: Buffer.from(isCompressed ? gzipSync(code) : code).toString("base64"),
     ...(Object.keys(env).length === 0 ? {} : { env }),
     ...(Object.keys(limits).length === 0 ? {} : { limits }),
     ...(wanted.bundle.domains.length === 0 ? {} : { domains: wanted.bundle.domains }),
