@@ -18,6 +18,7 @@ import type { Figures } from "../telemetry/stats/CallStats.ts"
 import * as AdminError from "./AdminError.ts"
 import { badRequest, decodeBody, json, maxDetail } from "./AdminError.ts"
 import type { Handlers, RouteRequest } from "./AdminRouter.ts"
+import * as CompressedBundle from "./CompressedBundle.ts"
 import * as DeployEnvironment from "./DeployEnvironment.ts"
 import * as DomainRoutes from "./DomainRoutes.ts"
 import * as Listings from "./Listings.ts"
@@ -70,11 +71,12 @@ const deploy = Effect.fnUntraced(function*({ body, grant, starter }: RouteReques
   const requested = yield* decodeBody(DeployBody, body, example)
   yield* Permissions.require(grant, "functions", [requested.service])
   const { lost, payload } = yield* DeployEnvironment.resolve(requested)
-  const { bundle: sent, env, limits, service, typescript = false } = payload
+  const { env, limits, service, typescript = false } = payload
   const { placer } = options
   yield* Permissions.require(grant, "secrets", Object.values(payload.options?.secrets ?? {}))
   if (options.secrets !== undefined) yield* SecretRoutes.checkDeploy(options.secrets, payload)
   const nextRuns = yield* ScheduleCheck.prepare(payload)
+  const sent = yield* CompressedBundle.decompress(payload.bundle)
   const bundle = typescript ? yield* stripTypes(sent, options.strip) : sent
   const rollout = yield* prepareRollout(payload, options)
   const alias = rollout === undefined ? payload.alias : RolloutRecord.alias

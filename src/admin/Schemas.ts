@@ -283,7 +283,7 @@ export const ReleaseCommand = Struct({
 /** A request to deploy a function. */
 export const Deploy = Struct({
   service: Manifest.FunctionName,
-  /** The module, encoded as base64. */
+  /** The module, encoded as base64. It may be compressed with gzip. */
   bundle: Schema.Uint8ArrayFromBase64,
   /** Whether the node should strip TypeScript types from the module. */
   typescript: optionalKey(Boolean),

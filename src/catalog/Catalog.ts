@@ -145,6 +145,8 @@ export class Catalog extends Context.Service<Catalog, {
 }>()("shoal/functions/catalog/Catalog") {}
 
 const masterTimeout = "10 seconds"
+/** Applies to a large bundle, and to a version with assets, whose extraction can keep the master's disk busy. */
+const largeDeployTimeout = "45 seconds"
 const warmTimeout = "500 millis"
 const lookupTimeout = "1 second"
 /** How long a node has to confirm a change. */
@@ -236,16 +238,18 @@ const authorField = Effect.map(Effect.service(Author), (by) => by === undefined 
 const publish = (
   node: CatalogNode["Service"],
   cluster: ClusterManager["Service"],
-  publication: Publication
+  publication: Publication,
+  hasAssets = false
 ): Effect.Effect<Manifest.Manifest, Invalid | NotDurable | NoMaster> =>
-  Effect.flatMap(node.peers.view, ({ self }) =>
-    cluster.masterCall(
+  Effect.flatMap(node.peers.view, ({ self }) => {
+    const within = hasAssets || publication.draft.size >= 2 ** 20 ? largeDeployTimeout : masterTimeout
+    return cluster.masterCall(
       (master) =>
         master.id === self
           ? node.writer.deploy(publication)
           : Effect.tap(
             node.peers.call(
-              { id: master.id, within: masterTimeout },
+              { id: master.id, within },
               (client) => client.CatalogDeploy({ ...publication, epoch: master.reign.epoch })
             ),
             ({ version }) =>
@@ -256,8 +260,9 @@ const publish = (
                 (record) => CatalogState.current(record, publication.alias)?.version === version
               )
           ),
-      { within: masterTimeout, retryOn: (error) => error._tag === "Unreachable" }
-    )).pipe(Effect.catchTag("Unreachable", () => noMaster(node)))
+      { within, retryOn: (error) => error._tag === "Unreachable" }
+    )
+  }).pipe(Effect.catchTag("Unreachable", () => noMaster(node)))
 
 /** Returns the function record and all values with this name. */
 const recordsOf = (
@@ -401,7 +406,7 @@ const stage = Effect.fnUntraced(function*(
     node.bundles.put(bundle),
     (error) => new NotDurable({ name, copies: 0, needed: 1, detail: `${self}: ${error.message}` })
   )
-  yield* node.assets.admit(name, bundle)
+  const hasAssets = yield* node.assets.admit(name, bundle)
   const { alias: moved, ...rest } = input
   const options = {
     draft: { ...rest, bundle: digest, size: bundle.length },
@@ -409,7 +414,7 @@ const stage = Effect.fnUntraced(function*(
     holder: self,
     ...yield* authorField
   }
-  return { manifest: yield* node.writer.manifest(options.draft), publish: publish(node, cluster, options) }
+  return { manifest: yield* node.writer.manifest(options.draft), publish: publish(node, cluster, options, hasAssets) }
 })
 
 const remove = Effect.fnUntraced(function*(

@@ -35,8 +35,9 @@ import * as FeatureGate from "./FeatureGate.ts"
 import type { RecordStore } from "./RecordStore.ts"
 import * as Stamp from "./Stamp.ts"
 
-/** Time allowed for replicating a change. */
-const deadline = "2 seconds"
+/** Time allowed for replicating a change. Peers also download its bundle, which earns 2 seconds per whole MiB. */
+const deadlineOf = ({ bundleBytes = 0 }: Change) =>
+  `${Math.min(2 + 2 * Math.floor(bundleBytes / 2 ** 20), 20)} seconds` as const
 const hedgeMs = 200
 /** How long the master waits for a change to reach all nodes before responding, so that the caller can usually read
  * the change on any node. */
@@ -94,6 +95,7 @@ interface Change {
   readonly record: CatalogState.CatalogRecord
   /** A node that has the bundle. */
   readonly holder: string
+  readonly bundleBytes?: number
   /** The error from the local disk, if it could not store the bundle. */
   readonly refusal?: string | undefined
 }
@@ -108,10 +110,11 @@ class GivesWay extends Schema.TaggedError<GivesWay>()("GivesWay", {
 }) {}
 
 /** Prepares a change on one peer. If the peer reports a newer reign, this node follows that reign. */
-const prepareOn = Effect.fnUntraced(function*(parts: Dependencies, { holder, record, reign }: Change, id: string) {
+const prepareOn = Effect.fnUntraced(function*(parts: Dependencies, change: Change, id: string) {
+  const { holder, record, reign } = change
   const { cluster, peers } = parts
   return yield* peers.call(
-    { id, within: deadline },
+    { id, within: deadlineOf(change) },
     (client) => client.CatalogPrepare({ reign, change: record, holder })
   ).pipe(
     Effect.tapError((error) => error._tag === "LowerReign" ? cluster.learn(error.reign) : Effect.void),
@@ -126,6 +129,7 @@ const replicate = Effect.fnUntraced(function*(parts: Dependencies, change: Chang
   const reasons: Array<string> = []
   const holders: Array<MemberId> = []
   if (missing === 0) return { holders, reasons }
+  const deadline = deadlineOf(change)
   const ids = CatalogPeers.others(yield* parts.peers.view).slice(0, missing + maxHedges)
   const answers = yield* Queue.unbounded<{ readonly id: MemberId; readonly answer: Result.Result<void, string> }>()
   const refusals = Semaphore.makeUnsafe(0)
@@ -319,6 +323,7 @@ const deploy = Effect.fnUntraced(function*(parts: Dependencies, options: Paramet
     reign,
     record: isAliasOnly ? { ...change, versions: [] } : isAvailable ? extended : change,
     holder: refusal === undefined ? self : holder,
+    bundleBytes: draft.size,
     refusal: refusal?.detail
   })
   yield* Effect.logInfo("a function was deployed").pipe(
