@@ -62,3 +62,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot reach {{ $value }} members over UDP"
           description: Open the gossip port for UDP between all nodes.
+      - alert: ShoalCertificateExpiring
+        expr: max(shoal_certificate_hosts{status="expiring"}) > 0
+        for: 5m
+        annotations:
+          summary: "The certificates of {{ $value }} hosts expire soon"
+          description: Run `shoal cert list` to see why they have not been renewed.
+      - alert: ShoalCertificateUnusable
+        expr: sum by (instance) (shoal_certificate_hosts{status=~"expired|failed|missing|unreadable"}) > 0
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} has no usable certificate for {{ $value }} hosts"
+          description: Visitors cannot connect over HTTPS. `shoal cert list` shows the cause.

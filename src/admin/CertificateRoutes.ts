@@ -24,12 +24,8 @@ const changeHost = (body: Uint8Array | undefined, status: number, change: Certif
 
 export const make = (certificates: Certificates): Handlers => {
   const { metrics } = common
-  let isMeasured = false
-  /** The gauges depend on the time, so they are computed for each scrape. They are absent until HTTPS is used. */
-  const measure = Effect.flatMap(certificates.list, (all) => {
-    isMeasured ||= all.length > 0
-    return isMeasured ? CertificateMetrics.update(all) : Effect.void
-  })
+  // The gauges depend on the time, so they are computed for each scrape.
+  const measure = Effect.flatMap(certificates.list, CertificateMetrics.update)
   return {
     "certificates.list": ({ query }) =>
       Effect.flatMap(certificates.list, (all) => paginate(query, all, ({ host }) => host, (page) => json(200, page))),

@@ -3,11 +3,11 @@ import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import { type Listed, statuses } from "./CertificateSchemas.ts"
 
-const hosts = Metric.gauge("shoal_certificate_hosts", {
+export const hosts = Metric.gauge("shoal_certificate_hosts", {
   description: "Hosts that need a certificate, by the status that `shoal cert list` shows"
 })
 
-const expiry = Metric.gauge("shoal_certificate_expiry_timestamp_seconds", {
+export const expiry = Metric.gauge("shoal_certificate_expiry_timestamp_seconds", {
   description: "Unix time at which the first certificate in use expires, or 0 if none is in use"
 })
 

@@ -120,8 +120,8 @@ export class Pebble {
       "-dnsserver",
       `${host}:${this.#dns.address().port}`
     ], {
-      // Validate every order, without Pebble's random delays and failures.
-      env: { PATH: process.env["PATH"], PEBBLE_VA_NOSLEEP: "1", PEBBLE_AUTHZREUSE: "0", PEBBLE_WFE_NONCEREJECT: "0" },
+      // Validate every order, without Pebble's random delays, and reject a few nonces.
+      env: { PATH: process.env["PATH"], PEBBLE_VA_NOSLEEP: "1", PEBBLE_AUTHZREUSE: "0", PEBBLE_WFE_NONCEREJECT: "3" },
       stdio: ["ignore", "pipe", "pipe"]
     })
     for (const stream of [child.stdout, child.stderr]) stream.on("data", (chunk) => this.log += chunk)

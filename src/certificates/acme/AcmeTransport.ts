@@ -1,0 +1,80 @@
+/** Sends HTTP requests to an ACME CA, with a timeout and a size limit but without retries. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import type { IncomingMessage } from "node:http"
+import * as Https from "node:https"
+import * as Tls from "node:tls"
+import * as HttpBody from "../../os/HttpBody.ts"
+import { NodeHttp } from "../../os/NodeHttp.ts"
+import * as SystemError from "../../os/SystemError.ts"
+import * as AcmeError from "./AcmeError.ts"
+
+export interface Settings {
+  readonly directory: string
+  /** PEM certificates to trust in addition to Node's. */
+  readonly ca?: string | undefined
+  readonly proxyEnv?: Https.AgentOptions["proxyEnv"]
+}
+
+export interface Request {
+  readonly url: string
+  readonly method: string
+  /** The signed body. */
+  readonly data?: unknown
+}
+
+const timeout = "30 seconds"
+const maxBytes = 1024 * 1024
+const headers = { "content-type": "application/jose+json", "user-agent": "shoal" }
+
+const decodeJson = Schema.decodeUnknownOption(Schema.fromJsonString(Schema.Unknown))
+
+/** Describes a failure that is not a response from the CA. */
+export const unavailable = (directory: string) => (cause: unknown): AcmeError.AcmeError => {
+  if (Schema.is(AcmeError.AcmeError)(cause)) return cause
+  const code = SystemError.codeOf(cause) ?? ""
+  const detail = AcmeError.clean(cause instanceof Error ? cause.message : String(cause)).split("; ", 1)[0] || code
+  const advice = /SELF_SIGNED|UNABLE_TO_(GET_ISSUER|VERIFY)/.test(code)
+    ? "; to trust a private CA, pass its root certificate with --acme-ca"
+    : ""
+  const message = `cannot use the CA at ${directory} (${detail})${advice}`
+  return new AcmeError.AcmeError({ reason: "unavailable", message })
+}
+
+/** Error responses become failures, except for `badNonce`, which the caller retries with the response's nonce. */
+export const make = Effect.fnUntraced(function*({ ca, directory, proxyEnv }: Settings) {
+  const toError = unavailable(directory)
+  // The agent rejects URLs with another scheme, so an HTTPS directory never leads to plain HTTP.
+  const { Agent, request } = directory.startsWith("http:") ? NodeHttp : Https
+  const options = { keepAlive: true, proxyEnv, ca: ca && [ca, ...Tls.getCACertificates()] }
+  const agent = yield* Effect.acquireRelease(
+    Effect.try({ try: () => new Agent(options), catch: toError }),
+    (agent) => Effect.sync(() => agent.destroy())
+  )
+  const send = Effect.fnUntraced(function*({ data, method, url }: Request) {
+    const response = yield* Effect.callback<IncomingMessage, AcmeError.AcmeError>((resume) => {
+      request(url, { method, headers, agent }, (response) => resume(Effect.succeed(response)))
+        .on("error", (cause) => resume(Effect.fail(toError(cause))))
+        .end(data === undefined ? undefined : Formatter.formatJson(data))
+    })
+    const text = String(
+      yield* HttpBody.read(Stream.fromAsyncIterable<Uint8Array, AcmeError.AcmeError>(response, toError), {
+        maxBytes,
+        tooLarge: () => toError("the response is too large")
+      })
+    )
+    const result: AcmeError.Response = {
+      status: response.statusCode ?? 0,
+      headers: response.headers,
+      data: Option.getOrElse(decodeJson(text), () => text)
+    }
+    const error = result.status < 400 ? undefined : AcmeError.fromResponse(result, yield* Clock.currentTimeMillis)
+    return error === undefined || error.type === "badNonce" ? result : yield* error
+  })
+  return (request: Request) =>
+    Effect.timeoutOrElse(send(request), { duration: timeout, orElse: () => Effect.fail(toError("timed out")) })
+})
