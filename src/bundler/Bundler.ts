@@ -29,6 +29,8 @@ export interface Options {
   readonly external?: ReadonlyArray<string>
   /** Extra files, directories and globs to include. */
   readonly files?: ReadonlyArray<string>
+  /** The env files that `function.json` names. They are never part of a static site. */
+  readonly envFiles?: ReadonlyArray<string>
   /** Files, directories and globs to leave out. */
   readonly excluded?: ReadonlyArray<string>
 }
@@ -98,14 +100,24 @@ const describeTree = (tree: FileTree.FileTree, parcel: AssetPack.AssetPack) => {
   return { code: new Uint8Array(0), parcel, isNeeded: true, inputs, warnings: [], notices }
 }
 
-const packSite = ({ isSpa, output, project }: Frameworks.Site, options: Options): Bundled => {
-  const tree = new FileTree.FileTree({ copiesLinks: true, excluded: options.excluded ?? [] })
+const packSite = ({ isSpa, output, project }: Frameworks.Site, { envFiles = [], excluded = [] }: Options): Bundled => {
+  const tree = new FileTree.FileTree({ copiesLinks: true, excluded: [...excluded, ...envFiles.map(realPath)] })
   const skip = (path: string): boolean =>
     /^(?:\.(?!well-known$)|node_modules$|function\.json$)/.test(Path.basename(path))
   tree.addAll(output, { boundary: project, skip })
   const entry = Path.join(output, "index.html")
+  const described = describeTree(
+    tree,
+    AssetPack.pack({ source: output, entry: "index.html", files: tree.list(output) })
+  )
+  const programs = tree.sources.filter((file) => Path.dirname(file) === output && /\.(?:py|go|rb|php)$/.test(file))
+  if (programs.length > 0) {
+    described.notices.push(
+      `the site publishes ${listPaths(programs)}. To run a server instead, set "command" in function.json`
+    )
+  }
   return {
-    ...describeTree(tree, AssetPack.pack({ source: output, entry: "index.html", files: tree.list(output) })),
+    ...described,
     runtime: "static",
     reason: `${displayPath(output)} has an index.html and no server`,
     name: Entry.nameOf(project),

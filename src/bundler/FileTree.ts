@@ -55,7 +55,8 @@ export const read = (file: string): Buffer => {
 }
 
 const toolDirectory = /^\.(?:git|hg|svn|shoal)$/
-const credentials = /^(?:\.env(?:\..*|rc)?|\.dev\.vars|\.(?:npmrc|netrc|pypirc|git-credentials|ssh|aws|gnupg|kube))$/
+const credentials =
+  /^(?:.*\.env|\.env(?:\..*|rc)|\.dev\.vars|\.(?:npmrc|netrc|pypirc|git-credentials|ssh|aws|gnupg|kube))$/
 const template = /\.(?:example|sample|template)$/
 
 /** Whether a file or directory name conventionally holds credentials, such as `.env.local` or `.ssh`. */

@@ -163,8 +163,10 @@ export const detect = async (path: string): Promise<Build | undefined> => {
   if (entry !== undefined && !isBrowserScript(path, entry)) return isInside(path, entry) ? serverOf(entry) : undefined
   const built = firstIn(path, serverOutputs, serverIn)
   if (built !== undefined) return built
+  if (buildHints.some(([name]) => name !== "vite" && dependsOn(path, name))) return findSite(path)
+  // Treating a server project as a site would publish its source code.
+  if (/\b(?:node|tsx|ts-node|nodemon|nest)\s/.test(Packages.manifestOf(path).scripts?.["start"] ?? "")) return undefined
   const nested = await Entry.entryOf(path).catch(() => undefined)
-  const isServer = nested !== undefined && !isFile(Path.join(path, "index.html")) &&
-    !buildHints.some(([name]) => name !== "vite" && dependsOn(path, name))
-  return isServer ? undefined : findSite(path)
+  const hasPage = [".", ...siteOutputs].some((output) => isFile(Path.join(path, output, "index.html")))
+  return nested !== undefined && (!hasPage || Path.parse(nested).name === "server") ? undefined : findSite(path)
 }

@@ -139,7 +139,7 @@ export const referencedPaths = (
     .flatMap((base) =>
       [...paths].map((text) => ({ base, path: Path.resolve(base, text), isCertain: anchored.has(text) }))
     )
-    .filter(({ base, isCertain }) => !isCertain || base === Path.dirname(module))
+    .filter(({ base, isCertain, path }) => path !== base && (!isCertain || base === Path.dirname(module)))
     .filter(({ path }) =>
       FileTree.isInside(project, path) && !FileTree.isInside(path, module) && Path.basename(path) !== "node_modules" &&
       !Path.relative(project, path).split(Path.sep).some(FileTree.isToolDirectory) && Fs.existsSync(path)

@@ -184,7 +184,7 @@ export const read = Effect.fn("FunctionSettings.read")(function*(path: string) {
     limits: found.limits ?? {},
     external: list(found.external).map((name) => name.trim()),
     files,
-    build: { runtime: found.runtime, command: found.command, directory, excluded },
+    build: { runtime: found.runtime, command: found.command, directory, excluded, envFiles },
     spa: found.spa,
     fields: found,
     inputs: [file, ...envFiles]

@@ -57,10 +57,12 @@ describe("Frameworks", () => {
         "dist/index.html": "",
         "dist/.env": "",
         "dist/tls.key": "",
+        "dist/prod.env": "",
+        "dist/vars": "",
         "dist/function.json": "{}",
         "dist/.well-known/security.txt": ""
       })
-      const bundled = yield* Bundler.bundle(project)
+      const bundled = yield* Bundler.bundle(project, { envFiles: [Path.join(project, "dist/vars")] })
       assert.deepStrictEqual([bundled.runtime, bundled.style, bundled.name], ["static", "spa", "shop"])
       assert.deepStrictEqual(Project.pathsOf(bundled), [".well-known/security.txt", "index.html"])
       Fs.symlinkSync(yield* Project.of({ "secret.txt": "" }), Path.join(project, "dist/out"))
@@ -78,6 +80,13 @@ describe("Frameworks", () => {
         "index.js": "export default () => 1"
       })
       assert.strictEqual((yield* Bundler.bundle(project)).runtime, "worker")
+    }).pipe(Effect.scoped))
+
+  it.live("does not publish an unbuilt server as a site", () =>
+    Effect.gen(function*() {
+      const manifest = JSON.stringify({ main: "dist/web.js", scripts: { start: "node dist/web.js" } })
+      const project = yield* shop({ "package.json": manifest, "index.html": "", "src/web.ts": "" })
+      assert.match((yield* Effect.flip(Bundler.bundle(project))).message, /build the project first/)
     }).pipe(Effect.scoped))
 
   it.live("rejects a project that has not been built", () =>
