@@ -29,12 +29,13 @@ interface Written {
 const copyPackages = (names: ReadonlyArray<string>, directory: string): Record<string, string> =>
   Object.fromEntries(names.map((name) => {
     const target = Path.join(directory, "node_modules", name)
-    const { dependencies = {}, version } = JSON.parse(
+    const { dependencies, optionalDependencies, version } = JSON.parse(
       Fs.readFileSync(Path.join(installed, name, "package.json"), "utf8")
     )
     if (!Fs.existsSync(target)) {
       Fs.cpSync(Path.join(installed, name), target, { recursive: true })
-      copyPackages(Object.keys(dependencies).filter((name) => Fs.existsSync(Path.join(installed, name))), directory)
+      const needed = Object.keys({ ...dependencies, ...optionalDependencies })
+      copyPackages(needed.filter((name) => Fs.existsSync(Path.join(installed, name))), directory)
     }
     return [name, version]
   }))

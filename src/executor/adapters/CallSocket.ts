@@ -3,6 +3,7 @@
  *
  * Invariants: F1 (`answered` settles when the response completes or fails). */
 import { Duplex } from "node:stream"
+import { isMainThread } from "node:worker_threads"
 import type { Call } from "../Call.ts"
 import { RequestBody } from "../RequestBody.ts"
 import * as ResponseWriter from "../ResponseWriter.ts"
@@ -11,6 +12,7 @@ import { ResponseParser } from "./ResponseParser.ts"
 
 type Done = (error?: Error | null) => void
 
+const maxTimerMs = 2 ** 31 - 1
 const end = Buffer.from("0\r\n\r\n")
 
 /** Serializes the request line and headers, taking the host from the client's origin. */
@@ -45,6 +47,7 @@ export class CallSocket extends Duplex {
   #begun = false
   #hasCredit = true
   #resume: Done | undefined
+  #idleTimer: NodeJS.Timeout | undefined
 
   constructor(call: Call) {
     super()
@@ -124,6 +127,7 @@ export class CallSocket extends Duplex {
   }
 
   override _write(chunk: Buffer, _encoding: BufferEncoding, done: Done): void {
+    this.#idleTimer?.refresh()
     const problem = this.#parser.push(chunk)
     if (problem !== undefined) {
       const mistake = new StackTraces.UsageError(problem)
@@ -145,16 +149,30 @@ export class CallSocket extends Duplex {
 
   override _destroy(error: Error | null, done: Done): void {
     this.#close()
+    clearTimeout(this.#idleTimer)
     this.#resume?.()
     this.#call.body?.drop()
     this.#upgraded?.drop()
     done(error)
   }
 
-  /** Apps call the following socket methods, which have no effect here. */
-  setTimeout(): this {
-    return this
+  /** Emits `timeout` after `ms` without traffic. Zero disables the timeout. Workers ignore it, because earlier
+   * releases did and existing functions may depend on that. */
+  setTimeout(ms: number, listener?: () => void): this {
+    clearTimeout(this.#idleTimer)
+    this.#idleTimer = undefined
+    // The server sets a keep-alive timeout after each response, but this connection is never reused.
+    if (!(ms > 0) || !isMainThread || this.#parser.isDone || this.destroyed) return this
+    this.#idleTimer = setTimeout(() => this.emit("timeout"), Math.min(ms, maxTimerMs)).unref()
+    return listener === undefined ? this : this.once("timeout", listener)
   }
+
+  override push(chunk: Uint8Array | null): boolean {
+    this.#idleTimer?.refresh()
+    return super.push(chunk)
+  }
+
+  /** Apps call the following socket methods, which have no effect here. */
   setNoDelay(): this {
     return this
   }

@@ -70,6 +70,17 @@ const modules: ReadonlyArray<Program> = [
     expected: "Bonjour"
   },
   {
+    name: "package-from-config",
+    files: {
+      "index.js": `
+        const { parser } = require("./config.json")
+        module.exports = () => Response.json(require(parser)("3s"))`,
+      "config.json": `{ "parser": "ms" }`
+    },
+    packages: ["ms"],
+    expected: "3000"
+  },
+  {
     name: "create-require",
     files: {
       "index.mjs": `
@@ -114,6 +125,15 @@ const modules: ReadonlyArray<Program> = [
     expected: "2"
   },
   {
+    name: "sloppy-mode",
+    files: {
+      "index.js": `
+        total = 7
+        module.exports = () => Response.json([total, (function () { return this === globalThis })()])`
+    },
+    expected: "[7,true]"
+  },
+  {
     name: "class-names",
     files: {
       "index.mts": `
@@ -124,6 +144,18 @@ const modules: ReadonlyArray<Program> = [
       "b.mts": "export class Order {}; export const find = () => 2"
     },
     expected: `["Order","Order","find","find"]`
+  },
+  {
+    name: "decorators",
+    files: {
+      "index.mts": `
+        const loud = (method: () => string, _: unknown) => () => method().toUpperCase()
+        class Greeter { @loud greet() { return "hello" } }
+        export default () => new Response(new Greeter().greet())`
+    },
+    packages: ["esbuild"],
+    needsCompiler: true,
+    expected: "HELLO"
   }
 ]
 
@@ -258,6 +290,15 @@ const processes: ReadonlyArray<Program> = [
     },
     prepare: (directory) => Fs.chmodSync(Path.join(directory, "bin/greet.sh"), 0o755),
     expected: "HELLO ANN"
+  },
+  {
+    name: "time-zone",
+    files: {
+      "index.mjs": `
+        process.env.TZ = "Asia/Tokyo"
+        export default () => Response.json({ hours: new Date(0).getHours() })`
+    },
+    expected: `{"hours":9}`
   }
 ]
 

@@ -63,6 +63,44 @@ const startup: ReadonlyArray<Program> = [
     expected: "worker 1"
   },
   {
+    name: "tcp-server",
+    files: {
+      "server.js": `require("net").createServer((socket) => {
+        socket.on("error", () => {}).once("data", () => socket.end("HTTP/1.0 200 OK\\r\\n\\r\\nraw"))
+      }).listen(process.env.PORT, "127.0.0.1")`
+    },
+    requests: ["/", "/"],
+    expected: "raw"
+  },
+  {
+    name: "private-backend",
+    files: {
+      "server.js": `
+        const http = require("http")
+        const backend = http.createServer((req, res) => res.end("backend " + req.url)).listen(0, "127.0.0.1", () => {
+          const target = { host: "127.0.0.1", port: backend.address().port }
+          http.createServer((req, res) => http.get({ ...target, path: req.url }, (reply) => reply.pipe(res)))
+            .listen(process.env.PORT, "127.0.0.1")
+        })`
+    },
+    requests: ["/a"],
+    expected: "backend /a"
+  },
+  {
+    name: "uncaught-listener",
+    files: {
+      "server.js": `
+        let caught = 0, waiting
+        process.on("uncaughtException", () => waiting.end("caught " + ++caught))
+        require("http").createServer((req, res) => {
+          waiting = res
+          setImmediate(() => { throw new Error("late") })
+        }).listen(process.env.PORT, "127.0.0.1")`
+    },
+    requests: ["/", "/"],
+    expected: "caught 2"
+  },
+  {
     name: "sibling-directory",
     files: {
       "server/index.mjs": `
@@ -115,11 +153,17 @@ const http: ReadonlyArray<Program> = [
     files: serve("(req, res) => req.pipe(res)"),
     requests: [
       { path: "/", method: "POST", body: "" },
+      { path: "/", headers: { "content-length": "5" }, body: "query" },
       { path: "/", method: "PATCH", headers: { "transfer-encoding": "chunked" }, body: "chunked" },
       { path: "/", method: "POST", headers: { expect: "100-continue" }, body: "continued" },
       { path: "/", method: "PUT", body: `${"é".repeat(500_000)}end` }
     ],
     expected: "éend"
+  },
+  {
+    name: "socket-timeout",
+    files: serve(`(req, res) => res.setTimeout(50, () => res.writeHead(503).end("too slow"))`),
+    expected: "too slow"
   },
   {
     name: "gzip",
@@ -172,6 +216,17 @@ const frameworks: ReadonlyArray<Program> = [
     },
     packages: ["express"],
     expected: "<pre>Internal Server Error</pre>"
+  },
+  {
+    name: "fastify",
+    files: {
+      "server.js": `require("fastify")()
+        .get("/:id", async ({ params }) => params)
+        .listen({ port: Number(process.env.PORT) })`
+    },
+    packages: ["fastify"],
+    requests: ["/a/b", "/7"],
+    expected: `{"id":"7"}`
   },
   {
     name: "express-views",
