@@ -5,6 +5,7 @@ import * as Schema from "effect/Schema"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import * as DataDirectory from "../os/DataDirectory.ts"
+import * as JsonText from "../os/JsonText.ts"
 import * as SystemError from "../os/SystemError.ts"
 import * as TextFile from "../os/TextFile.ts"
 import * as Client from "./Client.ts"
@@ -36,6 +37,14 @@ const locate = Effect.map(Effect.service(Session), ({ env, home }) => {
 /** Service accounts often run with a home directory that is missing or belongs to another user. */
 const isAbsent = (file: string): Promise<boolean> => Fs.stat(file).then(() => false, () => true)
 
+const explainInvalid = (text: string | undefined): string => {
+  if (text === undefined) return "it is not a text file"
+  const mistake = JsonText.mistake(text)
+  return mistake === undefined
+    ? `expected "current", and "contexts" with a name, server and token each`
+    : `invalid JSON at line ${mistake.line}, column ${mistake.column}`
+}
+
 export const read: Effect.Effect<Contexts, CommandError, Session> = Effect.gen(function*() {
   const file = yield* locate
   if (file === undefined || (yield* Effect.promise(() => isAbsent(file)))) return none
@@ -50,7 +59,7 @@ export const read: Effect.Effect<Contexts, CommandError, Session> = Effect.gen(f
     Schema.decodeEffect(Schema.fromJsonString(Contexts))(text ?? ""),
     () =>
       new CommandError({
-        message: `${file} is not a valid list of saved logins`,
+        message: `cannot read the saved logins in ${file}: ${explainInvalid(text)}`,
         remedy: "Fix the JSON in that file, or delete the file and run `shoal login` again."
       })
   )

@@ -28,7 +28,7 @@ const retentionMs = 7 * 86_400_000
 const retireBatch = 4
 const concurrency = 8
 
-const changes = Metric.counter("shoal_token_changes_total", {
+export const changes = Metric.counter("shoal_token_changes_total", {
   description: "Access tokens that were created or revoked through this node",
   incremental: true
 })

@@ -181,7 +181,9 @@ const restoreSecrets = Effect.fnUntraced(function*(server: URL, inventory: Backu
   const session = yield* Session
   const rows = yield* BackupSecrets.restore(saved, { ...flags, server, send })
   const cells = rows.map(({ name, outcome }) => [name, outcome])
-  if (!flags.json) yield* session.print(`${Table.render(["SECRET", "RESULT"], cells, Inspect.style(session))}\n\n`)
+  if (!flags.json) {
+    yield* session.print(`${Table.render(["SECRET OR KEY", "RESULT"], cells, Inspect.style(session))}\n\n`)
+  }
   return rows
 })
 
