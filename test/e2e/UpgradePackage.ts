@@ -60,7 +60,7 @@ const change = (folder: string, changes: Changes): void => {
 export const install = async (folder: string, version: string, changes: Changes = []): Promise<string> => {
   built ??= build()
   const target = Path.join(folder, "package")
-  const kept = /^(|chunks|cli|dashboard|executor|gateway|hooks|vendor|package\.json)(\/|$)/
+  const kept = /^(|chunks|cli|dashboard|executor|gateway|hooks|node|vendor|package\.json)(\/|$)/
   const from = await built
   await Fs.promises.cp(from, target, {
     recursive: true,

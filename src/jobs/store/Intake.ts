@@ -14,7 +14,7 @@ import * as JobRecord from "./JobRecord.ts"
 import { JobStoreError, type NewJob, type Service } from "./JobStore.ts"
 import type { Repair } from "./Repair.ts"
 import type { Replicator } from "./Replicator.ts"
-import { copies, type Roster } from "./Roster.ts"
+import { copies, type Node, type Roster } from "./Roster.ts"
 import * as StoreRules from "./StoreRules.ts"
 
 type Record = JobRecord.JobRecord
@@ -29,6 +29,7 @@ export interface Options {
 }
 
 const maxInFlight = 10_000
+const foreignMarkMs = 2000
 const raceTimeout = "20 seconds"
 
 const unavailable = (message: string) => new JobStoreError({ reason: "Unavailable", message })
@@ -38,11 +39,28 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, repair, repli
   const fork = yield* FiberSet.makeRuntime()
   const { self } = roster
   const accepting = new Set<string>()
+  /** The marks of nodes that this node cannot ask, because they are just joining or leaving, and when they expire. */
+  const foreign = new Map<string, { readonly node: string; readonly until: number }>()
   let inFlight = 0
 
-  const serveFind: Handlers["JobFind"] = ({ ids, withElement }) =>
+  const foreignMark = (id: string): string | undefined => {
+    const mark = foreign.get(id)
+    return mark !== undefined && mark.until > clock.currentTimeMillisUnsafe() ? mark.node : undefined
+  }
+
+  /** Keeps a peer's mark here if necessary. Returns false if a third node has marked the ID. */
+  const markFor = (peer: Node, id: string): boolean => {
+    const node = foreignMark(id)
+    if (node !== undefined || roster.knows(peer)) return (node ?? peer.id) === peer.id
+    for (const oldest of foreign.size < maxInFlight ? [] : foreign.keys().take(1)) foreign.delete(oldest)
+    foreign.set(id, { node: peer.id, until: clock.currentTimeMillisUnsafe() + foreignMarkMs })
+    return true
+  }
+
+  const serveFind: Handlers["JobFind"] = ({ acceptor, ids, withElement }) =>
     Effect.forEach(ids, (id) => {
-      const isAccepting = accepting.has(id) // read first, because the mark is removed after the job is stored
+      // The marks are read before the disk, because a mark is removed after its job is stored.
+      const isAccepting = accepting.has(id) || (acceptor !== undefined && !markFor(acceptor, id))
       return Effect.map(disk.run("find", { id, withElement }), (record) => ({ accepting: isAccepting, record }))
     }, { concurrency: "unbounded" })
 
@@ -61,7 +79,7 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, repair, repli
   const lookups = Batcher.make({
     run: (ids: ReadonlyArray<string>) =>
       Effect.map(
-        askAll((_) => _.JobFind({ ids, withElement: false })),
+        askAll((_) => _.JobFind({ ids, withElement: false, acceptor: replicator.self })),
         (answers) => ids.map((_, i) => answers.flatMap((answer): Array<Found> => answer.slice(i, i + 1)))
       ),
     sizeOf: () => 4096,
@@ -136,10 +154,12 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, repair, repli
       Effect.sync(() => !accepting.has(job.id) && accepting.add(job.id).size > 0),
       Effect.fnUntraced(function*(isMarked) {
         if (!isMarked) return undefined
+        const isForeign = foreignMark(job.id) !== undefined
         const answers = roster.others().length === 0 ? [] : yield* lookups.submit(job.id)
         const record = newest(answers.map((answer) => answer.record))
         if (record !== undefined) return yield* acknowledge(record)
-        return answers.some((answer) => answer.accepting) ? undefined : yield* store(job, element)
+        const isContested = isForeign || answers.some((answer) => answer.accepting)
+        return isContested ? undefined : yield* store(job, element)
       }),
       (isMarked) => Effect.sync(() => isMarked && accepting.delete(job.id))
     )

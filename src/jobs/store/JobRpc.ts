@@ -17,25 +17,25 @@ const JobRecord = Schema.Struct({
   element: Schema.optional(Schema.String)
 })
 
+const Node = Schema.Struct({ id: Schema.String, bootId: Schema.Finite })
+
 const error = JobStoreError
 
 export class JobRpc extends RpcGroup.make(
-  /** Merges records, and responds once they are durable. Each side says whether it is leaving the cluster. */
+  /** Merges records, and responds once they are durable. Each side says whether it is leaving the cluster.
+   * `live` lists the records' other holders that the sender considers live. */
   Rpc.make("JobMerge", {
-    payload: {
-      from: Schema.Struct({ id: Schema.String, bootId: Schema.Finite }),
-      leaving: Schema.Boolean,
-      records: Schema.Array(JobRecord)
-    },
+    payload: { from: Node, live: Schema.Array(Node), leaving: Schema.Boolean, records: Schema.Array(JobRecord) },
     success: Schema.Struct({
       leaving: Schema.Boolean,
       results: Schema.Array(Schema.Union([Schema.Literals(["stored", "missing", "full"]), JobRecord]))
     }),
     error
   }),
-  /** Looks up jobs by ID. `accepting` means that the node is in the middle of accepting a job with that ID. */
+  /** Looks up jobs by ID. `accepting` means that the node is in the middle of accepting a job with that ID.
+   * `acceptor` is the caller, if it is doing so itself. */
   Rpc.make("JobFind", {
-    payload: { ids: Schema.Array(Schema.String), withElement: Schema.Boolean },
+    payload: { ids: Schema.Array(Schema.String), withElement: Schema.Boolean, acceptor: Schema.optional(Node) },
     success: Schema.Array(Schema.Struct({ accepting: Schema.Boolean, record: Schema.optional(JobRecord) })),
     error
   }),

@@ -108,8 +108,8 @@ export class Ledger {
     return "added"
   }
 
-  /** Stores each record that is newer than this node's version. */
-  merge({ now, records }: { readonly now: number; readonly records: ReadonlyArray<Record> }): Array<Merged> {
+  /** Stores each record that is newer than this node's version. `added` is `stored` for a job that was unknown. */
+  merge({ now, records }: { readonly now: number; readonly records: ReadonlyArray<Record> }): Array<Merged | "added"> {
     return records.map((record) => {
       const stored = this.#table.get(record.id)
       if (stored !== undefined) {
@@ -123,7 +123,7 @@ export class Ledger {
       }
       // A node records its own claims first, so this one belongs to an earlier process with the same name.
       this.#put(stored, this.#isRunningHere(record) ? JobRecord.recover(record, now) : record)
-      return "stored"
+      return stored === undefined ? "added" : "stored"
     })
   }
 

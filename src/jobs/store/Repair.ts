@@ -24,6 +24,7 @@ export interface Options {
 }
 
 const pageSize = 500
+const maxEstranged = 16
 const rejoinTimeout = "5 seconds"
 /** Long enough for the cluster to declare an unresponsive holder dead. */
 const secureTimeout = "15 seconds"
@@ -36,6 +37,9 @@ export const make = ({ damaged, disk, onWaiting, replicator, roster }: Options) 
   const { self } = roster
   /** The sessions under which each group was last synced. */
   const synced = new Map<string, string>()
+  /** The former holders of each group's jobs that were replaced while unreachable. After a partition, they have
+   * versions of their own. */
+  const estranged = new Map<string, ReadonlyArray<string>>()
   const lock = Semaphore.makeUnsafe(1)
   const groups = Effect.map(disk.run("totals", undefined), (totals) => new Set(totals.map(({ group }) => group)))
 
@@ -58,6 +62,11 @@ export const make = ({ damaged, disk, onWaiting, replicator, roster }: Options) 
         ids: records.map(({ id }) => id)
       })
       : records
+    if (plan._tag === "Move") {
+      const next = JobRecord.groupOf(plan)
+      const known = [group, next].flatMap((one) => estranged.get(one) ?? [])
+      estranged.set(next, [...new Set([...former.filter((id) => !roster.isLive(id)), ...known])].slice(0, maxEstranged))
+    }
     if (holders[0] === self) { for (const record of current) if (record.state === "waiting") onWaiting(record.queue) }
     const confirmed = yield* confirm(current, holders)
     for (const record of current) replicator.post(record, former.filter((id) => !holders.includes(id)))
@@ -84,11 +93,23 @@ export const make = ({ damaged, disk, onWaiting, replicator, roster }: Options) 
     return isComplete
   })
 
+  /** Compares versions with the former holders that have returned, so that each job has one owner again. */
+  const reconcile = Effect.fnUntraced(function*(group: string, nodes: ReadonlyArray<string>) {
+    const returned = nodes.filter((id) => roster.isLive(id))
+    estranged.set(group, nodes.filter((id) => !returned.includes(id)))
+    for (let after: string | undefined = ""; after !== undefined && returned.length > 0;) {
+      const records: ReadonlyArray<Record> = yield* disk.run("page", { group, after, limit: pageSize })
+      yield* confirm(records, returned.filter((id) => roster.troubleOf(id) === undefined))
+      after = records.at(-1)?.id
+    }
+  })
+
   /** Repairs every group once. Returns whether nothing is left to do. */
   const sweep = Effect.gen(function*() {
     let isComplete = !roster.expire(yield* Clock.currentTimeMillis)
     const all = yield* groups
-    for (const group of synced.keys()) if (!all.has(group)) synced.delete(group)
+    for (const map of [synced, estranged]) for (const group of map.keys()) if (!all.has(group)) map.delete(group)
+    for (const group of all) yield* reconcile(group, estranged.get(group) ?? [])
     for (const group of all) if (!(yield* repairGroup(group))) isComplete = false
     return isComplete
   }).pipe(lock.withPermits(1), Effect.orElseSucceed(() => false))
@@ -145,6 +166,7 @@ export const make = ({ damaged, disk, onWaiting, replicator, roster }: Options) 
     const count = Effect.map(disk.run("totals", undefined), (all) => all.reduce((sum, { count }) => sum + count, 0))
     let least = yield* count
     let progressAt = yield* Clock.currentTimeMillis
+    synced.clear() // Only a sync reveals that a copy is obsolete.
     while (least > 0) {
       yield* Effect.forEach(roster.others(), replicator.greet, { concurrency: 16, discard: true })
       yield* sweep

@@ -13,7 +13,7 @@ import { type Handlers, type JobPeers, Unreachable } from "./JobPeers.ts"
 import * as JobRecord from "./JobRecord.ts"
 import type { JobStoreError } from "./JobStore.ts"
 import type { Merged } from "./Ledger.ts"
-import type { Roster } from "./Roster.ts"
+import type { Node, Roster } from "./Roster.ts"
 
 type Record = JobRecord.JobRecord
 
@@ -32,6 +32,7 @@ export interface Options {
 export type Delivery = "stored" | "superseded" | "failed"
 
 export interface Replicator {
+  readonly self: Node
   /** Calls a peer with a timeout, and records a failure in the roster. */
   readonly call: JobPeers["call"]
   /** Delivers a record to each of these nodes other than this one, adding the element if a holder lacks it. */
@@ -57,6 +58,7 @@ export const make = Effect.fnUntraced(function*({ disk, onDamage, onWaiting, pee
   const outboxes = new Map<string, Batcher.Batcher<Record, Merged | "leaving", Unreachable>>()
   /** Bounds the memory used for the elements that peers lack. */
   const elementReads = Semaphore.makeUnsafe(64)
+  const from = { id: self, bootId: peers.bootId }
   const nodeOf = (id: string) => ({ id, bootId: roster.bootOf(id) ?? 0 })
 
   const call: JobPeers["call"] = (id, use) =>
@@ -75,10 +77,9 @@ export const make = Effect.fnUntraced(function*({ disk, onDamage, onWaiting, pee
 
   const exchange = Effect.fnUntraced(function*(id: string, records: ReadonlyArray<Record>) {
     const node = nodeOf(id)
-    const { leaving, results } = yield* call(
-      id,
-      (_) => _.JobMerge({ from: { id: self, bootId: peers.bootId }, leaving: roster.leaving, records })
-    )
+    const live = [...new Set(records.flatMap(({ holders }) => holders))]
+      .filter((holder) => holder !== self && roster.isLive(holder)).map(nodeOf)
+    const { leaving, results } = yield* call(id, (_) => _.JobMerge({ from, live, leaving: roster.leaving, records }))
     const isFull = results.includes("full")
     if (isFull) roster.failed(node, "full", clock.currentTimeMillisUnsafe())
     if (roster.heard(node, leaving) || isFull) onDamage()
@@ -102,9 +103,16 @@ export const make = Effect.fnUntraced(function*({ disk, onDamage, onWaiting, pee
   }
 
   const merge = Effect.fnUntraced(function*(records: ReadonlyArray<Record>) {
-    const results = yield* disk.run("merge", { now: clock.currentTimeMillisUnsafe(), records })
+    const merged = yield* disk.run("merge", { now: clock.currentTimeMillisUnsafe(), records })
+    const results = merged.map((result) => result === "added" ? "stored" : result)
     const stored = records.filter((_, i) => results[i] === "stored")
     for (const record of stored) if (record.holders[0] === self && JobRecord.isPending(record)) onWaiting(record.queue)
+    for (const record of records.filter((_, i) => merged[i] === "added")) {
+      // A steward that lost its disk gets its jobs back from one holder, and the others may lack them too.
+      if (roster.stewardOf(record.holders) === self) {
+        post(JobRecord.withoutElement(record), record.holders)
+      }
+    }
     const groups = new Map(stored.map((record) => [JobRecord.groupOf(record), record.holders]))
     if ([...groups.values()].some((holders) => roster.plan(holders)._tag !== "Sync")) onDamage()
     return results
@@ -142,6 +150,7 @@ export const make = Effect.fnUntraced(function*({ disk, onDamage, onWaiting, pee
   }
 
   const replicator: Replicator = {
+    self: from,
     call,
     post,
     merge,
@@ -155,7 +164,8 @@ export const make = Effect.fnUntraced(function*({ disk, onDamage, onWaiting, pee
         }
       }),
     greet: (id) => Effect.isSuccess(exchange(id, [])),
-    serve: Effect.fnUntraced(function*({ from, leaving, records }) {
+    serve: Effect.fnUntraced(function*({ from, leaving, live, records }) {
+      if (roster.expect([from, ...live], clock.currentTimeMillisUnsafe())) onDamage()
       if (roster.heard(from, leaving)) onDamage()
       return { results: records.length === 0 ? [] : yield* merge(records), leaving: roster.leaving }
     })

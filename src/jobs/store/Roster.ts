@@ -30,11 +30,16 @@ export const copies = 3
 /** How long a failed request affects the choice of holders, unless a later request succeeds. */
 const troubleMs = { silent: 10_000, full: 5000, gone: 30_000 }
 
+/** How long gossip may take to announce a node that a peer already knows. */
+const announcementMs = 5000
+
 export class Roster {
   readonly self: string
   leaving = false
   #peers = new Map<string, Peer>()
   #sessions = 0
+  /** Nodes that peers have reported as live, and until when to believe that. */
+  readonly #expected = new Map<string, number>()
 
   constructor(self: string) {
     this.self = self
@@ -48,14 +53,29 @@ export class Roster {
       if (known?.bootId === bootId) return [id, known]
       return [id, { id, bootId, leaving: false, trouble: undefined, session: ++this.#sessions }]
     }))
+    for (const [id, peer] of this.#peers) if (before.get(id) !== peer) this.#expected.delete(id)
     return before.size !== nodes.length || nodes.some(({ id }) => before.get(id) !== this.#peers.get(id))
   }
 
-  /** Forgets old trouble. Returns whether any remains. */
+  /** Notes nodes that a peer considers live. Without this, a node that has only just joined would look as if it had
+   * failed, and would have its jobs taken over. Returns whether any of them are new. */
+  expect(nodes: ReadonlyArray<Node>, now: number): boolean {
+    const unknown = nodes.filter(({ bootId, id }) => id !== this.self && this.bootOf(id) !== bootId)
+    for (const { id } of unknown) this.#expected.set(id, now + announcementMs)
+    return unknown.length > 0
+  }
+
+  /** Forgets old trouble and reports. Returns whether any remain. */
   expire(now: number): boolean {
+    for (const [id, until] of this.#expected) if (until <= now) this.#expected.delete(id)
     const peers = [...this.#peers.values()]
     for (const peer of peers) if (peer.trouble !== undefined && peer.trouble.until <= now) peer.trouble = undefined
-    return peers.some(({ trouble }) => trouble !== undefined)
+    return this.#expected.size > 0 || peers.some(({ trouble }) => trouble !== undefined)
+  }
+
+  /** Whether this node expects to keep hearing from that process. */
+  knows({ bootId, id }: Node): boolean {
+    return this.bootOf(id) === bootId && this.isStaying(id)
   }
 
   bootOf(id: string): number | undefined {
@@ -99,7 +119,7 @@ export class Roster {
   }
 
   stewardOf(holders: ReadonlyArray<string>): string | undefined {
-    return holders.find((id) => this.isLive(id))
+    return holders.find((id) => this.isLive(id) || this.#expected.has(id))
   }
 
   /** Identifies the sessions of these nodes. Jobs that were synced under another value must be synced again. */

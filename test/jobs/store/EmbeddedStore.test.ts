@@ -1,0 +1,110 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Scenario from "./Scenario.ts"
+import { type Options, SimCluster } from "./SimCluster.ts"
+
+const job = (id: string, delay?: Duration.Duration) => ({ name: "work", id, element: id, isCustomId: true, delay })
+const hour = Duration.hours(1)
+
+const start = (size: number, options: Partial<Options> = {}): SimCluster => {
+  const cluster = new SimCluster({ seed: 1, ...options })
+  for (let i = 1; i <= size; i++) cluster.start(`n${i}`)
+  cluster.world.runFor(1000)
+  return cluster
+}
+
+describe("EmbeddedStore in a cluster", () => {
+  it.each([1, 2, 3, 5])("acknowledges a job once min(%i, 3) disks have it", (size) => {
+    const cluster = start(size)
+    const holders = cluster.run(
+      "n1",
+      (store) => Effect.map(store.enqueue(job("a", hour)), () => cluster.holdersOf("a"))
+    )
+    assert.lengthOf(holders, Math.min(size, 3))
+  })
+
+  it("finds, deduplicates, cancels and retries a job from a node that does not hold it", () => {
+    const cluster = start(5)
+    cluster.run("n1", (store) => store.enqueue(job("a", hour)))
+    const [other = ""] = [...cluster.nodes.keys()].filter((id) => !cluster.holdersOf("a").includes(id))
+    assert.isTrue(cluster.run(other, (store) => store.enqueue(job("a"))).duplicate)
+    assert.include(Option.getOrThrow(cluster.run(other, (store) => store.get("a"))), { node: "n1", element: "a" })
+    cluster.run(other, (store) => store.cancel("a"))
+    assert.deepStrictEqual(cluster.run(other, (store) => store.list({ limit: 9 })).map(({ state }) => state), [
+      "cancelled"
+    ])
+    cluster.run(other, (store) => store.retry("a"))
+    cluster.world.runFor(1000)
+    assert.strictEqual(cluster.runs.get("a"), 1)
+  })
+
+  it("does not rerun a job that was taken over while its owner was down", () => {
+    const cluster = start(3)
+    cluster.run("n1", (store) => store.enqueue(job("a", Duration.seconds(1))))
+    cluster.kill("n1")
+    cluster.world.runFor(10_000)
+    assert.strictEqual(cluster.runs.get("a"), 1)
+    cluster.start("n1")
+    cluster.world.runFor(10_000)
+    assert.strictEqual(cluster.runs.get("a"), 1)
+  })
+
+  it("gives a job one owner again after a partition", () => {
+    const cluster = start(6)
+    cluster.run("n1", (store) => store.enqueue(job("a", hour)))
+    const holders = cluster.holdersOf("a")
+    cluster.isolate(["n1", ...[...cluster.nodes.keys()].filter((id) => !holders.includes(id)).slice(0, 2)])
+    cluster.world.runFor(30_000)
+    assert.lengthOf(cluster.holdersOf("a"), 6)
+    cluster.isolate([])
+    cluster.world.runFor(2 * Duration.toMillis(hour))
+    assert.strictEqual(cluster.runs.get("a"), 1)
+  })
+
+  it("refuses jobs while the queue is full", () => {
+    const cluster = start(1, { maxPending: 1 })
+    cluster.run("n1", (store) => store.enqueue(job("a", hour)))
+    assert.strictEqual(cluster.run("n1", (store) => Effect.flip(store.enqueue(job("b")))).reason, "QueueFull")
+    cluster.run("n1", (store) => Effect.andThen(store.cancel("a"), store.enqueue(job("b"))))
+  })
+
+  it("does not acknowledge jobs while a holder's disk is full", () => {
+    let isFull = true
+    const cluster = start(3, { wrap: (table, id) => ({ ...table, hasRoom: () => id !== "n2" || !isFull }) })
+    const refusal = (node: string, id: string) =>
+      cluster.run(node, (store) => Effect.flip(store.enqueue(job(id, hour))))
+    assert.strictEqual(refusal("n2", "a").reason, "DiskFull")
+    assert.include(refusal("n1", "b").message, "could not be copied to n2")
+    assert.include(refusal("n1", "c").message, "the disk of node n2 is full")
+    isFull = false
+    cluster.world.runFor(30_000)
+    cluster.run("n1", (store) => store.enqueue(job("c")))
+    assert.lengthOf(cluster.holdersOf("b"), 3)
+  })
+
+  it("expires finished jobs on every holder", () => {
+    const cluster = start(3)
+    cluster.run("n1", (store) => store.enqueue(job("a")))
+    cluster.world.runFor(23.9 * Duration.toMillis(hour))
+    assert.lengthOf(cluster.holdersOf("a"), 3)
+    cluster.world.runFor(0.2 * Duration.toMillis(hour))
+    assert.isEmpty(cluster.holdersOf("a"))
+  })
+
+  it.each([3, 40, 61])("keeps its guarantees in random scenario %i", (seed) => {
+    for (const faults of [false, true]) {
+      assert.deepStrictEqual(
+        Scenario.run({ seed, faults }),
+        [],
+        `replay: node test/jobs/store/ScenarioMain.ts ${seed} 1`
+      )
+    }
+  })
+
+  it("is reported as broken if its disks forget a job", () => {
+    const wrap: Options["wrap"] = (table) => ({ ...table, put: (record) => record.id === "job-1" || table.put(record) })
+    assert.include(Scenario.run({ seed: 1, faults: false, wrap }).join(), "job-1 ")
+  })
+})
