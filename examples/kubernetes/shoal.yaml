@@ -26,6 +26,25 @@ spec:
       port: 80
       targetPort: http
 ---
+# Serves only domains. The Service above also reaches the admin API, so keep that one inside the cluster.
+apiVersion: v1
+kind: Service
+metadata:
+  name: shoal-public
+spec:
+  type: LoadBalancer
+  # Preserves the clients' addresses.
+  externalTrafficPolicy: Local
+  selector:
+    app: shoal
+  ports:
+    - name: http
+      port: 80
+      targetPort: public
+    - name: https
+      port: 443
+      targetPort: public-tls
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -94,6 +113,15 @@ spec:
               value: $(POD_IP):7947
             - name: SHOAL_DATA
               value: $(POD_IP):7948
+            - name: SHOAL_PUBLIC
+              value: $(POD_IP):8000
+            - name: SHOAL_PUBLIC_TLS
+              value: $(POD_IP):8443
+            # Uncomment to obtain certificates, and to deploy from outside the cluster.
+            # - name: SHOAL_ACME_EMAIL
+            #   value: ops@example.org
+            # - name: SHOAL_ADMIN_DOMAIN
+            #   value: admin.example.org
             - name: SHOAL_JOIN
               value: shoal-nodes:7946
             # Must exceed the time Kubernetes takes to stop routing to a terminating pod.
@@ -102,6 +130,10 @@ spec:
           ports:
             - name: http
               containerPort: 8080
+            - name: public
+              containerPort: 8000
+            - name: public-tls
+              containerPort: 8443
           readinessProbe:
             httpGet:
               path: /readyz

@@ -128,8 +128,8 @@ export interface Service {
 /** Reports readiness, then pings the watchdog while the service is healthy. */
 export const report = ({ say, watchdogMs }: Manager, service: Service): Effect.Effect<void> =>
   Effect.gen(function*() {
-    say("READY=1")
     say(`STATUS=${service.status}`)
+    say("READY=1")
     if (watchdogMs === undefined) return
     const check = Effect.timeoutOrElse(service.isAlive, {
       duration: watchdogMs / 4,

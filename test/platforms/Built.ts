@@ -9,6 +9,11 @@ export const dist = Path.join(root, "dist")
 
 let building: Promise<unknown> | undefined
 
+/** Skips the build in a child process whose parent has already run it. */
+export const reuse = (): void => {
+  building = Promise.resolve()
+}
+
 export const build = async (): Promise<void> => {
   building ??= promisify(execFile)(process.execPath, [Path.join(root, "test/tools/build.ts")], { cwd: root })
   await building

@@ -56,7 +56,7 @@ const pod = async (): Promise<Pod & { readonly env: ReadonlyArray<Variable> }> =
 describe("examples/kubernetes", () => {
   it("passes schema validation and allows enough time for shutdown", async () => {
     const said = await python("-m", "kubernetes_validate", "--strict", file)
-    assert.strictEqual(said.match(/ passed /g)?.length, 4, said)
+    assert.strictEqual(said.match(/ passed /g)?.length, 5, said)
     const { env, terminationGracePeriodSeconds } = await pod()
     const linger = Number.parseInt(env.find(({ name }) => name === "SHOAL_LINGER")?.value ?? "", 10)
     const needed = (maxHandoverMs + Drain.announceMs + Manifest.defaults.timeoutMs + Drain.responsesMs) / 1000 + linger

@@ -1,6 +1,8 @@
 /** Real reverse proxies in front of a real node reach its functions, but not its admin API. */
 import { assert, describe, it } from "@effect/vitest"
+import { once } from "node:events"
 import * as Fs from "node:fs"
+import * as Http from "node:http"
 import * as Net from "node:net"
 import * as Path from "node:path"
 import process from "node:process"
@@ -29,8 +31,9 @@ const startNode = async (user: string, ...flags: ReadonlyArray<string>) => {
   const home = Proxies.homeOf(user, directory)
   const args = ["up", "--name=a", "--bind=127.0.0.1:0", "--http=127.0.0.1:0", "--json", ...flags]
   const running = Proxies.startAs(user, ["env", "-C", home, ...shoal, ...args], { HOME: home, TMPDIR: home })
-  const upstream: string = JSON.parse((await running.until(/\{"event":"ready".*\}/))[0]).http
-  return { upstream, directory, url: `http://${upstream}`, [Symbol.asyncDispose]: () => Proxies.stop(running) }
+  const ready = JSON.parse((await running.until(/\{"event":"ready".*\}/))[0])
+  const upstream: string = ready.public ?? ready.http
+  return { upstream, directory, url: `http://${ready.http}`, [Symbol.asyncDispose]: () => Proxies.stop(running) }
 }
 
 const deployment = (service: string): string =>
@@ -108,6 +111,34 @@ describe.each([["root", "root"], ["an unprivileged user", unprivileged]])("A nod
     for (const path of ["/system/status", "/function/../system/status", "/metrics", "/ui"]) {
       assert.strictEqual((await curl("root", "--path-as-is", "-H", header, example.url + path)).status, 404, path)
     }
+  })
+})
+
+describe("A public listener behind the example for domains", () => {
+  const source = `import { createServer } from "node:http"
+export default createServer(({ headers }, response) => response.end(JSON.stringify(headers)))
+  .on("upgrade", (_, socket) => socket.end("HTTP/1.1 101 OK\\r\\nConnection: Upgrade\\r\\nUpgrade: websocket\\r\\n\\r\\n"))`
+
+  it("serves domains and WebSockets with the client's real address, and nothing else", async () => {
+    await using node = await startNode(unprivileged, "--public=127.0.0.1:0", "--trust-proxy=loopback")
+    const header = `Authorization: Bearer ${(await run("root", "key", "token", "--server", node.url)).stdout.trim()}`
+    const body = JSON.stringify({ service: "shop", bundle: btoa(source), domains: ["shop.test"] })
+    assert.strictEqual((await curl("root", "-H", header, "--json", body, `${node.url}/system/functions`)).status, 200)
+    await using proxy = await Proxies.start("domains example", node)
+    const forged = ["For: 203.0.113.7", "Host: evil.test", "Prefix: /evil"].flatMap((
+      text
+    ) => ["-H", `X-Forwarded-${text}`])
+    const seen = await curl("root", "--interface", "127.0.0.9", "-H", "Host: shop.test", ...forged, proxy.url)
+    assert.include(JSON.parse(seen.body), { "x-forwarded-for": "127.0.0.9", "x-forwarded-host": "shop.test" })
+    assert.notMatch(seen.body, /evil|203/)
+    for (const path of ["/system/status", "/function/shop", "/metrics", "/ui"]) {
+      assert.strictEqual((await curl("root", "-H", header, proxy.url + path)).status, 404, path)
+    }
+    const headers = { host: "shop.test", connection: "Upgrade", upgrade: "websocket" }
+    const request = Http.get(proxy.url, { headers })
+    const [response] = await Promise.race([once(request, "upgrade"), once(request, "response")])
+    response.socket.destroy()
+    assert.strictEqual(response.statusCode, 101)
   })
 })
 

@@ -57,6 +57,13 @@ const caddy = ({ directory, listen, upstream }: Route, options: string): Spawned
   })
 }
 
+const example = (name: string) => ({ directory, listen, upstream }: Route): Spawned.Running =>
+  nginx(
+    directory,
+    Fs.readFileSync(new URL(`../../examples/proxy/${name}`, import.meta.url), "utf8")
+      .replace(/http:\/\/127\.0\.0\.1:\d+/, `http://${upstream}`).replace("listen 80;", `listen ${listen};`)
+  )
+
 const proxies = {
   nginx: ({ directory, listen, upstream }: Route) =>
     nginx(directory, `server { listen ${listen}; location / { proxy_pass http://${upstream}; } }`),
@@ -67,12 +74,8 @@ const proxies = {
   },
   caddy: (route: Route) => caddy(route, ""),
   "caddy without forwarding headers": (route: Route) => caddy(route, "{\nheader_up -X-Forwarded-*\nheader_up -Via\n}"),
-  example: ({ directory, listen, upstream }: Route) =>
-    nginx(
-      directory,
-      Fs.readFileSync(new URL("../../examples/proxy/nginx.conf", import.meta.url), "utf8")
-        .replace("127.0.0.1:8080", upstream).replace("listen 80;", `listen ${listen};`)
-    )
+  example: example("nginx.conf"),
+  "domains example": example("nginx-domains.conf")
 }
 
 export interface Proxy extends AsyncDisposable {

@@ -44,7 +44,7 @@ describe("examples/systemd", () => {
     await using systemd = await Systemd.start(folder, {
       "etc/systemd/system/shoal.service": example("shoal.service"),
       "etc/systemd/system/shoal.service.d/times.conf": times,
-      "etc/systemd/system/shoal.socket": example("shoal.socket").replace("=8080", `=127.0.0.1:${port}`),
+      "etc/systemd/system/shoal.socket": example("shoal.socket").replace(":8080", `:${port}`),
       "etc/shoal/node.json": JSON.stringify(config),
       "etc/shoal/cluster.key": Fs.readFileSync(Path.join(folder, "cluster.key"), "utf8")
     })

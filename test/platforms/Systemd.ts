@@ -14,8 +14,12 @@ export interface Systemd extends AsyncDisposable {
 const remedy =
   "run the tests as root, with `unshare` and `systemctl`, on a machine that allows namespaces and has cgroup2 mounted"
 
-/** `files` maps paths to contents. */
-export const start = async (folder: string, files: Readonly<Record<string, string>>): Promise<Systemd> => {
+/** `files` maps paths to contents. `network` is the file of a network namespace to boot in. */
+export const start = async (
+  folder: string,
+  files: Readonly<Record<string, string>>,
+  network = "/proc/self/ns/net"
+): Promise<Systemd> => {
   await Built.build()
   const node = Path.relative(Built.root, process.execPath)
   const command = `#!/bin/sh\nexec /opt/shoal/${node} /opt/shoal/dist/cli/shoal.js "$@"\n`
@@ -31,7 +35,13 @@ export const start = async (folder: string, files: Readonly<Record<string, strin
     Fs.mkdirSync(Path.dirname(file), { recursive: true })
     Fs.writeFileSync(file, text, { mode: path.startsWith("usr/") ? 0o755 : 0o644 })
   }
-  const boot = spawn("sh", [Path.join(import.meta.dirname, "boot.sh"), folder, Built.root], {
+  const boot = spawn("nsenter", [
+    `--net=${network}`,
+    "sh",
+    Path.join(import.meta.dirname, "boot.sh"),
+    folder,
+    Built.root
+  ], {
     stdio: ["ignore", "ignore", "pipe"]
   })
   let said = ""
@@ -42,7 +52,7 @@ export const start = async (folder: string, files: Readonly<Record<string, strin
   const run = (name: string, ...args: ReadonlyArray<string>): Promise<string> =>
     new Promise((resolve, reject) => {
       const pid = Fs.readFileSync(`/proc/${boot.pid}/task/${boot.pid}/children`, "utf8").trim()
-      const inside = ["-t", pid, "-m", "-p", "-u", "-i", "-C", "--root", "--wd=/", name, ...args]
+      const inside = ["-t", pid, "-m", "-n", "-p", "-u", "-i", "-C", "--root", "--wd=/", name, ...args]
       execFile("nsenter", inside, (error, stdout, stderr) => {
         if (error === null) resolve(stdout + stderr)
         else reject(new Error(`${name} ${args.join(" ")}: ${stdout}${stderr}`))

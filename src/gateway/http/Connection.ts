@@ -18,6 +18,8 @@ const lingerBytes = 64 * 1024 * 1024
 const lingerMs = 30_000
 const pauseMs = 5000
 const pollMs = 1000
+/** How long a public client may leave a finished response unread. */
+export const unreadMs = 60_000
 
 /** Delays between probes of a half-closed client. */
 const probeDelaysMs = [100, 150, 750, 4000, 15_000, 60_000] as const
@@ -98,12 +100,16 @@ export class Connection implements ClientConnection {
     return known[key]
   }
 
-  /** Returns when the connection was first seen idle, or Infinity while it is in use. */
+  /** Returns when the connection was first seen idle, or Infinity while it is in use. A public client cannot keep its
+   * connection in use by never reading the response. */
   idleSince(now: number): number {
     const { last } = this
+    if (this.ingress !== undefined && last?.writableEnded === true && !last.writableFinished) {
+      return this.#idleSince = Math.min(this.#idleSince, now + unreadMs)
+    }
     if (this.#lingering || (last !== undefined && !(last.writableFinished && last.req.complete))) {
       this.#idleSince = Infinity
-    } else if (this.#idleSince === Infinity) this.#idleSince = now
+    } else this.#idleSince = Math.min(this.#idleSince, now)
     return this.#idleSince
   }
 

@@ -6,10 +6,8 @@ import type * as Http2 from "node:http2"
 import type * as Net from "node:net"
 import type { Writable } from "node:stream"
 import type { Call } from "../dispatch/Call.ts"
+import { unreadMs } from "../http/Connection.ts"
 import * as Exchange from "../http/Exchange.ts"
-
-/** How long a client may go without reading any of a finished response. */
-const stallMs = 60_000
 
 export class Http2Request implements Exchange.Request {
   readonly method: string
@@ -123,7 +121,7 @@ export class Http2Response implements Exchange.ResponseSink {
     const stream = this.#stream
     // Node.js has already ended a response that cannot have a body.
     if (this.destroyed || stream.writableEnded) return
-    stream.setTimeout(stallMs, () => this.destroy())
+    stream.setTimeout(unreadMs, () => this.destroy())
     stream.end(body, "latin1")
   }
 

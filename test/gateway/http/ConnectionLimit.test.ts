@@ -1,5 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Net from "node:net"
+import { unreadMs } from "../../../src/gateway/http/Connection.ts"
 import * as ConnectionLimit from "../../../src/gateway/http/ConnectionLimit.ts"
 import type * as Exchange from "../../../src/gateway/http/Exchange.ts"
 import * as HttpServer from "../../../src/gateway/http/HttpServer.ts"
@@ -105,6 +106,20 @@ describe("ConnectionLimit", () => {
     await Nodes.until(() => early.socket.destroyed)
     assert.deepStrictEqual([busy, late].map(({ socket }) => socket.destroyed), [false, false])
     assert.strictEqual(node.connectionLimit.clients, 2)
+  })
+
+  it("closes a public connection whose client never reads its response", async () => {
+    await using node = await start()
+    for (const client of await node.crowd(2, "/hold")) client.socket.pause()
+    await Nodes.until(() => node.held.length === 2)
+    Object.assign(node.held[0]?.connection ?? {}, { ingress: {} })
+    const body = Buffer.alloc(32 * 1024 * 1024)
+    for (const exchange of node.held) exchange.answer(200, "text/plain", body)
+    await node.pass(1000)
+    await node.pass(HttpServer.keepAliveMs)
+    assert.strictEqual(node.connectionLimit.clients, 2)
+    await node.pass(unreadMs)
+    assert.strictEqual(node.connectionLimit.clients, 1)
   })
 
   it("evicts the longest-idle connection, even one that was never used", async () => {

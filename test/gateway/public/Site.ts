@@ -9,9 +9,9 @@ import type * as Link from "../../../src/functions/protocol/Link.ts"
 import * as Gateway from "../../../src/gateway/Gateway.ts"
 import * as AesGcm from "../../../src/os/AesGcm.ts"
 import { KeyChain } from "../../../src/secrets/KeyChain.ts"
+import * as TestCertificates from "../../certificates/TestCertificates.ts"
 import * as Fakes from "../Fakes.ts"
 import * as Nodes from "../Nodes.ts"
-import * as SelfSigned from "./SelfSigned.ts"
 
 export type Protocol = "http" | "https" | "h2"
 
@@ -19,7 +19,7 @@ export const adminToken = "t".repeat(32)
 
 /** `plain.test` has a domain but no certificate, and `spare.test` has a certificate but no domain. */
 const certified = ["shop.test", "files.test", "admin.test", "spare.test"]
-const { cert, key } = SelfSigned.make(certified)
+const { chain: cert, key } = TestCertificates.create(certified)
 const [keyId, sealingKey] = ["0".repeat(16), new Uint8Array(32)]
 const chain = new KeyChain(AesGcm)
 chain.addKey(keyId, sealingKey)
@@ -48,8 +48,6 @@ export interface Opened {
   readonly headers: Http.IncomingHttpHeaders
   readonly body: Readable
 }
-
-export type Site = Awaited<ReturnType<typeof start>>
 
 export const start = async (
   handler: Fakes.Handler,

@@ -42,7 +42,7 @@ describe("a cluster under systemd that finds a newer release", () => {
       return Systemd.start(own, {
         "etc/systemd/system/shoal.service": example("shoal.service"),
         "etc/systemd/system/shoal.service.d/quick.conf": `[Service]\nEnvironment=${Trial.quick.replace("%", "%%")}\n`,
-        "etc/systemd/system/shoal.socket": example("shoal.socket").replace("=8080", `=127.0.0.1:${http}`),
+        "etc/systemd/system/shoal.socket": example("shoal.socket").replace(":8080", `:${http}`),
         "etc/shoal/node.json": JSON.stringify(config),
         "etc/shoal/cluster.key": key
       })

@@ -1,0 +1,101 @@
+/** Generates the systemd units that run a node. `examples/systemd` contains the same units. PURE. */
+import * as Endpoint from "../config/Endpoint.ts"
+import type { NodeConfig } from "../config/NodeConfig.ts"
+
+export const service = "shoal.service"
+export const configFile = "/etc/shoal/node.json"
+export const keyFile = "/etc/shoal/cluster.key"
+
+/** A socket unit can give its sockets only one name, so each listener has its own unit. */
+export const sockets = [
+  { unit: "shoal.socket", setting: "http", name: "http" },
+  { unit: "shoal-public.socket", setting: "public", name: "public" },
+  { unit: "shoal-public-tls.socket", setting: "publicTls", name: "public-tls" }
+] as const
+
+type Listeners = Pick<NodeConfig, typeof sockets[number]["setting"]>
+
+/** Quotes a word of `ExecStart`, where `%` and `$` would otherwise be expanded. */
+const quote = (word: string): string => /^[\w./@+-]+$/.test(word) ? word : JSON.stringify(word).replace(/[%$]/g, "$&$&")
+
+const serviceUnit = (command: ReadonlyArray<string>): string =>
+  `# Runs one node. \`systemctl restart\` waits until it is ready, so you can restart machines one after another.
+[Unit]
+Description=Shoal node
+Requires=shoal.socket
+Wants=network-online.target
+After=network-online.target
+# Keep retrying while the network or a disk is unavailable.
+StartLimitIntervalSec=0
+
+[Service]
+Type=notify
+# Notifications are sent by a child process.
+NotifyAccess=all
+ExecStart=${
+    command.map(quote).join(" ")
+  } up --admin-auth required --config ${configFile} --key-file \${CREDENTIALS_DIRECTORY}/cluster.key --data-dir \${STATE_DIRECTORY}
+# The key file only needs to be readable by root.
+LoadCredential=cluster.key:${keyFile}
+StateDirectory=shoal
+DynamicUser=yes
+Restart=on-failure
+RestartSec=1
+# Do not restart after a configuration error.
+RestartPreventExitStatus=2
+WatchdogSec=30
+# A new node copies its share of the code before it is ready.
+TimeoutStartSec=30min
+# The node extends this timeout for as long as it is draining calls.
+TimeoutStopSec=20
+# Lets processes spawned by functions finish too.
+KillMode=mixed
+LimitNOFILE=65536
+
+# Functions can still use the network, a private /tmp, child processes and threads.
+CapabilityBoundingSet=
+LockPersonality=yes
+PrivateDevices=yes
+ProtectClock=yes
+ProtectControlGroups=yes
+ProtectHome=yes
+ProtectHostname=yes
+ProtectKernelLogs=yes
+ProtectKernelModules=yes
+ProtectKernelTunables=yes
+ProtectProc=invisible
+RestrictAddressFamilies=AF_INET AF_INET6 AF_NETLINK AF_UNIX
+RestrictNamespaces=yes
+RestrictRealtime=yes
+SystemCallArchitectures=native
+SystemCallFilter=@system-service
+SystemCallErrorNumber=EPERM
+UMask=0077
+
+[Install]
+WantedBy=multi-user.target
+`
+
+const socketUnit = (name: string, address: Endpoint.Endpoint): string =>
+  `# systemd holds the --${name} port open, so that requests queue while the node restarts.
+[Socket]
+ListenStream=${address.host === "" ? address.port : Endpoint.format(address)}
+FileDescriptorName=${name}
+Service=${service}
+Backlog=1024
+FreeBind=yes
+
+[Install]
+WantedBy=sockets.target
+RequiredBy=${service}
+`
+
+/** Returns the contents of the units, by name. `command` runs the CLI. */
+export const render = (command: ReadonlyArray<string>, listeners: Listeners): ReadonlyMap<string, string> =>
+  new Map([
+    [service, serviceUnit(command)],
+    ...sockets.flatMap(({ name, setting, unit }) => {
+      const address = listeners[setting]
+      return address === undefined ? [] : [[unit, socketUnit(name, address)] as const]
+    })
+  ])

@@ -1,0 +1,154 @@
+/** `shoal service install` and `uninstall`: runs a node under systemd. Nothing is written until the settings have been
+ * validated. */
+import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
+import * as Result from "effect/Result"
+import { execFile } from "node:child_process"
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import process from "node:process"
+import * as Endpoint from "../../config/Endpoint.ts"
+import type * as NodeSettings from "../../config/NodeSettings.ts"
+import * as ClusterKey from "../../membership/ClusterKey.ts"
+import * as DataDirectory from "../../os/DataDirectory.ts"
+import * as Interfaces from "../../os/Interfaces.ts"
+import * as SystemError from "../../os/SystemError.ts"
+import * as TextFile from "../../os/TextFile.ts"
+import { CommandError, UsageError } from "../Failure.ts"
+import * as KeyOption from "../KeyOption.ts"
+import * as SecretInput from "../SecretInput.ts"
+import * as ServicePlan from "../ServicePlan.ts"
+import { Session } from "../Session.ts"
+import { configFile, keyFile, service, sockets } from "../SystemdUnits.ts"
+import { configuration, type UpFlags } from "./Up.ts"
+
+const dataDir = "/var/lib/shoal"
+const allUnits = [service, ...sockets.map(({ unit }) => unit)]
+
+const pathOf = (unit: string): string => `/etc/systemd/system/${unit}`
+
+const installedUnits = (): ReadonlyArray<string> => allUnits.filter((unit) => Fs.existsSync(pathOf(unit)))
+
+const requireSystemd = Effect.suspend(() => {
+  if (!Fs.existsSync("/run/systemd/system")) {
+    const remedy = "Run `shoal up` under your own supervisor instead."
+    return Effect.fail(new CommandError({ reason: "no-systemd", message: "this machine does not run systemd", remedy }))
+  }
+  return process.geteuid?.() === 0 ? Effect.void : Effect.fail(
+    new CommandError({ reason: "not-root", message: "only root can manage services", remedy: "Run it with sudo." })
+  )
+})
+
+const run = (command: string, args: ReadonlyArray<string>): Effect.Effect<string, CommandError> =>
+  Effect.callback((resume) => {
+    execFile(command, args, (error, stdout, stderr) => {
+      const message = `${command} ${args.join(" ")} failed: ${stderr.trim() || error?.message}`
+      resume(error === null ? Effect.succeed(stdout) : Effect.fail(new CommandError({ message })))
+    })
+  })
+
+const systemctl = (...args: ReadonlyArray<string>) => run("systemctl", ["--quiet", ...args])
+
+const change = (path: string, action: () => Promise<void>): Effect.Effect<void, CommandError> =>
+  Effect.tryPromise({
+    try: action,
+    catch: (cause) => new CommandError({ message: `cannot update ${path}: ${SystemError.explainFile(cause, path)}` })
+  })
+
+/** The service's dynamic user must be able to read the configuration, whatever the caller's umask is. */
+const write = (path: string, text: string, mode = 0o644): Effect.Effect<void, CommandError> =>
+  change(path, () =>
+    Fs.promises.mkdir(Path.dirname(path), { recursive: true })
+      .then((created) => created === undefined ? undefined : Fs.promises.chmod(created, 0o755))
+      .then(() => DataDirectory.put(path, text))
+      .then(() => Fs.promises.chmod(path, mode)))
+
+const remove = (units: ReadonlyArray<string>): Effect.Effect<void, CommandError> =>
+  units.length === 0 ? Effect.void : Effect.andThen(
+    systemctl("disable", ...units),
+    Effect.forEach(units.map(pathOf), (path) => change(path, () => Fs.promises.rm(path)), { discard: true })
+  )
+
+/** Returns the keys to install, or none if the machine keeps its current ones. */
+const readKeys = Effect.fnUntraced(function*(flags: KeyOption.Flags, file: NodeSettings.File | undefined) {
+  const given = yield* KeyOption.read(flags, (yield* Session).env, file?.values)
+  if (given.length > 0 || Fs.existsSync(keyFile)) return given
+  const invalid = (problem: string) =>
+    new UsageError({
+      message: `the cluster key is missing or invalid: ${problem}; create one key for the whole cluster with ` +
+        "`shoal key generate`, and pass it on stdin or with --key-file"
+    })
+  const text = yield* Effect.mapError(SecretInput.read("Cluster key"), ({ message }) => invalid(message))
+  const lines = text.split("\n").filter((line) => line.trim() !== "")
+  return yield* Effect.mapError(Effect.fromResult(Result.all(lines.map(ClusterKey.parse))), invalid)
+})
+
+/** Adds the end of the journal, which holds the actual cause. */
+const explainFailure = Effect.fnUntraced(function*(cause: CommandError) {
+  const args = ["--quiet", "--output=cat", "--lines=10", "--since=-1min", ...allUnits.map((unit) => `--unit=${unit}`)]
+  const journal = (yield* Effect.orElseSucceed(run("journalctl", args), () => "")).trim()
+  return yield* new CommandError({
+    reason: "not-started",
+    message: `the service was installed but did not start:\n${journal || cause.message}`,
+    remedy: "Fix the cause and run this command again. If a port is in use, `sudo ss -ltnp` shows the program."
+  })
+})
+
+const describe = ({ config }: ServicePlan.Plan): string => {
+  const ports = [config.public, config.publicTls].flatMap((address) => address?.port ?? [])
+  const server = config.http.port === 8080 && config.http.host === "127.0.0.1"
+    ? ""
+    : ` --server http://${Endpoint.format(config.http)}`
+  return [
+    `${config.name} is running and will start at boot`,
+    ...ports.length === 0 ? [] : [`  public:   port ${ports.join(" and ")}`],
+    `  settings: ${configFile}`,
+    `  data:     ${dataDir}`,
+    "  logs:     journalctl -u shoal",
+    `  status:   sudo shoal status${server}`
+  ].join("\n")
+}
+
+export const install = Effect.fn("Service.install")(function*(flags: Omit<UpFlags, "dieWithParent">) {
+  const session = yield* Session
+  const { entry, env, home, hostname, version } = session
+  yield* requireSystemd
+  const path = flags.config ?? env["SHOAL_CONFIG"] ?? (Fs.existsSync(configFile) ? configFile : undefined)
+  const file = yield* configuration(path)
+  const input = { flags, env, file, home, hostname, version, addressOn: Interfaces.find, textOf: TextFile.readSync }
+  const plan = yield* Effect.mapError(
+    Effect.fromResult(ServicePlan.make(input, [process.execPath, entry])),
+    (message) => new UsageError({ message })
+  )
+  const keys = yield* readKeys(flags, file)
+  const installed = installedUnits()
+  // Sockets stay open, and queue requests during the restart, unless their addresses change.
+  if (installed.some((unit) => unit !== service && TextFile.readSync(pathOf(unit)) !== plan.units.get(unit))) {
+    yield* systemctl("stop", ...installed)
+  }
+  yield* remove(installed.filter((unit) => !plan.units.has(unit)))
+  yield* write(configFile, `${Formatter.formatJson(plan.values, { space: 2 })}\n`)
+  if (keys.length > 0) yield* write(keyFile, keys.map((key) => `${ClusterKey.format(key)}\n`).join(""), 0o600)
+  for (const [unit, text] of plan.units) yield* write(pathOf(unit), text)
+  yield* systemctl("enable", ...plan.units.keys())
+  if (!flags.json) yield* session.printError(`starting ${plan.config.name}; follow it with journalctl -fu shoal\n`)
+  yield* Effect.catch(systemctl("restart", service), explainFailure)
+  const summary = { name: plan.config.name, config: configFile, dataDir, units: [...plan.units.keys()] }
+  yield* session.print(`${flags.json ? Formatter.formatJson(summary) : describe(plan)}\n`)
+})
+
+export const uninstall = Effect.fn("Service.uninstall")(function*(flags: { readonly json: boolean }) {
+  const session = yield* Session
+  yield* requireSystemd
+  const units = installedUnits()
+  if (units.length > 0) {
+    if (!flags.json) yield* session.printError("leaving the cluster ...\n")
+    yield* systemctl("stop", ...units)
+    yield* remove(units)
+    yield* systemctl("daemon-reload")
+  }
+  const text = units.length === 0
+    ? "the service is not installed"
+    : `removed the service; its settings and key are still in /etc/shoal, and its data in ${dataDir}`
+  yield* session.print(`${flags.json ? Formatter.formatJson({ units }) : text}\n`)
+})

@@ -1,0 +1,31 @@
+/** Flags and help for `shoal service` and its subcommands. */
+import { Command } from "../Cli.ts"
+import { upFlags } from "./Nodes.ts"
+import { client, loadAndRun } from "./Shared.ts"
+
+const load = () => import("../commands/Service.ts")
+
+const { dataDir: _, dieWithParent: __, ...nodeFlags } = upFlags
+
+const install = Command.make(
+  "install",
+  { ...nodeFlags, json: client.json },
+  (flags) => loadAndRun(load, (_) => _.install(flags))
+).pipe(
+  Command.withDescription("Start a node now and at every boot, or change its settings; takes the flags of `shoal up`"),
+  Command.withExamples([{
+    command: "sudo shoal service install --bind 10.0.0.0/8:7946 --join 10.0.0.1:7946 < cluster.key",
+    description: "Add this machine to a cluster"
+  }])
+)
+
+const uninstall = Command.make(
+  "uninstall",
+  { json: client.json },
+  (flags) => loadAndRun(load, (_) => _.uninstall(flags))
+).pipe(Command.withDescription("Stop the node and remove its systemd units, keeping its settings and data"))
+
+export const service = Command.make("service").pipe(
+  Command.withDescription("Run a node as a systemd service"),
+  Command.withSubcommands([install, uninstall])
+)
