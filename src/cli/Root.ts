@@ -24,12 +24,14 @@ import { key } from "./definitions/Keys.ts"
 import { agent, dev, simulate, up } from "./definitions/Nodes.ts"
 import { schedules } from "./definitions/Schedules.ts"
 import { secret } from "./definitions/Secrets.ts"
+import { service } from "./definitions/Service.ts"
 import { context, login, logout, token } from "./definitions/Tokens.ts"
 
 const command = Command.make("shoal").pipe(
   Command.withDescription("Run functions on a cluster of your own machines, without a database or containers"),
   Command.withSubcommands([
     up,
+    service,
     agent,
     init,
     dev,

@@ -27,7 +27,7 @@ export interface NodeConfig {
   readonly public?: Address | undefined
   /** Like `public`, but for HTTPS. It needs a cluster key. Default: none. */
   readonly publicTls?: Address | undefined
-  /** The lowercase host name at which the public listeners serve the admin API and the dashboard. Default: none. */
+  /** The host name at which the public listeners serve the admin API and the dashboard. Default: none. */
   readonly adminDomain?: string | undefined
   /** The listen address for control connections from other nodes. Port 0 picks a free port. */
   readonly rpc: Address
@@ -136,6 +136,10 @@ export interface Settings extends Optional {
   readonly advertise?: Address | string | undefined
   /** The listen address for function calls and the admin API. Default: 127.0.0.1:8080. */
   readonly http?: Address | string | undefined
+  /** The listen address that serves domains to the internet over HTTP, such as ":80". Default: none. */
+  readonly public?: Address | string | undefined
+  /** Like `public`, but for HTTPS. Default: none. */
+  readonly publicTls?: Address | string | undefined
   /** The listen address for control connections from other nodes. Default: a free port on the `bind` host. */
   readonly rpc?: Address | string | undefined
   /** The listen address for calls forwarded by other nodes. Default: a free port on the `bind` host. */
@@ -151,7 +155,9 @@ export interface Settings extends Optional {
 /** The `NodeConfig` fields that `Settings` makes optional. By default, `join` is empty, `dataDir` is ~/.shoal/NAME,
  * `profile` is "lan", `label` is "shoal" and `release` is "0". */
 export type Optional = {
-  readonly [K in Exclude<keyof NodeConfig, "name" | "bind" | "advertise" | "http" | "rpc" | "data" | "tags" | "keys">]?:
+  readonly [
+    K in Exclude<keyof NodeConfig, "name" | "advertise" | "bind" | Exclude<keyof Addresses, "gossip"> | "tags" | "keys">
+  ]?:
     | NodeConfig[K]
     | undefined
 }

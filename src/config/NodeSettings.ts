@@ -320,13 +320,16 @@ export const parseFile = (path: string, text: string): Result.Result<File, strin
   return Result.succeed({ path, values })
 }
 
-interface RawValue {
+export interface RawValue {
   readonly text: string
   /** The flag, variable or file to mention in errors. */
   readonly from: string
 }
 
-const getAll = ({ env, file, flags }: Pick<Input, "flags" | "env" | "file">, key: Key): ReadonlyArray<RawValue> => {
+export const getAll = (
+  { env, file, flags }: Pick<Input, "flags" | "env" | "file">,
+  key: Key
+): ReadonlyArray<RawValue> => {
   const setting: Setting = settings[key]
   const given = list(flags[key])
   if (given.length > 0) return given.map((text) => ({ text: text.trim(), from: `--${setting.flag}` }))

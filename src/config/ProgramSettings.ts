@@ -8,6 +8,7 @@ import * as TagOptions from "../peers/TagOptions.ts"
 import type { Address } from "../swim/Member.ts"
 import * as Endpoint from "./Endpoint.ts"
 import type { Key, NodeConfig, Settings } from "./NodeConfig.ts"
+import * as PublicSettings from "./PublicSettings.ts"
 import * as QueueSetting from "./QueueSetting.ts"
 import { SettingsError } from "./SettingsError.ts"
 
@@ -16,7 +17,7 @@ const loopback = "127.0.0.1"
 /** Validates each setting on its own. Conflicts between settings are detected when the node starts. */
 export const resolve = (settings: Settings): Result.Result<NodeConfig, SettingsError> =>
   Result.gen(function*() {
-    const { advertise, data, keys = [], rpc, tags = {}, ...rest } = settings
+    const { adminDomain, advertise, data, keys = [], public: plain, publicTls, rpc, tags = {}, ...rest } = settings
     const bind = yield* address("bind", settings.bind ?? { host: loopback, port: 7946 })
     if (rest.queue !== undefined) {
       yield* Result.mapError(QueueSetting.parse(Redacted.value(rest.queue)), (why) => toSettingsError("queue", why))
@@ -27,6 +28,9 @@ export const resolve = (settings: Settings): Result.Result<NodeConfig, SettingsE
       bind,
       ...(advertise === undefined ? {} : { advertise: yield* address("advertise", advertise) }),
       http: yield* address("http", settings.http ?? { host: loopback, port: 8080 }),
+      ...(plain === undefined ? {} : { public: yield* publicAddress("public", plain) }),
+      ...(publicTls === undefined ? {} : { publicTls: yield* publicAddress("publicTls", publicTls) }),
+      ...(adminDomain === undefined ? {} : { adminDomain: yield* host("adminDomain", adminDomain) }),
       rpc: yield* address("rpc", rpc ?? peerDefault),
       data: yield* address("data", data ?? peerDefault),
       keys: yield* Result.mapError(secrets(keys), (problem) => toSettingsError("keys", problem)),
@@ -49,6 +53,12 @@ const address = (setting: keyof NodeConfig, given: Address | string): Result.Res
     onSuccess: (at) => at.host.toLowerCase() === "localhost" ? { ...at, host: loopback } : at
   })
 }
+
+const publicAddress = (setting: keyof NodeConfig, given: Address | string): Result.Result<Address, SettingsError> =>
+  address(setting, typeof given === "string" ? PublicSettings.parseBarePort(given) ?? given : given)
+
+const host = (setting: keyof NodeConfig, given: string): Result.Result<string, SettingsError> =>
+  Result.mapError(PublicSettings.parseAdminDomain(given), (problem) => toSettingsError(setting, problem))
 
 /** Parses cluster keys. Errors never include a key. */
 export const secrets = (keys: ReadonlyArray<Key>): Result.Result<ReadonlyArray<ClusterKey.Secret>, string> =>

@@ -84,9 +84,10 @@ export class Browser {
     })
   }
 
-  static async start(): Promise<Browser> {
+  /** `overrides` are flags that take precedence over the defaults. */
+  static async start(overrides: ReadonlyArray<string> = []): Promise<Browser> {
     const folder = Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-browser-"))
-    const child = spawn(program(), [...flags, `--user-data-dir=${folder}`, "about:blank"], {
+    const child = spawn(program(), [...flags, ...overrides, `--user-data-dir=${folder}`, "about:blank"], {
       stdio: ["ignore", "ignore", "pipe"],
       env: { ...process.env, HOME: folder, LANG: "en_GB.UTF-8", TZ: "UTC" }
     })

@@ -87,7 +87,7 @@ export class Pebble {
     const target = targets[this.#connections++ % targets.length]
     if (target === undefined) return void socket.destroy()
     const { hostname, port } = new URL(`http://${target}`)
-    const upstream = Net.connect(Number(port), hostname).on("error", () => socket.destroy())
+    const upstream = Net.connect(Number(port || 80), hostname).on("error", () => socket.destroy())
     socket.pipe(upstream)
     upstream.pipe(socket)
   }

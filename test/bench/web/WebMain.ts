@@ -3,6 +3,7 @@ import process from "node:process"
 import { parseArgs } from "node:util"
 import { machine } from "../Row.ts"
 import type { Benchmark } from "./Comparison.ts"
+import * as Https from "./Https.ts"
 import * as IdleSockets from "./IdleSockets.ts"
 import * as ManyDomains from "./ManyDomains.ts"
 import * as NextApp from "./NextApp.ts"
@@ -14,6 +15,7 @@ const registry = new Map<string, Benchmark>([
   ["cold-start", NextApp.coldStart],
   ["static", StaticFiles.run],
   ["sockets", IdleSockets.run],
+  ["https", Https.run],
   ["domains", ManyDomains.run]
 ])
 
