@@ -1,7 +1,6 @@
 /** The admin routes for listing, retrying and cancelling jobs. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
-import * as Function from "effect/Function"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Grant from "../functions/protocol/Grant.ts"
@@ -9,7 +8,7 @@ import * as JobMetrics from "../jobs/JobMetrics.ts"
 import * as Job from "../jobs/store/Job.ts"
 import type { JobStore, JobStoreError } from "../jobs/store/JobStore.ts"
 import { AdminError, badRequest, json, maxDetail, unavailable } from "./AdminError.ts"
-import { type Handlers, metrics, type RouteRequest } from "./AdminRouter.ts"
+import { type Handlers, type RouteRequest } from "./AdminRouter.ts"
 import * as JobSchemas from "./JobSchemas.ts"
 import * as JobView from "./JobView.ts"
 import * as Pagination from "./Pagination.ts"
@@ -90,7 +89,6 @@ export const queues = (store: Store): Effect.Effect<ReadonlyArray<JobSchemas.Que
   Effect.zipWith(store.counts("cluster"), Clock.currentTimeMillis, JobView.queues)
 
 export const make = (store: Store): Handlers => ({
-  metrics: Function.constant(Effect.andThen(JobMetrics.makeRefresh(store), metrics)),
   "jobs.queues": ({ grant }) =>
     Effect.flatMap(
       orUnavailable(queues(store)),
@@ -101,3 +99,9 @@ export const make = (store: Store): Handlers => ({
   "jobs.retry": (request) => change(store, "retry", request),
   "jobs.cancel": (request) => change(store, "cancel", request)
 })
+
+/** Updates the job gauges before each scrape. */
+export const withGauges = (store: Store, scrape: Handlers["metrics"]): Handlers["metrics"] => {
+  const refresh = JobMetrics.makeRefresh(store)
+  return scrape && ((request) => Effect.andThen(refresh, scrape(request)))
+}

@@ -54,6 +54,7 @@ const enqueue = async (node: Node, path: string, body = "", headers: Record<stri
 const reaches = (id: string, state: string): Promise<JobSchemas.Detail> =>
   waitUntil(`${id} is ${state}`, async () => {
     const job = await cluster.node("n3").json<JobSchemas.Detail>(`/system/jobs/${id}`)
+    if (job.state === "dead") expect(state, job.error ?? "").toBe("dead")
     return job.state === state && job
   })
 
@@ -106,7 +107,8 @@ it("keeps dead letters until they are retried, and hides their credentials", asy
   }])
   expect((await node.call("/metrics")).body).toMatch(/^shoal_jobs\{function="work",state="dead"\} 2$/m)
   status = 200
-  expect(await run(0, "jobs", "retry", "work", "--all")).toBe("requeued 2 dead jobs")
+  await run(0, "jobs", "cancel", crashed) // Retrying it would crash the instance that runs the other job.
+  expect(await run(0, "jobs", "retry", "work", "--all")).toBe("requeued 1 dead job")
   await reaches(id, "succeeded")
   expect(await run(1, "jobs", "cancel", id)).toContain(`its state is "succeeded"`)
 })
@@ -137,4 +139,16 @@ it("enforces an explicit concurrency limit across the cluster, and outlives the 
   await run(0, "jobs", "retry", orphan)
   expect(await reaches(orphan, "dead")).toMatchObject({ error: expect.stringContaining("no longer exists") })
   expect(await run(0, "jobs")).toMatch(/serial +0 +0 +3 +1 +1/)
+})
+
+it("frees the concurrency permit of a node that crashes", async () => {
+  await deploy("single", "--job-concurrency", "1")
+  const master = await cluster.settled(3)
+  const owner = cluster.node(master === "n1" ? "n2" : "n1")
+  held.length = 0
+  await enqueue(owner, "single/held")
+  await waitUntil("the job starts", async () => held.length === 1)
+  owner.kill("SIGKILL")
+  await waitUntil("another node runs the job", async () => held.length === 2)
+  for (const response of held) response.end()
 })
