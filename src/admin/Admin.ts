@@ -51,6 +51,7 @@ export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalo
   Layer.effect(AdminHandler)(Effect.gen(function*() {
     const { doctor, enqueue, jobs, keys, logs, upgrades } = options
     const { view } = yield* ClusterManager
+    const base = { ...AdminRouter.common, ...(options.certificates && CertificateRoutes.make(options.certificates)) }
     return yield* AdminRouter.make<Catalog | ClusterManager>({
       ...MemberRoutes.make({ ...options, view }),
       ...ClusterRoutes.make(options.reigns ?? (yield* ReignRecorder.make), upgrades !== undefined),
@@ -72,8 +73,7 @@ export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalo
       "schedules.run": enqueue && ((request) => Effect.flatMap(loadSchedules, (_) => _.run(enqueue, request))),
       "release.status": () => UpgradeRoutes.read(upgrades),
       "release.change": ({ body }) => UpgradeRoutes.runCommand(upgrades, body),
-      ...AdminRouter.common,
-      ...(options.jobs && JobRoutes.make(options.jobs)),
-      ...(options.certificates && CertificateRoutes.make(options.certificates))
+      ...base,
+      ...(jobs && { ...JobRoutes.make(jobs), metrics: JobRoutes.withGauges(jobs, base.metrics) })
     })
   }))

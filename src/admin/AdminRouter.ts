@@ -51,7 +51,7 @@ type Handler<R> = (request: RouteRequest) => Effect.Effect<Reply, Failure, R>
 /** Handlers keyed by `group.endpoint`. An endpoint without a handler is not served. */
 export type Handlers<R = never> = Partial<Record<Endpoint | "openApi" | "metrics", Handler<R> | undefined>>
 
-export const metrics: Effect.Effect<Reply> = Effect.map(PrometheusMetrics.format(), (text) => ({
+const metrics: Effect.Effect<Reply> = Effect.map(PrometheusMetrics.format(), (text) => ({
   status: 200,
   contentType: "text/plain; version=0.0.4; charset=utf-8",
   body: new TextEncoder().encode(text)

@@ -62,7 +62,17 @@ describe.each(["http", "https", "h2"] as const)("a public listener, over %s", (p
   it("serves nothing but domains, even with an admin token", async () => {
     await using site = await Site.start(describeRequest)
     const headers = { authorization: `Bearer ${Site.adminToken}` }
-    for (const path of ["/system/status", "/metrics", "/ui", "/readyz", "/function/hidden", "/function/shop@abc"]) {
+    for (
+      const path of [
+        "/system/status",
+        "/metrics",
+        "/ui",
+        "/readyz",
+        "/function/hidden",
+        "/function/shop@abc",
+        "/async-function/hidden"
+      ]
+    ) {
       expect(JSON.parse((await site.call(protocol, path, { headers })).text).url).toBe(path)
       for (const host of protocol === "https" ? ["spare.test"] : ["spare.test", "localhost", "127.0.0.1"]) {
         expect((await site.call(protocol, path, { host, headers })).status).toBe(404)
