@@ -1,4 +1,4 @@
-/** The admin routes that list schedules and run them on demand. Loaded on first use. */
+/** The admin routes that list schedules and run them on demand, and the schedule step of a deploy. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -6,21 +6,39 @@ import * as Order from "effect/Order"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import { Catalog } from "../catalog/Catalog.ts"
+import type { Options } from "../functions/options/Options.ts"
+import { withDefaults } from "../functions/options/Schedules.ts"
 import * as Grant from "../functions/protocol/Grant.ts"
 import type { Jobs } from "../jobs/Jobs.ts"
 import * as LiveSchedules from "../jobs/schedule/LiveSchedules.ts"
 import * as ScheduleRecord from "../jobs/schedule/ScheduleRecord.ts"
 import * as Timetable from "../jobs/schedule/Timetable.ts"
 import type { JobStore } from "../jobs/store/JobStore.ts"
-import { badRequest, decodeBody, json, notFound, unavailable } from "./AdminError.ts"
+import { type AdminError, badRequest, decodeBody, json, notFound, unavailable } from "./AdminError.ts"
 import { paginate, type RouteRequest } from "./AdminRouter.ts"
 import * as Permissions from "./Permissions.ts"
 import * as ScheduleSchemas from "./ScheduleSchemas.ts"
+import type * as Schemas from "./Schemas.ts"
 
 const { iso } = LiveSchedules
 
 /** How long a listing waits for the state of a run. */
 const lookupTimeout = "1 second"
+
+/** Returns the deploy response's list of the run times that follow `now`. */
+export type NextRuns = (now: number) => Pick<Schemas.Deployed, "schedules">
+
+/** Validates a deploy's schedules before anything changes. */
+export const prepare = Effect.fnUntraced(function*(options: Options): Effect.fn.Return<NextRuns, AdminError> {
+  if (options.static !== undefined) return yield* badRequest("a static site has no code to run on a schedule")
+  const timetables = yield* Effect.mapError(Effect.fromResult(Timetable.parseAll(options.schedules ?? [])), badRequest)
+  return (now) => ({
+    schedules: timetables.map(([schedule, timetable]) => {
+      const { cron, timezone } = withDefaults(schedule)
+      return { cron, timezone, next: Timetable.preview(timetable, now) }
+    })
+  })
+})
 
 const schedulesOf = Effect.fnUntraced(function*(name: string) {
   const catalog = yield* Catalog

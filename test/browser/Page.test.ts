@@ -100,6 +100,20 @@ describe("the dashboard", () => {
     assert.strictEqual((await request(`${node.http}/function/stepwise`)).body, "former")
   })
 
+  it("runs a schedule on demand and retries its dead job", async () => {
+    const code = `let runs = 0
+      export default () => new Response(null, { status: runs++ === 0 ? 400 : 204 })`
+    const options = { schedules: [{ cron: "@yearly", timezone: "Europe/Berlin" }], singleInstance: true }
+    await Visit.deploy(node, "report", code, { options })
+    const page = await unlocked()
+    await page.shows(/report\s+@yearly\s+Europe\/Berlin\s+in \d+/)
+    await page.click("Run now")
+    await page.shows("responded with status 400")
+    await page.click("Retry")
+    await page.shows(/-manual\s+succeeded/)
+    await page.close()
+  })
+
   it("renders all user input as text", async () => {
     await Visit.deploy(node, "loud", loud)
     const page = await unlocked()
