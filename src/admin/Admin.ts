@@ -21,6 +21,7 @@ import * as FunctionRoutes from "./FunctionRoutes.ts"
 import * as GossipRoutes from "./GossipRoutes.ts"
 import * as JobRoutes from "./JobRoutes.ts"
 import * as KeyRoutes from "./KeyRoutes.ts"
+import { load as loadSchedules } from "./LazySchedules.ts"
 import * as LogRoute from "./LogRoute.ts"
 import * as MemberRoutes from "./MemberRoutes.ts"
 import * as ReignRecorder from "./ReignRecorder.ts"
@@ -44,7 +45,6 @@ export interface Options extends FunctionRoutes.Options, Omit<MemberRoutes.Optio
   readonly reigns?: ReignRecorder.Record
 }
 
-const loadSchedules = Effect.promise(() => import("./ScheduleRoutes.ts"))
 const loadBackup = Effect.promise(() => import("./backup/BackupRoutes.ts"))
 
 export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalog | ClusterManager> =>

@@ -21,10 +21,10 @@ import type { Handlers, RouteRequest } from "./AdminRouter.ts"
 import * as CompressedBundle from "./CompressedBundle.ts"
 import * as DeployEnvironment from "./DeployEnvironment.ts"
 import * as DomainRoutes from "./DomainRoutes.ts"
+import * as LazySchedules from "./LazySchedules.ts"
 import * as Listings from "./Listings.ts"
 import * as Permissions from "./Permissions.ts"
 import * as RolloutRoutes from "./RolloutRoutes.ts"
-import * as ScheduleCheck from "./ScheduleCheck.ts"
 import * as Schemas from "./Schemas.ts"
 import * as SecretRoutes from "./SecretRoutes.ts"
 import * as StartupError from "./StartupError.ts"
@@ -75,7 +75,7 @@ const deploy = Effect.fnUntraced(function*({ body, grant, starter }: RouteReques
   const { placer } = options
   yield* Permissions.require(grant, "secrets", Object.values(payload.options?.secrets ?? {}))
   if (options.secrets !== undefined) yield* SecretRoutes.checkDeploy(options.secrets, payload)
-  const nextRuns = yield* ScheduleCheck.prepare(payload)
+  const nextRuns = yield* LazySchedules.prepare(payload.options)
   const sent = yield* CompressedBundle.decompress(payload.bundle)
   const bundle = typescript ? yield* stripTypes(sent, options.strip) : sent
   const rollout = yield* prepareRollout(payload, options)

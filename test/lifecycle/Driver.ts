@@ -7,6 +7,8 @@ export interface Request {
   readonly token: string
   /** Overrides the Host header. */
   readonly host?: string | undefined
+  /** The X-Shoal-Delay header of an async call. Only whole days are supported. */
+  readonly delay?: `${number}d` | undefined
 }
 
 export interface Response {

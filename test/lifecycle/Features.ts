@@ -2,10 +2,19 @@
 import type { Change, Feature, State } from "./Feature.ts"
 import { certificates } from "./features/Certificates.ts"
 import { domains } from "./features/Domains.ts"
+import { jobs } from "./features/Jobs.ts"
+import { schedules } from "./features/Schedules.ts"
 import { secrets } from "./features/Secrets.ts"
 import { tokens } from "./features/Tokens.ts"
 
-export const all: readonly [Feature, ...ReadonlyArray<Feature>] = [certificates, domains, secrets, tokens]
+export const all: readonly [Feature, ...ReadonlyArray<Feature>] = [
+  certificates,
+  domains,
+  jobs,
+  schedules,
+  secrets,
+  tokens
+]
 
 export interface Entry {
   /** The position of the write in real time. */

@@ -85,6 +85,22 @@ export const all: ReadonlyArray<Mutant> = [
     replacement: "chain.unlinked(id).length >= 0",
     violates: "features",
     args: ["--seeds=100"]
+  },
+  {
+    name: "jobs-not-repaired",
+    file: "src/jobs/store/EmbeddedStore.ts",
+    original: "repair.rejoin, ready.open, repair.run",
+    replacement: "ready.open",
+    violates: "features",
+    args: ["--seeds=100"]
+  },
+  {
+    name: "missed-runs-not-counted",
+    file: "src/jobs/schedule/ScheduleState.ts",
+    original: "totals[reason] += count",
+    replacement: "totals[reason] += 0",
+    violates: "features",
+    args: ["--seeds=100"]
   }
 ]
 

@@ -108,10 +108,11 @@ export class RealDriver implements Driver {
     return Package.pack(this.#releases, version, isBroken ? Package.broken : [])
   }
 
-  request(machine: number, { body = "", host, method, path, token }: Request): Promise<Response> {
+  request(machine: number, { body = "", delay, host, method, path, token }: Request): Promise<Response> {
     const headers = {
       authorization: `Bearer ${token}`,
       ...(host === undefined ? {} : { host }),
+      ...(delay === undefined ? {} : { "x-shoal-delay": delay }),
       connection: "close",
       "content-type": "application/json",
       "content-length": `${Buffer.byteLength(body)}`

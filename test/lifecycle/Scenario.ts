@@ -138,7 +138,10 @@ export const generateBasic = (seed: number): Scenario => {
 export const generate = (seed: number): Scenario => {
   const basic = generateBasic(seed)
   const dice = new Dice(-seed)
-  const change = ({ name } = dice.pick(Features.all)): FeatureWrite => ({
+  // Odd seeds leave out the features that need time for repairs, so that they replace disks as fast as `/readyz` allows.
+  const [first, ...others] = Features.all
+  const features = [first, ...others.filter(({ repairMs }) => seed % 2 === 0 || repairMs === undefined)] as const
+  const change = ({ name } = dice.pick(features)): FeatureWrite => ({
     op: "change",
     feature: name,
     choice: dice.between(0, 99),
@@ -149,7 +152,7 @@ export const generate = (seed: number): Scenario => {
       ? [{ ...step, writes: [...step.writes, ...dice.repeat(1, 4, change)] }]
       : [step, ...dice.repeat(0, 1, change)]
   )
-  return { ...basic, steps: [...Features.all.map((feature) => change(feature)), ...steps] }
+  return { ...basic, steps: [...features.map((feature) => change(feature)), ...steps] }
 }
 
 /** Changes every feature once. A choice of 0 removes something, and 1 adds or replaces something. */

@@ -2,16 +2,20 @@
  *
  * It follows the catalog over the real link, routes domains, checks access tokens, splits calls during a rollout, and "runs" a function
  * by reading the response out of its bundle. */
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
+import * as Random from "effect/Random"
 import * as Redacted from "effect/Redacted"
 import { hash } from "node:crypto"
 import { AdminHandler } from "../../src/admin/AdminHandler.ts"
 import { Catalog } from "../../src/catalog/Catalog.ts"
 import { Store } from "../../src/cluster/Store.ts"
 import type { Route } from "../../src/domains/DomainRecord.ts"
+import * as JobLink from "../../src/functions/protocol/JobLink.ts"
 import type * as Link from "../../src/functions/protocol/Link.ts"
 import { ValueFeed } from "../../src/gateway/ValueFeed.ts"
+import { JobStore } from "../../src/jobs/store/JobStore.ts"
 import * as RolloutRecord from "../../src/rollout/RolloutRecord.ts"
 import { Sealing } from "../../src/secrets/Sealing.ts"
 import { FigureBook } from "../../src/telemetry/stats/StatsRpc.ts"
@@ -20,6 +24,14 @@ import * as TokenText from "../../src/tokens/TokenText.ts"
 import type { Request, Response } from "./Driver.ts"
 
 const unconfirmed: Response = { status: 503, body: JSON.stringify({ reason: "unavailable", retryable: true }) }
+
+const enqueue = Effect.fnUntraced(function*(name: string, delay: Request["delay"] = "0d") {
+  const callId = `job-${yield* Random.nextIntBetween(0, 2 ** 40)}`
+  const element = JobLink.encodeRequest({ url: "/", headers: [], body: "" })
+  const job = { name, id: callId, element, isCustomId: false, delay: Duration.days(Number.parseInt(delay)) }
+  const isStored = yield* Effect.isSuccess((yield* JobStore).enqueue(job))
+  return isStored ? { status: 202, body: JSON.stringify({ callId }) } : unconfirmed
+})
 
 export class SimGateway {
   readonly #splits = new Map<string, Link.Split | undefined>()
@@ -51,8 +63,9 @@ export class SimGateway {
   }
 
   handle(
-    { body, host, method, path, token }: Request
-  ): Effect.Effect<Response, never, AdminHandler | Catalog | FigureBook | Sealing | Store> {
+    { body, delay, host, method, path, token }: Request
+  ): Effect.Effect<Response, never, AdminHandler | Catalog | FigureBook | JobStore | Sealing | Store> {
+    if (path.startsWith("/async-function/")) return enqueue(path.slice("/async-function/".length), delay)
     if (path === "/readyz") return Effect.succeed({ status: this.isReady ? 200 : 503, body: "" })
     if (host !== undefined) {
       const route = this.#values.view<Route>("domain").values().find(({ domain }) => domain === host)

@@ -11,6 +11,7 @@ import * as Random from "effect/Random"
 import * as References from "effect/References"
 import * as NodeKeyring from "../../src/cluster/keys/NodeKeyring.ts"
 import { Store } from "../../src/cluster/Store.ts"
+import * as JobTable from "../../src/jobs/store/JobTable.ts"
 import { Transport } from "../../src/membership/Transport.ts"
 import { SimDisk } from "../../src/testing/SimDisk.ts"
 import type { SimNet } from "../../src/testing/SimNet.ts"
@@ -42,6 +43,7 @@ interface Slot {
   readonly name: string
   readonly ip: string
   readonly disk: SimDisk
+  jobs: JobTable.JobTable
   process?: Process | undefined
   /** Starts once the slot is free. */
   pending?: Launch | undefined
@@ -64,7 +66,12 @@ export class SimMachine {
     const { world } = environment.net
     // Slow disks stand in for large bundles: they keep the window open in which a copy is incomplete.
     const latency = world.random() < 0.5 ? [0.1, 1] as const : [5, 40] as const
-    const slot = (name: string, ip: string): Slot => ({ name, ip, disk: new SimDisk(world, { latency }) })
+    const slot = (name: string, ip: string): Slot => ({
+      name,
+      ip,
+      disk: new SimDisk(world, { latency }),
+      jobs: JobTable.makeMemory()
+    })
     const [first, second] = addressesOf(machine)
     this.#slots = [slot(`n${machine}`, first), slot(`n${machine}.b`, second)]
     this.#active = { slot: this.#slots[0], version: image.version }
@@ -132,6 +139,7 @@ export class SimMachine {
       version,
       launch,
       image: this.#image,
+      jobs: slot.jobs,
       seeds: predecessor === slot ? this.#seeds : [predecessor.ip, ...this.#seeds],
       shutdown: process.shutdown,
       onListening: (handler) => void (process.handler = handler),
@@ -169,7 +177,10 @@ export class SimMachine {
     const { pending, process } = slot
     if (pending === undefined || process !== undefined) return
     slot.pending = undefined
-    if (slot !== this.#active.slot) slot.disk.wipe()
+    if (slot !== this.#active.slot) {
+      slot.disk.wipe()
+      slot.jobs = JobTable.makeMemory()
+    }
     this.#spawn(slot, pending.installed.program.version, pending.id)
   }
 

@@ -21,6 +21,9 @@ import * as NodeMeta from "../../src/cluster/state/NodeMeta.ts"
 import type { Store } from "../../src/cluster/Store.ts"
 import { Histograms } from "../../src/functions/protocol/CallHistogram.ts"
 import * as JobPermits from "../../src/jobs/JobPermits.ts"
+import { Jobs } from "../../src/jobs/Jobs.ts"
+import { JobStore } from "../../src/jobs/store/JobStore.ts"
+import type { JobTable } from "../../src/jobs/store/JobTable.ts"
 import { Cipher } from "../../src/membership/Cipher.ts"
 import * as ClusterKey from "../../src/membership/ClusterKey.ts"
 import { Keyring } from "../../src/membership/Keyring.ts"
@@ -47,6 +50,7 @@ import { Upgrades } from "../../src/upgrade/Upgrades.ts"
 import type { Image, Request, Response } from "./Driver.ts"
 import * as Features from "./Features.ts"
 import { SimGateway } from "./SimGateway.ts"
+import * as SimJobs from "./SimJobs.ts"
 
 /** The services from which a feature can build its own. */
 export type Services =
@@ -65,6 +69,8 @@ export interface Options {
   readonly ip: string
   readonly version: string
   readonly image: Image
+  /** The jobs on the node's disk. */
+  readonly jobs: JobTable
   /** The IP addresses to join. */
   readonly seeds: ReadonlyArray<string>
   /** Set if an upgrade started this node. */
@@ -93,7 +99,7 @@ const seededCipher = (seed: number): Layer.Layer<Cipher> => {
   )
 }
 
-const clusterLayer = Effect.fnUntraced(function*({ image, ip, launch, name, seeds, version }: Options) {
+const clusterLayer = Effect.fnUntraced(function*({ image, ip, jobs, launch, name, seeds, version }: Options) {
   const bootId = yield* Random.nextIntBetween(1, Member.maxBootId)
   let epoch = 0
   const self: Peers.Self = { id: name, bootId, label, epoch: Effect.sync(() => epoch) }
@@ -111,6 +117,7 @@ const clusterLayer = Effect.fnUntraced(function*({ image, ip, launch, name, seed
   })
   const join = seeds.map((seed) => `${seed}:7946`)
   return Layer.mergeAll(NodeRpc.layer, Layer.provide(Sealing.layerKeys, Keys.layer), CallStats.layer).pipe(
+    Layer.provideMerge(SimJobs.layer(jobs)),
     Layer.provideMerge(Sealing.layer),
     Layer.provideMerge(Catalog.layer),
     Layer.provideMerge(CatalogNode.layer),
@@ -163,6 +170,8 @@ const adminLayer = ({ image, launch, name, onTakeover, shutdown, version }: Opti
       ...features,
       leave,
       membership: yield* Membership.Membership,
+      jobs: yield* JobStore,
+      enqueue: (yield* Jobs).enqueue,
       keys: yield* Keys.Keys,
       rollouts: yield* RolloutController.RolloutController,
       upgrades: yield* Upgrades
@@ -189,9 +198,11 @@ export const run = Effect.fnUntraced(function*(options: Options) {
   yield* Effect.raceFirst(Deferred.await(options.shutdown), member.conflict)
   yield* SavedMembers.save(member)
   const { handOver } = Context.get(services, Catalog.Catalog)
+  const jobs = Context.get(services, JobStore)
+  yield* jobs.handOver
   yield* Effect.all([Context.get(services, ClusterManager.ClusterManager).retire, handOver], { concurrency: 2 })
   yield* link.drain
   yield* member.leave
   yield* Effect.sleep(lingerMs)
-  yield* handOver
+  yield* Effect.all([handOver, jobs.handOver])
 }, Effect.scoped)
