@@ -2,6 +2,7 @@
  * adds the rest of `JobStore` on the same table.
  *
  * The store connects in the background, so a node starts and serves calls while the database is down. */
+import * as Cause from "effect/Cause"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -128,7 +129,9 @@ export const make = Effect.fnUntraced(function*(
   const queries = PostgresQueries.make(sql, Duration.toSeconds(lockExpiration))
   const { connect } = yield* makeConnect(options)
   const run = <A, E>(use: (base: Base) => Effect.Effect<A, E>): Effect.Effect<A, JobStoreError> =>
-    Effect.flatMap(connect, (base) => Effect.mapError(use(base), (error) => toStoreError(label, error)))
+    Effect.flatMap(connect, (base) =>
+      // Effect reports a failed commit or rollback as a defect.
+      Effect.catchCause(use(base), (cause) => Effect.fail(toStoreError(label, Cause.squash(cause)))))
   const due = run(() => queries.queues)
   const { announce, queues } = StoreRules.makeAnnouncer(Effect.orElseSucceed(due, () => []))
   let isFull = false

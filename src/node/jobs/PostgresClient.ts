@@ -43,7 +43,10 @@ const createPool = (url: Redacted.Redacted): Pg.Pool => {
     connectionTimeoutMillis: 5000,
     query_timeout: 15_000,
     keepAlive: true
-  }).on("error", () => {}) // The pool has already discarded the broken idle connection.
+  })
+    .on("error", () => {}) // The pool has already discarded the broken idle connection.
+    // The next query reports the failure. The listener is added here because a connection can break as it opens.
+    .on("connect", (client) => client.on("error", () => {}))
 }
 
 const toConnection = (query: (text: string, values: ReadonlyArray<unknown>) => Promise<Pg.QueryResult>): Connection => {
@@ -82,7 +85,6 @@ export const make = Effect.fnUntraced(function*(
       })
     )
     if (!configured.has(client)) {
-      client.on("error", () => {}) // The query in progress fails with the same error.
       // The table's timestamps have no time zone.
       yield* connection.executeRaw("SET TIME ZONE 'UTC'", [])
       configured.add(client)

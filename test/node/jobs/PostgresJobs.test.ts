@@ -1,6 +1,7 @@
 import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Redacted from "effect/Redacted"
 import * as Schedule from "effect/Schedule"
@@ -75,6 +76,18 @@ describe("the PostgreSQL store", () => {
       const { message } = yield* Effect.flip(store.enqueue(job("denied")))
       assert.match(message, /^cannot use PostgreSQL at 127\.0\.0\.1:\d+\/postgres: password authentication failed/)
       assert.notInclude(message, "hunter2")
+    }))
+
+  it.live("reports a connection that breaks in the middle of a transaction", () =>
+    Effect.gen(function*() {
+      const { store } = yield* openEmpty
+      yield* store.enqueue(job("first"))
+      yield* execute(`CREATE OR REPLACE FUNCTION hang_up() RETURNS trigger LANGUAGE plpgsql
+        AS 'BEGIN PERFORM pg_terminate_backend(pg_backend_pid()); RETURN NEW; END'`)
+      yield* execute("CREATE TRIGGER hang_up BEFORE INSERT ON shoal_jobs FOR EACH ROW EXECUTE FUNCTION hang_up()")
+      const exit = yield* Effect.exit(store.enqueue(job("second")))
+      assert.isFalse(Exit.hasDies(exit))
+      assert.strictEqual((yield* Effect.flip(exit)).reason, "Unavailable")
     }))
 
   it.live("reports an outage, and recovers from it", () =>
