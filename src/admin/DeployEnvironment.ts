@@ -32,7 +32,7 @@ export const resolve = Effect.fnUntraced(function*(deploy: Deploy) {
   const payload = deploy.keepEnv === true ? merge(deploy, previous) : deploy
   if (!Schema.is(Manifest.Environment)(payload.env ?? {})) {
     return yield* badRequest(
-      "the kept and new variables together exceed the limit of 64 variables or 16,384 characters"
+      "with --keep-env, the existing and new variables exceed the limit of 64 variables or 16,384 characters"
     )
   }
   const lost = (manifest: Manifest.Manifest): ReadonlyArray<string> => {

@@ -69,7 +69,7 @@ export const setAside = Effect.fnUntraced(function*(store: Store["Service"], pat
     ? Effect.logWarning("corrupt catalog file was set aside").pipe(
       Effect.annotateLogs({ file: store.location(path), aside: store.location(to), reason })
     )
-    : Effect.logError("cannot set aside a corrupt catalog file").pipe(
+    : Effect.logError("cannot move a corrupt catalog file to the aside directory").pipe(
       Effect.annotateLogs({ file: store.location(path), reason, cause: moved.failure.message })
     )
 })

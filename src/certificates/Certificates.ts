@@ -74,7 +74,9 @@ const add = Effect.fn("Certificates.add")(function*(pem: Add) {
   }
   const manual = [...(yield* Inventory.read(undefined)).certificates].filter(([, each]) => each.directory === undefined)
   if (new Set([...manual.map(([host]) => host), ...hosts]).size > maxManualHosts) {
-    return yield* new Invalid({ detail: `your own certificates are limited to ${maxManualHosts} hosts: remove some` })
+    return yield* new Invalid({
+      detail: `manually added certificates are limited to ${maxManualHosts} hosts: remove some`
+    })
   }
   const certificate = { chain, key: yield* (yield* Sealing).seal(Redacted.make(key)), issuer, installedAt, expiresAt }
   yield* Effect.forEach(hosts, (host) => Inventory.updateCertificate(host, () => certificate), { concurrency: 8 })
@@ -87,7 +89,7 @@ const remove = Effect.fn("Certificates.remove")(function*(text: string) {
   const host = yield* orInvalid(HostName.parse(text))
   yield* (yield* Catalog).refresh
   if (!(yield* Inventory.read(undefined)).certificates.has(host)) {
-    const message = `${host} has no certificate of its own; see \`shoal cert list\``
+    const message = `${host} has no certificate under that exact name; see \`shoal cert list\``
     return yield* new CertificateError({ reason: "no-certificate", message })
   }
   yield* Inventory.updateCertificate(host, () => undefined)
@@ -102,7 +104,7 @@ const explainNotRenewable = (snapshot: Renewal.Snapshot, host: string, now: numb
     return "wildcard and .localhost certificates are not issued automatically; install yours with `shoal cert add`"
   }
   if (!Renewal.isAutomatic(snapshot, host)) {
-    return "it uses your own certificate; replace that with `shoal cert add`, or run `shoal cert remove` to use ACME"
+    return "its certificate was added manually; replace it with `shoal cert add`, or run `shoal cert remove` to use ACME"
   }
   const until = snapshot.orders.get(host)?.failure?.limitedUntil ?? 0
   return until > now ? `the CA asked the cluster to wait until ${CertificateStatus.iso(until)}` : undefined

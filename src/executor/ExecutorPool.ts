@@ -305,7 +305,9 @@ export class ExecutorPool implements Executor.Executor {
     try {
       const worker = await host.spawnWorker(memoryMb, nice)
       void worker.exited.then(() => {
-        if (host.isFull && host.size === 0) host.kill({ kind: "stopped", message: "the process has no instances left" })
+        if (host.isFull && host.size === 0) {
+          host.kill({ kind: "stopped", message: "the host process has no remaining instances" })
+        }
       })
       return worker
     } catch (reason) {
@@ -432,7 +434,7 @@ const spawnDedicated = async (
   memoryMb: number
 ): Promise<ExecutorHost.ExecutorWorker> => {
   const end = (): void => {
-    if (host.size === 0) host.kill({ kind: "stopped", message: "the process has no instances left" })
+    if (host.size === 0) host.kill({ kind: "stopped", message: "the host process has no remaining instances" })
   }
   try {
     const worker = await host.spawnWorker(memoryMb)

@@ -90,7 +90,7 @@ export const parse = (text: string, { depth = 64, lenient = false } = {}): Value
       )
     }
     if (char === close && next !== "colon") {
-      if (next === "value" && close === "}") return fail("a value is missing after the colon", separator)
+      if (next === "value" && close === "}") return fail("expected a value after the colon", separator)
       const isAfterComma = next === "value" || next === "name"
       if (isAfterComma && !lenient) return fail(`remove the comma before the closing ${close}`, separator)
       closing.pop()

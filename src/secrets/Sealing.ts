@@ -138,7 +138,8 @@ export const layerKeys: Layer.Layer<Keys, never, Keys | Sealing> = Layer.effect(
   const keys = yield* Keys
   const relink = Effect.mapError(
     (yield* Sealing).relink,
-    ({ message }) => new KeysUnready({ problems: [`stored secrets still depend on an earlier key (${message})`] })
+    ({ message }) =>
+      new KeysUnready({ problems: [`some secrets are still encrypted with an old cluster key (${message})`] })
   )
   return Keys.of({
     list: keys.list,

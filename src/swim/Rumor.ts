@@ -93,9 +93,8 @@ const onSameName = (core: Core.Core, other: Member.Member, from: Member.Address 
 }
 
 /** Handles a report of a process that has our name and takes precedence over us. The report may be outdated, so we
- * contact the process and declare a conflict if it responds. A response from behind NAT has a different address, so
- * we also declare a conflict if peers still report the process as alive after they have had time to detect its
- * failure. */
+ * contact the process and declare a conflict if it responds. Behind NAT, its response comes from another address and
+ * goes unrecognized, so we also declare a conflict if peers still report it as alive after the failure timeout. */
 const onRival = (core: Core.Core, other: Member.Member, from: Member.Address | undefined): void => {
   if (other.status !== "alive" || core.conflicted) return
   if (core.rival?.bootId !== other.bootId) core.rival = { bootId: other.bootId, since: core.now }

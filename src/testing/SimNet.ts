@@ -102,7 +102,7 @@ export class SimNet {
     }
   }
 
-  /** Ends all cuts and partitions. */
+  /** Restores all cut links and heals all partitions. */
   heal(): void {
     this.cuts.clear()
   }

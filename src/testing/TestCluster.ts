@@ -59,7 +59,7 @@ export interface TestCluster<R, E> {
   readonly cut: (from: Self, to: Self) => Effect.Effect<void>
   /** Splits the members into groups that cannot reach each other. */
   readonly partition: (...groups: ReadonlyArray<ReadonlyArray<Self>>) => Effect.Effect<void>
-  /** Ends all cuts and partitions. */
+  /** Restores all cut links and heals all partitions. */
   readonly heal: Effect.Effect<void>
   /** The underlying network, for finer control. */
   readonly net: SimNet

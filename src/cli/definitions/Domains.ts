@@ -21,7 +21,7 @@ const add = Command.make("add", {
 )
 
 const remove = Command.make("remove", { domain, ...client }, (flags) => runClient(flags, load, (_) => _.remove(flags)))
-  .pipe(Command.withDescription("Stop serving a domain, and keep its function"))
+  .pipe(Command.withDescription("Stop serving a domain without removing its function"))
 
 export const domains = Command.make("domains", client, (flags) => runClient(flags, load, (_) => _.list(flags))).pipe(
   Command.withDescription("List, add and remove domains"),

@@ -12,7 +12,7 @@ const install = Command.make(
   { ...nodeFlags, json: client.json },
   (flags) => loadAndRun(load, (_) => _.install(flags))
 ).pipe(
-  Command.withDescription("Start a node now and at every boot, or change its settings; takes the flags of `shoal up`"),
+  Command.withDescription("Install or reconfigure a node that starts at boot; accepts the same flags as `shoal up`"),
   Command.withExamples([{
     command: "sudo shoal service install --bind 10.0.0.0/8:7946 --join 10.0.0.1:7946 < cluster.key",
     description: "Add this machine to a cluster"

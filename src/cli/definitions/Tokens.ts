@@ -12,12 +12,12 @@ const argument = (name: string, description: string) =>
 const create = Command.make("create", {
   name: argument("name", "Name of the token, shown in the version history"),
   scope: text({ flag: "scope", metavar: "SCOPE", description: "read, deploy or admin", default: "deploy" }),
-  functions: texts({ flag: "function", metavar: "NAME", description: "Limit the token to this function (repeatable)" }),
-  secrets: texts({ flag: "secret", metavar: "NAME", description: "Limit the token to this secret (repeatable)" }),
+  functions: texts({ flag: "function", metavar: "NAME", description: "Limit the token to this function; repeatable" }),
+  secrets: texts({ flag: "secret", metavar: "NAME", description: "Limit the token to this secret; repeatable" }),
   domains: texts({
     flag: "domain",
     metavar: "DOMAIN",
-    description: "Let a limited token add this domain (repeatable)"
+    description: "Allow a token that is limited by --function to add this domain; repeatable"
   }),
   expires: text({
     flag: "expires",
@@ -54,7 +54,7 @@ export const login = Command.make("login", {
   name: text({ flag: "name", metavar: "NAME", description: "Name of the context", default: "the URL's host" }),
   json
 }, (flags) => loadAndRun(loadLogin, (_) => _.login(flags))).pipe(
-  Command.withDescription("Save a cluster's address and an access token for later commands"),
+  Command.withDescription("Log in to a cluster by saving its address and an access token"),
   Command.withExamples([{ command: "shoal login https://admin.example.com --name production" }])
 )
 
@@ -74,6 +74,6 @@ export const context = Command.make("context", { json }, listContexts).pipe(
       "use",
       { name: argument("name", "Context to switch to, or local for a node on this machine"), json },
       (flags) => loadAndRun(loadLogin, (_) => _.use(flags))
-    ).pipe(Command.withDescription("Send later commands to another cluster"))
+    ).pipe(Command.withDescription("Switch to another saved login"))
   ])
 )

@@ -8,7 +8,7 @@ export const flags = {
   secret: texts({
     flag: "secret",
     metavar: "NAME",
-    description: "Expose a secret as an environment variable; VARIABLE=@NAME renames it"
+    description: "Expose a secret as an environment variable; use VARIABLE=@NAME to choose the variable's name"
   }),
   ...SessionsFlags.flags,
   ...JobFlags.flags,

@@ -11,19 +11,19 @@ export const flags = {
   schedulePath: text({
     flag: "schedule-path",
     metavar: "PATH",
-    description: "Path that scheduled runs are posted to",
+    description: "URL path that each scheduled run calls with POST",
     default: "/"
   }),
   missed: text({
     flag: "missed",
     metavar: "POLICY",
-    description: "Missed runs to make up for after an outage: one, all or none",
+    description: "Missed runs to catch up on after an outage: one, all or none",
     default: "one"
   }),
   missedWindow: text({
     flag: "missed-window",
     metavar: "DURATION",
-    description: "How late a missed run may start",
+    description: "Maximum delay before a missed run is skipped",
     default: "1d"
   }),
   overlap: text({

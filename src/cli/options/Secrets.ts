@@ -11,7 +11,7 @@ const parse = (source: string) => (text: string): Effect.Effect<readonly [string
   return isName(variable) && isName(name) && rest.length === 0 ? Effect.succeed([variable, name]) : Effect.fail(
     new UsageError({
       message:
-        `${source}: expected NAME or VARIABLE=@NAME, with names of ${nameRule}; to store a value, run \`shoal secret set NAME\``
+        `${source}: expected NAME or VARIABLE=@NAME, where each name consists of ${nameRule}; to store a value, run \`shoal secret set NAME\``
     })
   )
 }

@@ -237,5 +237,5 @@ const reasons: Readonly<Record<State.Basis, string>> = {
   departed: "the master has left or failed",
   witnessed: "most of the nodes that monitor the master lost contact with it",
   meeting: "another master was discovered",
-  renewal: "the same master started a new epoch"
+  renewal: "the current master started a new epoch"
 }

@@ -45,7 +45,9 @@ export const hear = (
     return suspend(self, reign, now)
   }
   if (known === undefined || supported) return obey(self, topology, reign, "learned of a newer master", now, out)
-  if (State.sameRun(known, reign)) return obey(self, topology, reign, "the same master started a new epoch", now, out)
+  if (State.sameRun(known, reign)) {
+    return obey(self, topology, reign, "the current master started a new epoch", now, out)
+  }
   if (from !== undefined && State.sameRun(known, from)) {
     return obey(self, topology, reign, "the previous master acknowledged its successor", now, out)
   }

@@ -21,7 +21,7 @@ export const Schedule = Schema.Struct({
   ),
   /** How many missed runs to make up for. */
   missed: Schema.optionalKey(Schema.Literals(["one", "all", "none"])),
-  /** How late a missed run may start. */
+  /** Maximum delay before a missed run is skipped. */
   missedWindowMs: Schema.optionalKey(
     Schema.Int.check(
       Schema.isBetween({ minimum: 60_000, maximum: 366 * 86_400_000 }, { message: "expected 1 minute to 366 days" })

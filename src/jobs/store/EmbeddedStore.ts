@@ -106,11 +106,12 @@ export const make = Effect.fnUntraced(function*(
   const ready = Latch.makeUnsafe()
   const totals = Effect.andThen(ready.await, Effect.orElseSucceed(disk.run("totals", undefined), () => []))
   const { announce, queues } = StoreRules.makeAnnouncer(
-    Effect.map(totals, (all) =>
-      all.filter((total) =>
-        JobRecord.isPending(total) && JobRecord.holdersOf(total.group)[0] === peers.self
-      )
-        .map(({ queue }) => queue))
+    Effect.map(
+      totals,
+      (all) =>
+        all.filter((total) => JobRecord.isPending(total) && JobRecord.holdersOf(total.group)[0] === peers.self)
+          .map(({ queue }) => queue)
+    )
   )
   const onWaiting = (queue: string): void => {
     claims.wake(queue)
@@ -138,7 +139,12 @@ export const make = Effect.fnUntraced(function*(
     yield* claims.settled
     if (roster.others().length === 0) return
     const jobs = yield* repair.evacuate
-    if (jobs > 0) yield* Effect.annotateLogs(Effect.logInfo("keeping jobs that no other node could take"), { jobs })
+    if (jobs > 0) {
+      yield* Effect.annotateLogs(
+        Effect.logInfo("some jobs could not be handed over and remain in this node's data directory"),
+        { jobs }
+      )
+    }
   }).pipe(Effect.catch(({ message }) => Effect.annotateLogs(Effect.logWarning("cannot hand jobs over"), { message })))
 
   const { enqueue, serveChange: JobChange, serveFind: JobFind } = intake

@@ -18,7 +18,7 @@ const attempt = <A>(run: () => Promise<A>): Effect.Effect<A, SqlError> =>
   Effect.tryPromise({ try: run, catch: (cause) => new SqlError({ reason: new UnknownError({ cause }) }) })
 
 const unsupported = (): never => {
-  throw new Error("the job store does not use this kind of statement")
+  throw new Error("the PostgreSQL client does not support this statement type")
 }
 
 const compiler = Statement.makeCompiler({

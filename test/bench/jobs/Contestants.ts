@@ -61,8 +61,7 @@ export const shoal = async (size: number): Promise<Contestant & { readonly clust
   const headers = { "content-type": "application/json" }
   await persist(() => first.call("/system/functions", { method: "POST", headers, body: deploy }))
   for (const node of cluster.alive) {
-    await waitUntil("the deploy", async () =>
-      (await node.call("/function/work")).status === 200)
+    await waitUntil("the deploy", async () => (await node.call("/function/work")).status === 200)
   }
   const completed = async () => (await first.json<Array<JobSchemas.Queue>>("/system/queues"))[0]?.succeeded ?? 0
   const urls = cluster.alive.map(({ http }) => `${http}/async-function/work`)
