@@ -3,12 +3,13 @@
  * Running a large burst in one go would delay the first response and make the worker miss pings. The batch size
  * adapts to recent call durations. Invariants: M5 (the queue is bounded by the connection's stream limit). */
 
-const TurnMs = 3
+const DefaultTurnMs = 3
 const MaxBatch = 256
 
 export class CallBatcher {
   readonly #queue: Array<() => void> = []
   readonly #afterBatch: (started: number, queued: number) => void
+  readonly #turnMs: number
   #scheduled = false
   #started = 0
   #ran = 0
@@ -17,8 +18,9 @@ export class CallBatcher {
   #average = 0
 
   /** `afterBatch` receives the number of calls started so far and the number still queued. */
-  constructor(afterBatch: (started: number, queued: number) => void) {
+  constructor(afterBatch: (started: number, queued: number) => void, turnMs = DefaultTurnMs) {
     this.#afterBatch = afterBatch
+    this.#turnMs = turnMs
   }
 
   add(job: () => void): void {
@@ -42,7 +44,7 @@ export class CallBatcher {
     const now = performance.now()
     if (this.#ran > 0) {
       this.#average = this.#average * 0.75 + (now - this.#started) / this.#ran * 0.25
-      this.#batch = Math.max(1, Math.min(MaxBatch, Math.floor(TurnMs / Math.max(this.#average, 0.001))))
+      this.#batch = Math.max(1, Math.min(MaxBatch, Math.floor(this.#turnMs / Math.max(this.#average, 0.001))))
     }
     this.#total += this.#ran
     this.#afterBatch(this.#total, this.#queue.length)
@@ -61,6 +63,6 @@ export class CallBatcher {
   }
 
   #hasCapacity(): boolean {
-    return this.#ran < this.#batch && (this.#ran === 0 || performance.now() - this.#started < TurnMs)
+    return this.#ran < this.#batch && (this.#ran === 0 || performance.now() - this.#started < this.#turnMs)
   }
 }

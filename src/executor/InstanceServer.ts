@@ -18,6 +18,8 @@ export interface Options {
   readonly hasBackgroundWork: () => boolean
   /** The instance's total busy time. Default: that of this thread's event loop. */
   readonly busyMs?: () => number
+  /** How long a batch of calls may occupy the event loop. See `CallBatcher`. */
+  readonly turnMs?: number
   /** Called when the gateway disconnects or violates the protocol. */
   readonly onClose: () => void
 }
@@ -84,7 +86,7 @@ export class InstanceServer {
 
   #serve(socket: Net.Socket): void {
     this.#server.close() // unlinks the socket file
-    const { busyMs, hasBackgroundWork, onClose } = this.#options
+    const { busyMs, hasBackgroundWork, onClose, turnMs } = this.#options
     const outgoing = new WriteBuffer(socket, () => mux)
     let meter: LoadMeter | undefined
     const batcher = new CallBatcher.CallBatcher((started, queued) => {
@@ -93,7 +95,7 @@ export class InstanceServer {
       const report = meter?.report(started, mux.inflight > queued)
       if (report !== undefined) mux.send(Frame.Load, 0, report)
       mux.flush()
-    })
+    }, turnMs)
     const onOpen = (stream: Mux.MuxStream, head: Uint8Array): void => {
       const text = decode(head)
       if (text === Control.isIdle) return stream.end(Buffer.from(hasBackgroundWork() ? "" : Control.idle))
