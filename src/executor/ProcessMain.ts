@@ -92,6 +92,8 @@ const findHandler = async (module: unknown, about: Control.StartHead, deadline: 
 const server = new InstanceServer({
   load,
   hasBackgroundWork: Call.hasBackgroundWork,
+  // A page takes milliseconds to render, so a short turn would start one call at a time and wake the gateway for each.
+  turnMs: 30,
   // The supervisor normally acts first. This covers the case where it was killed together with the node.
   onClose: () => setTimeout(() => process.kill(-process.pid, "SIGKILL"), Control.ProcessGraceMs).unref()
 })
