@@ -242,6 +242,19 @@ describe("the dashboard", () => {
     await page.close()
   })
 
+  it("opens with a limited access token, and locks when the token is revoked", async () => {
+    const body = JSON.stringify({ name: "ci", scope: "deploy", functions: ["hello"] })
+    const created = await request(`${node.http}/system/tokens`, { method: "POST", body })
+    const page = await browser.page()
+    await page.open(`${node.http}/ui`)
+    await Visit.enter(page, (JSON.parse(created.body) as { readonly token: string }).token)
+    await page.shows("Two nodes, all healthy.")
+    await page.shows("hello")
+    await request(`${node.http}/system/tokens/ci`, { method: "DELETE" })
+    await page.shows("the token ci has been revoked")
+    await page.close()
+  })
+
   it("reports failed nodes, a lost connection and a changed token", async () => {
     using way = await Visit.way(node)
     const page = await browser.page()
