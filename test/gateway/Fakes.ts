@@ -289,6 +289,7 @@ export class FakeControl {
       case "Measured":
       case "Tried":
       case "Gone":
+      case "Jobs":
         return
     }
   }
