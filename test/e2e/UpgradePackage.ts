@@ -67,9 +67,10 @@ export const install = async (folder: string, version: string, changes: Changes 
     filter: (path) => kept.test(Path.relative(from, path)) && !path.endsWith(".d.ts")
   })
   const own = versionIn(target)
+  // Feature levels keep the release that introduced them, or every upgrade would close the feature gate.
   const renamed: Changes = own === version
     ? []
-    : [[new RegExp(`(["\`])${own.replaceAll(".", "\\.")}\\1`, "g"), `$1${version}$1`]]
+    : [[new RegExp(`(?<!since: ?)(["\`])${own.replaceAll(".", "\\.")}\\1`, "g"), `$1${version}$1`]]
   change(target, [...renamed, ...changes])
   return Path.join(target, "cli/shoal.js")
 }
