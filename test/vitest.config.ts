@@ -4,7 +4,7 @@
  * `suites.ts` runs all of those, while `trials` tests full upgrades with `npm run test:release`.
  *
  * A file's path selects its project: `test/e2e` is `clusters`, `test/browser` is `browser`, `test/platforms` is
- * `platforms`, `*.long.test.ts` is `long`, and the rest are `unit`.
+ * `platforms`, `*.long.test.ts` and a few slow files are `long`, and the rest are `unit`.
  *
  * Files in a worker share their modules, so tests must undo any global changes. Each long test file gets its own
  * process, because hundreds of simulated clusters would exhaust the memory of one. */
@@ -22,7 +22,16 @@ const platforms = ["test/platforms/**/*.test.ts"]
 const packages = ["test/packages/**/*.test.ts"]
 const apps = ["test/apps/*.test.ts"]
 const trials = ["test/platforms/releases/*.trial.ts"]
-const long = ["test/sim/Control.test.ts", "test/**/*.long.test.ts"]
+const long = [
+  "test/**/*.long.test.ts",
+  "test/cluster/leader/Voters.test.ts",
+  "test/cluster/state/HandoverState.test.ts",
+  "test/examples/Examples.test.ts",
+  "test/executor/Faults.test.ts",
+  "test/fuzz/Fuzz.test.ts",
+  "test/sim/Control.test.ts",
+  "test/upgrade/Releases.test.ts"
+]
 
 const project = (
   name: string,

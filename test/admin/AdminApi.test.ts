@@ -45,7 +45,6 @@ describe("AdminApi", () => {
     const paths = new Set(endpoints().map(([, path]) => path))
     for (const path of paths) {
       // Key routes need a keyring, and the gateway serves the other two.
-      if (/^\/system\/(jobs|queues|schedules)/.test(path)) continue // These need a job store.
       if (path.startsWith("/system/keys") || ["/system/token", "/system/call"].includes(path)) continue
       const methods = endpoints().filter(([, other]) => other === path).map(([method]) => method)
       assert.sameMembers([...ask("a", "TRACE", path).allow ?? []], methods, path)

@@ -10,6 +10,7 @@ import * as Catalog from "../../src/catalog/Catalog.ts"
 import { ClusterManager } from "../../src/cluster/ClusterManager.ts"
 import * as DomainRecord from "../../src/domains/DomainRecord.ts"
 import type { Grant } from "../../src/functions/protocol/Grant.ts"
+import { JobStore } from "../../src/jobs/store/JobStore.ts"
 import { Membership, NotFailed } from "../../src/membership/Membership.ts"
 import * as NodeCipher from "../../src/node/NodeCipher.ts"
 import * as RolloutController from "../../src/rollout/RolloutController.ts"
@@ -45,6 +46,12 @@ const gossip = Effect.runSync(
 const secrets = Effect.runSync(
   Effect.provide(Secrets, Layer.mock(Secrets)({ list: Effect.succeed([]), require: () => Effect.void }))
 )
+
+const jobs = Effect.runSync(
+  Effect.provide(JobStore, Layer.mock(JobStore)({ kind: "embedded", counts: () => Effect.succeed([]) }))
+)
+
+const unsupported = () => Effect.die("the test cluster only routes this request")
 
 const at = "2026-01-31T12:00:00.000Z"
 
@@ -91,9 +98,12 @@ export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"]) => {
           rollouts,
           secrets,
           tokens,
+          jobs,
+          enqueue: unsupported,
+          certificates: { list: Effect.succeed([]), add: unsupported, remove: unsupported, renew: unsupported },
           sealed: {
             save: () => Effect.succeed([]),
-            restore: () => Effect.die("the test cluster has no secrets to restore")
+            restore: unsupported
           },
           upgrades,
           leave: Effect.sync(() => void left++)

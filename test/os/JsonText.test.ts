@@ -22,7 +22,7 @@ describe("JsonText", () => {
     ["{\n  \"a\": 1\n  \"b\": 2\n}", 3, /a comma is missing before/],
     ["{ \"a\": 1,, \"b\": 2 }", 1, /unexpected comma/],
     ["{ \"a\" 1 }", 1, /a colon is missing/],
-    ["{ \"a\": }", 1, /a value is missing/],
+    ["{ \"a\": }", 1, /expected a value after the colon/],
     ["{ a: 1 }", 1, /the name of a setting must be in double quotes/],
     ["{ \"a\": 'b' }", 1, /a value must be in double quotes/],
     ["{ \"a\": \"C:\\x\" }", 1, /not closed, or contains a/],

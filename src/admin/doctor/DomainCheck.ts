@@ -17,7 +17,7 @@ export const examine: Effect.Effect<ReadonlyArray<Schemas.Finding>, never, Catal
       return [{ check, isWell: false, text: `${domain} points to ${name}, which is not deployed`, remedy }]
     }
     if (conflicts.length > 0) {
-      const text = `${domain} serves ${name}, but was also claimed by ${conflicts.join(", ")} during a partition`
+      const text = `${domain} routes to ${name}, but ${conflicts.join(", ")} also claimed it during a partition`
       const remedy = `Choose its owner with \`shoal domains add '${domain}' FUNCTION --force\`.`
       return [{ check, isWell: false, text, remedy }]
     }
