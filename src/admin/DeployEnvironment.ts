@@ -1,4 +1,5 @@
-/** Compares a deploy's variables with those of the version that it replaces, to keep them or to report their loss. */
+/** Compares a deploy's environment with the previous version's, to carry variables over or warn that they were
+ * dropped. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Record from "effect/Record"
@@ -14,7 +15,8 @@ type Variables = Pick<Deploy, "env" | "options">
 
 const namesOf = ({ env, options }: Variables): ReadonlyArray<string> => Object.keys({ ...env, ...options?.secrets })
 
-/** Adds the variables and secret references of `previous` that `deploy` does not set in either way. */
+/** Carries over the variables and secret references of `previous`, unless `deploy` sets a variable or a secret
+ * reference with the same name. */
 const merge = (deploy: Deploy, previous: Variables): Deploy => {
   const replaced = namesOf(deploy)
   const kept = (values: Readonly<Record<string, string>> = {}) =>

@@ -20,7 +20,7 @@ const parse = (text: string): Effect.Effect<string, AdminError> =>
 const parseAll = (texts: ReadonlyArray<string>): Effect.Effect<ReadonlyArray<string>, AdminError> =>
   Effect.map(Effect.forEach(texts, parse), (domains) => [...new Set(domains)])
 
-/** `context` reports the effect of the conflict on the rest of the request. */
+/** `context` is added to the message to say how the conflict affected the rest of the request. */
 const conflict = (name: string, context = "") => ({ domain, owner }: Domains.DomainTaken): AdminError =>
   new AdminError({
     status: 409,
@@ -32,8 +32,8 @@ const conflict = (name: string, context = "") => ({ domain, owner }: Domains.Dom
     more: { domain, owner }
   })
 
-/** A limited token needs permission for every domain that is new to its functions, even an unclaimed one. A new domain
- * can take traffic from another function's wildcard or path, or from the node's own host name. */
+/** A restricted token needs permission for any domain that its functions do not already own, even an unclaimed one. A
+ * new domain can take traffic from another function's wildcard or path, or from the node's own host name. */
 const authorize = Effect.fnUntraced(function*(grant: Grant.Grant | undefined, request: Domains.Request) {
   if (grant === undefined || request.domains.length === 0) return
   yield* (yield* Catalog).refresh
@@ -54,7 +54,8 @@ export const prepare = Effect.fnUntraced(
     yield* Effect.catchTag(Domains.check(request), "DomainTaken", conflict(name, ", so nothing was deployed"))
     const all = [...new Set([...request.domains, ...(yield* Domains.byFunction).get(name) ?? []])]
     return {
-      /** Defaults `NODE_ENV` for a function with a domain, because frameworks otherwise send stack traces to visitors. */
+      /** Defaults `NODE_ENV` to `production` for a function with a domain, because frameworks otherwise send stack
+       * traces to visitors. */
       environment: (env: Manifest.Manifest["env"] | undefined): Manifest.Manifest["env"] | undefined => {
         const extended = { NODE_ENV: "production", ...env }
         return all.length > 0 && Schema.is(Manifest.Environment)(extended) ? extended : env

@@ -13,7 +13,7 @@ export const Job = Schema.Struct({
   updatedAt: Schema.String,
   /** When the next attempt is due. Null unless the job is waiting. */
   runAt: Schema.NullOr(Schema.String),
-  /** Why the last failed attempt failed. */
+  /** The error from the most recent failed attempt. */
   error: Schema.NullOr(Schema.String),
   /** The node that owns the job. Null for jobs in PostgreSQL. */
   node: Schema.NullOr(Schema.String)
@@ -46,7 +46,7 @@ export const Queue = Schema.Struct({
   succeeded: Schema.Finite,
   dead: Schema.Finite,
   cancelled: Schema.Finite,
-  /** How long the oldest waiting job has been due. */
+  /** How long the oldest waiting job has been overdue. */
   lagMs: Schema.Finite
 })
 export type Queue = typeof Queue.Type

@@ -9,7 +9,7 @@ import { iso } from "./RolloutView.ts"
 
 const hidden = "[hidden]"
 
-/** Any header can carry a credential, so only the values of these are shown. */
+/** The headers whose values are shown. Any other header could carry a credential. */
 const harmless = new Set([
   "accept",
   "accept-encoding",

@@ -1,7 +1,7 @@
 /** Decides which admin routes an access token may use. A route without a rule requires the `admin` scope.
  *
- * Some checks need the decoded request, so the handlers of those routes complete them: they call `require` for each
- * resource that the request names, and leave out of a list whatever the grant does not cover. */
+ * Checks that need the decoded request are left to the route's handler, which calls `require` for each resource in the
+ * request and filters listings down to the resources that the grant covers. */
 import * as Effect from "effect/Effect"
 import { Author } from "../catalog/Author.ts"
 import * as Grant from "../functions/protocol/Grant.ts"

@@ -25,7 +25,7 @@ const { iso } = LiveSchedules
 /** How long a listing waits for the state of a run. */
 const lookupTimeout = "1 second"
 
-/** Returns the deploy response's list of the run times that follow `now`. */
+/** Builds the `schedules` field of a deploy response, with the next run times after `now`. */
 export type NextRuns = (now: number) => Pick<Schemas.Deployed, "schedules">
 
 /** Validates a deploy's schedules before anything changes. */

@@ -145,7 +145,8 @@ export class Catalog extends Context.Service<Catalog, {
 }>()("shoal/functions/catalog/Catalog") {}
 
 const masterTimeout = "10 seconds"
-/** Applies to a large bundle, and to a version with assets, whose extraction can keep the master's disk busy. */
+/** The timeout for deploying a large bundle or a version with assets. Extracting assets can keep the master's disk
+ * busy. */
 const largeDeployTimeout = "45 seconds"
 const warmTimeout = "500 millis"
 const lookupTimeout = "1 second"

@@ -35,7 +35,7 @@ import * as FeatureGate from "./FeatureGate.ts"
 import type { RecordStore } from "./RecordStore.ts"
 import * as Stamp from "./Stamp.ts"
 
-/** Time allowed for replicating a change. Peers also download its bundle, which earns 2 seconds per whole MiB. */
+/** The timeout for replicating a change. Peers also download its bundle, so each whole MiB adds 2 seconds. */
 const deadlineOf = ({ bundleBytes = 0 }: Change) =>
   `${Math.min(2 + 2 * Math.floor(bundleBytes / 2 ** 20), 20)} seconds` as const
 const hedgeMs = 200
@@ -304,7 +304,7 @@ const deploy = Effect.fnUntraced(function*(parts: Dependencies, options: Paramet
   }
   const { self } = yield* parts.peers.view
   const kept = yield* Effect.result(bundles.ensure(draft.bundle, holder))
-  // Aborting a rollout only moves an alias, so it must also work where the canary's bundle is out of reach.
+  // Aborting a rollout only moves an alias, so it must succeed even if the canary's bundle is unavailable.
   const isAliasOnly = Result.isFailure(kept) && alias === Aliases.rollout && asOf !== undefined
   const refusal = Result.isFailure(kept) && !isAliasOnly ? kept.failure : undefined
   if (refusal !== undefined && refusal.disk !== true) {

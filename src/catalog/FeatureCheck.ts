@@ -6,7 +6,7 @@ import type { FeatureLevel } from "../cluster/state/FeatureLevel.ts"
 import { Catalog } from "./Catalog.ts"
 import * as FeatureGate from "./FeatureGate.ts"
 
-/** Fails unless the cluster may use a feature level. `feature` starts the error message. */
+/** Fails unless the cluster may use a feature level. The error message begins with `feature`. */
 export const ensure = Effect.fnUntraced(function*(needed: FeatureLevel, feature: string) {
   const view = yield* (yield* ClusterManager).view
   const upgrade = Option.getOrUndefined(yield* (yield* Catalog).value(FeatureGate.upgradeKind, "shoal"))

@@ -54,7 +54,7 @@ export const isOpen = (cluster: Input, needed: FeatureLevel.FeatureLevel): boole
   return upgrade === undefined || upgrade.final || !FeatureLevel.predates(upgrade.release.from, needed)
 }
 
-/** Fails if a user requests a feature that the cluster cannot use yet. `feature` starts the error message, as in
+/** Fails if a user requests a feature that the cluster cannot use yet. The error message begins with `feature`, such as
  * "erasing a version". */
 export const check = (
   cluster: Input,

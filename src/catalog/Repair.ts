@@ -1,6 +1,6 @@
 /** Fetches the bundles that this node is responsible for storing, known as its share.
  *
- * The master and replicas store every retained bundle. A worker stores a bundle if fewer than three other nodes
+ * The master and replicas store every retained bundle. A worker node stores a bundle if fewer than three other nodes
  * have a confirmed copy, not counting nodes that are leaving. Each node fetches its own share, so repair needs no
  * coordinator and works on both sides of a partition. Invariants: R4. */
 import * as Effect from "effect/Effect"

@@ -1,4 +1,4 @@
-/** The catalog record of the cluster's account with one ACME CA. The latest write wins. */
+/** The catalog record of the cluster's account with an ACME certificate authority (CA). The latest write wins. */
 import * as Schema from "effect/Schema"
 import * as Kind from "../catalog/Kind.ts"
 import { Sealed } from "../secrets/Sealing.ts"

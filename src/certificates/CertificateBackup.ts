@@ -1,4 +1,4 @@
-/** Adds certificates and ACME accounts to backups, so that a restored cluster does not need to order anything. */
+/** Adds certificates and ACME accounts to backups, so that a restored cluster need not order new certificates. */
 import * as SealedBackup from "../secrets/SealedBackup.ts"
 import * as AccountRecord from "./AccountRecord.ts"
 import * as CertificateRecord from "./CertificateRecord.ts"

@@ -1,4 +1,4 @@
-/** Certificate metrics. Hosts are not labels, because a cluster can have thousands of them. */
+/** Certificate metrics. They are not labeled by host, because a cluster can have thousands of hosts. */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import { type Listed, statuses } from "./CertificateSchemas.ts"

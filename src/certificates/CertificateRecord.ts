@@ -6,7 +6,7 @@ import { Sealed } from "../secrets/Sealing.ts"
 
 /** Times are Unix times in milliseconds. */
 const Certificate = Schema.Struct({
-  /** PEM, starting with the leaf. */
+  /** The PEM certificate chain, starting with the leaf certificate. */
   chain: Schema.String,
   key: Sealed,
   issuer: Schema.String,

@@ -1,4 +1,4 @@
-/** The operator's commands for certificates. No operation returns a private key. */
+/** Lists, adds, renews and removes certificates on behalf of an operator. No operation returns a private key. */
 import * as Clock from "effect/Clock"
 import type * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
@@ -39,10 +39,10 @@ export interface Certificates {
   readonly list: Effect.Effect<ReadonlyArray<Listed>>
   /** Installs a certificate for each of its names, replacing their current certificates. Retrying is safe. */
   readonly add: (pem: Add) => Effect.Effect<Added, Invalid | SealError>
-  /** Returns the canonical host. */
+  /** Removes a host's certificate and returns the canonical host name. */
   readonly remove: (host: string) => Effect.Effect<string, HostError>
-  /** Requests a new ACME certificate and skips the backoff, without waiting for the order. Returns the canonical
-   * host. */
+  /** Requests a new ACME certificate, skipping the backoff. Returns the canonical host name without waiting for the
+   * order to complete. */
   readonly renew: (host: string) => Effect.Effect<string, HostError>
 }
 

@@ -23,7 +23,7 @@ const Failure = Schema.Struct({
   /** The number of consecutive failures. */
   count: Schema.Int,
   retryAt: Schema.Finite,
-  /** The time from the CA's `Retry-After` header, which even a manual renewal must wait for. */
+  /** The time from the CA's `Retry-After` header. Even a manual renewal must wait until then. */
   limitedUntil: Schema.optionalKey(Schema.Finite)
 })
 export type Failure = typeof Failure.Type

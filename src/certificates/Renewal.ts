@@ -11,12 +11,13 @@ const day = 24 * hour
 
 /** The time limit for one attempt. */
 export const attemptMs = 5 * minute
-/** After this long without progress, an order may be taken even from a live node. */
+/** After this long without progress, another node may take over an order even if its owner is still alive. */
 const leaseMs = 2 * attemptMs
 /** Protects against a `Retry-After` that would outlast the certificate. */
 const maxRetryAfterMs = 7 * day
 
-/** Let's Encrypt allows five failed validations per host and hour. Attempts that never reach validation are free. */
+/** Let's Encrypt allows five failed validations per host per hour. Attempts that never reach validation do not
+ * count. */
 const backoff = {
   rejected: { firstMs: minute, maxMs: 6 * hour },
   unavailable: { firstMs: 10_000, maxMs: hour }
@@ -29,7 +30,7 @@ export interface Snapshot {
   readonly orders: ReadonlyMap<string, OrderRecord>
 }
 
-/** The node that is deciding. */
+/** The settings and cluster view of the node that makes the decision. */
 export interface Viewpoint {
   readonly directory: string
   readonly isMaster: boolean
@@ -37,7 +38,7 @@ export interface Viewpoint {
   readonly peers: ReadonlySet<string>
 }
 
-/** Leaves a third of the certificate's lifetime for retries. */
+/** Returns the renewal time, which leaves a third of the certificate's lifetime for retries. */
 export const renewsAt = ({ expiresAt, installedAt }: Certificate): number =>
   Math.floor(installedAt + (expiresAt - installedAt) * 2 / 3)
 
@@ -52,7 +53,7 @@ export const isAutomatic = ({ certificates, wanted }: Snapshot, host: string): b
     (certificate === undefined || certificate.directory !== undefined)
 }
 
-/** Returns the time from which this node may work on a host's order, or infinity if it never should. */
+/** Returns the earliest time that this node may work on a host's order, or `Infinity` if it never should. */
 export const dueAt = (snapshot: Snapshot, host: string, { directory, isMaster, peers }: Viewpoint): number => {
   if (!isAutomatic(snapshot, host)) return Infinity
   const certificate = snapshot.certificates.get(host)
@@ -86,7 +87,7 @@ export const fail = (
   return { ...failure, retryAt: Math.max(retryAt, limitedUntil), limitedUntil }
 }
 
-/** Whether no node has used an order for a day. Deleting it sooner would let a domain escape its backoff by being
- * removed and added again. */
+/** Whether an order has been idle for a day. Deleting it sooner would let a user reset the backoff by removing the
+ * domain and adding it again. */
 export const isAbandoned = ({ failure, updatedAt }: OrderRecord, now: number): boolean =>
   now > Math.max(updatedAt, failure?.retryAt ?? 0) + day

@@ -1,5 +1,5 @@
-/** Handles passphrases and secrets for `shoal backup` and `shoal restore`. The node only sees a key derived from the
- * passphrase, which is specific to one backup. */
+/** Handles passphrases and secrets for `shoal backup` and `shoal restore`. The node never sees the passphrase, only a
+ * derived key that is specific to one backup. */
 import * as Effect from "effect/Effect"
 import { randomBytes, scryptSync } from "node:crypto"
 import { createReadStream } from "node:fs"

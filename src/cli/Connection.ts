@@ -1,7 +1,7 @@
 /** Chooses the node and the credentials for a client command.
  *
- * Flags take precedence over environment variables, and those over the current context. A saved token is only used
- * with the address that it was saved for. */
+ * Flags take precedence over environment variables, which take precedence over the current context. A saved token is
+ * only used with the address that it was saved for. */
 import * as Effect from "effect/Effect"
 import { Credentials } from "./Credentials.ts"
 import { type CommandError, UsageError } from "./Failure.ts"

@@ -30,7 +30,7 @@ export const warn = Effect.fnUntraced(function*(text: string) {
   yield* printError(`${terminal.color ? `\u001b[1;33m${line}\u001b[0m` : line}\n`)
 })
 
-/** Directory names that many projects have in common. */
+/** Directory names that are too generic to make good function names. */
 const genericNames = ["src", "dist", "build", "lib"]
 
 /** Warns about settings that often have unintended effects. */

@@ -11,7 +11,7 @@ const Members = Schema.Array(
 
 const requirement = "requires Shoal 0.3.0 or later on every node"
 
-/** Fails if a live node is too old for `feature`. If the members cannot be listed, the node decides. */
+/** Fails if a live node is too old for `feature`. If the members cannot be listed, the check is left to the server. */
 export const reject = Effect.fnUntraced(function*(server: URL, feature: string) {
   const members = yield* Effect.orElseSucceed(Client.json(server, { method: "GET", path: "/system/members" }), () => [])
   const old = (Schema.is(Members)(members) ? members : [])

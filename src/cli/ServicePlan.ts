@@ -26,7 +26,7 @@ const collect = (input: NodeSettings.Input): Values => {
   return values
 }
 
-/** Assigns the two ports after the gossip port, because firewall rules cannot allow random ones. */
+/** Assigns the two ports that follow the gossip port, because firewall rules need fixed port numbers. */
 const fixPeerPorts = (bind: Values[string] | undefined): Values => {
   const [, host, port] = /^(.+):([1-9]\d*)$/.exec(String(bind)) ?? []
   return host === undefined || Number(port) > 65_533

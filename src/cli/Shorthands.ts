@@ -1,4 +1,4 @@
-/** Accepts the command-line forms that people know from other tools. PURE. */
+/** Accepts command-line forms that are familiar from other tools. PURE. */
 
 /** Client flags that may precede the command. */
 const leadingFlag = /^--(?:json$|(?:server|context|key|key-file)(?:=|$))/

@@ -15,7 +15,7 @@ export const sockets = [
 
 type Listeners = Pick<NodeConfig, typeof sockets[number]["setting"]>
 
-/** Quotes a word of `ExecStart`, where `%` and `$` would otherwise be expanded. */
+/** Quotes an `ExecStart` argument, in which systemd would otherwise expand `%` and `$`. */
 const quote = (word: string): string => /^[\w./@+-]+$/.test(word) ? word : JSON.stringify(word).replace(/[%$]/g, "$&$&")
 
 const serviceUnit = (command: ReadonlyArray<string>): string =>

@@ -80,7 +80,7 @@ export const resolve = (
     }
   })
 
-/** Passes the settings on to a replacement node. */
+/** Converts the settings to environment variables for a replacement node. */
 export const toVariables = (acme: Acme | undefined): Readonly<Record<string, string>> =>
   acme === undefined ? {} : {
     [settings.acmeEmail.env]: acme.email,

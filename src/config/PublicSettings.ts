@@ -54,7 +54,8 @@ export const parseAdminDomain = (text: string): Result.Result<string, string> =>
         : Result.succeed(host)
   )
 
-/** Requires admin tokens on a node that has a public listener, where functions may be tricked into calling it. */
+/** Makes admin tokens mandatory on a node that has a public listener, because a visitor could trick a function into
+ * calling the admin API over loopback (SSRF). */
 export const secure = <C extends Resolved>(config: C): C =>
   config.public === undefined && config.publicTls === undefined ? config : { ...config, adminAuth: "required" }
 

@@ -15,7 +15,7 @@ export const settings = {
 /** Validates a database URL. The error never quotes the value, which may contain a password. */
 export const parse = (text: string): Result.Result<Redacted.Redacted, string> => {
   const url = URL.parse(text)
-  // An unencoded `/`, `?` or `#` in a password would turn its first part into the port.
+  // If a password contains an unencoded `/`, `?` or `#`, the text before that character is parsed as the port.
   const isMisparsed = url !== null && url.username === "" && text.includes("@") && url.port !== ""
   return url !== null && /^postgres(ql)?:\/\//.test(text) && !isMisparsed && !url.pathname.includes("@")
     ? Result.succeed(Redacted.make(text))

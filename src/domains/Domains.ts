@@ -1,5 +1,5 @@
 /** Assigns domains to functions. A domain belongs to a function rather than to a version, so deploys, rollouts and
- * rollbacks never take a site off its address. Callers pass domains in canonical form (see `DomainPattern.parse`). */
+ * rollbacks never detach it. Callers pass domains in canonical form (see `DomainPattern.parse`). */
 import * as Clock from "effect/Clock"
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
@@ -18,7 +18,7 @@ import * as DomainRecord from "./DomainRecord.ts"
 export const maxDomains = 10_000
 const concurrency = 8
 
-/** Another function owns the domain, and keeps it. Retrying will not help. */
+/** Another function already owns the domain. Its ownership is unchanged, and retrying will not help. */
 export class DomainTaken extends Schema.TaggedError<DomainTaken>()("DomainTaken", {
   domain: Schema.String,
   owner: Schema.String
@@ -81,7 +81,7 @@ const updateAll = <E>(domains: ReadonlyArray<string>, change: (domain: string) =
 export interface Request {
   readonly function: string
   readonly domains: ReadonlyArray<string>
-  /** Takes the domains from their current owners. */
+  /** Whether to take the domains from their current owners. */
   readonly force?: boolean | undefined
 }
 

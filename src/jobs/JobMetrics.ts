@@ -1,4 +1,4 @@
-/** Job metrics. Each node reports its own jobs, so sum a metric over the nodes to get the cluster's figure. */
+/** Job metrics. Each node reports its own jobs, so sum over all nodes to get the cluster total. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"

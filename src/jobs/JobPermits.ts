@@ -1,6 +1,6 @@
 /** Enforces a function's job concurrency limit across the cluster. The master grants the permits.
  *
- * A remote permit lasts as long as its RPC stream, so a node that crashes returns its permits. Permits are not
+ * A remote permit lasts as long as its RPC stream, so a node's permits are released if it crashes. Permits are not
  * replicated: jobs that started under one master do not count against the limit under the next. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"

@@ -29,7 +29,7 @@ export interface Attempt {
   readonly jitter: number
 }
 
-/** Returns the outcome of a failure that another attempt may fix. */
+/** Returns the outcome of a retryable failure. */
 export const onFailure = (
   settings: Settings,
   { attempt, jitter }: Attempt,

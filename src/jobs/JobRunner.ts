@@ -1,7 +1,7 @@
-/** Takes jobs from each function's `PersistedQueue`, has the gateway run them, and records the outcomes.
+/** Takes jobs from each function's `PersistedQueue`, sends them to the gateway to run, and records the outcomes.
  *
- * Each function has a pool of workers that grows with demand, up to its concurrency limit. An idle worker waits in
- * `take`, so nothing polls. */
+ * Each function has a pool of worker fibers that grows with demand, up to its concurrency limit. An idle fiber waits
+ * in `take`, so no polling is needed. */
 import type * as Cause from "effect/Cause"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -31,12 +31,12 @@ export interface JobRunner {
   readonly watch: (name: string) => Effect.Effect<void>
 }
 
-/** The gateway enforces each function's own limit. This one is far higher, so that attempts cut short by a node
- * failure do not turn a job into a dead letter. */
+/** The gateway enforces each function's own attempt limit. The queue's limit is far higher, so that attempts cut short
+ * by a node failure do not turn a job into a dead letter. */
 const maxAttempts = 1000
 /** How long a claimed job waits for a permit. This also bounds how long it can delay a node that is leaving. */
 const permitTimeout = "10 seconds"
-/** How long a worker pauses after a job was shed or the store failed. */
+/** How long a worker fiber pauses after a job is shed or the store fails. */
 const pause = Effect.sleep("250 millis")
 
 interface Pool {
@@ -62,7 +62,8 @@ const count = ({ name, uncounted }: Pool): Effect.Effect<void> =>
     )
   )
 
-/** Creates a function that runs a delivery while holding a permit from the master, or sheds the job without one. */
+/** Creates a function that runs a delivery while holding a permit from the master. If no permit is granted, the job is
+ * shed. */
 const makeWithPermit = Effect.gen(function*() {
   const cluster = yield* ClusterManager
   const permits = yield* JobPermits
@@ -85,7 +86,7 @@ const makeWithPermit = Effect.gen(function*() {
     )
 })
 
-/** Ends a `take` handler in the way that tells the store about the outcome. */
+/** Converts an outcome to the success or failure of a `take` handler, which the store then records. */
 const settle = (
   job: JobLink.Job,
   attempt: number,

@@ -86,7 +86,7 @@ const make = Effect.fnUntraced(function*(gateway: Gateway): Effect.fn.Return<
     Effect.provideContext(yield* Effect.context<JobRunner.Services | Scope.Scope>()),
     Effect.cached
   )
-  // Yielding lets the store merge the announcements of a burst of jobs.
+  // Yielding lets the store coalesce the queue announcements for a burst of jobs.
   const watch = (name: string) => Effect.andThen(Effect.flatMap(runner, (_) => _.watch(name)), Effect.yieldNow)
   yield* Effect.forkScoped(Stream.runForEach(store.queues, watch))
 

@@ -64,7 +64,7 @@ export class KeyChain {
     this.#follow(from)
   }
 
-  /** Whether the key has a record of links, which is written before the key encrypts its first value. */
+  /** Whether the key has a link record, which is written before the key encrypts its first value. */
   isInUse(id: string): boolean {
     return this.#links.has(id)
   }

@@ -24,7 +24,7 @@ export const formsOf = (value: string): ReadonlyArray<string> => {
   return [...new Set([...escaped, encodeURIComponent(value), base64])]
 }
 
-/** Returns where an incomplete `form` starts at the end of truncated text, or -1. */
+/** Returns the index of a partial `form` at the end of truncated text, or -1 if there is none. */
 const findTruncated = (text: string, form: string): number => {
   const end = text.endsWith("…") ? text.length - 1 : text.length
   const start = form.slice(0, minMaskedLength)
@@ -33,7 +33,8 @@ const findTruncated = (text: string, form: string): number => {
   return at
 }
 
-/** Replaces every occurrence of the forms. Matches are merged, so that one secret cannot expose the rest of another. */
+/** Masks every occurrence of `forms`. Overlapping matches are merged, so that masking one secret cannot leave part of
+ * another visible. */
 export const apply = (text: string, forms: Iterable<string>): string => {
   const ranges: Array<readonly [start: number, end: number]> = []
   for (const form of forms) {

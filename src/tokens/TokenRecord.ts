@@ -11,8 +11,8 @@ export const TokenRecord = Schema.Struct({
   grant: Grant,
   createdAt: Schema.Finite,
   revokedAt: Schema.optionalKey(Schema.Finite),
-  /** Set some time after the token expires. Only then may the catalog evict the record, because a stale copy can no
-   * longer undo a revocation. */
+  /** Set some time after the token expires. Only retired records may be evicted from the catalog, because by then a
+   * stale copy can no longer undo a revocation. */
   retired: Schema.optionalKey(Schema.Literal(true))
 })
 export type TokenRecord = typeof TokenRecord.Type

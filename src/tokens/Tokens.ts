@@ -20,11 +20,11 @@ import { kind, merge, type TokenRecord } from "./TokenRecord.ts"
 import type { Create, Created, Listed, Restore, Restored, Revoked } from "./TokenSchemas.ts"
 import * as TokenText from "./TokenText.ts"
 
-/** Counts revoked tokens too, because their records must be kept until they expire. */
+/** The token limit. Revoked tokens count toward it, because their records must be kept until they expire. */
 const maxTokens = 10_000
 /** How long an expired token stays in the list. */
 const retentionMs = 7 * 86_400_000
-/** Each new token retires up to this many old ones, so that no timer is needed. */
+/** Creating a token retires up to this many expired tokens, so that no cleanup timer is needed. */
 const retireBatch = 4
 const concurrency = 8
 
@@ -141,7 +141,7 @@ const revoke = Effect.fn("Tokens.revoke")(function*(nameOrId: string) {
     matches.filter(({ revokedAt }) => revokedAt === undefined),
     (record) => Effect.tap(write({ ...record, revokedAt: now }), audit("a token was revoked", record))
   )
-  // A repeated revocation confirms the most recent token again, in case the first attempt missed a node.
+  // If all matches were already revoked, wait for the newest one again, in case the first attempt missed a node.
   const revoked = written.length > 0 ? written : matches.slice(-1)
   return { revoked: revoked.map((record) => toListed(record, now)), pending: yield* follow(revoked) }
 })

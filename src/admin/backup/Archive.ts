@@ -27,7 +27,7 @@ import { SavedFunction } from "./BackupSchemas.ts"
 const format = 1
 const headerPath = "shoal-backup.json"
 const endPath = "end.json"
-/** The limit on secrets, private keys and tokens together. */
+/** The maximum combined number of secrets, private keys and tokens. */
 const maxCredentials = 40_000
 const entryPath = /^functions\/([a-z0-9-]{1,63})\/(record|files|bundles)\/([0-9a-f]{64})$/
 

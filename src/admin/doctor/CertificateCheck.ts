@@ -4,7 +4,7 @@ import type * as Schemas from "../Schemas.ts"
 
 const check = "certificates"
 
-/** Hosts that visitors cannot reach come first. */
+/** A sort key that puts hosts without a usable certificate first. */
 const isServing = ({ status }: Listed): number => Number(status === "valid" || status === "expiring")
 
 /** Returns no finding if the cluster does not handle HTTPS. */

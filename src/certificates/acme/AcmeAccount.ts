@@ -11,7 +11,7 @@ import * as AccountRecord from "../AccountRecord.ts"
 import * as Inventory from "../Inventory.ts"
 import * as AcmeClient from "./AcmeClient.ts"
 
-/** An account has no value beyond its open orders, so a key that cannot be decrypted is simply replaced. */
+/** Loads the account key. A key that cannot be decrypted is replaced, since only the account's open orders are lost. */
 const loadKey = Effect.fnUntraced(function*(directory: string) {
   const [catalog, sealing, name] = [yield* Catalog, yield* Sealing, yield* Inventory.recordName(directory)]
   const stored = Option.getOrUndefined(yield* catalog.value(AccountRecord.kind, name))?.key
@@ -42,7 +42,7 @@ export const make = (settings: AcmeClient.Settings) => {
 
   return {
     connect: Effect.flatMap(register, (account) => AcmeClient.make(settings, account)),
-    /** Makes the next `connect` register again, for a CA that has lost the account. */
+    /** Makes the next `connect` register again, in case the CA no longer recognizes the account. */
     reset: Effect.sync(() => {
       registered = undefined
     })

@@ -20,7 +20,7 @@ export interface Account {
 
 export type Order = Acme.Order
 
-/** Calls the library, and fails with the CA's explanation. */
+/** Calls `acme-client`. A failure includes the CA's error message. */
 export type AcmeClient = <A>(
   call: (client: Acme.Client, acme: typeof Acme) => Promise<A>
 ) => Effect.Effect<A, AcmeError>

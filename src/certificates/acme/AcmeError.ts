@@ -18,7 +18,7 @@ const defaultRetryAfterMs = 3_600_000
 
 const Problem = Schema.Struct({ type: Schema.optional(Schema.String), detail: Schema.optional(Schema.String) })
 
-/** Makes text from another machine safe to store and print. */
+/** Sanitizes text from a remote server so that it is safe to store and print. */
 export const clean = (text: string): string => text.replace(/[\p{Cc}\s]+/gu, " ").trim().slice(0, 400)
 
 const readProblem = (body: unknown) => {

@@ -1,7 +1,7 @@
-/** Takes one ACME order from wherever it is to an issued certificate.
+/** Drives a new or partly completed ACME order until its certificate is issued.
  *
- * The CA holds the order's state, and the catalog holds its URL and private key, so any step can be repeated by
- * another node. */
+ * The CA holds the order's state, and the catalog holds its URL and private key, so another node can repeat any
+ * step. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Redacted from "effect/Redacted"
@@ -63,7 +63,7 @@ const findChallenge = (acme: AcmeClient.AcmeClient, order: AcmeClient.Order) =>
     return { challenge, isPending: authorization?.status === "pending" }
   })
 
-/** Publishes the challenge on every node before telling the CA, which may connect to any of them. */
+/** Publishes the challenge on every node before requesting validation, because the CA may connect to any node. */
 const validate = Effect.fnUntraced(
   function*<E, R>({ acme, host, save }: Options<E, R>, order: AcmeClient.Order, placed: Placed) {
     const { challenge, isPending } = yield* findChallenge(acme, order)

@@ -15,7 +15,7 @@ import * as AcmeError from "./AcmeError.ts"
 
 export interface Settings {
   readonly directory: string
-  /** PEM certificates to trust in addition to Node's. */
+  /** PEM certificates to trust in addition to Node's built-in root certificates. */
   readonly ca?: string | undefined
   readonly proxyEnv?: Https.AgentOptions["proxyEnv"]
 }

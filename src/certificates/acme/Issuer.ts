@@ -23,7 +23,7 @@ export interface Attempt {
   readonly directory: string
   readonly self: string
   readonly host: string
-  /** The order on which the decision to start was based. */
+  /** The order record that the caller read when it decided to start this attempt. */
   readonly seen: OrderRecord | undefined
 }
 

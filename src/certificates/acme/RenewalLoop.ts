@@ -31,11 +31,12 @@ const concurrency = 4
 const maxQueued = 64
 const headStart = "5 seconds"
 const retryDelay = "2 seconds"
-/** A node that has not reached its seeds may be missing certificates that the cluster already has. */
+/** How long ordering waits for the node to join. Until it reaches its seeds, the node may be missing certificates that
+ * the cluster already has. */
 const joinTimeoutMs = 60_000
-/** The longest pause of a worker after `Retry-After`, which may apply to the whole account. */
+/** The longest that a `Retry-After` response holds up other orders. The rate limit may apply to the whole account. */
 const maxCooldownMs = 60_000
-/** Timers do not follow changes to the system clock. */
+/** Caps each sleep, because timers do not follow changes to the system clock. */
 const maxSleepMs = 3_600_000
 const minPassIntervalMs = 100
 
@@ -47,8 +48,8 @@ const viewpoint = Effect.fnUntraced(function*(directory: string) {
   return { self, directory, isMaster: role === "master", peers: new Set(peers) }
 })
 
-/** Deletes the records of hosts that no longer need them. A certificate is kept until it expires, in case its domain
- * comes back. */
+/** Deletes the records of hosts that no longer need them. A certificate is kept until it expires, in case its domain is
+ * added again. */
 const prune = Effect.fnUntraced(function*({ certificates, orders, wanted }: Renewal.Snapshot, now: number) {
   for (const [host, order] of orders) {
     if (!OrderRecord.isOver(order) && Renewal.isAbandoned(order, now)) yield* Inventory.writeOrder(host, order, {})
@@ -77,7 +78,8 @@ export const run = Effect.fnUntraced(function*(options: Options) {
   yield* Effect.acquireRelease(Effect.sync(() => ledger.feed.onChanged(onRecord)), Effect.sync)
   yield* Effect.forkScoped(Stream.runForEach(cluster.views, () => changed.open))
 
-  /** Decides again with the master's records, because another node may have just finished the order. */
+  /** Orders a certificate if the master's records show that it is still due. Another node may have just finished the
+   * order. */
   const work = Effect.fnUntraced(function*(host: string) {
     yield* FeatureCheck.ensure(FeatureLevel.v1, "ordering a certificate")
     const { hasJoined } = yield* catalog.backup.catchUp

@@ -200,8 +200,8 @@ const resolveSettings = ({ bundle: { defaultEnv, runtime, settings }, env, limit
   limits: { ...(runtime === "process" ? { memoryMb: processMemoryMb } : {}), ...settings.limits, ...limits }
 })
 
-/** Deploys a bundle and waits until the version has started and the cluster has acknowledged it. While the cluster
- * lacks the process runtime, a function that can run in a worker is deployed as one. */
+/** Deploys a bundle and waits until the version has started and the cluster has acknowledged it. If the cluster does
+ * not support the process runtime yet, falls back to the worker runtime where possible. */
 export const send = Effect.fn("Deploy.send")(function*(server: URL, wanted: DeployRequest) {
   const { fallback, runtime = "worker" } = wanted.bundle
   if (wanted.keepEnv === true) yield* OldNodes.reject(server, "--keep-env")
@@ -230,7 +230,7 @@ const post = Effect.fnUntraced(function*(server: URL, wanted: DeployRequest) {
   )
   wanted.onProgress?.(`starting ${wanted.name}`)
   const { env, limits } = resolveSettings(wanted)
-  // Every node that has the newer runtimes also accepts compression.
+  // Every node that supports the process and static runtimes also accepts compressed bundles.
   const isCompressed = (wanted.bundle.runtime ?? "worker") !== "worker"
   const body = Formatter.formatJson({
     service: wanted.name,
@@ -315,7 +315,7 @@ export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
   if (flags.json) yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
 })
 
-/** Prints what a deploy would send, without contacting the cluster. Returns the same as a JSON value. */
+/** Prints what a deploy would send, without contacting the cluster. Also returns the plan as a JSON value. */
 const preview = Effect.fnUntraced(function*(request: DeployRequest, json: boolean) {
   const settings = resolveSettings(request)
   const plan = DeployReport.plan(request.bundle, settings)

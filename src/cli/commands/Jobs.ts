@@ -134,7 +134,7 @@ const actions = {
 
 type Action = keyof typeof actions
 
-/** Changes every job of a function that the action applies to, and returns how many changed. Pages run from newest to
+/** Applies the action to all of a function's eligible jobs, and returns how many changed. Jobs are paged from newest to
  * oldest, so a job that fails again is not visited twice. */
 const changeAll = Effect.fnUntraced(function*(server: URL, action: Action, name: string) {
   if (!Schema.is(FunctionName)(name)) {

@@ -83,7 +83,7 @@ const readKeys = Effect.fnUntraced(function*(flags: KeyOption.Flags, file: NodeS
   return yield* Effect.mapError(Effect.fromResult(Result.all(lines.map(ClusterKey.parse))), invalid)
 })
 
-/** Adds the end of the journal, which holds the actual cause. */
+/** Adds the last lines of the systemd journal to the error, because they show the actual cause. */
 const explainFailure = Effect.fnUntraced(function*(cause: CommandError) {
   const args = ["--quiet", "--output=cat", "--lines=10", "--since=-1min", ...allUnits.map((unit) => `--unit=${unit}`)]
   const journal = (yield* Effect.orElseSucceed(run("journalctl", args), () => "")).trim()

@@ -5,7 +5,7 @@ import * as Secret from "../commands/Secret.ts"
 import * as EnvFile from "../EnvFile.ts"
 import { Session } from "../Session.ts"
 
-/** Sets each of these secrets that has a value in the environment or in the current directory's `.env` file. */
+/** Sets the named secrets from the environment or the current directory's `.env` file. Skips those without a value. */
 export const provide = Effect.fnUntraced(function*(server: URL, names: ReadonlyArray<string>) {
   if (names.length === 0) return
   const file = existsSync(".env") ? yield* EnvFile.read(".env") : {}

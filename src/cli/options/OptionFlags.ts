@@ -1,4 +1,5 @@
-/** The flags of `shoal deploy` that set function options. Every command loads this file, so it only declares them. */
+/** The flags of `shoal deploy` that set function options. Every command loads this file, so it has only
+ * declarations. */
 import { type Flag, texts, toggle } from "../Cli.ts"
 import * as JobFlags from "./JobFlags.ts"
 import * as ScheduleFlags from "./ScheduleFlags.ts"

@@ -80,7 +80,7 @@ export const option = DeployOption.make({
   })
 })
 
-/** Formats an ISO 8601 time as it appears on a clock in its own zone. */
+/** Formats an ISO 8601 timestamp as local time in its own time zone. */
 export const localTime = (iso: string): string => iso.slice(0, 19).replace("T", " ")
 
 /** Lists the next run times of a deployed version, one line per schedule. */

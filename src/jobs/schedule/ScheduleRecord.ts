@@ -1,7 +1,8 @@
 /** Stores the progress of one function's schedules as a catalog value. PURE.
  *
- * Each record accounts for every scheduled time up to its cursors. When both sides of a partition have written one,
- * the merge therefore keeps the later record whole. Times are in milliseconds since the Unix epoch. Invariants: R4. */
+ * Each record accounts for every scheduled time up to its cursors. If both sides of a partition write a record, the
+ * merge can therefore keep the later one and discard the other. Times are in milliseconds since the Unix epoch.
+ * Invariants: R4. */
 import * as Option from "effect/Option"
 import * as Order from "effect/Order"
 import * as Schema from "effect/Schema"
@@ -59,8 +60,8 @@ export const empty = (name: Manifest.FunctionName): ScheduleRecord => ({
 
 export const shortHash = (text: string): string => (hash(text) >>> 0).toString(16).padStart(8, "0")
 
-/** The record has a name of its own, because a write under the function's name would resend the function to every
- * gateway. */
+/** Returns the record's name. It differs from the function's name, because a write under that name would resend the
+ * function to every gateway. */
 export const nameOf = (name: string): Manifest.FunctionName =>
   Manifest.FunctionName.make(`${name.slice(0, 54)}-${shortHash(name)}`)
 

@@ -56,7 +56,7 @@ const findBusy = Effect.fnUntraced(function*(runs: ReturnType<typeof ScheduleSta
   return busy
 })
 
-/** Steps until nothing is due, yielding in between. The skips are summed by schedule and reason. */
+/** Calls `ScheduleState.step` until nothing is due, yielding between steps. Skips are summed by schedule and reason. */
 const decide = Effect.fnUntraced(function*(record: ScheduleRecord.ScheduleRecord, input: ScheduleState.Input) {
   const skipped = new Map<string, ScheduleState.Skipped>()
   while (true) {

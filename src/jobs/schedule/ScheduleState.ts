@@ -11,12 +11,12 @@ import * as Timetable from "./Timetable.ts"
 
 /** A run that is at most this late counts as on time, so that an ordinary failover does not skip it. */
 const graceMs = 60_000
-/** The maximum number of runs that one schedule holds back. Beyond it, the oldest are skipped. */
+/** The maximum number of waiting runs per schedule. Beyond this limit, the oldest runs are skipped. */
 const maxWaiting = 100
 const keptSkips = 10
 /** The maximum number of scheduled times per schedule in one step, which keeps steps short after a long outage. */
 const maxTimes = 250
-/** If the clock is this far behind the record, it is assumed to have been corrected and the cursors follow it. */
+/** If the clock is this far behind the record, it is assumed to have been corrected, and the cursors are moved back. */
 const maxClockSetbackMs = 3 * 3_600_000
 /** How often to check whether a run has finished while another one is waiting. */
 const pollMs = 500
@@ -55,7 +55,7 @@ const isMissed = ({ missed, missedWindowMs }: LiveSchedule, lateMs: number, isLa
 
 /** Applies a schedule's policies to the times that have become due. */
 const advance = (progress: Progress, schedule: LiveSchedule, { busy, now }: Input) => {
-  // A schedule stands still while its runs cannot be enqueued. The times that pass meanwhile count as missed.
+  // A schedule does not advance while its runs cannot be enqueued. Times that pass in the meantime count as missed.
   if (Result.isFailure(schedule.timetable) || progress.starting.length > 0) {
     return { progress, skipped: [], hasMore: false }
   }

@@ -1,4 +1,4 @@
-/** Loads and starts `ScheduleRunner` once the catalog contains a schedule. Until then, schedules cost no timers. */
+/** Loads and starts `ScheduleRunner` once the catalog contains a schedule. Until then, the scheduler sets no timers. */
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"

@@ -115,7 +115,7 @@ export const next = (self: Timetable, after: number): number => {
   }
 }
 
-/** Yields the scheduled times that are later than `after`, without end. */
+/** Yields the infinite sequence of scheduled times that are later than `after`. */
 export function* times(self: Timetable, after: number): Generator<number, never> {
   const { seconds } = self.cron
   while (true) {

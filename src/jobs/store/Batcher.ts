@@ -41,7 +41,7 @@ export const make = <A, B, E>(
       isRunning = backlog.length > 0
     })
   })
-  // Yielding first lets the fibers that the last batch resumed join the next one.
+  // Yield first, so that fibers resumed by the previous batch can join the next one.
   const drain = Effect.whileLoop({
     while: () => isRunning,
     body: () => Effect.andThen(Effect.yieldNow, runBatch),

@@ -48,7 +48,7 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, ready, replic
   const clock = yield* Clock.Clock
   const fork = yield* FiberSet.makeRuntime()
   const queues = new Map<string, Queue>()
-  /** Open while no claim is being made or is awaiting its outcome. */
+  /** Open while no claim is in progress or awaiting its outcome. */
   const idle = Latch.makeUnsafe(true)
   let unsettled = 0
   const track = (change: number): void => {
@@ -88,7 +88,7 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, ready, replic
     return accepted
   })
 
-  /** Claims jobs for the current takers. Returns when the next job is due. */
+  /** Claims jobs for the current takers. Returns the time at which the next job is due. */
   const claim = Effect.fnUntraced(function*(name: string, { maxAttempts, takers }: Queue) {
     const now = clock.currentTimeMillisUnsafe()
     const { nextRunAt, records } = yield* disk.run("claim", { now, queue: name, limit: takers.size, maxAttempts })

@@ -44,7 +44,7 @@ type Intake = Effect.Success<ReturnType<typeof Intake.make>>
 
 /** Builds the operations that inspect and change jobs anywhere in the cluster. */
 const makeQueries = (disk: JobDisk.JobDisk, roster: Roster, repair: Repair.Repair, intake: Intake) => {
-  /** Each job is reported by its steward only. */
+  /** Only a job's steward (its first live holder) reports the job. */
   const stewarded = Effect.map(
     repair.groups,
     (groups) => [...groups].filter((group) => roster.stewardOf(JobRecord.holdersOf(group)) === roster.self)
@@ -81,7 +81,7 @@ const makeQueries = (disk: JobDisk.JobDisk, roster: Roster, repair: Repair.Repai
   return { JobCounts, JobList, queries }
 }
 
-/** Keeps trying, because the node cannot run its jobs until the disk works. */
+/** Retries indefinitely, because the node cannot run its jobs until the disk works. */
 const recover = (disk: JobDisk.JobDisk): Effect.Effect<void> =>
   Effect.flatMap(Clock.currentTimeMillis, (now) => disk.run("recover", { now })).pipe(
     Effect.tapError(({ message }) => Effect.annotateLogs(Effect.logError("cannot open the job store"), { message })),

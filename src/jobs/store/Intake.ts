@@ -1,7 +1,7 @@
 /** Accepts jobs for the embedded store, and looks up job IDs across the cluster.
  *
  * To deduplicate without a coordinator, a node marks an ID as being accepted before it asks the other nodes about it.
- * Of two nodes that race for the same ID, at least one sees the other's mark and backs off. */
+ * If two nodes race for the same ID, at least one sees the other's mark and backs off. */
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -39,7 +39,7 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, repair, repli
   const fork = yield* FiberSet.makeRuntime()
   const { self } = roster
   const accepting = new Set<string>()
-  /** The marks of nodes that this node cannot ask, because they are just joining or leaving, and when they expire. */
+  /** Expiring marks, held on behalf of nodes that this node cannot query because they are joining or leaving. */
   const foreign = new Map<string, { readonly node: string; readonly until: number }>()
   let inFlight = 0
 
@@ -48,7 +48,7 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, repair, repli
     return mark !== undefined && mark.until > clock.currentTimeMillisUnsafe() ? mark.node : undefined
   }
 
-  /** Keeps a peer's mark here if necessary. Returns false if a third node has marked the ID. */
+  /** Stores a peer's mark if this node cannot query that peer. Returns false if a third node has marked the ID. */
   const markFor = (peer: Node, id: string): boolean => {
     const node = foreignMark(id)
     if (node !== undefined || roster.knows(peer)) return (node ?? peer.id) === peer.id
@@ -59,12 +59,12 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, repair, repli
 
   const serveFind: Handlers["JobFind"] = ({ acceptor, ids, withElement }) =>
     Effect.forEach(ids, (id) => {
-      // The marks are read before the disk, because a mark is removed after its job is stored.
+      // Check the marks before reading the disk, because a mark is removed after its job is stored.
       const isAccepting = accepting.has(id) || (acceptor !== undefined && !markFor(acceptor, id))
       return Effect.map(disk.run("find", { id, withElement }), (record) => ({ accepting: isAccepting, record }))
     }, { concurrency: "unbounded" })
 
-  /** Asks the other nodes, and fails if those that do not respond could hold every copy of a job. */
+  /** Queries all other nodes. Fails if so many are unresponsive that they could hold every copy of a job. */
   const askAll = Effect.fnUntraced(function*<A>(use: <E>(handlers: Handlers<E>) => Effect.Effect<A, E>) {
     const others = roster.others()
     const silent = others.filter((id) => roster.troubleOf(id) === "silent")
@@ -104,7 +104,7 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, repair, repli
     return { job: JobRecord.toJob(result.record), changed: result.changed }
   })
 
-  /** Has a job's steward change it. */
+  /** Asks a job's steward to apply an action to the job. */
   const change = ({ holders, id }: Record, action: "retry" | "cancel" | "none") => {
     const steward = roster.stewardOf(holders) ?? self
     return steward === self ? serveChange({ id, action }) : Effect.mapError(
@@ -113,7 +113,7 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, repair, repli
     )
   }
 
-  /** The first request may have failed before the job had enough copies. */
+  /** Acknowledges a duplicate once the job is fully replicated, since the original request may have failed partway. */
   const acknowledge = (record: Record | undefined) =>
     record !== undefined && JobRecord.isPending(record)
       ? Effect.as(change(record, "none"), { duplicate: true })

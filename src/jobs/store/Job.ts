@@ -7,7 +7,7 @@ export type State = typeof State.Type
 
 export const isFinished = (state: State): boolean => state !== "waiting" && state !== "running"
 
-/** A job without its element. Times are in milliseconds since the Unix epoch. */
+/** A job without its element (the queued payload). Times are in milliseconds since the Unix epoch. */
 export const Job = Schema.Struct({
   id: Schema.String,
   queue: Schema.String,
@@ -18,7 +18,7 @@ export const Job = Schema.Struct({
   updatedAt: Schema.Finite,
   /** The earliest time for the next attempt. */
   runAt: Schema.Finite,
-  /** Why the last failed attempt failed. */
+  /** The error from the most recent failed attempt. */
   error: Schema.optional(Schema.String),
   /** The node that owns the job. Jobs in PostgreSQL have no owner. */
   node: Schema.optional(Schema.String)

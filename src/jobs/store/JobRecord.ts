@@ -6,7 +6,7 @@ import type * as Job from "./Job.ts"
 export interface JobRecord extends Omit<Job.Job, "node"> {
   /** The nodes that store the job. The first is the owner, which runs it. */
   readonly holders: ReadonlyArray<string>
-  /** When the job was accepted or last requeued by hand. */
+  /** When the job was accepted or last retried manually. */
   readonly generation: number
   /** Increases whenever the holders change. */
   readonly term: number
@@ -67,7 +67,7 @@ const revise = (self: JobRecord, now: number, change: Partial<JobRecord>): JobRe
 export const claim = (self: JobRecord, now: number, maxAttempts: number): JobRecord =>
   revise(self, now, self.attempts < maxAttempts ? { state: "running", attempts: self.attempts + 1 } : { state: "dead" })
 
-/** Requeues a job whose attempt was lost with its node. The attempt still counts. */
+/** Requeues a job whose node stopped during an attempt. The attempt still counts. */
 export const recover = (self: JobRecord, now: number): JobRecord =>
   revise(self, now, { state: "waiting", error: "the node stopped during the attempt" })
 

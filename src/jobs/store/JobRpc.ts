@@ -32,8 +32,8 @@ export class JobRpc extends RpcGroup.make(
     }),
     error
   }),
-  /** Looks up jobs by ID. `accepting` means that the node is in the middle of accepting a job with that ID.
-   * `acceptor` is the caller, if it is doing so itself. */
+  /** Looks up jobs by ID. `accepting` means that the receiver is in the middle of accepting a job with that ID.
+   * `acceptor` identifies the caller if the caller is accepting these IDs itself. */
   Rpc.make("JobFind", {
     payload: { ids: Schema.Array(Schema.String), withElement: Schema.Boolean, acceptor: Schema.optional(Node) },
     success: Schema.Array(Schema.Struct({ accepting: Schema.Boolean, record: Schema.optional(JobRecord) })),

@@ -9,7 +9,7 @@ import type { JobTable, Total } from "./JobTable.ts"
 type Record = JobRecord.JobRecord
 
 /** The result of merging a record. `stored`: this node now has that version. `missing`: it needs the element first.
- * `full`: its disk has no room. A record is this node's newer version. */
+ * `full`: its disk is full. If this node has a newer version, the result is that record. */
 export type Merged = "stored" | "missing" | "full" | Record
 
 export interface Claimed {
@@ -23,13 +23,13 @@ export interface Options {
   readonly self: string
   /** The maximum number of unfinished jobs on this node, including copies. */
   readonly maxPending: number
-  /** The number of succeeded jobs above which they expire early. */
+  /** The maximum number of succeeded jobs to keep. Any excess expires early. */
   readonly maxSucceeded: number
 }
 
 export const defaultLimits = { maxPending: 1_000_000, maxSucceeded: 1_000_000 }
 
-/** Limits the elements that one claim returns. */
+/** The limit on the total length of the elements that one claim returns. */
 const maxClaimedLength = 4 * 1024 * 1024
 const expiryBatch = 1000
 const actions = { retry: JobRecord.retry, cancel: JobRecord.cancel, none: undefined }
@@ -45,7 +45,7 @@ export class Ledger {
   readonly #table: JobTable
   readonly #options: Options
   readonly #totals = new Map<string, Total>()
-  /** The jobs that are running here, which saves reading them back when they settle. */
+  /** Caches the jobs that are running on this node, to avoid reading them again when they settle. */
   readonly #running = new Map<string, Record>()
   #pending = 0
 
@@ -108,7 +108,7 @@ export class Ledger {
     return "added"
   }
 
-  /** Stores each record that is newer than this node's version. `added` is `stored` for a job that was unknown. */
+  /** Stores each record that is newer than this node's version. Returns `added` instead of `stored` for a new job. */
   merge({ now, records }: { readonly now: number; readonly records: ReadonlyArray<Record> }): Array<Merged | "added"> {
     return records.map((record) => {
       const stored = this.#table.get(record.id)
@@ -121,7 +121,7 @@ export class Ledger {
         if (record.element === undefined) return "missing"
         if (!this.#table.hasRoom()) return "full"
       }
-      // A node records its own claims first, so this one belongs to an earlier process with the same name.
+      // A node stores its claims before sending them, so an unknown claim in its name came from an earlier process.
       this.#put(stored, this.#isRunningHere(record) ? JobRecord.recover(record, now) : record)
       return stored === undefined ? "added" : "stored"
     })
@@ -172,7 +172,7 @@ export class Ledger {
     return next === undefined ? { record, changed: false } : { record: this.#put(record, next), changed: true }
   }
 
-  /** Gives new holders to those jobs that are still in `group`. A job that is running here keeps its owner. */
+  /** Assigns new holders to the jobs that are still in `group`. A job that is running on this node keeps its owner. */
   move(
     { group, holders, ids, now }: {
       readonly now: number

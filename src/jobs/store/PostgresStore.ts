@@ -103,7 +103,7 @@ const makeConnect = Effect.fnUntraced(function*({ label, pollInterval = "250 mil
     Effect.catchDefect(Effect.fail),
     Effect.mapBoth({ onFailure: (error) => toStoreError(label, error), onSuccess: (created) => base = created })
   )
-  // Callers share a failure for a moment, so that they do not each wait for a connection timeout.
+  // Cache a failure briefly, so that callers do not each wait for a connection timeout.
   const attempt = yield* Effect.cachedWithTTL(Effect.uninterruptible(create), 500)
   return { connect: Effect.suspend(() => base === undefined ? attempt : Effect.succeed(base)) }
 })

@@ -37,8 +37,8 @@ export const make = ({ damaged, disk, onWaiting, replicator, roster }: Options) 
   const { self } = roster
   /** The sessions under which each group was last synced. */
   const synced = new Map<string, string>()
-  /** The former holders of each group's jobs that were replaced while unreachable. After a partition, they have
-   * versions of their own. */
+  /** For each group, the former holders that were replaced while unreachable. After a partition, their versions of the
+   * jobs may have diverged. */
   const estranged = new Map<string, ReadonlyArray<string>>()
   const lock = Semaphore.makeUnsafe(1)
   const groups = Effect.map(disk.run("totals", undefined), (totals) => new Set(totals.map(({ group }) => group)))
@@ -85,7 +85,7 @@ export const make = ({ damaged, disk, onWaiting, replicator, roster }: Options) 
       const plan = roster.plan(holders)
       if (!(yield* apply(plan, group, records))) isComplete = false
       const targets = plan._tag === "Sync" ? plan.nodes : plan._tag === "Move" ? plan.holders : holders
-      // Waiting for a silent node on every page would hold up the other groups.
+      // Waiting for an unresponsive node on every page would delay the other groups.
       if (!isComplete && targets.some((id) => roster.troubleOf(id) !== undefined)) return false
       after = records.length < pageSize ? undefined : records.at(-1)?.id
     }

@@ -39,7 +39,7 @@ export interface Replicator {
   readonly send: (record: Record, nodes: ReadonlyArray<string>) => Effect.Effect<Array<Delivery>>
   /** Like `send`, but does not wait. */
   readonly post: (record: Record, nodes: ReadonlyArray<string>) => void
-  /** Exchanges the leaving flags with a peer. Returns whether it responded. */
+  /** Tells a peer whether this node is leaving, and learns the same about the peer. Returns whether it responded. */
   readonly greet: (id: string) => Effect.Effect<boolean>
   /** Merges records into the local disk. */
   readonly merge: (records: ReadonlyArray<Record>) => Effect.Effect<Array<Merged>, JobStoreError>
@@ -48,7 +48,7 @@ export interface Replicator {
 
 const requestTimeout = "5 seconds"
 
-/** Overstates the size of the other fields, which limits a batch to about 500 records. */
+/** Estimates a record's size. The fixed overhead is deliberately high, to limit a batch to about 500 records. */
 export const sizeOf = ({ element }: Record): number => 4096 + (element?.length ?? 0)
 
 export const make = Effect.fnUntraced(function*({ disk, onDamage, onWaiting, peers, roster }: Options) {

@@ -38,7 +38,7 @@ export class Roster {
   leaving = false
   #peers = new Map<string, Peer>()
   #sessions = 0
-  /** Nodes that peers have reported as live, and until when to believe that. */
+  /** Nodes that peers have reported as live, and when each report expires. */
   readonly #expected = new Map<string, number>()
 
   constructor(self: string) {
@@ -65,7 +65,7 @@ export class Roster {
     return unknown.length > 0
   }
 
-  /** Forgets old trouble and reports. Returns whether any remain. */
+  /** Clears expired peer failures and liveness reports. Returns whether any remain. */
   expire(now: number): boolean {
     for (const [id, until] of this.#expected) if (until <= now) this.#expected.delete(id)
     const peers = [...this.#peers.values()]
@@ -73,7 +73,7 @@ export class Roster {
     return this.#expected.size > 0 || peers.some(({ trouble }) => trouble !== undefined)
   }
 
-  /** Whether this node expects to keep hearing from that process. */
+  /** Whether this process is a known peer that is live and not leaving. */
   knows({ bootId, id }: Node): boolean {
     return this.bootOf(id) === bootId && this.isStaying(id)
   }
@@ -122,13 +122,14 @@ export class Roster {
     return holders.find((id) => this.isLive(id) || this.#expected.has(id))
   }
 
-  /** Identifies the sessions of these nodes. Jobs that were synced under another value must be synced again. */
+  /** Returns a key for the current sessions of these nodes. Jobs that were synced under another key must be
+   * resynced. */
   sessionsOf(nodes: ReadonlyArray<string>): string {
     return nodes.map((id) => this.#peers.get(id)?.session).join()
   }
 
-  /** Chooses `min(N, 3)` holders, starting with this node and the current holders. If `isUrgent`, peers in trouble are
-   * replaced as well. Returns no holders if every node is leaving. */
+  /** Chooses `min(N, 3)` holders, starting with this node and the current holders. If `isUrgent` is set, peers with a
+   * recent failure are replaced as well. Returns no holders if every node is leaving. */
   choose(current: ReadonlyArray<string>, isUrgent: boolean): ReadonlyArray<string> {
     const spare = [...this.#peers.values()].filter(({ id }) => !current.includes(id) && this.isStaying(id))
     const best = (isTroubled: boolean) =>

@@ -1,4 +1,4 @@
-/** The job database thread. It runs each batch of `Ledger` operations in one transaction, and so with one fsync. */
+/** The job database thread. Each batch of `Ledger` operations shares one transaction and at most one fsync. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
@@ -52,7 +52,7 @@ const openOrReplace = () => {
 const handle = (commands: ReadonlyArray<Ledger.Command>): Reply => {
   try {
     const { ledger, table } = opened ??= openOrReplace()
-    // Losing a claim or an outcome only repeats an attempt, so those alone are not worth an fsync.
+    // Losing a claim or an outcome only repeats an attempt, so a batch with no other operations skips the fsync.
     const sync = commands.some(([operation]) => operation !== "claim" && operation !== "settle")
     const results = table.transact(() => commands.map((command) => Ledger.execute(ledger, command)), sync)
     if (commands.some(([operation]) => operation === "expire")) shrink(table)

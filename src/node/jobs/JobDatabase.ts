@@ -32,7 +32,7 @@ const main = () => new URL("./DatabaseMain.ts", import.meta.url)
 const sizeOf = ([operation, input]: Ledger.Command): number =>
   1024 + (operation === "add" ? (input as JobRecord).element?.length ?? 0 : 0)
 
-/** Starts the thread. It must be sent one request at a time. */
+/** Starts the database thread, which accepts only one request at a time. */
 const start = async (settings: Settings) => {
   await DataDirectory.make(Path.dirname(settings.file))
   const worker = new Worker(PackageFile.find("node/jobs/DatabaseMain", main), {

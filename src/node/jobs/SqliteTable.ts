@@ -9,7 +9,7 @@ import type { JobTable } from "../../jobs/store/JobTable.ts"
 
 const format = 1
 
-/** New jobs are refused below this much free space, so that the existing ones can still finish. */
+/** New jobs are rejected when free disk space falls below this limit, so that existing jobs can still finish. */
 const reserveBytes = 64 * 1024 * 1024
 
 const settings = `

@@ -28,7 +28,7 @@ export const settle = (
   { adopt = () => Effect.void, final, slotRoot = root }: {
     readonly final: boolean
     readonly slotRoot?: string
-    /** Takes over the jobs that the other node did not hand over, as when it was killed. */
+    /** Takes over the jobs that the other node did not hand over, for example because it was killed. */
     readonly adopt?: (slot: string) => Effect.Effect<void>
   }
 ): Effect.Effect<boolean> =>
