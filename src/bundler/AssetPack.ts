@@ -1,8 +1,8 @@
 /** Packs files deterministically into content-addressed parts and an `AssetIndex`.
  *
- * A deploy uploads only the parts that the cluster lacks, so an edit should change as few bytes of parts as possible.
- * Part boundaries therefore depend on nearby content and paths, never on offsets. The user's text files change most
- * often and get the smallest parts. */
+ * A deploy uploads only the parts that the cluster lacks, so an edit should keep the changed parts as small as
+ * possible. Part boundaries therefore depend on nearby content and paths, never on offsets. The user's text files
+ * change most often and get the smallest parts. */
 import { hash } from "node:crypto"
 import * as AssetIndex from "../functions/AssetIndex.ts"
 import { fileError } from "./Diagnostic.ts"
@@ -59,8 +59,8 @@ const chunksOf = (file: File): ReadonlyArray<Chunk> => {
 const sizeOf = (items: ReadonlyArray<{ readonly bytes: Uint8Array }>): number =>
   items.reduce((sum, { bytes }) => sum + bytes.length, 0)
 
-/** Splits at the highest-ranking chunk until every part fits. Chunks near either end are passed over, which keeps
- * parts from being tiny. */
+/** Splits at the highest-ranking chunk until every part fits. Chunks near either end are skipped, to avoid tiny
+ * parts. */
 const split = (chunks: Part, maxBytes: number): ReadonlyArray<Part> => {
   const total = sizeOf(chunks)
   if (total <= maxBytes) return chunks.length === 0 ? [] : [chunks]

@@ -23,7 +23,7 @@ export interface Options {
   /** Overrides the choice of runtime. */
   readonly runtime?: "worker" | "process" | "static" | undefined
   readonly command?: Launch["command"]
-  /** The directory that has the function's `function.json`, if it has one. */
+  /** The directory that contains the function's `function.json`, if any. */
   readonly directory?: string | undefined
   /** Packages to ship whole instead of bundling or tracing them. */
   readonly external?: ReadonlyArray<string>
@@ -39,7 +39,7 @@ export interface Bundled {
   readonly runtime: NonNullable<Options["runtime"]>
   /** Why the runtime was chosen, as a clause that can follow "because". */
   readonly reason: string
-  /** The default name, if the path is a poor source for one. */
+  /** Overrides the default function name, which is normally derived from the path. */
   readonly name?: string
   readonly entry: string
   /** The worker bundle. Empty for the other runtimes. */
@@ -48,9 +48,9 @@ export interface Bundled {
   readonly parcel?: AssetPack.AssetPack
   /** True if the function requires `parcel`. False if it may work with `code` alone. */
   readonly isNeeded?: boolean
-  /** Whether an app that was assigned to the process runtime would also work in a worker. */
+  /** Whether an app that was assigned to the process runtime would also run in a worker thread. */
   readonly worksInWorker?: boolean
-  /** The kind of app, if it affects the defaults or the advice that the user gets. */
+  /** The kind of app, if it affects the defaults or the hints shown to the user. */
   readonly style?: "framework" | "server" | "lambda" | "spa" | undefined
   /** Environment variables that the framework needs. */
   readonly defaultEnv?: Readonly<Record<string, string>> | undefined
@@ -160,7 +160,7 @@ const packServer = async (server: Frameworks.Server, path: string, options: Opti
   for (const name of options.external ?? []) tree.addPackage(Packages.nameOf(name), project)
   const tracer = traced.length === 0 ? undefined : await trace(tree, cwd, entry, traced)
   const parcel = ProcessApp.pack({ tree, cwd, compiler: tracer?.compiler, start: { entry: addStarter(tree, server) } })
-  // Earlier releases could deploy these paths, and their functions must keep their names.
+  // Earlier releases derived the function name from these paths. Keep that name for backward compatibility.
   const keepsName = framework !== "Next.js" && (path === entry || (path === output && framework === "SvelteKit"))
   return {
     ...describeTree(tree, parcel),
@@ -173,7 +173,7 @@ const packServer = async (server: Frameworks.Server, path: string, options: Opti
   }
 }
 
-/** Traces a function's files, and packs them for a process, or else next to its bundle for a worker. */
+/** Traces and packs a function's files. For the worker runtime, they are packed alongside the bundle. */
 const packFiles = async (entry: string, bundle: WorkerBundle.WorkerBundle | undefined, options: Options) => {
   const folder = Path.dirname(entry)
   const cwd = options.directory ?? Packages.projectOf(folder)
@@ -217,7 +217,7 @@ const styleOf = (entry: string, bundle: WorkerBundle.WorkerBundle): Bundled["sty
   return isLambda && !/\(\s*req\w*,\s*res/.test(code) ? "lambda" : undefined
 }
 
-/** Whether a problem is in a script that Node.js accepts, such as one with syntax that ES modules forbid. */
+/** Whether a file that failed to bundle is still a valid script, for example because it uses sloppy mode syntax. */
 const isValidScript = ({ file, line, message }: Problem): boolean => {
   try {
     compileFunction(FileTree.read(file).toString())
@@ -270,7 +270,7 @@ const packFunction = async (entry: string, options: Options): Promise<Bundled> =
   }
 }
 
-/** Resolves the symlinks in a path or glob, as far as it exists. */
+/** Resolves symlinks in the longest existing prefix of a path or glob. */
 const realPath = (path: string): string =>
   Fs.existsSync(path)
     ? Fs.realpathSync(path)

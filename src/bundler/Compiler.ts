@@ -82,7 +82,7 @@ const exportProperties = (names: ReadonlyArray<string>): string =>
   ).join("")
 
 /** Generates an ES module that wraps a CommonJS module, because Node.js only detects some of its named exports and
- * ignores `__esModule`. Returns undefined if the import works as it is. */
+ * ignores `__esModule`. Returns undefined if no wrapper is needed. */
 const wrapCommonJs = (importer: string, target: string, names: ReadonlyArray<string>): string | undefined => {
   if (names.length === 0 || /\.(?:m[jt]s|node)$/.test(target) || needsTransform(target)) return undefined
   const source = FileTree.read(target).toString()
@@ -101,7 +101,7 @@ const wrapCommonJs = (importer: string, target: string, names: ReadonlyArray<str
 
 const helperPrefix = "@oxc-project/runtime/"
 
-/** Returns the code of a helper that compiled TypeScript imports, which is built into rolldown. */
+/** Returns the source of one of rolldown's built-in runtime helpers, which compiled TypeScript may import. */
 const loadHelper = async (specifier: string): Promise<string> => {
   const { build } = await import("rolldown")
   const code = `export { default } from ${JSON.stringify(specifier)}`
@@ -139,7 +139,7 @@ export class Compiler {
     this.resolutions.set(importer, (this.resolutions.get(importer) ?? new Map<string, string>()).set(specifier, target))
   }
 
-  /** Returns the JavaScript that a module runs as, and its syntax tree. The result is undefined if the file does not
+  /** Returns a module's compiled JavaScript and its syntax tree. The result is undefined if the file does not
    * compile, which is normal for an asset that merely has a source file's extension. */
   async compile(
     file: string,

@@ -21,7 +21,7 @@ interface TypeScript {
   readonly transpileModule?: (source: string, options: object) => { outputText: string; sourceMapText: string }
 }
 
-/** Matches all code that may have a decorator, and few comments. */
+/** A quick check for decorators. It matches every decorator, but rarely a JSDoc tag. */
 export const pattern = /(?:^|[{};)=]|\bexport|\bdefault)\s*@[A-Za-z_$(]/m
 
 const firstIn = (source: string, file: string): Syntax.Node | undefined => {
@@ -34,7 +34,7 @@ const firstIn = (source: string, file: string): Syntax.Node | undefined => {
 const load = <A>(name: string, file: string): A | undefined =>
   Packages.locate(name, Path.dirname(file)) === undefined ? undefined : createRequire(file)(name)
 
-/** Returns undefined if the module has no standard decorators. Throws if it does but no compiler is installed. */
+/** Returns undefined if the module has no standard decorators. Throws if a compiler is needed but not installed. */
 export const compile = (file: string, source: string): Output | undefined => {
   const first = pattern.test(source) ? firstIn(source, file) : undefined
   // With `experimentalDecorators`, the ordinary transform removes them.

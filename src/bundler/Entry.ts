@@ -78,7 +78,7 @@ const readEntryHints = async (folder: string): Promise<EntryHints> => {
   }
 }
 
-/** Finds the entry file that a directory's package.json names, or else a conventional one at its top level. */
+/** Finds a directory's entry file from its package.json, falling back to conventional top-level file names. */
 export const findIn = async (folder: string): Promise<string | undefined> => {
   const { main, start } = await readEntryHints(folder)
   return find([

@@ -123,7 +123,7 @@ export class FileTree {
     this.#sources.set(path, source)
   }
 
-  /** Adds a file, or a directory with everything in it. */
+  /** Adds a file, or adds a directory recursively. */
   addAll(path: string, options: DirectoryOptions): void {
     const isMoved = options.as !== undefined || this.#options.copiesLinks
     if (!isMoved) this.follow(Path.dirname(path))
@@ -131,7 +131,7 @@ export class FileTree {
     this.#visit(from, options.as ?? from, options, [])
   }
 
-  /** Runs `add` unless its files cannot be deployed or exceed `limit`. */
+  /** Tries `add`, and keeps its files only if they can be deployed and fit within `limit`. */
   attempt(add: (tree: FileTree) => void, limit = { files: AssetIndex.maxFiles, bytes: AssetIndex.maxBytes }): boolean {
     const trial = new FileTree(this.#options)
     try {
@@ -167,7 +167,7 @@ export class FileTree {
     return real
   }
 
-  /** Returns the innermost directory that contains `folder` and everything in the tree. */
+  /** Returns the closest common ancestor of `folder` and everything in the tree. */
   rootWith(folder: string): string {
     const paths = [...this.#sources.keys(), ...[...this.links].flat(), ...this.emptyDirectories]
     return Packages.ancestors(folder).find((root) => paths.every((path) => isInside(root, path))) ?? folder

@@ -9,7 +9,7 @@ import * as Packages from "./Packages.ts"
 export interface Server {
   readonly kind: "server"
   readonly framework: string
-  /** The build output, which is deployed whole. */
+  /** The build output, which is deployed in full. */
   readonly output: string
   readonly project: string
   readonly cwd: string
@@ -99,7 +99,7 @@ const serverIn = (output: string): Server | undefined =>
 const serverOutputs = [".next/standalone", "standalone", ".output", "build"]
 const siteOutputs = [".output/public", "build/client", "dist", "build", "out", "_site"]
 
-/** The frameworks that need a build, by the package that identifies them, with what their build must produce. */
+/** Frameworks that need a build step. Each entry has the identifying package and any required setup. */
 const buildHints: ReadonlyArray<readonly [dependency: string, framework: string, hint: string]> = [
   ["next", "Next.js", `set output: "standalone" in next.config, then `],
   ["nuxt", "Nuxt", ""],
@@ -131,7 +131,7 @@ const isBrowserScript = (folder: string, entry: string): boolean => {
 const firstIn = <A>(folder: string, paths: ReadonlyArray<string>, find: (output: string) => A | undefined) =>
   paths.values().map((path) => find(Path.join(folder, path))).find((found) => found !== undefined)
 
-/** Finds the build that an entry file starts. */
+/** Finds the server build that an entry file belongs to. */
 const serverOf = (entry: string): Server | undefined => {
   const server = firstIn(entry, ["..", "../.."], (output) => isDirectory(output) ? serverIn(output) : undefined)
   return server?.entry === entry || server?.traced?.includes(entry) === true ? server : undefined
@@ -153,8 +153,8 @@ export const findSite = (folder: string): Site | undefined => {
   )
 }
 
-/** Returns the build at a real path, or undefined if the path is an ordinary function. A project that has its own
- * server entry is an ordinary function. */
+/** Detects the build at `path`, which must have its symlinks resolved. Returns undefined for an ordinary function,
+ * which includes any project with a custom server entry point. */
 export const detect = async (path: string): Promise<Build | undefined> => {
   if (!isDirectory(path)) return serverOf(path)
   const own = serverIn(path)

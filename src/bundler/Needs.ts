@@ -12,8 +12,8 @@ import type { WorkerBundle } from "./WorkerBundle.ts"
 export interface Need {
   /** Completes the sentence "It runs as a process because ...". */
   readonly reason: string
-  /** What a worker would need instead: only the bundle, files that may go unused, or files that are required. `none`
-   * means that the code would not work in a worker. */
+  /** What the code would need to run in a worker thread: only the bundle, optional files, or required files. `none`
+   * means that it cannot run in a worker thread. */
   readonly worker: "bundle" | "optional-files" | "files" | "none"
 }
 
@@ -28,7 +28,7 @@ const ownNeeds = (module: string, entry: string, bundle: WorkerBundle): Readonly
   const needs: Array<Need> = []
   const bases = [project, Path.dirname(entry), folder]
   for (const { isCertain, path } of Usage.referencedPaths(usage, { module, project, bases })) {
-    // Any other path may be relative to the working directory, which a worker shares with the node.
+    // An ambiguous path may be relative to the working directory, which worker threads share with the node.
     const worker = isCertain ? "files" : "none"
     if (!bundle.modules.has(path)) needs.push({ reason: `${name} refers to ${displayPath(path)}`, worker })
   }
@@ -44,7 +44,7 @@ const ownNeeds = (module: string, entry: string, bundle: WorkerBundle): Readonly
 }
 
 /** Returns the installed optional peers of a module's package, such as database drivers, if the module may load them
- * by a computed name. */
+ * with a computed specifier. */
 export const runtimePeers = (module: string, code: string): ReadonlyArray<string> => {
   const root = Packages.rootOf(module)
   if (root === undefined || !/require\(\s*[\w$.]+\s*\)/.test(code)) return []
@@ -62,7 +62,7 @@ const packageNeeds = (module: string, code: string, root: string): ReadonlyArray
 
 const relativeWrite = /\b(?:Database(?:Sync)?|(?:write|append)File(?:Sync)?|createWriteStream)\(\s*["'`][\w.]/
 
-/** Whether the user's code visibly stores data in its working directory. */
+/** Whether the user's code appears to write to its working directory. */
 export const writesRelativePath = ({ modules }: WorkerBundle): boolean =>
   [...modules].some(([module, code]) => !Packages.isInstalled(module) && relativeWrite.test(code))
 
@@ -103,7 +103,7 @@ export const of = (
   if (modules.some(([, code]) => /\blisten\b/.test(code))) {
     return [{ reason: `${displayPath(entry)} starts its own server`, worker: "bundle" }, ...needs]
   }
-  // The server may be in code that is loaded at runtime, and CommonJS can export in ways that are hard to see.
+  // Static analysis can miss a server in a dynamically imported module, or a handler exported from CommonJS.
   if (needs.length > 0 || bundle.exports.includes("default")) return needs
   throw fileError(entry, "has no default export: export a function, an app, or an object with a fetch method")
 }

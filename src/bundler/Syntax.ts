@@ -146,7 +146,7 @@ export const isBinding = (node: Node, around: ReadonlyArray<Node>): boolean =>
     return [outer["id"], outer["local"], outer["param"], ...nodesOf(outer["params"])].includes(inner)
   })
 
-/** Returns those of `names` that a module uses without declaring them or testing for them with `typeof`. */
+/** Returns the subset of `names` that a module uses without declaring them or testing for them with `typeof`. */
 export const freeVariables = (program: Node, names: ReadonlyArray<string>): ReadonlyArray<string> => {
   const [used, handled] = [new Set<string>(), new Set<string>()]
   walk(program, (node, around) => {

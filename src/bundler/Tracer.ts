@@ -1,7 +1,7 @@
 /** Finds the files that a Node.js app needs at runtime, and adds them to a `FileTree`.
  *
- * `@vercel/nft` follows imports and evaluates path expressions. On top of that, a string in the user's code that names
- * a file in the project includes that file, and a package that refers to its own location is included whole. */
+ * `@vercel/nft` follows imports and evaluates path expressions. This module also includes project files named by string
+ * literals in the user's code, and the full contents of any package that refers to its own location. */
 import type * as Nft from "@vercel/nft"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
@@ -23,13 +23,13 @@ export interface Options {
   readonly entry: string
 }
 
-/** Of a package larger than this, only the traced files are included. */
+/** If a package exceeds these limits, only its traced files are included. */
 const wholePackageLimit = { files: 1000, bytes: 32 * 1024 * 1024 }
 
 const isSource = (file: string): boolean => Entry.sources.includes(Path.extname(file))
 
 const literalRequire = /\brequire\s*\(\s*(["'])([^"'\n]+)\1\s*\)/g
-/** Matches everything that nft looks for, other than imports of fixed specifiers. */
+/** Matches everything that nft looks for, other than imports with literal specifiers. */
 const needsAnalysis =
   /\brequire\s*(?:\((?!\s*(["'])[^"'\n]+\1\s*\))|\.\w)|createRequire|import\.meta|__dirname|__filename|["'](?:node:)?(?:fs|module|bindings|pkginfo)["'/]|-gyp|export\s*\{\s*\}\s*from/
 
@@ -192,7 +192,7 @@ export class Tracer {
       if (isCertain) tree.addAll(path, options)
       else if (!tree.attempt((target) => target.addAll(path, options))) this.unshipped.add(path)
       if (isCertain || this.unshipped.has(path)) continue
-      // A path may have been written for running the app from another directory.
+      // The path may assume a different working directory, so add a symlink that makes it resolve.
       const [name = ".."] = Path.relative(base, path).split(Path.sep)
       const alias = Path.join(cwd, name)
       if (workingDirectories.includes(base) && !Fs.existsSync(alias) && !tree.links.has(alias)) {

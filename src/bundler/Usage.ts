@@ -1,4 +1,5 @@
-/** Finds the parts of a module that depend on real files or on a real process, and so do not survive bundling. */
+/** Finds the parts of a module that depend on real files or on a real process, and would therefore break when
+ * bundled. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as Entry from "./Entry.ts"
@@ -14,11 +15,11 @@ export interface Usage {
   processApi?: string
   /** Strings that may be relative paths. */
   readonly paths: Set<string>
-  /** Those of `paths` that are resolved against the module's location, and so are certain to be paths. */
+  /** The subset of `paths` that is resolved against the module's location. These are definitely paths. */
   readonly anchored: Set<string>
   /** Strings that may name a package that a framework loads, such as a view engine or a log transport. */
   readonly packages: Set<string>
-  /** Whether the module uses the whole directory that it is in, as in `express.static(__dirname)`. */
+  /** Whether the module uses its entire directory, as in `express.static(__dirname)`. */
   usesOwnDirectory?: boolean
 }
 
@@ -30,7 +31,7 @@ const processModules = /^(?:node:)?(?:fs|fs\/promises|cluster|worker_threads)$|^
 const processMembers = /^(?:process\.(?:cwd|chdir|umask|loadEnvFile)|require\.main|module\.parent|import\.meta\.main)$/
 const locationMembers = /^(?:import\.meta\.(?:url|dirname|filename|resolve)|require\.resolve)$/
 
-/** Files that packages read from the working directory without being told to. */
+/** Files that packages read from the working directory by default. */
 const implicitPaths = new Map([["dotenv", ".env"], ["dotenv/config", ".env"], ["config", "config"]])
 
 /** Functions and options whose string argument names a directory, even without a slash. */
@@ -53,7 +54,7 @@ const visitString = (usage: Usage, text: string, [receiver, values]: ReturnType<
   if (receiver === "render" && isFirst && /\.\w+$/.test(text)) usage.packages.add(Path.extname(text).slice(1))
   if (receiver === "render" || setting === "view engine") usage.paths.add("views")
   if (values.some(isOwnLocation)) usage.anchored.add(text)
-  // A source file only counts as a function argument, because generated code often lists the names of its sources.
+  // Ignore source file names outside function calls, because generated code often lists its source files.
   if (Entry.sources.includes(Path.extname(text)) && !Syntax.isNode(values[0])) return
   if (/[\\/]|\.\w+$/.test(text) || setting === "views" || takesDirectory.test(receiver)) usage.paths.add(text)
 }
@@ -104,7 +105,7 @@ export const of = (program: Syntax.Node): Usage => {
     }
     const parent = around.at(-1)
     const text = Syntax.text(node) ?? Syntax.templatePrefix(node)
-    // In `new URL("./pages/" + name, import.meta.url)`, the receiver gets the whole sum.
+    // In `new URL("./pages/" + name, import.meta.url)`, the argument is the whole concatenation.
     const isPrefix = parent?.["operator"] === "+" && parent["left"] === node
     const receiver = () => isPrefix ? receiverOf(parent, around.at(-2)) : receiverOf(node, parent)
     if (text !== undefined && !specifiers.has(node)) visitString(usage, text, receiver())

@@ -197,7 +197,7 @@ export const make = async (entry: string, { external = [], keepsLocations }: Opt
   }
 }
 
-/** Returns the platforms that all required native code supports, or undefined if there is none. */
+/** Returns the platforms that all required native code supports, or undefined if no native code is required. */
 export const platformsOf = ({ unbundled }: WorkerBundle): ReadonlyArray<string> | undefined => {
   const required = unbundled.filter(({ isOptional, platforms }) => !isOptional && platforms.length > 0)
   // A function with several standalone add-ons picks one of them at runtime.

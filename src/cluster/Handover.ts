@@ -82,7 +82,7 @@ const make: Effect.Effect<Handover["Service"], never, ClusterActor> = Effect.gen
   return (yield* Replacement)({ transfer: (to) => transfer(actor, to), retire: retire(actor) })
 })
 
-/** The default implementation, with any replacement applied.
+/** The default implementation, including any override from `replace`.
  * @internal */
 export const layer: Layer.Layer<Handover, never, ClusterActor> = Layer.effect(Handover, make)
 

@@ -140,7 +140,7 @@ export const layerRun = <E, R>(
 
 const restartBackoff = Schedule.min([Schedule.exponential("1 second"), Schedule.spaced("1 minute")])
 
-/** The settings of `layer`. */
+/** Options for `layer`. */
 export interface Options {
   /** How long a member's claim to leadership must go unopposed before it takes effect. Allow enough time for gossip
    * to reach all members. The value is doubled in clusters of more than 32 members, and tripled above 1,024.
@@ -161,7 +161,7 @@ export const layer = (options: Options = {}): Layer.Layer<Leader, never, Members
     )
   )
 
-/** The settings of `layerVoters`. */
+/** Options for `layerVoters`. */
 export interface VoterOptions {
   /** The names of three or five voters, or one for development. All members must use the same list, and every voter
    * must run this layer. Other members can lead but do not vote. */

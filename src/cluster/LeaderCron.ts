@@ -22,11 +22,11 @@ export interface Run extends Leader.ActiveTerm {
   readonly scheduledAt: DateTime.Utc
 }
 
-/** The settings of `layer`. */
+/** Options for `layer`. */
 export interface Options {
   /** The name of the job and of its election, at most 59 bytes long. */
   readonly name: string
-  /** A cron expression in UTC, or a `Cron` with a time zone of its own. */
+  /** A cron expression in UTC, or a `Cron` with its own time zone. */
   readonly cron: string | Cron.Cron
   /** Runs that are overdue by more than this are skipped with a warning. At least 1 second. Default: 1 hour. */
   readonly maxDelay?: Duration.Input | undefined

@@ -160,7 +160,7 @@ class CallContext implements Context {
     return this.#call.signal
   }
 
-  /** An own property, so that handlers can destructure or spread the context. */
+  /** Defined as an own property, so that handlers can destructure or spread the context. */
   readonly waitUntil = (work: Promise<unknown>): void => {
     const { timeoutMs } = this.#call.head
     const key = {}

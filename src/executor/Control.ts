@@ -118,7 +118,7 @@ export const trackChild = (children: Set<number>, child: { readonly pid: number;
   else if (children.size < MaxChildren) children.add(child.pid)
 }
 
-/** The argument of `ProcessMain`. */
+/** The startup data passed to `ProcessMain`. */
 export interface ProcessData extends Pick<AppSpec, "listenMs"> {
   /** The Unix socket to listen on. */
   readonly path: string

@@ -90,7 +90,7 @@ export const awaitServer = (about: Control.StartHead): Handler.Handler => {
   }
 }
 
-/** Describes what a module exports instead of a handler, and how to fix that. */
+/** Explains why a module's exports contain no handler, and suggests a fix. */
 export const explain = async (module: unknown): Promise<string> =>
   `it has no handler: ${describeExports(module, (await defaultOf(module)).exported)}. ${remedy}`
 

@@ -43,7 +43,7 @@ const lambdaResult = /(?:\breturn|=>)\s*\(?\{\s*statusCode\b|\b(?:callback|cb)\(
 export const takesEvent = (source: string): boolean => eventParameter.test(source)
 
 /** Returns whether a default export is a Lambda handler. A fetch handler may also name its request `event`, so the
- * function must visibly produce a Lambda result. */
+ * source must also show that the function returns a Lambda result. */
 export const isLambda = (source: string): boolean =>
   takesEvent(source) && lambdaResult.test(source) && !createsResponse.test(source)
 

@@ -16,7 +16,7 @@ import { WriteBuffer } from "./WriteBuffer.ts"
 export interface Options {
   readonly load: (head: Control.StartHead) => Promise<Handler.Handler>
   readonly hasBackgroundWork: () => boolean
-  /** The instance's total busy time. Default: that of this thread's event loop. */
+  /** The instance's total busy time. Default: the active time of this thread's event loop. */
   readonly busyMs?: () => number
   /** How long a batch of calls may occupy the event loop. See `CallBatcher`. */
   readonly turnMs?: number
@@ -26,7 +26,7 @@ export interface Options {
 
 const decode = (bytes: Uint8Array): string => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("utf8")
 
-/** Defining these globals instead would make libraries misdetect the platform. */
+/** Returns a hint for code that uses the `Deno` or `Bun` global. Shimming them would break runtime detection. */
 const hintFor = (error: unknown): string =>
   error instanceof ReferenceError && /^(?:Deno|Bun) is not defined/.test(error.message)
     ? "\nFunctions run on Node.js. Replace the call to serve() with `export default { fetch: handler }`, " +

@@ -37,7 +37,7 @@ export class LoadMeter {
     this.#active = activeMs()
   }
 
-  /** Excludes background work done while the worker was idle from the cost of the next call. Use it when a call
+  /** Excludes background work done while the worker was idle from the cost of the next call. Invoke it when a call
    * arrives. */
   resume(): void {
     const pauseMs = performance.now() - this.#at

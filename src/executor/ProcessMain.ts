@@ -68,7 +68,7 @@ const load = async (head: Control.StartHead): Promise<Handler> => {
 const findHandler = async (module: unknown, about: Control.StartHead, deadline: AbortSignal): Promise<Handler> => {
   const exported = ListenInterceptor.hasAssigned() ? undefined : await HandlerDetection.detect(module, about)
   if (exported !== undefined) {
-    // This loads the Fetch API, so servers on PORT start faster without it.
+    // This loads the Fetch API, so it is skipped for servers that listen on PORT to speed up their startup.
     AbortSignals.install()
     return exported
   }
@@ -92,7 +92,7 @@ const findHandler = async (module: unknown, about: Control.StartHead, deadline: 
 const server = new InstanceServer({
   load,
   hasBackgroundWork: Call.hasBackgroundWork,
-  // A page takes milliseconds to render, so a short turn would start one call at a time and wake the gateway for each.
+  // Rendering a page takes milliseconds, so a shorter turn would fit only one call and wake the gateway after each.
   turnMs: 30,
   // The supervisor normally acts first. This covers the case where it was killed together with the node.
   onClose: () => setTimeout(() => process.kill(-process.pid, "SIGKILL"), Control.ProcessGraceMs).unref()

@@ -17,7 +17,7 @@ export interface Launch {
   readonly links?: Readonly<Record<string, string>>
   /** Empty directories to create. */
   readonly directories?: ReadonlyArray<string>
-  /** Compiled code for modules that Node.js cannot load as they are, by module path. A module keeps its own URL. */
+  /** Compiled code for modules that Node.js cannot load directly, by module path. Each keeps its original URL. */
   readonly modules?: Readonly<Record<string, { readonly file: string; readonly format: "module" | "commonjs" }>>
   /** The targets of imports that Node.js cannot resolve, by importing module and then by specifier. */
   readonly resolutions?: Readonly<Record<string, Readonly<Record<string, string>>>>

@@ -127,7 +127,7 @@ export class Router {
   #accept(exchange: Exchange.Exchange): void {
     const { url } = exchange
     const host = hostOf(exchange)
-    // A domain that covers this node's own name must neither lock operators out nor receive their tokens.
+    // If a function's domain matches this node's host name, it must not shadow the admin API or receive admin tokens.
     const isOperator = url.startsWith(adminPrefix) && this.#admin.hasValidToken(exchange)
     if (!isOperator && this.routes.resolve(host, url) !== undefined) return this.acceptCall(exchange)
     this.acceptOperator(exchange)
@@ -213,7 +213,7 @@ export class Router {
     { request: { headers } }: Exchange.Exchange<Exchange.ResponseSink>,
     { isAsync, name, ref }: Match
   ): FunctionIndex.Chosen | undefined {
-    // A job gets its version when it runs, so enqueueing must not advance a rollout's split.
+    // A job's version is chosen when it runs, so enqueueing must not advance a rollout's split.
     if (ref === undefined && !isAsync) {
       return FunctionIndex.choose(this.directory, name, keyOf(headers))
     }

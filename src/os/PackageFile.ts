@@ -29,8 +29,8 @@ const findInstalled = (place: string, name: string): URL | undefined => {
   }
 }
 
-/** Returns the URL from `beside` if that file exists, or else the installed copy. `name` is the path under `src`,
- * without an extension. */
+/** Returns the URL from `beside` if that file exists, or the URL of the installed copy otherwise. `name` is the path
+ * under `src`, without an extension. */
 export const find = (name: string, beside: () => URL): URL => {
   let own: URL | undefined
   try {

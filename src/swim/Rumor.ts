@@ -143,7 +143,7 @@ const replaces = (core: Core.Core, row: number, claim: Member.Member, source: So
   // A process with higher precedence replaces the entry only if it also started later, so that outdated gossip cannot
   // bring back an old process. If it started earlier, it has to wait for the current process to exit.
   if (newer && claim.status === "alive" && (core.precedence?.(claim, current) ?? 0) > 0) return true
-  // The name is taken or the claim is outdated. Tell the other process who currently has the name.
+  // The name is taken or the claim is outdated. Send the claimant the state of the name's current holder.
   if (current.status !== "suspect" && source.from !== undefined && Core.mayRespond(core, claim.address)) {
     const known: Message.Message = current.status === "alive" ? stateOf(core, row) : state(core, row)
     Core.send(core, claim.address, [known])

@@ -334,7 +334,7 @@ export const introduceSelf = (core: Core.Core, stream: Core.Stream): void => {
   send(core, stream, [stateOfSelf(core), { _tag: "SyncEnd" }], true)
 }
 
-/** The time it should take at most for a whole cluster to learn of a new member, in milliseconds. */
+/** An upper bound on the time for the whole cluster to learn of a new member, in milliseconds. */
 const newcomerFor = 60_000
 
 /** Whether an unknown live member has been running so long that it must come from another cluster. */

@@ -34,7 +34,7 @@ interface Common {
   readonly membership?: Partial<Config.Options> | ((self: Self) => Partial<Config.Options>) | undefined
 }
 
-/** The settings of a simulated cluster. */
+/** Options for a simulated cluster. */
 export interface Options<R, E, RIn> extends Common {
   /** The layer that each member runs, or a function that returns the layer. It is rebuilt each time a member starts.
    * Any services that it requires beyond `Services` come from the test and are shared by all members. */

@@ -1,4 +1,4 @@
-/** The control plane of a simulated node. Omits the gateway, catalog and workers, which cannot run in virtual time. */
+/** The control plane of a simulated node. Omits the gateway, catalog and executor, which cannot run in virtual time. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as RpcServer from "effect/rpc/RpcServer"

@@ -14,7 +14,7 @@ export interface Memory {
   readonly hasAddress: boolean
   /** When the record last listed this node's launch. Initially the process start time. */
   readonly unnamedSince: number
-  /** The time since which no node on another version has had priority for the master role (see `defersTo`). */
+  /** When nodes on other versions stopped having priority for the master role (see `defersTo`). */
   readonly aloneSince: number | undefined
 }
 

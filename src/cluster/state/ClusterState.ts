@@ -412,7 +412,7 @@ const applyLookup = (
       return reply(out, input.ask, { _tag: "Located", where: where(self, version, self.self, now) })
     case "Query": {
       requestReregistration(self, input, out)
-      // If the caller mistook this worker for a replica, handle the lease here to avoid another hop.
+      // If the caller mistook this worker node for a replica, handle the lease here to avoid another hop.
       const found = self.role === "worker"
         ? lease(self, version, input.from, now)
         : where(self, version, input.from, now)
@@ -472,7 +472,7 @@ const settleRole = (self: ClusterState, now: number, out: Array<Output>): void =
     self.role = role
     self.changed = true
   }
-  // The target of a handover replicates the routing table even if it is only a worker.
+  // The target of a handover replicates the routing table even if it is only a worker node.
   const follows = role === "worker" && HandoverDriver.isFollowing(self.succession)
   Replica.assume(self.replica, follows ? "replica" : role, reign, now, out)
   if (reign !== undefined && !Reign.equals(reign, self.registeredUnder)) {

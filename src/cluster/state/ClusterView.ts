@@ -5,7 +5,7 @@ import type { Reign } from "./Reign.ts"
 
 export type { NodeMeta } from "./NodeMeta.ts"
 
-/** The master coordinates changes, replicas copy its routing table, and workers only run functions. */
+/** The master coordinates changes, replicas copy its routing table, and worker nodes only run functions. */
 export type Role = "master" | "replica" | "worker"
 
 /** A member as a node sees it. */

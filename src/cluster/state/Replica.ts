@@ -270,7 +270,7 @@ export const followEnded = (self: Replica, target: Run, now: number): void => {
   self.followAt = now + batchInterval
 }
 
-// ---- both
+// ---- master and replica
 
 export const settle = (self: Replica, topology: Topology.Topology, now: number, out: Array<Output>): void => {
   if (self.role === "replica" && self.follow !== undefined && now >= self.followAt) {

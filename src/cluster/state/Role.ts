@@ -1,7 +1,7 @@
 /** Assigns roles from the member list and the reign. PURE.
  *
  * Members are ranked by eligibility, then age, then ID. The member named in the reign is the master, the `k`
- * highest-ranked remaining members are replicas, and the rest are workers. Invariants: R3 (a restart resets a
+ * highest-ranked remaining members are replicas, and the rest are worker nodes. Invariants: R3 (a restart resets a
  * member's age). */
 import type { BootId, MemberId } from "../../swim/Member.ts"
 import type { Role } from "./ClusterView.ts"

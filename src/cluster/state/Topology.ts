@@ -63,7 +63,7 @@ export const update = (self: Topology, member: Member): void => {
   self.stale = true
 }
 
-/** Removes a process that gossip has forgotten. */
+/** Removes a process that is no longer in the member list. */
 export const forget = (self: Topology, run: Run): void => {
   if (self.nodes.get(run.id)?.bootId !== run.bootId) return
   self.nodes.delete(run.id)

@@ -65,7 +65,7 @@ const listenTo = (server: Http.Server): void => {
   const emit: Method = server.emit.bind(server)
   server.emit = (event: string | symbol, ...values: ReadonlyArray<unknown>): boolean => {
     const [, response] = values
-    // A request on a real socket is not a call, but one that the app sent to its own port.
+    // Pass through requests on real sockets. The app sent them to its own port, so they are not calls.
     if (
       event !== "request" || !(response instanceof Http.ServerResponse && response.req.socket instanceof CallSocket)
     ) {

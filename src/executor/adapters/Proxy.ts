@@ -22,7 +22,7 @@ const MaxFailures = 3
 
 const headerOf = ({ head }: Call, name: string): string | undefined => head.headers.find(([key]) => key === name)?.[1]
 
-/** Checks that a response starts with a complete, final head that allows another request. */
+/** Whether a response starts with a complete, non-1xx head that permits connection reuse. */
 const keepsAlive = (chunk: Buffer): boolean => {
   const head = chunk.toString("latin1", 0, Math.max(0, chunk.indexOf("\r\n\r\n")))
   return /^HTTP\/1\.1 [2-5]/.test(head) && !/^connection:.*\bclose\b/im.test(head)
@@ -94,7 +94,7 @@ class Exchange {
     this.#call = call
     this.#client = new CallSocket(call)
     this.#server = idle ?? upstream.connect()
-    // Only GET and HEAD requests have no body.
+    // A missing body implies GET or HEAD, which are safe to retry.
     this.#canRetry = idle !== undefined && call.body === undefined
     this.#unsent = Number(headerOf(call, "content-length") ?? 0)
   }

@@ -35,7 +35,7 @@ const WatchMs = 200
 const ExitPollMs = 50
 /** How long to wait for remaining output, since a process that left the group can keep the pipes open. */
 const FlushMs = 500
-/** Copying the next working directory any sooner would slow down this instance's startup. */
+/** The delay before making a spare working directory, so that copying does not slow down this instance's startup. */
 const PrepareMs = 3000
 
 export class App {
@@ -204,7 +204,7 @@ export class App {
   }
 }
 
-/** Memory that Node.js itself uses, which does not count toward the limit in a worker thread either. */
+/** The baseline memory use of Node.js. As in the worker runtime, it does not count toward the limit. */
 const nodeOverhead = 64 * MiB
 
 /** Sizes the young generation too, because V8's default depends on the machine and can exceed a small limit. */

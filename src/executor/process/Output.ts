@@ -1,4 +1,4 @@
-/** Reads the pipes of an app's process. Invariants: F2 (a flood of output slows only its writer), M5. */
+/** Reads the pipes of an app's process. Invariants: F2 (excessive output slows only the app that writes it), M5. */
 import type { Readable } from "node:stream"
 import * as Control from "../Control.ts"
 import * as LogCapture from "../LogCapture.ts"

@@ -1,8 +1,8 @@
 /** Gives each instance a private, writable copy of its app's files.
  *
- * Hard links would let a write reach the shared cache, so files are cloned where the file system supports it and
- * copied elsewhere. To keep copying out of cold starts, one spare copy of each recently used app is made in advance.
- * Copies are stored beside the cached apps, in a directory that the node clears at startup. Invariants: M5. */
+ * Hard links would let a write reach the shared cache, so files are cloned where the file system supports it and copied
+ * otherwise. To keep copying out of cold starts, one spare copy of each recently used app is made in advance. Copies
+ * are stored beside the cached apps, in a directory that the node clears at startup. Invariants: M5. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { setImmediate as nextTurn } from "node:timers/promises"
@@ -10,7 +10,7 @@ import * as LaunchFile from "./LaunchFile.ts"
 
 const MaxSpares = 16
 const SweepMs = 60_000
-/** Synchronous copying is several times faster, but must yield this often so that proxied calls keep moving. */
+/** Synchronous copying is several times faster, but must yield this often to avoid stalling proxied calls. */
 const TurnMs = 4
 const MaxSyncBytes = 1024 * 1024
 
@@ -45,7 +45,7 @@ const create = async (source: string): Promise<string> => {
   const parent = Fs.realpathSync(Fs.mkdtempSync(Path.join(Path.dirname(source), ".work-")))
   const root = Path.join(parent, "app")
   try {
-    // Keep a package.json above the data directory from deciding the app's module type.
+    // Keep a package.json above the data directory from determining the app's module type.
     Fs.writeFileSync(Path.join(parent, "package.json"), "{}")
     await copyFiles(source, root)
     for (const path of [cwd, ...directories, ...Object.keys(links).map((link) => Path.dirname(link))]) {

@@ -22,7 +22,7 @@ export const CallbackHosts = Schema.Array(
 ).check(Schema.isMaxLength(32))
 
 export const Jobs = Schema.Struct({
-  /** How many times a job is tried before it becomes a dead letter. */
+  /** How many times a job is tried before it is dead-lettered. */
   attempts: Schema.optionalKey(Attempts),
   /** The delay before the first retry. It doubles after each failure. */
   backoffMs: Schema.optionalKey(BackoffMs),

@@ -34,6 +34,6 @@ export const canonical = (value: unknown): unknown => {
 export const toField = (options: Options = {}): { readonly options?: Options } =>
   Object.keys(options).length === 0 ? {} : { options }
 
-/** Names the options for the start of an error message, as in `using "domains"`. */
+/** Formats the option names for the start of an error message, as in `using "domains"`. */
 export const describe = (options: Options): string =>
   `using ${Object.keys(options).map((name) => `"${name}"`).join(" and ")}`

@@ -19,7 +19,7 @@ export const Schedule = Schema.Struct({
       Schema.isPattern(/^\/[!-~]{0,199}$/, { message: "expected a URL path such as \"/tasks/nightly\"" })
     )
   ),
-  /** How many missed runs to make up for. */
+  /** How many missed runs to catch up on. */
   missed: Schema.optionalKey(Schema.Literals(["one", "all", "none"])),
   /** Maximum delay before a missed run is skipped. */
   missedWindowMs: Schema.optionalKey(

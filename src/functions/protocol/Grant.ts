@@ -12,7 +12,7 @@ export const Grant = Schema.Struct({
   id: Schema.String,
   name: Schema.String,
   scope: Schema.Literals(scopes),
-  /** The only functions that the token may see and change. An absent list allows everything, here and below. */
+  /** The only functions that the token may see and change. Omitting any of these lists allows everything. */
   functions: Limit,
   /** The only secrets that the token may use and change. */
   secrets: Limit,

@@ -1,5 +1,5 @@
-/** Decides whether a request may use `/system/*` without a token. Only local programs that connect directly are
- * allowed to. PURE.
+/** Decides whether a request may use `/system/*` without a token. Only local programs that connect directly may do so.
+ * PURE.
  *
  * The `Origin` header identifies web pages, the `Host` header exposes DNS rebinding attacks, and forwarding headers
  * identify some proxies. Other proxies look exactly like a local program, so the gateway also checks which process

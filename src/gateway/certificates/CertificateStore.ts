@@ -1,7 +1,7 @@
 /** The gateway's copy of the cluster's TLS certificates and pending ACME challenges.
  *
- * Lookups only read replicated state, so a handshake can never cause an order. A private key is decrypted on the first
- * handshake that needs it. */
+ * Lookups only read replicated state, so a handshake can never trigger an ACME order. A private key is decrypted on the
+ * first handshake that needs it. */
 import type { SecureContext } from "node:tls"
 import type { Served } from "../../certificates/CertificateRecord.ts"
 import * as HostName from "../../certificates/HostName.ts"

@@ -23,7 +23,7 @@ const idleWithinMs = 100
 /** Delay before repeating the idle check on a busy instance. */
 const workMs = 1000
 const maxBackoffMs = 5000
-/** The idle timeout of a replaced version, whose timers would otherwise keep running beside its successor's. */
+/** The idle timeout of a replaced version. It is short so that the old code's timers stop soon after a deploy. */
 const replacedIdleMs = 3000
 /** Duplicates a value in `Manifest.defaults`, because importing `Manifest` would slow down this thread's startup. */
 const defaultInstances = 4
@@ -208,7 +208,7 @@ export class InstancePool<Call extends QueuedCall> {
     return failing || this.#fullUntil > now ? "full" : "grow"
   }
 
-  /** Returns the least loaded instance that can take a call. A call with a session can use `only` that instance. */
+  /** Returns the least loaded instance that can take a call. Pass `only` to pin the call to one instance. */
   place(only?: Slot): Slot | undefined {
     const { concurrency } = this.manifest.limits
     let best: Slot | undefined
@@ -294,7 +294,7 @@ export class InstancePool<Call extends QueuedCall> {
     let [busy, used, cost, measured] = [0, 0, 0, 0]
     for (const { connections, idleSince, inflight, instance } of this.slots) {
       const { costMs = 0 } = instance
-      // Open connections cannot move to a new instance, so their work alone is no reason to start one.
+      // Open connections cannot move to a new instance, so their load alone must not trigger a scale-up.
       const utilization = connections > 0 && inflight === 0 && now - idleSince > 100 ? 0 : instance.utilization ?? 0
       busy += utilization
       used += Math.max(utilization, inflight / this.manifest.limits.concurrency)
@@ -383,7 +383,7 @@ export class InstancePool<Call extends QueuedCall> {
     if (slot.inflight + slot.connections === 0 && slot.workingUntil <= now) {
       void this.stopIfIdle(slot, "no longer needed")
     } else if (this.queue.size > 0 && now - slot.idleSince > workMs) {
-      // A long call or background task is keeping the instance alive, so put it back to work.
+      // A long call or background task is keeping the instance alive, so resume sending it calls.
       slot.surplus = false
     }
   }

@@ -13,7 +13,7 @@ const sweepMs = 500
 
 export const limitOf = ({ options }: Link.Version): number => options?.connections?.max ?? defaults.max
 
-/** By default, the clients of a single instance reconnect at once, so that they are not split between two versions. */
+/** With `singleInstance`, connections close immediately by default, so that clients are not split across versions. */
 const drainMsOf = ({ options }: Link.Version): number =>
   options?.connections?.drainMs ?? (options?.singleInstance === true ? 0 : defaults.drainMs)
 

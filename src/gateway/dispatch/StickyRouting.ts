@@ -18,7 +18,7 @@ import type { Slot } from "./Slot.ts"
 
 /** Delay before retrying a node that is unreachable but has not been declared dead. */
 const retryMs = 100
-/** Keys that clients choose are hashed into this many buckets, and each bucket stays on one instance. */
+/** Client-supplied keys are hashed into this many buckets, and each bucket stays on one instance. */
 const bucketCount = 256
 
 interface Options {
@@ -26,7 +26,7 @@ interface Options {
   readonly peers: PeerPool
 }
 
-/** `parked` means that the call will be retried shortly, and undefined that it can run anywhere. */
+/** `parked` means that the call will be retried shortly. Undefined means that it can run anywhere. */
 type Decision = DispatchState.Action | "parked" | undefined
 
 export class StickyRouting {

@@ -148,7 +148,7 @@ export class ConnectionLimit {
     this.#clients.delete(client)
   }
 
-  /** Counts a client until it is removed. At the limit, this may close it or another client. */
+  /** Tracks a client until it is removed. At the limit, this may close the new client or evict an idle one. */
   add(client: Client): void {
     this.#clients.add(client)
     if (this.clients > this.#softLimit) this.#evictIdle()

@@ -52,7 +52,7 @@ const reasons: Readonly<Record<string, ListenError["reason"]>> = {
 
 const backlog = 1024
 
-/** Visitors expect ports 80 and 443, so the usual advice to choose another port does not apply to them. */
+/** Explains a failure to bind port 80 or 443. Browsers expect these ports, so suggesting another would not help. */
 const explainWebPort = (code: string | undefined, port: number): string | undefined => {
   if (port !== 80 && port !== 443) return undefined
   if (code === "EADDRINUSE") {

@@ -56,7 +56,7 @@ export class WebSocketCall extends HttpCall {
   protected override data(chunk: Uint8Array): boolean {
     const socket = this.#socket
     if (socket === undefined) return super.data(chunk)
-    // Copy a chunk that has to wait, because it would keep a much larger read buffer alive.
+    // Copy the chunk if it will be queued, because it would otherwise retain a much larger read buffer.
     return socket.write(socket.writableLength > 0 ? new Uint8Array(chunk) : chunk)
   }
 

@@ -8,7 +8,7 @@ const isHandshake = ({ headers, httpVersionMinor, method }: Http.IncomingMessage
   method === "GET" && httpVersionMinor > 0 && headers.upgrade?.toLowerCase() === "websocket"
   && headers["transfer-encoding"] === undefined && (headers["content-length"] ?? "0") === "0"
 
-/** Node.js reads `upgrade` to decide whether to give up the socket. The `shouldUpgradeCallback` server option does
+/** Node.js reads `upgrade` to decide whether to hand over the socket. The `shouldUpgradeCallback` server option does
  * the same, but requires Node.js 22.21. */
 export class Request extends NodeHttp.IncomingMessage {
   declare private wantsUpgrade: boolean

@@ -13,7 +13,7 @@ export interface Match extends Target.Target {
   readonly isAsync?: true
 }
 
-/** `not-found` means that the URL is reserved for functions, but none serves it. */
+/** `not-found` means that the URL is reserved for functions, but no function serves it. */
 export type Resolution = Match | "not-found"
 
 /** Function names by path prefix. */

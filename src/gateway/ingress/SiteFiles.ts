@@ -13,7 +13,7 @@ const maxCachedBytes = 32 * 1024 * 1024
 const maxCachedFileBytes = 512 * 1024
 /** The memory charged for a cache entry, in addition to its body. */
 const entryBytes = 512
-/** How often a site in use is requested from the control plane, which deletes directories that seem idle. */
+/** How often to request an active site again, so that the control plane does not delete its directory as unused. */
 const renewMs = 60_000
 
 export interface Content {
@@ -35,7 +35,7 @@ export interface Source {
 
 /** Lists regular files only, so symbolic links are never served. */
 const scan = async (entry: string): Promise<Site> => {
-  // The directory of a plain bundle holds the code of other functions.
+  // A plain bundle shares its directory with other functions' code, which must never be served.
   if (Path.basename(entry) !== "index.html") throw new TypeError("the entry point of a static site must be index.html")
   const root = Path.dirname(entry)
   const site = new Map<string, string>()
@@ -85,7 +85,7 @@ export class SiteFiles {
     return site
   }
 
-  /** Has the files verified, so that the next `open` extracts them again if any are missing. */
+  /** Asks the control plane to verify the files, so that the next `open` extracts them again if any are missing. */
   repair(manifest: Link.Version): Promise<unknown> {
     const repair = this.#repairs.get(manifest.bundle) ?? this.#source.repair(manifest).finally(() => {
       this.#repairs.delete(manifest.bundle)

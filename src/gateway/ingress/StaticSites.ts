@@ -24,7 +24,7 @@ export interface Options {
 export interface Request {
   readonly exchange: Exchange<ResponseSink>
   readonly manifest: Link.Version
-  /** The version on the other side of a rollout in progress. */
+  /** During a rollout, the other version that is receiving traffic. */
   readonly peer: Link.Version | undefined
   /** The path and query, relative to the site's root. */
   readonly url: string

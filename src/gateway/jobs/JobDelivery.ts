@@ -1,7 +1,8 @@
 /** Runs the jobs that the control plane has claimed, through the same dispatcher as synchronous calls.
  *
  * Jobs yield to live traffic: a job starts only while no call is queued for its function, so a synchronous call
- * never waits behind a backlog of jobs. A job that cannot start soon goes back to the store without using an attempt.
+ * never waits behind a backlog of jobs. A job that cannot start soon goes back to the store without consuming an
+ * attempt.
  *
  * Invariants: F1 (every delivery gets one outcome), M5 (the job runner's concurrency bounds the waiting jobs). */
 import * as JobLink from "../../functions/protocol/JobLink.ts"

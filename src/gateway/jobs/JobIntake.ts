@@ -42,7 +42,7 @@ interface Pending {
   readonly exchange: Client
   readonly id: string
   readonly deadline: number
-  /** The size of the body or, until it has arrived, the most that it can be. */
+  /** The body size, or an upper bound until the body has arrived. */
   readonly bytes: number
   isOffered: boolean
 }

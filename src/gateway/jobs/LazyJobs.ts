@@ -1,4 +1,4 @@
-/** Loads `JobGateway` on first use, so that a node without jobs does not pay for it. */
+/** Loads `JobGateway` on first use, so that nodes without jobs avoid the overhead. */
 import type { JobGateway, Options } from "./JobGateway.ts"
 
 /** Runs a callback with the gateway. Callbacks run in order, and synchronously once the gateway has loaded. */

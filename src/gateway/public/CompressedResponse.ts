@@ -1,4 +1,4 @@
-/** Compresses text responses. Every chunk of a stream is flushed as it arrives, so compression never delays one.
+/** Compresses text responses. Every chunk of a stream is flushed as it arrives, so compression never holds data back.
  *
  * The router gets a second exchange, whose response forwards to the client's. The client's exchange keeps managing the
  * connection, and can still leave the fast path in the middle of a call.
@@ -34,7 +34,7 @@ const codecs = {
   }
 }
 
-/** Returns an exchange that compresses its response, or the same exchange if the client does not support that. */
+/** Returns an exchange that compresses its response, or the original if the client does not accept compression. */
 export const wrap = (exchange: AnyExchange, metrics: GatewayMetrics): AnyExchange => {
   const { callId, connection, request } = exchange
   const encoding = Compression.negotiate(request.headers["accept-encoding"]?.toString())

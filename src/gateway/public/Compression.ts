@@ -5,7 +5,7 @@ export type Encoding = "br" | "gzip"
 /** Smaller bodies fit in one packet anyway. */
 const minBytes = 1024
 
-/** Excludes event streams, which stay open for long and would each tie up a compressor. */
+/** Excludes event streams, which are long-lived and would each tie up a compressor. */
 const textType = /^\s*(?:text\/(?!event-stream)|[^;]*[/+-](?:json|ndjson|javascript|xml|wasm|yaml)\s*(?:;|$))/i
 
 const isAccepted = (header: string, encoding: Encoding): boolean =>
@@ -56,7 +56,7 @@ export const rewrite = (fields: ReadonlyArray<string>, encoding: Encoding): Arra
     const lower = name.toLowerCase()
     if (lower === "content-length" || lower === "accept-ranges") continue
     varies ||= lower === "vary" && /accept-encoding|\*/i.test(value)
-    // A strong validator promises identical bytes.
+    // Weaken the ETag, because a strong ETag implies byte-identical content.
     rewritten.push(name, lower === "etag" && value.startsWith("\"") ? `W/${value}` : value)
   }
   if (!varies) rewritten.push("Vary", "Accept-Encoding")

@@ -138,7 +138,7 @@ export class Http2Response implements Exchange.ResponseSink {
     this.#stream.once(event, listener)
   }
 
-  /** Tells the client to stop sending a body that the response did not wait for (RFC 9113 8.1). */
+  /** Tells the client to stop sending the request body after an early response (RFC 9113 8.1). */
   #discardBody(): void {
     this.#stream.resume()
     setImmediate(() => this.req.complete || this.#stream.close())

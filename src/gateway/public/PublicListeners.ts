@@ -19,7 +19,8 @@ import * as TlsServer from "./TlsServer.ts"
 
 export interface Settings extends Listeners.Public {
   readonly adminDomain?: string | undefined
-  /** True if the node being replaced still serves the inherited sockets. This node joins in when `take` is called. */
+  /** True if the node being replaced still serves the inherited sockets. This node starts accepting on them when `take`
+   * is called. */
   readonly isStandby?: boolean | undefined
 }
 
@@ -33,7 +34,7 @@ export interface Options extends Settings {
   readonly trustProxy: ReadonlyArray<string> | undefined
   readonly isReady: () => boolean
   readonly handshakeMs: number
-  /** How long after startup connections wait for the node to receive its domains and certificates. */
+  /** How long to hold connections at startup while the node waits for its domains and certificates. */
   readonly holdMs: number
 }
 

@@ -13,7 +13,7 @@ export interface Options {
   readonly certificates: Pick<CertificateStore, "contextFor">
   readonly connectionLimit: ConnectionLimit
   readonly metrics: GatewayMetrics
-  /** The time limit for the whole handshake. Unlike an idle timeout, sending a byte at a time does not extend it. */
+  /** The time limit for the whole handshake. Unlike an idle timeout, it cannot be extended by trickling bytes. */
   readonly handshakeMs: number
   readonly allowsHttp2: (host: string) => boolean
   readonly onHttp1: (socket: Tls.TLSSocket) => void
@@ -30,7 +30,7 @@ const keyOf = ({ localAddress, remoteAddress, remotePort }: Net.Socket): string 
 /** Returns a function that accepts TCP connections. */
 export const make = (options: Options): (socket: Net.Socket) => void => {
   const { allowsHttp2, certificates, connectionLimit, handshakeMs, metrics } = options
-  /** The function that ends the tracking of each handshake in progress. */
+  /** The cleanup function for each pending handshake. */
   const handshakes = new Map<string, () => void>()
   const server = Tls.createServer({
     minVersion: "TLSv1.2",

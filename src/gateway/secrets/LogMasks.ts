@@ -10,7 +10,7 @@ import type { Log } from "../Log.ts"
 type Entry = Parameters<Log>[0]
 
 export class LogMasks {
-  /** For each function, the number of instances that hold each form of a value. */
+  /** For each function, counts the instances that hold each form of a secret (see `Mask.formsOf`). */
   readonly #functions = new Map<string, Map<string, number>>()
 
   /** Masks values in a function's output until the returned function is called. */
@@ -37,7 +37,7 @@ export class LogMasks {
     return { ...entry, fields }
   }
 
-  /** Masks the result of a failed startup check. It does not name its function, so every mask applies. */
+  /** Masks the result of a failed startup check. The result does not identify the function, so every mask applies. */
   message(message: Link.ToControl): Link.ToControl {
     if (message._tag !== "Tried" || message.outcome._tag !== "NotStarted") return message
     const forms = [...this.#functions.values()].flatMap((counts) => [...counts.keys()])

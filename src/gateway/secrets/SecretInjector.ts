@@ -6,7 +6,7 @@ import type { Unsealer } from "../Unsealer.ts"
 import type { ValueFeed } from "../ValueFeed.ts"
 import type { LogMasks } from "./LogMasks.ts"
 
-/** How long a start waits for a missing secret. A node that is catching up may receive the function first. */
+/** How long a cold start waits for a missing secret. A node that is catching up may receive the function first. */
 const arrivalMs = 2500
 const pollMs = 50
 /** How long output may still arrive after an instance's last call has timed out. */

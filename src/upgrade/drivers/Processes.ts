@@ -120,8 +120,8 @@ const start = async (
 const settingsOf = async (own: Options, name: string): Promise<Readonly<Record<string, string>>> => {
   const { config: { advertise, bind, data, http, rpc }, home } = own
   const settings = { name, "data-dir": nextSlot(own), http: formatAddress({ ...http, port: 0 }) }
-  // A 0.2.0 node does not pass on the configured ports. It does leave them free for the replacement that has the
-  // original name.
+  // A 0.2.0 node does not pass on the configured ports. However, it leaves them free for the replacement that reuses
+  // the original name.
   if (home.ports === undefined && name === home.name) return settings
   if (advertise !== undefined && advertise.port !== bind.port) {
     throw refuse(

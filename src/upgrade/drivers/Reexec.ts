@@ -5,7 +5,7 @@
  * stdin. A helper process holds the socket and sends it back after stdin is closed. The kernel then gives the socket
  * the lowest free descriptor, which is 0.
  *
- * A node without public listeners keeps its HTTP socket that way, which every release understands. Otherwise, the
+ * A node without public listeners preserves its HTTP socket this way, which every release supports. Otherwise, the
  * surviving socket is the IPC channel to a helper, and the new release asks that helper for all the listeners. */
 import { type ChildProcess, spawn } from "node:child_process"
 import * as Fs from "node:fs"
