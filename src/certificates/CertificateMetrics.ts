@@ -8,7 +8,7 @@ export const hosts = Metric.gauge("shoal_certificate_hosts", {
 })
 
 export const expiry = Metric.gauge("shoal_certificate_expiry_timestamp_seconds", {
-  description: "Unix time at which the first certificate in use expires, or 0 if none is in use"
+  description: "Earliest expiry of any certificate in use, in Unix time, or 0 if none is in use"
 })
 
 /** Labeled by `outcome`: `issued`, `rejected` or `unavailable`. */

@@ -14,8 +14,8 @@ import type { Pongs } from "./Pongs.ts"
 /** The maximum message size in bytes. */
 export const limit = 16 * 1024 * 1024
 
-const text = (bytes: number): string => `a message of ${bytes} bytes is above the limit`
-const pattern = /^a message of (\d+) bytes is above the limit$/
+const text = (bytes: number): string => `a message of ${bytes} bytes exceeds the size limit`
+const pattern = /^a message of (\d+) bytes exceeds the size limit$/
 
 /** Extracts the size from an oversized-message defect. Returns undefined for other defects. */
 export const sizeOf = (defect: unknown): number | undefined => {

@@ -113,10 +113,10 @@ await shell("operator", commandsOf("Create the cluster key"))
 const option = (flag: string): string => pebble.args[pebble.args.indexOf(flag) + 1] ?? ""
 const files = {
   "usr/local/bin/sudo": `#!/bin/sh
-export SHOAL_ACME_DIRECTORY=${option("--acme-directory")} SHOAL_ACME_CA=/root/pebble.pem SHOAL_LINGER=0s
+export SHOAL_ACME_DIRECTORY=${option("--acme-directory")} SHOAL_ACME_CA=/usr/local/pebble.pem SHOAL_LINGER=0s
 exec "$@"\n`,
-  "root/pebble.pem": Fs.readFileSync(option("--acme-ca"), "utf8"),
-  "root/cluster.key": Fs.readFileSync(Path.join(folder, "cluster.key"), "utf8")
+  "usr/local/pebble.pem": Fs.readFileSync(option("--acme-ca"), "utf8"),
+  "usr/local/cluster.key": Fs.readFileSync(Path.join(folder, "cluster.key"), "utf8")
 }
 const setup = commandsOf("Set up each machine")
 const machines = await Promise.all(addresses.map(async (_, at) => {
@@ -132,7 +132,7 @@ stack.defer(async () => {
   process.stderr.write([...journals, pebble.log.slice(-3000)].join("\n"))
 })
 // The machines have no internet access, so they start with Node.js and Shoal installed.
-const install = `${setup.at(-1)} < /root/cluster.key`
+const install = `${setup.at(-1)} < /usr/local/cluster.key`
 await Promise.all([
   first(install),
   waitUntil("the first node to listen", () => first("ss -Hltn | grep :7946"))

@@ -17,7 +17,7 @@ export interface Params {
   readonly resend: number
   /** The timeout for the target's initial load. */
   readonly prepareWithin: number
-  /** The timeout for draining writes. The same timeout applies separately to the target's final load. */
+  /** The timeout for draining writes. The target gets as long again to load the final state. */
   readonly closeWithin: number
   /** How long the target waits for a silent master before abandoning the attempt. */
   readonly silence: number

@@ -16,7 +16,7 @@ export const NodeMeta = Schema.Struct({
   http: Schema.String,
   /** `HOST:PORT` of the control connections between nodes. */
   rpc: Schema.String,
-  /** `HOST:PORT` of the data connections between nodes. */
+  /** The `HOST:PORT` at which the node accepts data connections from other nodes. */
   data: Schema.String,
   release: Schema.String,
   /** Whether the node can become master. False for canaries. */
