@@ -30,7 +30,8 @@ for await (const line of createInterface({ input: dev.stdout })) {
       console.log(`${event.name} replaces ${event.former}`)
       break
     case "released":
-      console.log(`every node runs ${event.to} instead of ${event.from}: ${event.lost} calls were lost`)
+      if (event.outcome === "returned") console.log(`the upgrade to ${event.to} was rolled back`)
+      else console.log(`every node runs ${event.to} instead of ${event.from}: ${event.lost} calls were lost`)
       dev.kill()
   }
 }

@@ -9,6 +9,7 @@ import * as fs from "node:fs/promises"
 import * as path from "node:path"
 import { pathToFileURL } from "node:url"
 import type { Plugin } from "rolldown"
+import type { Visitor } from "rolldown/utils"
 
 /** Number of older bundles to keep, since running processes may still load chunks from them. */
 const keptBundles = 3
@@ -88,12 +89,13 @@ const pruneCache = (cache: string): Effect.Effect<void, NotBundled> =>
 const build = (entry: string, dir: string): Effect.Effect<void, NotBundled> =>
   Effect.gen(function*() {
     const { rolldown } = yield* attempt(() => import("rolldown"))
+    const utils = yield* attempt(() => import("rolldown/utils"))
     const bundle = yield* attempt(() =>
       rolldown({
         input: entry,
         platform: "node",
         external: /^(?:rolldown|@vercel\/nft)(\/|$)/,
-        plugins: [sourceAddresses],
+        plugins: [sourceAddresses(utils.Visitor)],
         logLevel: "silent"
       })
     )
@@ -102,20 +104,23 @@ const build = (entry: string, dir: string): Effect.Effect<void, NotBundled> =>
     ).pipe(Effect.ensuring(Effect.ignore(attempt(() => bundle.close()))))
   })
 
-/** Split in two so that the plugin does not rewrite this string when it bundles this file. */
-const address = "import.meta" + ".url"
+const address = "import.meta.url"
 
 /** Matches a worker thread's URL, which is always wrapped in an arrow function, or any other use of the module URL. */
 const addresses = new RegExp(`\\(\\) => new URL\\("(\\./[^"]+)\\.ts", ${address}\\)|${address}`, "g")
 
 /** Emits worker threads as separate chunks and preserves each module's original URL, so that relative paths still
  * resolve. */
-const sourceAddresses: Plugin = {
+const sourceAddresses = (Walker: typeof Visitor): Plugin => ({
   name: "source-addresses",
   transform: {
     filter: { code: address, id: /\.ts$/ },
     handler(code, id) {
-      const rewritten = code.replace(addresses, (_, started: string | undefined) => {
+      const starts = new Set<number>()
+      new Walker({ MetaProperty: ({ start }) => void starts.add(start) }).visit(this.parse(code, { lang: "ts" }))
+      const rewritten = code.replace(addresses, (match, started: string | undefined, offset: number) => {
+        // The same text can occur in a string or a comment.
+        if (!starts.has(offset + match.indexOf(address))) return match
         if (started === undefined) return JSON.stringify(pathToFileURL(id).href)
         const fileName = `${path.basename(started)}.mjs`
         this.emitFile({ type: "chunk", id: path.resolve(path.dirname(id), `${started}.ts`), fileName })
@@ -124,4 +129,4 @@ const sourceAddresses: Plugin = {
       return { code: rewritten, map: null }
     }
   }
-}
+})

@@ -33,9 +33,13 @@ const isCode = (name: string): boolean => /\.(?:m?js|json)$/.test(name)
  * runtime. */
 const isLeftOut = (name: string): boolean => /(?:^|[/\\])(?:node_modules|\.git)(?:$|[/\\])|\.d\.ts$/.test(name)
 
-/** Replaces the version in all three quote styles, since minifiers may use any of them. */
+/** Replaces the version in all three quote styles, since minifiers may use any of them. A feature level keeps the
+ * version that introduced it, or the upgrade would disable its features. */
 const withVersion = (text: string, from: string, to: string): string =>
-  ["\"", "'", "`"].reduce((text, quote) => text.replaceAll(quote + from + quote, quote + to + quote), text)
+  text.replace(
+    /(?<!since: ?)(["'`])(\d[\w.+-]*)\1/g,
+    (match, quote: string, version: string) => version === from ? quote + to + quote : match
+  )
 
 const copy = Effect.fnUntraced(function*(from: string, to: string, change: (text: string) => string) {
   for (const name of yield* attempt(() => fs.readdir(from, { recursive: true }))) {

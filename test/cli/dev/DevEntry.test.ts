@@ -35,6 +35,15 @@ describe("DevEntry", () => {
       assert.strictEqual(output(prepared), `hello ${pathToFileURL(entry).href} argument`)
     }))
 
+  it.effect("does not rewrite a module URL inside a string", () =>
+    Effect.gen(function*() {
+      const { entry } = yield* makePackage
+      fs.writeFileSync(entry, `console.log("é import.meta.url", import.meta.url)\n`)
+      const prepared = yield* DevEntry.prepare(entry)
+      assert.match(prepared, /main\.mjs$/)
+      assert.strictEqual(output(prepared), `é import.meta.url ${pathToFileURL(entry).href}`)
+    }))
+
   it.effect("reuses the bundle until the sources change", () =>
     Effect.gen(function*() {
       const { cache, entry, root } = yield* makePackage
