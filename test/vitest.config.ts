@@ -9,7 +9,8 @@
  * Files in a worker share their modules, so tests must undo any global changes. Each long test file gets its own
  * process, because hundreds of simulated clusters would exhaust the memory of one. */
 import * as Path from "node:path"
-import { defineConfig, type TestProjectInlineConfiguration } from "vitest/config"
+import process from "node:process"
+import { configDefaults, defineConfig, type TestProjectInlineConfiguration } from "vitest/config"
 
 const root = Path.resolve(import.meta.dirname, "..")
 
@@ -33,13 +34,29 @@ const long = [
   "test/upgrade/Releases.test.ts"
 ]
 
+/** Slow tests that mostly wait for real timeouts. CI omits them, and `npm run test:all` includes them. */
+const extended = [
+  "test/browser/Memory.test.ts",
+  "test/e2e/{Handover,Leaving,Network,Spin,Struck}.test.ts",
+  "test/platforms/{Container,Systemd}.test.ts"
+]
+const omitted = process.env["SHOAL_EXTENDED_TESTS"] === "off" ? extended : []
+
 const project = (
   name: string,
   groupOrder: number,
   test: TestProjectInlineConfiguration["test"]
 ): TestProjectInlineConfiguration => ({
   root,
-  test: { name, isolate: false, testTimeout: hangs, hookTimeout: hangs, sequence: { groupOrder }, ...test }
+  test: {
+    name,
+    isolate: false,
+    testTimeout: hangs,
+    hookTimeout: hangs,
+    sequence: { groupOrder },
+    exclude: [...configDefaults.exclude, ...omitted],
+    ...test
+  }
 })
 
 export default defineConfig({
