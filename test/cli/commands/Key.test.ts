@@ -163,12 +163,12 @@ describe("KeyOption", () => {
     const hex = Buffer.alloc(32, 0xab).toString("hex")
     for (const given of [one, two, hex, one.slice(0, -5), `"${one}"`, `${one}\n${two}`, one.replaceAll("B", "-")]) {
       for (
-        const [name, attempt] of [["SHOAL_KEY_FILE", read({}, { SHOAL_KEY_FILE: given })], [
+        const [name, attempt] of [["SHOAL_KEY_FILE", () => read({}, { SHOAL_KEY_FILE: given })], [
           "--key-file",
-          read({ keyFile: given })
+          () => read({ keyFile: given })
         ]] as const
       ) {
-        const failed = await attempt.then(() => "accepted", String)
+        const failed = await attempt().then(() => "accepted", String)
         assert.include(
           failed,
           `${name} must name a readable file that holds the key; to pass the key itself, use SHOAL_KEY`
