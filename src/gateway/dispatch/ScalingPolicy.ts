@@ -183,28 +183,14 @@ export const estimate = ({ at, inflight, load, others }: Report, typical: Load, 
   return { ...load, costMs, calls: inflight + Math.max(0, others - drained) }
 }
 
-/** Counts the waiting calls that the warm nodes cannot absorb, even if they start more instances. */
-const excess = (loads: ReadonlyArray<Load>, limit: number): number =>
-  loads.reduce(
-    (sum, { calls, instances, saturated, waiting }) =>
-      sum + waiting - Math.max(0, instances - calls) - (saturated ? 0 : Math.max(0, limit - instances)),
-    0
-  )
-
 /** Returns how many more nodes should run a version, given its warm nodes and the instance limit per node. */
-export const nodesToAdd = (loads: ReadonlyArray<Load>, limit: number): number =>
-  loads.some(({ saturated }) => saturated)
-    ? clamp(Math.ceil(excess(loads, limit) / limit), 0, Math.min(maxNewNodes, maxGrowth * loads.length))
-    : 0
-
-/** Returns how many instances each of `nodes` new nodes should start. Starting them together saves a scaling step,
- * during which the queue would keep growing. */
-export const instancesPerNode = (
-  loads: ReadonlyArray<Load>,
-  { limit, nodes }: { readonly limit: number; readonly nodes: number }
-): number => {
-  const running = loads.reduce((sum, { instances }) => sum + instances, 0)
-  return clamp(Math.floor(Math.min(excess(loads, limit), maxGrowth * running) / nodes), 1, limit)
+export const nodesToAdd = (loads: ReadonlyArray<Load>, limit: number): number => {
+  if (!loads.some(({ saturated }) => saturated)) return 0
+  let excess = 0
+  for (const { calls, instances, saturated, waiting } of loads) {
+    excess += waiting - Math.max(0, instances - calls) - (saturated ? 0 : Math.max(0, limit - instances))
+  }
+  return clamp(Math.ceil(excess / limit), 0, Math.min(maxNewNodes, maxGrowth * loads.length))
 }
 
 /** Scores a node as a scale-out target, where higher is better. The score is deterministic, so all gateways pick the

@@ -190,8 +190,7 @@ class Model {
     deployment.pausedUntil = now + 200
     const rank = ({ id }: Host) => ScalingPolicy.rank(deployment.manifest.version, id)
     const cold = this.hosts.filter(({ instances, pools }) => instances < slotsPerNode && !pools.has(deployment))
-    const instances = ScalingPolicy.instancesPerNode(deployment.pools, { limit: cores, nodes: count })
-    for (const host of cold.sort((a, b) => rank(b) - rank(a)).slice(0, count)) this.#warm(host, deployment, instances)
+    for (const host of cold.sort((a, b) => rank(b) - rank(a)).slice(0, count)) this.#warm(host, deployment, 1)
   }
 
   /** Replaces a random node with an empty one. */

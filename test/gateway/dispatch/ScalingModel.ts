@@ -97,10 +97,7 @@ export class ScalingModel {
     }
     const cold = this.nodes.filter((node) => !warm.includes(node))
     if (cold.some(({ starts }) => starts.length > 0)) return
-    const loads = warm.map((node) => this.#load(node))
-    const nodes = this.#policy.nodesToAdd(loads, limit)
-    for (const node of cold.slice(0, nodes)) {
-      for (let i = this.#policy.instancesPerNode(loads, { limit, nodes }); i > 0; i--) this.#start(node)
-    }
+    const count = this.#policy.nodesToAdd(warm.map((node) => this.#load(node)), limit)
+    for (const node of cold.slice(0, count)) this.#start(node)
   }
 }

@@ -59,10 +59,7 @@ const properties = {
     const model = new ScalingModel(policy, seed, { costs, limit: 2, rate: () => 400, ms: 5000, startMs: 5000 })
     assert.isAtMost(model.started, 4)
   },
-  "bounds each scale-out": ({ instancesPerNode, nodesToAdd }) => {
-    const flooded = [{ ...busy, instances: 2, waiting: 1000 }]
-    assert.strictEqual(instancesPerNode(flooded, { limit: 2, nodes: 1 }), 2)
-    assert.strictEqual(instancesPerNode(flooded, { limit: 16, nodes: 2 }), 3)
+  "bounds each scale-out": ({ nodesToAdd }) => {
     assert.strictEqual(nodesToAdd([{ ...busy, waiting: 1000 }], 1), 3)
     assert.strictEqual(nodesToAdd([busy, { ...busy, calls: 0, waiting: 0, saturated: false }], 16), 0)
   },
@@ -94,7 +91,6 @@ const mutants: ReadonlyArray<readonly [original: string, replacement: string, vi
   ["now - self.shortAt >= burstMs", "false", "sheds sustained overload without losing throughput"],
   ["now - self.shortAt >= burstMs", "true", "queues a burst"],
   ["starting > 0 ? 0", "false ? 0", "waits for slow starts before adding more"],
-  ["maxGrowth * running", "Infinity", "bounds each scale-out"],
   ["maxGrowth * loads.length", "Infinity", "bounds each scale-out"],
   ["self.peak / lowUtilization", "self.peak / 2", "holds steady under load and shrinks afterward"],
   ["Math.min(0, needed - instances)", "0", "holds steady under load and shrinks afterward"],
