@@ -64,7 +64,7 @@ export class Tracer {
   readonly #project: string
   /** The directories that may contribute files. This keeps out paths such as `/etc/hosts` and `~/.config`. */
   readonly #roots = new Set<string>()
-  /** What nft analyzes in place of each file. */
+  /** The source that nft analyzes instead of each file. */
   readonly #texts = new Map<string, Promise<string | null>>()
   readonly #wholePackages = new Set<string>()
   /** Credential files that the code names explicitly. */

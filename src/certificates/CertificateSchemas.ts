@@ -20,7 +20,7 @@ export const Listed = Schema.Struct({
   nextOrderAt: Schema.NullOr(Schema.String),
   /** Why the last order failed. */
   error: Schema.NullOr(Schema.String),
-  /** What the operator needs to do, if anything. */
+  /** The suggested fix, if one is needed. */
   remedy: Schema.NullOr(Schema.String)
 })
 export type Listed = typeof Listed.Type

@@ -79,7 +79,7 @@ const detectLate = async (module: unknown, about: Control.StartHead): Promise<Ha
   return detect(undefined, about)
 }
 
-/** Serves HTTP for a module that exports only `scheduled`, in case it goes on to call `listen`. */
+/** Serves HTTP for a module that exports only `scheduled`, in case it later calls `listen`. */
 export const awaitServer = (about: Control.StartHead): Handler.Handler => {
   const late = ListenInterceptor.wait(lateListenMs)
   let handler: Handler.Handler | undefined

@@ -1,4 +1,4 @@
-/** What an access token may do. The gateway attaches a grant to each admin request that presents such a token. A
+/** A token's permissions. The gateway attaches a grant to each admin request that presents such a token. A
  * request without a grant was authenticated some other way, and has full access. PURE. */
 import * as Schema from "effect/Schema"
 
