@@ -4,7 +4,19 @@
 import * as Schema from "effect/Schema"
 import * as Kind from "../catalog/Kind.ts"
 import * as Manifest from "../functions/Manifest.ts"
-import { Grant } from "../functions/protocol/Grant.ts"
+import { scopes } from "../functions/protocol/Grant.ts"
+
+const Limit = Schema.optionalKey(Schema.Array(Schema.String))
+
+export const Grant = Schema.Struct({
+  id: Schema.String,
+  name: Schema.String,
+  scope: Schema.Literals(scopes),
+  functions: Limit,
+  secrets: Limit,
+  domains: Limit,
+  expiresAt: Schema.optionalKey(Schema.Finite)
+})
 
 export const TokenRecord = Schema.Struct({
   hash: Manifest.Digest,

@@ -2,8 +2,7 @@
 import * as Schema from "effect/Schema"
 import * as Manifest from "../functions/Manifest.ts"
 import * as Secrets from "../functions/options/Secrets.ts"
-import { Grant } from "../functions/protocol/Grant.ts"
-import { TokenRecord } from "./TokenRecord.ts"
+import { Grant, TokenRecord } from "./TokenRecord.ts"
 import * as TokenText from "./TokenText.ts"
 
 /** Together with the limits on each name, this keeps a record within the size limit of a catalog value. */

@@ -61,7 +61,7 @@ const parseLifetime = (text: string): Effect.Effect<number | undefined, UsageErr
 
 const findProblem = ({ name, scope = "deploy", ...limits }: CreateFlags): string | undefined => {
   if (!TokenText.isName(name)) return `a token's name must be ${TokenText.nameRule}`
-  if (!Schema.is(Grant.Grant.fields.scope)(scope)) return `--scope: expected one of ${Grant.scopes.join(", ")}`
+  if (!Schema.is(Listed.fields.scope)(scope)) return `--scope: expected one of ${Grant.scopes.join(", ")}`
   if (scope !== "deploy" && resources.some((resource) => limits[resource].length > 0)) {
     return "--function, --secret and --domain only apply to the deploy scope"
   }

@@ -1,27 +1,23 @@
 /** A token's permissions. The gateway attaches a grant to each admin request that presents such a token. A
  * request without a grant was authenticated some other way, and has full access. PURE. */
-import * as Schema from "effect/Schema"
 
 /** Each scope includes the ones before it. */
 export const scopes = ["read", "deploy", "admin"] as const
 export type Scope = typeof scopes[number]
 
-const Limit = Schema.optionalKey(Schema.Array(Schema.String))
-
-export const Grant = Schema.Struct({
-  id: Schema.String,
-  name: Schema.String,
-  scope: Schema.Literals(scopes),
+export type Grant = {
+  readonly id: string
+  readonly name: string
+  readonly scope: Scope
   /** The only functions that the token may see and change. Omitting any of these lists allows everything. */
-  functions: Limit,
+  readonly functions?: ReadonlyArray<string>
   /** The only secrets that the token may use and change. */
-  secrets: Limit,
+  readonly secrets?: ReadonlyArray<string>
   /** The domains that the token may add, besides those that its functions already have. */
-  domains: Limit,
+  readonly domains?: ReadonlyArray<string>
   /** Unix time in milliseconds. Absent if the token never expires. */
-  expiresAt: Schema.optionalKey(Schema.Finite)
-})
-export type Grant = typeof Grant.Type
+  readonly expiresAt?: number
+}
 
 export type Resource = "functions" | "secrets" | "domains"
 
