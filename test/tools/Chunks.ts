@@ -1,20 +1,31 @@
 /** Groups modules into bundle chunks.
  *
- * Modules share a chunk when the same uses need them, which also rules out import cycles between chunks. Each public
- * module counts as a use. Individual commands do not, because loading a file costs more than loading some extra code. */
+ * Modules share a chunk when the same uses need them, which also rules out import cycles between chunks. Loading a
+ * file costs more than loading some extra code, so the modules that run at startup are divided by only a few uses.
+ * The rest are divided by public module, which lets users' bundlers drop them. */
 import type { CodeSplittingGroup, PluginContext } from "rolldown"
 
 /** The modules that each use starts from. */
 export type Uses = Readonly<Record<string, ReadonlyArray<string>>>
 
-/** What the CLI and the gateway thread load at startup, relative to `src`. */
-export const startup: Uses = {
+/** What the CLI loads at startup, relative to `src`. */
+export const command: Uses = {
   first: ["gateway/GatewayWorker.ts"],
-  gateway: ["gateway/ThreadServer.ts"],
   command: ["cli/Program.ts"],
   client: ["cli/Program.ts", "cli/Root.ts", "cli/Client.ts"],
   node: ["cli/Program.ts", "cli/commands/Up.ts", "node/NodeProgram.ts", "node/NodeProcess.ts"],
   prepare: ["cli/Program.ts", "cli/commands/Up.ts", "node/NodeProgram.ts"]
+}
+
+/** What the gateway thread loads at startup. */
+export const gateway: Uses = { gateway: ["gateway/ThreadServer.ts"] }
+
+/** The parts of the library that programs use without running a node. None may pull in the rest of a node. */
+export const parts: Uses = {
+  functions: ["functions/Functions.ts"],
+  adminApi: ["admin/AdminApi.ts"],
+  membership: ["membership/Membership.ts"],
+  services: ["node/NodeMember.ts", "cluster/Leader.ts", "peers/PeerRpc.ts", "events/Query.ts", "events/UserEvent.ts"]
 }
 
 /** Returns `roots` and everything that can be reached from them. */
@@ -29,35 +40,52 @@ export const reached = (
 
 type Context = Pick<PluginContext, "getModuleInfo">
 
-/** Maps each module to the uses that need it. */
-const usesByModule = (uses: Uses, library: ReadonlyArray<string>, context: Context) => {
-  const eager = (id: string) => context.getModuleInfo(id)?.importedIds ?? []
-  const lazy = (id: string) => context.getModuleInfo(id)?.dynamicallyImportedIds ?? []
-  // The library's lazy modules count as uses too. Otherwise they would import the chunk that loads them, and
-  // Rolldown cannot drop such a cycle from a user's bundle.
-  const loadedLater = [...reached(library, (id) => [...eager(id), ...lazy(id)])].flatMap(lazy)
-  const all = [...Object.values(uses), ...[...new Set([...library, ...loadedLater])].map((id) => [id])]
-  if (all.length > maxUses) throw new Error(`there are ${all.length} uses; raise maxUses`)
-  const found = new Map<string, ReadonlyArray<number>>()
-  for (const [use, roots] of all.entries()) {
-    for (const id of reached(roots, eager)) found.set(id, [...found.get(id) ?? [], use])
-  }
-  return found
+export interface Library {
+  readonly modules: ReadonlyArray<string>
+  readonly parts: Uses
 }
 
 const maxUses = 100
 
-/** `library` lists the public modules. Modules that no use needs are left to the bundler. */
-export const groups = (uses: Uses, library: ReadonlyArray<string> = []): Array<CodeSplittingGroup> => {
-  let found: ReadonlyMap<string, ReadonlyArray<number>> | undefined
-  // A group also claims its modules' imports, so the modules with the most uses must be claimed first.
-  return Array.from({ length: library.length === 0 ? Object.keys(uses).length : maxUses }, (_, index) => ({
+interface Chunk {
+  readonly name: string
+  /** A group also claims its modules' imports, so every chunk ranks below the chunks that it imports. */
+  readonly rank: number
+}
+
+const assign = (startup: Uses, { modules, parts }: Library, context: Context): ReadonlyMap<string, Chunk> => {
+  const eager = (id: string) => context.getModuleInfo(id)?.importedIds ?? []
+  const lazy = (id: string) => context.getModuleInfo(id)?.dynamicallyImportedIds ?? []
+  const divide = (uses: ReadonlyArray<ReadonlyArray<string>>, offset: number): ReadonlyMap<string, Chunk> => {
+    if (uses.length > maxUses) throw new Error(`there are ${uses.length} uses; raise maxUses`)
+    const found = new Map<string, Chunk>()
+    for (const [use, roots] of uses.entries()) {
+      for (const id of reached(roots, eager)) {
+        const { name, rank } = found.get(id) ?? { name: String(offset), rank: offset }
+        found.set(id, { name: `${name}-${use}`, rank: rank + 1 })
+      }
+    }
+    return found
+  }
+  // The library's lazy modules count as uses too. Otherwise they would import the chunk that loads them, and
+  // Rolldown cannot drop such a cycle from a user's bundle.
+  const loadedLater = [...reached(modules, (id) => [...eager(id), ...lazy(id)])].flatMap(lazy)
+  const fine = divide([...new Set([...modules, ...loadedLater])].map((id) => [id]), 0)
+  const coarse = divide([...Object.values(startup), ...Object.values(parts), modules, loadedLater], maxUses)
+  const atStartup = reached(Object.values(startup).flat(), eager)
+  return new Map([...fine, ...[...coarse].filter(([id]) => atStartup.has(id))])
+}
+
+/** Modules that no use needs are left to the bundler. */
+export const groups = (startup: Uses, library: Library = { modules: [], parts: {} }): Array<CodeSplittingGroup> => {
+  let chunks: ReadonlyMap<string, Chunk> | undefined
+  const coarseUses = Object.keys(startup).length + Object.keys(library.parts).length + 2
+  return Array.from({ length: maxUses + coarseUses }, (_, index) => ({
     priority: index + 1,
-    debugName: `${index + 1} uses`,
+    debugName: `rank ${index + 1}`,
     name: (id, context) => {
-      found ??= usesByModule(uses, library, context)
-      const own = found.get(id)
-      return own?.length === index + 1 ? own.join("-") : null
+      const chunk = (chunks ??= assign(startup, library, context)).get(id)
+      return chunk?.rank === index + 1 ? chunk.name : null
     }
   }))
 }

@@ -58,7 +58,6 @@ interface Options {
   readonly isPeer: (id: string) => boolean
   /** The entry points that use the vendored copy. */
   readonly entries: ReadonlyArray<string>
-  readonly startup: Chunks.Uses
   readonly plugins: Array<Plugin>
 }
 
@@ -71,21 +70,33 @@ const withoutWizard: Plugin = {
   }
 }
 
+/** Each thread loads its own copy of a module, so `Schema` or `Effect` would cost every node time and memory twice. */
+const gatewayPeers = new Set(["effect/Option", "effect/Redacted", "effect/Result"])
+
 const prefix = "vendor:"
 
-export const plugin = ({ dist, entries, isPeer, plugins, root, startup }: Options): Plugin => {
-  const used = new Map<string, Set<string>>()
-  const facades: Plugin = {
-    name: "vendor-facades",
-    resolveId: (id) => id.startsWith(prefix) ? id : null,
-    load: (id) => {
-      const module = id.slice(prefix.length)
-      const names = id.startsWith(prefix) ? used.get(module) : undefined
-      if (names === undefined) return null
-      return `export ${names.has("*") ? "*" : `{ ${[...names].toSorted().join()} }`} from "${module}"`
-    }
+export interface Vendor {
+  /** A plugin that records what one bundle imports from the peers, and hooks up its entry points. */
+  readonly record: (startup: Chunks.Uses) => Plugin
+  /** Builds the vendored copy, once every bundle has been recorded. */
+  readonly write: () => Promise<void>
+}
+
+const facades = (used: ReadonlyMap<string, ReadonlySet<string>>): Plugin => ({
+  name: "vendor-facades",
+  resolveId: (id) => id.startsWith(prefix) ? id : null,
+  load: (id) => {
+    const module = id.slice(prefix.length)
+    const names = id.startsWith(prefix) ? used.get(module) : undefined
+    if (names === undefined) return null
+    return `export ${names.has("*") ? "*" : `{ ${[...names].toSorted().join()} }`} from "${module}"`
   }
-  return {
+})
+
+export const make = ({ dist, entries, isPeer, plugins, root }: Options): Vendor => {
+  const used = new Map<string, Set<string>>()
+  const uses: Record<string, ReadonlyArray<string>> = {}
+  const record = (startup: Chunks.Uses): Plugin => ({
     name: "vendor",
     renderChunk: (code, { facadeModuleId }) => {
       for (const [module, name] of importsOf(code)) {
@@ -95,7 +106,7 @@ export const plugin = ({ dist, entries, isPeer, plugins, root, startup }: Option
         ? code.replace(/^(#!.*\n)?/, `$1import "../vendor/hook.js";\n`)
         : null
     },
-    writeBundle: async (_, output) => {
+    writeBundle: (_, output) => {
       const chunks = Object.values(output).filter((file): file is OutputChunk => file.type === "chunk")
       const peersOf = (modules: ReadonlyArray<string>): ReadonlyArray<string> =>
         [...Chunks.reached(
@@ -106,24 +117,30 @@ export const plugin = ({ dist, entries, isPeer, plugins, root, startup }: Option
       if (early !== undefined) {
         throw new Error(`an entry point imports ${early} before the vendor hook is registered; use a dynamic import`)
       }
-      const modules = [...new Set([...used.keys(), ...chunks.flatMap(({ imports }) => imports.filter(isPeer))])]
-      for (const module of modules) used.set(module, used.get(module) ?? new Set())
-      const uses = Object.entries(startup).map(([use, roots]) => [use, peersOf(roots).map((id) => prefix + id)])
-      await build({
-        cwd: root,
-        platform: "node",
-        input: {
-          hook: Path.join(import.meta.dirname, "VendorHook.ts"),
-          ...Object.fromEntries(modules.toSorted().map((module) => [module, prefix + module]))
-        },
-        plugins: [facades, withoutWizard, ...plugins],
-        output: {
-          dir: Path.join(dist, "vendor"),
-          chunkFileNames: "vendor-[hash].js",
-          codeSplitting: { groups: Chunks.groups(Object.fromEntries(uses)) },
-          minify: true
-        }
-      })
+      const heavy = peersOf(startup["gateway"] ?? []).find((id) => !gatewayPeers.has(id))
+      if (heavy !== undefined) throw new Error(`the gateway thread imports ${heavy} at startup; use a dynamic import`)
+      for (const module of chunks.flatMap(({ imports }) => imports.filter(isPeer))) {
+        used.set(module, used.get(module) ?? new Set())
+      }
+      for (const [use, roots] of Object.entries(startup)) uses[use] = peersOf(roots).map((id) => prefix + id)
     }
+  })
+  const write = async (): Promise<void> => {
+    await build({
+      cwd: root,
+      platform: "node",
+      input: {
+        hook: Path.join(import.meta.dirname, "VendorHook.ts"),
+        ...Object.fromEntries([...used.keys()].toSorted().map((module) => [module, prefix + module]))
+      },
+      plugins: [facades(used), withoutWizard, ...plugins],
+      output: {
+        dir: Path.join(dist, "vendor"),
+        chunkFileNames: "vendor-[hash].js",
+        codeSplitting: { groups: Chunks.groups(uses) },
+        minify: true
+      }
+    })
   }
+  return { record, write }
 }

@@ -1,6 +1,6 @@
 /** Builds the package into `dist` and checks it with publint: `node test/tools/build.ts`.
  *
- * The library, the CLI and the gateway thread share one set of chunks; `Vendor.ts` explains how each finds Effect.
+ * The library and the CLI share one set of chunks; `Vendor.ts` explains how each finds Effect.
  * The executor and hook entry points are small, self-contained bundles. */
 import { spawnSync } from "node:child_process"
 import * as Fs from "node:fs"
@@ -95,23 +95,23 @@ const lineBreaks: Plugin = {
 const inSource = (uses: Chunks.Uses): Chunks.Uses =>
   Object.fromEntries(Object.entries(uses).map(([use, files]) => [use, files.map((file) => Path.join(src, file))]))
 
-/** Builds the library, the CLI and the gateway thread. */
-const shared = async (): Promise<void> => {
-  const library = Entries.library.flatMap((entry) => Published.modules(root, entry).map(([, file]) => file))
-  const programs = [Entries.command, ...Entries.gateway]
-  const inRoot = (file: string) => Path.join(root, file)
-  const startup = inSource(Chunks.startup)
-  const { external, plugins } = carried("chunks")
-  const vendor = Vendor.plugin({ root, dist, isPeer, startup, entries: programs.map(inRoot), plugins: [builtins] })
-  // The install suite loads `Peers` to compare wire formats across Effect versions.
-  await bundle([...library, ...programs, "src/peers/Peers.ts"], {
+const inRoot = (file: string): string => Path.join(root, file)
+
+/** Builds entry points that import Effect, and records what they need from the vendored copy. */
+const bundleWithEffect = (
+  entries: ReadonlyArray<string>,
+  { folder, library, startup }: { folder: string; startup: Chunks.Uses; library?: Chunks.Library },
+  vendor: Vendor.Vendor
+): Promise<void> => {
+  const { external, plugins } = carried(folder)
+  return bundle(entries, {
     external: (id) => external(id) || isPeer(id),
     treeshake: { moduleSideEffects: (id, isExternal) => isExternal && isPeer(id) ? false : undefined },
-    plugins: [...plugins, portableRequire, lineBreaks, vendor]
+    plugins: [...plugins, portableRequire, lineBreaks, vendor.record(inSource(startup))]
   }, {
     chunkFileNames: ({ facadeModuleId, moduleIds }) =>
-      `chunks/${/\w+/.exec(Path.basename(facadeModuleId ?? moduleIds.at(-1) ?? ""))?.[0] ?? "shared"}-[hash].js`,
-    codeSplitting: { groups: Chunks.groups(startup, library.map(inRoot)) },
+      `${folder}/${/\w+/.exec(Path.basename(facadeModuleId ?? moduleIds.at(-1) ?? ""))?.[0] ?? "shared"}-[hash].js`,
+    codeSplitting: { groups: Chunks.groups(inSource(startup), library) },
     // Function names are kept for stack traces.
     minify: {
       compress: { keepNames: { function: true, class: true } },
@@ -120,6 +120,20 @@ const shared = async (): Promise<void> => {
     // Editors read JSDoc from the declaration files.
     comments: { jsdoc: false, legal: true, annotation: true }
   })
+}
+
+/** Builds the library, the CLI and the gateway thread. The thread shares no chunks with the CLI, because the two
+ * compile with different V8 flags and would keep overwriting each other's entries in the compile cache. */
+const programs = async (): Promise<void> => {
+  const modules = Entries.library.flatMap((entry) => Published.modules(root, entry).map(([, file]) => file))
+  const library = { modules: modules.map(inRoot), parts: inSource(Chunks.parts) }
+  const entries = [Entries.command, ...Entries.gateway].map(inRoot)
+  const vendor = Vendor.make({ root, dist, isPeer, entries, plugins: [builtins] })
+  // The install suite loads `Peers` to compare wire formats across Effect versions.
+  const shared = [...modules, Entries.command, "src/peers/Peers.ts"]
+  await bundleWithEffect(shared, { folder: "chunks", startup: Chunks.command, library }, vendor)
+  await bundleWithEffect(Entries.gateway, { folder: "gateway", startup: Chunks.gateway }, vendor)
+  await vendor.write()
 }
 
 /** Keeps the index files as plain re-exports, so that users' bundlers can tree-shake them. */
@@ -196,7 +210,7 @@ const judge = async (): Promise<void> => {
 
 Fs.rmSync(dist, { recursive: true, force: true })
 Fs.mkdirSync(dist)
-await shared()
+await programs()
 indexes()
 for (
   const [folder, entries] of [
