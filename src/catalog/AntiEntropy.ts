@@ -73,6 +73,7 @@ interface Dependencies {
   }
   /** Whether the node was started with peers to join. */
   readonly joining: boolean
+  readonly awaitCopies: (onDelay: (reason: string) => void) => Effect.Effect<void>
   readonly scope: Scope.Scope
 }
 
@@ -290,6 +291,7 @@ export const make = (parts: Dependencies): AntiEntropy => {
       if (!compared) yield* Effect.sleep(initialSyncRetry)
     }
     yield* parts.repair.fill
+    if (parts.repair.isNew && ledger.state.visible > 0) yield* parts.awaitCopies((reason) => ledger.feed.delay(reason))
     ledger.feed.complete()
   })
   const readyOnTimeout = Effect.gen(function*() {

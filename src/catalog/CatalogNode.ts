@@ -46,6 +46,13 @@ export const Kinds = Context.Reference<ReadonlyArray<Kind.Known>>("shoal/catalog
   defaultValue: () => []
 })
 
+/** Waits until the cluster has replicated the data that it keeps outside the catalog. A node that joins with an empty
+ * disk does this before it becomes ready. `/readyz` shows the reason passed to `onDelay`. */
+export const AwaitCopies = Context.Reference<(onDelay: (reason: string) => void) => Effect.Effect<void>>(
+  "shoal/catalog/AwaitCopies",
+  { defaultValue: () => () => Effect.void }
+)
+
 const open = Effect.gen(function*() {
   const store = yield* Store
   const cluster = yield* ClusterManager
@@ -60,7 +67,8 @@ const open = Effect.gen(function*() {
   )
   const repair = new Repair({ peers, ledger, bundles })
   const departure = Departure.make({ peers, ledger, bundles })
-  const sync = AntiEntropy.make({ cluster, peers, ledger, bundles, repair, joining: yield* Joining, scope })
+  const [joining, awaitCopies] = [yield* Joining, yield* AwaitCopies]
+  const sync = AntiEntropy.make({ cluster, peers, ledger, bundles, repair, joining, awaitCopies, scope })
   const folders = Option.getOrUndefined(yield* Effect.serviceOption(AssetCache))
   const assets = Assets.make({ cluster, peers, ledger, bundles, digests, folders })
   const writer = CatalogWriter.make({ cluster, peers, ledger, bundles, sync, digests, scope })

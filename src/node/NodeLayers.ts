@@ -30,6 +30,7 @@ import * as Starter from "../hooks/Starter.ts"
 import * as JobPermits from "../jobs/JobPermits.ts"
 import * as Jobs from "../jobs/Jobs.ts"
 import * as ScheduleRecord from "../jobs/schedule/ScheduleRecord.ts"
+import * as Readiness from "../jobs/store/Readiness.ts"
 import { Keyring } from "../membership/Keyring.ts"
 import * as Membership from "../membership/Membership.ts"
 import { formatAddress, Transport } from "../membership/Transport.ts"
@@ -196,7 +197,8 @@ export const catalog = Layer.provideMerge(
       TokenRecord.kind,
       UpgradeRecord.kind
     ]),
-    Layer.effect(CatalogNode.Spare, NodeStore.temporary)
+    Layer.effect(CatalogNode.Spare, NodeStore.temporary),
+    Readiness.layer
   ])
 )
 

@@ -5,26 +5,29 @@ import * as Path from "node:path"
 import process from "node:process"
 import { parseArgs } from "node:util"
 import { LocalPostgres } from "../jobs/store/LocalPostgres.ts"
-import { crash, JobTrial, replaceAll, type Result, urlsOf } from "./JobTrial.ts"
+import { crash, JobTrial, replaceAll, type Result, urlsOf, wipeAll } from "./JobTrial.ts"
 import { LocalCluster } from "./LocalCluster.ts"
 import { Trial } from "./UpgradeTrial.ts"
 
 const { values } = parseArgs({ options: { jobs: { type: "string", default: "10000" }, only: { type: "string" } } })
-const load = { jobs: Number(values.jobs), delay: "3s" }
 
-const measure = async (urls: () => ReadonlyArray<string>, disrupt: () => Promise<void>): Promise<Result> => {
+const measure = async (
+  urls: () => ReadonlyArray<string>,
+  disrupt: () => Promise<void>,
+  delay = "3s"
+): Promise<Result> => {
   const trial = new JobTrial(urls)
   try {
     await trial.start()
-    return await trial.run(load, disrupt)
+    return await trial.run({ jobs: Number(values.jobs), delay }, disrupt)
   } finally {
     trial.stop()
   }
 }
 
-const onCluster = (disrupt: (cluster: LocalCluster) => Promise<void>) => async (): Promise<Result> => {
+const onCluster = (disrupt: (cluster: LocalCluster) => Promise<void>, delay?: string) => async (): Promise<Result> => {
   const cluster = await LocalCluster.start(3)
-  return measure(urlsOf(cluster), () => disrupt(cluster)).finally(() => cluster.stop())
+  return measure(urlsOf(cluster), () => disrupt(cluster), delay).finally(() => cluster.stop())
 }
 
 /** Upgrades the cluster and rolls it back. Each step gives every node a new name and data directory. */
@@ -46,6 +49,8 @@ const scenarios: Readonly<Record<string, { readonly isPlanned: boolean; readonly
   "kill-one": { isPlanned: false, run: onCluster((cluster) => crash(cluster, 1, "kept")) },
   "kill-all": { isPlanned: false, run: onCluster((cluster) => crash(cluster, 3, "kept")) },
   "lose-two-disks": { isPlanned: false, run: onCluster((cluster) => crash(cluster, 2, "lost")) },
+  // The delay keeps half of the jobs waiting until every original disk is gone.
+  "wipe-all": { isPlanned: false, run: onCluster(wipeAll, "45s") },
   "replace-all": { isPlanned: true, run: onCluster(replaceAll) },
   "upgrade": {
     isPlanned: true,

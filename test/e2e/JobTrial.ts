@@ -133,3 +133,13 @@ export const replaceAll = async (cluster: LocalCluster): Promise<void> => {
     await ended(node)
   }
 }
+
+/** Kills each node in turn and replaces its disk, waiting only for the replacement's `/readyz`. */
+export const wipeAll = async (cluster: LocalCluster): Promise<void> => {
+  for (const node of cluster.alive) {
+    node.kill("SIGKILL")
+    await ended(node)
+    const replacement = await cluster.add(`${node.name}w`)
+    await waitUntil(`${replacement.name} to be ready`, async () => (await replacement.call("/readyz")).status === 200)
+  }
+}

@@ -25,8 +25,6 @@ export interface Feature {
   readonly name: string
   /** The catalog kinds that simulated nodes need. */
   readonly kinds: ReadonlyArray<Kind.Known>
-  /** How long an operator must wait after `/readyz` before destroying another disk. Data in the catalog needs no wait. */
-  readonly repairMs?: number
   /** Builds the services behind the feature's admin routes on a simulated node. */
   readonly services?: Effect.Effect<Partial<Admin.Options>, never, Services>
   /** Runs before the first step. `deploy` adds a function that the other checks then cover too. It responds with `NAME-v0`, or at

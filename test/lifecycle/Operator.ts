@@ -145,9 +145,7 @@ class Operator {
   }
 
   async #replaceDisks(machines: ReadonlyArray<number>, crash: boolean): Promise<void> {
-    const repairMs = Math.max(0, ...this.#cluster.log.map(({ feature }) => feature.repairMs ?? 0))
     for (const machine of machines) {
-      if (crash && repairMs > 0) await this.#driver.sleep(repairMs)
       await this.#stop([machine], crash)
       await this.#provision(machine)
       await this.#start([machine])

@@ -138,10 +138,7 @@ export const generateBasic = (seed: number): Scenario => {
 export const generate = (seed: number): Scenario => {
   const basic = generateBasic(seed)
   const dice = new Dice(-seed)
-  // Odd seeds leave out the features that need time for repairs, so that they replace disks as fast as `/readyz` allows.
-  const [first, ...others] = Features.all
-  const features = [first, ...others.filter(({ repairMs }) => seed % 2 === 0 || repairMs === undefined)] as const
-  const change = ({ name } = dice.pick(features)): FeatureWrite => ({
+  const change = ({ name } = dice.pick(Features.all)): FeatureWrite => ({
     op: "change",
     feature: name,
     choice: dice.between(0, 99),
@@ -152,7 +149,7 @@ export const generate = (seed: number): Scenario => {
       ? [{ ...step, writes: [...step.writes, ...dice.repeat(1, 4, change)] }]
       : [step, ...dice.repeat(0, 1, change)]
   )
-  return { ...basic, steps: [...features.map((feature) => change(feature)), ...steps] }
+  return { ...basic, steps: [...Features.all.map((feature) => change(feature)), ...steps] }
 }
 
 /** Changes every feature once. A choice of 0 removes something, and 1 adds or replaces something. */

@@ -24,6 +24,7 @@ import * as JobPermits from "../../src/jobs/JobPermits.ts"
 import { Jobs } from "../../src/jobs/Jobs.ts"
 import { JobStore } from "../../src/jobs/store/JobStore.ts"
 import type { JobTable } from "../../src/jobs/store/JobTable.ts"
+import * as Readiness from "../../src/jobs/store/Readiness.ts"
 import { Cipher } from "../../src/membership/Cipher.ts"
 import * as ClusterKey from "../../src/membership/ClusterKey.ts"
 import { Keyring } from "../../src/membership/Keyring.ts"
@@ -120,7 +121,7 @@ const clusterLayer = Effect.fnUntraced(function*({ image, ip, jobs, launch, name
     Layer.provideMerge(SimJobs.layer(jobs)),
     Layer.provideMerge(Sealing.layer),
     Layer.provideMerge(Catalog.layer),
-    Layer.provideMerge(CatalogNode.layer),
+    Layer.provideMerge(Layer.provide(CatalogNode.layer, Readiness.layer)),
     Layer.provideMerge(ClusterManager.layer({ joining, onEpoch: (next) => void (epoch = next) })),
     Layer.provideMerge(Layer.mergeAll(
       Membership.layer({ name, label, bind: `${ip}:7946`, join, bootId, restore: saved?.bytes, metadata }),

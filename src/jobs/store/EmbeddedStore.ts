@@ -151,7 +151,14 @@ export const make = Effect.fnUntraced(function*(
   const offer = StoreRules.toOffer(enqueue)
   return {
     store: { kind: "embedded", ...queries, enqueue, offer, take: claims.take, cleanup, queues, handOver },
-    handlers: { JobMerge: replicator.serve, JobFind, JobChange, JobList, JobCounts },
+    handlers: {
+      JobMerge: replicator.serve,
+      JobFind,
+      JobChange,
+      JobList,
+      JobCounts,
+      JobReplicated: repair.isReplicated
+    },
     adopt: (records) => Effect.map(replicator.merge(records), (results) => !results.includes("full"))
   }
 })
@@ -161,7 +168,10 @@ export const layerSimulated = (table: JobTable): Layer.Layer<JobStore | JobServe
   Layer.effectContext(Effect.gen(function*() {
     const peers = yield* JobPeers.make
     const { handlers, store } = yield* make({ disk: JobDisk.makeMemory({ self: peers.self }, table), peers })
-    return Context.add(Context.make(JobStore, store), JobServer, { handlers: Effect.succeed(handlers) })
+    return Context.add(Context.make(JobStore, store), JobServer, {
+      handlers: Effect.succeed(handlers),
+      isInUse: Effect.succeed(true)
+    })
   }))
 
 /** A single-node store that keeps its jobs in memory, for tests. */

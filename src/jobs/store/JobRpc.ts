@@ -48,5 +48,7 @@ export class JobRpc extends RpcGroup.make(
   /** Lists the jobs for which the node is the first live holder. */
   Rpc.make("JobList", { payload: { filter: Job.Filter }, success: Schema.Array(Job.Job), error }),
   /** Counts the jobs for which the node is the first live holder. */
-  Rpc.make("JobCounts", { payload: {}, success: Schema.Array(Job.Counts), error })
+  Rpc.make("JobCounts", { payload: {}, success: Schema.Array(Job.Counts), error }),
+  /** Whether the receiver has seen the caller join, and has no copies left to restore. */
+  Rpc.make("JobReplicated", { payload: { from: Node }, success: Schema.Boolean, error })
 ) {}

@@ -11,15 +11,23 @@ import { JobStoreError } from "./JobStore.ts"
 
 export class JobServer extends Context.Service<JobServer, {
   readonly handlers: Effect.Effect<Handlers>
+  /** False as long as the store has not been loaded, which means that the node has no jobs. */
+  readonly isInUse: Effect.Effect<boolean>
 }>()("shoal/jobs/store/JobServer") {}
 
-/** Rejects every request if no `JobServer` is provided. */
+/** Behaves like a node without jobs, and refuses to store any, if no `JobServer` is provided. */
 export const layerRpc: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof JobRpc>>> = JobRpc.toLayer(
   Effect.map(Effect.serviceOption(JobServer), (server) => {
     const handlers: Effect.Effect<Handlers, JobStoreError> = Option.isSome(server)
       ? server.value.handlers
       : Effect.fail(new JobStoreError({ reason: "Unavailable", message: "this node has no job store" }))
+    const isInUse = Option.isSome(server) ? server.value.isInUse : Effect.succeed(false)
     return JobRpc.of({
+      JobReplicated: (payload) =>
+        Effect.flatMap(
+          isInUse,
+          (yes) => yes ? Effect.flatMap(handlers, (_) => _.JobReplicated(payload)) : Effect.succeed(true)
+        ),
       JobMerge: (payload) => Effect.flatMap(handlers, (_) => _.JobMerge(payload)),
       JobFind: (payload) => Effect.flatMap(handlers, (_) => _.JobFind(payload)),
       JobChange: (payload) => Effect.flatMap(handlers, (_) => _.JobChange(payload)),

@@ -10,7 +10,7 @@ import type { JobDisk } from "./JobDisk.ts"
 import * as JobRecord from "./JobRecord.ts"
 import { JobStoreError } from "./JobStore.ts"
 import type { Delivery, Replicator } from "./Replicator.ts"
-import type { Plan, Roster } from "./Roster.ts"
+import type { Node, Plan, Roster } from "./Roster.ts"
 
 type Record = JobRecord.JobRecord
 
@@ -30,6 +30,7 @@ const rejoinTimeout = "5 seconds"
 const secureTimeout = "15 seconds"
 /** A leaving node keeps its remaining jobs on disk if it has been unable to hand any over for this long. */
 const maxStallMs = 10_000
+const greetTimeout = "1 second"
 
 const isStored = (delivery: Delivery): boolean => delivery === "stored"
 
@@ -42,6 +43,12 @@ export const make = ({ damaged, disk, onWaiting, replicator, roster }: Options) 
   const estranged = new Map<string, ReadonlyArray<string>>()
   const lock = Semaphore.makeUnsafe(1)
   const groups = Effect.map(disk.run("totals", undefined), (totals) => new Set(totals.map(({ group }) => group)))
+  const otherHolders = Effect.map(
+    groups,
+    (all) => new Set([...all].flatMap(JobRecord.holdersOf).filter((id) => id !== self))
+  )
+  /** True from the end of a successful sweep until the next one starts. */
+  let isSwept = false
 
   /** Returns the records that all the nodes have confirmed. */
   const confirm = (records: ReadonlyArray<Record>, nodes: ReadonlyArray<string>) =>
@@ -117,7 +124,7 @@ export const make = ({ damaged, disk, onWaiting, replicator, roster }: Options) 
   /** Gives the other holders time to appear after a restart. Until then, this node cannot tell whether they have
    * failed, or have already run its jobs. */
   const rejoin = Effect.gen(function*() {
-    const absent = new Set([...yield* groups].flatMap(JobRecord.holdersOf).filter((id) => id !== self))
+    const absent = yield* otherHolders
     while (absent.size > 0) {
       yield* Effect.forEach([...absent], (id) => Effect.map(replicator.greet(id), (ok) => ok && absent.delete(id)), {
         concurrency: 16
@@ -129,11 +136,24 @@ export const make = ({ damaged, disk, onWaiting, replicator, roster }: Options) 
   const run = Effect.gen(function*() {
     for (let failures = 0;;) {
       damaged.closeUnsafe()
-      failures = (yield* sweep) ? 0 : failures + 1
+      isSwept = false
+      isSwept = yield* sweep
+      failures = isSwept ? 0 : failures + 1
       yield* failures === 0 ? damaged.await : Effect.timeoutOption(damaged.await, Math.min(250 * 2 ** failures, 10_000))
       yield* Effect.sleep(Math.min(20 * 2 ** failures, 1000))
     }
   })
+
+  /** Whether this node has seen `from` join, and all its jobs have enough copies. It contacts the other holders,
+   * because the cluster may not have noticed yet that one of them has crashed. */
+  const isReplicated = Effect.fnUntraced(function*({ from }: { readonly from: Node }) {
+    if ((yield* groups).size === 0) return true
+    const isSettled = (): boolean => isSwept && !damaged.isOpen() && roster.bootOf(from.id) === from.bootId
+    if (!isSettled()) return false
+    const live = [...yield* otherHolders].filter((id) => roster.isLive(id))
+    const responses = yield* Effect.forEach(live, replicator.greet, { concurrency: 16 })
+    return responses.every(Boolean) && isSettled()
+  }, Effect.timeoutOrElse({ duration: greetTimeout, orElse: () => Effect.succeed(false) }))
 
   /** Waits until all the holders of a job have it, replacing those that do not respond. */
   const secure = Effect.fnUntraced(
@@ -178,7 +198,7 @@ export const make = ({ damaged, disk, onWaiting, replicator, roster }: Options) 
     return 0
   })
 
-  return { evacuate, groups, rejoin, run, secure }
+  return { evacuate, groups, isReplicated, rejoin, run, secure }
 }
 
 export type Repair = ReturnType<typeof make>

@@ -69,7 +69,10 @@ export const layer = (
         return isRequested ? use((_) => _.handOver) : Effect.void
       })
     }).pipe(
-      Context.add(JobServer, { handlers: Effect.map(open, ({ handlers }) => handlers) }),
+      Context.add(JobServer, {
+        handlers: Effect.map(open, ({ handlers }) => handlers),
+        isInUse: Effect.sync(() => isRequested)
+      }),
       Context.add(NodeJobStore, {
         adopt: (other) =>
           Effect.suspend(() =>

@@ -51,6 +51,32 @@ describe("EmbeddedStore in a cluster", () => {
     assert.strictEqual(cluster.runs.get("a"), 1)
   })
 
+  it.each([
+    { size: 3, suffix: "", offline: false },
+    { size: 3, suffix: "r", offline: true },
+    { size: 5, suffix: "", offline: true },
+    { size: 5, suffix: "r", offline: false }
+  ])("restores every copy before a replacement is ready: %j", ({ offline, size, suffix }) => {
+    for (let seed = 1; seed <= 5; seed++) {
+      const cluster = start(size, { seed })
+      const old = [...cluster.nodes.keys()]
+      for (const id of old) cluster.run(id, (store) => store.enqueue(job(`of-${id}`, hour)))
+      for (const id of old) {
+        cluster.kill(id, offline)
+        assert.isEmpty(cluster.startEmpty(id + suffix))
+        for (const owner of old) assert.isAtLeast(cluster.holdersOf(`of-${owner}`).length, 3, `seed ${seed}, ${id}`)
+      }
+    }
+  })
+
+  it("becomes ready with a warning if a full disk prevents the repair", () => {
+    const cluster = start(2, {
+      wrap: (table, id) => id === "n3" ? { ...table, hasRoom: () => false } : table
+    })
+    cluster.run("n1", (store) => store.enqueue(job("a", hour)))
+    assert.match(String(cluster.startEmpty("n3")), /not fully replicated/)
+  })
+
   it("gives a job one owner again after a partition", () => {
     const cluster = start(6)
     cluster.run("n1", (store) => store.enqueue(job("a", hour)))

@@ -16,6 +16,7 @@ import { type JobPeers, Unreachable } from "../../../src/jobs/store/JobPeers.ts"
 import type { JobStoreError, Service } from "../../../src/jobs/store/JobStore.ts"
 import * as JobTable from "../../../src/jobs/store/JobTable.ts"
 import type * as Ledger from "../../../src/jobs/store/Ledger.ts"
+import * as Readiness from "../../../src/jobs/store/Readiness.ts"
 import * as StoreRules from "../../../src/jobs/store/StoreRules.ts"
 import { TestProcess } from "../../../src/testing/TestProcess.ts"
 import { World } from "../../../src/testing/World.ts"
@@ -197,6 +198,18 @@ export class SimCluster {
     const exit = this.world.join(this.fork(id, use))
     if (exit === undefined || Exit.isFailure(exit)) throw new Error(`a request to ${id} failed: ${String(exit?.cause)}`)
     return exit.value
+  }
+
+  /** Starts a node with an empty disk, and runs until it is ready. Returns the warnings that it logged. */
+  startEmpty(id: string): ReadonlyArray<unknown> {
+    this.tables.delete(id)
+    this.start(id)
+    const node = this.nodes.get(id) as Node
+    const warnings: Array<unknown> = []
+    const loggers = new Set([Logger.make(({ message }) => warnings.push(message))])
+    const ready = Readiness.awaitCopies(this.#peersOf(node), () => {})
+    this.run(id, () => Effect.provideService(ready, Logger.CurrentLoggers, loggers))
+    return warnings
   }
 
   /** The running nodes that store a job. */

@@ -5,9 +5,6 @@ import type { Change, Feature, Target } from "../Feature.ts"
 
 const name = "worker"
 
-/** Jobs are copied to a new disk in the background, and readiness does not wait for that. */
-export const repairMs = 5000
-
 const enqueue = async ({ client, machine }: Target): Promise<Change> => {
   const request = { method: "POST", path: `/async-function/${name}`, token: client.key.token, delay: "1d" } as const
   let id = ""
@@ -36,7 +33,6 @@ export const findJobProblem = async (
 export const jobs: Feature = {
   name: "jobs",
   kinds: [],
-  repairMs,
   setUp: async (target, deploy) => {
     await deploy(name)
     return enqueue(target)

@@ -5,7 +5,7 @@ import type { Schedule, Started } from "../../../src/admin/ScheduleSchemas.ts"
 import * as ScheduleRecord from "../../../src/jobs/schedule/ScheduleRecord.ts"
 import { Violation } from "../Client.ts"
 import type { Feature, Target } from "../Feature.ts"
-import { findJobProblem, repairMs } from "./Jobs.ts"
+import { findJobProblem } from "./Jobs.ts"
 
 const name = "ticker"
 const periodMs = 3000
@@ -18,7 +18,6 @@ const read = async ({ client, machine }: Target): Promise<Schedule | undefined> 
 export const schedules: Feature = {
   name: "schedules",
   kinds: [ScheduleRecord.kind],
-  repairMs,
   setUp: async (target, deploy) => {
     await deploy(name, { options: { schedules: [{ cron: `*/${periodMs / 1000} * * * * *`, overlap: "allow" }] } })
     let first = NaN
