@@ -53,6 +53,9 @@ const MaxFailures = 5
 /** The delay before a used spare worker is replaced. Replacing it immediately would slow down the new instance's
  * first calls. */
 const RefillMs = 50
+/** After a scale-up, spare workers are replaced only after one to two times this delay. Booting them would take CPU
+ * time from the instances that are working through the backlog. */
+const ScaleUpRefillMs = 2000
 
 interface Settings {
   readonly spares: number | undefined
@@ -94,6 +97,8 @@ export class ExecutorPool implements Executor.Executor {
   #isBurst = false
   /** Fires once no instance has started for `restMs`. */
   #burstTimer: NodeJS.Timeout | undefined
+  /** Set while the replacement of spare workers is postponed. */
+  #postponed: NodeJS.Timeout | undefined
   #timer: NodeJS.Timeout | undefined
   #closed = false
 
@@ -150,7 +155,7 @@ export class ExecutorPool implements Executor.Executor {
   async start(spec: Executor.StartSpec): Promise<Executor.Instance> {
     const began = performance.now()
     await this.#admit()
-    if (!isApp(spec)) this.#noteStart()
+    if (!isApp(spec)) this.#noteStart(spec)
     let isCounted = true
     const releaseSlot = (): void => {
       if (!isCounted) return
@@ -172,6 +177,7 @@ export class ExecutorPool implements Executor.Executor {
     this.#closed = true
     clearTimeout(this.#timer)
     clearTimeout(this.#burstTimer)
+    clearTimeout(this.#postponed)
     for (const next of this.#waiting.splice(0)) next()
     for (const next of this.#readyWaiters.splice(0)) next()
     for (const { reject } of this.#workerWaiters.splice(0)) reject({ kind: "stopped", message: "the executor closed" })
@@ -179,7 +185,16 @@ export class ExecutorPool implements Executor.Executor {
     this.#folder.remove()
   }
 
-  #noteStart(): void {
+  #noteStart({ isScaleUp }: Executor.StartSpec): void {
+    if (isScaleUp === true) {
+      this.#postponed ??= setTimeout(() => {
+        this.#postponed = undefined
+        this.#refillLater(0)
+      }, ScaleUpRefillMs * (1 + Math.random()))
+      return
+    }
+    clearTimeout(this.#postponed)
+    this.#postponed = undefined
     this.#isBurst = this.#burstTimer !== undefined
     clearTimeout(this.#burstTimer)
     this.#burstTimer = setTimeout(() => {
@@ -364,10 +379,11 @@ export class ExecutorPool implements Executor.Executor {
 
   /** Boots enough workers to serve the waiting instances and replenish the spares. */
   #refill(): void {
-    const wanted = (): number => this.#wanted + this.#workerWaiters.length
+    const wanted = (): number => (this.#postponed === undefined ? this.#wanted : 0) + this.#workerWaiters.length
     while (!this.#closed && this.#spares.length + this.#booting < wanted()) {
-      // The first worker boots at full priority, because the node's first call waits for it.
-      const isAwaited = !this.#hasBooted || this.#booting < this.#workerWaiters.length
+      // A worker boots at full priority only if a cold start, or the node's first call, is waiting for it.
+      const isAwaited = !this.#hasBooted ||
+        (this.#booting < this.#workerWaiters.length && this.#postponed === undefined)
       const nice = isAwaited ? 0 : this.#settings.nice
       this.#booting++
       this.#spawn(this.#settings.spareMemoryMb, nice).then(

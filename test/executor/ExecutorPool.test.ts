@@ -47,6 +47,21 @@ describe("ExecutorPool", () => {
     assert.strictEqual(pool.spares, 1)
   })
 
+  it("replaces the spare only some time after a scale-up", async () => {
+    const own = ExecutorPool.make()
+    try {
+      await own.ready
+      const spec = { ...Calls.spec("hello"), isScaleUp: true }
+      const instances = await Promise.all([own.start(spec), own.start(spec)])
+      assert.deepStrictEqual(instances.map(({ start }) => start), ["prewarmed", "cold"])
+      assert.strictEqual(own.spares, 0)
+      await own.ready
+      assert.strictEqual(own.spares, 1)
+    } finally {
+      await own.close()
+    }
+  })
+
   it("keeps a second spare only during a burst of starts", async () => {
     const own = ExecutorPool.make({ restMs: 1000 })
     try {

@@ -57,6 +57,8 @@ export interface StartSpec {
   readonly onLog?: ((log: Log) => void) | undefined
   /** Aborts the start, which then fails with `stopped`. */
   readonly signal?: AbortSignal | undefined
+  /** True if the instance adds capacity to a function that is already running somewhere. */
+  readonly isScaleUp?: boolean
 }
 
 export interface CallHead {

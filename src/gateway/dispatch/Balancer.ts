@@ -124,23 +124,24 @@ export class Balancer {
       .sort((a, b) => ScalingPolicy.rank(version, b) - ScalingPolicy.rank(version, a))
       .slice(0, count)
     this.#pausedUntil = now + attemptMs
-    const started = await Promise.all(chosen.map((id) => this.#start(id, now)))
+    const instances = ScalingPolicy.instancesPerNode(loads, { limit: scaleLimit, nodes: count })
+    const started = await Promise.all(chosen.map((id) => this.#start(id, instances)))
     // Slow down after a failure, because the version may fail on every node.
     this.#pausedUntil = this.#options.now() + (started.includes(false) ? 10 * settleMs : settleMs)
   }
 
-  #start(id: string, now: number): Promise<boolean> {
-    const { peers, routes } = this.#options
+  #start(id: string, instances: number): Promise<boolean> {
+    const { now, peers, routes } = this.#options
     const { version } = this.#pool.manifest
-    this.#attempts.set(id, now)
+    this.#attempts.set(id, now())
     const node = peers.find(id)
     if (node === undefined) return this.#pool.warmTo(1).then(() => this.#pool.load.instances > 0)
     return new Promise((done) =>
-      peers.open(node, Hop.encodePrewarm(version), (stream) => {
+      peers.open(node, Hop.encodePrewarm(version, instances), (stream) => {
         if (stream === undefined) return done(false)
         stream.onError = stream.onCancel = () => done(false)
         stream.onEnd = () => {
-          RouteCache.add(routes, version, node, this.#options.now())
+          RouteCache.add(routes, version, node, now())
           done(true)
         }
         stream.end()

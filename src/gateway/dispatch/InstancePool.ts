@@ -197,7 +197,8 @@ export class InstancePool<Call extends QueuedCall> {
       if (this.queue.size < behind) return "stuck"
       // Under heavy load, the balancer has already looked for a faster peer, so queue the call instead of trying each
       // peer.
-      return this.policy.isHot && this.#isCpuBound && this.#canQueue() ? "starting" : "full"
+      const queues = this.#isCpuBound && (this.policy.isHot || ScalingPolicy.isQueueShort(this.load))
+      return queues && this.#canQueue() ? "starting" : "full"
     }
     const now = this.#owner.now()
     const failing = this.#failedUntil > now
@@ -496,7 +497,7 @@ export class InstancePool<Call extends QueuedCall> {
     const { limits, name, options, version } = this.manifest
     const env = { ...this.#owner.env, ...this.manifest.env }
     const bundlePath = await this.#owner.bundle(this.manifest)
-    const spec = { version, name, bundlePath, env, limits, options, ...hooks }
+    const spec = { version, name, bundlePath, env, limits, options, isScaleUp: !evicts, ...hooks }
     const launch = (spec: Executor.StartSpec) => evicts ? this.#startOrEvict(spec) : this.#owner.executor.start(spec)
     const secrets = options?.secrets && this.#owner.secrets
     const start = () =>

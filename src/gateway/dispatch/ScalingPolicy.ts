@@ -20,6 +20,7 @@ const maxGrowth = 3
 const maxNewNodes = 8
 /** How long the expected queue time may exceed its target before new calls are rejected. */
 const burstMs = 1000
+const shortQueueMs = 25
 /** Load reports older than this are ignored. */
 const staleMs = 1000
 /** How many calls may queue for instances that are at their concurrency limit. */
@@ -100,6 +101,10 @@ type Queue = Pick<Load, "costMs" | "instances" | "waiting">
 /** Returns the expected queue time divided by `queueTargetMs`. */
 const queueRatio = ({ costMs, instances, waiting }: Queue): number =>
   waiting * costMs / Math.max(1, instances) / queueTargetMs(costMs)
+
+/** Whether one more call would start so soon that looking for another node is not worthwhile. */
+export const isQueueShort = ({ costMs, instances, waiting }: Queue): boolean =>
+  costMs > 0 && (waiting + 1) * costMs <= shortQueueMs * instances
 
 /** Whether to reject a new call. */
 export const sheds = (self: ScalingPolicy, queue: Queue): boolean => self.isOverloaded && queueRatio(queue) >= 1
@@ -183,15 +188,26 @@ export const estimate = ({ at, inflight, load, others }: Report, typical: Load, 
   return { ...load, costMs, calls: inflight + Math.max(0, others - drained) }
 }
 
+/** Counts the waiting calls that the warm nodes cannot absorb, even if they start more instances. */
+const excess = (loads: ReadonlyArray<Load>, limit: number): number =>
+  loads.reduce(
+    (sum, { calls, instances, saturated, waiting }) =>
+      sum + waiting - Math.max(0, instances - calls) - (saturated ? 0 : Math.max(0, limit - instances)),
+    0
+  )
+
 /** Returns how many more nodes should run a version, given its warm nodes and the instance limit per node. */
-export const nodesToAdd = (loads: ReadonlyArray<Load>, limit: number): number => {
-  if (!loads.some(({ saturated }) => saturated)) return 0
-  let excess = 0
-  for (const { calls, instances, saturated, waiting } of loads) {
-    excess += waiting - Math.max(0, instances - calls) - (saturated ? 0 : Math.max(0, limit - instances))
-  }
-  return clamp(Math.ceil(excess / limit), 0, Math.min(maxNewNodes, maxGrowth * loads.length))
-}
+export const nodesToAdd = (loads: ReadonlyArray<Load>, limit: number): number =>
+  loads.some(({ saturated }) => saturated)
+    ? clamp(Math.ceil(excess(loads, limit) / limit), 0, Math.min(maxNewNodes, maxGrowth * loads.length))
+    : 0
+
+/** Returns how many instances each of `nodes` new nodes should run. A node starts the rest as soon as its first
+ * instance is up, because the queue would keep growing while it measured its own load. */
+export const instancesPerNode = (
+  loads: ReadonlyArray<Load>,
+  { limit, nodes }: { readonly limit: number; readonly nodes: number }
+): number => clamp(Math.floor(excess(loads, limit) / nodes), 1, Math.min(limit, 1 + maxGrowth))
 
 /** Scores a node as a scale-out target, where higher is better. The score is deterministic, so all gateways pick the
  * same nodes. */

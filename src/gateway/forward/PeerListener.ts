@@ -81,9 +81,11 @@ export class PeerListener {
     const { dispatcher, versionOf } = this.#options
     const manifest = versionOf(version)
     const pool = manifest === undefined || dispatcher.draining ? undefined : dispatcher.pool(manifest)
-    await pool?.warmTo(count)
-    if (pool !== undefined && pool.slots.length > 0) stream.end()
-    else stream.error(Hop.refusedCode("not-warm"), "")
+    // One instance goes first, so that a version that is slow or broken costs only one start.
+    await pool?.warmTo(1)
+    if (pool === undefined || pool.slots.length === 0) return stream.error(Hop.refusedCode("not-warm"), "")
+    stream.end()
+    await pool.warmTo(count)
   }
 
   #refused(kind: string, reason: string, from: string): void {

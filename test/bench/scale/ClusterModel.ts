@@ -190,7 +190,8 @@ class Model {
     deployment.pausedUntil = now + 200
     const rank = ({ id }: Host) => ScalingPolicy.rank(deployment.manifest.version, id)
     const cold = this.hosts.filter(({ instances, pools }) => instances < slotsPerNode && !pools.has(deployment))
-    for (const host of cold.sort((a, b) => rank(b) - rank(a)).slice(0, count)) this.#warm(host, deployment, 1)
+    const instances = ScalingPolicy.instancesPerNode(deployment.pools, { limit: cores, nodes: count })
+    for (const host of cold.sort((a, b) => rank(b) - rank(a)).slice(0, count)) this.#warm(host, deployment, instances)
   }
 
   /** Replaces a random node with an empty one. */

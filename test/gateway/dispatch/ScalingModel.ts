@@ -22,7 +22,9 @@ const makeNode = (policy: Policy, costMs: number) => ({
   instances: new Array<number>(),
   starts: new Array<number>(),
   queue: new Array<number>(),
-  busyMs: 0
+  busyMs: 0,
+  /** The number of instances to start once the first is up. */
+  following: 0
 })
 type Node = ReturnType<typeof makeNode>
 
@@ -70,6 +72,7 @@ export class ScalingModel {
 
   #serve(node: Node): void {
     while ((node.starts[0] ?? Infinity) <= this.#now) node.instances.push(node.starts.shift() ?? 0)
+    for (; node.instances.length > 0 && node.following > 0; node.following--) this.#start(node)
     node.instances.forEach((until, index) => {
       const at = until <= this.#now ? node.queue.shift() : undefined
       if (at !== undefined || until > this.#now) node.busyMs += 2
@@ -97,7 +100,11 @@ export class ScalingModel {
     }
     const cold = this.nodes.filter((node) => !warm.includes(node))
     if (cold.some(({ starts }) => starts.length > 0)) return
-    const count = this.#policy.nodesToAdd(warm.map((node) => this.#load(node)), limit)
-    for (const node of cold.slice(0, count)) this.#start(node)
+    const loads = warm.map((node) => this.#load(node))
+    const nodes = this.#policy.nodesToAdd(loads, limit)
+    for (const node of cold.slice(0, nodes)) {
+      node.following = this.#policy.instancesPerNode(loads, { limit, nodes }) - 1
+      this.#start(node)
+    }
   }
 }

@@ -59,7 +59,11 @@ const properties = {
     const model = new ScalingModel(policy, seed, { costs, limit: 2, rate: () => 400, ms: 5000, startMs: 5000 })
     assert.isAtMost(model.started, 4)
   },
-  "bounds each scale-out": ({ nodesToAdd }) => {
+  "bounds each scale-out": ({ instancesPerNode, nodesToAdd }) => {
+    const flooded = [{ ...busy, instances: 2, waiting: 1000 }]
+    assert.strictEqual(instancesPerNode(flooded, { limit: 2, nodes: 1 }), 2)
+    assert.strictEqual(instancesPerNode(flooded, { limit: 16, nodes: 2 }), 4)
+    assert.strictEqual(instancesPerNode([{ ...busy, waiting: 3 }], { limit: 16, nodes: 3 }), 1)
     assert.strictEqual(nodesToAdd([{ ...busy, waiting: 1000 }], 1), 3)
     assert.strictEqual(nodesToAdd([busy, { ...busy, calls: 0, waiting: 0, saturated: false }], 16), 0)
   },
@@ -74,6 +78,11 @@ const properties = {
     for (const load of [report.load, undefined]) {
       assert.deepInclude(estimate({ ...report, load }, busy, 2000), { calls: 1, costMs: 10, saturated: false })
     }
+  },
+  "queues a call locally only behind a short queue": ({ isQueueShort }) => {
+    assert.isTrue(isQueueShort({ costMs: 10, instances: 2, waiting: 2 }))
+    assert.isFalse(isQueueShort({ costMs: 10, instances: 2, waiting: 5 }))
+    for (const costMs of [0, 1000]) assert.isFalse(isQueueShort({ costMs, instances: 2, waiting: 0 }))
   },
   "prefers the local node when loads are equal": ({ prefersPeer, responseMs }) => {
     assert.isFalse(prefersPeer(busy, responseMs(busy)))
@@ -91,9 +100,11 @@ const mutants: ReadonlyArray<readonly [original: string, replacement: string, vi
   ["now - self.shortAt >= burstMs", "false", "sheds sustained overload without losing throughput"],
   ["now - self.shortAt >= burstMs", "true", "queues a burst"],
   ["starting > 0 ? 0", "false ? 0", "waits for slow starts before adding more"],
+  ["1 + maxGrowth", "Infinity", "bounds each scale-out"],
   ["maxGrowth * loads.length", "Infinity", "bounds each scale-out"],
   ["self.peak / lowUtilization", "self.peak / 2", "holds steady under load and shrinks afterward"],
   ["Math.min(0, needed - instances)", "0", "holds steady under load and shrinks afterward"],
+  ["costMs > 0 && ", "", "queues a call locally only behind a short queue"],
   ["now - at > staleMs", "0 > staleMs", "treats stale and missing reports alike"],
   ["peerMs * 1.2 + minCostMs <", "peerMs <=", "prefers the local node when loads are equal"]
 ]
