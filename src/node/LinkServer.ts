@@ -125,6 +125,8 @@ const handleNotification = (
       return cluster.register(notification.version)
     case "Stopped":
       return cluster.deregister(notification.version)
+    case "Evicted":
+      return Effect.sync(() => gateway.onEvicted(notification))
     case "LeaseRenew":
       return cluster.renewLease(notification.version)
     case "LeaseEnd":

@@ -9,12 +9,17 @@ import * as Manifest from "../functions/Manifest.ts"
 import type * as Link from "../functions/protocol/Link.ts"
 import { type StartupChecks, unavailable } from "../functions/StartupCheck.ts"
 
+const maxEvicted = 64
+
 export class Connection {
   /** Undefined before the gateway connects and after the node starts leaving the cluster. */
   link: { readonly port: Link.ControlPort; readonly checks: StartupChecks } | undefined
   /** The live versions that set `minInstances`, by function name. */
   readonly minimums = new Map<string, Link.Version>()
   readonly hasMinimums = Latch.makeUnsafe()
+  /** The versions that this node has evicted and another node may have room for, with their functions' names. */
+  readonly evicted = new Map<string, string>()
+  readonly hasEvicted = Latch.makeUnsafe()
   isUpgrading = false
   #report = Deferred.makeUnsafe<Link.NodeLoad | null>()
 
@@ -30,6 +35,11 @@ export class Connection {
     const report = this.#report
     this.#report = Deferred.makeUnsafe()
     Deferred.doneUnsafe(report, Exit.succeed(load))
+  }
+
+  onEvicted({ name, version }: { readonly name: string; readonly version: string }): void {
+    if (this.evicted.size < maxEvicted) this.evicted.set(version, name)
+    this.hasEvicted.openUnsafe()
   }
 
   onCatalog({ canaries, functions, removed }: Link.Functions): void {

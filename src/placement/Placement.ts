@@ -59,6 +59,20 @@ export const replace = (
   return { id: node.id, instances: count + (poolOf(node, manifest.version)?.instances ?? 0) }
 }
 
+/** Finds a node that can run an evicted version without evicting another, and updates `pending`. Returns undefined
+ * if there is none, or if the version is already running somewhere. */
+export const relocate = (
+  nodes: ReadonlyArray<Node>,
+  manifest: Version,
+  pending: Map<string, number>
+): string | undefined => {
+  if (nodes.some((node) => poolOf(node, manifest.version) !== undefined)) return undefined
+  const withRoom = nodes.filter(({ freeMb, id, instances, maxInstances }) =>
+    instances + (pending.get(id) ?? 0) < maxInstances && freeMb >= manifest.limits.memoryMb
+  )
+  return replace(withRoom, manifest, 1, pending)?.id
+}
+
 export interface Reservations {
   /** Instance counts by node and function name. */
   readonly nodes: ReadonlyMap<string, ReadonlyMap<string, number>>

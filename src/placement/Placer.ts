@@ -43,6 +43,9 @@ const startMs = 15_000
 /** The maximum time by which pre-warming may delay a deploy or a node's departure. */
 const prewarmMs = 7000
 const reconcileMs = 2000
+/** The pauses between relocations limit how often a node fetches the load of every other node. */
+export const relocatePauseMs = 1000
+export const fullClusterPauseMs = 10_000
 const remedy = "add nodes, raise --instances, or lower --memory or --min-instances"
 
 const attempt = <A, E>(request: Effect.Effect<A, E>, withinMs: number): Effect.Effect<A | undefined> =>
@@ -126,7 +129,14 @@ const spread = (parts: Parts, starter: Starter, options: DeployOptions): Starter
       id === parts.self ? undefined : { node: id, check: parts.start(id, manifest, 1) }
     ).pipe(Effect.ensuring(Effect.sync(() => Placement.increment(parts.pending, id, -1)))))
 
-const handOver = Effect.fnUntraced(function*({ catalog, gateway, load, self, start, survey }: Parts) {
+const findManifest = ({ catalog }: Parts, name: string, version: string): Effect.Effect<Link.Version | undefined> =>
+  Effect.map(
+    catalog.describe(name),
+    (record) => Option.isSome(record) ? CatalogState.manifestOf(record.value, version) : undefined
+  )
+
+const handOver = Effect.fnUntraced(function*(parts: Parts) {
+  const { gateway, load, self, start, survey } = parts
   const active = (yield* load(self))?.pools.filter((pool) => pool.isActive) ?? []
   gateway.link = undefined
   // During an upgrade, the gateway pre-warms its functions on the upgraded nodes instead.
@@ -134,13 +144,37 @@ const handOver = Effect.fnUntraced(function*({ catalog, gateway, load, self, sta
   const nodes = yield* survey
   const pending = new Map<string, number>()
   const move = Effect.fnUntraced(function*({ instances, name, version }: Link.PoolLoad) {
-    const record = Option.getOrUndefined(yield* catalog.describe(name))
-    const manifest = record && CatalogState.manifestOf(record, version)
+    const manifest = yield* findManifest(parts, name, version)
     if (manifest === undefined) return
     const target = Placement.replace(nodes, manifest, instances, pending)
     if (target !== undefined) yield* start(target.id, manifest, target.instances)
   })
   yield* Effect.forEach(active.sort((a, b) => b.utilization - a.utilization), move, { concurrency: 8 })
+})
+
+/** Restarts the versions that this node evicts on nodes that have room. Otherwise, a full node would keep evicting
+ * functions, and causing cold starts, while other nodes stood empty. */
+const relocateEvicted = Effect.fnUntraced(function*(parts: Parts) {
+  const { gateway, self, start, survey } = parts
+  while (true) {
+    yield* gateway.hasEvicted.await
+    const nodes = yield* survey
+    const evicted = gateway.isUpgrading || gateway.link === undefined ? [] : [...gateway.evicted]
+    gateway.evicted.clear()
+    gateway.hasEvicted.closeUnsafe()
+    const others = nodes.filter(({ id }) => id !== self)
+    const pending = new Map<string, number>()
+    yield* Effect.forEach(
+      evicted,
+      ([version, name]) =>
+        Effect.flatMap(findManifest(parts, name, version), (manifest) => {
+          const id = manifest && Placement.relocate(others, manifest, pending)
+          return manifest === undefined || id === undefined ? Effect.void : start(id, manifest, 1)
+        }),
+      { concurrency: 8, discard: true }
+    )
+    yield* Effect.sleep(others.every(({ isFull }) => isFull) ? fullClusterPauseMs : relocatePauseMs)
+  }
 })
 
 /** Keeps the reservations for `minInstances` up to date while this node is master. Nodes report their own
@@ -186,6 +220,7 @@ export const layer: Layer.Layer<Placer | LocalGateway, never, Catalog | ClusterM
   Effect.gen(function*() {
     const parts = yield* connect
     yield* Effect.forkScoped(maintainMinimums(parts))
+    yield* Effect.forkScoped(relocateEvicted(parts))
     return Placer.of({
       survey: parts.survey,
       spread: (starter, options) => spread(parts, starter, options),

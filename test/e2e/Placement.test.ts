@@ -12,8 +12,8 @@ afterAll(() => cluster.stop())
 
 const entry = () => cluster.node("n2")
 
-const deploy = async (service: string, fields: object = {}): Promise<Schemas.Deployed> => {
-  const { body, status } = await entry().call("/system/functions", {
+const deploy = async (service: string, fields: object = {}, via = entry()): Promise<Schemas.Deployed> => {
+  const { body, status } = await via.call("/system/functions", {
     method: "POST",
     headers: { "content-type": "application/json" },
     body: JSON.stringify({ service, bundle: btoa(`export default () => new Response("${service}")`), ...fields })
@@ -73,4 +73,26 @@ describe("placement", () => {
     assert.match(stdout, /^n3 +\w{12} +2 +\d+% +0 +0 +0\.0 ms\n4 of the required 500/m)
     assert.include((await entry().call("/metrics")).body, `shoal_function_instances{function="hello"} 2`)
   })
+})
+
+it("moves the functions that a full node evicts to a node with room", async () => {
+  // The limit on open files leaves room for only a few instances.
+  const limited = ["sh", "-c", `ulimit -n 100 && exec "$@"`, "sh"] as const
+  const small = await LocalCluster.start(2, {
+    placeOf: (name) => ({ host: "127.0.0.1", command: name === "n1" ? limited : ["env"] })
+  })
+  try {
+    const full = small.node("n1")
+    const nodesOf = async (name: string) =>
+      ((await full.json<Schemas.Described>(`/system/functions/${name}`)).load ?? []).map(({ node }) => node)
+    await deploy("first", { node: "n1" }, full)
+    for (let i = 0; (await nodesOf("first")).includes("n1"); i++) {
+      assert.isBelow(i, 64)
+      await deploy(`f${i}`, { node: "n1" }, full)
+    }
+    await waitUntil("n2 runs it", async () => (await nodesOf("first")).includes("n2"))
+    assert.include((await full.call("/function/first")).headers, { "x-shoal-start": "warm", "x-shoal-node": "n2" })
+  } finally {
+    await small.stop()
+  }
 })

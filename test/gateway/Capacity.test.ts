@@ -38,6 +38,7 @@ describe("a node at its instance limit", () => {
       assert.deepStrictEqual(stopped().filter((one) => !before.includes(one)), [nodes.first.executor.started[ended]])
     }
     assert.strictEqual(nodes.first.control.count("Stopped"), 3)
+    assert.strictEqual(nodes.first.control.count("Evicted"), 3)
   })
 
   it("makes room for many new functions at once", async () => {

@@ -79,3 +79,19 @@ describe("Placement", () => {
     assert.include(mutant({ totalMb: Infinity }), "over budget")
   })
 })
+
+describe("Placement.relocate", () => {
+  const manifest = manifestOf("f")
+
+  it("fills the free places and no more", () => {
+    const nodes = cluster({ instances: 64, isFull: true }, { instances: 63 }, { freeMb: 1 })
+    const pending = new Map<string, number>()
+    assert.strictEqual(Placement.relocate(nodes, manifest, pending), "n2")
+    assert.isUndefined(Placement.relocate(nodes, manifestOf("g"), pending))
+  })
+
+  it("skips a version that still runs somewhere", () => {
+    const pool = { ...manifest, instances: 1, inflight: 0, queued: 0, utilization: 0, queueMs: 0, isActive: false }
+    assert.isUndefined(Placement.relocate(cluster({ pools: [pool] }, {}), manifest, new Map()))
+  })
+})

@@ -147,6 +147,8 @@ export type ToControl =
   | { readonly _tag: "Started"; readonly version: string }
   /** Removes this node's route after the version's last instance stops. */
   | { readonly _tag: "Stopped"; readonly version: string }
+  /** The version's last instance on this node was stopped to make room for another function. */
+  | { readonly _tag: "Evicted"; readonly name: string; readonly version: string }
   /** Extends the start lease. Sent every 100 ms while an instance is starting. */
   | { readonly _tag: "LeaseRenew"; readonly version: string }
   /** Releases the lease after a failed or canceled start. */

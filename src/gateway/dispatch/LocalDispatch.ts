@@ -184,7 +184,12 @@ export class LocalDispatch implements Owner<Call> {
         if (slot !== undefined && (found === undefined || slot.idleSince < found.slot.idleSince)) found = { pool, slot }
       }
       if (found === undefined) return isFirst && this.#reclaim()
-      if (await found.pool.stopIfIdle(found.slot, "evicted to make room for another function")) return true
+      const { pool, slot } = found
+      if (!await pool.stopIfIdle(slot, "evicted to make room for another function")) continue
+      const { name, version } = pool.manifest
+      const isWanted = !pool.retired && !pool.isReplaced && !pool.isSingle
+      if (isWanted && pool.slots.length === 0) this.post({ _tag: "Evicted", name, version })
+      return true
     }
   }
 

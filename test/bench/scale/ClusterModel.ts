@@ -5,6 +5,7 @@ import type * as Link from "../../../src/functions/protocol/Link.ts"
 import { maxNodes } from "../../../src/gateway/dispatch/RouteCache.ts"
 import * as ScalingPolicy from "../../../src/gateway/dispatch/ScalingPolicy.ts"
 import * as Placement from "../../../src/placement/Placement.ts"
+import * as Placer from "../../../src/placement/Placer.ts"
 import * as Prng from "../../../src/swim/Prng.ts"
 import { idleLoad, manifestOf } from "../../gateway/Fakes.ts"
 
@@ -24,6 +25,8 @@ interface Host {
   readonly id: string
   readonly pools: Map<Deployment, Pool>
   readonly lookedUpAt: Float64Array
+  readonly evicted: Set<Deployment>
+  relocatesAt: number
   instances: number
 }
 
@@ -80,7 +83,7 @@ class Model {
 
   #join(): Host {
     const lookedUpAt = new Float64Array(functionCount).fill(-Infinity)
-    return { id: `n${++this.#joined}`, pools: new Map(), lookedUpAt, instances: 0 }
+    return { id: `n${++this.#joined}`, pools: new Map(), lookedUpAt, evicted: new Set(), relocatesAt: 0, instances: 0 }
   }
 
   #survey(): ReadonlyArray<Placement.Node> {
@@ -142,7 +145,9 @@ class Model {
       }
       if (deployment.pools.length === 0) {
         if (entry.instances >= slotsPerNode) {
-          this.#stop([...entry.pools.values()].reduce((a, b) => a.usedAt <= b.usedAt ? a : b))
+          const oldest = [...entry.pools.values()].reduce((a, b) => a.usedAt <= b.usedAt ? a : b)
+          this.#stop(oldest)
+          entry.evicted.add(oldest.deployment)
         }
         this.#warm(entry, deployment, 1)
       }
@@ -194,6 +199,19 @@ class Model {
     for (const host of cold.sort((a, b) => rank(b) - rank(a)).slice(0, count)) this.#warm(host, deployment, instances)
   }
 
+  /** Restarts a node's evicted functions elsewhere, as `Placer` does. */
+  relocate(host: Host): void {
+    if (host.evicted.size === 0 || this.now < host.relocatesAt) return
+    const [others, pending] = [this.#survey().filter(({ id }) => id !== host.id), new Map<string, number>()]
+    for (const deployment of host.evicted) {
+      const target = Placement.relocate(others, deployment.manifest, pending)
+      this.#warm(this.hosts.find(({ id }) => id === target), deployment, 1)
+    }
+    host.evicted.clear()
+    const isFull = others.every((node) => node.isFull)
+    host.relocatesAt = this.now + (isFull ? Placer.fullClusterPauseMs : Placer.relocatePauseMs)
+  }
+
   /** Replaces a random node with an empty one. */
   replace(isPlanned: boolean): void {
     const old = this.#pick(this.hosts)
@@ -219,6 +237,7 @@ export const run = (size: number, seed: number) => {
     const isChurn = elapsed >= 0 && elapsed % churnMs === 0
     if (isChurn) model.replace(elapsed > 0)
     for (const deployment of model.deployments) model.serve(deployment)
+    for (const host of model.hosts) model.relocate(host)
     for (let i = 0; i < size * callsPerNodeAndTick; i++) model.call()
   }
   const { calls, cold, messages, reversals } = model.counts
