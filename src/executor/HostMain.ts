@@ -21,6 +21,9 @@ const OrphanMs = 500
 const MiB = 1024 * 1024
 const ThreadFiles = 8
 
+/** By default, V8 lets each busy thread accumulate over 100 MiB of short-lived garbage, whatever its memory limit. */
+const youngGenerationMb = (memoryMb: number): number => Math.min(192, 24 * Math.ceil(memoryMb / 128))
+
 interface Entry {
   readonly worker: Worker
   /** Tracks the instance's memory use. Undefined for a spare worker. */
@@ -80,7 +83,10 @@ const spawn = ({ id, memoryMb, nice, path }: Control.Spawn): void => {
     stdout: true,
     stderr: true,
     name: `function ${id}`,
-    resourceLimits: { maxOldGenerationSizeMb: memoryMb + MemoryWatch.heapSlack / MiB }
+    resourceLimits: {
+      maxOldGenerationSizeMb: memoryMb + MemoryWatch.heapSlack / MiB,
+      maxYoungGenerationSizeMb: youngGenerationMb(memoryMb)
+    }
   })
   const entry: Entry = {
     worker,

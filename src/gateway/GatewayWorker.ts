@@ -4,6 +4,13 @@ import * as PackageFile from "../os/PackageFile.ts"
 
 const main = () => new URL("./GatewayMain.ts", import.meta.url)
 
+/** Calls are short-lived, so a small young generation saves memory and keeps collections brief. */
+const resourceLimits = { maxYoungGenerationSizeMb: 12 }
+
 /** The environment is shared, so variables deleted on the main thread disappear in the worker too. */
 export const start = (entry?: URL): Worker =>
-  new Worker(entry ?? PackageFile.find("gateway/GatewayMain", main), { name: "gateway", env: SHARE_ENV })
+  new Worker(entry ?? PackageFile.find("gateway/GatewayMain", main), {
+    name: "gateway",
+    env: SHARE_ENV,
+    resourceLimits
+  })

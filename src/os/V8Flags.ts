@@ -16,9 +16,12 @@ export const load = async <M>(load: () => Promise<M>): Promise<M> => {
   return loaded
 }
 
-/** Stops V8 from discarding unused bytecode, and saves the compile cache shortly afterward. Node.js would otherwise
- * save the cache only on a clean exit. */
+/** Sets the flags for a running node, and saves the compile cache shortly afterward. Node.js would otherwise save
+ * the cache only on a clean exit. */
 export const keep = (): void => {
   V8.setFlagsFromString("--no-flush-bytecode")
+  // If many calls survive one collection, V8 allocates all later calls in the old generation. They then keep their
+  // young objects alive, which makes every minor collection ten times slower.
+  V8.setFlagsFromString("--no-allocation-site-pretenuring")
   setTimeout(Module.flushCompileCache, 2000).unref()
 }
