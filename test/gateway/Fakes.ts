@@ -281,6 +281,7 @@ export class FakeControl {
       case "LeaseEnd":
         leases.delete(message.version)
         return
+      case "Evicted":
       case "LeaseRenew":
       case "Taken":
       case "Counted":
