@@ -99,6 +99,7 @@ const server = new InstanceServer({
 })
 
 StackTraces.install()
+StackTraces.relativeTo(root)
 LogCapture.install((line) => post({ _tag: "Line", line }), { hasPipes: true })
 Uncaught.install({ failStart: server.failStart, retire: (cause) => post({ _tag: "Retired", cause }) })
 CallDepth.install()

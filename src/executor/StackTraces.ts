@@ -127,6 +127,16 @@ export const install = (): void => {
 /** A misuse of the handler API. It is logged without a stack trace, which would show only Shoal's frames. */
 export class UsageError extends Error {}
 
+let appRoot: string | undefined
+
+/** Makes `describe` show the paths in an app's temporary working directory as they appear in its project. */
+export const relativeTo = (root: string): void => {
+  appRoot = root
+}
+
+const shortenPaths = (text: string): string =>
+  appRoot === undefined ? text : text.replaceAll(`${pathToFileURL(appRoot).href}/`, "").replaceAll(`${appRoot}/`, "")
+
 /** Formats an error and its causes for the log. */
 export const describe = (error: unknown): string => {
   if (error instanceof UsageError) return error.message
@@ -134,7 +144,7 @@ export const describe = (error: unknown): string => {
     const text = error instanceof Error
       ? inspect(error, { maxStringLength: Control.MaxMessage })
       : `thrown: ${inspect(error)}`
-    return text.slice(0, Control.MaxMessage)
+    return shortenPaths(text).slice(0, Control.MaxMessage)
   } catch {
     return "the thrown value could not be converted to text"
   }

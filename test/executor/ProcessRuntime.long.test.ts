@@ -84,6 +84,10 @@ describe("The process runtime", () => {
     assert.strictEqual(await get(instance), "page,linked,app.tsx")
   })
 
+  it("reports an error's location relative to the app", async () => {
+    assert.match(await failureOf(script("app.mjs", `throw new Error("broken")`)), /broken\n +at app\.mjs:1:7/)
+  })
+
   it("explains why an app did not start", async () => {
     const command = (command: string | Array<string>) => Apps.write(folder.path, { command })
     assert.match(await failureOf(command(["no-such-python"])), /no-such-python .*not found/)

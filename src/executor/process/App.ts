@@ -91,7 +91,7 @@ export class App {
     const directory = Path.join(root, cwd)
     if (command === undefined) {
       const data: Control.ProcessData = { root, path, port, listenMs }
-      return this.#spawn([process.execPath, ...heapFlags(memoryMb), main, JSON.stringify(data)], directory, env)
+      return this.#spawn([process.execPath, ...nodeFlags(memoryMb), main, JSON.stringify(data)], directory, env)
     }
     const { InstanceServer } = await import("../InstanceServer.ts")
     this.#server = new InstanceServer({
@@ -207,9 +207,11 @@ export class App {
 /** The baseline memory use of Node.js. As in the worker runtime, it does not count toward the limit. */
 const nodeOverhead = 64 * MiB
 
-/** Sizes the young generation too, because V8's default depends on the machine and can exceed a small limit. */
-const heapFlags = (memoryMb: number): ReadonlyArray<string> => [
+const nodeFlags = (memoryMb: number): ReadonlyArray<string> => [
+  // Every start would otherwise log this as an error, with advice about a temporary copy of package.json.
+  "--disable-warning=MODULE_TYPELESS_PACKAGE_JSON",
   `--max-old-space-size=${memoryMb + MemoryWatch.heapSlack / MiB}`,
+  // V8's default for the young generation depends on the machine, and can exceed a small limit.
   `--max-semi-space-size=${memoryMb < 512 ? 16 : 64}`
 ]
 
