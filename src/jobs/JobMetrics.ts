@@ -3,7 +3,7 @@ import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import * as Job from "./store/Job.ts"
-import type { JobStore, JobStoreError } from "./store/JobStore.ts"
+import { JobStore, type JobStoreError } from "./store/JobStore.ts"
 
 export const accepted = Metric.counter("shoal_jobs_accepted_total", {
   description: "Jobs accepted by this node, excluding duplicates",
@@ -55,3 +55,10 @@ export const makeRefresh = (store: JobStore["Service"]): Effect.Effect<void> => 
     previous = [...counts.keys()]
   }).pipe(Effect.timeoutOption("500 millis"), Effect.ignore)
 }
+
+/** Refreshes the gauges between pushes to a collector. A scrape refreshes them itself. */
+export const keepFresh = (exportIntervalMs: number): Effect.Effect<never, never, JobStore> =>
+  Effect.flatMap(
+    JobStore,
+    (store) => Effect.forever(Effect.delay(makeRefresh(store), Math.max(500, exportIntervalMs / 4)))
+  )

@@ -30,6 +30,8 @@ export class GatewayEnded extends Schema.TaggedError<GatewayEnded>()("GatewayEnd
 export interface DataPlane extends Gateway.Gateway {
   readonly link: Link.ControlPort
   readonly failed: Effect.Effect<never, GatewayEnded>
+  /** How often metrics are exported to OpenTelemetry, or undefined if they are not. */
+  readonly exportIntervalMs: number | undefined
 }
 
 /** Starts the gateway thread, unless `started` provides a running thread. The thread stops when the scope closes. */
@@ -94,7 +96,7 @@ export const make = Effect.fnUntraced(function*(options: {
   const failed = Effect.promise(() => thread.ended).pipe(
     Effect.flatMap((cause) => Effect.fail(new GatewayEnded({ cause })))
   )
-  return { ...gateway, failed, link: thread.link }
+  return { ...gateway, failed, link: thread.link, exportIntervalMs: NodeTelemetry.exportIntervalMs(telemetry) }
 })
 
 const publicSettings = (

@@ -27,6 +27,7 @@ import type * as Handler from "../hooks/Handler.ts"
 import * as Handlers from "../hooks/Handlers.ts"
 import * as MembersFile from "../hooks/MembersFile.ts"
 import * as Starter from "../hooks/Starter.ts"
+import * as JobMetrics from "../jobs/JobMetrics.ts"
 import * as JobPermits from "../jobs/JobPermits.ts"
 import * as Jobs from "../jobs/Jobs.ts"
 import * as ScheduleRecord from "../jobs/schedule/ScheduleRecord.ts"
@@ -217,9 +218,11 @@ export const telemetry = ({ logStore }: Boot) =>
   ])
 
 export const jobs = Layer.provideMerge(
-  Layer.unwrap(
-    Effect.map(Gateway, ({ failed, link }) => Jobs.layer({ post: link.post, ended: Effect.ignore(failed) }))
-  ),
+  Layer.unwrap(Effect.gen(function*() {
+    const { exportIntervalMs, failed, link } = yield* Gateway
+    if (exportIntervalMs !== undefined) yield* Effect.forkScoped(JobMetrics.keepFresh(exportIntervalMs))
+    return Jobs.layer({ post: link.post, ended: Effect.ignore(failed) })
+  })),
   JobPermits.layer
 )
 

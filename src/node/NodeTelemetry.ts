@@ -26,3 +26,6 @@ export const start = Effect.fnUntraced(function*(
   )
   return settings
 })
+
+export const exportIntervalMs = (settings: OtelSettings.Settings | undefined): number | undefined =>
+  settings?.metrics === undefined ? undefined : Number(settings.variables["OTEL_METRIC_EXPORT_INTERVAL"])

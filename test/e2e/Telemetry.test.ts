@@ -126,6 +126,8 @@ describe("telemetry", () => {
     for (const name of ["shoal_gateway_calls_total", "shoal_gateway_call_duration_seconds"]) {
       await waitUntil(`${name} of both nodes`, () => collected.metrics.get(name)?.size === 2)
     }
+    assert.strictEqual((await first.call("/async-function/inner", { method: "POST" })).status, 202)
+    await waitUntil("the job gauges, without a scrape", () => collected.metrics.has("shoal_jobs"))
     for (const node of cluster.alive) {
       const helps = [...(await node.call("/metrics")).body.matchAll(/^# HELP (\w+) (.*)$/gm)]
       assert.isAbove(helps.length, 40)
