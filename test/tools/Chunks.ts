@@ -25,6 +25,7 @@ export const parts: Uses = {
   functions: ["functions/Functions.ts"],
   adminApi: ["admin/AdminApi.ts"],
   membership: ["membership/Membership.ts"],
+  member: ["node/NodeMember.ts"],
   services: ["node/NodeMember.ts", "cluster/Leader.ts", "peers/PeerRpc.ts", "events/Query.ts", "events/UserEvent.ts"]
 }
 
