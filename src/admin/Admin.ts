@@ -41,7 +41,7 @@ export interface Options extends FunctionRoutes.Options, Omit<MemberRoutes.Optio
   readonly doctor?: Effect.Effect<Schemas.Checkup>
   readonly logs?: Logs["Service"]
   readonly upgrades?: Upgrades["Service"] | undefined
-  /** The history of masters. By default, recording starts when the layer is built. */
+  /** Returns the recent changes of master. If omitted, the layer starts recording them when it is built. */
   readonly reigns?: ReignRecorder.Record
 }
 

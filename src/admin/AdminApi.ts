@@ -61,8 +61,8 @@ const error = [
   refused(503)
 ] as const
 
-/** Pagination parameters: `limit` is the page size, and `after` is the value of the previous page's `x-shoal-next`
- * header. */
+/** Pagination parameters. `limit` is the page size. To get the next page, set `after` to the value of the previous
+ * response's `x-shoal-next` header. */
 const query = { limit: Schema.optionalKey(Schema.Finite), after: Schema.optionalKey(Schema.String) }
 const paged = <S extends Schema.Top>(item: S) =>
   HttpApiSchema.WithHeaders(Schema.Array(item), { "x-shoal-next": Schema.optionalKey(Schema.String) })
@@ -80,7 +80,7 @@ const summary = (summary: string) =>
     })
   })
 
-/** Allows unknown properties, because later releases may add fields to responses. */
+/** Changes response schemas to allow unknown properties, because later releases may add fields to responses. */
 const extensible = (schemas: unknown): unknown =>
   JSON.parse(
     JSON.stringify(schemas, (key, value) => key === "additionalProperties" && value === false ? undefined : value)

@@ -14,8 +14,8 @@ import type { RolloutRefused } from "../rollout/RolloutController.ts"
 import type { UpgradeRefused } from "../upgrade/Upgrades.ts"
 import type { Reply, Request } from "./AdminHandler.ts"
 
-/** A failed admin request. A 4xx `status` means that it was rejected. After a 5xx error such as `not-durable`, the
- * write may still take effect. `retryable` indicates whether another attempt may succeed. */
+/** A failed admin request. A 4xx `status` means that the request was rejected. After a 5xx error such as `not-durable`,
+ * the write may still take effect. `retryable` indicates whether another attempt may succeed. */
 export class AdminError extends Schema.TaggedError<AdminError>()("Refusal", {
   status: Schema.Finite,
   component: Schema.Literals(["cluster", "admin", "catalog", "executor"]),
@@ -27,7 +27,7 @@ export class AdminError extends Schema.TaggedError<AdminError>()("Refusal", {
   more: Schema.optionalKey(Schema.Record(Schema.String, Schema.Json))
 }) {}
 
-/** Messages are truncated to this many characters because they may quote the input. */
+/** The maximum length of an error message. Messages may quote the request, so they could otherwise be very long. */
 export const maxDetail = 400
 
 export const badRequest = (detail: string): AdminError =>

@@ -14,7 +14,7 @@ export interface Request {
   readonly body: Uint8Array | undefined
   /** The call ID to include in error responses. */
   readonly callId?: string | undefined
-  /** Set if the request presented an access token. Other requests have full access. */
+  /** The permissions of the request's access token. An authenticated request without a grant has full access. */
   readonly grant?: Grant | undefined
 }
 
@@ -30,6 +30,6 @@ export interface Reply {
 }
 
 export class AdminHandler extends Context.Service<AdminHandler, {
-  /** If `starter` is given, a deploy takes effect only after its version passes the startup check. */
+  /** Handles a request. If `starter` is given, a deploy first uses it to check that the new version starts. */
   readonly handle: (request: Request, starter?: Starter) => Effect.Effect<Reply>
 }>()("shoal/admin/AdminHandler") {}

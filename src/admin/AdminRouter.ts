@@ -85,7 +85,8 @@ const buildRoutes = <R>(handlers: Readonly<Record<string, Handler<R> | undefined
   })
 }
 
-/** Serves `handlers` and turns every failure into a JSON error response. `fallback` serves the remaining endpoints. */
+/** Serves `handlers` and turns every failure into a JSON error response. `fallback` serves any endpoint that has no
+ * handler. */
 export const make = Effect.fnUntraced(
   function*<R>(handlers: Handlers<R>, fallback?: Handler<R>): Effect.fn.Return<AdminHandler["Service"], never, R> {
     const context = yield* Effect.context<R>()

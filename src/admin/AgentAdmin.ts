@@ -1,4 +1,4 @@
-/** Assembles the admin API of an agent: the routes that need only membership. */
+/** Assembles an agent's admin API, which has only the routes that need neither a master nor a catalog. */
 import * as Effect from "effect/Effect"
 import * as KeyQuery from "../cluster/keys/KeyQuery.ts"
 import * as Keys from "../cluster/keys/Keys.ts"

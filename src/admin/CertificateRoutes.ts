@@ -24,7 +24,7 @@ const changeHost = (body: Uint8Array | undefined, status: number, change: Certif
 
 export const make = (certificates: Certificates): Handlers => {
   const { metrics } = common
-  // The gauges depend on the time, so they are computed for each scrape.
+  // The certificate gauges depend on the current time, so they are recomputed for each metrics scrape.
   const measure = Effect.flatMap(certificates.list, CertificateMetrics.update)
   return {
     "certificates.list": ({ query }) =>

@@ -1,11 +1,13 @@
-/** Decompresses gzipped bundles. Compression matters because an app's asset index makes up most of a small redeploy. */
+/** Decompresses gzipped bundles. Clients compress bundles because an app's bundle includes its asset index, which would
+ * otherwise be most of the upload when only a few files have changed. */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import { maxBundleBytes } from "../functions/Manifest.ts"
 import * as HttpBody from "../os/HttpBody.ts"
 import { type AdminError, badRequest } from "./AdminError.ts"
 
-/** Returns an uncompressed bundle unchanged. No JavaScript module starts with gzip's magic number. */
+/** Decompresses `bundle` if it starts with gzip's magic number, and otherwise returns it unchanged. The check is safe
+ * because no JavaScript module starts with those bytes. */
 export const decompress = (bundle: Uint8Array): Effect.Effect<Uint8Array, AdminError> =>
   bundle[0] !== 0x1f || bundle[1] !== 0x8b ? Effect.succeed(bundle) : HttpBody.read(
     Stream.fromReadableStream<Uint8Array, AdminError>({

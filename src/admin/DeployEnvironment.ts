@@ -1,5 +1,5 @@
-/** Compares a deploy's environment with the previous version's, to carry variables over or warn that they were
- * dropped. */
+/** Compares a deploy's environment variables with those of the previous version. Variables that the deploy omits are
+ * either carried over or reported in a warning. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Record from "effect/Record"
@@ -26,7 +26,8 @@ const merge = (deploy: Deploy, previous: Variables): Deploy => {
   return { ...deploy, env, ...(Record.isEmptyRecord(secrets) ? {} : { options: { ...deploy.options, secrets } }) }
 }
 
-/** Applies `keepEnv`. `lost` returns a warning if the new version lacks variables that the previous one had. */
+/** Returns the deploy as `payload`, with the previous version's variables merged in if `keepEnv` is set. Also returns
+ * `lost`, a function that warns about any variables that the new version has dropped. */
 export const resolve = Effect.fnUntraced(function*(deploy: Deploy) {
   const record = Option.getOrUndefined(yield* (yield* Catalog).describe(deploy.service))
   const version = record && CatalogState.current(record, deploy.alias ?? Manifest.live)?.version

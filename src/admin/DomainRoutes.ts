@@ -1,4 +1,4 @@
-/** The admin routes for domains, and the domain steps of deploys and restores. */
+/** The admin routes for domains. Also assigns domains to a function when it is deployed or restored. */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import { Catalog } from "../catalog/Catalog.ts"
@@ -20,7 +20,8 @@ const parse = (text: string): Effect.Effect<string, AdminError> =>
 const parseAll = (texts: ReadonlyArray<string>): Effect.Effect<ReadonlyArray<string>, AdminError> =>
   Effect.map(Effect.forEach(texts, parse), (domains) => [...new Set(domains)])
 
-/** `context` is added to the message to say how the conflict affected the rest of the request. */
+/** Builds the error for a domain that another function owns. `context` tells the user what happened to the rest of the
+ * request. */
 const conflict = (name: string, context = "") => ({ domain, owner }: Domains.DomainTaken): AdminError =>
   new AdminError({
     status: 409,
@@ -32,8 +33,9 @@ const conflict = (name: string, context = "") => ({ domain, owner }: Domains.Dom
     more: { domain, owner }
   })
 
-/** A restricted token needs permission for any domain that its functions do not already own, even an unclaimed one. A
- * new domain can take traffic from another function's wildcard or path, or from the node's own host name. */
+/** Checks that the token may assign the requested domains. If a token is limited to certain functions, it needs
+ * explicit permission for any domain that those functions do not already own. This includes unclaimed domains, because
+ * a new domain can take traffic from another function's wildcard or path, or from the node's own host name. */
 const authorize = Effect.fnUntraced(function*(grant: Grant.Grant | undefined, request: Domains.Request) {
   if (grant === undefined || request.domains.length === 0) return
   yield* (yield* Catalog).refresh
@@ -46,7 +48,8 @@ const authorize = Effect.fnUntraced(function*(grant: Grant.Grant | undefined, re
   }
 })
 
-/** Checks a deploy's domains before anything changes. Run `commit` once the version has been published. */
+/** Checks a deploy's domains before anything changes. Run the returned `commit` effect once the version has been
+ * published. */
 export const prepare = Effect.fnUntraced(
   function*(name: string, requested: ReadonlyArray<string> = [], grant?: Grant.Grant) {
     const request = { function: name, domains: yield* parseAll(requested) }
@@ -54,8 +57,8 @@ export const prepare = Effect.fnUntraced(
     yield* Effect.catchTag(Domains.check(request), "DomainTaken", conflict(name, ", so nothing was deployed"))
     const all = [...new Set([...request.domains, ...(yield* Domains.byFunction).get(name) ?? []])]
     return {
-      /** Defaults `NODE_ENV` to `production` for a function with a domain, because frameworks otherwise send stack
-       * traces to visitors. */
+      /** Sets `NODE_ENV` to `production` if the function has a domain and the variable is unset. Many frameworks would
+       * otherwise send stack traces to visitors. */
       environment: (env: Manifest.Manifest["env"] | undefined): Manifest.Manifest["env"] | undefined => {
         const extended = { NODE_ENV: "production", ...env }
         return all.length > 0 && Schema.is(Manifest.Environment)(extended) ? extended : env

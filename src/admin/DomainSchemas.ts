@@ -1,7 +1,7 @@
 /** Request and response bodies of the domain routes. PURE. */
 import * as Schema from "effect/Schema"
 
-/** The domains that one request can add. */
+/** The list of domains to add in a request. */
 export const Requested = Schema.Array(Schema.String).check(Schema.isMaxLength(100))
 
 export const Domain = Schema.Struct({
@@ -22,5 +22,5 @@ export const Add = Schema.Struct({
 
 export const Remove = Schema.Struct({ domain: Schema.String })
 
-/** The domain that was added or removed, in canonical form, and its function. */
+/** The canonical form of the domain that was added or removed, and the function that it was assigned to. */
 export const Changed = Schema.Struct({ domain: Schema.String, function: Schema.String })

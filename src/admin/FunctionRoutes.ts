@@ -128,7 +128,8 @@ const stripTypes = (source: Uint8Array, strip: Options["strip"]): Effect.Effect<
       (problem) => badRequest(`cannot parse the TypeScript: ${problem.slice(0, maxDetail)}`)
     )
 
-/** Fails with a retryable 503 if the node could not run the startup check, and with 422 if the function failed it. */
+/** Reports a failed startup check. The status is a retryable 503 if the node could not run the check, or 422 if the
+ * function did not start. */
 const rejectFailedStart = Effect.fnUntraced(function*(error: NotStarted, alias: string) {
   const { detail, lines, manifest: { name, version }, reason: cause, tookMs } = error
   const node = error.node ?? (yield* (yield* ClusterManager).view).self
@@ -141,7 +142,7 @@ const rejectFailedStart = Effect.fnUntraced(function*(error: NotStarted, alias: 
       component: "executor",
       reason: cause === "capacity" ? "no-capacity" : "draining",
       retryable: true,
-      detail: `${node} cannot check whether ${name} starts: ${detail}`,
+      detail: `${node} cannot run the startup check for ${name}: ${detail}`,
       more
     })
   }

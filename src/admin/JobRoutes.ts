@@ -22,7 +22,7 @@ const noJob = (id: string): AdminError =>
     component: "admin",
     reason: "no-job",
     retryable: false,
-    detail: `no job has the ID ${id}; it may have expired, so run \`shoal jobs list\` to see the current jobs`
+    detail: `no job has the ID ${id} (it may have expired); run \`shoal jobs list\` to see the current jobs`
   })
 
 const wrongState = (action: string, { id, state }: Job.Job): AdminError =>
@@ -41,7 +41,7 @@ const orUnavailable = Effect.mapError(({ message }: JobStoreError) =>
 const orNoJob = <A>(id: string, lookup: Effect.Effect<Option.Option<A>, JobStoreError>): Effect.Effect<A, AdminError> =>
   Effect.flatMap(orUnavailable(lookup), Option.match({ onSome: Effect.succeed, onNone: () => Effect.fail(noJob(id)) }))
 
-/** Finds the job that the request's path names, and checks that the request's token covers its function. */
+/** Finds the job whose ID is in the request path, and checks that the token may access the job's function. */
 const find = Effect.fnUntraced(function*(store: Store, { grant, params }: RouteRequest) {
   const id = params.id.replace(/%3A/gi, ":")
   const job = yield* orNoJob(id, store.get(id))

@@ -20,7 +20,7 @@ export const Job = Schema.Struct({
 })
 export type Job = typeof Job.Type
 
-/** A job's stored request, without the header and query values that may be credentials. */
+/** A job's stored request. Header and query values that could be credentials are redacted. */
 export const Request = Schema.Struct({
   /** The alias or `@version` that the caller asked for. */
   ref: Schema.NullOr(Schema.String),
@@ -46,7 +46,7 @@ export const Queue = Schema.Struct({
   succeeded: Schema.Finite,
   dead: Schema.Finite,
   cancelled: Schema.Finite,
-  /** How long the oldest waiting job has been overdue. */
+  /** How long ago the most overdue waiting job should have started. */
   lagMs: Schema.Finite
 })
 export type Queue = typeof Queue.Type

@@ -1,4 +1,4 @@
-/** Converts stored jobs to admin API responses, and hides the values that may be credentials. */
+/** Converts stored jobs to admin API responses, redacting any values that could be credentials. */
 import * as Base64 from "effect/encoding/Base64"
 import * as Result from "effect/Result"
 import * as JobLink from "../functions/protocol/JobLink.ts"

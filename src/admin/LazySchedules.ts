@@ -5,7 +5,8 @@ import type { Options } from "../functions/options/Options.ts"
 import type { AdminError } from "./AdminError.ts"
 import type * as ScheduleRoutes from "./ScheduleRoutes.ts"
 
-/** Simulations provide the module directly, because virtual time cannot wait for an import. */
+/** Lets a simulation provide the module up front. Simulations run in virtual time, so they cannot wait for a dynamic
+ * import. */
 export const Preloaded = Context.Reference<typeof ScheduleRoutes | undefined>("shoal/admin/Preloaded", {
   defaultValue: () => undefined
 })
@@ -14,6 +15,6 @@ export const load: Effect.Effect<typeof ScheduleRoutes> = Effect.gen(function*()
   return (yield* Preloaded) ?? (yield* Effect.promise(() => import("./ScheduleRoutes.ts")))
 })
 
-/** Like `ScheduleRoutes.prepare`, but loads nothing for a version without schedules. */
+/** Like `ScheduleRoutes.prepare`, but skips loading that module if the version has no schedules. */
 export const prepare = (options: Options | undefined): Effect.Effect<ScheduleRoutes.NextRuns, AdminError> =>
   options?.schedules === undefined ? Effect.succeed(() => ({})) : Effect.flatMap(load, (_) => _.prepare(options))

@@ -33,7 +33,7 @@ export const status = Effect.fnUntraced(function*(reigns: ReadonlyArray<Schemas.
   const replication = yield* catalog.redundancy
   const body: Schemas.Status = {
     self,
-    // The view keeps a failed master's reign until the next election, so `master` is reported as null in the meantime.
+    // After the master fails, the view keeps its reign until the next election. Report `master` as null until then.
     reign: reign === undefined ? null : { epoch: reign.epoch, master: ClusterView.master(view)?.id ?? null },
     role,
     replicas,

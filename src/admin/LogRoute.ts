@@ -52,11 +52,11 @@ export const parse = (query: string, now: number): Result.Result<Query, string> 
 
 /** The number of events to encode before yielding to the event loop. */
 const batchSize = 256
-/** How often to send a blank line in follow mode. A disconnected client can only be detected by writing to its
- * connection. */
+/** How often to send a blank line in follow mode. Writing to the connection is the only way to detect that a client has
+ * disconnected. */
 const keepAliveInterval = "15 seconds"
 
-/** Clients that follow the same log share event batches, so each batch is encoded once. */
+/** Caches encoded batches. Clients that follow the same log receive the same batches, so each is encoded only once. */
 const encoded = new WeakMap<ReadonlyArray<Event.Event>, Uint8Array>()
 
 const encodeEvents = Effect.fnUntraced(function*(events: ReadonlyArray<Event.Event>) {

@@ -20,7 +20,8 @@ export const parseTags = (pairs: ReadonlyArray<string>): Result.Result<Texts, st
 export type Filters = Readonly<Record<"name" | "status" | "tag", ReadonlyArray<string>>>
 type Predicate = (member: { readonly id: string; readonly status: string }, tags: Texts) => boolean
 
-/** A member must have one of the names, one of the statuses and all of the tags. An empty list matches every member. */
+/** Builds a filter that matches members with one of the names, one of the statuses and all of the tags. A list that is
+ * empty is ignored. */
 export const parse = ({ name, status, tag }: Filters): Result.Result<Predicate, string> =>
   status.every((one) => statuses.includes(one))
     ? Result.map(

@@ -1,7 +1,7 @@
 /** Paginates a list that is sorted by name, using `?limit=N&after=CURSOR`. PURE.
  *
- * The cursor is the last name on a page, so it stays valid as the list changes. Without `limit` the whole list is
- * returned, as 0.1.0 clients expect. */
+ * The cursor is the last name on a page, so it stays valid as the list changes. If `limit` is omitted, the whole list
+ * is returned, because 0.1.0 clients do not paginate. */
 import * as Result from "effect/Result"
 import * as Schemas from "./Schemas.ts"
 

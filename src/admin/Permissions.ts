@@ -1,7 +1,7 @@
 /** Decides which admin routes an access token may use. A route without a rule requires the `admin` scope.
  *
- * Checks that need the decoded request are left to the route's handler, which calls `require` for each resource in the
- * request and filters listings down to the resources that the grant covers. */
+ * Some checks depend on the decoded request, so the route's handler performs them. The handler calls `require` for each
+ * resource that the request names. If it returns a list, it omits the resources that the token may not access. */
 import * as Effect from "effect/Effect"
 import { Author } from "../catalog/Author.ts"
 import * as Grant from "../functions/protocol/Grant.ts"
@@ -47,7 +47,7 @@ const clusterWide = allFunctions("this request needs a token that covers all fun
 
 const functionInQuery: Check = (request) => {
   const name = new URLSearchParams(request.query).get("function")
-  return name === null ? allFunctions("name one function")(request) : require(request.grant, "functions", [name])
+  return name === null ? allFunctions("specify a function")(request) : require(request.grant, "functions", [name])
 }
 
 const rules: { readonly [Id in Endpoint | "openApi"]?: readonly [Grant.Scope, Check] } = {
@@ -91,7 +91,7 @@ const rules: { readonly [Id in Endpoint | "openApi"]?: readonly [Grant.Scope, Ch
 
 const ruleById: ReadonlyMap<string, readonly [Grant.Scope, Check]> = new Map(Object.entries(rules))
 
-/** Runs `handle` if the request may use the endpoint, and attributes its deploys to the token. */
+/** Runs `handle` if the request is allowed to use the endpoint. The token is recorded as the author of any deploy. */
 export const guard = <A, E, R>(
   endpoint: string,
   request: RouteRequest,

@@ -1,4 +1,4 @@
-/** Derives the recent masters, and the cause of each change, from a node's cluster views. PURE.
+/** Tracks recent changes of master, and their causes, by comparing a node's successive cluster views. PURE.
  *
  * Invariants: M5 (at most `maxReigns` entries are kept). */
 import type * as ClusterView from "../cluster/state/ClusterView.ts"

@@ -46,7 +46,7 @@ export const toRollout = (name: string, { numbers, release }: RolloutStatus): Sc
   byHand: release.plan.byHand
 })
 
-/** An unknown function should be reported as not found, rather than as having no rollout. */
+/** Fails if the function does not exist, so that the error says "not found" instead of "no rollout". */
 const ensureExists = (name: string) => Effect.flatMap(Catalog, (catalog) => catalog.resolve(name, undefined))
 
 export const read = Effect.fnUntraced(function*(rollouts: Service, name: string) {

@@ -1,4 +1,4 @@
-/** The admin routes that list schedules and run them on demand, and the schedule step of a deploy. */
+/** The admin routes for listing schedules and running them on demand. Also validates the schedules in a deploy. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -22,7 +22,7 @@ import type * as Schemas from "./Schemas.ts"
 
 const { iso } = LiveSchedules
 
-/** How long a listing waits for the state of a run. */
+/** The timeout for looking up the state of a schedule's last run. */
 const lookupTimeout = "1 second"
 
 /** Builds the `schedules` field of a deploy response, with the next run times after `now`. */
@@ -101,7 +101,7 @@ export const list = Effect.fnUntraced(function*(store: JobStore["Service"], { gr
 
 const RunBody = Schema.fromJsonString(ScheduleSchemas.Run)
 
-/** Enqueues an extra run. It is not subject to the schedule's policies and does not affect its scheduled runs. */
+/** Enqueues a manual run. Manual runs ignore the schedule's policies and do not affect scheduled runs. */
 export const run = Effect.fnUntraced(
   function*(enqueue: Jobs["Service"]["enqueue"], { body, params: { name } }: RouteRequest) {
     const { schedule: wanted } = body?.length ? yield* decodeBody(RunBody, body, `{ "schedule": "0 3 * * *" }`) : {}

@@ -45,9 +45,9 @@ export const Reign = Struct({
   at: Finite,
   /** The previous master, or null if the node knew of none. */
   former: NullOr(String),
-  /** Why the master changed. `first` means that this node founded the cluster, and `joined` that it joined a cluster
-   * that already had a master. `handover`, `failed`, `left` and `restarted` say what the previous master did. `met`
-   * means that two partitions merged, each with its own master. */
+  /** Why the master changed. `first`: this node founded the cluster. `joined`: this node joined a cluster that already
+   * had a master. `handover`: the previous master handed over its role. `failed`, `left` and `restarted`: the previous
+   * master failed, left or restarted. `met`: two partitions merged, and each had its own master. */
   cause: Schema.Literals(["first", "joined", "handover", "failed", "left", "restarted", "met"])
 })
 export type Reign = typeof Reign.Type
@@ -58,7 +58,7 @@ export const Replication = Struct({
   target: Finite,
   /** The number of versions with at least one copy, but fewer than `target`. */
   underReplicated: Finite,
-  /** The number of versions whose code is on no reachable node. */
+  /** The number of versions whose code is not stored on any reachable node. */
   unavailable: Finite,
   /** Up to three affected versions, as `NAME@VERSION`. */
   examples: Array(String),
@@ -82,7 +82,7 @@ export const Status = Struct({
   members: Struct({ alive: Finite, suspect: Finite, dead: Finite, left: Finite }),
   /** The number of deployed functions. */
   functions: Finite,
-  /** The number of warm versions, summed over all nodes. */
+  /** The number of versions that have a running instance, counted per node and summed across the cluster. */
   routes: Finite,
   /** Absent until the node has completed its first replication check. */
   replication: optionalKey(Replication),
@@ -95,7 +95,7 @@ export const Status = Struct({
 })
 export type Status = typeof Status.Type
 
-/** Call statistics, accumulated by the running nodes since they started. */
+/** Call statistics, summed over the running nodes. A node's counts reset when it restarts. */
 export const Calls = Struct({
   total: Finite,
   /** Calls that ended in a platform error or a 5xx response. */
@@ -179,7 +179,7 @@ const Numbers = Struct({ former: Counts, next: Counts })
 
 /** The progress of a rollout or an upgrade. Shares are percentages of traffic, and times are in ISO 8601. */
 const Stepwise = Struct({
-  /** The baseline version. `to` is the canary. */
+  /** The baseline version. The canary version is in `to`. */
   from: String,
   to: String,
   phase: RolloutState.RolloutState.fields.phase,
@@ -209,7 +209,8 @@ export type Stepwise = typeof Stepwise.Type
 export const Rollout = Struct({ name: String, ...Stepwise.fields, byHand: Boolean })
 export type Rollout = typeof Rollout.Type
 
-/** An operator command for a rollout. `promote` advances to `share`, or by default to the next step. */
+/** An operator command for a rollout. `promote` sends `share` percent of traffic to the canary, or advances to the next
+ * step if `share` is omitted. */
 export const RolloutCommand = Struct({
   action: Schema.Literals(["promote", "pause", "resume", "abort"]),
   share: optionalKey(Finite)
@@ -238,12 +239,12 @@ export const Upgrade = Struct({
     name: String,
     replaces: String,
     version: String,
-    /** A node is `asked` while it starts, `ready` once it can handle calls, and `serving` once it has taken over the
-     * old node's address. */
+    /** `asked`: the node is starting. `ready`: it can handle calls. `serving`: it has taken over the old node's
+     * address. */
     state: Schema.Literals(["asked", "ready", "serving", "failed"]),
     /** When the node entered this state. */
     at: String,
-    /** The cause of a failure. */
+    /** Why the node failed, if it did. */
     detail: NullOr(String)
   })),
   /** The old nodes that are currently leaving. */
@@ -267,7 +268,7 @@ export const ReleaseStatus = Struct({
   found: NullOr(String),
   /** The error from reading the release source, if any. */
   problem: NullOr(String),
-  /** Failed releases, which are only retried on request. */
+  /** Releases that failed. They are retried only if an operator requests it. */
   failed: Array(Struct({ version: String, digest: String, reason: String, at: String })),
   /** The current or most recent upgrade. */
   release: NullOr(Upgrade)
@@ -288,7 +289,7 @@ export const Deploy = Struct({
   /** Whether the node should strip TypeScript types from the module. */
   typescript: optionalKey(Boolean),
   env: optionalKey(Manifest.Environment),
-  /** Whether to keep the live version's variables and secret references, except those that this deploy replaces. */
+  /** Whether to keep the live version's variables and secret references. Values in this deploy take precedence. */
   keepEnv: optionalKey(Boolean),
   limits: optionalKey(Manifest.PartialLimits),
   options: Manifest.Manifest.fields.options,
@@ -306,7 +307,7 @@ export const Deployed = Struct({
   version: String,
   /** All of the function's domains, if it has any. */
   domains: optionalKey(Array(String)),
-  /** The version's schedules, if it has any, each with its next three run times in ISO 8601 format. */
+  /** The version's schedules, if it has any. `next` lists the next three run times in ISO 8601 format. */
   schedules: optionalKey(Array(Struct({ cron: String, timezone: String, next: Array(String) }))),
   /** The names of all live nodes. */
   nodes: Array(String),
@@ -334,7 +335,7 @@ export const Call = Struct({
 
 /** A request to roll back. `version` is a version ID or a prefix of one. Default: the previous version. */
 export const Rollback = Struct({ version: optionalKey(String.check(Schema.isMaxLength(100))) })
-/** The result of a rollback, which also restores the version's assets, limits and environment. */
+/** The result of a rollback. A rollback restores the version's code, assets, limits and environment. */
 export const RolledBack = Struct({
   name: String,
   version: String,
@@ -402,7 +403,7 @@ export type Checkup = typeof Checkup.Type
 export const Leaving = Struct({ self: String, leaving: Boolean })
 export type Leaving = typeof Leaving.Type
 
-/** A request to install a key, optionally encrypted with a key that is already installed. */
+/** A request to install a key. The new key may be encrypted with a key that is already installed. */
 export const InstallKey = Struct({
   key: String.check(Schema.isMaxLength(256)),
   wrappedWith: optionalKey(String)

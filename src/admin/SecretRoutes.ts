@@ -29,7 +29,8 @@ export const decodeSecretBody = <A, I>(schema: Schema.Codec<A, I>, body: Uint8Ar
     () => badRequest(`expected JSON such as ${example}`)
   )
 
-/** Rejects a deploy that refers to a missing secret, or that also sets a secret's variable in plain text. */
+/** Rejects a deploy if it refers to a missing secret, or if it sets the same variable both from a secret and in plain
+ * text. */
 export const checkDeploy = (
   secrets: Secrets["Service"],
   { env = {}, options }: { readonly env?: object | undefined; readonly options?: Options | undefined }

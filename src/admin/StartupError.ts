@@ -17,9 +17,9 @@ export interface Diagnosis {
  * stack. */
 const namedFrame = /^ +at .*? \((.+):(\d+):(\d+)\)(?: \{)?$/
 const anonymousFrame = /^ +at (?:async )?(.+):(\d+):(\d+)(?: \{)?$/
-/** Frames below Node's module loader do not belong to the function. */
+/** Matches a stack frame in Node's module loader. The frames after it are not part of the function's code. */
 const loader = /node:internal\/modules/
-/** Causes are included because a message such as `fetch failed` is useless by itself. */
+/** Matches an error's `cause`. A message such as `fetch failed` is useless without it. */
 const cause = /^ +\[cause\]: (?:Error: )?(.*?):?(?: \{)?$/
 /** Matches a bundle's file name, which is a digest. Locations in bundled code are of no use to the function's
  * author. */

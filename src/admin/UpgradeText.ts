@@ -39,8 +39,8 @@ const pluralize = (count: number, name: string): string => `${count} ${name}${co
 const failedNodes = ({ nodes }: Upgrade) => nodes.filter(({ state }) => state === "failed")
 const isReady = ({ state }: Upgrade["nodes"][number]): boolean => state === "ready" || state === "serving"
 
-/** Explains a verdict. The reason `errors` can mean that calls failed, that new nodes did not start, or that a
- * release kept crashing and was rolled back. */
+/** Explains why an upgrade was promoted or rolled back. The reason `errors` can mean that calls failed, that new nodes
+ * did not start, or that a release kept crashing and was rolled back. */
 const reasonOf = (upgrade: Upgrade, { numbers, outcome, reason }: NonNullable<Upgrade["verdict"]>): string => {
   if (reason === "errors") {
     if (outcome === "promoted") return `${upgrade.from} kept crashing`
@@ -64,7 +64,7 @@ export const describeState = (upgrade: Upgrade): string => {
     case "paused":
       return {
         "by-hand": `${to} is held at ${share}% of calls: paused by an operator`,
-        "no-traffic": `${to} is held at ${share}% of calls: too little traffic to evaluate it`,
+        "no-traffic": `${to} is held at ${share}% of calls: too little traffic to evaluate the release`,
         "cannot-roll-back": `${to} is failing, and there is no ${from} node to roll back to`
       }[paused ?? "by-hand"]
     case "promoting":
@@ -96,7 +96,7 @@ export const describeNext = (upgrade: Upgrade, time: (iso: string) => string): s
         return `${pluralize(failed, "node")} could not be replaced and ${failed === 1 ? "is" : "are"} still serving`
       }
       return leaving.length > 0
-        ? `${leaving.join(", ")} ${leaving.length === 1 ? "leaves once its" : "leave once their"} calls are done`
+        ? `${leaving.join(", ")} ${leaving.length === 1 ? "leaves once its" : "leave once their"} calls finish`
         : "replace the remaining nodes one at a time"
     }
     case "returning":

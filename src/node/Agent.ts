@@ -97,7 +97,7 @@ const loadServer = Effect.promise(() => import("./AgentServer.ts"))
 export const run = (config: AgentConfig, hooks: Hooks): Effect.Effect<void, AgentError> =>
   Effect.scoped(Effect.gen(function*(): Effect.fn.Return<void, AgentError, Scope.Scope> {
     const manager = yield* ServiceManager.make(process.env, process.pid)
-    // Loading the server blocks the thread, so do it before peers start probing.
+    // Loading the server blocks the thread, which could make us miss a probe. Load it before joining the cluster.
     const server = config.http && { http: config.http, start: (yield* loadServer).start }
     const { keyring, membership, store } = yield* Effect.mapError(startMember(config), toAgentError)
     const leaveRequested = yield* Latch.make()

@@ -1,5 +1,5 @@
-/** Serves an agent's admin API. It runs the gateway's `AdminRelay` on the main thread, so that authentication and limits are the same
- * as on a node. */
+/** Serves an agent's admin API. An agent has no gateway thread, so the gateway's `AdminRelay` runs on the main thread.
+ * Reusing the relay gives agents the same authentication and limits as full nodes. */
 import * as Effect from "effect/Effect"
 import * as FiberSet from "effect/FiberSet"
 import * as Redacted from "effect/Redacted"

@@ -30,7 +30,7 @@ export class GatewayEnded extends Schema.TaggedError<GatewayEnded>()("GatewayEnd
 export interface DataPlane extends Gateway.Gateway {
   readonly link: Link.ControlPort
   readonly failed: Effect.Effect<never, GatewayEnded>
-  /** How often metrics are exported to OpenTelemetry, or undefined if they are not. */
+  /** The interval between OpenTelemetry metric exports, or undefined if metric export is disabled. */
   readonly exportIntervalMs: number | undefined
 }
 
@@ -48,7 +48,7 @@ export const make = Effect.fnUntraced(function*(options: {
   readonly thread: GatewayThread
   readonly logStore: LogStore["Service"]
   readonly sockets?: Sockets | undefined
-  /** Whether the node being replaced still serves the inherited public sockets. */
+  /** Whether the node that this node replaces is still accepting connections on their shared public sockets. */
   readonly isStandby?: boolean | undefined
   readonly pageToken?: string | undefined
   /** The directory that stores the admin token. Default: the data directory. */

@@ -1,4 +1,5 @@
-/** Detects a data directory written by a newer release, whose files would otherwise be quarantined as corrupt.
+/** Detects whether a newer release wrote the data directory. Without this check, the node would mistake files in a
+ * newer format for corrupt files and quarantine them.
  *
  * The `version` file holds the format number. If it is missing, the format is 1. */
 import * as Fs from "node:fs/promises"
@@ -7,7 +8,7 @@ import * as Store from "../cluster/Store.ts"
 
 const current = 1
 
-/** One file is sampled from each of these directories. */
+/** The format check reads one file from each of these directories. */
 const sampledDirectories = ["cluster", "membership", "records"]
 
 const read = (file: string): Promise<Uint8Array | undefined> => Fs.readFile(file).catch(() => undefined)

@@ -1,7 +1,8 @@
-/** Checks that an embedding program has compatible versions of Node.js, Effect and `@effect/platform-node`.
+/** Checks that a program using Shoal as a library has compatible versions of Node.js, Effect and
+ * `@effect/platform-node`.
  *
- * The platform package is imported dynamically so that a failure produces install instructions instead of a module
- * loader error. */
+ * `@effect/platform-node` is imported dynamically. If it is missing or incompatible, the user then sees install
+ * instructions instead of a module loader error. */
 import * as Effect from "effect/Effect"
 import * as Version from "effect/Version"
 import * as Fs from "node:fs"
@@ -27,7 +28,7 @@ export const explain = (cause: unknown, installed: string | undefined): string =
     : `@effect/platform-node ${installed} is incompatible with effect ${Version.getCurrentVersion()}: ${remedy} ` +
       `(${cause instanceof Error ? cause.message.split("\n", 1)[0] : String(cause)})`
 
-/** Wraps an import in progress. Once the module has loaded, the effect completes synchronously. */
+/** Turns a pending dynamic import into an effect. Once the module has loaded, the effect completes synchronously. */
 const fromImport = <A>(loading: Promise<A>): Effect.Effect<A> => {
   let loaded: A | undefined
   const settled = loading.then(

@@ -1,8 +1,8 @@
-/** The control plane's end of the gateway link: serves requests, applies notifications, and pushes view and catalog
- * changes.
+/** The control plane's end of the link to the gateway thread. It answers the gateway's requests, handles its
+ * notifications, and sends it changes to the cluster view and the catalog.
  *
  * Requests run concurrently so that a slow deploy cannot delay a lookup. Notifications are applied in order.
- * Invariants: M5 (excess messages are dropped and counted, which the gateway sees as a timeout). */
+ * Invariants: M5 (excess messages are dropped and counted; a dropped request times out in the gateway). */
 import * as Cause from "effect/Cause"
 import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"

@@ -12,7 +12,7 @@ const connectMs = 2000
 const freeAt = (folder: string) =>
   statfs(folder).then(({ bavail, bsize }) => ({ folder, free: bavail * bsize }), () => undefined)
 
-/** A container's limit may be lower than the host's free memory. */
+/** Returns the available memory. In a container, this may be less than the host's free memory. */
 const memory = (): number => Math.min(Os.freemem(), process.availableMemory())
 
 const accepts = ({ host, port }: { readonly host: string; readonly port: number }): Effect.Effect<boolean> =>

@@ -126,7 +126,7 @@ const makeService = Effect.fnUntraced(function*({ config, leaveRequested, onLeav
     yield* Effect.sync(() => onLeaving?.())
     yield* Effect.annotateLogs(Effect.logInfo("leaving the cluster"), { lingerMs })
     yield* Effect.provideService(SavedMembers.save(member), Store, store)
-    yield* jobs.handOver // first, because the running jobs still need this node's instances
+    yield* jobs.handOver // hand over jobs first, because running jobs still need this node's instances
     yield* Effect.all([retire, handOver, placer.handOver], { concurrency: 3 })
     yield* link.drain
     yield* member.leave
@@ -170,13 +170,13 @@ const make = Effect.fnUntraced(function*(
     reign: { epoch: 0 },
     leaveRequested: yield* Latch.make()
   }
-  // Without `fresh`, a node built on top of another would share its layers.
+  // Without `fresh`, layer memoization would make a node that is built on top of another node reuse its services.
   return yield* Effect.mapError(NodeLogger.provide(Layer.build(Layer.fresh(assemble(boot))), logStore), toNodeError)
 })
 
-/** Runs a node. The layer is ready once the node is listening and is a member, and the node leaves when the layer
- * closes. Fails with `NodeError`. To run several nodes in one process, use `Layer.fresh` or a separate scope for
- * each.
+/** Runs a node. Building the layer completes once the node is listening and is a cluster member. Closing the layer
+ * makes the node leave the cluster. Fails with `NodeError`. To run several nodes in one process, use `Layer.fresh` or a
+ * separate scope for each.
  *
  * @example Layer.launch(Node.layer({ name: "n1", dataDir: "./data" })) */
 export const layer = (settings: Settings): Layer.Layer<Services, NodeError> =>
@@ -211,7 +211,7 @@ export interface Ready {
 }
 
 /** Runs a node until it is interrupted or asked to leave, then leaves gracefully. Calls `onReady` once the node is
- * listening and is a member. */
+ * listening and is a cluster member. */
 export const run = (
   config: NodeConfig,
   onReady: (ready: Ready) => void,

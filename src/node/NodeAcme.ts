@@ -1,4 +1,4 @@
-/** Starts automatic certificates. Loaded only on nodes that have ACME settings. */
+/** Starts obtaining and renewing TLS certificates through ACME. Loaded only on nodes that have ACME settings. */
 import * as Effect from "effect/Effect"
 import process from "node:process"
 import * as RenewalLoop from "../certificates/acme/RenewalLoop.ts"

@@ -1,7 +1,8 @@
 /** Unpacks function assets into the data directory.
  *
- * Each directory is renamed into place once complete. Files are read-only so that one instance cannot accidentally
- * affect the next. Nothing is synced to disk, so the cache is cleared at startup. */
+ * Assets are unpacked into a temporary directory, which is renamed once it is complete. Files are read-only so that an
+ * instance cannot accidentally change them for later instances. Files are not synced to disk and may be incomplete
+ * after a crash, so the cache is cleared at startup. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Fs from "node:fs/promises"
@@ -25,7 +26,8 @@ const attempt = <A>(path: string, run: () => Promise<A>): Effect.Effect<A, Store
 
 const remove = (folder: string): Promise<void> => Fs.rm(folder, { recursive: true, force: true })
 
-/** Files that share a part are adjacent in the index, so each part is read only once. */
+/** Calls `use` with the contents of each file. Files stored in the same asset part are adjacent in the index, so each
+ * part is read only once. */
 const forEachFile = <E, E2>(
   index: AssetIndex.Index,
   read: ReadPart<E>,

@@ -67,11 +67,11 @@ import type * as NodeUpgrades from "./upgrade/NodeUpgrades.ts"
 
 /** Extra options for a node that runs in a dedicated process. */
 export interface ProcessOptions {
-  /** A gateway thread that is already loading. The node closes it. */
+  /** A gateway thread that the caller has already started. The node takes ownership of it and closes it. */
   readonly thread?: GatewayThread
   readonly handlers?: Handler.Settings | undefined
   readonly sockets?: Sockets | undefined
-  /** Whether the node being replaced still serves the inherited public sockets. */
+  /** Whether the node that this node replaces is still accepting connections on their shared public sockets. */
   readonly isStandby?: boolean | undefined
   /** The dashboard token. Default: a random token. */
   readonly pageToken?: string | undefined
@@ -88,8 +88,8 @@ export interface Boot extends ProcessOptions {
   readonly bootId: Member.BootId
   readonly thread: GatewayThread
   readonly logStore: LogStore.LogStore["Service"]
-  /** The current master's epoch. The cluster manager updates it, and peer connections read it from here because they
-   * are set up before the cluster manager exists. */
+  /** The current master's epoch. The cluster manager keeps it up to date. Peer connections are set up before the
+   * cluster manager exists, so they read the epoch from here. */
   readonly reign: { epoch: number }
   readonly leaveRequested: Latch.Latch
 }
@@ -147,7 +147,7 @@ const encodeMetadata = Effect.fnUntraced(function*(config: NodeConfig) {
   const { eligible = true, release, tags } = config
   const advertise = (address: Member.Address): string => ClientAddress.formatAdvertised(address, advertisedHost(config))
   const meta = { http: advertise(http), rpc: advertise(rpc), data: advertise(data), release, eligible, tags }
-  // If long tags leave no room for the `files` flag, the cluster rejects functions that have assets.
+  // `files` advertises asset support. If long tags leave no room for it, the cluster rejects functions with assets.
   return NodeMeta.encode({ ...meta, files: true }) ?? NodeMeta.encode(meta) ?? (yield* new TagsTooLong())
 })
 
@@ -257,7 +257,7 @@ export const admin = ({ config, leaveRequested }: Boot) =>
     }
     const admin = yield* Effect.promise(() => import("./NodeAdmin.ts")).pipe(
       Effect.flatMap(({ make }) => make(options)),
-      Effect.uninterruptible, // an interrupted first request must not be cached
+      Effect.uninterruptible, // otherwise, an interruption would be cached and fail every later request
       Effect.provideContext(yield* Effect.context<NodeAdmin.Services>()),
       Effect.cached
     )

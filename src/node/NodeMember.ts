@@ -82,8 +82,8 @@ const make = Effect.fnUntraced(function*(
   return Context.add(transport, Membership.Membership, membership)
 })
 
-/** Bun and Deno do not support cluster keys. Without this check, the member would never join, and its peers would
- * report that it has the wrong key. */
+/** Rejects cluster keys on Bun and Deno, which do not support them. Without this check, the member would never join,
+ * and its peers would misleadingly report that it has the wrong key. */
 const checkRuntime = (hasKeys: boolean): Effect.Effect<void, InvalidConfig> => {
   const runtime = ["Bun", "Deno"].find((name) => name.toLowerCase() in process.versions)
   if (runtime !== undefined && hasKeys) {
@@ -116,8 +116,8 @@ const security = Effect.fnUntraced(function*(keys: ReadonlyArray<ClusterKey.Secr
   )
 })
 
-/** Placeholder settings for `NodeSecurity`, which rejects non-loopback addresses if there is no key. Unlike a node,
- * a member may use such addresses, and only logs a warning. */
+/** Placeholder settings with loopback addresses. Without a key, `NodeSecurity` rejects any other address. That rule
+ * applies only to nodes: a member may listen on any address, and just logs a warning. */
 const unexposed: NodeConfig = {
   name: "",
   bind: loopback,

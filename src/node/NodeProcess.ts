@@ -20,7 +20,7 @@ import * as Node from "./Node.ts"
 import type * as NodeUpgrades from "./upgrade/NodeUpgrades.ts"
 import * as Resume from "./upgrade/Resume.ts"
 
-/** Every step of leaving the cluster has a timeout, so a node that takes longer than this to leave is stuck. */
+/** The longest that leaving the cluster can take, given each step's timeout. A node that takes longer is stuck. */
 const maxLeaveMs = maxHandoverMs + maxLingerMs + Manifest.longestCallMs + 60_000
 
 const pollInterval = "50 millis"
@@ -111,8 +111,8 @@ const readLaunchInfo = (folder: string) =>
     Effect.mapError(({ message }) => new Node.NodeError({ reason: "configuration", message }))
   )
 
-/** Waits until the data directory is unlocked. During a rollback, its previous owner may still be finishing calls.
- * There is no timeout here, because the node that launched this process enforces its own. */
+/** Waits until the data directory is unlocked. During a rollback, the node that last used the directory may still be
+ * finishing calls. No timeout is needed here, because the launch as a whole has a timeout. */
 const awaitUnlocked = (folder: string): Effect.Effect<void> =>
   Effect.scoped(DirectoryLock.acquire(folder)).pipe(
     Effect.retry({ while: ({ pid }) => pid !== undefined, schedule: Schedule.spaced(pollInterval) }),

@@ -8,7 +8,7 @@ import type { Run } from "./NodeProcess.ts"
 
 export const load = async (dataDir: string, worker?: Worker): Promise<{ readonly run: Run }> => {
   const thread = new GatewayThread(worker)
-  // Another release may replace this process, which would orphan any child processes.
+  // After an upgrade, this process may re-execute as another release, which would orphan a worker started now.
   if (!ActiveRelease.exists(dataDir)) thread.prepare()
   const { run } = await V8Flags.load(() => import("./NodeProcess.ts"))
   return { run: run(thread) }

@@ -39,7 +39,7 @@ export class TokenFileError extends Schema.TaggedError<TokenFileError>()("TokenF
 
 export interface Security {
   readonly keyring: Keyring.Keyring["Service"] | undefined
-  /** Encrypts secrets in `shoal dev`, where there is no `keyring`. */
+  /** The keyring that encrypts secrets under `shoal dev`, which runs without a cluster key. */
   readonly developmentKeyring?: Keyring.Keyring["Service"] | undefined
   readonly tcp: Tcp.Tcp
   /** Counts a rejected connection, and logs a warning at most once a minute for each peer. */

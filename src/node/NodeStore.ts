@@ -1,4 +1,5 @@
-/** Implements `Store` on the file system, with synced, uninterruptible writes and atomic replacement. */
+/** Implements `Store` on the file system. Writes are uninterruptible and synced to disk, and files are replaced
+ * atomically. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
@@ -41,7 +42,7 @@ const attempt = <A>(
     }
   }))
 
-/** Writes a new file and syncs it; a failed write leaves no file. */
+/** Writes a new file and syncs it; if the write fails, the file is removed. */
 export const writeSynced = async (file: string, bytes: Uint8Array): Promise<void> => {
   try {
     const handle = await Fs.open(file, "wx", 0o600)
@@ -79,7 +80,8 @@ const clean = async (folder: string): Promise<void> => {
   }
 }
 
-/** The directory almost always exists, so it is only created after a write fails. */
+/** Runs `write`. If that fails because the directory is missing, creates the directory and tries again. The directory
+ * almost always exists, so checking first would be wasted work. */
 const withDirectory = async <A>(folder: string, write: () => Promise<A>): Promise<A> => {
   try {
     return await write()
@@ -127,7 +129,7 @@ const readBounded = async (file: string): Promise<Option.Option<Uint8Array>> => 
   }
 }
 
-/** Files below this size are read synchronously. Larger ones would block the event loop. */
+/** Files below this size are read synchronously. Reading larger files that way would block the event loop. */
 const smallBytes = 64 * 1024
 const small = Buffer.alloc(smallBytes)
 

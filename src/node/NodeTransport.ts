@@ -70,22 +70,22 @@ const unmapAddress = (address: Address): Address =>
     ? { host: address.host.slice(mapped.length), port: address.port }
     : address
 
-/** The number of connections that may queue before `run` is called. Further connections are closed. */
+/** The maximum number of connections that can wait for `run` to be called. Further connections are closed. */
 const maxWaiting = 256
 
 const ignore = () => {}
 
-/** Keeps the socket open until its reader closes it, so that cleaning up after a dead peer does not delay the
- * election. */
+/** Stops Node from closing the socket as soon as the peer disconnects; the reader closes it later. If the peer was the
+ * master, closing its sockets right away would delay the election. */
 const closeLater = (connection: Net.Socket): void => {
   connection.allowHalfOpen = true
 }
 
 const closeDelayMs = 100
 
-/** Calls `onEnd` as soon as the connection ends. If `onEnd` returns true, the reader is notified after a delay. The
- * whole `destroy` call is deferred, because the process crashes if data arrives on a destroyed stream whose handle
- * is still open. */
+/** Calls `onEnd` as soon as the connection ends. If `onEnd` returns true, the reader is notified after a delay. On an
+ * error, the entire `destroy` call is delayed. Delaying only the close would leave a destroyed stream with an open
+ * handle, and the process would crash if data then arrived. */
 const endLater = (connection: Net.Socket, onEnd: () => boolean, takes?: DialOptions["takes"]): void => {
   const push = connection.push.bind(connection)
   connection.push = (chunk: Uint8Array | null, encoding) => {
@@ -223,7 +223,7 @@ const dial = (tcp: Tcp.Tcp): Transport["Service"]["dial"] => (to, options) => {
   )
 }
 
-/** Classifies a connection error, to distinguish a dead process from one that has the wrong key.
+/** Classifies a connection error, so that callers can tell whether the peer is down or has the wrong key.
  * @internal */
 export const openFailure = (error: NodeJS.ErrnoException): Error => {
   const { code = "" } = error

@@ -1,6 +1,6 @@
 /** Streams admin response bodies to the gateway with flow control.
  *
- * Invariants: M5 (each stream buffers at most `window` plus one chunk, and the gateway limits the number of
+ * Invariants: M5 (each stream buffers at most `window` bytes plus one chunk, and the gateway limits the number of
  * streams). */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -37,7 +37,7 @@ export class ResponseStreams {
     this.leaving = leaving
   }
 
-  /** Acknowledges bytes that the client has read. */
+  /** Records that the client has read more bytes, and resumes sending if the window has room. */
   acknowledge({ bytes, question }: Link.ToControl & { readonly _tag: "Taken" }): void {
     const body = this.open.get(question)
     if (body === undefined) return

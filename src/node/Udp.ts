@@ -12,7 +12,7 @@ import type { Address } from "../swim/Member.ts"
 
 /** The requested receive buffer size. Linux caps it at `net.core.rmem_max`. */
 const kernelBytes = 4 * 1024 * 1024
-/** When the receive queue is full, the oldest datagrams are dropped and counted. */
+/** The capacity of the receive queue. When the queue is full, the oldest datagrams are dropped and counted. */
 const capacity = 4096
 
 const bindErrors: Readonly<Record<string, TransportError["reason"]>> = {

@@ -10,10 +10,9 @@ import * as UpgradeRecord from "./UpgradeRecord.ts"
 export type Command =
   /** Upgrades to `version`, or to the newest allowed release by default. */
   | { readonly _tag: "apply"; readonly version?: string | undefined }
-  /** Tries again to replace the nodes that could not be replaced. If there are no such nodes, retries the last
-   * failed upgrade. */
+  /** Retries any failed node replacements. If there are none, retries the last upgrade that was rolled back. */
   | { readonly _tag: "retry" }
-  /** Closes the rollback window. */
+  /** Makes the upgrade permanent, so that it can no longer be rolled back. */
   | { readonly _tag: "finalize" }
   | { readonly _tag: "promote" }
   | { readonly _tag: "pause" }
@@ -22,8 +21,8 @@ export type Command =
   | { readonly _tag: "abort" }
 
 export interface Rejection {
-  /** `no-release`: nothing to act on. `running`: an upgrade is in progress. `decided`: the upgrade's state no longer
-   * allows the command. */
+  /** `no-release`: there is no release or upgrade for the command to act on. `running`: an upgrade is in progress.
+   * `decided`: the upgrade's state no longer allows the command. */
   readonly reason: "no-release" | "running" | "decided"
   readonly detail: string
 }
@@ -80,7 +79,7 @@ export const begin = (
 /** Extra time allowed per node, on top of the plan's deadline. */
 const timePerNodeMs = 10_000
 
-/** Resets the deadline on promotion to allow time for replacing every node. */
+/** Once the release is promoted, sets a new deadline that leaves enough time to replace every node. */
 export const extendDeadline = (
   release: RolloutState.RolloutState,
   at: number,
@@ -121,7 +120,7 @@ const reverse = (
     release: extendDeadline({ ...begun, phase: "promoting", verdict }, at, upgrade.size),
     // Keep tracking nodes that are in the middle of restarting.
     launches: upgrade.launches.filter((launch) => launch.name === launch.replaces && launch.state === "asked"),
-    // These nodes may have started to leave already.
+    // Keep the list of leaving nodes, because they may already be shutting down.
     leaving: upgrade.leaving,
     size: upgrade.size,
     ...(master === undefined ? {} : { last: master }),
@@ -162,7 +161,7 @@ const apply = (
     return reject("no-release", `the release source has no release ${version ?? `newer than ${now.running}`}`)
   }
   if (version !== undefined && version !== found.version) {
-    return reject("no-release", `the source offers ${found.version}, not ${version}`)
+    return reject("no-release", `the release source offers ${found.version}, not ${version}`)
   }
   const failure = failed.find(({ digest }) => digest === found.digest)
   return failure === undefined
@@ -173,12 +172,13 @@ const apply = (
     )
 }
 
-/** Reopens a finished upgrade with the same verdict and a new deadline, to replace the remaining nodes. */
+/** Reopens a finished upgrade so that the remaining nodes are replaced. The upgrade keeps its verdict and gets a new
+ * deadline. */
 export const reopen = (upgrade: Upgrade.Upgrade, at: number): Upgrade.Upgrade => {
   const { left: _, ...rest } = upgrade
   const { plan, serial, verdict } = upgrade.release
   const phase = verdict?.outcome === "promoted" ? "promoting" : "returning"
-  // Increase the serial number. Otherwise, merging with the finished state would discard the reopened state.
+  // Increment the serial number, so that the reopened state wins when it is merged with a copy of the finished state.
   const release = { ...upgrade.release, serial: serial + 1, phase, until: at + plan.deadlineMs } as const
   return {
     ...rest,

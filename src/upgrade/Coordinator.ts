@@ -24,9 +24,9 @@ export interface Settings {
   readonly plan: RolloutState.Plan
 }
 
-/** Poll intervals during and between upgrades. */
+/** How often the loop runs while an upgrade is in progress, and while none is. */
 const [busyEvery, idleEvery] = ["200 millis", "1 second"] as const
-/** Maximum launches per step. */
+/** The number of launch IDs to generate for each planner step, which limits how many nodes one step can launch. */
 const maxIds = 8
 
 const id = Effect.map(

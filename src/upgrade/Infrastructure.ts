@@ -6,7 +6,7 @@ import type { Installed } from "./ReleaseSource.ts"
 
 /** A request to start a replacement node. */
 export interface Launch {
-  /** An idempotency key of 16 lowercase hex digits, which the new node reports back. */
+  /** An idempotency key of 16 lowercase hex digits. The new node uses it to find its launch in the upgrade record. */
   readonly id: string
   readonly replaces: string
   /** The new node's name. Equals `replaces` for an in-place restart. */

@@ -13,14 +13,15 @@ export class LocalNode extends Context.Service<LocalNode, {
   readonly name: string
   /** The running version of Shoal. */
   readonly version: string
-  /** The release that the operator installed on this machine. It is available for rollback even if the source does
-   * not list it. */
+  /** The release that the operator installed on this machine. The node can roll back to it even if the release source
+   * does not list it. */
   readonly installed: Installed
   /** The ID of the launch that started this node. Undefined if an operator started it. */
   readonly launch: string | undefined
   /** The version that kept crashing, if this node fell back to the previous release at startup. */
   readonly crashed?: string | undefined
-  /** Updates the node's files after an upgrade has ended. Returns false if it must be called again later. */
+  /** Updates the node's files after an upgrade has ended. Returns false if the files are still in use, in which case
+   * the caller must try again later. */
   readonly settle?: (upgrade: { readonly final: boolean }) => Effect.Effect<boolean>
   /** Whether the node can start functions and accept calls. */
   readonly isReady: Effect.Effect<boolean>

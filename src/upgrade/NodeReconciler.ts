@@ -37,7 +37,7 @@ const makeInstaller = Effect.gen(function*() {
       return version === program.version ? Effect.succeed(own.installed) : Effect.fail(
         new SourceError({
           reason: "not-found",
-          message: `release ${program.version} is not installed on this machine, but ${version} is`
+          message: `release ${program.version} is not installed on this machine, which has ${version}`
         })
       )
     }
@@ -63,7 +63,8 @@ const recordState = (store: UpgradeStore, id: string, state: Upgrade.Launch["sta
       )
   )
 
-/** Retries until the failure is recorded, because a launch that still looks pending would be started again. */
+/** Marks a launch as failed, retrying until the write succeeds. Otherwise, the launch would still look pending and
+ * would be started again. */
 const recordFailure = (store: UpgradeStore, id: string, detail: string): Effect.Effect<void> =>
   recordState(store, id, "failed", detail).pipe(
     Effect.retry({ schedule: Schedule.spaced(pollInterval), while: (error) => error !== "known" }),

@@ -1,7 +1,7 @@
 /** Derives a node's tasks from the upgrade record. A task is repeated until the record shows that it is done. PURE.
  *
- * Invariants: P5 (a launched node exits if the record does not list it), P6 (a canary cannot be master while a
- * baseline node is present). */
+ * Invariants: P5 (a launched node exits if the record does not list its launch), P6 (a canary cannot be master while a
+ * node on the previous version is present). */
 import * as Result from "effect/Result"
 import type { Release } from "./Release.ts"
 import type { Node } from "./Replacement.ts"
@@ -12,9 +12,10 @@ import type * as UpgradeRecord from "./UpgradeRecord.ts"
 export interface Memory {
   /** Whether this node is serving on the address of the node it replaces. */
   readonly hasAddress: boolean
-  /** When the record last listed this node's launch. Initially the process start time. */
+  /** When this node last saw its own launch in the upgrade record. Initially, this is the process start time. */
   readonly unnamedSince: number
-  /** When nodes on other versions stopped having priority for the master role (see `defersTo`). */
+  /** When this node first found that no other node has priority for the master role (see `defersTo`). Undefined while
+   * such a node exists. */
   readonly aloneSince: number | undefined
 }
 
@@ -45,11 +46,11 @@ export type Task =
   | { readonly _tag: "End"; readonly id: string }
   | { readonly _tag: "Leave"; readonly why: string }
 
-/** How long a launched node waits to see its launch in the record. */
+/** How long a launched node waits for its launch to appear in the upgrade record before it gives up and leaves. */
 export const orphanTimeoutMs = 10_000
 const aloneForMs = 5000
-/** How long a node has to leave after its launch is canceled, before the driver stops it. The delay gives a
- * partitioned node time to learn of the cancellation. */
+/** How long the driver waits after a launch is canceled before it stops the launched node. The delay gives a
+ * partitioned node time to learn of the cancellation and leave on its own. */
 const leaveTimeoutMs = 60_000
 
 export const launchOf = (
@@ -57,8 +58,8 @@ export const launchOf = (
   { launch }: Pick<LocalState, "launch">
 ): Upgrade.Launch | undefined => launch === undefined ? undefined : upgrade?.launches.find(({ id }) => id === launch)
 
-/** Whether `node` has priority over this node for the master role. If neither node is eligible, the node that runs
- * the target version has priority. */
+/** Whether `node` has priority over this node for the master role. Only a node on a different version can have
+ * priority. If neither node is eligible to be master, the one that runs the target version has priority. */
 const defersTo =
   ({ upgrade }: UpgradeRecord.UpgradeRecord, { version }: Pick<LocalState, "version">) => (node: Node): boolean =>
     node.version !== version &&
@@ -77,7 +78,7 @@ export const updateMemory = (
   aloneSince: nodes.some(defersTo(platform, own)) ? undefined : own.aloneSince ?? at
 })
 
-/** Whether nodes on other versions have been absent long enough for this node to take over. */
+/** Whether this node may take over, because all nodes with priority have been gone long enough (see `defersTo`). */
 const isAlone = (
   { upgrade }: UpgradeRecord.UpgradeRecord,
   { aloneSince, isInPlace }: LocalState,

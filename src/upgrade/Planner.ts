@@ -37,7 +37,8 @@ export type Action =
 export const soakMs = 3_600_000
 /** Time allowed to download the release, start a node and join the cluster. */
 const launchTimeoutMs = 300_000
-/** How long to wait for the member list to reflect a launch's state before treating a missing node as failed. */
+/** A launched node may be missing from the member list just because gossip is slow. The launch is not marked as failed
+ * until this long after its last state change. */
 const gossipGraceMs = 10_000
 const handoverRetryMs = 10_000
 /** Minimum time allowed for a rollback, even if it starts at the deadline. */
@@ -85,7 +86,8 @@ const isObsolete = (launch: Upgrade.Launch, upgrade: Upgrade.Upgrade, { nodes }:
     : !nodes.some((node) => node.name === name && node.version === version)
 }
 
-/** Whether a node that was marked as leaving is still a member and should still leave. */
+/** Whether to keep a node on the `leaving` list. It must still be a member, and it must either run the wrong version or
+ * have a replacement. */
 const shouldLeave = (
   { name, run }: Pick<Replacement.Node, "name" | "run">,
   upgrade: Upgrade.Upgrade,
@@ -188,7 +190,7 @@ const recordTransition = (
   return write(view, { ...upgrade, release }, text)
 }
 
-/** Picks the nodes to launch canaries for. The master is only picked in a single-node cluster. */
+/** Picks the nodes whose replacements will act as canaries. The master is picked only in a single-node cluster. */
 const pickCanaries = (view: PlanContext, upgrade: Upgrade.Upgrade): ReadonlyArray<Replacement.Node> => {
   const { launches, last, release } = upgrade
   const failed = launches.filter(({ state }) => state === "failed")
@@ -225,7 +227,7 @@ const grow = (view: PlanContext, upgrade: Upgrade.Upgrade): Action => {
   const more = pickCanaries(view, upgrade)
   if (more.length > 0) return write(view, addLaunches(view, upgrade, to, more), startText(view, to, more))
   if (ready.length === 0) return wait
-  // The hold time does not start until the first canary is ready.
+  // The step's hold time does not start until the first canary is ready.
   const since = Math.max(release.since, Math.min(...ready.map((launch) => launch.at)))
   const action = RolloutState.step({ ...release, since }, observed, at)
   return action._tag === "Write" ? recordTransition(view, upgrade, action.release) : wait
@@ -263,7 +265,7 @@ const finish = (
   return write(view, { ...upgrade, launches, release, settledAt, final, left: others.length }, text)
 }
 
-/** Chooses the next action toward running `version` on every node. */
+/** Chooses the next action needed to move every node to `version`. */
 const replace = (view: PlanContext, upgrade: Upgrade.Upgrade, version: string, until: number): Action => {
   const others = Replacement.nodesToReplace(version, upgrade, view)
   const isStarting = upgrade.launches.some((launch) =>
@@ -295,7 +297,8 @@ const isLateCanary = (node: Replacement.Node, { dismissed = [] }: Upgrade.Upgrad
     name === node.name && name !== replaces && nodes.some((other) => other.name === replaces)
   )
 
-/** Finalizes a finished upgrade after the rollback window, or reopens it if a node rejoins with the wrong version. */
+/** Finalizes a finished upgrade once the rollback window has closed. If a node rejoins with the wrong version, reopens
+ * the upgrade instead. */
 const stepFinished = (view: PlanContext, upgrade: Upgrade.Upgrade): Action => {
   const { final, left = 0, release, settledAt = release.since } = upgrade
   const others = Replacement.nodesToReplace(Upgrade.targetVersion(upgrade) ?? release.from, upgrade, view)
@@ -338,7 +341,8 @@ export const recordSourceError = (
   return platform.problem === problem ? Result.fail("known") : Result.succeed({ ...platform, problem })
 }
 
-/** Records a confirmed poll result and starts an upgrade if allowed. Returns undefined if nothing changed. */
+/** Records the release that polling found, and starts an upgrade to it if allowed. Returns undefined if nothing
+ * changed. */
 export const recordRelease = (
   platform: UpgradeRecord.UpgradeRecord,
   program: Release | undefined,

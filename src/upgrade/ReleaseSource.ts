@@ -6,8 +6,8 @@ import * as Schema from "effect/Schema"
 import type { Release } from "./Release.ts"
 import type * as Poll from "./sources/Poll.ts"
 
-/** A release could not be found or installed. Installed releases are unaffected and retrying is safe. `waitMs` is
- * the delay that the server requested. */
+/** A release could not be found or installed. Installed releases are unaffected and retrying is safe. `waitMs` is how
+ * long the server asked us to wait before retrying. */
 export class SourceError extends Schema.TaggedError<SourceError>()("SourceError", {
   reason: Schema.Literals([
     "unreachable",

@@ -32,8 +32,8 @@ const isLeaving = ({ leaving }: Upgrade.Upgrade, { name, run }: Node): boolean =
 
 export const isPending = ({ state }: Upgrade.Launch): boolean => state === "asked" || state === "ready"
 
-/** Lists the nodes to replace. Skips nodes whose version was never part of an upgrade, because an operator must have
- * installed that version manually. */
+/** Lists the nodes to replace. If a node runs a version that was never part of an upgrade, an operator must have
+ * installed it manually, so that node is skipped. */
 export const nodesToReplace = (
   version: string,
   upgrade: Upgrade.Upgrade,
@@ -51,8 +51,8 @@ const isReplaced = (node: Node, version: string, upgrade: Upgrade.Upgrade, view:
     }
     const { launches } = upgrade
     const launch = launches.findLast(({ name, version }) => name === other.name && version === other.version)
-    // If the record no longer lists the launch, check whether the node may become master, which implies that it is
-    // serving.
+    // Finished launches are pruned from the record. In that case, rely on `eligible`: a replacement becomes eligible to
+    // be master only once it is serving.
     if (launch === undefined ? !other.eligible : launch.state !== "serving") return false
     return view.successor(node.name) === other.name ||
       launches.some(({ name, replaces }) =>
@@ -109,7 +109,7 @@ export const freeSlots = (version: string, upgrade: Upgrade.Upgrade, view: Obser
   return Math.max(0, concurrencyFor(upgrade, view) - begun.length)
 }
 
-/** Returns the nodes that need a replacement launched and the nodes that may leave. */
+/** Returns the nodes to launch replacements for (`launch`) and the nodes that may now leave (`leave`). */
 export const next = (version: string, upgrade: Upgrade.Upgrade, view: Observation): {
   readonly launch: ReadonlyArray<Node>
   readonly leave: ReadonlyArray<Node>

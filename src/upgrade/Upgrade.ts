@@ -43,7 +43,7 @@ export const Upgrade = Schema.Struct({
   former: Release,
   /** Versions from earlier upgrades. A node that still runs one of them is replaced too. */
   earlier: Schema.optionalKey(Schema.Array(Release.fields.version)),
-  /** The canary state, in which `from` and `to` are Shoal versions. */
+  /** The state of the canary rollout. Here, `from` and `to` are Shoal versions rather than function versions. */
   release: RolloutState.RolloutState,
   /** Launches that are in progress or have failed, including canaries. */
   launches: Schema.Array(Launch),
@@ -68,7 +68,7 @@ export type Upgrade = typeof Upgrade.Type
 
 export const maxSteps = 50
 
-/** Returns the version that all nodes should run, or undefined before the verdict. */
+/** Returns the version that all nodes should run, or undefined until the canary is promoted or rolled back. */
 export const targetVersion = ({ release }: Upgrade): string | undefined =>
   release.verdict === undefined ? undefined : release.verdict.outcome === "promoted" ? release.to : release.from
 
@@ -117,7 +117,7 @@ export interface Canaries {
   readonly stage: string
 }
 
-/** Returns how many canary nodes are needed to handle the current traffic share without taking more load than an
+/** Returns the number of canary nodes needed for the current traffic split, so that no canary gets more load than an
  * average node. */
 export const canariesFor = ({ release, size }: Upgrade): number =>
   Math.max(1, Math.ceil(size * RolloutState.shareOf(release) / RolloutState.whole))

@@ -38,7 +38,8 @@ const make = Effect.fnUntraced(function*(settings: Settings) {
     return { running: own.version, source: source.name, policy, found, problem, failed, upgrade, numbers }
   })
 
-  /** Looks up the release for `apply` directly, so that the operator does not have to wait for two polls. */
+  /** Queries the release source for an `apply` command. Otherwise, the operator would have to wait until two polls had
+   * confirmed the release. */
   const wanted = Effect.fnUntraced(function*(command: Commands.Command, { found }: UpgradeRecord.UpgradeRecord) {
     if (command._tag !== "apply") return undefined
     const { version } = command

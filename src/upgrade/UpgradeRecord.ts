@@ -33,7 +33,8 @@ export type UpgradeRecord = typeof UpgradeRecord.Type
 
 export const empty: UpgradeRecord = { revision: 0, failed: [] }
 
-/** Prepares an update for writing by tracking canceled launches and incrementing the revision. */
+/** Prepares an updated record to be written: tracks any launches that the update canceled, and increments the
+ * revision. */
 export const next = (before: UpgradeRecord, after: UpgradeRecord, at: number): UpgradeRecord => {
   const upgrade = Upgrade.trackCanceled(before.upgrade, after.upgrade, at)
   return { ...after, ...(upgrade === undefined ? {} : { upgrade }), revision: before.revision + 1 }

@@ -1,4 +1,5 @@
-/** Reads and updates the upgrade record. Each new step is logged, counted and broadcast as an event. */
+/** Reads and updates the upgrade record. Each new entry in the upgrade's history is logged, counted and broadcast as an
+ * event. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"

@@ -13,8 +13,8 @@ import * as Upgrade from "./Upgrade.ts"
 import type * as UpgradeRecord from "./UpgradeRecord.ts"
 import type { UpgradeStore } from "./UpgradeStore.ts"
 
-/** Rolls the cluster back if repeated crashes made this node start the previous release. Without the rollback, the
- * master would upgrade this node again. Retries until the rollback is recorded. */
+/** Rolls back the whole cluster if this node fell back to the previous release after repeated crashes. Without the
+ * rollback, the master would upgrade this node again. Retries until the rollback is recorded. */
 export const reportCrashLoop = Effect.fnUntraced(function*(store: UpgradeStore) {
   const cluster = yield* ClusterManager
   const { crashed: version, name } = yield* LocalNode

@@ -4,12 +4,13 @@
  *     secrets/SHA256                    an encrypted secret or private key
  *     tokens/SHA256                     an access token's hash and permissions
  *     functions/NAME/record/SHA256      versions, environments, aliases and history
- *     functions/NAME/files/SHA256       an asset part, before the first bundle that uses it
+ *     functions/NAME/files/SHA256       an asset part (stored before the first bundle that uses it)
  *     functions/NAME/bundles/SHA256     the code of a version
  *     end.json                          the number of entries in these directories
  *
- * Entries are named by their checksums and counted at the end, so the reader detects corruption and truncation anywhere. Each function
- * is self-contained, and only one entry is held in memory at a time. */
+ * Each entry is named after its checksum, so the reader can detect corruption. `end.json` records the number of
+ * entries, so the reader can also detect truncation. A function's directory contains all of its code and assets. Only
+ * one entry is held in memory at a time. */
 import * as Digest from "effect/crypto/Digest"
 import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
@@ -80,7 +81,8 @@ export interface Contents<E> {
   readonly functions: ReadonlyArray<SavedFunction>
   readonly secrets?: ReadonlyArray<SecretSchemas.Saved> | undefined
   readonly tokens?: ReadonlyArray<TokenRecord> | undefined
-  /** Loads a bundle or an asset part. A blob that is not found is left out, and the reader reports the affected versions. */
+  /** Loads a bundle or an asset part. If it is not found, it is left out of the archive, and `read` later reports the
+   * affected versions as missing. */
   readonly load: (digest: string) => Effect.Effect<Option.Option<Uint8Array>, E>
 }
 
@@ -151,7 +153,7 @@ export type Event =
 interface Reader {
   phase: "header" | "body" | "done"
   entries: number
-  /** The function being read, with the parts and complete bundles seen so far. */
+  /** The function being read, and the digests of the asset parts and complete bundles that have been read for it. */
   current?: { readonly saved: SavedFunction; readonly files: Set<string>; readonly bundles: Set<string> }
 }
 
@@ -211,7 +213,8 @@ const readEntry = Effect.fnUntraced(function*(reader: Reader, path: string, byte
   return [{ _tag: "Blob", blob: { kind, digest, bytes } }]
 })
 
-/** Decodes and verifies a backup. The archive is known to be intact only once the stream has ended. */
+/** Decodes and verifies a backup. Corruption can be detected at any point, so the archive is not known to be intact
+ * until the stream ends. */
 export const read = <E>(input: Stream.Stream<Uint8Array, E>): Stream.Stream<Event, E | ArchiveError> =>
   Stream.suspend(() => {
     const reader: Reader = { phase: "header", entries: 0 }

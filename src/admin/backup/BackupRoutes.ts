@@ -76,8 +76,8 @@ export const backup = Effect.fnUntraced(function*(query: string, sealed?: Sealed
     tokens: yield* Tokens.records,
     load
   }).pipe(
-    // Convert to Uint8Array. `Buffer.slice` does not copy, so posting a slice to the gateway thread would clone the
-    // whole blob.
+    // Convert to a plain Uint8Array, whose `slice` makes a copy. `Buffer.slice` returns a view, and posting a view to
+    // the gateway thread would clone the whole blob.
     Stream.map((bytes) => new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length)),
     Stream.onEnd(recordSuccess),
     Stream.orDie

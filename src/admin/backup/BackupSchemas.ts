@@ -13,7 +13,7 @@ export type SavedFunction = typeof SavedFunction.Type
 
 export const Restore = Schema.Struct({
   ...SavedFunction.fields,
-  /** Whether to point the aliases of an existing function at the versions in the backup. */
+  /** Whether to overwrite an existing function by pointing its aliases at the versions in the backup. */
   overwrite: Schema.optionalKey(Schema.Boolean),
   /** Whether to only report what the outcome would be, without changing the function. */
   dryRun: Schema.optionalKey(Schema.Boolean)

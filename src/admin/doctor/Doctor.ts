@@ -1,5 +1,5 @@
-/** Takes the measurements for `shoal doctor`, which `Findings` then evaluates. Probes run concurrently and time out
- * within seconds. */
+/** Collects measurements for `shoal doctor`. `Findings` evaluates them. Probes run concurrently and time out within
+ * seconds. */
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"

@@ -1,4 +1,4 @@
-/** Reports domains that were claimed on both sides of a partition, or whose function no longer exists. */
+/** Reports domains that two functions claimed during a partition, and domains whose function no longer exists. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import { Catalog } from "../../catalog/Catalog.ts"

@@ -8,7 +8,7 @@ export interface Peer {
   readonly silent: string | undefined
   /** How far the peer's clock is ahead of ours, and the margin of error, in milliseconds. */
   readonly clock: { readonly ahead: number; readonly within: number } | undefined
-  /** Whether a small and a full-size datagram were acknowledged. */
+  /** Whether the peer acknowledged a small datagram (`short`) and a full-size datagram (`long`). */
   readonly datagrams: { readonly short: boolean; readonly long: boolean }
   /** Whether the peer failed to echo a message large enough to fill several TCP packets. */
   readonly dropsFullPackets?: boolean
@@ -36,7 +36,7 @@ export interface Keys {
 export interface Facts {
   readonly self: string
   readonly master: string | undefined
-  /** True if the node has reached another member or has no seed addresses to join. */
+  /** True if the node has reached another member, or if it was started without seed addresses. */
   readonly hasJoined: boolean
   readonly members: ReadonlyArray<
     { readonly id: string; readonly status: Status; readonly release: string | undefined }

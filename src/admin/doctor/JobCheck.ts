@@ -1,4 +1,4 @@
-/** Reports dead letters, jobs that are falling behind, and a job store that cannot be read. */
+/** Reports dead jobs, overdue jobs, and errors reading the job store. */
 import * as Effect from "effect/Effect"
 import type { JobStore } from "../../jobs/store/JobStore.ts"
 import * as JobRoutes from "../JobRoutes.ts"

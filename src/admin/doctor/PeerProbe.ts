@@ -23,7 +23,7 @@ export const make: Effect.Effect<(member: MemberView) => Effect.Effect<Measured>
       const padding = "x".repeat(echoBytes)
       const [disk, echo] = yield* Effect.all([
         attempt(Effect.flatMap(clients(peer), (client) => client.ProbeDisk())),
-        // The echo uses a separate connection, because dropped packets would otherwise block heartbeats too.
+        // Use a separate connection. If the echo's packets were dropped, they would stall heartbeats on a shared one.
         attempt(Effect.flatMap(clients({ ...peer, lane: "probe" }), (client) => client.ProbeEcho({ padding })))
       ], { concurrency: 2 })
       return {

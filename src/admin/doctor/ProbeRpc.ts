@@ -9,7 +9,7 @@ import * as Schema from "effect/Schema"
 export const echoBytes = 32 * 1024
 
 export class ProbeRpc extends RpcGroup.make(
-  /** Returns the padding, so that full-size packets travel in both directions. */
+  /** Echoes `padding` back to the caller, so that full-size packets travel in both directions. */
   Rpc.make("ProbeEcho", {
     payload: { padding: Schema.String.check(Schema.isMaxLength(echoBytes)) },
     success: Schema.String

@@ -6,7 +6,8 @@ const check = "tokens"
 const noticeMs = 7 * 86_400_000
 const maxListed = 3
 
-/** Returns no finding if the cluster has no active token. Tokens that were meant to be short-lived are ignored. */
+/** Returns no finding if the cluster has no active token. Tokens with a lifetime of two weeks or less are expected to
+ * expire soon, so they do not trigger a warning. */
 export const examine = (tokens: ReadonlyArray<Listed>, now: number): ReadonlyArray<Schemas.Finding> => {
   const active = tokens.filter(({ status }) => status === "active")
   if (active.length === 0) return []

@@ -34,7 +34,8 @@ const close = (): void => {
   database = opened = undefined
 }
 
-/** Sets a corrupt database aside, so that the other holders can restore its jobs. */
+/** Opens the database. A corrupt database is moved aside and replaced with an empty one, and its jobs are then restored
+ * from the copies on other nodes. */
 const openOrReplace = () => {
   try {
     return open()
@@ -52,7 +53,7 @@ const openOrReplace = () => {
 const handle = (commands: ReadonlyArray<Ledger.Command>): Reply => {
   try {
     const { ledger, table } = opened ??= openOrReplace()
-    // Losing a claim or an outcome only repeats an attempt, so a batch with no other operations skips the fsync.
+    // Skip the fsync if the batch only claims or settles jobs. Losing those writes just causes an attempt to repeat.
     const sync = commands.some(([operation]) => operation !== "claim" && operation !== "settle")
     const results = table.transact(() => commands.map((command) => Ledger.execute(ledger, command)), sync)
     if (commands.some(([operation]) => operation === "expire")) shrink(table)
@@ -69,7 +70,7 @@ const shrink = (table: SqliteTable.SqliteTable): void => {
   try {
     table.shrink()
   } catch {
-    // The batch is already committed, and the next expiry tries again.
+    // Safe to ignore: the batch is already committed, and the next `expire` operation shrinks the file again.
   }
 }
 

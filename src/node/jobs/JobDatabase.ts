@@ -1,5 +1,5 @@
-/** A `JobDisk` backed by SQLite on its own thread, so that disk waits never delay gossip. Neither the thread nor the
- * database exists until the node receives its first job. */
+/** A `JobDisk` backed by SQLite. The database runs on its own thread, so that disk I/O never delays gossip. Neither the
+ * thread nor the database exists until the node receives its first job. */
 import * as Effect from "effect/Effect"
 import * as FiberSet from "effect/FiberSet"
 import type * as Scope from "effect/Scope"

@@ -17,7 +17,7 @@ import * as JobDatabase from "./JobDatabase.ts"
 export interface Opened {
   readonly store: Service
   readonly handlers: JobPeers.Handlers
-  /** Merges another job database into this node's, then deletes it. */
+  /** Merges the job database at `file` into this node's database, then deletes `file`. */
   readonly adopt: (file: string) => Effect.Effect<void>
 }
 

@@ -1,7 +1,7 @@
 /** Adapts the `pg` driver to Effect's `SqlClient`.
  *
- * Effect's own PostgreSQL driver is tied to one version of Effect, and an upgraded node runs a newer copy of Effect
- * than the one installed next to the driver. `pg` works with any version. */
+ * Effect's own PostgreSQL driver is not used, because it works with only one version of Effect. After an upgrade, a
+ * node runs a newer version of Effect than the installed driver would expect. `pg` does not depend on Effect. */
 import * as Effect from "effect/Effect"
 import * as Reactivity from "effect/reactivity/Reactivity"
 import * as Redacted from "effect/Redacted"
@@ -45,7 +45,7 @@ const createPool = (url: Redacted.Redacted): Pg.Pool => {
     keepAlive: true
   })
     .on("error", () => {}) // The pool has already discarded the broken idle connection.
-    // The next query reports the failure. The listener is added here because a connection can break as it opens.
+    // The next query reports the error. Attach the listener on connect, because a connection can break right away.
     .on("connect", (client) => client.on("error", () => {}))
 }
 
@@ -65,7 +65,7 @@ const toConnection = (query: (text: string, values: ReadonlyArray<unknown>) => P
   }
 }
 
-/** Connects on first use. */
+/** Creates a client that does not connect until it is first used. */
 export const make = Effect.fnUntraced(function*(
   url: Redacted.Redacted
 ): Effect.fn.Return<SqlClient.SqlClient, never, Scope.Scope> {
@@ -85,7 +85,7 @@ export const make = Effect.fnUntraced(function*(
       })
     )
     if (!configured.has(client)) {
-      // The table's timestamps have no time zone.
+      // The job table stores timestamps without a time zone, so every session must use UTC.
       yield* connection.executeRaw("SET TIME ZONE 'UTC'", [])
       configured.add(client)
     }

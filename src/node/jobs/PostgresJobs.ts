@@ -1,4 +1,4 @@
-/** Opens the PostgreSQL job store, and moves any jobs that remain in the embedded store into it as they become due. */
+/** Opens the PostgreSQL job store. Any jobs left in the embedded store are moved to PostgreSQL as they become due. */
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Redacted from "effect/Redacted"
@@ -25,7 +25,7 @@ const move = (from: Service, to: Service, name: string) =>
   )
 
 export const make = Effect.fnUntraced(function*({ embedded, url, ...options }: Options) {
-  // The password may be in the URL's user info or in its query.
+  // Label the store with only the host and path, because the URL's user info or query may contain a password.
   const { host, pathname } = new URL(Redacted.value(url))
   const store = yield* Effect.provideServiceEffect(
     PostgresStore.make({ ...options, label: host + pathname }),

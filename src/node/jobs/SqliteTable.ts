@@ -1,6 +1,7 @@
 /** Stores a node's jobs in SQLite. All calls block, so only the database thread may use this module.
  *
- * Elements have their own table, so that a state change does not rewrite them. */
+ * Job payloads are stored in a separate `elements` table, so that changing a job's state does not rewrite its
+ * payload. */
 import * as Fs from "node:fs"
 import type { DatabaseSync, SQLOutputValue } from "node:sqlite"
 import type * as Job from "../../jobs/store/Job.ts"
@@ -76,8 +77,8 @@ const toRecord = (row: Record<number, SQLOutputValue>): JobRecord.JobRecord => (
 })
 
 export interface SqliteTable extends JobTable {
-  /** Runs `body` in one transaction, which is durable when this returns. Without `sync`, it survives a crash of the
-   * process, but a power failure may undo it. */
+  /** Runs `body` in one transaction, which is durable once this function returns. If `sync` is false, the transaction
+   * survives a process crash but may be lost in a power failure. */
   readonly transact: <A>(body: () => A, sync?: boolean) => A
   /** Returns unused pages to the file system. */
   readonly shrink: () => void
@@ -90,7 +91,7 @@ const migrate = (database: DatabaseSync): void => {
   database.exec(found === 0 ? settings + schema : settings)
 }
 
-/** Creates the schema if the database is new. `dir` is the directory that contains it. */
+/** Creates the schema if the database is new. `dir` is the directory that contains the database file. */
 export const make = (database: DatabaseSync, dir: string): SqliteTable => {
   migrate(database)
   const prepared = new Map(Object.entries(statements).map(([name, text]) => [name, database.prepare(text)]))

@@ -13,7 +13,7 @@ import * as DataDirectory from "../../os/DataDirectory.ts"
 import * as DirectoryLock from "../../os/DirectoryLock.ts"
 import * as ActiveRelease from "../../upgrade/drivers/ActiveRelease.ts"
 
-/** By default, systemd stops restarting a service after five starts, so this limit must be lower. */
+/** This limit must be below five, because by default systemd stops restarting a service after five starts. */
 const maxFailedStarts = 3
 const healthyAfter = "30 seconds"
 
@@ -22,7 +22,8 @@ const fileOf = (home: string): string => Path.join(home, "failed-starts")
 export const reset = (home: string): Effect.Effect<void> =>
   Effect.ignore(Effect.tryPromise(() => Fs.rm(fileOf(home), { force: true })))
 
-/** Counts a start and returns the release to run. Nothing is counted if the node is already running or the disk is not writable. */
+/** Counts this start and returns the release to run. After too many failed starts, that is the fallback release. The
+ * start is not counted if another process is already running the node or the disk is not writable. */
 export const countStart = (
   home: string,
   served: ActiveRelease.ActiveRelease

@@ -1,4 +1,5 @@
-/** Records the progress of an upgrade in the data directory, so that the original command line restarts the right release. */
+/** Records the progress of an upgrade in the data directory, so that restarting the node with its original command line
+ * runs the right release. */
 import * as Effect from "effect/Effect"
 import * as ActiveRelease from "../../upgrade/drivers/ActiveRelease.ts"
 import * as DataSlots from "../../upgrade/drivers/DataSlots.ts"
@@ -19,16 +20,16 @@ export const takeOver = Effect.fnUntraced(function*(home: Home, node: ActiveRele
   yield* Effect.promise(() => ActiveRelease.write(home.dataDir, { ...node, ...fallback }))
 })
 
-/** Records `node` as the active release after an upgrade has ended. This is needed because a rollback may have
- * stopped a replacement node that had already recorded itself as active. If the upgrade is final, this also removes
- * the fallback and the unused copy of the data. Returns false if the other node on this machine is still running. */
+/** Records `node` as the active release after an upgrade has ended. A replacement node may have recorded itself as
+ * active before a rollback stopped it, and this corrects the record. If the upgrade is final, this also removes the
+ * fallback release and clears the unused data slot. Returns false if another node is still running in that slot. */
 export const settle = (
   { dataDir: root }: Home,
   node: ActiveRelease.ActiveRelease,
   { adopt = () => Effect.void, final, slotRoot = root }: {
     readonly final: boolean
     readonly slotRoot?: string
-    /** Takes over the jobs that the other node did not hand over, for example because it was killed. */
+    /** Takes over any jobs left in an unused slot, for example by a node that was killed before it handed them over. */
     readonly adopt?: (slot: string) => Effect.Effect<void>
   }
 ): Effect.Effect<boolean> =>

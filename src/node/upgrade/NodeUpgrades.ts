@@ -58,8 +58,8 @@ export interface RunningNode {
   readonly member: Membership["Service"]
   readonly security: Pick<Security, "keyring">
   readonly logStore: Pick<LogStore["Service"], "since">
-  /** Saves the member list immediately. An upgrade changes members' addresses, so after a reboot the seeds and any
-   * older list may be out of date. */
+  /** Saves the member list immediately. An upgrade changes member addresses, so the seeds and the previously saved list
+   * may no longer be enough to rejoin after a reboot. */
   readonly saveMembers: Effect.Effect<void>
   readonly adoptJobs: (dataDir: string) => Effect.Effect<void>
   readonly askToLeave: Effect.Effect<void>
@@ -78,8 +78,8 @@ const isReady = (address: Address): Effect.Effect<boolean> =>
     Effect.map((status) => status === 200)
   )
 
-/** Stops a node that has been replaced. The node stops accepting connections early only if a replacement on this
- * machine shares its socket. Otherwise, it must keep accepting them while clients discover the new node. */
+/** Stops a node that has been replaced. If its replacement runs on this machine and shares its socket, the node stops
+ * accepting connections immediately. Otherwise, it keeps accepting them while clients discover the replacement. */
 export const leave = (
   { askToLeave, gateway }: Pick<RunningNode, "askToLeave"> & {
     readonly gateway: Pick<Gateway.Gateway, "yieldAddress">

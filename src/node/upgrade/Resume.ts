@@ -1,7 +1,7 @@
 /** Restarts a node with the name, data directory and release that were recorded by its last upgrade.
  *
- * This keeps the original `shoal up` command line working. If the active release is newer than the installed
- * release, this process re-executes itself as the active release. */
+ * As a result, the original `shoal up` command line keeps working after an upgrade. If the node was upgraded to a
+ * release newer than the one that the operator installed, this process re-executes itself as that newer release. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
@@ -25,8 +25,8 @@ const variable = "SHOAL_RESUMED"
 
 const decode = Schema.decodeUnknownOption(Schema.fromJsonString(LaunchInfo.Home.fields.installed))
 
-/** `counted` means that the installed release has already counted this start, which detects a new release that fails
- * even to load. Release 0.2.0 does not count starts, and omits the field. */
+/** `counted` is set if the installed release counted this start (see `CrashLoop`) before re-executing. Counting that
+ * early catches a new release that crashes while loading. Release 0.2.0 does not count starts, and omits the field. */
 const decodeCounted = Schema.decodeUnknownOption(
   Schema.fromJsonString(Schema.Struct({ counted: Schema.Literal(true) }))
 )

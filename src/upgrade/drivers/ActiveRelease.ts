@@ -15,8 +15,8 @@ export const ActiveRelease = Schema.Struct({
   /** The running version. `entry` is the path to its `shoal.js`. */
   version: Schema.String,
   entry: Schema.String,
-  /** The ID of the completed launch. It prevents the node from repeating the launch when restarted with the same
-   * environment. */
+  /** The ID of the launch that started this node. If the node restarts with the same `SHOAL_LAUNCH` variable, this ID
+   * tells it that the launch is already complete. */
   launch: Schema.optionalKey(Schema.String),
   /** The release to start if this one keeps crashing. Removed when the upgrade is finalized. */
   fallback: Schema.optionalKey(Schema.Struct({ version: Schema.String, entry: Schema.String })),

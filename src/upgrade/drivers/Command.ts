@@ -1,6 +1,6 @@
 /** An upgrade driver that runs an operator's script as `COMMAND launch`, `COMMAND list` and `COMMAND end`.
  *
- * Launches are serialized and deduplicated here so that the script can stay simple. */
+ * This driver runs one launch at a time and skips duplicates, so the script can stay simple. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Redacted from "effect/Redacted"
@@ -27,7 +27,7 @@ const maxOutput = 1024 * 1024
 const lastLine = (text: string): string =>
   text.trim().split("\n").at(-1)?.replace(/\p{Cc}/gu, " ").trim().slice(0, 200) ?? ""
 
-/** Omits this node's settings so that the new node does not inherit them. */
+/** Returns the script's environment. This node's settings are removed, so that the new node does not inherit them. */
 const environment = (): Readonly<Record<string, string | undefined>> =>
   Object.fromEntries(
     Object.entries(process.env).filter(([name]) => !name.startsWith("SHOAL_") && !name.startsWith("npm_"))
@@ -42,7 +42,8 @@ const kill = (pid: number | undefined): void => {
   }
 }
 
-/** Captures output in files, because a background process could keep a pipe open after the script exits. */
+/** Runs the script and returns its output. The output is captured in files instead of pipes, because a background
+ * process that the script starts could keep a pipe open indefinitely. */
 const run = async (
   { command, folder, variables, verb }: {
     readonly command: string

@@ -26,7 +26,7 @@ export interface Server {
   readonly options: Http.RequestOptions & { readonly ca?: string | undefined }
   /** Whether to use TLS. */
   readonly isSecure: boolean
-  /** Called for each request, because tokens can rotate. */
+  /** Returns the request headers. Called for each request, because the access token may have been rotated. */
   readonly headers: () => Promise<Readonly<Record<string, string>>>
 }
 

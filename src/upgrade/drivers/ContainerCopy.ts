@@ -41,8 +41,8 @@ export const Container = Schema.Struct({
 })
 export type Container = typeof Container.Type
 
-/** Settings that are not copied, because they are specific to one container or its terminal, or because `copy`
- * computes them. All other settings are copied, including those that Shoal does not recognize. */
+/** Settings that are not copied. They are either specific to one container or its terminal, or computed by `copy`. All
+ * other settings are copied, including those that Shoal does not recognize. */
 const omitted = new Set([
   "AttachStderr",
   "AttachStdin",
@@ -57,8 +57,8 @@ const omitted = new Set([
   "StdinOnce"
 ])
 
-/** Docker reports these settings as null when they are unset, so zero or an empty list was set explicitly and must
- * be copied. Podman does not make this distinction. */
+/** Docker reports these settings as null when they are unset. A zero or an empty list is therefore an explicit value,
+ * which must be copied. Podman does not make this distinction. */
 const nullable = new Set(["MaskedPaths", "MemorySwappiness", "ReadonlyPaths"])
 
 const isSet = (value: unknown): boolean =>

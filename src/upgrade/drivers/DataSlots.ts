@@ -1,5 +1,5 @@
-/** Manages the two data directories, or slots, that successive nodes on one machine alternate between: `DIR` and
- * `DIR/next`. A node launched by 0.2.0 uses `DIR.b` instead of `DIR/next` until the next upgrade.
+/** Manages a machine's two data directories, or slots: `DIR` and `DIR/next`. A replacement node uses whichever slot the
+ * old node is not using. A node launched by 0.2.0 uses `DIR.b` instead of `DIR/next` until the next upgrade.
  *
  * A process must hold a slot's lock to modify the slot, so a node that is still draining never loses its files. */
 import * as Effect from "effect/Effect"
@@ -19,8 +19,8 @@ import * as LaunchInfo from "./LaunchInfo.ts"
 export const other = (root: string, current: string): string =>
   Path.resolve(current) === root ? Path.join(root, "next") : root
 
-/** Returns the data directory that `slot` belongs to. A node in a container needs this because it is given only the
- * path of its own slot. */
+/** Returns `DIR`, given the path of either slot. A node in a container needs this because it is given only the path of
+ * its own slot. */
 export const rootOf = (slot: string): string => Path.resolve(slot, Path.basename(slot) === "next" ? ".." : ".")
 
 const copyKeyring = async (from: string, to: string): Promise<void> => {
@@ -47,8 +47,8 @@ export const prepare = (
 
 const legacySlot = (root: string): string => `${root}.b`
 
-/** Checks that the launch records in `DIR.b` refer to this data directory, so that an unrelated directory with the
- * same name is never modified. */
+/** Whether `DIR.b` is one of this node's slots, according to the launch records inside it. This check ensures that an
+ * unrelated directory named `DIR.b` is never modified. */
 const ownsLegacySlot = async (root: string): Promise<boolean> => {
   const launches = Path.join(legacySlot(root), ".launches")
   const ids = await Fs.readdir(launches).catch((): ReadonlyArray<string> => [])

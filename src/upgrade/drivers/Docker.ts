@@ -1,7 +1,7 @@
 /** An upgrade driver for Docker and Podman. Each node clones its own container with the new image.
  *
- * Container names include the launch ID, so the engine rejects duplicates. Two containers cannot publish the same
- * port, so clients must connect through a proxy. */
+ * A container's name includes its launch ID, so the engine refuses to create the same launch twice. Two containers
+ * cannot publish the same port, so clients must connect through a proxy. */
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -190,7 +190,8 @@ export const end = (
     })
   )
 
-/** Finds this container's ID in the paths of the files that the engine mounts. Falls back to the host name. */
+/** Finds this container's ID. The engine mounts files such as `/etc/hostname` from a directory named after the ID, so
+ * it appears in the mount table. Falls back to the host name. */
 export const ownContainer: Effect.Effect<string> = Effect.promise(async () => {
   const mounts = await Fs.readFile("/proc/self/mountinfo", "utf8").catch(() => "")
   return /\/([0-9a-f]{64})\/(?:userdata\/)?(?:hostname|hosts|resolv\.conf) /.exec(mounts)?.[1] ?? hostname()

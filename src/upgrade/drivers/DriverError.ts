@@ -8,7 +8,7 @@ export const refuse = (message: string) => new InfrastructureError({ reason: "re
 
 const isRefusal = Schema.is(InfrastructureError)
 
-/** Runs an async operation, including `path` in the message of any file system error. */
+/** Runs an async operation. If it fails with a file system error, the message includes `path`. */
 export const attempt = <A>(
   run: (signal: AbortSignal) => Promise<A>,
   path = ""

@@ -22,7 +22,8 @@ export interface External {
 const dockerSocket = (): string =>
   /^unix:\/\/(\/.+)$/.exec(process.env["DOCKER_HOST"] ?? "")?.[1] ?? "/var/run/docker.sock"
 
-/** Defers a setup error until the driver is used, so that the node can still serve. */
+/** A driver whose operations all fail with `error`. It lets the node start and serve calls even if the real driver
+ * could not be set up. */
 const failingLayer = (error: InfrastructureError): Layer.Layer<Infrastructure> => {
   const failed = Effect.fail(error)
   const { successor } = Processes

@@ -28,7 +28,8 @@ export interface PodContext {
 
 /** Backoff for update conflicts. */
 const conflictBackoff = Schedule.exponential("50 millis").pipe(Schedule.jittered, Schedule.upTo({ times: 8 }))
-/** How long a leaving pod waits before scaling down again, in case Kubernetes terminated a different pod. */
+/** How long a leaving pod waits to be terminated. If it is still running after that, Kubernetes may have terminated a
+ * different pod, so this node scales the Deployment down again. */
 const terminationTimeout = "60 seconds"
 
 const folder = "/var/run/secrets/kubernetes.io/serviceaccount"
@@ -218,8 +219,8 @@ const parts = (place: PodContext) => {
       ? yield* refuse(`the pod ${place.pod} is not managed by a Deployment`)
       : { pod, deployment }
   })
-  /** Scales down by one, preferring to terminate `pod`. A Deployment that Shoal created is deleted with its last
-   * pod. */
+  /** Scales down by one, preferring to terminate `pod`. If this is the last pod of a Deployment that Shoal created,
+   * deletes the Deployment instead. */
   const shrink = (deployment: Objects.Deployment, pod: string | undefined, id?: string) =>
     Effect.gen(function*() {
       const { name } = deployment.metadata

@@ -1,7 +1,7 @@
 /** Schemas and patches for the Kubernetes objects that an upgrade uses. PURE.
  *
- * Upgrades alternate between two Deployments, distinguished by the `turn` label. A Deployment lists its launches in
- * an annotation, and each new pod claims a launch by adding its own name to that entry. */
+ * Upgrades alternate between two Deployments, distinguished by the `turn` label. Each Deployment has an annotation that
+ * lists its launches. A new pod claims a launch by writing its own name into that launch's entry. */
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 
@@ -118,8 +118,8 @@ export const hasTurnLabel = ({ spec }: Deployment): boolean =>
 /** The pod annotation that names the node's container. */
 export const containerAnnotation = "shoal.container"
 
-/** Heuristics for finding the container that runs Shoal, most reliable first. A sidecar may match some of them, for
- * example because `kubectl set env` changes every container. */
+/** Heuristics for finding the container that runs Shoal, most reliable first. No single heuristic is enough, because a
+ * sidecar may match too. For example, `kubectl set env` sets variables in every container. */
 const signs: ReadonlyArray<(container: Container) => boolean> = [
   ({ env = [] }) => env.some(({ name }) => name === variable.name),
   ({ name }) => name === "shoal",
@@ -209,8 +209,8 @@ export const deleteFirstPatch = { metadata: { annotations: { "controller.kuberne
 /** The `waiting.reason` values that indicate a container is unlikely to start without intervention. */
 const stuck = /^(?:ErrImage|ImagePull|InvalidImage|CreateContainer|RunContainer|CrashLoop)/
 
-/** How long a pod may remain unschedulable. This is long enough for an autoscaler to add a machine, but shorter than
- * the launch timeout, so that the failure includes the scheduler's explanation. */
+/** How long a pod may remain unschedulable. This gives an autoscaler time to add a machine. It is shorter than the
+ * launch timeout, so the launch fails with the scheduler's explanation instead of a generic timeout. */
 const scheduleWithinMs = 240_000
 const decodeTime = Schema.decodeUnknownOption(Schema.DateFromString)
 

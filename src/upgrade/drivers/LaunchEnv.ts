@@ -66,8 +66,8 @@ export const infrastructure = (
 /** Whether `entry` is a local path rather than an image reference. */
 export const isFile = (entry: string): boolean => entry.startsWith("/")
 
-/** Returns the image to launch. If the operator installed the release and no image is recorded for it, returns this
- * node's own image. */
+/** Returns the image to launch. The release that the operator installed may have no recorded image, in which case this
+ * node's own image is used. */
 export const imageOf = (
   { installed }: Pick<Launch, "installed">,
   own: string,
@@ -80,7 +80,7 @@ export const imageOf = (
     new InfrastructureError({
       reason: "unsupported",
       message:
-        `release ${program.version} is not a container image, but the ${kind} driver can only run images: point --releases to an OCI image repository`
+        `release ${program.version} is not a container image, but ${kind} can only run images: point --releases to an OCI image repository`
     })
   )
 }

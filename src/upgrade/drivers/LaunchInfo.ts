@@ -1,6 +1,7 @@
 /** The information passed to a replacement node in `SHOAL_LAUNCH`, as JSON or as the path to a JSON file.
  *
- * One release writes it and another reads it, so fields may only be added and unknown fields are ignored. */
+ * The old node and its replacement run different releases, so never remove or change a field. Unknown fields are
+ * ignored. */
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Fs from "node:fs"
@@ -70,13 +71,13 @@ export const read = (given: string): LaunchInfo | undefined => {
 
 const exitReasonFile = "words"
 
-/** Saves this node's exit reason for the node that launched it. */
+/** Saves the reason that this node is exiting, so that the node that launched it can report the reason. */
 export const saveExitReason = (file: string | undefined, words: string): void => {
   if (file === undefined || isText(file)) return
   try {
     Fs.writeFileSync(Path.join(Path.dirname(file), exitReasonFile), words.slice(0, 2000))
   } catch {
-    // The reason is also in the log.
+    // Safe to ignore, because the reason is also in the log.
   }
 }
 

@@ -31,8 +31,8 @@ const firstFree = async (host: string, port: number, reserved: ReadonlySet<numbe
   return 0
 }
 
-/** Assigns each listener its configured port or, if that port is in use, the next free port that no other listener
- * needs. Successive replacements therefore alternate between two sets of ports. */
+/** Assigns each listener its configured port. If that port is in use, picks the next free port that is not reserved for
+ * another listener. Successive replacements therefore alternate between two sets of ports. */
 export const choose = async (
   configured: Ports,
   listeners: Readonly<Record<keyof Ports, { readonly host: string }>>

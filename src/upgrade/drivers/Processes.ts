@@ -1,7 +1,8 @@
 /** An upgrade driver in which each node spawns its replacement as a local process.
  *
  * The replacement inherits the node's arguments, listening sockets and stdio, but gets its own name, data directory and
- * ports. It stays in the same process group, so nodes under a service manager use `InPlace` instead. */
+ * ports. It also stays in the old node's process group, so a service manager would kill it when the old node exits.
+ * Nodes under a service manager therefore use `InPlace` instead. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import { spawn } from "node:child_process"
@@ -48,8 +49,8 @@ const nextSlot = ({ config, home }: Options): string => DataSlots.other(home.dat
 /** The wrapper script's exit code when the PID file already exists. */
 const alreadyStarted = 75
 
-/** Creates the PID file (failing if it exists) and then starts the node, so each launch runs at most once, even after a
- * crash. */
+/** A wrapper script that creates the PID file and then starts the node. It fails if the file already exists, so each
+ * launch runs at most once, even after a crash. */
 const script = `set -C
 { read -r boot </proc/sys/kernel/random/boot_id; read -r stat </proc/$$/stat; } 2>/dev/null
 { printf '%s\\n%s\\n%s\\n' "$$" "$boot" "$stat" >"$0"; } 2>/dev/null || exit ${alreadyStarted}
@@ -71,8 +72,7 @@ const make = (own: Options): Infrastructure["Service"] => {
     launch: Effect.fnUntraced(function*(launch) {
       const folder = Path.join(root, launch.id)
       if ((yield* attempt(() => readPidFile(folder))) !== undefined) return
-      // Waiting for the data directory's lock also ensures that the node that last used the directory has released its
-      // ports.
+      // This waits for the slot's previous node to release its lock. By then, that node has also released its ports.
       yield* DataSlots.prepare({ from: own.config.dataDir, to: nextSlot(own) })
       yield* attempt(() => start(own, folder, launch, (ended) => children.set(launch.id, ended)))
     }),
@@ -120,8 +120,8 @@ const start = async (
 const settingsOf = async (own: Options, name: string): Promise<Readonly<Record<string, string>>> => {
   const { config: { advertise, bind, data, http, rpc }, home } = own
   const settings = { name, "data-dir": nextSlot(own), http: formatAddress({ ...http, port: 0 }) }
-  // A 0.2.0 node does not pass on the configured ports. However, it leaves them free for the replacement that reuses
-  // the original name.
+  // A 0.2.0 node does not tell its replacement which ports were configured. However, those ports are free whenever the
+  // replacement takes the original name, so the original flags can be used unchanged.
   if (home.ports === undefined && name === home.name) return settings
   if (advertise !== undefined && advertise.port !== bind.port) {
     throw refuse(
@@ -138,7 +138,8 @@ const settingsOf = async (own: Options, name: string): Promise<Readonly<Record<s
   }
 }
 
-/** Drops npm's marker variable, which would make the replacement exit together with its parent. */
+/** Returns the replacement's environment. `npm_lifecycle_event` is removed, because a node that sees this variable
+ * assumes that npm started it and exits when its parent does. */
 const environment = ({ config }: Options, file: string) => {
   const { npm_lifecycle_event: _, ...env } = process.env
   const key = config.keys?.[0]

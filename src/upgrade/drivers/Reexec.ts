@@ -1,12 +1,13 @@
 /** Replaces this process with another release through `execve`, keeping the PID and the listening sockets. Not
  * available on Windows.
  *
- * Node closes every descriptor except stdio on exec and has no `dup2`, so only one socket can survive, by replacing
- * stdin. A helper process holds the socket and sends it back after stdin is closed. The kernel then gives the socket
- * the lowest free descriptor, which is 0.
+ * On exec, Node closes every descriptor except stdio. The only way to keep a socket is therefore to put it in place of
+ * stdin, and Node has no `dup2` to do that. Instead, a helper process holds the socket while this process closes stdin,
+ * and then sends the socket back. The kernel assigns it the lowest free descriptor, which is now 0.
  *
- * A node without public listeners preserves its HTTP socket this way, which every release supports. Otherwise, the
- * surviving socket is the IPC channel to a helper, and the new release asks that helper for all the listeners. */
+ * This preserves only one socket. A node without public listeners preserves its HTTP socket. Every release supports
+ * this. A node with public listeners gives all of its listeners to a second helper, and preserves the IPC channel to
+ * that helper. The new release then requests the listeners over that channel. */
 import { type ChildProcess, spawn } from "node:child_process"
 import * as Fs from "node:fs"
 import process from "node:process"
@@ -25,11 +26,12 @@ export interface Next {
 /** The surviving socket's file descriptor after the exec. */
 const kept = 0
 const socketVariable = "SHOAL_SOCKET"
-/** Lists the sockets that the helper will send, in order. */
+/** The environment variable that names the sockets that the helper will send, in order. */
 const namesVariable = "SHOAL_SOCKETS"
 const names: ReadonlyArray<Name> = ["http", "public", "publicTls"]
 
-/** Lists the descriptors to pass to a child process, and the numbers they will have there, starting at `first`. */
+/** Lists the descriptors to pass to a child process. `inherited` gives each socket's descriptor number in the child,
+ * counting up from `first`. */
 export const renumber = (sockets: Sockets, first: number): {
   readonly descriptors: ReadonlyArray<number>
   readonly inherited: { readonly [N in Name]?: number }
@@ -41,8 +43,8 @@ export const renumber = (sockets: Sockets, first: number): {
   }
 }
 
-/** The helper sends bare handles, so that neither process accepts connections or reads from them. It exits when it is
- * told to, or when its parent does. */
+/** The source code of the helper process. It sends raw handles instead of socket objects, so that neither process
+ * starts accepting or reading on them. It exits on request, or when its parent exits. */
 const helper = `process.on("disconnect", () => process.exit())
 process.on("message", (message) => {
   if (message === "exit") process.exit()
@@ -118,7 +120,8 @@ const holdOne = (descriptor: number, tried = 0): () => Promise<boolean> => {
 }
 
 /** Keeps listening sockets open while the node shuts down. Call the returned function just before `exec`. It resolves
- * to the variables that tell the new release where to find the sockets, or to none if they were lost. */
+ * to the environment variables that tell the new release where to find the sockets. If the sockets were lost, the
+ * result is empty. */
 export const hold = (sockets: Sockets): () => Promise<Env> => {
   const { descriptors, inherited } = renumber(sockets, 0)
   const isHttpOnly = sockets.public === undefined && sockets.publicTls === undefined

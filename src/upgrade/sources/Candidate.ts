@@ -13,7 +13,7 @@ export interface Candidate {
 
 export interface Offers {
   readonly offers: ReadonlyArray<Candidate>
-  /** Errors for invalid entries, reported only if no usable release is found. */
+  /** Errors for invalid entries in the source. They are reported only if no usable release is found. */
   readonly problems: ReadonlyArray<SourceError>
 }
 

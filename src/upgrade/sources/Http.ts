@@ -1,7 +1,7 @@
 /** An HTTP client for release servers, with limits on size, time and redirects.
  *
- * Every failure becomes a `SourceError` that contains no credentials. Effect's client drops credentials on
- * cross-origin redirects. */
+ * Every failure becomes a `SourceError` that contains no credentials. Credentials are not sent to another origin,
+ * because Effect's client drops them on cross-origin redirects. */
 import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
@@ -88,8 +88,8 @@ const explain = (request: Request) => (error: HttpClientError.HttpClientError | 
     ? error
     : unreachable(request.url, `cannot be reached because ${remedyOf(codeOf(error.reason))}; ${proxyHint(request)}`)
 
-/** Creates a client based on `node:http`, because `fetch` has no per-request proxy or CA options and always
- * decompresses the body. */
+/** Creates a client based on `node:http`. `fetch` is unsuitable because it has no per-request proxy or CA options, and
+ * it always decompresses the body. */
 const clientFor = Effect.fnUntraced(function*({ ca, proxyEnv }: Network, within: Duration.Input) {
   const agent = yield* NodeHttpClient.makeAgent({
     // The socket needs its own timeout, because aborting a request does not close a socket that is still waiting for a

@@ -1,5 +1,5 @@
-/** Finds releases on the local file system, as `npm pack` archives or package directories. Archives are only reread
- * when they change. */
+/** Finds releases on the local file system, as `npm pack` archives or package directories. An archive is read again
+ * only if it has changed. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import { createHash } from "node:crypto"

@@ -20,9 +20,9 @@ const read = (bytes: Uint8Array, url: string): Result.Result<ReadonlyArray<Relea
     : Result.fail(`is not valid JSON at line ${mistake.line}: ${mistake.cause}`)
 }
 
-/** Chooses the URL of an archive. A relative URL is first resolved against the configured URL of `release.json`,
- * because hosts such as GitHub redirect to signed URLs that are valid for only one file. If the archive is not
- * found there, the redirected URL is used as the base instead. */
+/** Chooses the URL of an archive. If `release.json` was redirected, a relative URL has two possible bases: the
+ * configured URL and the redirect target. The configured URL is tried first, because hosts such as GitHub redirect to
+ * signed URLs that are valid for only one file. */
 const locate = Effect.fnUntraced(function*(
   { configured, redirected = configured }: { readonly configured: string; readonly redirected: string | undefined },
   network: Network

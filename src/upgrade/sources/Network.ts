@@ -15,7 +15,7 @@ export interface Network {
 const first = (...values: ReadonlyArray<string | undefined>): string | undefined =>
   values.map((value) => value?.trim()).find((value) => value !== undefined && !["", "false", "null"].includes(value))
 
-/** Like curl, reads `HOST:PORT` as an HTTP proxy. */
+/** Adds `http://` to a proxy address that has no scheme, as curl does. */
 const withScheme = (proxy: string | undefined): string | undefined =>
   proxy === undefined || proxy.includes("://") ? proxy : `http://${proxy}`
 

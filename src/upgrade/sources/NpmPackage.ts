@@ -11,8 +11,8 @@ export interface Published {
   readonly tarball: string
   /** A Subresource Integrity string, which may contain any number of hashes. */
   readonly integrity: string
-  /** Whether this is a stable version that is newer than the version tagged `latest`, meaning that the publisher has
-   * not promoted it yet. */
+  /** Whether the publisher has yet to promote this version: it is not a prerelease, but it is newer than the version
+   * tagged `latest`. */
   readonly isStaged: boolean
 }
 

@@ -1,7 +1,8 @@
 /** Finds releases in an npm registry, without requiring npm itself.
  *
- * Registries do not normally publish a SHA-256, so the selected tarball is downloaded to compute it. The npm
- * configuration is reread on every poll to pick up renewed tokens. */
+ * A release is identified by its SHA-256 digest, which registries do not normally publish. The selected tarball is
+ * therefore downloaded to compute the digest. The npm configuration is reread on every poll to pick up renewed
+ * tokens. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import { createHash } from "node:crypto"

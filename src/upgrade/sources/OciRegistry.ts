@@ -23,7 +23,7 @@ export const manifestTypes = [
 const within = "30 seconds"
 const maxToken = 1024 * 1024
 
-/** The default token lifetime. Tokens are renewed `marginMs` early to allow for latency. */
+/** The default and minimum token lifetime. Tokens are renewed `marginMs` early to allow for latency. */
 const tokenForMs = 60_000
 const marginMs = 5000
 
@@ -38,8 +38,8 @@ const basicOf = (login: RegistryLogin.Login | undefined): string | undefined =>
     ? `Basic ${Buffer.from(`${login.username}:${login.password}`).toString("base64")}`
     : undefined
 
-/** Builds the request for an access token. A password is sent in a GET request with Basic authentication, and an
- * identity token in an OAuth 2 POST request. */
+/** Builds the request for an access token. A password is sent with Basic authentication in a GET request. An identity
+ * token is sent in an OAuth 2 POST request. */
 const tokenRequest = (
   realm: URL,
   parameters: Readonly<Record<string, string>>,

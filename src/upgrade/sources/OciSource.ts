@@ -66,7 +66,7 @@ export const make = (place: OciRegistry.Place): List => {
       }
       const tags = read.value.tags ?? []
       const last = tags.at(-1) ?? ""
-      // A registry that ignores `last` sends the same page again.
+      // Stop if this page repeats an earlier one, which happens when the registry ignores the `last` parameter.
       const mayHaveMore = tags.length === pageSize && !found.includes(last)
       found = found.concat(tags)
       if (found.length > maxTags) break

@@ -1,7 +1,7 @@
 /** Reads a release package from an `npm pack` archive or a directory.
  *
- * Archives are untrusted. They are decompressed as streams and rejected as soon as they exceed a limit, which
- * bounds memory use. */
+ * Archives are untrusted. To bound memory use, an archive is decompressed as a stream and rejected as soon as it
+ * exceeds a limit. */
 import * as Effect from "effect/Effect"
 import * as Tar from "effect/encoding/Tar"
 import * as Schema from "effect/Schema"
@@ -80,7 +80,7 @@ export const digestOf = (bytes: Uint8Array<ArrayBuffer>): Effect.Effect<string> 
     (hash) => `sha256:${Buffer.from(hash).toString("hex")}`
   )
 
-/** Computes a directory's digest from its file paths and contents, so that identical copies match. */
+/** Computes a directory's digest from its file paths and contents, so that identical copies have the same digest. */
 export const digestOfFiles = (files: ReadonlyArray<File>): Effect.Effect<string> =>
   Effect.gen(function*() {
     const sorted = files.toSorted((a, b) => a.path < b.path ? -1 : 1)
@@ -137,7 +137,7 @@ const incomplete = (name: string): SourceError => malformed(`${name} is not a co
 const gunzip = (chunks: Chunks, name: string): Stream.Stream<Uint8Array, SourceError> =>
   Stream.suspend(() => {
     let size = 0
-    // Errors surface through the iterator.
+    // The callback can ignore errors, because iterating over `output` throws them.
     const output: AsyncIterable<Uint8Array> = pipeline(chunks(), Zlib.createGunzip({ chunkSize: 65_536 }), () => {})
     return Stream.tap(
       Stream.fromAsyncIterable(output, () => incomplete(name)),

@@ -5,7 +5,7 @@ const minute = 60 * second
 const hour = 60 * minute
 
 const localMs = 3 * second
-/** The poll interval for remote sources, chosen to exceed one minute even when jitter shortens it by 10%. */
+/** The poll interval for remote sources. It stays above one minute even when jitter shortens it by 10%. */
 const remoteMs = 67 * second
 /** Maximum backoff after failures. */
 const maxLocalMs = minute

@@ -1,8 +1,8 @@
 /** Finds the credentials that `docker login` or `podman login` stored for a repository, following
  * containers-auth.json(5).
  *
- * A lookup never fails, because public repositories need no credentials. Any error is returned in `problem`, which
- * callers show only if the registry denies access. */
+ * A lookup never fails, because public repositories need no credentials. Errors are returned in `problem` instead, and
+ * callers show them only if the registry denies access. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"

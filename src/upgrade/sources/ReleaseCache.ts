@@ -49,7 +49,7 @@ const write = async (folder: string, files: ReadonlyArray<Package.File>): Promis
     await Fs.writeFile(file, bytes, { mode: 0o600 })
     written.push(file)
   }
-  // Sync sequentially to avoid tying up libuv's small thread pool.
+  // Sync one file at a time to avoid tying up libuv's small thread pool.
   for (const path of [...written, ...folders]) await DataDirectory.sync(path)
 }
 

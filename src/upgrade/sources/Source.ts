@@ -1,7 +1,7 @@
 /** Builds the `ReleaseSource` service from the settings.
  *
- * If a release is unusable, the next newest release is tried. Errors from skipped releases are reported only if no
- * usable release is found. */
+ * If the newest release is unusable, the service tries the next newest. Errors from skipped releases are reported only
+ * if no usable release is found. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
