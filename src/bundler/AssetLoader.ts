@@ -1,7 +1,7 @@
 /** Inlines imports of non-code files, such as `import page from "./page.html"`.
  *
- * A `.wasm` file becomes a `WebAssembly.Module`, a text file a string, and anything else a `Uint8Array`. The
- * attribute `with { type: "text" | "bytes" | "json" }` overrides this. */
+ * A `.wasm` file becomes a `WebAssembly.Module`, a text file becomes a string, and a JSON file is parsed. Anything else
+ * becomes a `Uint8Array`. The attribute `with { type: "text" | "bytes" | "json" }` overrides this. */
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import type { Plugin } from "rolldown"

@@ -1,8 +1,8 @@
 /** Packs files deterministically into content-addressed parts and an `AssetIndex`.
  *
- * A deploy uploads only the parts that the cluster lacks, so an edit should keep the changed parts as small as
- * possible. Part boundaries therefore depend on nearby content and paths, never on offsets. The user's text files
- * change most often and get the smallest parts. */
+ * A deploy uploads only the parts that the cluster lacks, so editing a file should invalidate as little data as
+ * possible. Part boundaries therefore depend on nearby content and paths rather than on byte offsets, which an edit
+ * would shift. The user's own text files change most often, so they are packed into the smallest parts. */
 import { hash } from "node:crypto"
 import * as AssetIndex from "../functions/AssetIndex.ts"
 import { fileError } from "./Diagnostic.ts"
@@ -34,7 +34,7 @@ const rankOf = (data: string | Uint8Array): number => hash("sha256", data, "buff
 
 const gear = Int32Array.from({ length: 256 }, (_, byte) => rankOf(String(byte)))
 
-/** Finds the end of the chunk at `start` with a rolling hash of the last 32 bytes. */
+/** Finds the end of the chunk that begins at `start`, using a rolling hash of the last 32 bytes. */
 const chunkEnd = (bytes: Uint8Array, start: number): number => {
   const end = Math.min(bytes.length, start + maxChunkBytes)
   for (let at = start + minChunkBytes, sum = 0; at < end; at++) {
@@ -48,7 +48,7 @@ const chunksOf = (file: File): ReadonlyArray<Chunk> => {
   const chunks: Array<Chunk> = []
   for (let start = 0; start < file.bytes.length;) {
     const bytes = file.bytes.subarray(start, chunkEnd(file.bytes, start))
-    // The offset breaks ties in repetitive content, where all chunks look alike.
+    // Identical chunks would all have the same rank, so rank a repeated chunk by its path and offset instead.
     const isRepeat = start > 0 && Buffer.compare(bytes, chunks.at(-1)?.bytes ?? bytes) === 0
     chunks.push({ file, bytes, rank: rankOf(start === 0 || isRepeat ? `${file.path}:${start}` : bytes) })
     start += bytes.length
@@ -59,8 +59,8 @@ const chunksOf = (file: File): ReadonlyArray<Chunk> => {
 const sizeOf = (items: ReadonlyArray<{ readonly bytes: Uint8Array }>): number =>
   items.reduce((sum, { bytes }) => sum + bytes.length, 0)
 
-/** Splits at the highest-ranking chunk until every part fits. Chunks near either end are skipped, to avoid tiny
- * parts. */
+/** Recursively splits the list at its highest-ranking chunk until every part fits in `maxBytes`. To avoid tiny parts,
+ * chunks near either end are not used as split points. */
 const split = (chunks: Part, maxBytes: number): ReadonlyArray<Part> => {
   const total = sizeOf(chunks)
   if (total <= maxBytes) return chunks.length === 0 ? [] : [chunks]
@@ -72,7 +72,8 @@ const split = (chunks: Part, maxBytes: number): ReadonlyArray<Part> => {
   return [...split(chunks.slice(0, best), maxBytes), ...split(chunks.slice(best), maxBytes)]
 }
 
-/** Splits each group into parts, doubling their size from `maxBytes` until there are at most `maxParts`. */
+/** Splits each group into parts of at most `maxBytes`. If that yields more than `maxParts` parts, doubles the size
+ * limit and tries again. */
 const splitWithin = (groups: ReadonlyArray<Part>, maxBytes: number, maxParts: number): ReadonlyArray<Part> => {
   const parts = groups.flatMap((chunks) => split(chunks, maxBytes))
   return parts.length <= maxParts || maxBytes >= AssetIndex.maxPartBytes

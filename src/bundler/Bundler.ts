@@ -25,7 +25,7 @@ export interface Options {
   readonly command?: Launch["command"]
   /** The directory that contains the function's `function.json`, if any. */
   readonly directory?: string | undefined
-  /** Packages to ship whole instead of bundling or tracing them. */
+  /** Packages to deploy in full, instead of bundling them or including only the files that the function uses. */
   readonly external?: ReadonlyArray<string>
   /** Extra files, directories and globs to include. */
   readonly files?: ReadonlyArray<string>
@@ -44,7 +44,7 @@ export interface Bundled {
   readonly entry: string
   /** The worker bundle. Empty for the other runtimes. */
   readonly code: Uint8Array
-  /** The code packed with its files, if it has any. */
+  /** The code and its supporting files, packed for upload. Absent if `code` is all there is to upload. */
   readonly parcel?: AssetPack.AssetPack
   /** True if the function requires `parcel`. False if it may work with `code` alone. */
   readonly isNeeded?: boolean
@@ -64,10 +64,10 @@ export interface Bundled {
 
 const codeName = "shoal-function.mjs"
 const temporaryFiles = "files written to relative paths are private to one instance and deleted when it stops. " +
-  "Keep lasting data in a database or at an absolute path"
+  "Store persistent data in a database or at an absolute path"
 const requested = "that runtime was requested"
 
-/** Creates a tree that starts with the files that the user listed. */
+/** Creates a file tree that initially contains the files that the user listed. */
 const makeTree = ({ excluded = [], files = [] }: Options, folder: string, copiesLinks = false): FileTree.FileTree => {
   const tree = new FileTree.FileTree({ copiesLinks, excluded })
   const boundary = Packages.projectOf(folder)
@@ -113,7 +113,8 @@ const packSite = ({ isSpa, output, project }: Frameworks.Site, { envFiles = [], 
   const programs = tree.sources.filter((file) => Path.dirname(file) === output && /\.(?:py|go|rb|php)$/.test(file))
   if (programs.length > 0) {
     described.notices.push(
-      `the site publishes ${listPaths(programs)}. To run a server instead, set "command" in function.json`
+      `${listPaths(programs)} will be served as static content, not executed. ` +
+        `To run a server instead, set "command" in function.json`
     )
   }
   return {
@@ -217,7 +218,7 @@ const styleOf = (entry: string, bundle: WorkerBundle.WorkerBundle): Bundled["sty
   return isLambda && !/\(\s*req\w*,\s*res/.test(code) ? "lambda" : undefined
 }
 
-/** Whether a file that failed to bundle is still a valid script, for example because it uses sloppy mode syntax. */
+/** Whether a file that failed to bundle is still a valid script. This can happen if it uses sloppy mode syntax. */
 const isValidScript = ({ file, line, message }: Problem): boolean => {
   try {
     compileFunction(FileTree.read(file).toString())

@@ -1,7 +1,7 @@
 /** Lets Node.js run modules that were written for a bundler, without changing the deployed sources.
  *
- * TypeScript and JSX are compiled, and imports that Node.js cannot handle are redirected, as described by the
- * `modules` and `resolutions` of a `Launch`. Plain JavaScript that runs under Node.js needs neither. */
+ * TypeScript and JSX are compiled, and imports that Node.js cannot handle are redirected. The results are recorded in
+ * the `modules` and `resolutions` of a `Launch`. Plain JavaScript that runs under Node.js needs neither. */
 import * as Fs from "node:fs"
 import { isBuiltin } from "node:module"
 import * as Path from "node:path"
@@ -52,7 +52,8 @@ const transform = (file: string, source: string): string | undefined => {
   })
   if (errors.length > 0) return undefined
   const json = JSON.stringify({ version: 3, sources: [Path.basename(file)], names: [], mappings: map?.mappings ?? "" })
-  // Removing the last type import leaves an empty export, which would turn CommonJS into an ES module.
+  // When the compiler removes the last type import, it leaves `export {}` behind. Remove that too, or Node.js would
+  // treat a CommonJS file as an ES module.
   const body = /\bmodule\.exports\b/.test(code) ? code.replace(/^export \{\};$/m, "") : code
   return `${body}//# sourceMappingURL=data:application/json;base64,${Buffer.from(json).toString("base64")}\n`
 }
@@ -81,8 +82,8 @@ const exportProperties = (names: ReadonlyArray<string>): string =>
     `const _${at} = value?.[${JSON.stringify(name)}]\nexport { _${at} as ${JSON.stringify(name)} }\n`
   ).join("")
 
-/** Generates an ES module that wraps a CommonJS module, because Node.js only detects some of its named exports and
- * ignores `__esModule`. Returns undefined if no wrapper is needed. */
+/** Generates an ES module that wraps a CommonJS module. Without a wrapper, Node.js detects only some of the named
+ * exports and ignores `__esModule`. Returns undefined if no wrapper is needed. */
 const wrapCommonJs = (importer: string, target: string, names: ReadonlyArray<string>): string | undefined => {
   if (names.length === 0 || /\.(?:m[jt]s|node)$/.test(target) || needsTransform(target)) return undefined
   const source = FileTree.read(target).toString()

@@ -1,4 +1,5 @@
-/** Compiles standard decorators, which neither Node.js nor rolldown supports, with the project's own compiler. */
+/** Compiles standard decorators using the compiler installed in the user's project. Neither Node.js nor rolldown
+ * supports them. */
 import { createRequire } from "node:module"
 import * as Path from "node:path"
 import { transformSync } from "rolldown/utils"
@@ -21,7 +22,7 @@ interface TypeScript {
   readonly transpileModule?: (source: string, options: object) => { outputText: string; sourceMapText: string }
 }
 
-/** A quick check for decorators. It matches every decorator, but rarely a JSDoc tag. */
+/** A quick check for decorators. It never misses a decorator, but may occasionally match a JSDoc tag. */
 export const pattern = /(?:^|[{};)=]|\bexport|\bdefault)\s*@[A-Za-z_$(]/m
 
 const firstIn = (source: string, file: string): Syntax.Node | undefined => {
@@ -37,7 +38,7 @@ const load = <A>(name: string, file: string): A | undefined =>
 /** Returns undefined if the module has no standard decorators. Throws if a compiler is needed but not installed. */
 export const compile = (file: string, source: string): Output | undefined => {
   const first = pattern.test(source) ? firstIn(source, file) : undefined
-  // With `experimentalDecorators`, the ordinary transform removes them.
+  // If `experimentalDecorators` is set, rolldown's own transform compiles the decorators, so none remain.
   if (first === undefined || firstIn(transformSync(file, source, { tsconfig: true }).code, "module.js") === undefined) {
     return undefined
   }

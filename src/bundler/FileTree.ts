@@ -1,6 +1,8 @@
-/** Collects the files of a deploy under their real local paths, so that the deployed tree has the same layout.
+/** Collects the files to deploy. Files are keyed by their real local paths, so the deployed tree has the same layout as
+ * the project.
  *
- * Adding a directory leaves out credentials, and fails if a symlink leads outside the project. */
+ * When a directory is added, credential files are left out, and a symlink that points outside the project is an
+ * error. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as AssetIndex from "../functions/AssetIndex.ts"
@@ -28,7 +30,8 @@ export interface DirectoryOptions {
   /** Where to place the files. Default: their own location. */
   readonly as?: string
   readonly skip?: (path: string) => boolean
-  /** Whether to include private keys, because the code refers to this directory. */
+  /** Whether to include private keys. Set this when the user's code or configuration explicitly refers to the
+   * directory. */
   readonly keepsKeys?: boolean
 }
 
@@ -131,7 +134,8 @@ export class FileTree {
     this.#visit(from, options.as ?? from, options, [])
   }
 
-  /** Tries `add`, and keeps its files only if they can be deployed and fit within `limit`. */
+  /** Runs `add` on a scratch tree first, and adds the files to this tree only if they can be deployed and fit within
+   * `limit`. Returns whether they were added. */
   attempt(add: (tree: FileTree) => void, limit = { files: AssetIndex.maxFiles, bytes: AssetIndex.maxBytes }): boolean {
     const trial = new FileTree(this.#options)
     try {
@@ -206,7 +210,8 @@ export class FileTree {
   }
 
   #visitLink(from: string, to: string, options: DirectoryOptions, parents: ReadonlyArray<string>): void {
-    // Package managers and build tools leave dangling links, and link packages from a shared store.
+    // Links in `node_modules` are treated leniently. Tools often leave dangling links there, and package managers link
+    // to packages in a shared store outside the project.
     const isPackage = Packages.isInstalled(from)
     if (this.links.has(to) || (isPackage && !Fs.existsSync(from))) return
     const target = targetOf(from, (real) => isInside(options.boundary, real) || (isPackage && isInPackage(real)))

@@ -1,4 +1,5 @@
-/** Recognizes the build output of web frameworks and static sites, given either the output or its project. */
+/** Recognizes the build output of web frameworks and static sites. The input path can be either the output directory or
+ * the project directory. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { fileError } from "./Diagnostic.ts"
@@ -16,7 +17,7 @@ export interface Server {
   readonly entry: string
   /** The command-line arguments for `entry`. */
   readonly args?: ReadonlyArray<string>
-  /** Modules whose dependencies are not part of the output. */
+  /** Modules whose dependencies must be traced, because the build output does not include them. */
   readonly traced?: ReadonlyArray<string>
   /** Directories to add, as pairs of source and destination. */
   readonly extras?: ReadonlyArray<readonly [string, string]>
@@ -99,7 +100,8 @@ const serverIn = (output: string): Server | undefined =>
 const serverOutputs = [".next/standalone", "standalone", ".output", "build"]
 const siteOutputs = [".output/public", "build/client", "dist", "build", "out", "_site"]
 
-/** Frameworks that need a build step. Each entry has the identifying package and any required setup. */
+/** Frameworks that need a build step. Each entry lists the package that identifies the framework, the framework's name,
+ * and any setup needed before building. */
 const buildHints: ReadonlyArray<readonly [dependency: string, framework: string, hint: string]> = [
   ["next", "Next.js", `set output: "standalone" in next.config, then `],
   ["nuxt", "Nuxt", ""],
@@ -121,7 +123,7 @@ const siteIn = (output: string): Site | undefined => {
   return { kind: "site", output, project, isSpa }
 }
 
-/** Whether a directory's index.html loads `entry`, which makes it browser code. */
+/** Whether a directory's index.html loads `entry`, which means that `entry` is browser code. */
 const isBrowserScript = (folder: string, entry: string): boolean => {
   const page = Path.join(folder, "index.html")
   const scripts = isFile(page) ? read(page).toString().matchAll(/<script\b[^>]*\bsrc=["']?([^"'\s>?#]+)/gi) : []
@@ -153,8 +155,8 @@ export const findSite = (folder: string): Site | undefined => {
   )
 }
 
-/** Detects the build at `path`, which must have its symlinks resolved. Returns undefined for an ordinary function,
- * which includes any project with a custom server entry point. */
+/** Detects the build at `path`. Symlinks in `path` must already be resolved. Returns undefined for an ordinary
+ * function. A project with a custom server entry point counts as an ordinary function. */
 export const detect = async (path: string): Promise<Build | undefined> => {
   if (!isDirectory(path)) return serverOf(path)
   const own = serverIn(path)

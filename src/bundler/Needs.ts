@@ -43,8 +43,8 @@ const ownNeeds = (module: string, entry: string, bundle: WorkerBundle): Readonly
   return needs
 }
 
-/** Returns the installed optional peers of a module's package, such as database drivers, if the module may load them
- * with a computed specifier. */
+/** Lists the optional peer dependencies, such as database drivers, that a package's module may load at runtime. Returns
+ * only installed peers, and only if the module calls `require` with a computed specifier. */
 export const runtimePeers = (module: string, code: string): ReadonlyArray<string> => {
   const root = Packages.rootOf(module)
   if (root === undefined || !/require\(\s*[\w$.]+\s*\)/.test(code)) return []
@@ -68,7 +68,8 @@ export const writesRelativePath = ({ modules }: WorkerBundle): boolean =>
 
 const handlerNames = /^(?:default|handler|GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS)$/
 
-/** Whether the entry module appears to export a handler. The startup check has the final say. */
+/** Whether the entry module appears to export a handler. This is only a guess, which the deploy's startup check later
+ * verifies. */
 export const exportsHandler = (entry: string, { exports, modules }: WorkerBundle): boolean => {
   const code = modules.get(entry) ?? ""
   // A CommonJS module always has a default export, even if it assigns nothing.

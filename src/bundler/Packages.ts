@@ -72,7 +72,7 @@ const binariesIn = (folder: string): ReadonlyArray<string> =>
     return entry.isFile() && /^[^.]+$|\.(?:node|exe)$/.test(entry.name) ? [path] : []
   })
 
-/** Returns the platforms that a package's native code supports, or none for a pure JavaScript package. */
+/** Returns the platforms that a package's native code supports, or an empty list for a pure JavaScript package. */
 export const platformsOf = (folder: string): ReadonlyArray<string> => {
   const own = nativeMarkers.some((mark) => Fs.existsSync(Path.join(folder, mark))) ? [folder] : []
   const binaries = [...own, ...platformPackages(folder)].flatMap(binariesIn)

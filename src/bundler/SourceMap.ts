@@ -4,8 +4,8 @@ import type { OutputChunk } from "rolldown"
 
 const isPackage = (source: string): boolean => source.includes("node_modules/")
 
-/** Shrinks the mappings by dropping symbol names and merging consecutive segments of a line that map to the same
- * package file. */
+/** Shrinks the mappings by dropping symbol names. Consecutive segments on a line are also merged if they map to the
+ * same file in `node_modules`. */
 export const thin = (mappings: string, sources: ReadonlyArray<string>): string => {
   const packages = sources.map(isPackage)
   return encode(

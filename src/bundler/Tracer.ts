@@ -1,7 +1,7 @@
 /** Finds the files that a Node.js app needs at runtime, and adds them to a `FileTree`.
  *
- * `@vercel/nft` follows imports and evaluates path expressions. This module also includes project files named by string
- * literals in the user's code, and the full contents of any package that refers to its own location. */
+ * `@vercel/nft` follows imports and evaluates path expressions. This module adds two more kinds of files: project files
+ * that the user's code names in string literals, and every file of a package that refers to its own location. */
 import type * as Nft from "@vercel/nft"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
@@ -33,8 +33,8 @@ const literalRequire = /\brequire\s*\(\s*(["'])([^"'\n]+)\1\s*\)/g
 const needsAnalysis =
   /\brequire\s*(?:\((?!\s*(["'])[^"'\n]+\1\s*\))|\.\w)|createRequire|import\.meta|__dirname|__filename|["'](?:node:)?(?:fs|module|bindings|pkginfo)["'/]|-gyp|export\s*\{\s*\}\s*from/
 
-/** Reduces a module to its imports if nothing else in it can refer to a file. This makes tracing large libraries
- * several times faster. */
+/** Reduces a module's source to its imports, unless other code in the module might refer to a file. This makes tracing
+ * large libraries several times faster. */
 const summarize = (file: string, source: string): string => {
   if (needsAnalysis.test(source)) return source
   const { dynamicImports, staticExports, staticImports } = parseSync(file, source).module
@@ -62,9 +62,10 @@ export class Tracer {
   readonly unshipped = new Set<string>()
   readonly #options: Options
   readonly #project: string
-  /** The directories that may contribute files. This keeps out paths such as `/etc/hosts` and `~/.config`. */
+  /** Files outside `node_modules` are included only if they are in one of these directories. This keeps out paths such
+   * as `/etc/hosts` and `~/.config`. */
   readonly #roots = new Set<string>()
-  /** The source that nft analyzes instead of each file. */
+  /** For each file, the text that nft analyzes in place of the file's real contents. */
   readonly #texts = new Map<string, Promise<string | null>>()
   readonly #wholePackages = new Set<string>()
   /** Credential files that the code names explicitly. */
@@ -90,7 +91,8 @@ export class Tracer {
       const { fileList } = await nft.nodeFileTrace([...next], {
         base,
         cache,
-        // Hide the working directory from packages, whose path patterns could otherwise match the whole project.
+        // Give nft a fake working directory. Otherwise, a path that a package builds from `process.cwd()` could match
+        // the whole project.
         processCwd: Path.join(cwd, ".shoal", "none"),
         mixedModules: true,
         moduleSyncCatchall: true,
@@ -192,7 +194,8 @@ export class Tracer {
       if (isCertain) tree.addAll(path, options)
       else if (!tree.attempt((target) => target.addAll(path, options))) this.unshipped.add(path)
       if (isCertain || this.unshipped.has(path)) continue
-      // The path may assume a different working directory, so add a symlink that makes it resolve.
+      // The code may expect a different working directory than it gets. Add a symlink so that the relative path still
+      // resolves.
       const [name = ".."] = Path.relative(base, path).split(Path.sep)
       const alias = Path.join(cwd, name)
       if (workingDirectories.includes(base) && !Fs.existsSync(alias) && !tree.links.has(alias)) {

@@ -9,7 +9,8 @@ import * as Syntax from "./Syntax.ts"
 export interface Usage {
   /** An expression that refers to the module's own location, such as `__dirname`. */
   location?: string
-  /** Set if the module imports a specifier that is computed at runtime: `path` if it clearly builds a path. */
+  /** Set if the module imports a specifier that is computed at runtime. The value is `path` if the specifier is clearly
+   * a file path, and `any` if it could also name a package. */
   computedImport?: "path" | "any"
   /** An API that needs a process or working directory of its own, such as `node:fs`. */
   processApi?: string
@@ -23,7 +24,8 @@ export interface Usage {
   usesOwnDirectory?: boolean
 }
 
-/** Matches all code that may have a `location`, so that most modules in packages need not be parsed. */
+/** A quick check for code that may refer to its own location. It lets the bundler skip parsing most modules in
+ * packages. */
 export const mayUseLocation =
   /__dirname|\(\s*__filename|import\.meta\.(?:url|dirname|filename|resolve)|require\.resolve\(/
 
@@ -37,7 +39,8 @@ const implicitPaths = new Map([["dotenv", ".env"], ["dotenv/config", ".env"], ["
 /** Functions and options whose string argument names a directory, even without a slash. */
 const takesDirectory = /^(?:static|serveStatic|join|resolve|configure|(?:read|open)dir(?:Sync)?|root|views|directory)$/
 
-/** Returns the name of the function or option that receives a node, and the call's arguments. */
+/** Returns the name of the function or option that a syntax node is passed to, along with all the values passed to
+ * it. */
 const receiverOf = (node: Syntax.Node, parent: Syntax.Node | undefined): readonly [string, ReadonlyArray<unknown>] =>
   parent?.type === "Property" && parent["value"] === node
     ? [Syntax.nameOf(parent["key"]) ?? "", [node]]
@@ -60,7 +63,8 @@ const visitString = (usage: Usage, text: string, [receiver, values]: ReturnType<
 }
 
 const visitLocation = (usage: Usage, name: string, [receiver, values]: ReturnType<typeof receiverOf>): void => {
-  // Stack trace filters compare `__filename` with strings, which works in a bundle.
+  // Ignore `__filename` unless it is passed to a function or option. Stack trace filters only compare it with strings,
+  // which still works in a bundle.
   if (name === "__filename" && values.length === 0) return
   usage.location ??= name
   if (!name.endsWith("dirname")) return
@@ -126,8 +130,8 @@ export interface Reference {
   readonly isCertain: boolean
 }
 
-/** Returns the existing files and directories in the project that a module's strings name, relative to one of
- * `bases`. The module's own directory and installed packages do not count. */
+/** Resolves a module's path-like strings against each of `bases`, and returns the paths that exist in the project. The
+ * module's own directory and installed packages do not count. */
 export const referencedPaths = (
   { anchored, paths }: Usage,
   { bases, module, project }: {

@@ -41,7 +41,8 @@ export interface WorkerBundle {
 
 export interface Options {
   readonly external?: ReadonlyArray<string>
-  /** Whether each module keeps its original `__dirname` and `import.meta.url`, to find files deployed with it. */
+  /** Whether each module keeps its original `__dirname` and `import.meta.url`, so that it can find the files deployed
+   * alongside it. */
   readonly keepsLocations?: boolean
 }
 
@@ -49,9 +50,9 @@ const withoutQuery = (id: string): string => id.replace(/^\0|\?.*$/gs, "")
 
 const isBare = (specifier: string): boolean => !/^(?:\.{0,2}\/|\.\.?$|[A-Za-z]:)/.test(specifier)
 
-/** Checks whether an unresolved import may be optional: it is inside a function or a `try` block, or it is a
- * `require` call in a package. If the function needs the import in order to start, the deploy's startup check
- * fails. */
+/** Checks whether an unresolved import may be optional: it is inside a function or a `try` block, or it is a `require`
+ * call in a package. If the function turns out to need the import at startup, the deploy's startup check catches
+ * that. */
 const isOptional = ({ id, loc, message }: Diagnostic): boolean => {
   if (loc === undefined || id === undefined || !FileTree.isFile(id)) return false
   const isInPackage = Packages.isInstalled(id)
@@ -197,10 +198,12 @@ export const make = async (entry: string, { external = [], keepsLocations }: Opt
   }
 }
 
-/** Returns the platforms that all required native code supports, or undefined if no native code is required. */
+/** Returns the platforms on which all of the required native code can run, or undefined if no native code is
+ * required. */
 export const platformsOf = ({ unbundled }: WorkerBundle): ReadonlyArray<string> | undefined => {
   const required = unbundled.filter(({ isOptional, platforms }) => !isOptional && platforms.length > 0)
-  // A function with several standalone add-ons picks one of them at runtime.
+  // Assume that a function with several standalone add-ons picks one at runtime, so a platform needs only one matching
+  // add-on.
   const addons = required.filter(({ name }) => Path.isAbsolute(name)).flatMap(({ platforms }) => platforms)
   const [first, ...rest] = [
     ...required.filter(({ name }) => !Path.isAbsolute(name)).map(({ platforms }) => platforms),

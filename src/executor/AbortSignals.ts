@@ -1,8 +1,8 @@
 /** Captures the private `AbortController` of a `Request`, so that aborting a call also aborts any copies of its
  * request.
  *
- * Passing a signal to the constructor would account for a third of a call's time. Instead, the global
- * `AbortController` is replaced while the request is being constructed. */
+ * Passing a signal to the `Request` constructor is slow enough to take a third of a call's time. Instead, this module
+ * replaces the global `AbortController` during construction and keeps the controller that the request creates. */
 
 let captured: AbortController | undefined
 

@@ -23,7 +23,8 @@ export interface Context {
   readonly enqueue: Enqueue
 }
 
-/** An abort this close to the deadline counts as a timeout, because the gateway's timer starts slightly earlier. */
+/** The gateway's timer starts slightly before the worker's, so an abort this close to the deadline counts as a
+ * timeout. */
 const timeoutSlackMs = 50
 
 const unknownOrigin = "http://function"
@@ -71,7 +72,8 @@ export class Call {
     return this.#controller?.signal ?? AbortSignal.abort()
   }
 
-  /** Aborts `controller` when the call is aborted. The first controller also provides `signal`. */
+  /** Aborts `controller` when the call is aborted. The signal of the first controller passed here becomes the call's
+   * `signal`. */
   follow(controller: AbortController): void {
     if (this.#controller !== undefined) return this.onAbort((error) => controller.abort(error))
     this.#controller = controller

@@ -1,14 +1,15 @@
 /** Adds call depth and trace headers when one function calls another, so that gateways can stop runaway recursion.
  *
- * A gateway can have any host name, so every `fetch` or `node:http` request with a function path gets the headers.
- * Requests over raw sockets are bounded only by timeouts and concurrency limits. */
+ * A gateway cannot be recognized by its host name, so the headers are added to every `fetch` or `node:http` request
+ * whose path looks like a function call. Requests over raw sockets do not get the headers, so only timeouts and
+ * concurrency limits can stop their recursion. */
 import * as DiagnosticsChannel from "node:diagnostics_channel"
 import * as Target from "../functions/protocol/Target.ts"
 import * as LogCapture from "./LogCapture.ts"
 
 export const header = "x-shoal-depth"
 
-/** W3C Trace Context headers. Values that the function sets take precedence. */
+/** W3C Trace Context headers. They are not added if the function sets its own `traceparent`. */
 const traceHeaders = ["traceparent", "tracestate"]
 
 const headersFor = (path: unknown): ReadonlyArray<readonly [string, string]> | undefined => {

@@ -1,8 +1,8 @@
 /** Encodes a call's metadata as nine fixed lines of text, followed by two lines per header. This is much faster than
  * JSON. PURE.
  *
- * The encoder and decoder always run the same Shoal release. HTTP forbids newlines in these fields, but a forwarded
- * call could still contain them, so they are replaced with spaces. */
+ * The encoder and decoder always run the same Shoal release. HTTP forbids newlines in these fields, but a call
+ * forwarded by another node could still contain them. The encoder replaces any newlines with spaces. */
 import type * as Executor from "../functions/protocol/Executor.ts"
 
 const line = (text: string): string => text.includes("\n") ? text.replaceAll("\n", " ") : text

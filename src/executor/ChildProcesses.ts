@@ -1,5 +1,5 @@
-/** Reports a function's child processes to the host, which kills them when the instance stops. A terminated thread
- * cannot do that itself. */
+/** Reports a function's child processes to the host, which kills them when the instance stops. The worker thread cannot
+ * kill them, because it runs no more code once it is terminated. */
 import type { ChildProcess } from "node:child_process"
 import * as DiagnosticsChannel from "node:diagnostics_channel"
 

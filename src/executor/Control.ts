@@ -1,7 +1,7 @@
-/** Control messages between the node process, executor hosts and worker threads. Calls use each worker's own socket
- * instead.
+/** Control messages between the node process, executor hosts and worker threads. Function calls travel separately, over
+ * each worker's own socket.
  *
- * Messages from a worker must be validated, because user code can post to the same port. */
+ * Messages from a worker must be validated, because user code can post to the worker's message port too. */
 import type * as Executor from "../functions/protocol/Executor.ts"
 
 /** Log lines are truncated to this many characters. */
@@ -18,8 +18,8 @@ export const WorkerGraceMs = 2000
 export const ProcessGraceMs = 5000
 const MaxChildren = 1000
 
-/** Service managers signal every process in a service. Hosts ignore these signals, because the node stops its hosts
- * after draining their calls. */
+/** Service managers signal every process in a service. Hosts ignore these signals so that the node can drain their
+ * calls before it stops them. */
 export const ignoredSignals = ["SIGTERM", "SIGINT", "SIGHUP", "SIGUSR1"] as const
 
 /** The file descriptor to which a Node.js app's process writes `FromWorker` messages. */
@@ -29,7 +29,7 @@ export const messageDescriptor = 3
 export interface AppSpec {
   /** The directory with the app's cached files. */
   readonly source: string
-  /** The variables that Node.js reads at startup. The rest arrive in the `StartHead`. */
+  /** The environment variables that Node.js reads at startup. All other variables arrive later, in the `StartHead`. */
   readonly env: Readonly<Record<string, string>>
   /** How long the app may take to start listening. */
   readonly listenMs: number
@@ -48,7 +48,7 @@ export interface Spawn {
 /** Sent by the node process to a host. */
 export type ToHost =
   | Spawn
-  /** Starts enforcing the memory limit of a worker that has become an instance. */
+  /** Starts enforcing the memory limit of a worker that has been assigned a function. */
   | { readonly _tag: "Assign"; readonly id: number; readonly memoryMb: number }
   | { readonly _tag: "Kill"; readonly id: number }
 
@@ -77,8 +77,8 @@ export type ToAgent =
     readonly message: string
   }
 
-/** A stream opened with the `isIdle` head asks whether the worker has background work. If not, the response trailer
- * is `idle`. */
+/** To ask whether a worker has background work, the node opens a stream with `isIdle` as its head. A worker with no
+ * such work responds with `idle` as the trailer. */
 export const isIdle = "{\"isIdle\":true}"
 export const idle = "idle"
 

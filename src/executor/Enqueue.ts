@@ -6,7 +6,7 @@ export interface Options {
   readonly headers?: Readonly<Record<string, string>> | undefined
   /** How long to wait before the first attempt, in milliseconds. */
   readonly delayMs?: number | undefined
-  /** Jobs of one function that share a key run only once. */
+  /** Deduplicates jobs. If several jobs for the same function have the same key, only one is queued. */
   readonly idempotencyKey?: string | undefined
 }
 

@@ -1,8 +1,8 @@
 /** Controls one executor host process from the node process. The host's workers are threads in the worker runtime
  * (`HostMain`) and processes in the process runtime (`SupervisorMain`).
  *
- * The host inherits no environment variables. It leads its own process group, so Ctrl-C does not reach it and
- * killing it also kills its children. Invariants: F2. */
+ * The host inherits no environment variables. It runs in its own process group, so Ctrl-C does not reach it, and the
+ * node can kill the host and its children together. Invariants: F2. */
 import { type ChildProcess, spawn } from "node:child_process"
 import * as Net from "node:net"
 import * as Path from "node:path"
@@ -25,8 +25,8 @@ export interface Options {
   readonly onExit: (reason: Executor.ExitReason) => void
 }
 
-/** If a worker takes longer than `killTimeoutMs` to terminate, its whole host is killed. Booting a process includes
- * copying its files. */
+/** If a worker takes longer than `killTimeoutMs` to terminate, its whole host is killed. The process runtime has a
+ * longer boot timeout because it must copy the app's files first. */
 const runtimes = {
   worker: {
     main: new URL("./HostMain.ts", import.meta.url),
@@ -91,7 +91,7 @@ export class ExecutorWorker {
     socket.on("data", (chunk) => typeof chunk === "string" ? undefined : this.mux.receive(chunk))
     socket.on("error", () => {})
     socket.on("close", () => {
-      // The host usually reports the reason a moment later.
+      // Wait for the host to report why the worker exited, which usually takes only a moment.
       if (!this.#gone) this.#timer ??= setTimeout(() => this.kill(lost), ExitReasonTimeoutMs)
     })
   }
@@ -239,7 +239,7 @@ export class ExecutorHost {
     }
   }
 
-  /** Stops the workers, giving them their grace period, and then the host. */
+  /** Stops the workers, allowing each its grace period, and then stops the host. */
   async close(reason: Executor.ExitReason): Promise<void> {
     this.#reason ??= reason
     for (const id of this.#booting.keys()) this.#failBoot(id, reason)

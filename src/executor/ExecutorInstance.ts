@@ -8,7 +8,7 @@ import * as Control from "./Control.ts"
 import type * as ExecutorHost from "./ExecutorHost.ts"
 import * as LoadMeter from "./LoadMeter.ts"
 
-/** A worker that has not reported for this long is either idle or blocked. */
+/** A worker that has not sent a load report for this long is either idle or blocked. */
 const SilentMs = 60
 
 let instances = 0
@@ -72,7 +72,8 @@ export class ExecutorInstance implements Executor.Instance {
     const { costMs, utilization } = this.#report
     const silentMs = performance.now() - this.#reportedAt - SilentMs
     if (silentMs > 0 && this.backlog > 0) return 1
-    // Calls that compute after awaiting I/O keep the worker busy without triggering reports.
+    // A worker reports only when it starts calls, so it can be silent while it is busy with calls that resumed after
+    // I/O. Trust the last report for as long as the in-flight calls are expected to take.
     return silentMs < this.inflight * costMs ? utilization : 0
   }
 
@@ -158,7 +159,7 @@ export class ExecutorInstance implements Executor.Instance {
   }
 }
 
-/** Returns a stream that fails asynchronously, once the caller has attached its listeners. */
+/** Returns a stream that fails asynchronously, so that the caller has time to attach its listeners. */
 const failedStream = (code: string, message: string): Mux.MuxStream => {
   const stream = { ...Mux.makeNullStream(), finished: true }
   queueMicrotask(() => stream.onError?.(code, message))

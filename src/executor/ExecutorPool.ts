@@ -1,9 +1,9 @@
 /** Starts and stops function instances, which run as worker threads in executor hosts or as processes under the
  * supervisor. Both runtimes share the node's limits on instances and concurrent starts.
  *
- * Spare workers boot in advance, so starting an instance only requires importing its bundle. A version suspected of
- * crashing its host gets a dedicated host. Invariants: F1, F2, M5 (the numbers of instances, pending starts,
- * spares, hosts and suspected versions are bounded). */
+ * Spare workers boot in advance, so starting an instance only requires importing its bundle. A function version
+ * suspected of crashing its host gets a dedicated host. Invariants: F1, F2, M5 (the numbers of instances, pending
+ * starts, spares, hosts and suspected versions are bounded). */
 import * as Path from "node:path"
 import process from "node:process"
 import * as Launch from "../functions/Launch.ts"
@@ -20,8 +20,8 @@ export interface Options {
   readonly spares?: number | undefined
   /** The extra spare worker is stopped once no instance has started for this long. Default: 5,000. */
   readonly restMs?: number
-  /** The heap limit of spare workers, in MiB. A function that needs more memory must wait for a new worker. Default:
-   * 128. */
+  /** The heap limit of spare workers, in MiB. A function that needs more memory cannot use a spare, and must wait for a
+   * new worker to boot. Default: 128. */
   readonly spareMemoryMb?: number
   /** The maximum number of instances, including those that are still starting. Default: 64. */
   readonly maxInstances?: number
@@ -48,13 +48,14 @@ const SlotTimeoutMs = 1000
 /** How long a version that may have crashed its host is run in a dedicated host. */
 const QuarantineMs = 5 * 60_000
 const MaxBackoffMs = 5000
-/** This many consecutive failures indicate a problem with the machine rather than with one function. */
+/** This many consecutive failures to boot a worker indicate a problem with the machine rather than with one
+ * function. */
 const MaxFailures = 5
 /** The delay before a used spare worker is replaced. Replacing it immediately would slow down the new instance's
  * first calls. */
 const RefillMs = 50
-/** After a scale-up, spare workers are replaced only after one to two times this delay. Booting them would take CPU
- * time from the instances that are working through the backlog. */
+/** After a scale-up, spare workers are replaced after a random delay of one to two times this value. Booting them
+ * sooner would take CPU time from the instances that are working through the backlog. */
 const ScaleUpRefillMs = 2000
 
 interface Settings {
@@ -84,7 +85,8 @@ export class ExecutorPool implements Executor.Executor {
     readonly reject: (reason: Executor.ExitReason) => void
   }> = []
   readonly #readyWaiters: Array<() => void> = []
-  /** Hosts for functions that set process-level variables, keyed by those variables. */
+  /** Hosts for functions whose environment variables affect the whole process, such as `NODE_OPTIONS`. The key is the
+   * JSON encoding of those variables. */
   readonly #hostsByEnv = new Map<string, ExecutorHost.ExecutorHost>()
   #shared: ExecutorHost.ExecutorHost | undefined
   #supervisor: ExecutorHost.ExecutorHost | undefined
@@ -128,8 +130,8 @@ export class ExecutorPool implements Executor.Executor {
   }
 
   get isAble(): boolean {
-    // With no spare workers, nothing boots until a call arrives. Assume that the executor works, or the node would
-    // never become ready.
+    // If spares are disabled, no worker boots until a call arrives. Assume that the executor works, because waiting for
+    // a successful boot would keep the node from ever becoming ready.
     return this.#settings.spares === 0 || (this.#hasBooted && this.#failures < MaxFailures)
   }
 
@@ -240,7 +242,8 @@ export class ExecutorPool implements Executor.Executor {
     if (spec.signal?.aborted === true) cancel()
     try {
       const { initTimeoutMs, listenMs, nice } = this.#settings
-      // An app reports its own timeout with a more helpful message, unless its event loop is blocked.
+      // An app reports its own startup timeout with a more helpful message, so let that timeout fire first. This one is
+      // a fallback for apps whose event loop is blocked.
       const timeoutMs = Math.max(initTimeoutMs, isApp(spec) ? listenMs + 1000 : 0)
       await instance.init({ began, nice, timeoutMs })
     } catch (error) {
@@ -381,7 +384,7 @@ export class ExecutorPool implements Executor.Executor {
   #refill(): void {
     const wanted = (): number => (this.#postponed === undefined ? this.#wanted : 0) + this.#workerWaiters.length
     while (!this.#closed && this.#spares.length + this.#booting < wanted()) {
-      // A worker boots at full priority only if a cold start, or the node's first call, is waiting for it.
+      // Boot at full CPU priority only if a cold start is waiting for this worker, or if no worker has booted yet.
       const isAwaited = !this.#hasBooted ||
         (this.#booting < this.#workerWaiters.length && this.#postponed === undefined)
       const nice = isAwaited ? 0 : this.#settings.nice
@@ -414,7 +417,7 @@ export class ExecutorPool implements Executor.Executor {
     })
   }
 
-  /** Refills immediately after the first failure, then with exponential backoff. */
+  /** Schedules a refill after a failure. The first retry is immediate, and later retries back off exponentially. */
   #retryLater(): void {
     if (this.#timer !== undefined) return
     this.#refillLater(this.#failures === 0 ? 0 : Math.min(MaxBackoffMs, 50 * 2 ** this.#failures))

@@ -1,7 +1,8 @@
 /** Makes fetched responses safe for a function to forward.
  *
  * `fetch` decompresses the body but keeps `content-encoding` and `content-length`, which would corrupt a forwarded
- * response. Both headers are therefore hidden from iteration, and so from copies, but can still be read by name. */
+ * response. This module hides both headers from iteration, so they are left out when the headers are copied. They can
+ * still be read by name. */
 import process from "node:process"
 import * as LazyRequest from "./LazyRequest.ts"
 import * as LogCapture from "./LogCapture.ts"
@@ -47,7 +48,7 @@ const replace = (target: object, methods: object): void => {
 let hasFetched = false
 /** Whether each fetched body was decoded. */
 const bodies = new WeakMap<ReadableStream, boolean>()
-/** The content lengths of the undecoded bodies that each call fetched. */
+/** For each call, the `content-length` values of the responses that it fetched and that were not decoded. */
 const lengths = new WeakMap<object, Set<string>>()
 
 const patchResponse = (response: Response): Response => {

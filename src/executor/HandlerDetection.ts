@@ -12,7 +12,8 @@ export class NoHandler extends StackTraces.UsageError {}
 
 /** How long to wait for a module with no exports to call `listen`. */
 const listenMs = 5000
-/** How long a newly started module that exports only `scheduled` holds HTTP requests before it responds with 404. */
+/** A module that exports only `scheduled` may still call `listen` just after it loads. HTTP requests wait this long for
+ * that to happen before they get a 404. */
 const lateListenMs = 1000
 
 type Method = (...values: ReadonlyArray<unknown>) => unknown
@@ -24,11 +25,11 @@ const fieldOf = (owner: unknown, name: string): unknown => isObject(owner) ? Ref
 
 const isFunction = (value: unknown): value is Method => typeof value === "function"
 
-/** A CommonJS module with no exports yields an empty object. */
+/** Importing a CommonJS module with no exports yields an empty object. */
 const isEmpty = (exported: unknown): boolean =>
   isObject(exported) && Object.getPrototypeOf(exported) === Object.prototype && Reflect.ownKeys(exported).length === 0
 
-/** Unwraps the default export from CommonJS interop and promises. */
+/** Returns the default export, unwrapping CommonJS interop objects and awaiting promises. */
 const defaultOf = async (module: unknown): Promise<{ readonly exported: unknown }> => {
   const found = fieldOf(module, "default")
   if (isEmpty(found)) return { exported: undefined }
@@ -44,11 +45,11 @@ const isListener = (exported: Method, { bundlePath }: Control.StartHead): boolea
     HandlerSignature.isListener(Function.prototype.toString.call(exported), () => readFileSync(bundlePath, "latin1"))
 }
 
-/** Lists a module's named exports. Node.js adds `module.exports` when it imports CommonJS. */
+/** Lists a module's named exports. Skips the `module.exports` entry that Node.js adds when it imports CommonJS. */
 const namesOf = (module: unknown): ReadonlyArray<string> =>
   isObject(module) ? Object.keys(module).filter((name) => name !== "default" && name !== "module.exports") : []
 
-/** Returns the module's handler, or undefined if it has neither exported one nor called `listen` yet. */
+/** Returns the module's handler, or undefined if the module exports no handler and has not called `listen` yet. */
 export const detect = async (module: unknown, about: Control.StartHead): Promise<Handler.Handler | undefined> => {
   const { exported } = await defaultOf(module)
   const handler = await detectLambdaBySignature(exported, about) ?? detectFetch(exported, about) ??
@@ -79,7 +80,8 @@ const detectLate = async (module: unknown, about: Control.StartHead): Promise<Ha
   return detect(undefined, about)
 }
 
-/** Serves HTTP for a module that exports only `scheduled`, in case it later calls `listen`. */
+/** Returns the HTTP handler for a module that exports only `scheduled`. It responds with 404 unless the module later
+ * calls `listen`. */
 export const awaitServer = (about: Control.StartHead): Handler.Handler => {
   const late = ListenInterceptor.wait(lateListenMs)
   let handler: Handler.Handler | undefined
@@ -103,7 +105,7 @@ const detectServer = async (
   const server = ListenInterceptor.first()
   if (app === undefined && server === undefined) return undefined
   const Listener = await import("./adapters/Listener.ts")
-  // Prefer the server that wraps an exported app, because WebSocket libraries attach to the server.
+  // If a server wraps the exported app, use the server, because WebSocket libraries attach to it and not to the app.
   if (server?.listeners("request").some((listener) => listener === app) === true) return Listener.find(server)
   return await Listener.find(await withHelpers(app)) ?? Listener.find(server)
 }
@@ -116,7 +118,7 @@ const withHelpers = async (app: unknown): Promise<unknown> => {
 
 const methods = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"]
 
-/** Matches one export per HTTP method, or a Lambda handler that is the only exported function. */
+/** Matches exports named after HTTP methods, such as `GET`, or a Lambda handler that is the only exported function. */
 const detectNamed = async (exports: unknown, about: Control.StartHead): Promise<Handler.Handler | undefined> => {
   const routeOf = (method: string): unknown =>
     fieldOf(exports, method) ?? (method === "HEAD" ? routeOf("GET") : undefined)

@@ -1,9 +1,9 @@
 /** Distinguishes a `node:http` listener, `(req, res)`, from a fetch handler, `(request, env)`. PURE.
  *
- * Parameter names are not enough, because a fetch handler may name its environment `res` or read `env.end`. This
- * module therefore also checks how the second argument is used. `env` holds only strings, so only a listener calls
- * methods on that argument. A listener that calls no such methods must pass the argument to other code in order to
- * respond. */
+ * Parameter names are not enough, because a fetch handler may name its environment `res` or read `env.end`. This module
+ * therefore also checks how the second argument is used. `env` holds only strings, so a function that calls methods on
+ * that argument must be a listener. A function that neither calls its methods nor passes it to other code cannot
+ * respond through it, and must be a fetch handler. */
 
 const parameters = /^(?:async\b)?\s*(?:function\b)?[\s*\w$]*\(\s*(\{[^}]*\}|[^,(){}]*),\s*([\w$]+)/
 const responseName = /^_*(?:res|resp|response)\d*(?:\$\d+)?$/i
@@ -47,8 +47,9 @@ export const takesEvent = (source: string): boolean => eventParameter.test(sourc
 export const isLambda = (source: string): boolean =>
   takesEvent(source) && lambdaResult.test(source) && !createsResponse.test(source)
 
-/** Returns which of Vercel's helpers a listener relies on. `body` means that it also needs a parsed request body,
- * because it reads `body` and neither consumes the request nor passes it to other code. */
+/** Returns which of Vercel's helpers a listener relies on. `body` means that the listener also needs a parsed request
+ * body. This is the case if its source mentions `body`, and it neither reads the request stream nor passes the request
+ * to other code. */
 export const helpersOf = (source: string): "none" | "response" | "body" => {
   const [head = "", request = "", response = ""] = parameters.exec(source) ?? []
   const uses = usesIn(source.slice(head.length))

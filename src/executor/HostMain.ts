@@ -1,7 +1,7 @@
 /** The entry point of an executor host, a process with one worker thread per function instance.
  *
- * The main thread only spawns, monitors and kills workers, and avoids dependencies to start quickly. It exits
- * shortly after the node process disconnects. Invariants: F2 (where possible, only the worker that exceeds its
+ * The main thread only spawns, monitors and kills workers, and it imports few modules so that it starts quickly. It
+ * exits shortly after the node process disconnects. Invariants: F2 (where possible, only the worker that exceeds its
  * memory limit is killed), M5. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
@@ -16,7 +16,8 @@ import * as WorkerSource from "./WorkerSource.ts"
 const WatchMs = 100
 /** The memory sampling interval while all instances are idle. */
 const IdleWatchMs = 300
-/** Delays teardown after the node dies, so that it does not compete with a failover on the same machine. */
+/** How long to delay teardown after the node dies, so that teardown does not take CPU time from a failover on the same
+ * machine. */
 const OrphanMs = 500
 const MiB = 1024 * 1024
 const ThreadFiles = 8
@@ -115,8 +116,8 @@ const spawn = ({ id, memoryMb, nice, path }: Control.Spawn): void => {
   worker.stderr.resume()
 }
 
-/** Checks that `pid` is a child of this process. Outside Linux, the check always passes, which is harmless because
- * the function could kill that process directly anyway. */
+/** Checks that `pid` is a child of this process. Outside Linux, the check always passes. A function could then have an
+ * unrelated process killed by reporting its ID, but it could just as well kill that process directly. */
 const isChild = (pid: number): boolean => {
   if (process.platform !== "linux") return true
   try {
@@ -157,7 +158,7 @@ const stop = ({ isGraceful, worker }: Entry): void => {
 
 let isWatching = false
 
-/** Samples the memory of busy instances, even those stuck in a loop. Stops when only spares remain. */
+/** Samples the memory of busy instances, even those stuck in a loop. Sampling stops when only spare workers remain. */
 const watch = (): void => {
   let isBusy = false
   isWatching = false

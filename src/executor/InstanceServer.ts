@@ -26,7 +26,8 @@ export interface Options {
 
 const decode = (bytes: Uint8Array): string => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("utf8")
 
-/** Returns a hint for code that uses the `Deno` or `Bun` global. Shimming them would break runtime detection. */
+/** Returns a hint for code that uses the `Deno` or `Bun` global. Shoal does not shim these globals, because libraries
+ * use them to detect the runtime. */
 const hintFor = (error: unknown): string =>
   error instanceof ReferenceError && /^(?:Deno|Bun) is not defined/.test(error.message)
     ? "\nFunctions run on Node.js. Replace the call to serve() with `export default { fetch: handler }`, " +
@@ -35,7 +36,7 @@ const hintFor = (error: unknown): string =>
 
 export class InstanceServer {
   readonly #options: Options
-  // If the node dies, `allowHalfOpen` postpones socket cleanup so that it does not compete for CPU with a failover.
+  // If the node dies, `allowHalfOpen` postpones socket cleanup, which leaves more CPU time for the failover.
   readonly #server = Net.createServer({ allowHalfOpen: true }, (socket) => this.#serve(socket))
   #socket: Net.Socket | undefined
   #mux: Mux.Mux | undefined
@@ -90,8 +91,8 @@ export class InstanceServer {
     const outgoing = new WriteBuffer(socket, () => mux)
     let meter: LoadMeter | undefined
     const batcher = new CallBatcher.CallBatcher((started, queued) => {
-      // The gateway knows that a call has started once it gets the response. Force a report if any started call has
-      // not finished yet.
+      // A response tells the gateway that a call has started. If a call has started but not finished, the gateway may
+      // not know yet, so force a load report.
       const report = meter?.report(started, mux.inflight > queued)
       if (report !== undefined) mux.send(Frame.Load, 0, report)
       mux.flush()

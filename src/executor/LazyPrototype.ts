@@ -1,7 +1,7 @@
 /** Patches a Fetch API class so that its members also work on lazy objects.
  *
- * A lazy object inherits the prototype but lacks the internal state, so each patched member delegates to a real
- * object created on demand. */
+ * A lazy object is a cheap stand-in for a native `Request` or `Response`. It inherits the native prototype but lacks
+ * the internal state, so each patched member delegates to a real object that is created on demand. */
 import { markAsUncloneable } from "node:worker_threads"
 
 export type Member<Light> = (light: Light, values: ReadonlyArray<unknown>) => unknown
@@ -55,5 +55,5 @@ export const disguise = (light: { readonly prototype: object }, prototype: objec
   Object.setPrototypeOf(light.prototype, prototype)
 }
 
-/** Like the real objects, lazy objects must not be cloneable. */
+/** Makes `structuredClone` reject a lazy object, as it rejects a real one. */
 export const bind = markAsUncloneable

@@ -1,12 +1,13 @@
 /** A lightweight `Request` that avoids the cost of constructing a real one.
  *
- * It implements the method, URL, headers, signal and buffered body reads. Anything else creates a real request on
- * demand. */
+ * It implements the method, URL, headers, signal and buffered body reads. Using any other member creates a real request
+ * on demand. */
 import * as AbortSignals from "./AbortSignals.ts"
 import type { Call } from "./Call.ts"
 import * as LazyPrototype from "./LazyPrototype.ts"
 
-/** Requests with any other HTTP method use the native `Request` class, which validates and normalizes the method. */
+/** Only requests with these HTTP methods can be lazy. All others use the native `Request` class, which validates and
+ * normalizes the method. */
 const commonMethods = new Set(["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"])
 /** Matches URLs that need no normalization: no dot segments and no characters to escape. */
 const plain = /^(?:\/(?!\.|%2e)[\w\-.~:@,+;=%]*)+(?:\?[\w\-.~:@,+;=%/?&]*)?$/i

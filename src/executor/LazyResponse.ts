@@ -1,10 +1,11 @@
 /** A lightweight `Response` for text bodies with plain headers.
  *
- * Constructing and streaming a native `Response` would take up most of a short call, so it is created only if the
- * function reads something other than the status. */
+ * Constructing and streaming a native `Response` would take up most of a short call's time. The native response is
+ * therefore created only if the function reads something other than the status. */
 import * as LazyPrototype from "./LazyPrototype.ts"
 
-/** Set by `install`, because reading the global loads Node's entire `fetch` implementation. */
+/** The native class. It is not read until `install` runs, because reading the global loads Node's entire `fetch`
+ * implementation. */
 let RealResponse: typeof Response
 
 /** Header names are lowercase and sorted, as `Headers` would list them. */
@@ -74,7 +75,8 @@ class LazyResponse {
     return self.#plain.status
   }
 
-  /** Consumes the response, unless it was already sent or converted to a real one. */
+  /** Consumes the response and returns its contents. Returns undefined if it was already sent or converted to a real
+   * response. */
   static take(this: void, self: LazyResponse): Plain | undefined {
     if (self.#real !== undefined || self.#isSent) return undefined
     self.#isSent = self.#plain.text !== undefined

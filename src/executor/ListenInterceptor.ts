@@ -1,7 +1,8 @@
 /** Intercepts calls such as `app.listen(3000)`, so that many instances of an app can run on one machine.
  *
- * The server appears to listen, and `HandlerDetection` can use it as the handler. Port 0 and non-HTTP servers are
- * not intercepted. In the process runtime, a server on the instance's own port really listens, but only on loopback. */
+ * An intercepted server appears to listen but opens no port, and `HandlerDetection` can use it as the handler. Port 0
+ * and non-HTTP servers are not intercepted. In the process runtime, a server that asks for the port assigned to the
+ * instance does open that port, but only on the loopback interface. */
 import * as Net from "node:net"
 
 type Values = ReadonlyArray<unknown>

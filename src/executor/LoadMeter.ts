@@ -37,8 +37,8 @@ export class LoadMeter {
     this.#active = activeMs()
   }
 
-  /** Excludes background work done while the worker was idle from the cost of the next call. Invoke it when a call
-   * arrives. */
+  /** Must be invoked when a call arrives. If the worker has been mostly idle, this discards the busy time since the
+   * last sample, so that background work does not count toward the cost of the new call. */
   resume(): void {
     const pauseMs = performance.now() - this.#at
     if (pauseMs < 10 * SampleMs) return

@@ -1,7 +1,7 @@
 /** Captures a function's console and standard stream output as log lines, attributed to the current call.
  *
- * Each console call is one entry, while stream output is split at newlines. Lines are posted immediately, so they
- * arrive even if the function hangs or exits. Output from child processes and native code is not captured.
+ * Each console call becomes one log entry, while stream output is split at newlines. Lines are posted immediately, so
+ * they arrive even if the function hangs or exits. Output from child processes and native code is not captured.
  * Invariants: F2 (excess lines are only counted), M5. */
 import { AsyncLocalStorage } from "node:async_hooks"
 import { Console } from "node:console"
@@ -38,7 +38,8 @@ const currentState = (): OutputState => {
 }
 const levels = { 1: "info", 2: "error" } as const
 const maxIndent = 64
-/** The delay before flushing a count of dropped lines, or a partial line printed outside a call. */
+/** How long to wait before reporting dropped lines, or before flushing a partial line that was printed outside a
+ * call. */
 const flushDelayMs = 1000
 
 /** Rate-limits log lines with a token bucket. */
@@ -124,7 +125,7 @@ export const end = (): void => {
   if (currentCall.getStore()?.printing !== undefined) writer.end()
 }
 
-/** Creates a console that logs at `level`, or by default at each stream's level. */
+/** Creates a console that logs at `level`. By default, it logs stdout as `info` and stderr as `error`. */
 const consoleOf = (level?: Level): Console => {
   const to = (stream: 1 | 2) => ({
     write: (entry: string): boolean => {

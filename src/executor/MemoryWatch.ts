@@ -1,8 +1,8 @@
-/** Decides from heap and buffer samples whether an instance has exceeded its memory limit. PURE.
+/** Uses samples of heap and buffer usage to decide whether an instance has exceeded its memory limit. PURE.
  *
- * `resourceLimits` ignores buffers, and V8 may abort the whole process at its heap limit, so instances are stopped
- * slightly earlier. Because samples include uncollected garbage, an instance is normally stopped only after several
- * consecutive samples exceed the limit by a margin. */
+ * A worker's `resourceLimits` are not enough: they ignore buffers, and V8 may abort the whole process when a heap
+ * reaches its limit. Instances are therefore stopped before they reach V8's limit. Because samples include uncollected
+ * garbage, an instance is normally stopped only after several consecutive samples exceed the limit by a margin. */
 
 const MiB = 1024 * 1024
 /** How far V8's heap limit is set above the function's memory limit. */
@@ -10,8 +10,8 @@ export const heapSlack = 32 * MiB
 /** V8 accumulates about this much buffer garbage before collecting it. */
 const bufferSlack = 96 * MiB
 const maxSamplesOver = 5
-/** The thread must be busy for this long before it is sampled again. Otherwise, the work of sampling would trigger
- * another sample. */
+/** The thread must be busy for this long before it is sampled again. Taking a sample makes the thread briefly busy, so
+ * without this minimum, each sample would trigger another. */
 const minBusyMs = 1
 
 export interface MemoryWatch {

@@ -1,7 +1,7 @@
 /** Runs functions at a lower CPU priority than the node. */
 import * as Os from "node:os"
 
-/** Sets the `nice` level of a process. Without `pid`, this affects only the current thread on Linux. */
+/** Sets the `nice` level of a process. On Linux, omitting `pid` changes only the current thread. */
 export const lower = (nice: number, pid = 0): void => {
   try {
     Os.setPriority(pid, nice)

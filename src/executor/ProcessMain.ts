@@ -31,8 +31,8 @@ const { listenMs, path, port, root }: Control.ProcessData = JSON.parse(process.a
 /** How long a scheduled run waits for the exports of an app that is already listening. */
 const exportsMs = 5000
 
-/** Writes synchronously, so that the message arrives even if the app hangs or exits. An IPC channel would define
- * `process.send`, which changes how some apps behave. */
+/** Writes synchronously, so that the message arrives even if the app hangs or exits. This uses a plain pipe, because an
+ * IPC channel would define `process.send`, and some apps behave differently when it exists. */
 const post = (message: Control.FromWorker): void => {
   try {
     Fs.writeFileSync(Control.messageDescriptor, `${JSON.stringify(message)}\n`)
@@ -68,7 +68,7 @@ const load = async (head: Control.StartHead): Promise<Handler> => {
 const findHandler = async (module: unknown, about: Control.StartHead, deadline: AbortSignal): Promise<Handler> => {
   const exported = ListenInterceptor.hasAssigned() ? undefined : await HandlerDetection.detect(module, about)
   if (exported !== undefined) {
-    // This loads the Fetch API, so it is skipped for servers that listen on PORT to speed up their startup.
+    // Installing this loads the Fetch API, which slows startup. Servers that listen on PORT therefore skip it.
     AbortSignals.install()
     return exported
   }
@@ -92,9 +92,11 @@ const findHandler = async (module: unknown, about: Control.StartHead, deadline: 
 const server = new InstanceServer({
   load,
   hasBackgroundWork: Call.hasBackgroundWork,
-  // Rendering a page takes milliseconds, so a shorter turn would fit only one call and wake the gateway after each.
+  // Rendering a page takes several milliseconds. With the default `turnMs`, each batch would hold only one call, and
+  // the gateway would be woken after every call.
   turnMs: 30,
-  // The supervisor normally acts first. This covers the case where it was killed together with the node.
+  // Normally the supervisor stops this process. This is a fallback in case the supervisor was killed along with the
+  // node.
   onClose: () => setTimeout(() => process.kill(-process.pid, "SIGKILL"), Control.ProcessGraceMs).unref()
 })
 

@@ -42,7 +42,7 @@ export class RequestBody {
     reader(chunk)
   }
 
-  /** Resolves to true at the first chunk, or to false if the body is empty. */
+  /** Resolves to true when the first chunk arrives, or to false if the body is empty. */
   hasData(): Promise<boolean> {
     return new Promise((resolve) => {
       const poll = (): void => {

@@ -1,7 +1,7 @@
 /** Writes a handler's response to the call's stream, with backpressure.
  *
- * Response-like values, such as plain objects or responses from node-fetch or another copy of undici, are converted
- * first. */
+ * Response-like values, such as plain objects or responses from node-fetch or another copy of undici, are first
+ * converted to a native `Response`. */
 import type * as Executor from "../functions/protocol/Executor.ts"
 import type { Call } from "./Call.ts"
 import * as FetchedResponse from "./FetchedResponse.ts"

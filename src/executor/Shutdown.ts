@@ -18,7 +18,8 @@ export const onFirstListener = (notify: () => void): void => {
 export const exitUnlessHandled = (): void => {
   if (process.listenerCount("SIGTERM") > 0) return
   process.emit("beforeExit", 0)
-  // Asynchronous work that a listener has started may finish within the grace period.
+  // A `beforeExit` listener may have started asynchronous work, so exit immediately only if there are no such
+  // listeners.
   if (process.listenerCount("beforeExit") === 0) process.exit(0)
   process.removeAllListeners("beforeExit")
 }

@@ -30,13 +30,13 @@ const claim = (folder: string): string => {
   try {
     Fs.writeFileSync(Path.join(folder, ownerFile), `${process.pid} ${pidNamespace()}`)
   } catch {
-    // The owner file is optional, and sockets still work when the disk is full.
+    // The owner file is optional. Writing it fails on a full disk, but sockets still work there.
   }
   return folder
 }
 
-/** Checks whether the process that created a directory has exited. If that cannot be determined, a directory older
- * than a day counts as abandoned. This is safe because a running node recreates its directory. */
+/** Checks whether the process that created a directory has exited. If that cannot be determined, a directory older than
+ * a day counts as abandoned. A wrong guess is harmless, because a running node recreates its directory. */
 const isAbandoned = async (folder: string, now: number): Promise<boolean> => {
   const stats = await Fs.promises.lstat(folder)
   if (!stats.isDirectory() || stats.uid !== process.geteuid?.()) return false

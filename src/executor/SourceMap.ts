@@ -53,7 +53,8 @@ export const find = (mappings: string, places: ReadonlyArray<Position>): Readonl
   return found
 }
 
-/** A segment applies from its column until the next segment. */
+/** Records a segment as the source of each position at or after its column. Later segments on the line overwrite the
+ * result. */
 const applySegment = (
   [start = 0, source = 0, line = 0, column = 0]: ReadonlyArray<number>,
   length: number,

@@ -1,6 +1,7 @@
 /** Maps stack traces back to the function's source and removes Shoal's own frames.
  *
- * The source map is only read when a trace contains a new position, and only the results are cached. */
+ * The source map is read only when a trace contains a position that has not been seen before. The mapped positions are
+ * cached, but the map itself is not. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { fileURLToPath, pathToFileURL } from "node:url"
@@ -18,7 +19,8 @@ const maxCached = 2000
 const maxBytes = 48 * 1024 * 1024
 const mark = "//# sourceMappingURL="
 
-/** This file must stay in the same directory as the worker's entry point. */
+/** Stack frames under this URL are treated as Shoal's own, so this file must stay in the same directory as the worker's
+ * entry point. */
 const executorUrl = new URL(".", import.meta.url).href
 
 const read = (path: string): Buffer | undefined => Fs.statSync(path).size > maxBytes ? undefined : Fs.readFileSync(path)
@@ -129,7 +131,8 @@ export class UsageError extends Error {}
 
 let appRoot: string | undefined
 
-/** Makes `describe` show the paths in an app's temporary working directory as they appear in its project. */
+/** Makes `describe` print paths relative to the app's temporary working directory, so that they match the paths in the
+ * user's project. */
 export const relativeTo = (root: string): void => {
   appRoot = root
 }

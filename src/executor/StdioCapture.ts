@@ -1,6 +1,6 @@
 /** Captures direct `node:fs` writes to stdout and stderr, which loggers such as pino use.
  *
- * The original write still goes to the null device, so its results and errors are unchanged. */
+ * The original write still goes to the null device, so the caller sees the usual return values and errors. */
 import Fs from "node:fs"
 import { syncBuiltinESMExports } from "node:module"
 

@@ -1,8 +1,8 @@
 /** Handles a function's uncaught errors, unless the function has installed its own listeners.
  *
- * An unhandled rejection is logged. An uncaught exception may have corrupted shared state, so the current call
- * fails and the instance stops accepting calls. If either occurs while the function is loading, the instance fails
- * to start. Invariants: F1, F2. */
+ * An unhandled rejection is logged. An uncaught exception may have corrupted shared state, so the current call fails
+ * and the instance stops accepting calls. If either kind of error occurs while the function is loading, the instance
+ * fails to start. Invariants: F1, F2. */
 import process from "node:process"
 import * as LogCapture from "./LogCapture.ts"
 import * as StackTraces from "./StackTraces.ts"

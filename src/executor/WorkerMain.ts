@@ -74,7 +74,7 @@ const load = async (head: Control.StartHead): Promise<Handler.Handler> => {
 const server = new InstanceServer({
   load,
   hasBackgroundWork: Call.hasBackgroundWork,
-  // If the node died, the host normally exits first.
+  // This is a fallback. If the node dies, the host normally exits before this timer fires.
   onClose: () => setTimeout(() => process.exit(0), OrphanMs)
 })
 

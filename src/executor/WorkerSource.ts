@@ -1,7 +1,7 @@
 /** Provides the code for worker threads.
  *
- * When Shoal runs from source, the host strips types once for all workers, which halves their boot time. The built
- * package skips this. */
+ * When Shoal runs from source, the host strips types once for all workers, which halves their boot time. The published
+ * package is already JavaScript, so it skips this step. */
 import * as Fs from "node:fs"
 import * as Module from "node:module"
 

@@ -1,4 +1,5 @@
-/** Batches socket writes per event loop turn under load, and flushes them immediately otherwise. */
+/** Buffers socket writes. Under load, they are flushed once per event loop turn. Otherwise, they are flushed
+ * immediately. */
 import type * as Net from "node:net"
 import process from "node:process"
 import type * as Mux from "../functions/protocol/Mux.ts"

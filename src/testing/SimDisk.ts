@@ -14,13 +14,14 @@ export interface Conditions {
   latency: readonly [min: number, max: number]
   /** Makes writes fail with a `Full` error. Defaults to false. */
   full: boolean
-  /** Selects paths whose writes are acknowledged before they are synced. Defaults to none. */
+  /** Simulates a disk that lies about syncing: writes to matching paths are acknowledged before they are durable. By
+   * default, no paths match. */
   lies: (path: string) => boolean
 }
 
 /** Cumulative disk statistics. */
 export interface Counters {
-  /** Accepted writes. `refused` counts those rejected because the disk was full. */
+  /** The number of accepted writes. `refused` is the number of writes rejected because the disk was full. */
   writes: number
   refused: number
   /** The number of files that a power loss reverted. `torn` is the number of files that a power loss truncated. */
@@ -30,7 +31,7 @@ export interface Counters {
 
 /** A change that has reached the page cache but not the disk. */
 interface Unsynced {
-  /** Whether the contents are unsynced, and so could be truncated. */
+  /** Whether the file's contents are unsynced, in which case a power loss could truncate them. */
   readonly data: boolean
   /** The path before a rename. After a power loss, the file may be at either path. */
   readonly from?: string

@@ -30,7 +30,8 @@ export interface Conditions {
 
 /** Cumulative network statistics. */
 export interface Counters {
-  /** Datagrams sent. The next four fields count them by outcome. */
+  /** Datagrams sent. The next four fields count datagrams by outcome. `cut` counts those dropped by a cut link or a
+   * partition. */
   sent: number
   delivered: number
   lost: number

@@ -36,8 +36,8 @@ interface Common {
 
 /** Options for a simulated cluster. */
 export interface Options<R, E, RIn> extends Common {
-  /** The layer that each member runs, or a function that returns the layer. It is rebuilt each time a member starts.
-   * Any services that it requires beyond `Services` come from the test and are shared by all members. */
+  /** The layer that each member runs, or a function that returns the layer. It is rebuilt each time a member starts. If
+   * the layer requires services other than `Services`, the test must provide them, and all members share them. */
   readonly layer: Layer.Layer<R, E, RIn> | ((self: Self) => Layer.Layer<R, E, RIn>)
 }
 
@@ -46,8 +46,8 @@ export type Views = Readonly<Record<string, Readonly<Record<string, Status>>>>
 
 /** A simulated cluster. */
 export interface TestCluster<R, E> {
-  /** Starts a member and waits for its layer to build. Reusing a name restarts that member, killing it first if
-   * needed. */
+  /** Starts a member and waits for its layer to build. Reusing a name restarts that member. If the member is still
+   * running, it is killed first. */
   readonly start: (name: string, options?: Limit) => Effect.Effect<TestMember<R>, E | MemberStalled>
   /** Starts several members in sequence. */
   readonly startAll: <const Names extends ReadonlyArray<string>>(

@@ -19,8 +19,8 @@ import type { SimNet } from "./SimNet.ts"
 import { TestProcess } from "./TestProcess.ts"
 import type { TestTime } from "./TestTime.ts"
 
-/** A member did not finish a task within `seconds` of virtual time. It is either waiting on real I/O or needs a
- * higher `limit`. The task is interrupted, and a starting member is killed. Retrying gives the same result. */
+/** A member did not finish a task within `seconds` of virtual time. It is either waiting on real I/O or needs a higher
+ * `limit`. The task is interrupted. If the member was starting, it is also killed. Retrying gives the same result. */
 export class MemberStalled extends Schema.TaggedError<MemberStalled>()("MemberStalled", {
   member: Schema.String,
   task: Schema.Literals(["start", "run", "stop"]),
@@ -213,7 +213,8 @@ export class Machine<R, E, Outside> implements TestMember<R> {
     return Effect.runForkWith(Context.merge(this.stage.context, context))(
       effect.pipe(
         Random.withSeed(`${this.stage.time.world.seed} ${this.name} ${this.launches++}`),
-        // The annotation is named "on" because membership logs use "member" for the member that an event is about.
+        // Membership logs already use the "member" annotation for the subject of an event, so use "on" for the member
+        // that writes the log.
         Effect.annotateLogs("on", this.name)
       ),
       { scheduler }

@@ -55,7 +55,7 @@ class ProcessScheduler extends Scheduler.MixedScheduler {
     this.process = process
   }
 
-  /** Makes a fiber woken from outside the simulation wait until the world runs again. */
+  /** If code outside the simulation wakes a fiber, the fiber must yield and wait until the world runs again. */
   override shouldYield(fiber: Fiber.Fiber<unknown, unknown>): boolean {
     return !this.world.running || this.process.state !== "running" || super.shouldYield(fiber)
   }

@@ -14,8 +14,8 @@ import type * as TestClock from "effect/testing/TestClock"
 import { monotonicMillis } from "../membership/Alarm.ts"
 import { World } from "./World.ts"
 
-/** The test clock advances in steps of this size. When a member wakes a test fiber, their clocks differ by at most
- * one step. */
+/** The test clock advances in steps of this size. When a member wakes a test fiber, the test clock is therefore within
+ * one step of the member's clock. */
 const stepMs = 50
 
 export interface TestTime {
@@ -70,7 +70,8 @@ const rounding = 1e-6
 
 const isTestClock = (clock: Clock.Clock): clock is TestClock.TestClock => "adjust" in clock
 
-/** Yields only to microtasks between events, so promises can resolve but I/O cannot complete. */
+/** Runs the world until `fiber` completes or `limit` is reached. Between events, it yields only to the microtask queue,
+ * so promises can resolve but I/O cannot complete. */
 const runUntilDone = <A, E>(world: World, fiber: Fiber.Fiber<A, E>, limit: number) =>
   Effect.callback<Exit.Exit<A, E> | undefined>((resume) => {
     const end = world.now + limit

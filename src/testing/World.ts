@@ -45,8 +45,8 @@ export class World {
   private second = 0
   private inSecond = 0
 
-  /** To catch livelocks, set `mostEvents`: the world throws if more events than that occur in one virtual second.
-   * There is no limit by default. */
+  /** To catch livelocks, set `mostEvents`: the world throws if the number of events in one virtual second exceeds this
+   * limit. There is no limit by default. */
   constructor(options: { readonly seed: number; readonly epoch?: number; readonly mostEvents?: number }) {
     this.seed = options.seed
     this.mostEvents = options.mostEvents ?? Infinity

@@ -1,5 +1,5 @@
-/** The `shoal/testing` entry point: a protocol simulator, and a simulated cluster, network and disk for testing your
- * own layers. */
+/** The `shoal/testing` entry point: a simulator for the membership protocol, plus a simulated cluster, network and disk
+ * for testing your own layers. */
 export * as SimDisk from "./SimDisk.ts"
 export * as SimNet from "./SimNet.ts"
 export * as Latency from "./simulator/Latency.ts"

@@ -69,8 +69,8 @@ export class CallSocket extends Duplex {
     })
     call.stream.onWritable = () => this.#writable()
     call.onAbort(() => this.destroy())
-    // Ignore socket errors, which are already reported as call failures. The server does not always have its own error
-    // listener attached.
+    // Socket errors are already reported as call failures. This listener keeps them from being thrown when the server
+    // has no error listener attached.
     this.on("error", () => {})
   }
 
@@ -95,7 +95,7 @@ export class CallSocket extends Duplex {
   async begin(): Promise<void> {
     const { body, head } = this.#call
     const isSized = head.headers.some(([name]) => name === "content-length")
-    // Only use chunked encoding for a non-empty body, because apps take it as a sign that there is something to parse.
+    // Apps assume that a chunked request has a body to parse, so use chunked encoding only if the body is not empty.
     this.#chunked = !isSized && body !== undefined && await body.hasData()
     this.push(headOf(this.#call, this.#chunked))
     this.#begun = true
@@ -156,8 +156,8 @@ export class CallSocket extends Duplex {
     done(error)
   }
 
-  /** Emits `timeout` after `ms` without traffic. Zero disables the timeout. Workers ignore it, because earlier
-   * releases did and existing functions may depend on that. */
+  /** Emits `timeout` after `ms` without traffic. Zero disables the timeout. In the worker runtime, this method does
+   * nothing. Earlier releases ignored the timeout, and existing functions may depend on that. */
   setTimeout(ms: number, listener?: () => void): this {
     clearTimeout(this.#idleTimer)
     this.#idleTimer = undefined

@@ -115,8 +115,8 @@ const contextOf = (call: Call, about: Control.StartHead, answer: Callback): Fiel
 
 type Callback = (error?: unknown, result?: unknown) => void
 
-/** A handler that takes a callback often returns something incidental, such as a timer. Its return value counts only
- * if it is clearly a response, or if the handler never uses the callback. */
+/** A handler that takes a callback often returns something incidental, such as a timer. Its return value is used as the
+ * result only if it is clearly a response, or if the handler never uses the callback. */
 const isResult = (handler: Method, returned: unknown): boolean => {
   if (returned === undefined) return handler.length < 2
   if (handler.length < 3 || (isObject(returned) && "statusCode" in returned)) return true
@@ -169,7 +169,7 @@ const responseOf = (result: unknown): Response => {
   for (const [name, value] of entriesOf(headers)) all.set(name, String(value))
   for (const [name, values] of entriesOf(multiValueHeaders)) {
     const list = (Array.isArray(values) ? values : [values]).map(String)
-    // API Gateway merges both fields, and sends a value that appears in both only once.
+    // API Gateway merges `headers` and `multiValueHeaders`. A value that appears in both is sent only once.
     if (list.some((value) => value === all.get(name))) all.delete(name)
     for (const value of list) all.append(name, value)
   }

@@ -5,8 +5,8 @@ import type { Handler } from "../Handler.ts"
 import * as ResponseWriter from "../ResponseWriter.ts"
 import { CallSocket } from "./CallSocket.ts"
 
-/** How long a call may take to respond after an unhandled rejection. Express 4 never responds if an async handler
- * rejects. */
+/** After an unhandled rejection, a call fails unless it starts to respond within this time. Without this limit, the
+ * call would hang, because Express 4 never responds if an async handler rejects. */
 const rejectionGraceMs = 1000
 /** Large enough for any request that the gateway accepts. */
 const maxHeaderSize = 256 * 1024
@@ -79,7 +79,7 @@ const listenTo = (server: Http.Server): void => {
 }
 
 const run = async (socket: CallSocket, response: Http.ServerResponse, listener: () => unknown): Promise<void> => {
-  // Without a listener, a write after `end` would crash the instance.
+  // Without an error listener, a write after `end` would crash the instance.
   response.on("error", (error) => socket.fail(error))
   try {
     const returned = await listener()

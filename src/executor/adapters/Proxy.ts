@@ -15,7 +15,8 @@ export interface Options {
   readonly onUnresponsive?: (cause: string) => void
 }
 
-/** Shorter than the keep-alive timeout of common servers, so that they do not close a connection as it is reused. */
+/** How long to keep an idle connection. This is shorter than the keep-alive timeout of common servers, so that a server
+ * does not close a connection just as it is being reused. */
 const IdleMs = 1000
 /** A server is unresponsive once this many calls in a row have timed out or been refused. */
 const MaxFailures = 3
@@ -94,7 +95,7 @@ class Exchange {
     this.#call = call
     this.#client = new CallSocket(call)
     this.#server = idle ?? upstream.connect()
-    // A missing body implies GET or HEAD, which are safe to retry.
+    // A reused connection may turn out to be closed. Only GET and HEAD calls have no body, and those are safe to retry.
     this.#canRetry = idle !== undefined && call.body === undefined
     this.#unsent = Number(headerOf(call, "content-length") ?? 0)
   }
@@ -107,7 +108,8 @@ class Exchange {
     let isReusable = false
     try {
       await this.#client.answered
-      // A HEAD response may wrongly be followed by a body, which the next call would read as its response.
+      // Some servers wrongly send a body after a HEAD response. The next call would read that body as its own response,
+      // so never reuse the connection after HEAD.
       isReusable = this.#keepsAlive === true && this.#unsent === 0 && this.#call.head.method !== "HEAD" &&
         !this.#client.destroyed
     } finally {

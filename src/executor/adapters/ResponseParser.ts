@@ -19,7 +19,8 @@ const maxLine = 1024
 const nothing = new Uint8Array(0)
 const newline = 0x0a
 
-/** `length` reads a body of known size, and `close` reads until the connection closes. */
+/** In the `length` state, the parser reads a body of known size. In the `close` state, it reads until the connection
+ * closes. */
 type State = "head" | "length" | "chunk-size" | "chunk" | "chunk-end" | "trailer" | "close" | "done"
 
 const latin1 = ({ buffer, byteLength, byteOffset }: Uint8Array): string =>

@@ -30,7 +30,7 @@ const readBody = async (request: IncomingMessage): Promise<unknown> => {
   return type.startsWith("text/") ? bytes.toString() : bytes
 }
 
-/** `parsesBody` consumes the request stream to provide `req.body`. */
+/** If `parsesBody` is true, the wrapper reads the request stream and parses it into `req.body`. */
 export const wrap = (listener: Listener, parsesBody: boolean): Listener => async (request, response) => {
   const cookies = QueryString.parse((request.headers.cookie ?? "").replaceAll("+", "%2B"), "; ")
   Object.assign(request, { cookies, query: QueryString.parse(request.url?.replace(/^[^?]*\??/, "") ?? "") })

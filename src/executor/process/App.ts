@@ -1,8 +1,8 @@
 /** Supervises one instance in the process runtime, from creating its working directory to removing it.
  *
- * A Node.js app serves the gateway's connection itself (see `ProcessMain`). For a command, the supervisor serves
- * that connection and proxies calls to the app's port. Invariants: F2 (the process group never outlives the
- * instance). */
+ * A Node.js app serves the gateway's connection itself (see `ProcessMain`). For an app that runs a custom `command`,
+ * the supervisor serves that connection and proxies calls to the app's port. Invariants: F2 (the process group never
+ * outlives the instance). */
 import { spawn } from "node:child_process"
 import * as Path from "node:path"
 import process from "node:process"
@@ -33,7 +33,8 @@ type Exit = Pick<Extract<Control.ToAgent, { readonly _tag: "Exit" }>, "kind" | "
 const MiB = 1024 * 1024
 const WatchMs = 200
 const ExitPollMs = 50
-/** How long to wait for remaining output, since a process that left the group can keep the pipes open. */
+/** How long to wait for remaining output. The wait needs a limit, because a process that has left the process group can
+ * keep the pipes open. */
 const FlushMs = 500
 /** The delay before making a spare working directory, so that copying does not slow down this instance's startup. */
 const PrepareMs = 3000
@@ -186,7 +187,7 @@ export class App {
     const deadline = performance.now() + this.#options.graceMs
     ProcessGroup.signal(pid, "SIGTERM")
     await Promise.race([exited, sleep(this.#options.graceMs)])
-    // A shell exits immediately, while the server that it started may still be cleaning up.
+    // If the main process is a shell, it exits immediately, while the server that it started may still be cleaning up.
     while (performance.now() < deadline && ProcessGroup.isRunning(pid)) await sleep(ExitPollMs)
     if (ProcessGroup.isRunning(pid)) {
       this.#output.writer.line(
@@ -208,10 +209,11 @@ export class App {
 const nodeOverhead = 64 * MiB
 
 const nodeFlags = (memoryMb: number): ReadonlyArray<string> => [
-  // Every start would otherwise log this as an error, with advice about a temporary copy of package.json.
+  // Without this flag, the warning would be logged as an error on every start. Its advice is also misleading, because
+  // it names a temporary copy of package.json.
   "--disable-warning=MODULE_TYPELESS_PACKAGE_JSON",
   `--max-old-space-size=${memoryMb + MemoryWatch.heapSlack / MiB}`,
-  // V8's default for the young generation depends on the machine, and can exceed a small limit.
+  // V8's default young generation size depends on the machine, and can exceed a small memory limit.
   `--max-semi-space-size=${memoryMb < 512 ? 16 : 64}`
 ]
 

@@ -28,7 +28,7 @@ export const readMessages = (pipe: Readable, onMessage: (message: unknown) => vo
     try {
       onMessage(JSON.parse(line))
     } catch {
-      // The app itself wrote to the descriptor.
+      // The line is not a control message, so the app's own code must have written it.
     }
   })
 

@@ -7,7 +7,8 @@ import { setTimeout as sleep } from "node:timers/promises"
 export const loopback = "127.0.0.1"
 const PollMs = 10
 
-/** The OS considers a port free until its app listens, and could offer it twice. */
+/** The ports assigned to apps. The OS considers a port free until the app listens on it, so it could offer the same
+ * port twice. */
 const reserved = new Set<number>()
 
 export const reserve = async (): Promise<number> => {

@@ -49,7 +49,8 @@ const membersOf = (leader: number, maxAgeMs = 2000): ReadonlyArray<number> => {
 
 const withLeader = (leader: number): ReadonlyArray<number> => [...new Set([leader, ...membersOf(leader)])]
 
-/** Ignores zombies, which stay in the group forever in a container without an init process. */
+/** Checks whether any process in the group is still running. Zombies do not count, because they are never reaped in a
+ * container without an init process. */
 export const isRunning = (leader: number): boolean => signal(leader, 0) && (!hasProc || membersOf(leader, 0).length > 0)
 
 /** Returns the group's total CPU time, or 0 outside Linux. */
@@ -63,8 +64,9 @@ const residentBytes = (leader: number): Promise<number> =>
     })
   )
 
-/** Returns the group's memory use. On Linux, mapped files are excluded, and a result above `limit` is measured again
- * with a slower method that counts pages shared by forked workers only once. */
+/** Returns the group's memory use. On Linux, memory-mapped files are excluded. The fast measurement counts shared pages
+ * once per forked worker, so a result above `limit` is confirmed with a slower measurement that counts each page only
+ * once. */
 export const memoryBytes = async (leader: number, limit: number): Promise<number> => {
   if (!hasProc) return residentBytes(leader)
   const members = withLeader(leader)

@@ -1,8 +1,8 @@
 /** Gives each instance a private, writable copy of its app's files.
  *
- * Hard links would let a write reach the shared cache, so files are cloned where the file system supports it and copied
- * otherwise. To keep copying out of cold starts, one spare copy of each recently used app is made in advance. Copies
- * are stored beside the cached apps, in a directory that the node clears at startup. Invariants: M5. */
+ * Files are cloned if the file system supports it, and copied otherwise. They are not hard-linked, because an app could
+ * then modify the shared cache. To keep copying out of cold starts, one spare copy of each recently used app is made in
+ * advance. Copies are stored beside the cached apps, in a directory that the node clears at startup. Invariants: M5. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { setImmediate as nextTurn } from "node:timers/promises"
@@ -45,7 +45,8 @@ const create = async (source: string): Promise<string> => {
   const parent = Fs.realpathSync(Fs.mkdtempSync(Path.join(Path.dirname(source), ".work-")))
   const root = Path.join(parent, "app")
   try {
-    // Keep a package.json above the data directory from determining the app's module type.
+    // Node.js searches parent directories for a package.json. This empty one prevents an unrelated package.json from
+    // determining the app's module type.
     Fs.writeFileSync(Path.join(parent, "package.json"), "{}")
     await copyFiles(source, root)
     for (const path of [cwd, ...directories, ...Object.keys(links).map((link) => Path.dirname(link))]) {

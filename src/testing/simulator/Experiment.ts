@@ -13,7 +13,8 @@ export interface Options extends Omit<Trial.Options, "plan"> {
   /** The random seed of the first run. It is incremented for each later run. */
   readonly seed: number
   readonly runs: number
-  /** Repeats every nth run to check determinism; 0 disables this. Defaults to 16, or 0 if `check` is false. */
+  /** Runs every nth plan twice to check that the results are identical. 0 disables the check. Defaults to 16, or 0 if
+   * `check` is false. */
   readonly repeatEvery?: number | undefined
 }
 
@@ -54,7 +55,7 @@ export class Experiment {
     for (let spent = 0; spent < steps && !this.finished;) {
       const trial = this.trial ?? this.begin()
       const before = trial.simulation.steps
-      // Use shorter slices for larger clusters, which take more steps per millisecond.
+      // Larger clusters take more steps per virtual millisecond, so advance them by less time on each iteration.
       if (trial.advance(Math.max(100, 100_000 / trial.simulation.nodes.length))) this.end(trial)
       spent += trial.simulation.steps - before + 100
     }

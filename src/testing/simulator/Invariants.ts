@@ -31,7 +31,8 @@ interface ProcessState {
   readonly swim: Swim.Swim
   readonly held: Map<Member.MemberId, ObservedState>
   own: number
-  /** The period in which each active row was last probed, oldest first. Only tracked for some members. */
+  /** The period in which each active peer was last probed, keyed by its row in the member table, oldest first. Only the
+   * first `maxProbers` members track this. */
   readonly probed: Map<number, { period: number; readonly bootId: number }> | undefined
   period: number
   most: number
@@ -129,7 +130,7 @@ export class Invariants implements Observer {
     }
   }
 
-  /** Starts or stops tracking a row when it becomes active or inactive. */
+  /** Starts tracking probes of a peer when it becomes active, and stops when it becomes inactive. */
   private onActivity(watch: ProcessState, row: number): void {
     const { probed, swim } = watch
     if (probed === undefined) return
@@ -150,7 +151,7 @@ export class Invariants implements Observer {
     const { current } = swim
     watch.current = current
     if (current === undefined || probed === undefined) return
-    // The initial members never appear in the journal.
+    // The table's journal records only changes, so it omits the initial members. Start tracking them here.
     if (watch.period === 0) Members.forEach(swim.table, (row) => this.onActivity(watch, row))
     watch.period++
     probed.delete(current.row)

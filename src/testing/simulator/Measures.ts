@@ -22,7 +22,8 @@ interface Change {
   readonly knowing: Uint32Array
   known: number
   readonly times: Array<number>
-  /** The number of members expected to see the change. Used to avoid checking for completion too early. */
+  /** The number of members expected to see the change. It lets `know` skip the full completion check until enough
+   * members have seen the change. */
   readonly expected: number
 }
 
@@ -49,8 +50,8 @@ const knows = ({ knowing }: Change, index: number): boolean => ((knowing[index >
 /** A simulation observer that collects one run's measurements. */
 export class Measures implements Observer {
   readonly samples: Samples = {}
-  /** How many times a healthy member was declared dead. `falseDeathViews` counts each case once for every member
-   * that saw it. */
+  /** How many times a healthy member was declared dead. `falseDeathViews` counts the same events, but once for each
+   * member that saw the healthy member as dead. */
   falseDeaths = 0
   falseDeathViews = 0
   /** The number of `Suspected` events across all members. */
@@ -92,7 +93,7 @@ export class Measures implements Observer {
     else if (action._tag === "Leave") { for (const index of action.nodes) this.follow("leave", this.node(index)) }
     else if (action._tag === "SetMeta") this.follow("update", this.node(action.node))
     else if (paths.has(action._tag)) this.pathsChanged = this.now
-    // A change may now be complete if the members it had not reached are gone.
+    // A change may now be complete if the only members that had not seen it are gone.
     if (action._tag === "Start") return
     for (const change of this.open) this.check(change)
   }
@@ -223,7 +224,7 @@ export class Measures implements Observer {
     if (change.known >= change.expected) this.check(change)
   }
 
-  /** Records a change's propagation times and stops tracking it, if every running member has seen it. */
+  /** If every running member has seen a change, records its propagation times and stops tracking it. */
   private check(change: Change): void {
     if (this.sim === undefined || !this.open.has(change)) return
     // Ignore members that started after the change.

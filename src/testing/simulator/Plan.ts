@@ -87,7 +87,8 @@ export type Action = typeof Action.Type
 export const Profile = Schema.Literals(["lan", "wan", "local"])
 export type Profile = typeof Profile.Type
 
-/** The protocol variant: all of Shoal's extensions, Lifeguard only, or plain SWIM with suspicion. */
+/** The protocol variant. `shoal` enables all of Shoal's extensions, `lifeguard` enables only Lifeguard, and `swim` is
+ * plain SWIM with suspicion. */
 export const Settings = Schema.Literals(["shoal", "lifeguard", "swim"])
 export type Settings = typeof Settings.Type
 

@@ -238,8 +238,8 @@ const blockedFor = [128, 512, 2048, 8192, 16_384, 32_768]
 const blockedEvery = [1, 4, 16, 64, 256, 1024, 4096, 16_384]
 export const sweepSize = blockedCounts.length * blockedFor.length * blockedEvery.length
 
-/** Repeatedly pauses some members. The random seed determines how many members pause, for how long and how often.
- * Consecutive seeds cover every combination. */
+/** Repeatedly pauses some members. The random seed determines how many members pause, for how long and how often. Any
+ * `sweepSize` consecutive seeds cover every combination. */
 const slow = define(
   {
     name: "slow",

@@ -15,7 +15,7 @@ export interface Failure {
 export interface Series {
   /** The first run's plan, used to describe the series. */
   readonly plan: Plan.Plan
-  /** Samples by measurement and run, capped at 10,000 per run. */
+  /** Samples keyed by measurement name, with one array per run. Each array holds at most 10,000 samples. */
   readonly samples: Map<string, Array<ArrayLike<number>>>
   readonly failures: Array<Failure>
   readonly packets: Array<number>

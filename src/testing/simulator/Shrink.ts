@@ -71,7 +71,8 @@ const smaller = function*(plan: Plan.Plan): Generator<Plan.Plan> {
   }
 }
 
-/** Shrinks greedily until no smaller plan fails or `budget` runs (300 by default) have been tried. */
+/** Shrinks the plan greedily until no smaller plan fails, or until it has tried `budget` candidates (300 by
+ * default). */
 export const shrink = (
   plan: Plan.Plan,
   options: { readonly fails: (plan: Plan.Plan) => boolean; readonly budget?: number | undefined }

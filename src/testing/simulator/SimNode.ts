@@ -21,8 +21,8 @@ export interface SimNode {
   queueHead: number
   busy: boolean
   dropped: number
-  /** When the member's timer is due, in simulation time. `pushed` is the member's earliest timer event in the event
-   * queue. */
+  /** When the member's timer is due, in simulation time. `pushed` is the time of the member's earliest timer event in
+   * the event queue. */
   wake: number
   /** When the member's timer is due, on its own clock. */
   due: number

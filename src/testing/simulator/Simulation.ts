@@ -67,7 +67,8 @@ interface Datagram {
   readonly messages: ReadonlyArray<Message.Message>
 }
 
-/** A work ID holds its kind in the low three bits and an index in the rest. */
+/** The kinds of scheduled event. An event's work ID holds its kind in the low three bits and an index in the remaining
+ * bits. */
 const Work = { wake: 0, datagram: 1, pipe: 2, action: 3, process: 4 } as const
 const kinds = 8
 
@@ -115,7 +116,7 @@ export class Simulation implements Pipes.World {
   private readonly flights: Array<Datagram | undefined> = []
   private readonly targets: Array<SimNode.SimNode | undefined> = []
   private readonly sources: Array<SimNode.SimNode | undefined> = []
-  /** The current datagram's sender, cached to save an address lookup for responses. */
+  /** The sender of the datagram being processed. Caching it avoids an address lookup when the member responds. */
   private peer: SimNode.SimNode | undefined
   private readonly freeFlights: Array<number> = []
   private readonly arrivals: Array<{ readonly from: SimNode.SimNode; readonly end: SimNode.End; input: Swim.Input }> =
@@ -315,8 +316,8 @@ export class Simulation implements Pipes.World {
     this.add(node.pushed, Work.wake, node.index)
   }
 
-  /** Fires a member's timer. The reported local time is at least `due`, because converting between clocks can round
-   * down. */
+  /** Fires a member's timer. Converting between clocks can round down, so the time passed to the member is clamped to
+   * at least `due`. */
   private fire(node: SimNode.SimNode, due = 0): void {
     const { swim } = node
     if (swim === undefined || !node.up) return

@@ -1,5 +1,5 @@
-/** Computes exact binary message sizes without encoding. The fixed overhead of each message type is measured once.
- * Other codecs fall back to encoding. PURE.
+/** Computes the exact size of a message in the binary codec without encoding the message. The fixed overhead of each
+ * message type is measured once. With any other codec, each message is encoded and measured. PURE.
  *
  * Invariants: M6 (the `bytes` option checks these sizes against real datagrams). */
 import type * as Message from "../../swim/Message.ts"

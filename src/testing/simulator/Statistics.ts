@@ -1,5 +1,5 @@
-/** Percentiles with bootstrap confidence intervals. Samples within a run are correlated, so whole runs are
- * resampled. The bootstrap is seeded, which makes reports reproducible. PURE. */
+/** Percentiles with bootstrap confidence intervals. Samples within a run are correlated, so the bootstrap resamples
+ * whole runs rather than individual samples. The bootstrap is seeded, which makes reports reproducible. PURE. */
 import * as Prng from "../../swim/Prng.ts"
 
 /** A percentile and its 95% confidence interval. */
@@ -54,7 +54,7 @@ const sort = (runs: ReadonlyArray<ArrayLike<number>>, part: number): Sorted => {
   }
 }
 
-/** Randomly keeps up to `most` samples, always including the maximum, to bound memory use. */
+/** Bounds memory use by keeping a random subset of at most `most` samples. The largest sample is always kept. */
 export const thin = (samples: ReadonlyArray<number>, most: number): ArrayLike<number> => {
   if (samples.length <= most) return samples
   const random = Prng.make(samples.length)

@@ -37,8 +37,8 @@ export interface Outcome {
   readonly plan: Plan.Plan
   /** Propagation times in virtual milliseconds, keyed by names such as `join.all` and `crash.first`. */
   readonly samples: Samples
-  /** How many times a healthy member was declared dead. `falseDeathViews` counts each case once for every member
-   * that saw it. */
+  /** How many times a healthy member was declared dead. `falseDeathViews` counts the same events, but once for each
+   * member that saw the healthy member as dead. */
   readonly falseDeaths: number
   readonly falseDeathViews: number
   readonly suspicions: number
@@ -131,7 +131,7 @@ export class Trial {
   /** Advances by about `slice` virtual milliseconds. Returns true when the run is complete. */
   advance(slice: number): boolean {
     const until = this.simulation.now + slice
-    // Compare views at fixed times, so that slice size cannot affect the result (M7).
+    // Compare views at fixed virtual times, so that the value of `slice` cannot affect the result (M7).
     while (!this.finished && this.simulation.now < until) this.turn(++this.turns * this.every)
     return this.finished
   }

@@ -33,7 +33,7 @@ export const fill = (machines: ReadonlyArray<Swim.Swim>): void => {
   }
 }
 
-/** Puts a member in steady state, with its next exchange at a random point in the interval. */
+/** Puts a member in steady state and schedules its next state exchange at a random point in the push-pull interval. */
 const settle = (machine: Swim.Swim): void => {
   machine.joined = true
   machine.changedTo = machine.table.version
