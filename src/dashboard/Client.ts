@@ -24,7 +24,7 @@ export const setToken = (given: string): void => {
 /** Whether the user entered an access token rather than the node's dashboard token. */
 export const hasAccessToken = (): boolean => token.startsWith("shoal_")
 
-/** Whether a request failed only because the token does not cover it. */
+/** Whether a request failed only because it is outside the token's scope. */
 export const isOutOfScope = (error: unknown): boolean =>
   error instanceof RequestError && error.answer["reason"] === "out-of-scope"
 

@@ -1,5 +1,5 @@
-/** The dashboard's entry point: prompts for the token, then renders the cluster from `State`, which `Polling` keeps
- * current.
+/** The dashboard's entry point: prompts for the token, then renders the cluster from `State`. `Polling` keeps that
+ * state up to date.
  *
  * The page is served without authentication, in an isolated origin. See `gateway/admin/Dashboard`. */
 import * as Client from "./Client.ts"
@@ -16,7 +16,7 @@ import * as Text from "./Text.ts"
 import * as Toasts from "./Toasts.ts"
 import * as Upgrade from "./Upgrade.ts"
 
-/** The fish swim faster at or above this many calls per second. */
+/** The call rate, per second, at which the fish start to swim faster. */
 const busy = 5
 
 const unlock = (text: string): void => {

@@ -1,5 +1,5 @@
-/** Deploys dropped or selected files. Each must be a self-contained module; code that needs bundling requires `shoal
- * deploy`. */
+/** Deploys dropped or selected files. Each file must be a self-contained module. Use `shoal deploy` for code that needs
+ * bundling. */
 import * as Client from "./Client.ts"
 import { type Element, h } from "./Dom.ts"
 import * as Polling from "./Polling.ts"
@@ -14,7 +14,7 @@ export const example = `export default (request) => {
 `
 
 const maxBytes = 16 * 1024 * 1024
-/** Long enough for the node to run the startup check. */
+/** The request timeout, which leaves the node enough time to run the startup check. */
 const timeoutMs = 60_000
 
 const texts = (value: unknown): ReadonlyArray<string> =>

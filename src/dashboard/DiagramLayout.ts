@@ -20,7 +20,7 @@ const maxPerColumn = 5
 const ranks = { master: 0, replica: 1, worker: 2 }
 const rankOf = ({ role }: Member): number => role === null ? 3 : ranks[role]
 
-/** Derives a number between -0.5 and 0.5 from the node name, which is used to shift the node's fish slightly. */
+/** Derives a number between -0.5 and 0.5 from the node name. The number offsets the node's fish slightly. */
 const jitter = (id: string, salt: number): number => {
   let hash = salt
   for (let at = 0; at < id.length; at++) hash = (hash * 31 + id.charCodeAt(at)) % 9973

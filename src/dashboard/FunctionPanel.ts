@@ -45,7 +45,7 @@ const rollBack = async (name: string, version: string): Promise<void> => {
   await Promise.all([Polling.refresh(), Polling.describe()])
 }
 
-/** Long enough for the node to run the startup check. */
+/** The request timeout, which leaves the node enough time to run the startup check. */
 const timeoutMs = 60_000
 
 const sendAction = async (name: string, action: "promote" | "abort"): Promise<void> => {

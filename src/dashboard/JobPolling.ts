@@ -1,4 +1,4 @@
-/** Fetches schedules and jobs. They are polled apart from the rest of the page, so that a slow or failed job store
+/** Fetches schedules and jobs. They are polled separately from the rest of the page, so that a slow or failed job store
  * affects only their panel. */
 import type * as JobSchemas from "../admin/JobSchemas.ts"
 import type * as ScheduleSchemas from "../admin/ScheduleSchemas.ts"

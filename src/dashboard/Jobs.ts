@@ -19,7 +19,7 @@ const post = async (path: string, body?: object): Promise<void> => {
 const action = (label: string, path: string, body?: object): Element =>
   h("button", { type: "button", class: "link", on: { click: () => void post(path, body) } }, label)
 
-/** Renders a table whose first cell in each row is the row's heading, or nothing if there are no rows. */
+/** Renders a table, or nothing if there are no rows. The first cell of each row is its heading. */
 const table = (
   headings: ReadonlyArray<string>,
   rows: ReadonlyArray<readonly [key: string, ...cells: ReadonlyArray<ReadonlyArray<Child>>]>

@@ -44,8 +44,8 @@ const updateRates = (before: Cluster | undefined, now: Cluster): void => {
     const former = totals.get(name)
     if (before === undefined || calls === undefined || former === undefined) continue
     const known = rates.get(name) ?? []
-    // The total decreases when a node leaves. In that case, repeat the previous rate instead of showing a negative
-    // rate.
+    // The cluster-wide call count drops when a node leaves. Repeat the previous rate in that case, instead of showing a
+    // negative rate.
     const rate = calls.total < former ? known.at(-1) ?? 0 : (calls.total - former) * 1000 / (now.at - before.at)
     rates.set(name, [...known, rate].slice(-maxRates))
   }

@@ -61,7 +61,7 @@ const ofMinute = new Intl.DateTimeFormat("en", { ...time, second: "2-digit" })
 /** Formats a time of day with seconds. A time at least 20 hours ago is shown with its date and without seconds. */
 export const moment = (at: number, now: number): string => (now - at < 20 * 3_600_000 ? ofMinute : ofYear).format(at)
 
-/** Formats a time, adding the date if it is at least 20 hours old. */
+/** Formats a time, and includes the date for times at least 20 hours ago. */
 export const clock = (at: number, now: number): string => (now - at < 20 * 3_600_000 ? ofDay : ofYear).format(at)
 
 /** Describes when and why the current master took over. */

@@ -1,5 +1,5 @@
-/** The upgrade panel: nodes by version, canary traffic, step history and controls. Shares its wording with the CLI
- * via `UpgradeText`. */
+/** The upgrade panel: nodes by version, canary traffic, step history and controls. The text comes from `UpgradeText`,
+ * which the CLI also uses. */
 import type * as Schemas from "../admin/Schemas.ts"
 import * as UpgradeText from "../admin/UpgradeText.ts"
 import * as Client from "./Client.ts"
@@ -131,8 +131,8 @@ const upgrade = (release: Schemas.Upgrade, { members }: Cluster): ReadonlyArray<
   ]
 }
 
-/** Renders the panel, but only if an upgrade has not been finalized, a new release is available or the release
- * source cannot be read. */
+/** Renders the panel. It is shown only when there is an unfinalized upgrade, a new release, or an error reading the
+ * release source. */
 export const view = (cluster: Cluster): Child => {
   const { release: status } = cluster
   if (status === undefined) return false

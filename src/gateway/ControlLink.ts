@@ -1,7 +1,7 @@
 /** Sends requests from the gateway to the control plane and matches responses to them. A request that times out
  * completes with undefined, and its late response is dropped.
  *
- * Invariants: M5 (at most `maxOpen` requests are pending, and further ones fail immediately). */
+ * Invariants: M5 (at most `maxOpen` requests are pending, and any further requests fail immediately). */
 import type * as Link from "../functions/protocol/Link.ts"
 
 export const maxOpen = 8192
@@ -85,7 +85,7 @@ export class ControlLink {
       return id
     }
     const timer = setTimeout(() => {
-      // Timers run before I/O, so give a response that has already arrived a chance to be read.
+      // Timers run before I/O, so defer the timeout in case the response has arrived but has not been read yet.
       setImmediate(() => this.#close(id, undefined))
     }, withinMs)
     this.#open.set(id, { done, timer })

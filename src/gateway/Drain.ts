@@ -1,7 +1,8 @@
 /** Shuts a gateway down gracefully.
  *
- * Peers are told to stop forwarding first. Clients are served a little longer, with `Connection: close`, so that
- * load balancers notice. Then the listener closes and in-flight calls finish, bounded by their own timeouts.
+ * First, the gateway tells its peers to stop forwarding calls. It keeps serving clients a little longer, with
+ * `Connection: close`, to give load balancers time to notice the shutdown. Finally, it closes the listener and waits
+ * for in-flight calls to finish or time out.
  *
  * Invariants: F3 (no accepted call is lost). */
 import type { Dispatcher } from "./dispatch/Dispatcher.ts"
@@ -15,10 +16,10 @@ import type { Log } from "./Log.ts"
 
 /** How long to wait for peers to confirm that they have stopped forwarding. */
 export const announceMs = 2000
-/** Grace period for idle connections that never received `Connection: close` and may be about to be reused. */
+/** Grace period for idle connections. Their clients never saw `Connection: close` and may be about to reuse them. */
 const idleMs = 1000
-/** Grace period for idle connections after another process has taken over the socket. It exceeds the advertised
- * keep-alive timeout. */
+/** Grace period for idle connections after another process has taken over the socket. It is longer than the advertised
+ * keep-alive timeout, so clients stop reusing a connection before it is closed. */
 const handoverIdleMs = 2 * advertisedKeepAliveMs
 /** How long to wait for replacement nodes to pre-warm this node's functions. */
 const warmMs = 5000
@@ -58,7 +59,8 @@ export const run = async (parts: Parts, lingerMs: number): Promise<void> => {
   await awaitResponses(parts, listeners.isShared ? sharedMs : Math.min(lingerMs, idleMs))
 }
 
-/** Keeps serving for `lingerMs`, or until the last client leaves if another process has taken over the socket. */
+/** Keeps serving for `lingerMs`. If another process has taken over the socket, stops as soon as the last client
+ * disconnects. */
 const linger = async ({ connectionLimit, listeners, now }: Parts, lingerMs: number): Promise<void> => {
   if (!listeners.isYielded) return lingerMs > 0 ? pause(lingerMs) : undefined
   const until = now() + lingerMs

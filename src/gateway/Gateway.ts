@@ -33,14 +33,15 @@ import * as Unsealer from "./Unsealer.ts"
 
 /** Internal timeouts and limits. See `tuning` for the defaults. */
 export interface Tuning {
-  /** Route lookup timeout, after which the call runs locally. The control plane gives up on its peers after 50 ms,
-   * so this fires only if the control plane itself is stalled. */
+  /** Route lookup timeout, after which the call runs locally. The control plane waits at most 50 ms for its peers, so
+   * this timeout expires only if the control plane itself is stalled. */
   readonly locateMs: number
-  /** If a lookup takes at least this long and grants a lease, the lookup is repeated once to confirm the result. */
+  /** If a lookup takes at least this long and grants a start lease, the lookup is repeated once to confirm the
+   * result. */
   readonly doubtMs: number
   /** Lookup interval while another node is starting the version. */
   readonly waitMs: number
-  /** How long another node's lease is assumed to last without confirmation. */
+  /** How long to assume that another node still holds a start lease after a lookup last confirmed it. */
   readonly leaseMs: number
   readonly resolveMs: number
   readonly bundleMs: number
@@ -50,7 +51,7 @@ export interface Tuning {
   readonly connectMs: number
   /** Idle timeout of peer connections. */
   readonly idleMs: number
-  /** While an upgrade rolls back, a peer that has been idle this long is pinged before it receives a call. */
+  /** During an upgrade rollback, a peer that has been idle this long is pinged before it receives a call. */
   readonly pingAfterIdleMs: number
   /** Age at which a cached route is refreshed in the background. */
   readonly freshMs: number
@@ -64,8 +65,8 @@ export interface Tuning {
   readonly handshakeMs: number
 }
 
-/** How long calls on an inherited socket wait for the node to become ready. This allows enough time to join the
- * cluster, which may have newer function versions. */
+/** How long calls on an inherited socket wait for the node to become ready. This gives the node time to join the
+ * cluster and learn about any newer function versions. */
 const holdMs = 30_000
 
 export const tuning: Tuning = {
@@ -111,8 +112,8 @@ export interface Gateway {
   /** The bound addresses, including any ports that the OS assigned. */
   readonly addresses: { readonly http: Address; readonly data: Address }
   readonly publicListeners: Public
-  /** Returns the listener that clients connect to, which changes after `takeAddress`. Except on Windows, its file
-   * descriptor can be passed to a child process. */
+  /** Returns the listener that clients connect to. After `takeAddress`, this is the shared socket. Except on Windows,
+   * the listener's file descriptor can be passed to a child process. */
   readonly served: () => Listener
   /** Starts accepting connections on a socket shared by another process. New instances receive the socket's address
    * as `SHOAL_SERVER`. Safe to call more than once. Rejects if the socket cannot be used. */

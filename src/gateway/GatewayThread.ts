@@ -1,6 +1,7 @@
 /** Controls the gateway thread from the main thread. `ThreadServer` is the other end.
  *
- * Function processes exit with the thread, because their IPC channels close. Secrets are passed only in messages.
+ * When the thread exits, the IPC channels to function processes close, so those processes exit too. Secrets reach the
+ * thread only through messages.
  *
  * Invariants: F2 (gateway load never blocks the event loop that runs gossip). */
 import type { Worker } from "node:worker_threads"
@@ -55,7 +56,7 @@ export class GatewayThread {
     return this.#ended.promise
   }
 
-  /** Starts the executor ahead of `open` to speed up startup. */
+  /** Starts the executor early, before `open` is called, to speed up startup. */
   prepare(): void {
     this.#opened = true
     this.#post({ _tag: "Prepare" })

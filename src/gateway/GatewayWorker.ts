@@ -1,10 +1,12 @@
-/** Spawns the gateway thread. Imports are kept minimal so that a node can do this first at startup. */
+/** Spawns the gateway thread. Imports are kept minimal so that a node can spawn the thread before it loads anything
+ * else. */
 import { SHARE_ENV, Worker } from "node:worker_threads"
 import * as PackageFile from "../os/PackageFile.ts"
 
 const main = () => new URL("./GatewayMain.ts", import.meta.url)
 
-/** Calls are short-lived, so a small young generation saves memory and keeps collections brief. */
+/** A call's objects are short-lived, so V8's young generation can be small. This saves memory and shortens GC
+ * pauses. */
 const resourceLimits = { maxYoungGenerationSizeMb: 12 }
 
 /** The environment is shared, so variables deleted on the main thread disappear in the worker too. */

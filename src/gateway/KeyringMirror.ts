@@ -59,7 +59,7 @@ export class KeyringMirror implements Tcp.Keys {
     this.#listeners.add(listener)
   }
 
-  /** Sets the listener that receives each sealing key, now and after every update. */
+  /** Sets the listener for sealing keys. It is called with each key immediately, and again after every update. */
   onSealingKey(listener: (id: string, key: Uint8Array) => void): void {
     this.#onSealingKey = listener
     for (const { id, sealing } of this.#keys) listener(id, Redacted.value(sealing))

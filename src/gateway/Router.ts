@@ -48,7 +48,7 @@ export interface Options extends Settings, Omit<AdminOptions, "server"> {
   readonly explainNotReady: () => string | undefined
   /** Whether another process has taken over the listening socket. */
   readonly isYielded: () => boolean
-  /** If set, calls are queued until the node is ready or this time is reached. */
+  /** If set, calls are queued until the node is ready, but no later than this time. */
   readonly holdUntil?: number | undefined
   readonly resolveMs: number
   /** Overrides the fast path parser in tests. */
@@ -127,7 +127,7 @@ export class Router {
   #accept(exchange: Exchange.Exchange): void {
     const { url } = exchange
     const host = hostOf(exchange)
-    // If a function's domain matches this node's host name, it must not shadow the admin API or receive admin tokens.
+    // A function's domain may match this node's host name. Never send admin requests or their tokens to a function.
     const isOperator = url.startsWith(adminPrefix) && this.#admin.hasValidToken(exchange)
     if (!isOperator && this.routes.resolve(host, url) !== undefined) return this.acceptCall(exchange)
     this.acceptOperator(exchange)
@@ -213,7 +213,7 @@ export class Router {
     { request: { headers } }: Exchange.Exchange<Exchange.ResponseSink>,
     { isAsync, name, ref }: Match
   ): FunctionIndex.Chosen | undefined {
-    // A job's version is chosen when it runs, so enqueueing must not advance a rollout's split.
+    // A job's version is chosen when it runs, so enqueueing it must not count toward a rollout's traffic split.
     if (ref === undefined && !isAsync) {
       return FunctionIndex.choose(this.directory, name, keyOf(headers))
     }
@@ -325,7 +325,8 @@ export class Router {
     exchange.error(...error)
   }
 
-  /** Like the forwarded host, the prefix is accepted only from proxies that the operator has listed. */
+  /** Reads `X-Forwarded-Prefix`. Like `X-Forwarded-Host`, it is accepted only from proxies that the operator has
+   * listed. */
   #proxyPrefix({ connection, request }: Exchange.Exchange<Exchange.ResponseSink>): string | undefined {
     const prefix = this.#trust.host ? request.headers["x-forwarded-prefix"] : undefined
     return typeof prefix === "string" && this.#trust.proxy(connection?.peer ?? "") ? prefix : undefined

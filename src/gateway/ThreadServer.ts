@@ -26,7 +26,7 @@ export interface Settings extends Pick<Gateway.Options, "http" | "public" | "dat
   readonly spares: number | undefined
   /** Secret cluster keys, primary first. Undefined in an unencrypted cluster. */
   readonly keys: ReadonlyArray<KeyCopy> | undefined
-  /** Decrypts secrets in `shoal dev`, where there are no cluster keys. */
+  /** The keys that decrypt secrets in `shoal dev`, where there are no cluster keys. */
   readonly developmentKeys?: ReadonlyArray<KeyCopy> | undefined
   readonly telemetry?: Otel.Settings | undefined
 }
@@ -56,11 +56,11 @@ export type FromGatewayThread =
   | { readonly _tag: "Refused"; readonly refused: Tcp.Refused }
   | { readonly _tag: "Drained" }
 
-/** How far this thread's `nice` level is above the control plane's. For comparison, functions run at level 10. */
+/** Added to the control plane's `nice` level to get this thread's level. For comparison, functions run at level 10. */
 const niceness = 3
 
 export const serve = (port: MessagePort): void => {
-  // Only Linux sets priority per thread.
+  // Only Linux supports per-thread priorities.
   if (process.platform === "linux") Os.setPriority(0, Math.min(19, Os.getPriority(0) + niceness))
   IdleHeap.shrink()
   const server = new ThreadServer((message) => port.postMessage(message))

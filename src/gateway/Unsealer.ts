@@ -21,7 +21,7 @@ export class Unsealer {
     )
   }
 
-  /** Returns undefined if the value's key is missing. The key may still arrive, which `onNewKey` reports. */
+  /** Decrypts a value, or returns undefined if its key is missing. Use `onNewKey` to retry when more keys arrive. */
   open(sealed: string): string | undefined {
     return this.#chain.open(sealed)
   }

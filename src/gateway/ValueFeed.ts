@@ -1,7 +1,7 @@
-/** The gateway's copy of the catalog values whose kinds define `toGateway`. PURE.
+/** The gateway's copy of catalog values. A kind of value is copied here only if it defines `toGateway`. PURE.
  *
- * A node is not ready until the initial values have arrived, and `Catalog.follow` waits until subscribers have seen a
- * change. The type parameter `A` is the return type of the kind's `toGateway`. */
+ * A node is not ready until the initial values have arrived. After a change, `Catalog.follow` waits until the
+ * subscribers have seen it. The type parameter `A` is the return type of the kind's `toGateway`. */
 import type * as Link from "../functions/protocol/Link.ts"
 
 /** Receives a new or changed value, or undefined if the value was withdrawn. Must not throw. */

@@ -1,8 +1,8 @@
 /** Authenticates requests to `/system/*`.
  *
- * A token derived from a cluster key, the node's local token and a dashboard token give full access. An access token
- * gives only what its grant allows. Local programs that connect directly need no token, unless the node runs with
- * `--admin-auth required`. */
+ * Three kinds of token give full access: a token derived from a cluster key, the node's local token, and a dashboard
+ * token. An access token gives only what its grant allows. Local programs that connect directly need no token, unless
+ * the node runs with `--admin-auth required`. */
 import * as Crypto from "node:crypto"
 import type { Socket } from "node:net"
 import * as LocalToken from "../../config/LocalToken.ts"
@@ -26,7 +26,7 @@ export interface Options extends Settings {
   /** Returns the admin token of each cluster key, starting with the primary key. Undefined if the cluster has no
    * key. */
   readonly keyTokens?: (() => ReadonlyArray<string>) | undefined
-  /** A live view of the access tokens, by record name. Agents have none. */
+  /** A live view of the access tokens, by record name. Undefined on agents, which do not accept access tokens. */
   readonly accessTokens?: ReadonlyMap<string, Credential> | undefined
   /** Explains why the node is not ready, or returns undefined if it is. */
   readonly explainNotReady?: (() => string | undefined) | undefined
@@ -75,7 +75,8 @@ export class AdminAccess {
     this.#ifDirect(exchange, proceed)
   }
 
-  /** A starting node waits until it has caught up, because its stored records may predate a revocation. */
+  /** A starting node accepts no access tokens until it has synced with the cluster. Its stored records may be stale, so
+   * a revoked token could still look valid. */
   #checkAccessToken(exchange: Exchange, token: string, proceed: (grant: Grant.Grant) => void): void {
     const delay = this.#hasBeenReady ? undefined : this.#options.explainNotReady?.()
     if (delay !== undefined) return exchange.error("unavailable", { message: `cannot verify the token yet: ${delay}` })
@@ -99,15 +100,15 @@ export class AdminAccess {
   }
 
   /** Whether the request's token is no longer valid, for example because its cluster key has been removed. A node
-   * without a key ignores credentials other than access tokens. */
+   * without a cluster key checks only access tokens. */
   isRevoked(exchange: Exchange): boolean {
     const isChecked = this.#options.keyTokens !== undefined || accessTokenOf(exchange) !== undefined
     return isChecked && exchange.request.headers.authorization !== undefined && !this.hasValidToken(exchange)
   }
 
-  /** Issues a dashboard token, which is valid until the cluster key that authorized the request is removed. If the
-   * request used no key, the token is tied to the primary key. An access token is returned unchanged, so that the
-   * dashboard gets the same scope and expiry. */
+  /** Issues a dashboard token, which is valid until the cluster key that authorized the request is removed. If no
+   * cluster key authorized the request, the token is tied to the primary key. If the request used an access token, that
+   * token is returned instead, so that the dashboard gets the same scope and expiry. */
   pageToken(exchange: Exchange): string {
     return accessTokenOf(exchange) ??
       DashboardAccess.derive(this.#seed, this.#keyOf(bearer(exchange)) ?? this.#options.keyTokens?.()[0])
@@ -128,8 +129,8 @@ export class AdminAccess {
       (keyTokens === undefined ? equals(token, this.#seed) : this.#keyOf(token) !== undefined)
   }
 
-  /** Responds that a token is required. The CLI triggers this response in its normal handshake, which the rejection
-   * metric excludes. */
+  /** Responds that a token is required. The CLI's normal handshake also triggers this response, so that case is not
+   * counted in the rejection metric. */
   #demand(exchange: Exchange, localToken: LocalToken.LocalToken): void {
     const { request } = exchange
     const cause = request.headers.authorization === undefined

@@ -19,7 +19,7 @@ const proxyHeader = /^(?:forwarded|via|x-real-ip|x-forwarded-.*)$/
 /** Returns a rejection reason if the headers show that the request came from a web page or through a proxy. */
 export const indirection = (headers: Request["headers"]): string | undefined => {
   for (const name in headers) {
-    // Pages served by functions share the node's origin, and browsers omit `Origin` from same-origin reads.
+    // Checking `Origin` is not enough: browsers omit it from same-origin GETs, and functions share the node's origin.
     if (name === "origin" || (name === "sec-fetch-site" && headers[name] !== "none")) {
       return "the request comes from a web page (it has an Origin or Sec-Fetch-Site header)"
     }

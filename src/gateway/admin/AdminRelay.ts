@@ -10,7 +10,7 @@ import { AdminAccess, type Options as AccessOptions } from "./AdminAccess.ts"
 import * as DashboardAccess from "./DashboardAccess.ts"
 import * as DashboardCall from "./DashboardCall.ts"
 
-/** The default request size limit, which fits a JSON body that contains a base64-encoded bundle. */
+/** The default request size limit, which is large enough for a JSON body with a base64-encoded bundle. */
 const defaultMaxBytes = 24 * 1024 * 1024
 const maxRequests = 16
 /** Maximum concurrent streaming responses, such as log tails. */
@@ -133,7 +133,8 @@ export class AdminRelay {
     if (this.#admitStream(exchange)) DashboardCall.run(exchange, call)
   }
 
-  /** Relays a streaming response. If this returns early, `ControlLink` cancels the stream. */
+  /** Relays a streaming response. If this method returns without registering a reader, `ControlLink` cancels the
+   * stream. */
   #stream(exchange: Exchange.Exchange, answer: Reply): void {
     const { link } = this.#options
     const { request, response } = exchange

@@ -1,7 +1,7 @@
 /** Serves the dashboard at `/ui`. The page is public because it contains no data or secrets.
  *
- * Functions serve pages from the same origin, so the CSP `sandbox` directive gives the dashboard an opaque origin
- * that their windows, storage and service workers cannot reach. `Cross-Origin-Opener-Policy` is omitted: browsers
+ * Functions serve pages from the same host and port. To isolate the dashboard from their windows, storage and service
+ * workers, the CSP `sandbox` directive gives it an opaque origin. `Cross-Origin-Opener-Policy` is omitted: browsers
  * reject it on sandboxed documents, and the opaque origin already blocks openers. */
 import * as Crypto from "node:crypto"
 import { fileURLToPath } from "node:url"

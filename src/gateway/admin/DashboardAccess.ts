@@ -1,7 +1,7 @@
 /** Provides the token and CORS headers that the dashboard needs to use the admin API.
  *
- * The dashboard's origin is `null`, like that of every sandboxed page, so the CORS headers apply to all such pages.
- * Without the token, however, a page receives only an error response. */
+ * Every sandboxed page has the origin `null`, so CORS headers that allow the dashboard also allow any other sandboxed
+ * page. Without the token, however, a page receives only an error response. */
 import * as Crypto from "node:crypto"
 import type * as Exchange from "../http/Exchange.ts"
 

@@ -1,8 +1,8 @@
 /** Calls a function on behalf of the sandboxed dashboard, which cannot read function responses directly.
  *
- * The node sends the request to itself, then returns the status and headers as one line of JSON, followed by the
- * body. Wrapping the response stops the browser from acting on it, for example by following a redirect with the
- * token. The function never sees the token. */
+ * The node sends the request to itself, then returns the status and headers as one line of JSON, followed by the body.
+ * Wrapping the response stops the browser from acting on it, for example by following a redirect and sending the token
+ * along. The function never sees the token. */
 import * as Grant from "../../functions/protocol/Grant.ts"
 import * as Target from "../../functions/protocol/Target.ts"
 import { NodeHttp } from "../../os/NodeHttp.ts"
@@ -70,8 +70,8 @@ export interface Options {
   readonly grant: Grant.Grant | undefined
 }
 
-/** Calling a function can change its data, and reaches versions that are not public, so it requires the same access as
- * deploying the function. */
+/** Calling a function requires the same access as deploying it, because a call can change the function's data and can
+ * reach versions that are not public. */
 const mayCall = (grant: Grant.Grant | undefined, { pathname }: URL): boolean =>
   Grant.hasScope(grant, "deploy") && Grant.covers(grant, "functions", Target.parse(pathname)?.name ?? "")
 

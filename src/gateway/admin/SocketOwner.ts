@@ -1,8 +1,8 @@
 /** Uses Linux's `/proc` to check, on a best-effort basis, whether a reverse proxy owns the other end of a loopback
  * connection.
  *
- * The result is exact if the node can list the proxy's file descriptors, for example when it runs as root.
- * Otherwise, a socket is attributed to the proxy if both belong to the same service account. Nothing is cached,
+ * The result is exact if the node can list the proxy's file descriptors, for example when it runs as root. Otherwise, a
+ * socket is attributed to the proxy if the socket and the proxy belong to the same service account. Nothing is cached,
  * because proxies replace their worker processes. */
 import * as Fs from "node:fs"
 import { endianness } from "node:os"
@@ -39,8 +39,8 @@ const read = (file: string): string => {
   }
 }
 
-/** Synchronous reads of `/proc` are much cheaper than asynchronous reads. They run in batches to avoid delaying
- * function calls. */
+/** Synchronous reads of `/proc` are much cheaper than asynchronous reads. They block the event loop, however, so they
+ * run in batches of this size to avoid delaying function calls. */
 const batchSize = 64
 
 interface Process {
@@ -76,7 +76,8 @@ const holds = async ({ directory }: Process, inode: string): Promise<boolean | u
   return false
 }
 
-/** Builds a pattern for a loopback endpoint in the socket tables, which print addresses as native 32-bit words. */
+/** Builds a pattern that matches a loopback endpoint in `/proc/net/tcp` and `/proc/net/tcp6`. These tables print
+ * addresses as 32-bit words in native byte order. */
 const endpoint = (address = "", port = 0): string => {
   const word = (...bytes: Array<number>) =>
     Buffer.from(endianness() === "LE" ? bytes.reverse() : bytes).toString("hex").toUpperCase()
@@ -122,9 +123,9 @@ const isHeldByAny = async (processes: ReadonlyArray<Process>, { inode, uid }: Ow
   return false
 }
 
-/** Returns the name of the proxy that owns the peer's socket, if any. A closed socket has no owner, so it is
- * attributed to any running proxy. Otherwise, a client could bypass this check by disconnecting right after sending
- * its request. */
+/** Returns the name of the proxy that owns the peer's socket, if any. A closed socket has no owner, so if a proxy is
+ * running, the socket is assumed to be that proxy's. Otherwise, a client could bypass this check by disconnecting right
+ * after sending its request. */
 export const findProxy = async (connection: Connection, proc = "/proc"): Promise<string | undefined> => {
   const processes = await listProcesses(proc)
   const proxies = processes.filter(({ name }) => proxyName.test(name))

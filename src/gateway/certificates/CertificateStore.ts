@@ -12,7 +12,7 @@ import type { ValueFeed } from "../ValueFeed.ts"
 interface Entry {
   readonly served: Served
   context?: SecureContext | undefined
-  /** The context of the previous certificate, which is used until this one can be decrypted. */
+  /** The previous certificate's context. It stays in use until the new certificate's private key can be decrypted. */
   previous: SecureContext | undefined
 }
 

@@ -66,13 +66,14 @@ export class Balancer {
   /** Picks the faster of two warm peers. */
   pick(tried: ReadonlyArray<string>): Link.NodeRef | undefined {
     const last = this.#picked
-    // After a scale-out, concentrate light traffic on one peer so that the others can go idle.
+    // If traffic is light again after a scale-out, keep using the same peer so that the other peers can go idle.
     if (last !== undefined && this.#pausedUntil > 0 && tried.length === 0 && this.#isLight(last)) return last
     const { routes } = this.#options
     return this.#picked = RouteCache.pick(routes, this.#pool.manifest.version, { load: this.#responseMs, tried })
   }
 
-  /** Picks a peer that is expected to complete a call within `withinMs` and sooner than this node would. */
+  /** Picks a peer to take a call from this node. The peer must be expected to finish the call sooner than this node
+   * would, and within `withinMs`. */
   offload(withinMs = suspectLoad): Link.NodeRef | undefined {
     if (!this.#pool.policy.isHot) return undefined
     const { load, manifest: { version } } = this.#pool
@@ -126,7 +127,7 @@ export class Balancer {
     this.#pausedUntil = now + attemptMs
     const instances = ScalingPolicy.instancesPerNode(loads, { limit: scaleLimit, nodes: count })
     const started = await Promise.all(chosen.map((id) => this.#start(id, instances)))
-    // Slow down after a failure, because the version may fail on every node.
+    // Wait longer after a failed start, because the version may fail to start on every node.
     this.#pausedUntil = this.#options.now() + (started.includes(false) ? 10 * settleMs : settleMs)
   }
 

@@ -1,6 +1,7 @@
 /** Streams a request body with backpressure, and buffers small bodies so that the call can be retried.
  *
- * Invariants: M5 (buffers at most one window before a stream is attached, and `replayBytes` afterward). */
+ * Invariants: M5 (buffers at most one flow control window before a stream is attached, and at most `replayBytes`
+ * afterward). */
 import type * as Mux from "../../functions/protocol/Mux.ts"
 import * as DispatchState from "./DispatchState.ts"
 

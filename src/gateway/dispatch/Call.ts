@@ -33,7 +33,7 @@ export interface CallInfo {
   readonly origin?: string | undefined
   readonly base?: string | undefined
   readonly client?: string | undefined
-  /** During a rollout, the key under which the call is counted for the baseline or canary version. */
+  /** During a rollout, the statistics key of the version (baseline or canary) that the call counts toward. */
   readonly counted?: string | undefined
   /** True for a WebSocket handshake. */
   readonly upgrade?: boolean | undefined
@@ -130,8 +130,8 @@ export abstract class Call {
   /** Called when the call is assigned to a local instance. */
   accept(): void {}
 
-  /** Writes response data. While the destination's buffer is full, the data is not acknowledged, which slows down
-   * the sender. */
+  /** Writes response data. While the destination's buffer is full, acknowledgments are withheld to slow down the
+   * sender. */
   deliver(chunk: Uint8Array): void {
     if (this.done) return
     this.deliveredBytes += chunk.length

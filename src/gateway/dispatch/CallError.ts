@@ -80,7 +80,7 @@ const defaultMessages: Readonly<Partial<Record<Reason, string>>> = {
   "over-cpu": "the function exceeded its CPU limit",
   "host-crash": "the process that ran the function exited during the call",
   "start-failed": "the function failed to start",
-  "peer-lost": "the connection to the node that ran the call was lost",
+  "peer-lost": "lost the connection to the node that was running the call",
   "no-capacity": "the node is at capacity",
   draining: "the node is shutting down",
   timeout: "the function timed out",
@@ -98,7 +98,7 @@ export interface Detail {
   readonly path?: ReadonlyArray<string> | undefined
   /** True if the request method is safe to repeat. */
   readonly idempotent?: boolean | undefined
-  /** True if the function may have run, even though the reason normally implies that it did not. */
+  /** True if the function may have run. Set this for error reasons that normally imply that it did not run. */
   readonly begun?: boolean | undefined
 }
 

@@ -1,6 +1,6 @@
 /** Decides which calls go to canary nodes during a Shoal upgrade. PURE.
  *
- * Invariants: D5 (an affinity key that reached the canaries stays on them as their share grows). */
+ * Invariants: D5 (once an affinity key is routed to the canaries, it stays there as their traffic share grows). */
 import type * as Link from "../../functions/protocol/Link.ts"
 import { hash } from "../../swim/TextHash.ts"
 import type { Local } from "./DispatchState.ts"
@@ -16,8 +16,8 @@ export interface Canaries {
   /** Statistics keys for the baseline (`former`) and the canaries (`next`). */
   readonly former: string | undefined
   readonly next: string | undefined
-  /** A counter that grows by the canaries' share, in basis points, on each call. Whenever it reaches 10,000, a call
-   * goes to the canaries. */
+  /** Each call adds the canaries' traffic share, in basis points, to this counter. When it reaches 10,000, the call
+   * goes to the canaries and 10,000 is subtracted. */
   owed: number
 }
 
@@ -47,7 +47,8 @@ export const make = (
   }
 }
 
-/** Decides whether a call goes to the canaries. After promotion, every call that needs a new instance goes to them. */
+/** Decides whether a call goes to the canaries. Once the release is promoted, they also get every call that would need
+ * a new local instance. */
 export const takes = (self: Canaries, key: string | undefined, local: () => Local): boolean => {
   const { isPromoted, release, share } = self.config
   if (self.isHere) return false

@@ -1,5 +1,5 @@
-/** Measures the node's load for placement decisions, and keeps the node's share of each function's `minInstances`
- * running. */
+/** Measures the node's load for placement decisions, and keeps instances running to cover this node's part of each
+ * function's `minInstances`. */
 import * as Os from "node:os"
 import process from "node:process"
 import type * as Link from "../../functions/protocol/Link.ts"
@@ -17,7 +17,7 @@ export const measurePools = ({ now, pools }: Dispatcher): ReadonlyArray<Link.Poo
   [...pools.values()].filter(({ slots }) => slots.length > 0).map((pool) => {
     const { load: { queueMs, utilization }, manifest: { name, version }, queue, slots, usedAt } = pool
     const inflight = slots.reduce((sum, slot) => sum + slot.inflight, 0)
-    // Creating a pool also sets `usedAt`, so it indicates a call only if it was set after an instance started.
+    // `usedAt` is also set when the pool is created. It implies a call only if it was set after an instance started.
     const wasCalled = now() - usedAt < activeMs && slots.some(({ idleSince }) => idleSince <= usedAt)
     const isActive = inflight > 0 || wasCalled || pool.minimum > 0
     return { name, version, instances: slots.length, inflight, queued: queue.size, utilization, queueMs, isActive }
@@ -64,7 +64,8 @@ export class Capacity {
     }
   }
 
-  /** Sets the minimum instance count of each live version. Call this without arguments when the catalog changes. */
+  /** Sets the minimum instance count of each live version. When the catalog changes, call this without arguments to
+   * reapply the current reservations. */
   reserve(reserved: Link.NodeLoad["reserved"] = this.#reserved): void {
     if (reserved.length === 0 && this.#reserved.length === 0) return
     for (const pool of this.#dispatcher.pools.values()) pool.minimum = 0

@@ -1,11 +1,11 @@
 /** The state machine that decides where a call runs. `Dispatcher` carries out its actions. PURE.
  *
- * A call runs on a warm local instance unless a peer is clearly less loaded. The next choice is a peer from the
- * route cache. Failing that, a lookup decides whether to forward the call, start the version locally, or wait for
- * another node to start it. A node at capacity asks a peer to start the version. A forwarded call is never
- * forwarded again, so exceeding the hop limit indicates a bug.
+ * A call runs on a warm local instance unless a peer is clearly less loaded. If no local instance can take the call, it
+ * goes to a peer from the route cache. If the cache has no usable peer, a lookup decides whether to forward the call,
+ * start the version locally, or wait for another node to start it. A node at capacity asks a peer to start the version.
+ * A forwarded call is never forwarded again, so exceeding the hop limit indicates a bug.
  *
- * A call is retried only if its body can be replayed and it is either idempotent or known not to have started.
+ * A call is retried only if its body can be replayed. It must also be idempotent, or be known not to have started.
  *
  * Invariants: F1 (every event produces an action, and each call has a limited number of forwarding attempts and
  * lookups). */
@@ -19,8 +19,8 @@ export const maxDepth = 16
 export const maxForwards = 4
 /** Maximum attempts on canary nodes before a call falls back to the baseline. */
 export const maxCanaryAttempts = 2
-/** Maximum lookups per call. Lookups made while another node is starting the version do not count, and continue
- * until the call times out. */
+/** Maximum lookups per call. While another node is starting the version, lookups do not count toward this limit and can
+ * repeat until the call times out. */
 export const maxLookups = 3
 /** Maximum retries per call after losing an instance. */
 export const maxLosses = 2
@@ -31,9 +31,9 @@ export const replayBytes = 64 * 1024
  * - `ready`: an instance can take the call now.
  * - `starting`: an instance will be able to take it shortly.
  * - `grow`: all instances are busy, but another may be started.
- * - `full`: all instances are busy, and no more may be started.
- * - `overloaded`: the queue has been too long for a while, so new calls are shed.
- * - `stuck`: no more may be started, and those with spare concurrency are blocked.
+ * - `full`: all instances are busy, and the node may not start another.
+ * - `overloaded`: the queue time has stayed above its target, so new calls are shed.
+ * - `stuck`: the instance limit has been reached, and the instances with spare concurrency are blocked.
  * - `none`: there is no instance.
  * - `failing`: the version recently failed to start.
  * - `unable`: the node cannot start any function right now. */
@@ -55,13 +55,13 @@ export interface DispatchState {
   lookups: number
   /** Number of times the call's instance was lost. */
   losses: number
-  /** True if the last peer had no warm instance. */
+  /** True if the last peer that was tried had no warm instance. */
   missed: boolean
   /** True if the last lookup showed that another node is starting the version. */
   awaiting: boolean
   /** True once a peer has been asked to start the version because this node cannot. */
   delegated: boolean
-  /** True once the call has been sent to a less loaded peer, which happens at most once. */
+  /** True if the call has been offloaded to a less loaded peer. A call is offloaded at most once. */
   offloaded: boolean
 }
 
@@ -112,8 +112,8 @@ export type Action =
   | { readonly _tag: "Run" }
   /** Queue the call locally, starting another instance if needed. */
   | { readonly _tag: "Join" }
-  /** Start the version locally and queue the call. If peers have repeatedly refused the call, no start lease is
-   * required. */
+  /** Start the version locally and queue the call. This normally requires a start lease, unless peers have repeatedly
+   * refused the call. */
   | { readonly _tag: "Start" }
   /** Look up warm nodes and, if `lease` is set, request a start lease. */
   | { readonly _tag: "Locate"; readonly lease: boolean }
@@ -186,7 +186,8 @@ export const step = (self: DispatchState, event: Event, routing: RoutingView): A
   }
 }
 
-/** Returns the reason to fail a call that cannot move to another node, or undefined if it can be attempted again. */
+/** Decides whether an event fails a sticky call, which cannot move to another node. Returns the error reason, or
+ * undefined if the call can be retried. */
 export const findStickyFailure = (self: DispatchState, event: Event): CallError.Reason | undefined => {
   switch (event._tag) {
     case "Refused":
@@ -315,7 +316,7 @@ const onLocated = (self: DispatchState, lease: Link.Lease, routing: RoutingView)
   if (lease === "granted" && local === "none") return start
   self.awaiting = lease === "wait"
   if (self.awaiting) self.lookups = Math.max(0, self.lookups - 1)
-  // The node that was granted the lease may not have been notified yet, so wait before forwarding to it again.
+  // The lease holder may not know yet that it has the lease, so wait before forwarding to it again.
   if (lease === "wait" && self.missed) {
     self.missed = false
     return wait
@@ -338,7 +339,7 @@ const onRefused = (self: DispatchState, event: Event & { readonly _tag: "Refused
   }
   if (event.refusal === "not-warm") {
     self.missed = true
-    // Do not count an attempt that reached the lease holder before it began starting the version.
+    // The lease holder has not begun to start the version yet, so this attempt does not count toward the limit.
     if (self.awaiting) self.forwards--
     return place(self, routing)
   }

@@ -23,10 +23,10 @@ export interface Options extends LocalOptions, LookupOptions, ForwardOptions {
   readonly maxCalls: number
 }
 
-/** If sweeps are further apart than this, the gateway's event loop has stalled, and ping responses may not have been
- * read yet. */
+/** A longer gap between sweeps means that the gateway's event loop has stalled. Ping responses may then be waiting
+ * unread, so instances must not be treated as unresponsive. */
 const lateMs = 120
-/** Queued calls move only to peers that can start them within about this time. */
+/** A queued call moves to a peer only if that peer can start it within roughly this time. */
 const shortQueueMs = 40
 
 export class Dispatcher implements CallLifecycle {
@@ -98,7 +98,8 @@ export class Dispatcher implements CallLifecycle {
     if (call.connection === "reserved" && call.status === 101) this.#keepOpen(call, this.now())
   }
 
-  /** Records a call as successful and hands it to `OpenConnections`, so that its lifetime does not count as latency. */
+  /** Records a call as successful and hands it to `OpenConnections`, so that the time the connection stays open is not
+   * counted as latency. */
   #keepOpen(call: Call, now: number): void {
     this.calls.remove(call)
     this.#options.tracing?.ended(call, "ok")
@@ -181,7 +182,7 @@ export class Dispatcher implements CallLifecycle {
     }
   }
 
-  /** Moves queued calls to peers with short queues, such as those that have just started the version. */
+  /** Moves queued calls to peers with short queues, such as peers that have just started the version. */
   #rebalance(pool: Pool, now: number): void {
     this.#lookup.discover(pool, now)
     for (const call of pool.queue) {
@@ -254,7 +255,7 @@ export class Dispatcher implements CallLifecycle {
   }
 
   #refuse(call: Call, refusal: DispatchState.Refusal): void {
-    // A peer can forward a call before this node learns that it holds the start lease, so wait for the pending lookup.
+    // The pending lookup may grant this node the start lease, and the peer may already know that. Wait for the result.
     if (refusal === "not-warm" && call.pool.locating !== undefined) {
       call.pool.locating.push(call)
       return

@@ -198,8 +198,8 @@ export class Forwarder {
     this.#retry(call, { _tag: "PeerLost", node, sent, replayable }, isFault ?? sent)
   }
 
-  /** Retries a call. If a canary caused the failure, records an error for the canaries even though the client may
-   * never see it. */
+  /** Retries a call. A failure caused by a canary counts as a canary error, even if the retry hides it from the
+   * client. */
   #retry(call: Call, event: DispatchState.Event, isFault: boolean): void {
     const { arrivedAt, info: { canaries }, isOnCanary } = call
     this.#options.metrics.retried++

@@ -1,5 +1,5 @@
-/** The gateway's in-memory index of the catalog. It can lag behind, so the router checks with the control plane
- * before returning 404. PURE. */
+/** The gateway's in-memory index of the catalog. It can lag behind the catalog, so the router checks with the control
+ * plane before returning 404. PURE. */
 import type * as Manifest from "../../functions/Manifest.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import { hash } from "../../swim/TextHash.ts"
@@ -11,8 +11,8 @@ interface Entry {
   readonly live: Link.Version | undefined
   /** The canary version during a rollout. */
   readonly next: Link.Version | undefined
-  /** A counter that grows by the canary's share, in basis points, on each call. Whenever it reaches 10,000, a call
-   * goes to the canary. */
+  /** Each call adds the canary's traffic share, in basis points, to this counter. When it reaches 10,000, the call goes
+   * to the canary and 10,000 is subtracted. */
   owed: number
   readonly function: Link.Function
 }
@@ -44,7 +44,7 @@ export const update = (self: FunctionIndex, { functions, removed }: Omit<Link.Fu
 const byVersion = (each: Link.Function, version: string | undefined): Link.Version | undefined =>
   version === undefined ? undefined : each.manifests.find((manifest) => manifest.version === version)
 
-/** The selected version and, during a rollout, the key under which its calls are counted. */
+/** The selected version and, during a rollout, the statistics key for its calls. */
 export interface Chosen {
   readonly manifest: Link.Version
   readonly counted: string | undefined
@@ -52,8 +52,9 @@ export interface Chosen {
 
 const whole = 10_000
 
-/** Chooses between the live and canary versions. Calls with the same key get the same version and stay on the canary
- * as its share grows. Calls without a key are split in exact proportion. */
+/** Chooses between the live and canary versions. Calls with the same affinity key get the same version, and a key that
+ * is routed to the canary stays there as the canary's share grows. Calls without a key follow the traffic split
+ * exactly. */
 export const choose = (self: FunctionIndex, name: string, key: string | undefined): Chosen | undefined => {
   const entry = self.entries.get(name)
   if (entry?.live === undefined) return undefined
@@ -80,7 +81,8 @@ export const selects = (self: FunctionIndex, { name, version }: Link.Version, re
 /** Minimum length of a version prefix. */
 const shortest = 6
 
-/** Resolves a function name and a reference, which is an alias or `@` plus a unique version prefix. */
+/** Resolves a function name and a reference to a version. A reference is either an alias, or `@` followed by a unique
+ * version prefix. */
 export const resolve = (self: FunctionIndex, name: string, ref: string | undefined): Link.Version | undefined => {
   const entry = self.entries.get(name)
   if (entry === undefined || ref === undefined) return entry?.live

@@ -1,7 +1,8 @@
 /** An unordered collection of calls with constant-time insertion and removal.
  *
- * Under heavy churn, a `Set` keeps finished calls alive through its discarded backing tables (see `StreamTable`).
- * That makes a minor garbage collection take 10 ms instead of 0.2 ms. */
+ * This uses an array instead of a `Set`. Under heavy churn, a `Set` keeps replacing its internal hash table, and the
+ * old tables keep finished calls alive (see `StreamTable`). That makes a minor garbage collection take 10 ms instead of
+ * 0.2 ms. */
 import type { Call } from "./Call.ts"
 
 export class InFlightCalls {

@@ -1,9 +1,10 @@
 /** Manages the local instances of one function version and the calls queued for them.
  *
- * Calls wait here rather than inside a busy instance, so they can still go to another instance or node. A new
- * instance starts when `ScalingPolicy` asks for one, or when the others are blocked or at their concurrency limit.
+ * Calls wait here rather than inside a busy instance, so they can still go to another instance or node. A new instance
+ * starts when `ScalingPolicy` asks for one, or when the existing instances are blocked or at their concurrency limit.
  *
- * Invariants: M5 (the queue and instances are bounded), F1 (every queued call is run or returned to the owner). */
+ * Invariants: M5 (the queue and instances are bounded), F1 (every queued call is run or handed back to the pool's
+ * `Owner`). */
 import { availableParallelism } from "node:os"
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
@@ -52,14 +53,14 @@ export interface Owner<Call> {
   readonly env: Readonly<Record<string, string>>
   readonly secrets?: Pick<SecretInjector, "start"> | undefined
   readonly bundle: (manifest: Link.Version) => Promise<string>
-  /** Evicts the instance that has been idle the longest. If none is idle and `isFirst` is set, a busy instance may
-   * be stopped instead. */
+  /** Evicts the instance that has been idle the longest. If none is idle and the version has no instance yet
+   * (`isFirst`), a busy instance may be stopped instead. */
   readonly makeRoom: (isFirst: boolean) => Promise<boolean>
   /** Resolves to true if the bundle was corrupt and has been restored. */
   readonly repair: (manifest: Link.Version) => Promise<boolean>
   readonly post: (message: Exclude<Link.ToControl, { readonly id: number }>) => void
   readonly run: (call: Call, slot: Slot) => void
-  /** Called when an instance is blocked, so that its unread calls can be retried. */
+  /** Called when an instance is blocked, so that the calls it has not read yet can be retried. */
   readonly stuck: (slot: Slot) => void
   /** Called when a start fails because the node is at capacity. */
   readonly onCapacityError: (error: Executor.StartError) => void
@@ -83,7 +84,7 @@ export class InstancePool<Call extends QueuedCall> {
   readonly isSingle: boolean
   /** True if `StickyRouting` routes the version's calls. */
   readonly isSticky: boolean
-  /** True if the single instance belongs on another node. */
+  /** True if the version uses `singleInstance` and its instance should run on another node. */
   isStandby = false
   /** WebSockets and long-lived streams that pass through this node, including pending handshakes. */
   connections = 0
@@ -149,7 +150,7 @@ export class InstancePool<Call extends QueuedCall> {
     let waiting = this.#isCapped ? Math.ceil(calls / this.manifest.limits.concurrency) : calls
     for (const { inflight, instance } of slots) {
       calls += inflight
-      // On a saturated event loop, calls that have started are also waiting for their turn.
+      // If the event loop is saturated, calls that have started must wait to resume, so count them as waiting too.
       const resuming = inflight > 2 && (instance.utilization ?? 0) > 0.9 ? Math.min(inflight, 4) : 0
       waiting += Math.max(1, instance.backlog ?? 0, resuming) - 1
     }
@@ -346,7 +347,7 @@ export class InstancePool<Call extends QueuedCall> {
     if (this.queue.size > 0) this.#drainQueue()
   }
 
-  /** Scales the pool and detects blocked instances. `late` means that our own event loop stalled. */
+  /** Scales the pool and detects blocked instances. `late` is true if the gateway's event loop stalled. */
   sweep(now: number, late: boolean): void {
     if (this.slots.length > 0 || this.minimum > 0 || this.policy.isHot) this.#scale(now)
     let spare = this.slots.filter(({ workingUntil }) => workingUntil !== Infinity).length - this.#floor
@@ -389,7 +390,7 @@ export class InstancePool<Call extends QueuedCall> {
     }
   }
 
-  /** Marks an instance to be killed unless it responds to a ping. */
+  /** Pings an instance, and marks it to be killed if it does not respond. */
   check(slot: Slot): void {
     if (slot.ended !== undefined) return
     slot.doomed = true

@@ -133,7 +133,7 @@ export class LocalDispatch implements Owner<Call> {
     return new TextEncoder().encode(JSON.stringify({ ...head, headers }))
   }
 
-  /** Explains why a response that had already started is being cut off. */
+  /** Logs that a call timed out after its response had started, which cuts the response short. */
   logStreamTimeout({ info: { callId }, pool: { manifest: { limits, name, version } } }: Call): void {
     const cause = `the call timed out after ${limits.timeoutMs} ms while its response was still streaming; ` +
       "raise --timeout, or deploy with --long-streams to keep active streams open"
@@ -193,7 +193,7 @@ export class LocalDispatch implements Owner<Call> {
     }
   }
 
-  /** Stops one instance of the busy function that has the most instances, so that no function can monopolize the
+  /** Finds the busy function with the most instances and stops one of them, so that no function can monopolize the
    * node. */
   async #reclaim(): Promise<boolean> {
     const hot = [...this.#lifecycle.pools.values()].filter(({ policy }) => policy.isHot)

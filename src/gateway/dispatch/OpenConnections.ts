@@ -13,7 +13,8 @@ const sweepMs = 500
 
 export const limitOf = ({ options }: Link.Version): number => options?.connections?.max ?? defaults.max
 
-/** With `singleInstance`, connections close immediately by default, so that clients are not split across versions. */
+/** Returns the drain timeout. It defaults to 0 with `singleInstance`, so that clients are never split across
+ * versions. */
 const drainMsOf = ({ options }: Link.Version): number =>
   options?.connections?.drainMs ?? (options?.singleInstance === true ? 0 : defaults.drainMs)
 
@@ -48,7 +49,7 @@ export class OpenConnections {
     return true
   }
 
-  /** Turns a reserved call into an open connection, which frees its share of the instance's concurrency. */
+  /** Turns a reserved call into an open connection, which no longer counts toward the instance's concurrency limit. */
   open(call: Call, now: number): void {
     call.connection = "open"
     this.#open.set(call, { bytes: 0, activeAt: now, closeAt: Infinity })

@@ -1,7 +1,7 @@
-/** Pre-warms this node's recently used functions on upgraded nodes once a release is promoted.
+/** Once a release is promoted, asks the upgraded nodes to pre-warm the functions that recently ran on this node.
  *
- * The target is chosen by a hash that includes this node's ID, so a function that ran on several old nodes tends to
- * start on several upgraded nodes.
+ * The target node is chosen by a hash that includes this node's ID. Old nodes therefore tend to pick different targets,
+ * so a function that ran on several old nodes tends to start on several upgraded nodes.
  *
  * Invariants: M5 (requests are sent one at a time, and only once per version and target). */
 import { hash } from "../../swim/TextHash.ts"

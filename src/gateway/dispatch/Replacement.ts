@@ -1,7 +1,7 @@
 /** Replaces a pool's instances without losing a call.
  *
- * The old instances keep serving until their replacements are ready, but for no longer than `overlapMs`, even if the
- * replacements fail to start. After that, new calls queue while the old instances finish their work. */
+ * The old instances keep serving while their replacements start, for at most `overlapMs`. They stop receiving calls
+ * even if the replacements fail to start. After that, new calls queue while the old instances finish their work. */
 import { setTimeout as sleep } from "node:timers/promises"
 import type { Slot } from "./Slot.ts"
 

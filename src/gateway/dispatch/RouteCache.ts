@@ -68,7 +68,8 @@ export const isStale = (self: RouteCache, version: string, now: number): boolean
 /** Returns a measure of a node's load, or -1 if it is unavailable. */
 export type Load = (node: Link.NodeRef) => number
 
-/** Picks the less loaded of the next two available nodes, skipping those in `tried`. */
+/** Takes the next two available nodes in round-robin order and picks the less loaded one. Skips the nodes in
+ * `tried`. */
 export const pick = (
   self: RouteCache,
   version: string,

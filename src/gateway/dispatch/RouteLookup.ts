@@ -93,9 +93,9 @@ export class RouteLookup {
         // The lookup timed out. Start locally unless another node is known to hold the lease.
         return done(now < pool.leasedUntil ? "wait" : "granted")
       }
-      // If the lease was granted slowly, the control plane probably timed out while connecting to its peers. It should
-      // be connected by now, so retry once. Otherwise, nodes that make their first lookup at the same time would all
-      // start the version.
+      // A slow grant suggests that the control plane timed out while connecting to its peers. It should be connected by
+      // now, so repeat the lookup once. Without this retry, nodes that make their first lookup at the same time would
+      // all start the version.
       if (response.lease === "granted" && lease && !again && now - sentAt >= doubtMs) {
         return this.#request(pool, lease, done, true)
       }

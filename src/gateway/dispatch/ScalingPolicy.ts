@@ -9,13 +9,13 @@ import { hash } from "../../swim/TextHash.ts"
 
 /** A pool may grow when its utilization exceeds this value. */
 const highUtilization = 0.7
-/** A shrinking pool keeps enough instances to stay below this utilization. The gap between the two thresholds
- * prevents oscillation. */
+/** A shrinking pool keeps enough instances to stay below this utilization. The gap between this value and
+ * `highUtilization` prevents oscillation. */
 const lowUtilization = 0.5
 const shrinkAfterMs = 15_000
 /** For calls that take less time than this, the gateway is the bottleneck, so more instances would not help. */
 const minCostMs = 0.2
-/** Each scaling step adds at most this many times the current capacity. */
+/** A scaling step adds at most the current capacity multiplied by this factor. */
 const maxGrowth = 3
 const maxNewNodes = 8
 /** How long the expected queue time may exceed its target before new calls are rejected. */
@@ -57,13 +57,13 @@ export interface ScalingPolicy {
   /** Total queueing delay since `busySince`. */
   delayMs: number
   busySince: number
-  /** When the pool last needed more capacity. */
+  /** The last time that the pool needed more capacity. */
   pressedAt: number
-  /** The number of busy instances, averaged over about a second, and its peak since `peakSince`. */
+  /** The number of busy instances, averaged over about a second, and the peak of that average since `peakSince`. */
   demand: number
   peak: number
   peakSince: number
-  /** When the expected queue time was last within its target. */
+  /** The last time that the expected queue time was within its target. */
   shortAt: number
   /** True while calls should be balanced across nodes. */
   isHot: boolean
@@ -146,8 +146,8 @@ const isPressed = (self: ScalingPolicy, { costMs, isCapped, now, waiting }: Samp
   return waiting > 0 && self.delayMs >= clamp(50 * costMs, 300, 5000) && now - self.busySince >= sustainMs
 }
 
-/** Returns the change in instance count that fits the peak demand of the last `shrinkAfterMs`. At least one instance
- * is kept, and only the idle timeout stops it. */
+/** Returns how many instances to stop, as a negative number, given the peak demand over the last `shrinkAfterMs`. The
+ * last instance is always kept, and stops only when its idle timeout expires. */
 const shrink = (self: ScalingPolicy, { instances, now, starting }: Sample): number => {
   self.peak = Math.max(self.peak, self.demand)
   if (starting > 0) self.peakSince = now
@@ -172,7 +172,7 @@ export interface Report {
   at: number
   /** Calls that this gateway has in flight to the peer. */
   inflight: number
-  /** The number of calls that the peer was handling for other sources at the time of its report. */
+  /** The number of calls in the peer's report that did not come from this gateway. */
   others: number
 }
 
@@ -202,8 +202,9 @@ export const nodesToAdd = (loads: ReadonlyArray<Load>, limit: number): number =>
     ? clamp(Math.ceil(excess(loads, limit) / limit), 0, Math.min(maxNewNodes, maxGrowth * loads.length))
     : 0
 
-/** Returns how many instances each of `nodes` new nodes should run. A node starts the rest as soon as its first
- * instance is up, because the queue would keep growing while it measured its own load. */
+/** Returns how many instances each new node should run, where `nodes` is the number of new nodes. A new node starts one
+ * instance, then the rest as soon as that instance is up. It does not wait to measure its own load, because the queue
+ * would keep growing in the meantime. */
 export const instancesPerNode = (
   loads: ReadonlyArray<Load>,
   { limit, nodes }: { readonly limit: number; readonly nodes: number }

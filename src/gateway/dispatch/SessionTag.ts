@@ -1,7 +1,8 @@
 /** Reads and writes the tags that tie a session to an instance. PURE.
  *
- * The client carries the tag, either in a cookie or as a prefix of the session ID that the function issued, so any node
- * can route the session without shared state. The prefix is removed before the function sees the ID. */
+ * The client sends the tag with each request, so any node can route the session without shared state. The tag is either
+ * stored in a cookie or prefixed to the session ID that the function issued. The prefix is removed before the function
+ * sees the ID. */
 import type * as Link from "../../functions/protocol/Link.ts"
 import { hash } from "../../swim/TextHash.ts"
 import type * as Headers from "../http/Headers.ts"
@@ -43,13 +44,14 @@ export const read = (version: Version, headers: ReadonlyArray<Headers.Pair>): Se
   return { tag: parse(cookie?.slice(prefix.length)), key: undefined }
 }
 
-/** Returns the request headers with the session ID as the function issued it. */
+/** Removes the tag from the session ID in the request headers, which restores the ID that the function issued. */
 export const strip = (version: Version, headers: ReadonlyArray<Headers.Pair>): Array<Headers.Pair> => {
   const header = headerOf(version)
   return headers.map(([name, value]) => [name, name === header ? value.replace(tagged, "") : value])
 }
 
-/** Adds an instance's tag to response headers. A key that the client chose is echoed unchanged. */
+/** Adds an instance's tag to response headers. If the response only echoes a session key that the client chose, that
+ * key is left untagged. */
 export const add = (
   version: Version,
   headers: ReadonlyArray<Headers.Pair>,

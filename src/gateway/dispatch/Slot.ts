@@ -1,8 +1,8 @@
 /** Tracks the load and responsiveness of one instance.
  *
  * A function may block its thread until the call times out. To detect this, the pool pings a busy instance before
- * sending it another call. As long as the ping is unanswered, the instance cannot have read any call sent after it.
- * No pings are sent in the background. */
+ * sending it another call. The instance reads messages in order, so until it answers the ping, it cannot have read any
+ * later call. No pings are sent in the background. */
 import type * as Executor from "../../functions/protocol/Executor.ts"
 
 /** A busy instance that has been silent this long is pinged before its next call. */
@@ -53,7 +53,7 @@ export class Slot {
     return this.pingedAt === 0 || this.#silence(now) <= doubtMs
   }
 
-  /** Whether a ping must precede the next call. */
+  /** Whether the instance must be pinged before its next call. */
   isQuiet(now: number): boolean {
     return this.inflight > 0 && this.pingedAt === 0 && now - this.heardAt > quietMs
   }
@@ -71,7 +71,7 @@ export class Slot {
     return this.pingedAt !== 0 && sentAt >= this.pingedAt
   }
 
-  /** Restarts the ping timeout after our own event loop stalled. */
+  /** Restarts the ping timeout after the gateway's event loop has stalled. */
   resetPingTimeout(now: number): void {
     if (this.pingedAt !== 0) this.heardAt = now
   }

@@ -1,10 +1,10 @@
 /** The gateway's side of `StartupCheck`: starts a version that is being deployed and reports the result.
  *
- * The instance belongs to the version's normal pool, so it is warm when the version goes live. Exiting right after
- * loading counts as a failure.
+ * The instance belongs to the version's normal pool, so it is warm when the version goes live. The check fails if the
+ * instance exits right after loading.
  *
- * Invariants: F2, M5 (concurrent checks are limited so that hanging functions cannot starve cold starts, and each
- * keeps `maxLines` log lines). */
+ * Invariants: F2, M5 (concurrent checks are limited so that hanging functions cannot starve cold starts, and each check
+ * keeps at most `maxLines` log lines). */
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import type { ControlLink } from "../ControlLink.ts"
@@ -15,7 +15,7 @@ const maxLines = 20
 const maxLine = 500
 /** Ping timeout for a newly loaded instance. */
 const aliveMs = 500
-/** How long to keep the instance after a deploy, since the catalog update may arrive later. */
+/** How long to keep the instance after a deploy, since the catalog update may not have reached this gateway yet. */
 const graceMs = 5000
 
 type Of<Tag extends Link.ToGateway["_tag"]> = Extract<Link.ToGateway, { readonly _tag: Tag }>

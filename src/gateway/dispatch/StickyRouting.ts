@@ -1,8 +1,8 @@
 /** Routes calls that must reach one particular instance, because of session affinity or `singleInstance`. Such a call
  * waits for its instance instead of moving to a less loaded one.
  *
- * A single instance runs on the node that started first. Nodes with the same member list agree on that node without
- * coordination, and adding a node does not move the instance.
+ * With `singleInstance`, the instance runs on the node that has been up the longest. Nodes with the same member list
+ * agree on that node without coordination, and adding a node does not move the instance.
  *
  * Invariants: F1 (a waiting call keeps its deadline), M5 (queues and buckets are bounded). */
 import type * as Link from "../../functions/protocol/Link.ts"
@@ -54,7 +54,7 @@ export class StickyRouting {
     return "parked"
   }
 
-  /** Stops a single instance that belongs on another node, once its calls finish. */
+  /** If a `singleInstance` version should now run on another node, stops the local instance once its calls finish. */
   sweep(pool: Pool, connections: OpenConnections, now: number): void {
     const owner = this.#findOwner()
     pool.isStandby = owner !== undefined && owner.id !== this.#options.self

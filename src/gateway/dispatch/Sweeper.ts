@@ -2,7 +2,8 @@
 
 /** The sweep interval is multiplied by this factor when idle. */
 export const idleFactor = 50
-/** Number of idle sweeps before slowing down, so that sequential calls do not reset the timer each time. */
+/** The number of consecutive idle sweeps before the sweeper slows down. Without this delay, every call from a
+ * sequential client would reset the timer. */
 export const idleSweeps = 25
 
 export interface Options {

@@ -8,7 +8,7 @@ import type * as Net from "node:net"
 import * as Mux from "../../functions/protocol/Mux.ts"
 import * as Hello from "../../peers/Hello.ts"
 
-/** The error code for open streams when their connection closes. */
+/** The error code that open streams receive when their connection closes. */
 export const lostCode = "lost"
 /** The error code for streams that the peer never received. */
 export const unsentCode = "unsent"
@@ -80,7 +80,7 @@ export class DataSocket {
     return this.#from !== undefined && !this.#closed
   }
 
-  /** Closes the connection and fails its streams. Pass `broken` if the peer is at fault. */
+  /** Closes the connection and fails its streams. If the peer is at fault, pass an error code as `broken`. */
   close(broken?: string, detail?: string): void {
     this.#end(broken === undefined, broken, detail)
   }

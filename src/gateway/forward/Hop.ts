@@ -19,8 +19,8 @@ export interface Request {
   /** The nodes that the call has passed through, in order. */
   readonly path: ReadonlyArray<string>
   /** True if the body is too large to replay. The sender withholds the body until it receives the `accepted` head.
-   * The function's response head is then sent at the start of the response data, prefixed with its length (u32,
-   * big-endian). */
+   * Because `accepted` takes the place of the stream's head, the function's response head is sent at the start of the
+   * response data, prefixed with its length (u32, big-endian). */
   readonly large: boolean
   /** See `Executor.CallHead`. Not sent by 0.1.0 nodes. */
   readonly origin?: string | undefined
@@ -29,7 +29,7 @@ export interface Request {
   /** Allows the receiver to start an instance for this call. Nodes on 0.1.0 ignore this field and refuse the call if
    * they have no instance. */
   readonly starts?: boolean | undefined
-  /** True for a WebSocket handshake, which may get status 101. Never sent to nodes before 0.3.0. */
+  /** True for a WebSocket handshake, which may get status 101. Never sent to nodes older than 0.3.0. */
   readonly upgrade?: boolean | undefined
 }
 
@@ -149,7 +149,7 @@ export const encodeReply = (told: ExecutionInfo, replyHead: Uint8Array, load?: L
   return written(end + 1)
 }
 
-/** Encodes the load as integers, which convert to text much faster than fractions. Nodes before 0.3.0 neither send
+/** Encodes the load as integers, which convert to text much faster than fractions. Nodes older than 0.3.0 neither send
  * nor read this field. */
 const encodeLoad = ({ calls, costMs, instances, saturated, utilization, waiting }: Load): string => {
   const [micros, percent] = [Math.round(costMs * 1000), Math.round(utilization * 100)]
@@ -178,8 +178,8 @@ export const decodeReply = (
   return load === undefined ? { told: execution, head } : { told: execution, head, load }
 }
 
-/** A control message announcing that the sender is leaving. The receiver ends the stream once no more calls are in
- * transit to the sender. 0.1.0 nodes respond with an error. */
+/** A control message announcing that the sender is leaving. The receiver stops forwarding calls to the sender, and ends
+ * the stream once the calls it already sent have arrived. Nodes on 0.1.0 respond with an error. */
 export const leaving = encoder.encode("{\"leaving\":true}")
 
 export const isLeaving = (bytes: Uint8Array): boolean => parse(bytes)?.["leaving"] === true

@@ -76,12 +76,12 @@ export class PeerListener {
     this.#connections.add(connection)
   }
 
-  /** Pre-warms a version, unless that would evict another instance. */
+  /** Pre-warms a version, unless doing so would require evicting another instance. */
   async #warm(stream: Mux.MuxStream, version: string, count: number): Promise<void> {
     const { dispatcher, versionOf } = this.#options
     const manifest = versionOf(version)
     const pool = manifest === undefined || dispatcher.draining ? undefined : dispatcher.pool(manifest)
-    // One instance goes first, so that a version that is slow or broken costs only one start.
+    // Start a single instance first, so that a slow or broken version wastes only one start.
     await pool?.warmTo(1)
     if (pool === undefined || pool.slots.length === 0) return stream.error(Hop.refusedCode("not-warm"), "")
     stream.end()

@@ -1,9 +1,9 @@
 /** Detects an unresponsive peer on a data connection. PURE.
  *
- * Any received data proves that the peer is alive, and gateways answer pings even when their functions are slow.
- * Pings are sent only while calls are in flight and no data is arriving. If a pong is late, new calls are first
- * queued and then rerouted. The timeouts adapt to the peer's round-trip time. Timestamps come from `ActiveClock`,
- * which excludes local event loop stalls. */
+ * Any received data proves that the peer is alive, and gateways answer pings even when their functions are slow. Pings
+ * are sent only while calls are in flight and no data is arriving. If a pong is late, new calls are queued. If the peer
+ * stays silent, calls are rerouted to other nodes. The timeouts adapt to the peer's round-trip time. Timestamps come
+ * from `ActiveClock`, which excludes local event loop stalls. */
 
 /** How long a connection with calls in flight may be quiet before it is pinged. */
 export const quietMs = 30
@@ -24,7 +24,7 @@ export const lostMs = 10_000
 export interface PeerLiveness {
   /** When data was last received. */
   heardAt: number
-  /** When the first call after `heardAt` was sent. If no call has been sent since then, this is no later than
+  /** The send time of the first call since data was last received. If there has been no such call, this is at most
    * `heardAt`. */
   calledAt: number
   /** When the pending ping was sent. */
@@ -98,7 +98,8 @@ export const check = (self: PeerLiveness, now: number, busy: boolean): "ask" | "
   return "leave"
 }
 
-/** A clock that advances by at most `maxStepMs` per tick, so that local stalls are not blamed on peers. */
+/** A clock that advances by at most `maxStepMs` per tick, so that a local event loop stall does not make peers look
+ * unresponsive. */
 export class ActiveClock {
   #now = 0
   #seenAt: number | undefined

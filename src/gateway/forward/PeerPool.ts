@@ -18,7 +18,7 @@ import * as PeerLiveness from "./PeerLiveness.ts"
 export const maxWaiting = 1024
 /** A load penalty that makes suspect or slow peers the last choice. */
 export const suspectLoad = 1e6
-/** A stall in the local event loop counts toward a peer's ping timeout by at most this much. */
+/** The maximum time that one local event loop stall can count toward a peer's ping timeout. */
 const pauseMs = 30
 
 export interface Options {
@@ -92,7 +92,7 @@ export class PeerPool {
     return Array.from(this.#peers.values(), ({ member }) => member)
   }
 
-  /** Lists the nodes that run a release before 0.3.0, which cannot carry WebSockets. */
+  /** Lists the nodes that run a release older than 0.3.0. WebSockets cannot be forwarded to them. */
   listLegacy(): ReadonlyArray<string> {
     return this.#view.filter(isLegacy).map(({ id }) => id)
   }
@@ -121,7 +121,7 @@ export class PeerPool {
       peer.member = member
       const moved = before.bootId !== member.bootId || before.data !== member.data
       if (moved) peer.skippedUntil = 0
-      // Keep the connection to a node that has left, since it is still finishing our calls.
+      // Keep the connection to a node that has left, since it may still be running calls that we forwarded.
       if (moved || member.status === "dead") this.#drop(peer)
     }
     for (const [id, peer] of this.#peers) {
@@ -169,8 +169,8 @@ export class PeerPool {
     return [...this.#peers.values()].some(({ member }) => this.load(member) !== -1)
   }
 
-  /** Opens a stream to a peer. `opened` runs immediately on a healthy connection, and otherwise once the peer
-   * responds or proves unreachable. */
+  /** Opens a stream to a peer. If the connection is healthy, `opened` runs immediately. Otherwise, it runs once the
+   * peer responds or turns out to be unreachable. */
   open(node: Link.NodeRef, head: Uint8Array, opened: Opened): void {
     const peer = this.#peers.get(node.id)
     if (peer === undefined || this.#closed) return opened(undefined)
@@ -334,7 +334,7 @@ export class PeerPool {
     this.#refuse(peer)
   }
 
-  /** Tells the queued calls, none of which was sent, that the peer is unreachable. */
+  /** Tells the queued calls that the peer is unreachable. None of them has been sent. */
   #refuse(peer: Peer): void {
     const waiting = peer.waiting
     peer.waiting = []

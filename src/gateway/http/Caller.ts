@@ -1,7 +1,8 @@
 /** Determines a caller's IP address and origin from the connection or from trusted proxy headers. PURE.
  *
- * Each proxy appends its own client, so lists are read from right to left until an untrusted address appears.
- * `X-Forwarded-*` takes precedence over `Forwarded` (RFC 7239), which most proxies pass through unchecked. */
+ * Each proxy appends its client's address to the forwarding header, so the header is read from right to left, up to the
+ * first untrusted address. `X-Forwarded-*` takes precedence over `Forwarded` (RFC 7239), because most proxies pass
+ * `Forwarded` through unchecked. */
 
 export interface Caller {
   /** The scheme and host that the caller used, such as `https://shop.example`. */
@@ -107,7 +108,7 @@ export const of = (request: Request, trust: Trust): Caller | undefined => {
     client = named
     proxies++
   }
-  /** Picks the outermost trusted proxy's value. The list is shorter if a proxy overwrote the header. */
+  /** Picks the outermost trusted proxy's value. There may be fewer values than proxies if one overwrote the header. */
   const first = (values: ReadonlyArray<string>) => values[Math.max(0, values.length - Math.max(1, proxies))]
   const scheme = (first(chain.proto)?.toLowerCase() ?? request.scheme) === "https" ? "https" : "http"
   const named = trust.host ? first(chain.host) : undefined

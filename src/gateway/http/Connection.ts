@@ -18,7 +18,7 @@ const lingerBytes = 64 * 1024 * 1024
 const lingerMs = 30_000
 const pauseMs = 5000
 const pollMs = 1000
-/** How long a public client may leave a finished response unread. */
+/** How long a client on a public listener has to read a completed response. */
 export const unreadMs = 60_000
 
 /** Delays between probes of a half-closed client. */
@@ -100,8 +100,8 @@ export class Connection implements ClientConnection {
     return known[key]
   }
 
-  /** Returns when the connection was first seen idle, or Infinity while it is in use. A public client cannot keep its
-   * connection in use by never reading the response. */
+  /** Returns when the connection was first seen idle, or Infinity while it is in use. On a public listener, the
+   * connection counts as idle once a completed response has gone unread for `unreadMs`. */
   idleSince(now: number): number {
     const { last } = this
     if (this.ingress !== undefined && last?.writableEnded === true && !last.writableFinished) {
@@ -133,7 +133,7 @@ export class Connection implements ClientConnection {
   failed(error: NodeJS.ErrnoException): void {
     const { onRefused, socket } = this.#options
     const refusal = refusalOf(error)
-    // Close unused connections silently, or the client would mistake the error for the response to its first request.
+    // Close silently if the client has sent nothing. It would mistake an error for the response to its first request.
     if (refusal === undefined || socket.bytesRead === 0) return void socket.destroy()
     if (this.broken) return
     this.broken = true
@@ -157,7 +157,7 @@ export class Connection implements ClientConnection {
     this.#options.socket.destroySoon = () => this.#linger()
   }
 
-  /** Writes an error directly to the socket and closes it, for input that has no `Exchange`. */
+  /** Writes an error directly to the socket and closes it. Use this when the request has no `Exchange`. */
   refuse({ message, reason }: Refusal, headers = ""): void {
     const { newCallId, socket } = this.#options
     if (socket.writable) {
@@ -210,7 +210,8 @@ export class Connection implements ClientConnection {
     socket.once("close", () => clearInterval(timer))
   }
 
-  /** Handles a FIN from the client, which may have disconnected or may still be waiting for its response. */
+  /** Handles a FIN from the client. The client may have disconnected, or it may have closed only its sending side and
+   * still be waiting for the response. */
   #halfClosed(): void {
     const { last } = this
     if (this.#lingering || last === undefined || last.writableFinished || !last.req.complete) return
@@ -220,7 +221,8 @@ export class Connection implements ClientConnection {
     else this.#probeTimer = setTimeout(() => this.#options.socket.destroy(), halfCloseTimeoutMs)
   }
 
-  /** Sends bytes that a live client ignores but that trigger a reset if the client has disconnected. */
+  /** Checks whether the client is still connected by sending harmless bytes. A connected client ignores them, and a
+   * closed socket responds with a TCP reset. */
   #probe(last: ResponseSink, times: number): void {
     const { socket } = this.#options
     this.#probeTimer = setTimeout(() => {

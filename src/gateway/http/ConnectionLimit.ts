@@ -21,13 +21,13 @@ const everyMs = 1000
 const pauseMs = 50
 /** Recovery is logged after this long without an eviction or rejection. */
 const recoveryMs = 60_000
-/** Typical number of descriptors that a busy node uses. They are reserved even when it is idle. */
+/** The typical number of non-client descriptors on a busy node. They are reserved even while the node is idle. */
 const baseDescriptors = 48
 
 /** Returns the number of descriptors to keep free. */
 export const reserve = (limit: number): number => Math.max(12, Math.min(256, Math.floor(limit / 8)))
 
-/** Computes the connection limit. `others` counts the descriptors used for anything but clients. */
+/** Computes the connection limit. `others` counts the descriptors used for anything other than client connections. */
 export const computeLimit = ({ limit, others }: { readonly limit: number; readonly others: number }): number =>
   Math.max(minClients, Math.min(maxClients, limit - Math.max(baseDescriptors, others) - reserve(limit)))
 

@@ -1,7 +1,8 @@
 /** Adds CORS headers to platform errors on function routes, so that web pages can read them. PURE.
  *
- * These errors contain nothing private, so any origin may read them without credentials. Credentials are allowed
- * only for origins that the function itself has allowed. Functions handle their own preflight requests. */
+ * These errors contain nothing private, so any origin may read them without credentials. Credentials are allowed only
+ * if the function itself has allowed them for that origin in an earlier response. Functions handle their own preflight
+ * requests. */
 
 /** The (function, origin) pairs for which credentials are allowed, in LRU order. */
 export type Grants = Set<string>

@@ -20,7 +20,7 @@ export class Response extends NodeHttp.ServerResponse {
     return this
   }
 
-  /** Also emits `close` for a pipelined response that is still queued, which Node.js does not do. */
+  /** Destroys the response. Unlike Node.js, this emits `close` even for a pipelined response that is still queued. */
   override destroy(error?: Error): this {
     const queued = this.socket === null && !this.destroyed && !this.writableFinished
     super.destroy(error)

@@ -1,5 +1,5 @@
-/** Parses the strict subset of HTTP/1.1 that nearly all clients send. The input must be exactly one complete
- * request. Anything else is left to `node:http`. PURE.
+/** Parses the strict subset of HTTP/1.1 that nearly all clients use. The input must be exactly one complete request.
+ * Anything else is left to `node:http`. PURE.
  *
  * Invariants: F4 (the two parsers never interpret a request differently). */
 

@@ -1,8 +1,8 @@
 /** Serves simple function calls directly on the socket, bypassing `node:http`.
  *
- * This works only when the request and the response each come in one piece. For streaming, pipelining, half-closes
- * or draining, the connection moves to `node:http` permanently. A call in progress keeps running while `node:http`
- * reparses its request and takes over the response.
+ * This works only when the request and the response each arrive in a single chunk. For streaming, pipelining,
+ * half-closes or draining, the connection moves to `node:http` permanently. A call in progress keeps running while
+ * `node:http` reparses its request and takes over the response.
  *
  * Invariants: F1, F4. */
 import { EventEmitter } from "node:events"

@@ -27,7 +27,7 @@ export const callId = (sent: string | undefined): string | undefined =>
 /** Parses the nesting depth header. If there are several values, the highest wins. */
 export const depth = (sent: string | undefined): number => {
   if (sent === undefined) return 0
-  // There are two values if the function also sets the header.
+  // The header has two values if both the runtime and the calling function set it.
   return sent.split(",", 8).reduce((deepest, text) => {
     const value = text.trim()
     return /^\d{1,4}$/.test(value) ? Math.max(deepest, Number(value)) : deepest
@@ -109,8 +109,8 @@ export const reply = (pairs: ReadonlyArray<readonly [string, string]>, into: Arr
     }
     if (hopByHop.has(lower) || isOurs(lower) || own?.has(lower) === true) continue
     if (lower === "service-worker-allowed" && !isOwnScope(value)) continue
-    // Lowercase this name so that its value is validated. The fast path assumes that `Server-Timing` comes from the
-    // gateway.
+    // The fast path skips validation for the exact name `Server-Timing`, which the gateway sets itself. Lowercase the
+    // function's header so that it is still validated.
     into.push(lower === "server-timing" ? lower : name, value)
   }
   return { length }

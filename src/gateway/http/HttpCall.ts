@@ -31,11 +31,12 @@ export interface Options {
 /** Bodies up to this size are concatenated with the head. For larger ones, copying costs more than it saves. */
 const joinedBytes = 8 * 1024
 
-/** Latin-1 maps bytes to characters one to one. */
+/** Converts bytes to a string without loss, because Latin-1 maps each byte to one character. */
 const latin1 = ({ buffer, byteLength, byteOffset }: Uint8Array): string =>
   Buffer.from(buffer, byteOffset, byteLength).toString("latin1")
 
-/** Formats a duration with up to two decimals, using integers because they convert to strings much faster. */
+/** Formats a duration with up to two decimals. It uses integers, which convert to strings much faster than
+ * fractions. */
 const formatMs = (milliseconds: number): string => {
   const hundredths = Math.round(milliseconds * 100)
   const rest = hundredths % 100

@@ -13,8 +13,8 @@ import * as WebSocketUpgrade from "./WebSocketUpgrade.ts"
 const headMs = 60_000
 /** Idle time before TCP keepalive probes start. */
 const probeMs = 60_000
-/** The idle connection timeout. It is longer than that of common load balancers, so that the load balancer closes
- * the connection first. */
+/** The idle connection timeout. It is longer than the idle timeouts of common load balancers, so that the load balancer
+ * closes the connection first. */
 export const keepAliveMs = 620_000
 /** The keep-alive timeout advertised to clients. It is short so that they stop reusing a connection before a
  * draining node closes it. */
@@ -70,7 +70,7 @@ export const callIds = (prefix: string): () => string => {
   return () => prefix + (++count).toString(36)
 }
 
-/** Passes a request to `accept`, unless it arrived on a public listener. */
+/** Passes a request to `accept`, or to the connection's `Ingress` if it arrived on a public listener. */
 const route = <A extends Exchange.ResponseSink>(
   exchange: Exchange.Exchange<A>,
   accept: (exchange: Exchange.Exchange<A>) => void

@@ -52,7 +52,8 @@ const reasons: Readonly<Record<string, ListenError["reason"]>> = {
 
 const backlog = 1024
 
-/** Explains a failure to bind port 80 or 443. Browsers expect these ports, so suggesting another would not help. */
+/** Explains a failure to bind port 80 or 443. Browsers expect these ports, so the message does not suggest using
+ * another port. */
 const explainWebPort = (code: string | undefined, port: number): string | undefined => {
   if (port !== 80 && port !== 443) return undefined
   if (code === "EADDRINUSE") {
@@ -162,9 +163,9 @@ export class Listeners {
     this.stop()
   }
 
-  /** Stops accepting new connections but keeps existing connections open. `http.Server.close` would drop idle
-   * connections even if a request were in transit. After `take`, the node's original listener stays open for local
-   * functions. */
+  /** Stops accepting new connections but keeps existing connections open. This avoids `http.Server.close`, which drops
+   * idle connections even if a request is already on its way. After `take`, the node's original listener stays open for
+   * local functions. */
   stop(): void {
     if (this.#serving.listening) Net.Server.prototype.close.call(this.#serving)
     this.public?.stop()

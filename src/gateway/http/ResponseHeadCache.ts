@@ -13,7 +13,8 @@ export interface Head {
   readonly fields: ReadonlyArray<string>
   /** The declared `Content-Length`. */
   readonly length: number | undefined
-  /** A `Service-Worker-Allowed` value that was left out of `fields` because it is safe only on a domain. */
+  /** A `Service-Worker-Allowed` value whose scope extends beyond `/function/`. It is left out of `fields`, because it
+   * is safe to send only on the function's own domain. */
   readonly wideScope?: string
 }
 

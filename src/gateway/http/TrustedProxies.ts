@@ -11,8 +11,8 @@ const maxKnown = 1000
 
 const familyOf = (address: string): "ipv4" | "ipv6" => address.includes(":") ? "ipv6" : "ipv4"
 
-/** By default, loopback proxies are trusted, but the host that they forward is not, because many proxies pass that
- * header on unchecked. */
+/** By default, proxies on loopback addresses are trusted, except for their `X-Forwarded-Host` header. Many proxies pass
+ * that header through from the client unchecked. */
 export const trust = (trusted: Trusted | undefined): Caller.Trust => {
   const list = new Net.BlockList()
   const trustsLoopback = trusted?.includes("loopback") ?? true

@@ -39,7 +39,7 @@ export class WebSocketCall extends HttpCall {
     } catch {
       return false
     }
-    // Reading starts only now, so a function that rejects the handshake cannot mistake early data for a request.
+    // Read only after the function accepts the handshake. If it refused, it could parse early data as another request.
     const socket = this.#socket = this.#exchange.request.socket
     const body = this.body = new Body(
       { took: () => {}, pause: () => void socket.pause(), resume: () => void socket.resume() },
@@ -56,7 +56,7 @@ export class WebSocketCall extends HttpCall {
   protected override data(chunk: Uint8Array): boolean {
     const socket = this.#socket
     if (socket === undefined) return super.data(chunk)
-    // Copy the chunk if it will be queued, because it would otherwise retain a much larger read buffer.
+    // Copy the chunk if it will be queued, because it is a view that keeps a much larger read buffer alive.
     return socket.write(socket.writableLength > 0 ? new Uint8Array(chunk) : chunk)
   }
 

@@ -1,5 +1,5 @@
-/** Streams part of a file to a client through one reused buffer, because allocating a buffer per chunk costs more
- * than reading the file. Invariants: M5 (a download holds one chunk, however slowly its client reads). */
+/** Streams part of a file to a client. A single buffer is reused, because allocating a buffer per chunk costs more than
+ * reading the file. Invariants: M5 (a download holds one chunk, however slowly its client reads). */
 import type { FileHandle } from "node:fs/promises"
 import type { Writable } from "node:stream"
 

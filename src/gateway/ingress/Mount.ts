@@ -27,8 +27,8 @@ const set = (headers: Array<Headers.Pair>, name: string, value: string): void =>
   if (value !== "" && headers.length + 2 < Hop.maxHeaders) headers.push([name, value])
 }
 
-/** Returns the URL and base path that the function sees, and updates `headers` to match. An empty base is
- * omitted, as the forwarding protocol requires. */
+/** Returns the URL and base path that the function sees, and updates `headers` to match. An empty base is returned as
+ * undefined, because peers reject a forwarded call whose base is an empty string. */
 export const apply = (
   { keepPrefix, match, origin, proxyPrefix, url }: Request,
   headers: Array<Headers.Pair>

@@ -1,7 +1,8 @@
 /** Maps a request's host and path to a function, for every listener and both HTTP parsers. PURE.
  *
- * An exact host takes precedence over a wildcard, and a longer path prefix over a shorter one. A lookup costs two map
- * reads for the host and a bounded number for the path, however many domains there are. */
+ * An exact host takes precedence over a wildcard, and the longest matching path prefix wins. The cost of a lookup does
+ * not depend on the number of domains: it takes two map reads for the host and a bounded number of reads for the
+ * path. */
 import * as DomainPattern from "../../domains/DomainPattern.ts"
 import type { Route } from "../../domains/DomainRecord.ts"
 import * as Target from "../../functions/protocol/Target.ts"
@@ -9,7 +10,7 @@ import * as Target from "../../functions/protocol/Target.ts"
 export interface Match extends Target.Target {
   /** True if a domain matched, rather than `/function/NAME`. */
   readonly isDomain?: true
-  /** True for `/async-function/NAME`, which enqueues a job. Domains never match this way. */
+  /** True for `/async-function/NAME`, which enqueues a job. Never set for a domain match. */
   readonly isAsync?: true
 }
 

@@ -11,15 +11,15 @@ const maxSites = 256
 const maxCachedBytes = 32 * 1024 * 1024
 /** Larger files are streamed from disk. */
 const maxCachedFileBytes = 512 * 1024
-/** The memory charged for a cache entry, in addition to its body. */
+/** The estimated memory overhead of a cache entry, excluding its body. */
 const entryBytes = 512
-/** How often to request an active site again, so that the control plane does not delete its directory as unused. */
+/** How often to request an active site again, so that the control plane knows its directory is in use and keeps it. */
 const renewMs = 60_000
 
 export interface Content {
   readonly location: string
   readonly size: number
-  /** A hash of the content, so it is the same on every node and survives deploys that leave the file unchanged. */
+  /** A hash of the content, so it is the same on every node and changes only when the file changes. */
   readonly etag: string
   readonly body: Buffer | undefined
 }
@@ -35,7 +35,7 @@ export interface Source {
 
 /** Lists regular files only, so symbolic links are never served. */
 const scan = async (entry: string): Promise<Site> => {
-  // A plain bundle shares its directory with other functions' code, which must never be served.
+  // Reject ordinary function bundles. They share a directory with other functions' code, which must never be served.
   if (Path.basename(entry) !== "index.html") throw new TypeError("the entry point of a static site must be index.html")
   const root = Path.dirname(entry)
   const site = new Map<string, string>()
@@ -58,7 +58,7 @@ export class SiteFiles {
   readonly #source: Source
   readonly #sites = new Map<string, { readonly site: Promise<Site>; renewAt: number }>()
   readonly #contents = new Map<string, Promise<Content>>()
-  /** The memory charged for each loaded entry of `#contents`, oldest first. */
+  /** The estimated memory use of each loaded entry of `#contents`, oldest first. */
   readonly #sizes = new Map<string, number>()
   readonly #repairs = new Map<string, Promise<unknown>>()
   #bytes = 0
@@ -95,7 +95,7 @@ export class SiteFiles {
     return repair
   }
 
-  /** Locations contain the bundle's digest, so cached content never goes stale. */
+  /** A file's location includes its bundle's digest, so cached content never goes stale. */
   read(location: string): Promise<Content> {
     let content = this.#contents.get(location)
     if (content === undefined) {

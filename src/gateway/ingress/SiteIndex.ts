@@ -41,7 +41,7 @@ export const resolve = (files: Files, { acceptsHtml, hasSlash, path, spa }: Requ
     if (files.has(`${path}.html`)) return file(`${path}.html`)
     const index = `${path.replace(/\/$/, "")}/index.html`
     if (files.has(index)) return hasSlash ? file(index) : { _tag: "AddSlash" }
-    // A missing script or image must stay a 404, or the browser would try to parse the page in its place.
+    // Only pages fall back to index.html. For a missing script or image, the browser needs a 404 rather than HTML.
     const isPage = (acceptsHtml || !path.includes(".", path.lastIndexOf("/"))) && !path.startsWith("/.well-known/")
     if (spa && isPage && files.has("/index.html")) return file("/index.html")
   }

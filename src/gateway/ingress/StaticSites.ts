@@ -76,7 +76,7 @@ export class StaticSites {
     }
   }
 
-  /** Rejects only if nothing has been sent. */
+  /** Never rejects after the response has started, so a failed attempt is safe to retry. */
   async #respond(request: Request): Promise<Outcome> {
     const { arrivedAt, exchange, manifest, peer, url } = request
     const { headers, method } = exchange.request
@@ -85,7 +85,7 @@ export class StaticSites {
     }
     const path = SiteIndex.pathOf(url)
     let site = await this.#files.open(manifest, arrivedAt)
-    // During a rollout, a page from one version requests hashed assets that the other version lacks.
+    // During a rollout, a page may request a hashed asset that exists only in the other version, so look there too.
     if (
       peer?.options?.static !== undefined && path !== undefined && !path.endsWith(".html") && !site.has(path)
     ) {

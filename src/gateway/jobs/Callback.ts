@@ -40,8 +40,8 @@ const toRequest = ({ durationMs, job, result }: Callback): RequestInit => {
   return { headers, body: new Uint8Array(result.body) }
 }
 
-/** Resolves to the response status, or to the reason that there was no response. The reason omits the URL, whose
- * query may hold a token. */
+/** Resolves to the response status, or to an error message if there was no response. The message omits the URL, because
+ * its query string may contain a token. */
 const post = async (url: string, request: RequestInit): Promise<number | string> => {
   try {
     const signal = AbortSignal.timeout(timeoutMs)
@@ -54,9 +54,9 @@ const post = async (url: string, request: RequestInit): Promise<number | string>
   }
 }
 
-/** Sends a callback, and retries it after a temporary failure. Resolves to the reason if it was not accepted. */
+/** Sends a callback, and retries it after a temporary failure. Resolves to an error message if delivery failed. */
 export const send = async (callback: Callback): Promise<string | undefined> => {
-  // A deploy may have removed the host since the job was accepted.
+  // Check again, because a deploy may have removed the host from the allowlist since the job was accepted.
   const refusal = JobPolicy.refuseCallback(callback.manifest, callback.url)
   if (refusal !== undefined) return refusal
   const request = toRequest(callback)

@@ -1,4 +1,4 @@
-/** One attempt of a job. It is dispatched like a client's call, but its response is collected instead of sent. */
+/** One attempt to run a job. It is dispatched like a client's call, but its response is collected instead of sent. */
 import * as JobPolicy from "../../jobs/JobPolicy.ts"
 import { Body, type Source } from "../dispatch/Body.ts"
 import * as Call from "../dispatch/Call.ts"

@@ -1,10 +1,11 @@
-/** Runs the jobs that the control plane has claimed, through the same dispatcher as synchronous calls.
+/** Runs the jobs that the control plane has claimed. They go through the same dispatcher as synchronous calls.
  *
  * Jobs yield to live traffic: a job starts only while no call is queued for its function, so a synchronous call
  * never waits behind a backlog of jobs. A job that cannot start soon goes back to the store without consuming an
  * attempt.
  *
- * Invariants: F1 (every delivery gets one outcome), M5 (the job runner's concurrency bounds the waiting jobs). */
+ * Invariants: F1 (every delivery gets one outcome), M5 (the job runner's concurrency limit bounds the number of waiting
+ * jobs). */
 import * as JobLink from "../../functions/protocol/JobLink.ts"
 import * as Target from "../../functions/protocol/Target.ts"
 import * as JobPolicy from "../../jobs/JobPolicy.ts"
@@ -37,7 +38,7 @@ interface Resolved extends FunctionIndex.Chosen {
 
 /** How long a job may wait for its function to have capacity. */
 const maxWaitMs = 10_000
-/** How often waiting jobs check for capacity that synchronous calls have freed. */
+/** How often to check whether finished synchronous calls have freed capacity for waiting jobs. */
 const recheckMs = 5
 
 const { shed } = JobLink
@@ -182,7 +183,7 @@ export class JobDelivery {
     const { dispatcher } = this.#options
     const { delivery, manifest } = resolved
     if (this.#waiting.size > 0 && !this.#isResuming) {
-      // The dispatcher frees the call's capacity after this method returns.
+      // Defer resuming, because the dispatcher frees this call's capacity only after this method returns.
       this.#isResuming = true
       queueMicrotask(this.#resume)
     }

@@ -1,4 +1,5 @@
-/** Serves `POST /async-function/NAME`: hands the request to the job store, and responds with 202 once it is durable.
+/** Serves `POST /async-function/NAME`: hands the request to the job store, and responds with 202 once the job is stored
+ * durably.
  *
  * Invariants: F1, M5 (the number, total size and age of unanswered requests are bounded). */
 import * as Duration from "effect/Duration"
@@ -130,8 +131,9 @@ export class JobIntake {
     response.end(body, "latin1")
   }
 
-  /** The client's `X-Call-Id` is not used, because reusing one would drop a job as a duplicate. Generated IDs start
-   * with the time, so that the store appends them to its index. */
+  /** Creates a job ID. The client's `X-Call-Id` is not used, because a client that repeated it would have its second
+   * job dropped as a duplicate. Generated IDs start with a timestamp, so that they sort at the end of the store's
+   * index. */
   #makeId({ exchange, manifest }: Submission, ticket: number): string {
     const key = headerOf(exchange, "idempotency-key")
     return key === undefined

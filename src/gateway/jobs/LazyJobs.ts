@@ -1,7 +1,8 @@
 /** Loads `JobGateway` on first use, so that nodes without jobs avoid the overhead. */
 import type { JobGateway, Options } from "./JobGateway.ts"
 
-/** Runs a callback with the gateway. Callbacks run in order, and synchronously once the gateway has loaded. */
+/** Passes the `JobGateway` to a callback. Callbacks always run in order. Once the module has loaded, they run
+ * synchronously. */
 export type LazyJobs = (use: (jobs: JobGateway) => void) => void
 
 export const make = (options: Options): LazyJobs => {

@@ -161,7 +161,7 @@ const describeRequest = (
   span.attribute("url.path", url.slice(0, longestPath).split("?", 1)[0])
 }
 
-/** Later versions of the header start with the fields of version 00, and may append more. */
+/** Matches future versions of `traceparent`. They start with the fields of version 00, and may append more. */
 const laterVersion = /^(?!00|ff)[0-9a-f]{2}(-.{52})(?:-.*)?$/
 
 const parentOf = (header: string | undefined): Option.Option<Tracer.AnySpan> =>

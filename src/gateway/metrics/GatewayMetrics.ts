@@ -102,7 +102,7 @@ export class GatewayMetrics {
       counter("shoal_gateway_refused_total", "Forwarded calls that this node refused", this.refused),
       counter(
         "shoal_gateway_retried_total",
-        "Calls retried because they were refused or their instance or node failed",
+        "Calls retried after a peer refused them, or after an instance or node failed",
         this.retried
       ),
       counter("shoal_gateway_silent_total", "Times a peer stopped responding with calls in flight", this.silent),
@@ -202,7 +202,7 @@ const poolGauges = (pools: ReadonlyArray<PoolLoad>): ReadonlyArray<Family> => {
     ),
     gauge(
       "shoal_function_queue_seconds",
-      "Recent time that calls spent queued, for each function's busiest version",
+      "Recent mean queue time of each function's busiest version",
       each((max, pool) => Math.max(max, pool.queueMs / 1000))
     )
   ]

@@ -13,8 +13,8 @@ import type { Telemetry } from "./Telemetry.ts"
 
 /** How often metrics are sampled. */
 const sampleMs = 1000
-/** No more per-function series are added once this many series exist, because a series stays registered after its
- * function is removed. */
+/** Once this many series exist, no more per-function series are added. The limit is needed because a series stays
+ * registered after its function is removed. */
 const maxSeries = 4096
 /** Limits how long the final flush can delay shutdown. */
 const flushTimeout = "1 second"

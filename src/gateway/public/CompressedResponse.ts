@@ -1,7 +1,8 @@
 /** Compresses text responses. Every chunk of a stream is flushed as it arrives, so compression never holds data back.
  *
- * The router gets a second exchange, whose response forwards to the client's. The client's exchange keeps managing the
- * connection, and can still leave the fast path in the middle of a call.
+ * The router is given a wrapper exchange, which compresses the response and writes it to the client's original
+ * exchange. The original exchange keeps managing the connection, so it can still leave the fast path in the middle of a
+ * call.
  *
  * Invariants: M5 (at most `maxCompressors` run at once, and further responses are sent uncompressed). */
 import type * as Net from "node:net"
@@ -64,7 +65,7 @@ class CompressedResponse implements Exchange.ResponseSink {
   #held: { readonly status: number; readonly fields: Array<string> } | undefined
   /** The stream returned by `parts`. */
   #input: Writable | undefined
-  /** Where `#input` writes: the client's stream, or a compressor in front of it. */
+  /** The destination of data written to `#input`: the client's stream, or a compressor in front of it. */
   #output: Writable | undefined
 
   constructor(client: AnyExchange, encoding: Compression.Encoding, metrics: GatewayMetrics) {

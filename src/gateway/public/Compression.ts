@@ -2,10 +2,11 @@
 
 export type Encoding = "br" | "gzip"
 
-/** Smaller bodies fit in one packet anyway. */
+/** Smaller bodies are not compressed, because they already fit in one packet. */
 const minBytes = 1024
 
-/** Excludes event streams, which are long-lived and would each tie up a compressor. */
+/** Matches compressible content types. It excludes event streams, which are long-lived and would each tie up a
+ * compressor. */
 const textType = /^\s*(?:text\/(?!event-stream)|[^;]*[/+-](?:json|ndjson|javascript|xml|wasm|yaml)\s*(?:;|$))/i
 
 const isAccepted = (header: string, encoding: Encoding): boolean =>
@@ -21,7 +22,7 @@ export const negotiate = (header: string | undefined): Encoding | undefined => {
   return isAccepted(lower, "br") ? "br" : isAccepted(lower, "gzip") ? "gzip" : undefined
 }
 
-/** `fields` alternates header names and values. */
+/** Whether a response is worth compressing. `fields` alternates header names and values. */
 export const isWorthwhile = (status: number, fields: ReadonlyArray<string>): boolean => {
   if (status === 204 || status === 205 || status === 206 || status === 304) return false
   let isText = false

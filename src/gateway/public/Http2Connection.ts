@@ -1,7 +1,8 @@
 /** Serves one HTTP/2 connection.
  *
- * A reset stream no longer counts toward the concurrency limit, so a client could start calls without bound by
- * resetting them (CVE-2023-44487). Each connection therefore has a budget of resets.
+ * Once a stream is reset, it no longer counts toward the concurrency limit. A client could therefore start any number
+ * of calls by opening streams and resetting them (CVE-2023-44487). To prevent this, resets are rate-limited per
+ * connection.
  *
  * Invariants: F1, F3, M5. */
 import * as Http2 from "node:http2"
@@ -24,7 +25,7 @@ export interface Options {
 }
 
 const maxStreams = 128
-/** Allows a browser to cancel a full set of streams several times in a row. */
+/** The number of resets allowed in a burst. It lets a browser cancel a full set of streams several times in a row. */
 export const resetBurst = 4 * maxStreams
 const resetsPerSecond = 50
 /** How long the client has to read the final frames before its socket is destroyed. */

@@ -71,7 +71,7 @@ export class Http2Response implements Exchange.ResponseSink {
     this.#beforeHead = beforeHead
     stream.on("close", () => Exchange.closed.call(this))
     if (stream.endAfterHeaders) return
-    // A reset stream stays open until its input has been read.
+    // Destroy the stream when it is reset. Otherwise, it would stay open until its input had been read.
     stream.on("aborted", () => stream.destroy())
     stream.on("finish", () => this.#discardBody())
   }

@@ -1,7 +1,8 @@
 /** Opens the internet-facing listeners, `--public` and `--public-tls`. Loaded only if one of them is configured.
  *
- * Their HTTP/1.1 connections are served by the gateway's own HTTP server, so all listeners share the fast path, the
- * connection limit and draining. Each connection is tagged with a `PublicRouter`, which limits what it can reach.
+ * The gateway's main HTTP server handles their HTTP/1.1 connections, so all listeners use the same fast path,
+ * connection limit and drain logic. Each connection is tagged with a `PublicRouter`, which restricts the routes that
+ * the connection can reach.
  *
  * Invariants: F3, M5. */
 import * as Net from "node:net"
@@ -76,7 +77,7 @@ export class PublicListeners implements Listeners.Group {
       const tls = TlsServer.make({
         ...options,
         certificates,
-        // The admin API depends on `node:http`.
+        // The admin API is built on `node:http`, so the admin domain must use HTTP/1.1.
         allowsHttp2: (host) => host !== adminDomain,
         onHttp1: (socket) => serveHttp1(socket, https),
         onHttp2: (socket) => void new Http2Connection(socket, http2)

@@ -1,5 +1,5 @@
-/** Routes requests from the internet. They can reach only domains, ACME challenges and, on the admin domain, the admin
- * API and the dashboard. */
+/** Routes requests from the internet. These requests can reach only function domains and ACME challenges. On the admin
+ * domain, they can reach the admin API and the dashboard. */
 import type { CertificateStore } from "../certificates/CertificateStore.ts"
 import * as Caller from "../http/Caller.ts"
 import { type Exchange, type Ingress, Response, type ResponseSink } from "../http/Exchange.ts"
@@ -22,10 +22,10 @@ export interface Options {
 
 const challengePrefix = "/.well-known/acme-challenge/"
 
-/** Excludes `/metrics`, which requires no token. */
+/** The paths served on the admin domain. `/metrics` is excluded, because it requires no token. */
 const adminPath = /^\/(?:system\/|(?:ui\/?|healthz|readyz)(?:\?|$))/
 
-/** Headers from which frameworks read the client's address or origin. Some read underscores as dashes. */
+/** Headers from which frameworks read the client's address or origin. Some treat underscores as dashes. */
 const forwardingHeader = /^(?:forwarded$|x[-_]forwarded|(?:x[-_]real|(?:x|true)[-_]client)[-_]ip$)/
 
 const hostOf = ({ authority, request }: Exchange<ResponseSink>): string => authority ?? request.headers.host ?? ""
@@ -84,7 +84,7 @@ export class PublicRouter implements Ingress {
     const [port, host, { url }] = [tlsPort(), hostOf(exchange), exchange]
     if (port === undefined || !url.startsWith("/")) return false
     const name = hostName(host)
-    // A wildcard matches any first label, so make sure that the name cannot change the meaning of the URL.
+    // A wildcard certificate matches any first label, so reject characters that could redirect to a different host.
     if (!/^[\w.-]+$/.test(name) || !certificates.has(name)) return false
     if (name !== adminDomain && !router.routes.hasHost(name)) return false
     // A client that used port 80 expects port 443, even if a firewall or container maps both to other ports.
@@ -107,7 +107,7 @@ export class PublicRouter implements Ingress {
     if (!adminPath.test(exchange.url)) {
       return exchange.error("not-found", { message: "the admin domain serves only the admin API and the dashboard" })
     }
-    // A browser may reuse a site's HTTP/2 connection. This status makes it open a new one, which will be HTTP/1.1.
+    // A browser may reuse another domain's HTTP/2 connection. Status 421 makes it reconnect, this time over HTTP/1.1.
     if (this.#protocol === "h2") return exchange.answer(421, "text/plain", "Misdirected Request")
     exchange.response.parts() // leaves the fast path
     if (isNodeHttp(exchange)) this.#options.router.acceptOperator(exchange)

@@ -1,7 +1,7 @@
-/** Masks secrets in the function output and errors that leave the gateway thread, whichever runtime produced them.
+/** Masks secrets in function output and errors before they leave the gateway thread. This applies to every runtime.
  *
- * A function's output is checked only against the values that its own instances received, including replaced values
- * that a draining instance still holds. Functions without secrets cost one map lookup per line. */
+ * A function's output is checked only against the secrets that its own instances received. This includes old values
+ * that a draining instance still holds. For a function without secrets, the only cost is one map lookup per line. */
 import type * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import * as Mask from "../../secrets/Mask.ts"
@@ -25,7 +25,7 @@ export class LogMasks {
     return forms === undefined ? line : { ...line, text: Mask.apply(line.text, forms.keys()) }
   }
 
-  /** Masks the fields in which the gateway's own log quotes a function's error. */
+  /** Masks a gateway log entry, whose `cause` and `message` fields may quote a function's error. */
   entry(entry: Entry): Entry {
     const forms = this.#functions.get(String(entry.fields["function"]))
     if (forms === undefined) return entry
@@ -37,7 +37,8 @@ export class LogMasks {
     return { ...entry, fields }
   }
 
-  /** Masks the result of a failed startup check. The result does not identify the function, so every mask applies. */
+  /** Masks the result of a failed startup check. The result does not identify the function, so the secrets of all
+   * functions are masked. */
   message(message: Link.ToControl): Link.ToControl {
     if (message._tag !== "Tried" || message.outcome._tag !== "NotStarted") return message
     const forms = [...this.#functions.values()].flatMap((counts) => [...counts.keys()])

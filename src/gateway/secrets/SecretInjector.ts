@@ -6,7 +6,8 @@ import type { Unsealer } from "../Unsealer.ts"
 import type { ValueFeed } from "../ValueFeed.ts"
 import type { LogMasks } from "./LogMasks.ts"
 
-/** How long a cold start waits for a missing secret. A node that is catching up may receive the function first. */
+/** How long a cold start waits for a missing secret. A node that is catching up may receive a function before its
+ * secrets. */
 const arrivalMs = 2500
 const pollMs = 50
 /** How long output may still arrive after an instance's last call has timed out. */
@@ -25,7 +26,7 @@ const referencesOf = ({ options }: Link.Version) => Object.entries(options?.secr
 
 export class SecretInjector {
   readonly #options: Options
-  /** Secret names by catalog name. */
+  /** Maps catalog record names to secret names. */
   readonly #names = new Map<string, string>()
   /** Encrypted values by secret name. They are decrypted only when needed. */
   readonly #sealed = new Map<string, string>()
