@@ -14,7 +14,7 @@ import { CommandError } from "./Failure.ts"
 
 export const count = (amount: number, noun: string): string => `${amount} ${noun}${amount === 1 ? "" : "s"}`
 
-/** Records which functions and versions an archive contains while the archive is being read. */
+/** A list of an archive's functions and versions, built up as the archive is read. */
 export class Inventory {
   readonly functions = new Map<string, { readonly versions: number; readonly missing: ReadonlyArray<string> }>()
   readonly secrets: Array<SecretSchemas.Saved> = []
@@ -76,7 +76,8 @@ const remedies: Readonly<Record<Archive.ArchiveError["reason"], string>> = {
   corrupt: "Copy the backup from its source again, or use another backup."
 }
 
-/** Opens a backup. The stream can be run repeatedly, and reads the same file even if a newer backup replaces it. */
+/** Opens a backup. The returned stream can be run more than once. Every run uses the same file handle, so the contents
+ * stay the same even if a newer backup replaces the file. */
 export const open = Effect.fnUntraced(function*(file: string) {
   const unreadable = (cause: unknown): CommandError =>
     new CommandError({ message: SystemError.explainRead(cause, "the backup", file) })

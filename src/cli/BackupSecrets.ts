@@ -1,5 +1,5 @@
-/** Handles passphrases and secrets for `shoal backup` and `shoal restore`. The node never sees the passphrase, only a
- * derived key that is specific to one backup. */
+/** Handles passphrases and secrets for `shoal backup` and `shoal restore`. The passphrase is never sent to the node.
+ * Instead, the CLI derives a separate key for each backup and sends that key. */
 import * as Effect from "effect/Effect"
 import { randomBytes, scryptSync } from "node:crypto"
 import { createReadStream } from "node:fs"
@@ -11,7 +11,7 @@ import * as PlainHttp from "./PlainHttp.ts"
 import * as SecretInput from "./SecretInput.ts"
 
 const minLength = 12
-/** These parameters are part of the backup format. */
+/** The scrypt parameters. They are part of the backup format, so changing them would break existing backups. */
 const cost = { N: 2 ** 17, r: 8, p: 1, maxmem: 256 * 1024 * 1024 }
 
 /** Derives a key from the passphrase in `file`. Omit `salt` for a new backup. */

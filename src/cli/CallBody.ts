@@ -21,8 +21,8 @@ const chunkBytes = 64 * 1024
 
 const text = "text/plain; charset=utf-8"
 
-/** Detects the content type from the first chunk, so the same bytes get the same type from a file, a pipe or an
- * argument. */
+/** Detects the content type from the body's first chunk. The result does not depend on whether the body came from a
+ * file, a pipe or an argument. */
 export const detectContentType = (first: Uint8Array): string => {
   try {
     const start = new TextDecoder("utf-8", { fatal: true }).decode(first, { stream: true })
@@ -48,8 +48,8 @@ const peek = (stream: Readable): Effect.Effect<Uint8Array, UsageError> =>
     stream.once("error", ({ message }) => resume(Effect.fail(new UsageError({ message: `--data: ${message}` }))))
   })
 
-/** Decides what happens when `@NAME` matches no file. A name that looks like a path is probably mistyped and causes
- * an error. Anything else is sent as text, as in 0.1.0. */
+/** Used when `@NAME` matches no file. If the name looks like a path, it is probably a typo, so the command fails.
+ * Otherwise, the argument is sent as literal text, as it was in 0.1.0. */
 const looksLikePath = (name: string): boolean => /[\\/]|\.\w{1,8}$/.test(name)
 
 export const read = Effect.fnUntraced(function*(data: string): Effect.fn.Return<CallBody, UsageError, Session> {

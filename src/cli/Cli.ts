@@ -1,4 +1,4 @@
-/** Wraps `effect/cli`, which no other file imports.
+/** Wraps `effect/cli`. No other file imports that library directly.
  *
  * The wrapper changes three of the library's defaults: invalid usage produces a one-line `UsageError`, the help
  * shows default values and environment variables, and the only built-in flags are --help, --version and
@@ -75,7 +75,7 @@ export interface RunOptions {
   readonly print: (text: string) => Effect.Effect<void>
 }
 
-/** Parses the arguments and runs the command they name. */
+/** Parses the arguments and runs the selected command. */
 export const run = <Name extends string, Input, E, R, ContextInput>(
   command: Command.Command<Name, Input, ContextInput, E, R>,
   options: RunOptions

@@ -182,7 +182,7 @@ const remedies: Readonly<Record<string, string>> = {
   "not-found": "`shoal functions` lists the deployed functions."
 }
 
-/** Failures inside a function, whose details are only available in the logs. */
+/** Error reasons that indicate a failure inside a function. The details are only available in the logs. */
 const functionFailures = new Set(["handler-error", "crashed", "out-of-memory", "over-cpu", "timeout"])
 
 /** Converts a node's error into a `CommandError`. Set `printed` if the error has already been written to stdout. */
@@ -243,7 +243,7 @@ const unreachable = (server: URL, error: NodeJS.ErrnoException): Effect.Effect<n
       reason: "unreachable",
       message: `cannot reach ${server.origin}: ${reasonOf(error)}`,
       remedy: tlsRemedy(error) ?? (other === undefined
-        ? "Start a node with `shoal up` or `shoal dev`, or specify another node with --server URL or SHOAL_SERVER. An agent only accepts commands if it was started with --http."
+        ? "Start a node with `shoal up` or `shoal dev`, or specify another node with --server URL or SHOAL_SERVER. `shoal agent` only accepts commands if it was started with --http."
         : `Another node is running on this machine; use --server ${other} or set SHOAL_SERVER.`)
     })
   })

@@ -18,7 +18,7 @@ type Env = Session["Service"]["env"]
 
 const isSet = (text: string | undefined): text is string => text !== undefined && text !== ""
 
-/** Reads SHOAL_TOKEN. CI systems often add a trailing newline. */
+/** Reads SHOAL_TOKEN. The value is trimmed because CI systems often add a trailing newline. */
 export const tokenFromEnv = (env: Env): Effect.Effect<string | undefined, UsageError> => {
   const token = env["SHOAL_TOKEN"]?.trim()
   return !isSet(token) || /^[\w-]{1,100}$/.test(token) ? Effect.succeed(token || undefined) : Effect.fail(
@@ -37,7 +37,7 @@ const chooseToken = Effect.fnUntraced(function*(flags: Flags, env: Env, saved: s
   return isSet(env["SHOAL_KEY"]) || isSet(env["SHOAL_KEY_FILE"]) ? yield* tokenFromKey(flags, env) : saved
 })
 
-/** Runs a command with a token, and warns once about each server that would receive the token unencrypted. */
+/** Runs a command with a token, and prints one warning per server before sending the token over plain HTTP. */
 const withToken = Effect.fnUntraced(function*<A, E, R>(token: string, command: Effect.Effect<A, E, R>) {
   const session = yield* Session
   const warned = new Set<string>()

@@ -1,4 +1,4 @@
-/** Stores the logins that `shoal login` saves, in a file that only its owner can read. */
+/** Stores contexts, which are the logins saved by `shoal login`, in a file that only its owner can read. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Schema from "effect/Schema"
@@ -34,14 +34,15 @@ const locate = Effect.map(Effect.service(Session), ({ env, home }) => {
   return base === undefined ? undefined : Path.join(base, "shoal", "contexts.json")
 })
 
-/** Service accounts often run with a home directory that is missing or belongs to another user. */
+/** Treats any error as a missing file, because a service account's home directory is often missing or owned by another
+ * user. */
 const isAbsent = (file: string): Promise<boolean> => Fs.stat(file).then(() => false, () => true)
 
 const explainInvalid = (text: string | undefined): string => {
   if (text === undefined) return "it is not a text file"
   const mistake = JsonText.mistake(text)
   return mistake === undefined
-    ? `expected "current", and "contexts" with a name, server and token each`
+    ? `expected "current" and a "contexts" list in which each entry has a name, server and token`
     : `invalid JSON at line ${mistake.line}, column ${mistake.column}`
 }
 
@@ -82,7 +83,7 @@ export const write = Effect.fnUntraced(function*(contexts: Contexts) {
   return file
 })
 
-/** Looks up a context by name. Returns undefined for the built-in one. */
+/** Looks up a context by name. Returns undefined for the built-in `local` context. */
 export const find = ({ contexts }: Contexts, name: string): Effect.Effect<Context | undefined, UsageError> => {
   const context = contexts.find((each) => each.name === name)
   if (context !== undefined || name === local) return Effect.succeed(context)
@@ -92,7 +93,8 @@ export const find = ({ contexts }: Contexts, name: string): Effect.Effect<Contex
   )
 }
 
-/** Chooses the context for a command. If the user gave an address, only a context with that address qualifies. */
+/** Chooses the context for a command. If the user specified a server address, only contexts saved for that address are
+ * considered. */
 export const select = Effect.fnUntraced(
   function*(flags: { readonly server: string | undefined; readonly context?: string | undefined }) {
     const { env } = yield* Session

@@ -27,15 +27,15 @@ interface Request {
   readonly headers?: Readonly<Record<string, string>>
 }
 
-/** A request without side effects, which is sent only to locate the node's token file. */
+/** A request with no side effects. It is sent only because the node's 403 response gives the path of the token file. */
 const probe = { method: "GET", path: "/system/token" } as const
 
 const newNonce = (): string => Buffer.from(crypto.getRandomValues(new Uint8Array(16))).toString("hex")
 
 type Send<R> = (request: R | typeof probe) => Effect.Effect<IncomingMessage, CommandError>
 
-/** Sends a request without a token. The result includes `token` if the node rejected the request and named a token
- * file that this user can read. */
+/** Sends a request without a token. If the node rejects the request, its response may give the path of a token file. If
+ * this user can read that file, the result includes `token`. */
 const challenge = Effect.fnUntraced(function*<R extends Request>(
   request: R,
   send: (request: R) => Effect.Effect<IncomingMessage, CommandError>
@@ -57,8 +57,8 @@ export const findLocalToken = (send: Send<never>): Effect.Effect<string | undefi
     return token
   })
 
-/** The largest body that may be sent twice. For larger bodies and streams, the token is looked up before the request
- * is sent. */
+/** Requests with a body up to this size are sent without the local token first, and resent with it if rejected. For
+ * larger bodies and streams, the token is looked up in advance. */
 const maxResendBytes = 1024 * 1024
 
 const canResend = ({ body = "" }: Request): boolean =>

@@ -13,7 +13,7 @@ export const requireName = (
   )
 
 export const formatIgnoredSettings = (path: string, file: string): string =>
-  `${file} was not read, because it only applies to its directory and to a file named index, handler or main. ` +
+  `${file} was not read, because it only applies when deploying its directory or a file named index, handler or main. ` +
   `To use it for ${path}, set "main" in it and deploy the directory`
 
 const packageOf = (message: string): string | undefined => /'((?:@[^/']+\/)?[^/']+)/.exec(message)?.[1]

@@ -56,7 +56,7 @@ export const advise = Effect.fnUntraced(function*(bundle: Bundle, { env, limits 
   if (style === "server" && domains.length === 0 && env["NODE_ENV"] === undefined) {
     yield* (yield* Session).printError(
       `hint: ${name} runs without NODE_ENV, so its framework may send stack traces to clients. ` +
-        "Pass --env NODE_ENV=production, or --domain, which implies it\n"
+        "Pass --env NODE_ENV=production, or --domain, which sets it for you\n"
     )
   }
 })

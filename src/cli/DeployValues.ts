@@ -18,7 +18,7 @@ export interface LimitFlags {
   readonly idle?: string | undefined
 }
 
-/** Parses `NAME=VALUE`, or a `NAME` whose value is in `inherited`. */
+/** Parses `NAME=VALUE` arguments. A bare `NAME` takes its value from `inherited`. */
 export const parseEnv = (
   given: ReadonlyArray<string>,
   inherited: Readonly<Record<string, string | undefined>>

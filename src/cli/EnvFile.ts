@@ -1,4 +1,4 @@
-/** Parses env files into the same values as dotenv. Unlike dotenv, the parser rejects malformed lines and warns
+/** Parses env files, producing the same values as dotenv. Unlike dotenv, the parser rejects malformed lines and warns
  * about likely mistakes, such as an unquoted `#`. Messages never include a value, because it may be a secret. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -21,7 +21,7 @@ export interface Parsed {
 
 interface Value {
   readonly text: string
-  /** The index in the source text of the value's closing quote, or of the end of the line if the value is unquoted. */
+  /** The index at which the value ends in the source text: its closing quote, or the end of the line if unquoted. */
   readonly end: number
   readonly warning?: string
 }
@@ -35,8 +35,8 @@ const lineEnd = (source: string, from: number): number => {
   return end === -1 ? source.length : end
 }
 
-/** Returns the index of the closing quote, which must be followed by a comment or the end of the line. The search
- * stops at the first unescaped quote. If several quotes qualify, the last is used. */
+/** Returns the index of the closing quote, which must be followed by a comment or the end of the line. The search stops
+ * at the first unescaped quote. If several quotes up to that point qualify, the last one is used. */
 const closingQuote = (source: string, start: number): number | undefined => {
   const quote = source.charAt(start)
   const trailer = /[^\S\n]*(?:[#\n]|$)/y

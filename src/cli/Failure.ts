@@ -5,7 +5,7 @@ import type { SettingsError } from "../config/SettingsError.ts"
 /** Invalid usage, such as an unknown flag or a malformed address. Nothing has changed, and retrying will not help.
  * Exits with 2. */
 export class UsageError extends Schema.TaggedError<UsageError>()("UsageError", {
-  /** Names the offending flag or argument. */
+  /** Includes the name of the invalid flag or argument. */
   message: Schema.String
 }) {}
 

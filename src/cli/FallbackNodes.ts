@@ -1,4 +1,4 @@
-/** Finds another node for a long-running command to use when its current node goes away. */
+/** Finds a node to fail over to when a long-running command loses its connection. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"

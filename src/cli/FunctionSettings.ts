@@ -38,8 +38,8 @@ const fields = {
   command: Schema.Union([Schema.NonEmptyString, Schema.NonEmptyArray(Schema.String)]),
   /** Whether a static site serves `index.html` for missing pages. */
   spa: Schema.Boolean,
-  /** Paths or globs of assets to deploy in addition to those that the code references. A leading `!`
-   * leaves files out instead. */
+  /** Extra assets to deploy, as paths or globs. Assets that the code references are included automatically. A pattern
+   * that starts with `!` excludes files. */
   files: StringOrList
 }
 
@@ -54,7 +54,7 @@ export interface Settings {
   /** Further settings for the bundler. */
   readonly build?: Bundler.Options
   readonly spa?: boolean | undefined
-  /** A `function.json` next to the deployed file that does not apply to it. */
+  /** The path of a `function.json` that is next to the deployed file but was ignored. */
   readonly ignored?: string
   /** Every field in the file, decoded. `DeployOptions` derives the function's options from these. */
   readonly fields: Readonly<Record<string, unknown>>
@@ -133,8 +133,8 @@ const check = (root: JsonText.Value): Fields => {
 const list = (value: string | ReadonlyArray<string> = []): ReadonlyArray<string> =>
   typeof value === "string" ? [value] : value
 
-/** Finds the directory whose `function.json` applies: the path itself, or the parent of an index, handler or main
- * file. */
+/** Returns the directory to read `function.json` from. This is `path` if it is a directory, or its parent if it is a
+ * file named index, handler or main. Any other file has no `function.json`. */
 const findDirectory = (path: string): Promise<string | undefined> =>
   stat(path).then(
     (found) =>

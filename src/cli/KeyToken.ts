@@ -22,8 +22,8 @@ export const generate = (bytes: number): Effect.Effect<string> =>
     Effect.provide(NodeCipher.layer)
   )
 
-/** Builds the request body that installs a key. If the user supplied the current cluster key, it is used to encrypt
- * the new key. */
+/** Builds the request body that installs a key. The new key is encrypted with the current cluster key, if the user
+ * supplied one. */
 export const installBody = Effect.fn("KeyToken.installBody")(function*(
   secret: ClusterKey.Secret,
   flags: KeyOption.Flags,

@@ -5,8 +5,7 @@ import * as Logger from "effect/Logger"
 const control = /[\p{Cc}\u2028\u2029]/gu
 const value = /=("(?:[^"\\]|\\.)*"|[^ ]*)/gs
 
-/** Escapes control characters and quotes the values that contain them, because logfmt only interprets escapes inside
- * quotes. */
+/** Escapes control characters. Logfmt only interprets escapes inside quotes, so the affected values are also quoted. */
 const escape = (line: string): string =>
   line.search(control) === -1 ? line : line
     .replace(value, (field, text: string) =>

@@ -1,5 +1,5 @@
-/** Streams the cluster's logs through one node. In follow mode, a lost connection is reopened on another node, and
- * lines that were already received are skipped. */
+/** Streams the cluster's logs through one node. If the connection drops in follow mode, the stream fails over to
+ * another node and skips the lines that it has already received. */
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -40,7 +40,7 @@ const makeLineSplitter = () => {
   }
 }
 
-/** Nodes send an empty line every 15 seconds as a heartbeat. */
+/** Nodes send an empty line every 15 seconds as a heartbeat, so a healthy connection is never idle for this long. */
 const defaultIdleTimeout = "40 seconds"
 const reconnectDelay = "500 millis"
 

@@ -1,4 +1,4 @@
-/** Keeps the CLI from sending 0.3.0 settings to older nodes, which would ignore them. */
+/** Prevents the CLI from sending settings introduced in 0.3.0 to older nodes, which would silently ignore them. */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Client from "./Client.ts"
@@ -21,5 +21,6 @@ export const reject = Effect.fnUntraced(function*(server: URL, feature: string) 
   return yield* new CommandError({ message, reason: "not-ready", retryable: true })
 })
 
-/** Whether a deploy failed because of old nodes, or because an upgrade can still be rolled back. */
+/** Whether a deploy failed because 0.3.0 features are not available yet. This happens while some nodes are older, and
+ * while the upgrade to 0.3.0 can still be rolled back. */
 export const isCause = ({ message }: CommandError): boolean => message.includes(requirement)

@@ -3,7 +3,8 @@ import * as Effect from "effect/Effect"
 import { isLoopback } from "../membership/Loopback.ts"
 import { Session } from "./Session.ts"
 
-/** Returns a warning, unless the server uses HTTPS or a loopback address. `what` names the data, as in "the token". */
+/** Returns a warning, unless the server uses HTTPS or a loopback address. `what` describes the data being sent, such as
+ * "the token". */
 export const warningFor = (server: URL, what: string): string | undefined =>
   server.protocol === "https:" || isLoopback(server.hostname)
     ? undefined

@@ -25,7 +25,7 @@ export interface Options {
   readonly loadBundler: () => Promise<BundlerModule>
 }
 
-/** npm and the terminal may both forward the same Ctrl-C, so signals this close together count as one. */
+/** npm and the terminal may both forward the same Ctrl-C, so two signals within this interval count as one. */
 const sameSignalMillis = 250
 
 export const run = (options: Options): void => {
@@ -91,7 +91,7 @@ export const run = (options: Options): void => {
   }
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.on(signal, onSignal)
   if (process.env["npm_lifecycle_event"] !== undefined) {
-    // A service manager signals the parent too, so the parent's exit must not count as a second signal.
+    // A service manager signals both this process and its parent. Do not count the parent's exit as a second signal.
     const left = Effect.sync(() => state.signals === 0 ? onSignal() : undefined)
     Effect.runFork(Effect.andThen(awaitParentExit(process.ppid), left))
   }

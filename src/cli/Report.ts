@@ -58,7 +58,7 @@ export const members = (list: ReadonlyArray<Member>, style: Table.Style): string
   )
 }
 
-/** Returns a status line if any function version is stored on too few nodes. */
+/** Returns a line for `shoal status` if any function version is under-replicated. */
 const missingCopies = ({ replication }: Status): ReadonlyArray<readonly [string, string]> => {
   if (replication === undefined) return []
   const { target, unavailable, underReplicated } = replication

@@ -1,6 +1,7 @@
 /** Derives the CLI's response schemas from those of the admin API. PURE.
  *
- * A node may be older or newer than the CLI, so commands pick only the fields they use and read enums as plain strings. */
+ * A node may be older or newer than the CLI, so its responses may have different fields or enum values. Commands
+ * therefore decode only the fields they use, and read enums as plain strings. */
 import * as Schema from "effect/Schema"
 import * as Struct from "effect/Struct"
 

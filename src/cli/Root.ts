@@ -72,5 +72,5 @@ const command = Command.make("shoal").pipe(
   ])
 )
 
-/** Parses the arguments and runs the command they name. */
+/** Parses the arguments and runs the selected command. */
 export const run = (options: RunOptions) => runCommand(command, options)

@@ -10,9 +10,9 @@ import * as SecretValue from "../secrets/SecretValue.ts"
 import { CommandError } from "./Failure.ts"
 import { Session } from "./Session.ts"
 
-/** UTF-16 with CRLF line endings can be four times the size of the value that it encodes. */
+/** The input can be four times as large as the decoded value if it is UTF-16 with CRLF line endings. */
 const maxInputBytes = 4 * SecretValue.maxBytes + 8
-/** Lines that arrive within this time of each other were pasted together. */
+/** Lines that arrive within this interval of each other are treated as one multi-line paste. */
 const pasteMs = 100
 
 const invalid = (what: string, problem: string): CommandError =>

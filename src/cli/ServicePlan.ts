@@ -13,7 +13,7 @@ export interface Plan {
   readonly units: ReadonlyMap<string, string>
 }
 
-/** The unit's sandbox hides these directories. */
+/** Directories that the service cannot access from inside its systemd sandbox. */
 const hidden = /^\/(?:home|root|run\/user|tmp|var\/tmp)\//
 
 const collect = (input: NodeSettings.Input): Values => {
@@ -26,7 +26,8 @@ const collect = (input: NodeSettings.Input): Values => {
   return values
 }
 
-/** Assigns the two ports that follow the gossip port, because firewall rules need fixed port numbers. */
+/** Assigns the two ports after the gossip port to `rpc` and `data`. These ports are random by default, but firewall
+ * rules need fixed numbers. */
 const fixPeerPorts = (bind: Values[string] | undefined): Values => {
   const [, host, port] = /^(.+):([1-9]\d*)$/.exec(String(bind)) ?? []
   return host === undefined || Number(port) > 65_533
@@ -50,7 +51,7 @@ const checkSockets = (config: NodeSettings.UpConfig): string | undefined => {
   return undefined
 }
 
-/** `command` holds the paths of Node.js and the CLI. */
+/** Builds the installation plan. `command` holds the paths of the Node.js executable and the CLI's entry point. */
 export const make = (input: NodeSettings.Input, command: ReadonlyArray<string>): Result.Result<Plan, string> =>
   Result.gen(function*() {
     const config = yield* NodeSettings.resolve({ ...input, keyed: true, home: "/" })

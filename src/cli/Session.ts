@@ -1,4 +1,5 @@
-/** Gives commands access to the process (I/O, environment and lifecycle) as a service that tests can replace. */
+/** Gives commands access to the process's I/O, environment and lifecycle. It is a service so that tests can replace
+ * it. */
 import * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import type { Readable } from "node:stream"
@@ -37,7 +38,7 @@ export interface Artifact {
 }
 
 export interface AssetPack {
-  /** The asset index, which is deployed in place of the code. */
+  /** The asset index. When a function has assets, the deploy request carries this index instead of the code. */
   readonly index: Uint8Array
   readonly parts: ReadonlyMap<string, Uint8Array>
   readonly files: number

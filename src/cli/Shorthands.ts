@@ -15,7 +15,7 @@ export const expand = (args: ReadonlyArray<string>): ReadonlyArray<string> => {
   return rest.toSpliced(firstFlag < 0 ? rest.length : firstFlag, 0, ...args.slice(0, start))
 }
 
-/** Suggestions for unknown commands that are synonyms rather than typos. */
+/** Maps common names from other tools to the Shoal command to suggest. Typo matching would not find these. */
 export const synonyms: ReadonlyMap<string, string> = new Map([
   ["list", "functions or members"],
   ["ls", "functions or members"],

@@ -48,7 +48,7 @@ export const excerpt = ({ column, line }: SourceLocation, text: string, width = 
   return [`${number}${shown}`, `${" ".repeat(number.length + at - from)}^`]
 }
 
-/** Formats a failure with its source excerpt. Omits the function's output if the caller already displays it. */
+/** Formats a failure with its source excerpt. Set `omitOutput` if the caller already displays the function's output. */
 export const describe = (
   start: StartupFailure,
   code: ReadonlyArray<string>,

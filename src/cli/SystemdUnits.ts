@@ -6,7 +6,8 @@ export const service = "shoal.service"
 export const configFile = "/etc/shoal/node.json"
 export const keyFile = "/etc/shoal/cluster.key"
 
-/** A socket unit can give its sockets only one name, so each listener has its own unit. */
+/** The node tells its listeners apart by name. All sockets in a systemd socket unit share one name, so each listener
+ * needs its own unit. */
 export const sockets = [
   { unit: "shoal.socket", setting: "http", name: "http" },
   { unit: "shoal-public.socket", setting: "public", name: "public" },
@@ -15,7 +16,7 @@ export const sockets = [
 
 type Listeners = Pick<NodeConfig, typeof sockets[number]["setting"]>
 
-/** Quotes an `ExecStart` argument, in which systemd would otherwise expand `%` and `$`. */
+/** Quotes an `ExecStart` argument and escapes `%` and `$`, which systemd would otherwise expand. */
 const quote = (word: string): string => /^[\w./@+-]+$/.test(word) ? word : JSON.stringify(word).replace(/[%$]/g, "$&$&")
 
 const serviceUnit = (command: ReadonlyArray<string>): string =>
@@ -90,7 +91,7 @@ WantedBy=sockets.target
 RequiredBy=${service}
 `
 
-/** Returns the contents of the units, by name. `command` runs the CLI. */
+/** Returns the contents of each unit file, keyed by unit name. `command` is the command line that starts the CLI. */
 export const render = (command: ReadonlyArray<string>, listeners: Listeners): ReadonlyMap<string, string> =>
   new Map([
     [service, serviceUnit(command)],

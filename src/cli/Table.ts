@@ -19,8 +19,8 @@ export const paint = (text: string, color: Color | undefined, style: Style): str
 /** Minimum visible width of the last column. */
 const minLastWidth = 8
 
-/** Renders a header and rows. If the table is too wide, drops the `dispensable` columns in order before truncating
- * lines. */
+/** Renders a header and rows. If the table is too wide, the `dispensable` columns are dropped one at a time. If it
+ * still does not fit, lines are truncated. */
 export const render = (
   head: ReadonlyArray<string>,
   rows: ReadonlyArray<ReadonlyArray<Cell>>,

@@ -1,5 +1,5 @@
-/** A fast parser for simple `shoal up` command lines, since loading the full parser slows node startup noticeably.
- * Anything unusual, such as --help, an unknown flag or a missing value, falls back to `Root`. */
+/** A fast parser for simple `shoal up` command lines. Loading the full parser in `Root` slows node startup noticeably,
+ * so it is only used for unusual input, such as --help, an unknown flag or a missing value. */
 import { type Setting, settings } from "../config/NodeSettings.ts"
 import type { UpFlags } from "./commands/Up.ts"
 import * as KeyOption from "./KeyOption.ts"

@@ -1,7 +1,7 @@
-/** Uploads a function's assets before a deploy, sending only the parts that the cluster lacks.
+/** Uploads a function's assets before a deploy, skipping any parts that the cluster already has.
  *
- * Nodes running 0.1.0 do not support assets. A deploy to such a node fails if the function requires its assets, and
- * otherwise skips them with a warning. */
+ * Nodes running 0.1.0 do not support assets. If the function requires its assets, a deploy to such a node fails.
+ * Otherwise, the function is deployed without them, and a warning is printed. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
@@ -30,7 +30,8 @@ const findRejection = (reply: Client.BufferedResponse): string | undefined => {
   return body._tag === "Some" && Schema.is(ErrorResponse)(body.value) ? body.value.message : unsupportedMessage
 }
 
-/** Uploads a part. This is idempotent, so it is retried if a busy cluster could not replicate the part in time. */
+/** Uploads one part, and retries if the cluster was too busy to replicate it in time. Uploads are idempotent, so
+ * retrying is safe. */
 const send = (server: URL, digest: string, body: Uint8Array) => {
   const request = { method: "PUT", path: `/system/files/${digest}`, body } as const
   return Effect.flatMap(

@@ -34,7 +34,7 @@ if (isClone && import.meta.url.includes("/node_modules/")) {
   )
 }
 
-/** The entry point is TypeScript in a clone, a sibling file in the built package, and under `dist` in a git install. */
+/** The entry point is `main.ts` in a clone, `main.js` in the built package, and `dist/cli/main.js` in a git install. */
 const main = ["./main.ts", "./main.js"].map(at).find((url) => existsSync(url)) ?? at("../../dist/cli/main.js")
 try {
   await import(main.href)

@@ -10,7 +10,7 @@ export const settings = {
     flag: "acme-email",
     env: "SHOAL_ACME_EMAIL",
     metavar: "EMAIL",
-    description: "Obtain and renew a certificate for each domain, using this contact address; accepts the CA's terms"
+    description: "Contact address for automatic TLS certificates; setting it enables them and accepts the CA's terms"
   },
   acmeDirectory: {
     flag: "acme-directory",

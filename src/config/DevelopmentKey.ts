@@ -1,5 +1,5 @@
-/** The key that encrypts secrets in `shoal dev` when there is no cluster key. Generating a cluster key instead would
- * lock out the other programs that join a development cluster. */
+/** The key that encrypts secrets in `shoal dev` when there is no cluster key. `shoal dev` does not generate a cluster
+ * key, because other programs would then need that key to join the development cluster. */
 import * as Result from "effect/Result"
 import { randomBytes } from "node:crypto"
 import * as Path from "node:path"

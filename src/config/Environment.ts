@@ -14,8 +14,8 @@ import * as KeySettings from "./KeySettings.ts"
 import * as NodeSettings from "./NodeSettings.ts"
 import { SettingsError } from "./SettingsError.ts"
 
-/** The value of SHOAL_KEY, kept in case the layer is built again. The variable itself is unset so that functions and
- * event handlers cannot inherit it. */
+/** A copy of SHOAL_KEY. The variable is unset after it is read, so that functions and event handlers cannot inherit it.
+ * This copy is used if the layer is built again. */
 let savedKey: string | undefined
 
 type Variables = Readonly<Record<string, string | undefined>>
@@ -25,7 +25,7 @@ const variables: Effect.Effect<Variables, SettingsError> = Effect.gen(function*(
   savedKey = env["SHOAL_KEY"] ?? savedKey
   Reflect.deleteProperty(process.env, "SHOAL_KEY")
   const { mapUnsafe } = yield* Effect.context()
-  // Skip the default provider, which caches the environment on first use.
+  // Only use a custom provider. The default provider caches the environment on first use, so it may be stale.
   const given = mapUnsafe.has(ConfigProvider.ConfigProvider.key) ? yield* provided : {}
   return { ...env, SHOAL_KEY: savedKey, ...given }
 })

@@ -80,8 +80,8 @@ const first = (
   return typeof setting === "string" ? { text: setting, from: name } : undefined
 }
 
-/** Whether a supposed file path may actually be a key, which must not appear in error messages. Real paths rarely
- * look like base64. */
+/** Whether the user may have passed the key itself instead of a file path. If so, the text must not appear in error
+ * messages. Real paths rarely look like base64. */
 const mayBeKey = (text: string): boolean => text.split(/[\s,;:"']+/).some((word) => /^[\w+/=-]{20,}$/.test(word))
 
 /** Reads a key file. `from` is the flag or variable to mention in errors. */

@@ -1,10 +1,11 @@
-/** Manages a node's local admin token, which is stored in a file that only its owner can read, and lets the CLI
- * locate that file.
+/** Manages a node's local admin token and lets the CLI find it. The token is stored in a file that only its owner can
+ * read.
  *
- * The CLI knows a node's address but not its data directory, so it sends a random challenge. The node's 403
- * response contains the path of the token file and an HMAC that proves the node knows the token. The HMAC input
- * includes the address that the CLI connected to, so a process on another port cannot obtain the token by naming
- * the file or by relaying the challenge. */
+ * The CLI knows a node's address but not its data directory, so it does not know where the file is. To find out, it
+ * sends a request with a random challenge. The node's 403 response contains the path of the token file and an HMAC that
+ * proves the node knows the token. The HMAC input includes the address that the CLI connected to. A process on another
+ * port therefore cannot trick the CLI into sending it the token, either by returning the file's path or by relaying the
+ * challenge to the real node. */
 import * as Crypto from "node:crypto"
 import * as Fs from "node:fs/promises"
 import type { IncomingHttpHeaders } from "node:http"

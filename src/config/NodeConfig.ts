@@ -11,7 +11,8 @@ export const defaultLingerMs = 5000
 
 /** A node's complete configuration, for `Node.layer` and `Node.run`. */
 export interface NodeConfig {
-  /** The node's name, unique in the cluster. 1 to 128 bytes, or at most 63 if the node is eligible to become master. */
+  /** The node's name, unique in the cluster. It must be 1 to 128 bytes long, or at most 63 bytes if the node is
+   * eligible to become master. */
   readonly name: string
   /** The listen address for gossip over UDP and TCP. Port 0 picks a free port. */
   readonly bind: Address
@@ -22,8 +23,8 @@ export interface NodeConfig {
   readonly join: ReadonlyArray<string>
   /** The listen address for function calls and the admin API. Port 0 picks a free port. */
   readonly http: Address
-  /** The listen address that serves domains to the internet over HTTP. An empty host means all interfaces. Setting it
-   * or `publicTls` makes `adminAuth` required. Default: none. */
+  /** The listen address for public HTTP traffic to your domains. An empty host means all interfaces. Setting this field
+   * or `publicTls` forces `adminAuth` to `required`. Default: none. */
   readonly public?: Address | undefined
   /** Like `public`, but for HTTPS. It needs a cluster key. Default: none. */
   readonly publicTls?: Address | undefined
@@ -37,7 +38,8 @@ export interface NodeConfig {
   readonly dataDir: string
   /** The failure detection preset: `lan` for a data center, `wan` for the internet or `local` for a single machine. */
   readonly profile: "lan" | "wan" | "local"
-  /** Key-value pairs visible to all members. Tags, release and addresses must fit in 512 bytes together. */
+  /** Key-value pairs visible to all members. The tags, `release` and the node's addresses share a limit of 512
+   * bytes. */
   readonly tags: Readonly<Record<string, string>>
   /** The version that this node advertises to other members. */
   readonly release: string
@@ -52,40 +54,41 @@ export interface NodeConfig {
   readonly eligible?: boolean | undefined
   /** Number of idle worker threads to keep ready. Default: 1 until the first function starts, then 2. */
   readonly spares?: number | undefined
-  /** How long to keep serving after shutdown begins, in milliseconds, so that load balancers can react. Default:
-   * 5,000. Maximum: one hour. */
+  /** How long to keep serving after shutdown begins, in milliseconds, so that load balancers have time to stop sending
+   * traffic. Default: 5,000. Maximum: one hour. */
   readonly lingerMs?: number | undefined
   /** Maximum gossip datagram size, from 1,200 to 65,507 bytes, excluding IP and UDP headers. Default: 1,400. */
   readonly datagramBytes?: number | undefined
   /** Idle timeout for client connections, in milliseconds. Default: 620,000. It must exceed the load balancer's idle
-   * timeout, or requests may be sent on a connection that is closing. */
+   * timeout, or the load balancer may send a request on a connection that the node is closing. */
   readonly keepAliveMs?: number | undefined
   /** Whether to serve simple function calls on a fast path that bypasses `node:http`. Default: true. */
   readonly fastHttp?: boolean | undefined
-  /** Proxies whose `Forwarded` and `X-Forwarded-For`, `-Proto` and `-Host` headers are trusted: IP addresses,
-   * subnets such as `10.0.0.0/8`, `loopback` or `none`. By default, loopback proxies are trusted for everything
-   * except the host. */
+  /** Proxies whose `Forwarded` and `X-Forwarded-For`, `-Proto` and `-Host` headers are trusted. Each entry is an IP
+   * address, a subnet such as `10.0.0.0/8`, `loopback` or `none`. By default, proxies on loopback are trusted, but the
+   * host that they forward is ignored. */
   readonly trustProxy?: ReadonlyArray<string> | undefined
   /** Whether local admin API requests need a token. With `optional` (the default), programs that connect directly
    * over loopback need no token. With `required`, which is recommended in production, every request needs a token,
    * and the node stores a token in the `admin-token` file in its data directory. */
   readonly adminAuth?: "optional" | "required" | undefined
-  /** The `postgres://` URL of the database that stores jobs, which requires the `pg` package. By default, jobs are
-   * stored on the nodes' own disks. */
+  /** The `postgres://` URL of a database to store jobs in. Using a database requires the `pg` package. By default, jobs
+   * are stored on the nodes' own disks. */
   readonly queue?: Redacted.Redacted | undefined
-  /** Obtains and renews a certificate for each domain. It needs a cluster key. Default: disabled. */
+  /** Automatically obtains and renews a certificate for each domain. Requires a cluster key. Default: disabled. */
   readonly acme?: Acme | undefined
   /** Enables cluster upgrades. Default: disabled. The node must run in its own process, as it does with `shoal up`. */
   readonly releases?: Releases | undefined
 }
 
-/** Settings for automatic certificates. Using them accepts the certificate authority's terms of service. */
+/** Settings for automatic certificates. By enabling them, you accept the certificate authority's terms of service. */
 export interface Acme {
   /** The contact address of the ACME account. */
   readonly email: string
   /** The URL of the ACME directory. Default: Let's Encrypt. */
   readonly directory?: string | undefined
-  /** PEM certificates to trust when connecting to the directory, in addition to Node's. Default: none. */
+  /** PEM certificates to trust when connecting to the directory, in addition to the root certificates built into
+   * Node.js. Default: none. */
   readonly ca?: string | undefined
 }
 
@@ -97,7 +100,7 @@ export interface Releases {
     /** The largest kind of version bump to accept. */
     readonly upTo: "patch" | "minor" | "any"
     readonly prerelease: boolean
-    /** Whether to only announce new releases and wait for an operator to apply them. */
+    /** If true, new releases are only announced, and an operator must apply them. */
     readonly announce: boolean
   }
   /** The Ed25519 public key that verifies releases, as base64-encoded DER (SPKI). By default, signatures are not
@@ -109,7 +112,7 @@ export interface Releases {
     readonly shares: ReadonlyArray<number>
     /** Minimum duration of each step, in milliseconds. */
     readonly holdMs: number
-    /** Minimum number of canary calls per step. Use 0 to upgrade without traffic. */
+    /** Minimum number of canary calls per step. Use 0 to upgrade a cluster that has no traffic. */
     readonly calls: number
     /** Whether each step waits for manual promotion. */
     readonly byHand: boolean
@@ -121,13 +124,15 @@ export interface Releases {
   readonly infrastructure?: "processes" | "in-place" | "docker" | "kubernetes" | `command:${string}` | undefined
 }
 
-/** A cluster key: the output of `shoal key generate`, optionally redacted, or the redacted raw bytes. */
+/** A cluster key. Pass the output of `shoal key generate` as a plain or `Redacted` string, or pass the raw bytes as a
+ * `Redacted` value. */
 export type Key = string | Redacted.Redacted<string> | Redacted.Redacted<Uint8Array>
 
 /** A shorthand form of `NodeConfig`. Only `name` is required, other fields have the same defaults as `shoal up`, and
  * addresses may be "host:port" strings. */
 export interface Settings extends Optional {
-  /** The node's name, unique in the cluster. 1 to 128 bytes, or at most 63 if the node is eligible to become master. */
+  /** The node's name, unique in the cluster. It must be 1 to 128 bytes long, or at most 63 bytes if the node is
+   * eligible to become master. */
   readonly name: string
   /** The listen address for gossip over UDP and TCP. Default: 127.0.0.1:7946. */
   readonly bind?: Address | string | undefined
@@ -136,7 +141,7 @@ export interface Settings extends Optional {
   readonly advertise?: Address | string | undefined
   /** The listen address for function calls and the admin API. Default: 127.0.0.1:8080. */
   readonly http?: Address | string | undefined
-  /** The listen address that serves domains to the internet over HTTP, such as ":80". Default: none. */
+  /** The listen address for public HTTP traffic to your domains, such as ":80". Default: none. */
   readonly public?: Address | string | undefined
   /** Like `public`, but for HTTPS. Default: none. */
   readonly publicTls?: Address | string | undefined
@@ -144,8 +149,8 @@ export interface Settings extends Optional {
   readonly rpc?: Address | string | undefined
   /** The listen address for calls forwarded by other nodes. Default: a free port on the `bind` host. */
   readonly data?: Address | string | undefined
-  /** Key-value pairs or typed tags (`Tags.of`). Tags, release and addresses must fit in 512 bytes together. Default:
-   * none. */
+  /** Key-value pairs or typed tags (`Tags.of`). The tags, `release` and the node's addresses share a limit of 512
+   * bytes. Default: none. */
   readonly tags?: Given | undefined
   /** Cluster keys to add to those in the data directory. If none are stored yet, the first becomes the primary key.
    * Default: none. A node without a key can only use loopback addresses. */
@@ -163,7 +168,7 @@ export type Optional = {
 }
 
 /** A node's bound addresses: `gossip` for membership, `http` for calls and the admin API, and `rpc` and `data` for
- * other nodes. */
+ * traffic between nodes. */
 export interface Addresses {
   readonly gossip: Address
   readonly http: Address

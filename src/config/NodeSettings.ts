@@ -91,7 +91,7 @@ export const settings = {
     flag: "admin-auth",
     env: "SHOAL_ADMIN_AUTH",
     metavar: "MODE",
-    description: "Token authentication for local admin API requests: optional or required (recommended in production)",
+    description: "Whether local admin API requests need a token: optional or required (recommended in production)",
     default: "optional"
   },
   keepAlive: {
@@ -212,7 +212,7 @@ export interface File {
 export interface Input {
   readonly flags: Flags
   readonly file?: File | undefined
-  /** Whether a cluster key is configured, which allows non-loopback addresses. */
+  /** Whether a cluster key is configured. Without a key, the node can only use loopback addresses. */
   readonly keyed?: boolean
   readonly env: Readonly<Record<string, string | undefined>>
   readonly hostname: string
@@ -289,7 +289,7 @@ const isValue = Schema.is(Schema.Union([Schema.String, Schema.Array(Schema.Strin
 /** `KeySettings` validates these settings. */
 const keySettings = new Set(["key", "key-file"])
 
-/** Keeps a number's spelling, so that `"release": 1.10` does not become 1.1. */
+/** Returns a number exactly as it is written in the file, so that `"release": 1.10` does not become 1.1. */
 const numberAsWritten = (text: string, { at, value }: JsonText.Value): string => {
   const written = /^[^:]*:\s*([\w.+-]+)/.exec(text.slice(at))?.[1]
   return written !== undefined && Number(written) === value ? written : String(value)
@@ -297,7 +297,7 @@ const numberAsWritten = (text: string, { at, value }: JsonText.Value): string =>
 
 /** Parses a configuration file: a JSON object keyed by flag name, with arrays for repeatable flags. */
 export const parseFile = (path: string, text: string): Result.Result<File, string> => {
-  // Plain JSON may repeat a key, which the lenient parser rejects.
+  // Parse leniently only if the text is not valid JSON. Valid JSON may repeat a key, but lenient mode rejects that.
   const root = JsonText.parse(text, { lenient: JsonText.mistake(text) !== undefined })
   if ("cause" in root) return Result.fail(`${path}, line ${root.line}: ${root.cause}`)
   if (root.fields === undefined) {

@@ -14,7 +14,8 @@ import { SettingsError } from "./SettingsError.ts"
 
 const loopback = "127.0.0.1"
 
-/** Validates each setting on its own. Conflicts between settings are detected when the node starts. */
+/** Applies the defaults and validates each setting separately. Conflicts between settings are detected when the node
+ * starts. */
 export const resolve = (settings: Settings): Result.Result<NodeConfig, SettingsError> =>
   Result.gen(function*() {
     const { adminDomain, advertise, data, keys = [], public: plain, publicTls, rpc, tags = {}, ...rest } = settings

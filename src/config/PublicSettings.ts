@@ -54,8 +54,8 @@ export const parseAdminDomain = (text: string): Result.Result<string, string> =>
         : Result.succeed(host)
   )
 
-/** Makes admin tokens mandatory on a node that has a public listener, because a visitor could trick a function into
- * calling the admin API over loopback (SSRF). */
+/** Makes admin tokens mandatory on a node that has a public listener. Otherwise, loopback requests would need no token,
+ * and a visitor could trick a function into calling the admin API (SSRF). */
 export const secure = <C extends Resolved>(config: C): C =>
   config.public === undefined && config.publicTls === undefined ? config : { ...config, adminAuth: "required" }
 

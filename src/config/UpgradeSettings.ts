@@ -144,7 +144,7 @@ const parseSource = ({ from, text }: RawValue): Result.Result<string, string> =>
       return /^\/\/[\w.-]+(?::\d{1,5})?(?:\/[a-z0-9][a-z0-9._-]*)+$/.test(rest) ||
           /^\/\/\[[0-9a-fA-F:.]+\](?::\d{1,5})?(?:\/[a-z0-9][a-z0-9._-]*)+$/.test(rest)
         ? Result.succeed(text)
-        : fail(`"${text}" is not oci://HOST/REPOSITORY without a tag, such as oci://registry.example/shoal`)
+        : fail(`"${text}" must be oci://HOST/REPOSITORY without a tag, such as oci://registry.example/shoal`)
     default:
       return fail(`"${text}": unsupported scheme "${scheme}"; use a directory, http:, https:, npm: or oci:`)
   }
@@ -167,7 +167,8 @@ const parsePolicy = (given: RawValue | undefined): Result.Result<Releases["polic
   })
 }
 
-/** Accepts a key or the path of a key file. Errors never echo the value, which could be the private key. */
+/** Accepts a key or the path of a key file. Errors never echo the value, because the user may have passed the private
+ * key by mistake. */
 const parseKey = (
   given: RawValue | undefined,
   readText: (path: string) => string | undefined

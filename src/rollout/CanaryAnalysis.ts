@@ -29,7 +29,7 @@ const isWorse = ({ former, next }: Numbers): boolean => {
   return excess > zThreshold * error
 }
 
-/** Returns `worse` if the canary has a significantly higher error rate. Otherwise returns `good` once the canary has
- * handled `minCalls` calls, and `open` until then. */
+/** Returns `worse` if the canary has a significantly higher error rate. Otherwise, returns `good` if the canary has
+ * handled at least `minCalls` calls, or `open` if more calls are needed. */
 export const evaluate = (numbers: Numbers, minCalls: number): "worse" | "good" | "open" =>
   isWorse(numbers) ? "worse" : numbers.next.calls >= minCalls ? "good" : "open"

@@ -14,7 +14,8 @@ import * as Manifest from "../functions/Manifest.ts"
 import type { Starter } from "../functions/StartupCheck.ts"
 import type { RolloutController } from "./RolloutController.ts"
 
-/** The rollback target is missing or ambiguous. The live version is unchanged. Retry with a retained version. */
+/** The rollback target is missing or ambiguous. The live version is unchanged. Retry with a version that
+ * `shoal versions` lists. */
 export class NoVersion extends Schema.TaggedError<NoVersion>()("NoVersion", {
   name: Schema.String,
   /** The requested prefix. Absent if the caller wanted the previous version. */
@@ -70,8 +71,9 @@ const current = Effect.fnUntraced(function*(name: string) {
   return yield* new NotFound({ name, unavailable: false })
 })
 
-/** Rolls back to the version that starts with `version`, or to the previous version by default. The target has run
- * before, so the startup check is skipped if there is no `starter` or the node has no spare capacity. */
+/** Rolls back to the version whose ID starts with `version`, or to the previous version by default. The startup check
+ * is skipped if there is no `starter` or the node has no spare capacity. This is acceptable because the target version
+ * has run before. */
 export const rollback = Effect.fn("Rollback.rollback")(function*(options: {
   readonly name: string
   readonly version?: string | undefined
@@ -89,7 +91,8 @@ export const rollback = Effect.fn("Rollback.rollback")(function*(options: {
   )
   const former = next !== undefined && manifest.version === live ? next : live
   const dismissesConflict = version !== undefined && Conflicts.of(record).length > 0
-  // Write even if the target is already live, so that a pending promotion fails its compare-and-swap.
+  // If a promotion is pending, move the alias even though the target is already live. The promotion's compare-and-swap
+  // then fails, so it cannot undo this rollback.
   if (live !== manifest.version || ended?.verdict?.outcome === "promoted" || dismissesConflict) {
     const publish = catalog.point({ manifest })
     yield* starter === undefined ? publish : starter(manifest, () => publish).pipe(

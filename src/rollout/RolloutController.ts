@@ -68,8 +68,8 @@ const noRollout = (name: string): RolloutRefused =>
     detail: `${name.slice(0, 100)} has no rollout in progress: start one with \`shoal deploy --share 10%\``
   })
 
-/** Records an abort in the history of the `rollout` alias. If the canary was automatically promoted on the other
- * side of a partition, this entry undoes the promotion when the partition heals. */
+/** Records an abort in the history of the `rollout` alias. During a network partition, the other side may promote the
+ * canary automatically. When the partition heals, this history entry undoes that promotion. */
 const recordAbort = Effect.fnUntraced(
   function*(catalog: Catalog["Service"], name: string, release: RolloutState.RolloutState) {
     const record = Option.getOrUndefined(yield* catalog.describe(name))
@@ -113,7 +113,7 @@ const make = Effect.gen(function*() {
         ? Result.succeed(after)
         : Result.fail(new RolloutRefused({ reason: "decided", detail: "the rollout was modified concurrently" })))
 
-  /** Makes a version live unless the alias has moved since `over`, so that a concurrent rollback wins. */
+  /** Makes a version live only if the `live` alias still has the stamp `over`. This lets a concurrent rollback win. */
   const serve = Effect.fnUntraced(
     function*(name: string, release: RolloutState.RolloutState, version: string, over: Stamp.Stamp | undefined) {
       const record = Option.getOrUndefined(yield* catalog.describe(name))
@@ -123,7 +123,7 @@ const make = Effect.gen(function*() {
     }
   )
 
-  /** Advances a rollout until it has to wait. */
+  /** Executes a rollout's actions until the state machine returns `Wait`. */
   const reconcile = (name: Manifest.FunctionName) =>
     Reconcile.run(Effect.gen(function*() {
       const release = Option.getOrUndefined(yield* catalog.value(RolloutRecord.kind, name))

@@ -1,4 +1,4 @@
-/** Stores a function's rollout as a catalog value, from which gateways derive the traffic split. PURE. */
+/** Stores a function's rollout in the catalog. Gateways derive the traffic split from the stored value. PURE. */
 import * as Aliases from "../catalog/Aliases.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import * as Kind from "../catalog/Kind.ts"
@@ -10,8 +10,8 @@ import * as RolloutState from "./RolloutState.ts"
 /** The alias of the latest canary. It lets clients call the canary directly, even after the rollout has ended. */
 export const alias = Aliases.rollout
 
-/** Begins a rollout. The serial number is based on the clock, so nodes of every release keep the later of two
- * concurrent rollouts. */
+/** Begins a rollout. If two rollouts begin concurrently, every version of Shoal keeps the one with the higher serial
+ * number. The serial number is based on the clock, so the later rollout wins. */
 export const begin = (options: Parameters<typeof RolloutState.begin>[0]): RolloutState.RolloutState => {
   const release = RolloutState.begin(options)
   return { ...release, serial: Math.max(release.serial, Math.floor(options.now)) }
@@ -28,8 +28,9 @@ export const isOverruled = (record: CatalogState.FunctionRecord, release: Rollou
     Stamp.compare(live.stamp, deploy) > 0
 }
 
-/** Returns the sequence number for the alias move that applies a verdict. A manual verdict is backdated to the time
- * of the command, and an automatic verdict to the deploy that started the rollout. */
+/** Returns the sequence number to use when moving the `live` alias to apply a verdict. The move is backdated so that
+ * later writes take precedence. A manual verdict uses the time of the operator's command. An automatic verdict uses the
+ * time of the deploy that started the rollout. */
 export const rankOf = (record: CatalogState.FunctionRecord, release: RolloutState.RolloutState): number => {
   const deploy = deployOf(record, release)
   const began = deploy === undefined ? Stamp.sequenceAt(release.startedAt) : Stamp.following(deploy, "promotion")

@@ -1,7 +1,7 @@
 /** The canary state machine shared by function rollouts and cluster upgrades. PURE.
  *
- * `step` chooses one action from the stored state, an observation and the time, so any node can resume after a
- * crash.
+ * `step` chooses the next action based only on the stored state, an observation and the current time. Nothing else is
+ * kept in memory, so any node can resume a rollout after a crash.
  *
  * Invariants: D1 (the growing phase ends by the deadline), D2 (a verdict is written once, before it is acted on),
  * D3 (promotion requires enough healthy calls or an operator's command), D4 (traffic only returns to a baseline
@@ -95,7 +95,7 @@ export interface Observation {
   readonly isOverruled?: boolean
   /** Whether every gateway has applied the current traffic split. */
   readonly isApplied: boolean
-  /** Whether the baseline is currently able to serve. */
+  /** Whether the baseline can currently serve calls. A rollback is only possible if it can. */
   readonly canReturn: boolean
   /** Call counts for the current stage. */
   readonly numbers: CanaryAnalysis.Numbers
@@ -171,7 +171,7 @@ export const rollBack = (
     ? write(release, decide("returning", { outcome: "returned", reason, at, numbers }))
     : write(release, { phase: "paused", paused: "cannot-roll-back" })
 
-/** Makes the chosen version live, then ends the rollout once the gateways confirm or the deadline passes. */
+/** Makes the chosen version live. The rollout then ends when the gateways confirm the change or the deadline passes. */
 const applyVerdict = (
   release: RolloutState,
   version: string,
@@ -192,7 +192,7 @@ export const step = (release: RolloutState, observed: Observation, now: number):
   }
   if (phase === "promoting") return applyVerdict(release, to, observed, now)
   if (phase === "returning") return applyVerdict(release, from, observed, now)
-  // The canary was made live outside the rollout.
+  // The canary was made live by something other than this rollout, such as an ordinary deploy.
   if (live === to) return write(release, decide("over", { outcome: "promoted", reason: "by-hand", at: now, numbers }))
   if (phase === "paused" && paused !== "by-hand") return wait
   const analysis = CanaryAnalysis.evaluate(numbers, plan.calls)
@@ -240,7 +240,7 @@ const changeFor = (
   numbers: CanaryAnalysis.Numbers
 ): Result.Result<Partial<RolloutState>, string> => {
   const { phase, plan, until } = release
-  // Continuing after the deadline restarts the time limit.
+  // If a paused rollout is resumed or advanced after its deadline, it gets a new deadline.
   const more = phase === "paused" && now >= until ? { until: now + plan.deadlineMs } : {}
   switch (command._tag) {
     case "abort":

@@ -99,8 +99,8 @@ const line = (event: Exclude<Line["event"], "ready">, member: Member): Line => (
   ...MembersFile.describe(member)
 })
 
-/** Converts a membership change to output events. A snapshot, which arrives at startup and after a buffer overflow,
- * produces one event per member. */
+/** Converts a membership change to output events. A snapshot produces one event per member. Snapshots arrive at startup
+ * and whenever the subscription's buffer overflows. */
 const lines = (change: Change): ReadonlyArray<Line> => {
   if (change._tag === "Snapshot") return change.members.map((member) => line("known", member))
   if (change._tag === "ItemChanged") return []

@@ -41,8 +41,8 @@ const failed = (server: URL, reason: string, problem: string): CommandError =>
   })
 
 const download = Effect.fnUntraced(function*(server: URL, passphraseFile: string | undefined) {
-  // Always let the node skip missing code, so that the download finishes and all incomplete versions can be reported
-  // together.
+  // Ask the node to skip missing code even without --allow-missing. The download then runs to the end, so all
+  // incomplete versions can be reported at once.
   const path = "/system/backup?allowMissing=true"
   const key = passphraseFile === undefined ? undefined : yield* BackupSecrets.deriveKey(server, passphraseFile)
   const request: Client.Request = key === undefined

@@ -89,7 +89,7 @@ export const add = Effect.fn("Cert.add")(function*(flags: Inspect.Flags & { read
   yield* report(flags, added, `added a certificate for ${added.hosts.join(", ")}, valid until ${expiry}`)
   if (!hasIssuer) {
     yield* printError(
-      "shoal: warning: no intermediate certificate was found, so some clients may reject the site; if your CA provided a chain file, add the certificate again with it\n"
+      "shoal: warning: no intermediate certificate was found, so some clients may reject the site; if your CA provided a chain file, run this command again and include that file\n"
     )
   }
   if (added.pending.length > 0) {

@@ -58,14 +58,14 @@ export interface Bundle extends Bundled {
   readonly inputs: ReadonlyArray<string>
   /** A warning to print, or an empty string. */
   readonly warning: string
-  /** Builds the function for the worker runtime, if it would also work there. */
+  /** Rebuilds the function for the worker runtime. Only present if the function can also run as a worker. */
   readonly fallback?: Effect.Effect<Bundle, CommandError, Session>
 }
 
 /** The response to a deploy request. */
 export const Deployed = Schema.Struct({
   ...pick(Schemas.Deployed, "name", "version", "started", "domains", "schedules", "warnings").fields,
-  /** The rollout that a canary deploy started, or null if the version was already live. */
+  /** The rollout started by a canary deploy, or null if the version was already live. */
   rollout: Schema.optional(Schema.NullOr(Rollout.Rollout))
 })
 export type Deployed = typeof Deployed.Type
@@ -76,7 +76,8 @@ interface BundleFlags extends OptionFlags.Values {
   readonly spa?: boolean
 }
 
-/** A process's limit also covers native memory and child processes, so it needs a higher default than a worker. */
+/** The default memory limit in the process runtime. It is higher than a worker's default because native memory and
+ * child processes also count toward the limit. */
 const processMemoryMb = 512
 
 /** Returns the options that select a bundle's runtime. */
@@ -343,7 +344,8 @@ const deployAndReport = Effect.fnUntraced(function*(server: URL, request: Deploy
 
 const isName = Schema.is(Manifest.FunctionName)
 
-/** Captures a failure so that the remaining functions are still deployed, unless the node is unreachable. */
+/** Captures a failure so that the remaining functions are still deployed. If the node is unreachable, the whole command
+ * fails instead. */
 const attempt = <A, R>(deploying: Effect.Effect<A, CommandError, R>) =>
   Effect.result(deploying).pipe(
     Effect.filterOrFail(

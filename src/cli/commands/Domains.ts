@@ -26,7 +26,7 @@ const toCells = (certificate: Listed | undefined): ReadonlyArray<Table.Cell> =>
     ? ["-", "-"]
     : [CertificateReport.statusCell(certificate), CertificateReport.timeCell(certificate.expiresAt)]
 
-/** Adds certificate columns if the cluster handles HTTPS. */
+/** Lists the domains. If the cluster serves HTTPS, the table also shows their certificates. */
 export const list = Effect.fn("Domains.list")(function*(flags: Inspect.Flags) {
   const session = yield* Session
   const server = yield* Client.serverUrl(flags.server, session.env)

@@ -20,7 +20,7 @@ export const style = (session: Session["Service"]): Table.Style => ({
   width: session.terminal.interactive ? session.terminal.columns() || undefined : undefined
 })
 
-/** Decodes an admin API response. `what` names the request in errors. */
+/** Decodes an admin API response. `what` describes the request in error messages. */
 export const decode = <A, I>(
   schema: Schema.Codec<A, I>,
   value: unknown,

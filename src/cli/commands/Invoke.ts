@@ -42,7 +42,7 @@ export const invoke = Effect.fn("Invoke.invoke")(function*(flags: InvokeFlags) {
     yield* Client.read(reply)
     return yield* session.print(`${String(reply.headers["x-call-id"])}\n`)
   }
-  // Shoal's own errors go to stderr, whereas a function's error response goes to stdout.
+  // Errors from Shoal itself go to stderr. An error response from the function goes to stdout.
   if (status >= 400 && isJson(reply)) {
     const { body } = yield* Client.read(reply, maxBufferedBytes)
     if (Option.isNone(Client.platformError(body))) yield* session.print(body)

@@ -134,8 +134,8 @@ const actions = {
 
 type Action = keyof typeof actions
 
-/** Applies the action to all of a function's eligible jobs, and returns how many changed. Jobs are paged from newest to
- * oldest, so a job that fails again is not visited twice. */
+/** Applies the action to all of a function's eligible jobs, and returns how many changed. The list is paged through
+ * once, from newest to oldest, so a retried job that fails again is not retried a second time. */
 const changeAll = Effect.fnUntraced(function*(server: URL, action: Action, name: string) {
   if (!Schema.is(FunctionName)(name)) {
     return yield* new UsageError({ message: `--all: "${name}" is not a function name` })

@@ -1,8 +1,9 @@
 /** `shoal key`: generates and rotates cluster keys. Only `generate` prints a key; the other subcommands print
  * fingerprints.
  *
- * A rotation consists of `install`, `use` and `remove`. Without --force, the node rejects any step that would
- * partition the cluster. If a step fails on some members, the error lists them, and the step is safe to repeat. */
+ * A rotation has three steps: `install` the new key, `use` it, and `remove` the old key. Without --force, the node
+ * rejects any step that would partition the cluster. If a step fails on some members, the error lists them, and the
+ * step is safe to repeat. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Result from "effect/Result"
@@ -51,15 +52,15 @@ export const generate = Effect.fn("Key.generate")(function*(flags: {
   yield* session.print(`wrote a ${bits}-bit key to ${out}, readable only by you\n`)
 })
 
-/** Prints an admin token. If the user supplied a token or a cluster key, no node is
- * contacted. Otherwise, the local token of the node at `--server` is printed. */
+/** Prints an admin token. This is the token that the user supplied, or a token derived from the user's cluster key. If
+ * the user supplied neither, the command contacts the node at `--server` and prints that node's local token. */
 export const token = Effect.fn("Key.token")(function*(flags: Flags) {
   const session = yield* Session
   const server = yield* Client.serverUrl(flags.server, session.env)
   const token = (yield* Credentials)?.token ?? (yield* findLocalToken((request) => Client.send(server, request)))
   if (token === undefined) {
     return yield* new CommandError({
-      message: `no key was given, and you cannot read a local token file for the node at ${server.origin}`,
+      message: `no key was given, and no readable token file was found for the node at ${server.origin}`,
       remedy: "Pass the cluster key with --key-file FILE or SHOAL_KEY. For a node with --admin-auth required, " +
         "you can instead run this command on the node's machine, as root or as the user that runs the node."
     })

@@ -24,7 +24,7 @@ const report = Effect.fnUntraced(function*({ json }: Flags, value: object, summa
   yield* (yield* Session).print(`${json ? Formatter.formatJson(value, { space: 2 }) : summary}\n`)
 })
 
-/** An address without a scheme uses HTTPS, unless it is on this machine. */
+/** Parses the server address. The scheme defaults to HTTP for loopback addresses and to HTTPS for all others. */
 const parseServer = (text: string): Effect.Effect<URL, UsageError> => {
   const url = URL.parse(text.includes("://") ? text : `https://${text}`)
   if (url === null || !/^https?:$/.test(url.protocol)) {
@@ -38,7 +38,7 @@ const readToken = Effect.gen(function*() {
     (yield* SecretInput.read("Access token")).trim()
   return TokenText.isToken(token) ? token : yield* new CommandError({
     reason: "bad-value",
-    message: `that is not an access token, which starts with ${TokenText.prefix} and is 49 characters long`
+    message: `that is not an access token; a token starts with ${TokenText.prefix} and is 49 characters long`
   })
 })
 
@@ -57,7 +57,7 @@ export const login = Effect.fn("Login.login")(
     const name = flags.name ?? server.host
     if (name === Contexts.local || !/^[\w[][\w.:[\]-]{0,299}$/.test(name)) {
       return yield* new UsageError({
-        message: `--name: expected letters, digits, dots and hyphens, and a name other than "${Contexts.local}"`
+        message: `--name: expected letters, digits, dots and hyphens; the name "${Contexts.local}" is reserved`
       })
     }
     // Warn before the prompt, while the user can still cancel.

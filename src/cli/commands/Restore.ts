@@ -101,8 +101,8 @@ const finish = Effect.fnUntraced(function*(run: Run) {
   }
 })
 
-/** Repeats the dry run periodically, so that the node does not garbage-collect a function's uploaded bundles while
- * the rest are still being uploaded. */
+/** Periodically repeats the dry run for the function being restored. Otherwise, during a slow upload, the node could
+ * garbage-collect the function's first bundles before the last ones arrive. */
 const keepUploads = (run: Run): Effect.Effect<never> =>
   Effect.suspend(() =>
     run.current === undefined ? Effect.void : Effect.ignore(post(run.server, { ...run.current.request, dryRun: true }))
@@ -124,8 +124,8 @@ const apply = (run: Run, event: Archive.Event): Effect.Effect<void, CommandError
   }
 }
 
-/** Returns the names of the functions to restore. Fails if a function is not in the backup, or is incomplete and
- * --allow-missing is not set. */
+/** Returns the names of the functions to restore. Fails if a requested function is not in the backup. Also fails if a
+ * function's code or assets are missing, unless --allow-missing is set. */
 const select = Effect.fnUntraced(function*(inventory: BackupFile.Inventory, { allowMissing, file, names }: Flags) {
   const all = [...inventory.functions.keys()]
   const unknown = names.filter((name) => !inventory.functions.has(name))
@@ -203,7 +203,7 @@ const restoreTokens = Effect.fnUntraced(function*(server: URL, inventory: Backup
   if (!flags.json) yield* session.print(`${Table.render(["TOKEN", "ID", "RESULT"], cells, Inspect.style(session))}\n\n`)
   if (rows.some(({ outcome }) => outcome === "restored")) {
     yield* session.printError(
-      "shoal: warning: this cluster has no record of tokens that were revoked elsewhere after the backup; review `shoal token list`\n"
+      "shoal: warning: tokens that were revoked on another cluster after the backup was made may be valid again here; review `shoal token list`\n"
     )
   }
   return rows

@@ -102,7 +102,7 @@ const outcomeOf = ({ from, to, verdict }: Rollout): string => {
     : `${Report.shortVersion(serving)} receives all traffic because ${why}`
 }
 
-/** Describes the next step and the commands available to the operator. */
+/** Describes the rollout's next step and the commands that the operator can run. */
 const describeNextStep = ({ byHand, calls, deadline, name, paused, phase, shares, share }: Rollout): string => {
   const further = shares.find((one) => one > share)
   const next = further === undefined ? "100%" : `${further}%`

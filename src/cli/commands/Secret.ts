@@ -30,7 +30,7 @@ const send = <A, I>(server: URL, request: Client.Request, schema: Schema.Codec<A
     Effect.flatMap((response) => Inspect.decode(schema, response, request.path))
   )
 
-/** The error omits the name, in case the user typed NAME=VALUE. */
+/** Validates a secret's name. The error does not echo the input, because the user may have typed NAME=VALUE. */
 const checkName = (name: string): Effect.Effect<void, UsageError> =>
   isName(name) ? Effect.void : Effect.fail(
     new UsageError({ message: `a secret's name must be ${nameRule}; its value is read from stdin or a prompt` })

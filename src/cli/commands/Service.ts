@@ -55,7 +55,8 @@ const change = (path: string, action: () => Promise<void>): Effect.Effect<void, 
     catch: (cause) => new CommandError({ message: `cannot update ${path}: ${SystemError.explainFile(cause, path)}` })
   })
 
-/** The service's dynamic user must be able to read the configuration, whatever the caller's umask is. */
+/** Writes a file with explicit permissions. The service runs as a systemd dynamic user, so a strict umask could
+ * otherwise leave it unable to read its configuration. */
 const write = (path: string, text: string, mode = 0o644): Effect.Effect<void, CommandError> =>
   change(path, () =>
     Fs.promises.mkdir(Path.dirname(path), { recursive: true })
@@ -69,7 +70,7 @@ const remove = (units: ReadonlyArray<string>): Effect.Effect<void, CommandError>
     Effect.forEach(units.map(pathOf), (path) => change(path, () => Fs.promises.rm(path)), { discard: true })
   )
 
-/** Returns the keys to install, or none if the machine keeps its current ones. */
+/** Returns the cluster keys to install. An empty list means that the existing key file is kept. */
 const readKeys = Effect.fnUntraced(function*(flags: KeyOption.Flags, file: NodeSettings.File | undefined) {
   const given = yield* KeyOption.read(flags, (yield* Session).env, file?.values)
   if (given.length > 0 || Fs.existsSync(keyFile)) return given
@@ -90,7 +91,7 @@ const explainFailure = Effect.fnUntraced(function*(cause: CommandError) {
   return yield* new CommandError({
     reason: "not-started",
     message: `the service was installed but did not start:\n${journal || cause.message}`,
-    remedy: "Fix the cause and run this command again. If a port is in use, `sudo ss -ltnp` shows the program."
+    remedy: "Fix the cause and run this command again. If a port is in use, `sudo ss -ltnp` shows what is using it."
   })
 })
 
@@ -122,7 +123,7 @@ export const install = Effect.fn("Service.install")(function*(flags: Omit<UpFlag
   )
   const keys = yield* readKeys(flags, file)
   const installed = installedUnits()
-  // Sockets stay open, and queue requests during the restart, unless their addresses change.
+  // Only stop the socket units if their addresses change. Open sockets queue requests while the node restarts.
   if (installed.some((unit) => unit !== service && TextFile.readSync(pathOf(unit)) !== plan.units.get(unit))) {
     yield* systemctl("stop", ...installed)
   }

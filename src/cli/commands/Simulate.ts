@@ -127,7 +127,8 @@ const readPlan = Effect.fnUntraced(function*(simulator: Simulator, file: string)
   return "plan" in read ? read.plan : read
 })
 
-/** Returns the first seed, a function that builds each seed's plan, and the flags that reproduce a run. */
+/** Returns the first seed, a function that builds the plan for a given seed, and the flags needed to reproduce a
+ * run. */
 const buildPlan = Effect.fnUntraced(function*(simulator: Simulator, flags: Flags) {
   const { Plan, Scenarios } = simulator
   const seed = yield* parseInteger("seed", flags.seed)

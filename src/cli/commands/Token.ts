@@ -114,7 +114,8 @@ export const list = (flags: Inspect.Flags) =>
       ? "no tokens; create one with `shoal token create NAME`"
       : Table.render(["NAME", "ID", "SCOPE", "STATUS", "EXPIRES", "LIMITED TO"], tokens.map(toRow), style))(flags)
 
-/** A leaked token can be revoked without knowing its name. It is hashed locally, so it is not sent anywhere. */
+/** Revokes a token by name, ID or value. Accepting the value lets a user revoke a leaked token without knowing its
+ * name. The value is hashed locally to get the ID, and is never sent. */
 export const revoke = Effect.fn("Token.revoke")(function*({ name, ...flags }: Flags) {
   const { env, print } = yield* Session
   const target = TokenText.isToken(name) ? TokenText.idOf(hash("sha256", name)) : name

@@ -1,5 +1,5 @@
-/** `shoal ui`: opens the dashboard and prints its login token. The token is kept out of the URL, where it would leak
- * into the browser history and process lists. */
+/** `shoal ui`: opens the dashboard and prints its login token. The token is not included in the URL, because URLs
+ * appear in the browser history and in process lists. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import { spawn } from "node:child_process"

@@ -24,7 +24,7 @@ export interface UpFlags extends NodeSettings.Flags, KeyOption.Flags {
 /** Logs to stderr in logfmt. */
 export const logger = Logger.layer([Logger.withConsoleError(LogFormat.logfmt)])
 
-/** How long an orphaned node may take to shut down gracefully. */
+/** How long the node may take to shut down gracefully after its parent process exits. */
 const orphanTimeout = "2 seconds"
 
 export const up = Effect.fn("Up.up")(function*(flags: UpFlags) {

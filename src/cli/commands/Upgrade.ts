@@ -1,5 +1,5 @@
-/** `shoal upgrade` (alias `shoal release`): shows and controls cluster upgrades. With --follow, the command
- * reconnects to another node if the upgrade stops the node that it is polling. */
+/** `shoal upgrade` (alias `shoal release`): shows and controls cluster upgrades. With --follow, the command polls one
+ * node, and switches to another if the upgrade stops that node. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
@@ -134,7 +134,7 @@ const makePoller = (first: URL) => {
   return poll
 }
 
-/** Fails the command if the upgrade finished without being promoted. */
+/** Fails the command if the upgrade ended without promoting the new version. */
 const conclude = ({ release }: Status): Effect.Effect<void, CommandError> =>
   release === null || release.verdict === null || release.verdict.outcome === "promoted"
     ? Effect.void
@@ -148,7 +148,8 @@ const conclude = ({ release }: Status): Effect.Effect<void, CommandError> =>
 
 const keyOf = ({ at, text }: Upgrade["steps"][number]): string => `${at} ${text}`
 
-/** Prints new steps until the upgrade finishes, starting from the last step in `before`. */
+/** Prints new steps until the upgrade finishes, starting from the last step in `before`, the status returned by the
+ * initial request. */
 const follow = Effect.fnUntraced(function*(server: URL, isJson: boolean, before: Status | undefined) {
   const session = yield* Session
   const style = Inspect.style(session)

@@ -39,7 +39,8 @@ const render = (described: FunctionDetails, running: ActiveRollout | undefined, 
       .map(([alias]) => alias).sort(),
     ...(running?.to === version ? [`${running.share}% of traffic`] : [])
   ]
-  // A version's earliest move is its deploy. Later moves are promotions, rollbacks and repeated deploys.
+  // The history records each time an alias moved to a version. The first move to a version is its original deploy.
+  // Later moves are promotions, rollbacks and redeploys.
   const moves = Object.values(described.history ?? {}).flat().sort((a, b) => a.at < b.at ? -1 : 1)
   const authorOf = (version: string) => moves.find((move) => move.version === version)?.by?.name ?? "-"
   const showsTokens = moves.some(({ by }) => by !== undefined)
@@ -70,7 +71,7 @@ export const pathOf = (name: string): Effect.Effect<string, UsageError> =>
     })
   )
 
-/** Explains the 404 that an older node returns for a route it does not have. */
+/** Replaces an older node's 404 for an unknown route with advice to use a newer node. */
 export const explainOldNode = (error: CommandError): CommandError =>
   error.answer?.["component"] === "admin" && error.answer["reason"] === "not-found"
     ? new CommandError({
@@ -101,7 +102,7 @@ const RolledBack = pick(Schemas.RolledBack, "version", "former", "unconfirmed")
 /** Must exceed the node's own timeouts for the startup check, replication and acknowledgments. */
 const requestTimeout = "40 seconds"
 
-/** Accepts `NAME@VERSION` as shorthand for `NAME --to VERSION`. */
+/** Rolls a function back. Accepts `NAME@VERSION` as shorthand for `NAME --to VERSION`. */
 export const rollback = Effect.fn("Versions.rollback")(function*(flags: Flags & { readonly to: string | undefined }) {
   const session = yield* Session
   const server = yield* Client.serverUrl(flags.server, session.env)
@@ -126,7 +127,7 @@ export const rollback = Effect.fn("Versions.rollback")(function*(flags: Flags & 
   yield* session.printError(
     `shoal: ${
       unconfirmed.join(", ")
-    } did not confirm the rollback in time and may serve the replaced version until reconnected\n`
+    } did not confirm the rollback in time and may serve the replaced version until contact is restored\n`
   )
 })
 

@@ -65,7 +65,7 @@ const archive = {
   passphraseFile: text({
     flag: "passphrase-file",
     metavar: "FILE",
-    description: "File with a passphrase for restoring secrets without the cluster key"
+    description: "Passphrase file; lets you restore secrets without the cluster key"
   }),
   allowMissing: toggle("allow-missing", "Skip versions whose code or assets are missing")
 }

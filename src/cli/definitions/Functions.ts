@@ -21,14 +21,14 @@ export const deploy = Command.make("deploy", {
     description: "How to run the function: worker, process or static",
     default: "detected"
   }),
-  spa: toggle("spa", "Serve index.html for the missing pages of a static site"),
+  spa: toggle("spa", "Serve index.html when a static site has no matching page"),
   dryRun: toggle("dry-run", "Show the runtime and the files to upload without deploying"),
   env: texts({
     flag: "env",
     metavar: "NAME=VALUE",
     description: "Environment variable for the function; NAME alone copies it from this shell; repeatable"
   }),
-  keepEnv: toggle("keep-env", "Keep the live version's variables and secrets unless this deploy replaces them"),
+  keepEnv: toggle("keep-env", "Inherit the live version's variables and secrets; new values take precedence"),
   timeout: text({
     flag: "timeout",
     metavar: "DURATION",

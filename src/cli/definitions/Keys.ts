@@ -32,7 +32,7 @@ const keyInstall = Command.make("install", {
 
 const keyStep = {
   id: Argument.String("id").pipe(Argument.withDescription("Fingerprint of the key, from `shoal key list`")),
-  force: toggle("force", "Proceed even if members that are not ready will be disconnected"),
+  force: toggle("force", "Proceed even if the change would disconnect some members"),
   ...client
 }
 
@@ -40,7 +40,7 @@ const keyUse = Command.make(
   "use",
   keyStep,
   (flags) => runClient(flags, () => import("../commands/Key.ts"), (_) => _.use(flags))
-).pipe(Command.withDescription("Make an installed key the encryption key on all members"))
+).pipe(Command.withDescription("Make all members encrypt with an installed key"))
 
 const keyRemove = Command.make(
   "remove",

@@ -9,7 +9,7 @@ export const loadAndRun = <M, A, E, R>(
   use: (module: M) => Effect.Effect<A, E, R>
 ): Effect.Effect<A, E, R> => Effect.flatMap(Effect.promise(load), use)
 
-/** Lists the deployed functions if the command fails on an unknown function name. */
+/** If the command fails because a function does not exist, adds the names of the deployed functions to the error. */
 const suggestNames = <A, E, R>(flags: Connection.Flags, command: Effect.Effect<A, E, R>) =>
   Effect.catch(
     command,

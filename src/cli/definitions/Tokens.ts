@@ -17,7 +17,7 @@ const create = Command.make("create", {
   domains: texts({
     flag: "domain",
     metavar: "DOMAIN",
-    description: "Allow a token that is limited by --function to add this domain; repeatable"
+    description: "With --function, also allow the token to add this domain; repeatable"
   }),
   expires: text({
     flag: "expires",

@@ -1,7 +1,7 @@
-/** `shoal dev`: runs a local cluster of child processes and redeploys functions on save.
+/** `shoal dev`: runs a local cluster of child processes and redeploys functions when their files change.
  *
- * During startup, a node failure or compile error stops everything. After that, a crashed node is reported and the
- * others keep running. On exit, all nodes shut down in parallel. */
+ * During startup, a node failure or compile error stops everything. After startup, a node crash is only reported, and
+ * the other nodes keep running. On exit, all nodes shut down in parallel. */
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -172,7 +172,7 @@ interface StartOptions {
   readonly releases: string | undefined
   readonly count: number
   readonly port: number
-  /** Whether the user passed --port. If so, startup fails when the port is in use instead of choosing a free port. */
+  /** Whether the user passed --port. If so, a port that is in use is an error. Otherwise, a free port is chosen. */
   readonly isPortRequired: boolean
   readonly logLevel: string
   readonly key: Secret | undefined
@@ -180,7 +180,7 @@ interface StartOptions {
   readonly screen: DevScreen.DevScreen
 }
 
-/** Starts the first node, then starts the others in parallel with the first as their seed. */
+/** Starts the first node, then starts the remaining nodes concurrently. They use the first node as their seed. */
 const startNodes = (options: StartOptions) =>
   Effect.gen(function*() {
     const session = yield* Session

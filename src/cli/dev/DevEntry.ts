@@ -1,8 +1,8 @@
 /** Speeds up `shoal dev` in a source checkout by bundling the CLI once for all nodes.
  *
- * Otherwise, each node would load hundreds of modules and strip their types. Bundles are cached in
- * `node_modules/.cache/shoal`, keyed by source file sizes and modification times. If bundling fails, the nodes run
- * from source. */
+ * Without the bundle, each node would load hundreds of modules and strip their types. Bundles are cached in
+ * `node_modules/.cache/shoal`, keyed by source file sizes and modification times. If bundling fails, the nodes run from
+ * source. */
 import * as Effect from "effect/Effect"
 import { createHash } from "node:crypto"
 import * as fs from "node:fs/promises"
@@ -106,11 +106,12 @@ const build = (entry: string, dir: string): Effect.Effect<void, NotBundled> =>
 
 const address = "import.meta.url"
 
-/** Matches a worker thread's URL, which is always wrapped in an arrow function, or any other use of the module URL. */
+/** Matches every use of the module URL. Shoal always wraps a worker thread's URL in an arrow function, so the first
+ * alternative matches that form and captures the worker's path. */
 const addresses = new RegExp(`\\(\\) => new URL\\("(\\./[^"]+)\\.ts", ${address}\\)|${address}`, "g")
 
-/** Emits worker threads as separate chunks and preserves each module's original URL, so that relative paths still
- * resolve. */
+/** A plugin that emits each worker thread as a separate chunk. Other uses of a module's URL are replaced with the URL
+ * of its source file, so that relative paths still resolve. */
 const sourceAddresses = (Walker: typeof Visitor): Plugin => ({
   name: "source-addresses",
   transform: {

@@ -23,7 +23,8 @@ export interface Dependencies {
   readonly show: (event: DevView.Event) => Effect.Effect<void>
 }
 
-/** Editors may save in several steps, so wait this long before reporting a compile error. */
+/** How long to wait before reporting a compile error. Editors may save in several steps, so the error may come from a
+ * half-written file. */
 const errorDebounce = "250 millis"
 /** Failed builds are retried at this interval even if no file changes, because the user may have installed a missing
  * package. */
@@ -66,8 +67,8 @@ export const follow = Effect.fnUntraced(
     const { name } = first
     const last: { content: Uint8Array | undefined; isLive: boolean } = { content: contentOf(first), isLive }
     let reported = ""
-    /** Forces another build when the set of input files changes, because a new input may have been edited before it
-     * was watched. */
+    /** Forces another build when the set of input files changes, because a newly added file may have been edited before
+     * the watcher started tracking it. */
     let isNew = yield* watch.follow([path, ...first.inputs])
     let isSaved = false
     while (true) {
@@ -89,7 +90,7 @@ export const follow = Effect.fnUntraced(
       const bundle = { ...built.success, name }
       const content = contentOf(bundle)
       const isSame = last.content !== undefined && Buffer.compare(last.content, content) === 0
-      // Saving an unchanged file retries a version that failed to start.
+      // Skip unchanged code, unless it failed to start and the user saved it again to retry.
       const isDone = isSame && (last.isLive || !isSaved)
       isNew = yield* watch.follow([path, ...bundle.inputs])
       isSaved = false

@@ -54,8 +54,8 @@ const flushDelay = "200 millis"
 /** How long a node may take to stop before it is killed. Chosen so that `shoal dev` exits within 5 seconds. */
 const stopTimeout = "4 seconds"
 
-/** The line in which a node prints its addresses. The `listening` event is accepted as well as `ready`, so that the
- * other nodes can be started sooner. */
+/** The JSON line in which a node prints its addresses. A node prints `listening` before `ready`, and accepting either
+ * event lets the other nodes start sooner. */
 const ReadyLine = Schema.fromJsonString(Schema.Struct({
   event: Schema.Literals(["listening", "ready"]),
   name: Schema.String,
@@ -85,7 +85,7 @@ export const start = (options: Options): Effect.Effect<DevProcess, CommandError>
       env: options.env
     })
     const { stdin } = child
-    // Prevent Node from closing stdin when the child exits, because a replacement inherits the pipe.
+    // Keep stdin open after the child exits. A replacement node inherits the pipe, and would shut down if it closed.
     Object.assign(child, { stdin: null })
     const end = (how: ExitStatus) => {
       state.running = false

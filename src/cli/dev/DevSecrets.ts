@@ -5,7 +5,8 @@ import * as Secret from "../commands/Secret.ts"
 import * as EnvFile from "../EnvFile.ts"
 import { Session } from "../Session.ts"
 
-/** Sets the named secrets from the environment or the current directory's `.env` file. Skips those without a value. */
+/** Sets the named secrets from the environment or the current directory's `.env` file. Secrets with no value in either
+ * place are skipped. */
 export const provide = Effect.fnUntraced(function*(server: URL, names: ReadonlyArray<string>) {
   if (names.length === 0) return
   const file = existsSync(".env") ? yield* EnvFile.read(".env") : {}

@@ -1,5 +1,6 @@
-/** `shoal dev --upgrade`: demonstrates a real upgrade by publishing a copy of Shoal with a higher version number to
- * the local cluster. Calls a probe function throughout, and reports how many calls failed. */
+/** `shoal dev --upgrade`: demonstrates a real upgrade. It copies Shoal, gives the copy a higher version number and
+ * publishes it to the local cluster. It calls a probe function throughout the upgrade, and reports how many calls
+ * failed. */
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -91,8 +92,8 @@ export const run = Effect.fn("DevUpgrade.run")(function*(options: Options) {
   if (first === undefined) return yield* new CommandError({ message: "all nodes have exited" })
   const body = Formatter.formatJson({ service: probe, bundle: Buffer.from(code).toString("base64") })
   yield* Client.json(first, { method: "POST", path: "/system/functions", body, contentType: "application/json" })
-  // A reused data directory may record an earlier upgrade, so the new version must be higher than that upgrade's
-  // versions.
+  // A reused data directory may hold the record of an earlier upgrade. The new version must be higher than both
+  // versions in that record.
   const { release: last } = yield* statusOf(servers)
   const version = NextRelease.versionAfter(running, last === null ? [] : [last.from, last.to])
   const stats: CallStats = { calls: 0, lost: 0, slowestMs: 0 }

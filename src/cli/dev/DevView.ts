@@ -297,7 +297,8 @@ export const frame = (
   return [...lines.slice(0, style.height - 1), `and ${lines.length - style.height + 1} more`].join("\n")
 }
 
-/** Wraps the upgrade status explicitly, because terminal wrapping would throw off the line count used for redrawing. */
+/** Renders the upgrade status, wrapped to the terminal width. Redrawing depends on an exact line count, so the terminal
+ * must not wrap lines itself. */
 const renderUpgrade = (
   release: Schemas.Upgrade,
   { width = Number.POSITIVE_INFINITY }: Table.Style

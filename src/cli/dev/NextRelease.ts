@@ -33,8 +33,8 @@ const isCode = (name: string): boolean => /\.(?:m?js|json)$/.test(name)
  * runtime. */
 const isLeftOut = (name: string): boolean => /(?:^|[/\\])(?:node_modules|\.git)(?:$|[/\\])|\.d\.ts$/.test(name)
 
-/** Replaces the version in all three quote styles, since minifiers may use any of them. A feature level keeps the
- * version that introduced it, or the upgrade would disable its features. */
+/** Replaces the version in all three quote styles, since minifiers may use any of them. The `since` field of a feature
+ * level is left unchanged. Raising it would make the upgrade disable that level's features. */
 const withVersion = (text: string, from: string, to: string): string =>
   text.replace(
     /(?<!since: ?)(["'`])(\d[\w.+-]*)\1/g,

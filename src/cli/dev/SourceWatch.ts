@@ -17,14 +17,14 @@ export interface SourceWatch {
   readonly changed: Effect.Effect<void>
 }
 
-/** Bounds on the poll interval in milliseconds. The interval grows with the time that a scan takes. */
+/** Bounds on the poll interval in milliseconds. The longer a scan takes, the longer the interval. */
 const minPollMs = 250
 const maxPollMs = 2000
 const pauseFactor = 20
 
 /** The delay between two scans. The files are considered stable if both scans give the same result. */
 const settleMs = 20
-/** How long to wait for a missing or empty file, which is probably still being written. */
+/** How long to wait when a file has disappeared or become empty, which usually means that it is still being written. */
 const missingGraceMs = 300
 /** Stop waiting after this long, even if the files keep changing. */
 const maxSettleMs = 2000

@@ -19,7 +19,7 @@ const all: ReadonlyArray<DeployOption> = [
   KeepPrefix.option
 ]
 
-/** The fields that options add to `function.json`. */
+/** The `function.json` fields that these features define. */
 export const fields: DeployOption["fields"] = Object.assign({}, ...all.map((option) => option.fields))
 
 /** Resolves every option. `file` holds the decoded fields of `function.json`. */

@@ -12,7 +12,8 @@ const Domains = Schema.Array(Schema.String.check(
 
 export const option = DeployOption.make({ fields: { domains: Domains }, resolve: () => Effect.succeed({}) })
 
-/** Returns the domains in `function.json`. They are sent separately from the options, as they are not versioned. */
+/** Returns the domains in `function.json`. Unlike options, domains belong to the function rather than to a version, so
+ * they are sent separately. */
 export const domainsIn = ({ domains }: Readonly<Record<string, unknown>>): ReadonlyArray<string> =>
   Schema.is(Domains)(domains) ? domains : []
 

@@ -5,7 +5,7 @@ export const flags = {
   jobAttempts: text({
     flag: "job-attempts",
     metavar: "N",
-    description: "How many times a job is tried before it becomes a dead letter",
+    description: "Maximum attempts before a job is marked as dead",
     default: "10"
   }),
   jobBackoff: text({
@@ -23,6 +23,6 @@ export const flags = {
   callbackHost: texts({
     flag: "callback-host",
     metavar: "HOST",
-    description: "Allow X-Callback-Url to name HOST, HOST:PORT or *.HOST; repeatable"
+    description: "Allow job callbacks to HOST, HOST:PORT or *.HOST; repeatable"
   })
 }

@@ -1,5 +1,5 @@
-/** The flags of `shoal deploy` that set function options. Every command loads this file, so it has only
- * declarations. */
+/** The flags of `shoal deploy` that set function options. Every command loads this file at startup, so it contains only
+ * flag declarations and none of the code that interprets them. */
 import { type Flag, texts, toggle } from "../Cli.ts"
 import * as JobFlags from "./JobFlags.ts"
 import * as ScheduleFlags from "./ScheduleFlags.ts"

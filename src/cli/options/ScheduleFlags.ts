@@ -11,13 +11,13 @@ export const flags = {
   schedulePath: text({
     flag: "schedule-path",
     metavar: "PATH",
-    description: "URL path that each scheduled run calls with POST",
+    description: "URL path to POST to on each scheduled run",
     default: "/"
   }),
   missed: text({
     flag: "missed",
     metavar: "POLICY",
-    description: "Missed runs to catch up on after an outage: one, all or none",
+    description: "How many missed runs to make up after an outage: one, all or none",
     default: "one"
   }),
   missedWindow: text({

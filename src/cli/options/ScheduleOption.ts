@@ -12,7 +12,7 @@ const { fields } = Schedules.Schedule
 /** In `function.json`, a schedule is a cron expression or an object. It is validated after the flags are applied. */
 const Entry = Schema.Union([Schema.String, Schema.Record(Schema.String, Schema.Unknown)])
 
-/** Returns the settings that flags apply to every schedule, as `[flag, field, value]`. */
+/** Returns the schedule settings that were passed as flags, as `[flag, field, value]`. They apply to every schedule. */
 const overridesOf = Effect.fnUntraced(function*(flags: OptionFlags.Values) {
   const window = flags.missedWindow === undefined
     ? undefined
@@ -28,7 +28,7 @@ const overridesOf = Effect.fnUntraced(function*(flags: OptionFlags.Values) {
   return given
 })
 
-/** Normalizes spacing and omits default values, so that equivalent settings produce the same version. */
+/** Normalizes spacing and omits default values, so that equivalent schedules produce the same version ID. */
 const normalize = (schedule: Readonly<Record<string, unknown>>): unknown => {
   const defaults: Readonly<Record<string, unknown>> = Schedules.defaults
   const { cron } = schedule
@@ -80,7 +80,7 @@ export const option = DeployOption.make({
   })
 })
 
-/** Formats an ISO 8601 timestamp as local time in its own time zone. */
+/** Formats an ISO 8601 timestamp as a date and time. The UTC offset is dropped without converting the time. */
 export const localTime = (iso: string): string => iso.slice(0, 19).replace("T", " ")
 
 /** Lists the next run times of a deployed version, one line per schedule. */

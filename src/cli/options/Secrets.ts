@@ -5,7 +5,8 @@ import { isName, nameRule, Secrets } from "../../functions/options/Secrets.ts"
 import { UsageError } from "../Failure.ts"
 import * as DeployOption from "./DeployOption.ts"
 
-/** Parses `NAME` or `VARIABLE=@NAME`. The error omits the input, which may be a value that was passed by mistake. */
+/** Parses `NAME` or `VARIABLE=@NAME`. The error does not echo the input, because the user may have passed the secret's
+ * value by mistake. */
 const parse = (source: string) => (text: string): Effect.Effect<readonly [string, string], UsageError> => {
   const [variable = "", name = variable, ...rest] = text.split("=@")
   return isName(variable) && isName(name) && rest.length === 0 ? Effect.succeed([variable, name]) : Effect.fail(

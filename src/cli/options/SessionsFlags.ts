@@ -17,7 +17,7 @@ export const flags = {
   connectionDrain: text({
     flag: "connection-drain",
     metavar: "DURATION",
-    description: "How long connections stay open after a deploy or a node shutdown begins",
+    description: "Grace period for open connections during a deploy or node shutdown",
     default: "30s"
   }),
   longStreams: toggle("long-streams", "Exempt streaming responses from --timeout and --concurrency"),
