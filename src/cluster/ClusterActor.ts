@@ -51,19 +51,20 @@ export class ClusterActor extends Context.Service<ClusterActor, {
   readonly view: Effect.Effect<ClusterView>
   readonly views: Stream.Stream<ClusterView>
   readonly calls: PeerCalls.PeerCalls
-  /** The timeouts for route lookups sent to a replica and to a version's home node. If a lookup times out, the
-   * caller may start the function locally. */
+  /** The timeouts for route lookups. `replicaAnswer` applies to a replica, and `homeAnswer` to a version's home node
+   * (see `Leases`). If a lookup times out, the caller may start the function locally. */
   readonly replicaAnswer: Deadline.Deadline<Found>
   readonly homeAnswer: Deadline.Deadline<Found>
   readonly replication: Replication.Replication
   /** Returns a fingerprint of each piece of state registered with `takesPart`. */
   readonly marks: Effect.Effect<Readonly<Record<string, string>>>
-  /** Registers state that a successor must load during a handover. */
+  /** Registers state that the next master must load during a handover. */
   readonly takesPart: (part: HandoverParts.Part) => Effect.Effect<void>
 }>()("shoal/cluster/ClusterActor") {}
 
 export interface Options {
-  /** Set if the node has seeds. Such a node waits 3 to 4 s to reach the cluster before it tries to become master. */
+  /** Set if the node has seed addresses. Such a node waits 3 to 4 s for contact with the cluster before it tries to
+   * become master. */
   readonly joining: boolean
   /** Called with the epoch of each accepted reign, for use in connection handshakes. */
   readonly onEpoch?: ((epoch: number) => void) | undefined
@@ -73,7 +74,7 @@ export interface Options {
 export const itemKey = "reign"
 
 const granted: Found = { _tag: "Granted", home: undefined }
-/** Longer than `homeMillis`, so that a replica can still respond after the home node times out. */
+/** A replica may have to ask the home node before it responds, so this timeout is longer than `homeMillis`. */
 const replicaMillis = 50
 const homeMillis = 40
 const restartPause = "10 millis"
@@ -223,7 +224,8 @@ const loop = Effect.fnUntraced(function*(
   }
 })
 
-/** Whether a caller is waiting for this output. Such outputs are executed first, which does not affect correctness. */
+/** Whether a caller is waiting for this output. Such outputs are executed first to reduce latency. The order does not
+ * affect correctness. */
 const isUrgent = ({ _tag }: Output): boolean => urgent.has(_tag)
 
 const urgent: ReadonlySet<Output["_tag"]> = new Set<Output["_tag"]>([
@@ -285,7 +287,7 @@ const restart = Effect.fnUntraced(function*(
   shell.mailbox.resume({ _tag: "Members", members: Array.from(topology.nodes.values(), ({ member }) => member) })
   // Avoid a busy loop if the defect recurs.
   yield* Effect.sleep(restartPause)
-  // Resubscribe, in case the failed message was a membership change.
+  // The message that failed may have been a membership change, so resubscribe to get a fresh snapshot.
   yield* follow
 })
 
@@ -446,7 +448,7 @@ const persist = (
     Effect.flatMap((ok) => claim === undefined ? Effect.void : post({ _tag: "Persisted", epoch: claim, ok }))
   )
 
-/** Propagates a new reign to gossip, this node's subscribers and future handshakes. */
+/** Publishes a new reign through gossip, notifies this node's subscribers, and updates the epoch sent in handshakes. */
 const propagateReign = (executor: OutputContext, reign: Reign.Reign): Effect.Effect<void> => {
   const { replication, shell } = executor
   shell.options.onEpoch?.(reign.epoch)

@@ -15,7 +15,8 @@ export class NotMaster extends Schema.TaggedError<NotMaster>()("NotMaster", {
   }
 }
 
-/** The message was sent under an outdated reign. Nothing changed. Accept `reign`, then retry. */
+/** The message was sent under an outdated reign. Nothing changed. The sender should switch to the reign in this error,
+ * then retry. */
 export class LowerReign extends Schema.TaggedError<LowerReign>()("LowerReign", {
   reign: Reign.Wire
 }) {

@@ -38,9 +38,9 @@ export type NodeRef = Run
 
 /** The result of looking up where a function version runs.
  *
- * If `lease` is `none`, the version is already warm on `nodes`. If it is `granted`, this node should start the
- * version, because it obtained the start lease or the lookup timed out. If it is `wait`, the node in `nodes` is
- * starting the version, and the call should be sent there. */
+ * If `lease` is `none`, the version is already warm on `nodes`. If it is `granted`, this node should start the version:
+ * either it holds the start lease, or the lookup timed out. If it is `wait`, the node in `nodes` is starting the
+ * version, and the call should be sent there. */
 export interface Located {
   readonly nodes: ReadonlyArray<NodeRef>
   readonly lease: "granted" | "wait" | "none"
@@ -55,7 +55,8 @@ export class ClusterManager extends Context.Service<ClusterManager, {
   readonly view: Effect.Effect<ClusterView.ClusterView>
   /** Emits the current view, then each change. A slow consumer receives only the latest view. */
   readonly views: Stream.Stream<ClusterView.ClusterView>
-  /** Records that this node runs a version. The current master, and any later master, is notified in the background.
+  /** Records that this node runs a version. The route is sent to the master in the background, and again after a
+   * failover.
    * @internal */
   readonly register: (version: string) => Effect.Effect<void>
   /** Records that this node no longer runs a version.
@@ -77,14 +78,15 @@ export class ClusterManager extends Context.Service<ClusterManager, {
   readonly routesOf: Effect.Effect<ReadonlyArray<ClusterState.Route>>
   /** Returns the current reign if this node is the master, and fails with `NotMaster` otherwise. */
   readonly mastership: Effect.Effect<Reign.Reign, NotMaster>
-  /** Waits while a handover has paused writes, then returns the reign under which a write may start. Check
-   * `mastership` again before publishing the write.
+  /** Returns the reign under which a write may start. If a handover has paused writes, this waits for the handover to
+   * end. Check `mastership` again before publishing the write.
    * @internal */
   readonly writable: Effect.Effect<Reign.Reign, NotMaster>
   /** Whether writes can start immediately.
    * @internal */
   readonly isOpen: Effect.Effect<boolean>
-  /** The time at which this node last became master. If two reads differ, another node was master between them.
+  /** The time at which this node last became master. If the value changes between two reads, another node was master in
+   * the meantime.
    * @internal */
   readonly tenure: Effect.Effect<number>
   /** Asks the current master to transfer its role to the member `to`. Times out after 15 s. A rejected handover
@@ -94,18 +96,18 @@ export class ClusterManager extends Context.Service<ClusterManager, {
    * role to another node.
    * @internal */
   readonly retire: Effect.Effect<void>
-  /** Registers state that a successor must load during a handover.
+  /** Registers state that the next master must load during a handover.
    * @internal */
   readonly takesPart: (part: Part) => Effect.Effect<void>
   /** Checks the reign of a control message. Fails unless this node already follows that reign or can switch to it.
    * Invariants: R1.
    * @internal */
   readonly admit: (reign: Reign.Reign) => Effect.Effect<void, LowerReign | Malformed>
-  /** Reports a reign found in a handshake, an error or a catalog.
+  /** Tells the cluster manager about a reign that was seen in a handshake, an error or a catalog.
    * @internal */
   readonly learn: (reign: Reign.Reign) => Effect.Effect<void>
-  /** Reports an epoch found in the catalog, so that this node's future reigns use a higher epoch. A master whose
-   * epoch is lower starts a new reign.
+  /** Reports an epoch found in the catalog, so that this node's future reigns use a higher epoch. If this node is the
+   * master and its epoch is lower, it starts a new reign.
    * @internal */
   readonly observeEpoch: (epoch: number) => Effect.Effect<void>
   /** Runs `call` against the current master, which may be this node. The call must be idempotent: it is retried on
@@ -124,13 +126,13 @@ type Actor = ClusterActor.ClusterActor["Service"]
 
 const masterTimeout = "5 seconds"
 const retryInterval = "20 millis"
-/** Maximum number of start leases whose home node is tracked. */
+/** The maximum number of entries in `homes`, which records the node that granted each start lease. */
 const maxHomes = 16_384
 
 const make = Effect.gen(function*() {
   const actor = yield* ClusterActor.ClusterActor
   const own = yield* Handover.current
-  /** The node that granted the lease, for each version that is starting locally. */
+  /** Maps each version that is starting locally to the node that granted its lease. */
   const homes = new Map<string, Run>()
   const remember = (version: string, home: Run | undefined) => {
     if (home === undefined) return
@@ -177,7 +179,7 @@ const make = Effect.gen(function*() {
   })
 })
 
-/** Builds the manager on an existing actor, which it shares with `ClusterServer`.
+/** Builds the manager on top of an existing actor, so that `ClusterServer` can use the same actor.
  * @internal */
 export const layerActor: Layer.Layer<ClusterManager, never, ClusterActor.ClusterActor> = Layer.effect(
   ClusterManager,
@@ -235,7 +237,8 @@ const followReferral = (actor: Actor, version: string, where: Where): Effect.Eff
   return actor.replicaAnswer.bound(askReplicas(actor, where.to, { version, live: where.live }))
 }
 
-/** Queries the replicas in order. The first request avoids forking a fiber if its connection is already open. */
+/** Queries the replicas in order. If the first replica is already connected, the request is sent without forking a
+ * fiber. */
 const askReplicas =
   (actor: Actor, to: ReadonlyArray<Run>, payload: Lookups.Payload): Deadline.CancelableCall<Found> => (done) => {
     const { calls, replicaAnswer } = actor
@@ -309,7 +312,7 @@ const writable = (actor: Actor): Effect.Effect<Reign.Reign, NotMaster> =>
         : Effect.fail(new NotMaster({ reign: answer._tag === "NotMaster" ? answer.reign : undefined }))
   )
 
-/** Longer than all the timeouts within one handover attempt combined. */
+/** Exceeds the combined timeouts of all the phases in a handover attempt. */
 const handoverTimeout = "15 seconds"
 
 const handover = (
@@ -335,7 +338,7 @@ const retireTimeout = "2 seconds"
 
 const retire = (actor: Actor, { retire }: Handover.Handover["Service"]): Effect.Effect<void> =>
   Effect.andThen(actor.post({ _tag: "Retiring" }), retire).pipe(
-    // This runs during shutdown, which is uninterruptible.
+    // Shutdown is uninterruptible, so the timeout would have no effect without this.
     Effect.interruptible,
     Effect.timeoutOption(retireTimeout),
     Effect.asVoid
@@ -357,7 +360,7 @@ const isNotMaster = Schema.is(NotMaster)
 
 type Target = NodeRef & { readonly reign: Reign.Reign }
 
-/** Waits until there is a master that is alive or suspect. */
+/** Waits until a master is known and its status is alive or suspect. */
 const findMaster = (actor: Actor): Effect.Effect<Target> =>
   Effect.flatMap(actor.view, (view) => {
     const master = ClusterView.master(view)

@@ -1,6 +1,6 @@
 /** The control plane's RPC definitions. The connection identifies the caller, so payloads do not name a sender.
  *
- * Different releases share these schemas, so new fields must be optional. Invariants: R1. */
+ * Nodes on different releases exchange these messages, so new fields must be optional. Invariants: R1. */
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as RpcSchema from "effect/rpc/RpcSchema"
@@ -54,8 +54,9 @@ export const Found = Schema.Union([
 ])
 export type Found = typeof Found.Type
 
-/** Asks a replica or the master where a version is warm, or which node may start it. `live` is the caller's route
- * count, which lets the receiver detect missing registrations. */
+/** Asks a replica or the master where a version is warm, or which node may start it. `live` is the number of routes
+ * that the caller has registered. The receiver uses it to detect that the caller's routes are missing from its routing
+ * table. */
 export const Query = Rpc.make(LookupFrames.tag, {
   payload: { version: Schema.String, live: Schema.Number },
   success: Found,
@@ -63,7 +64,8 @@ export const Query = Rpc.make(LookupFrames.tag, {
 })
 
 export class ClusterRpc extends RpcGroup.make(
-  /** Subscribes a witness to the master's heartbeats. With `brief`, an unchanged heartbeat is sent as a `Pong`. */
+  /** Subscribes a witness to the master's heartbeats. If `brief` is set, a heartbeat that is identical to the previous
+   * one is sent as a `Pong`. */
   Rpc.make("ClusterBeat", {
     payload: { reign: Reign.Wire, brief: Schema.optionalKey(Schema.Boolean) },
     success: RpcSchema.Stream(Beat, Schema.Union([NotMaster, Malformed, Busy]))
@@ -80,7 +82,7 @@ export class ClusterRpc extends RpcGroup.make(
     success: Schema.Struct({ marks: Schema.optionalKey(Schema.Record(Schema.String, Schema.String)) }),
     error: Schema.Union([Malformed, Busy])
   }),
-  /** Reports a competing reign to the master, which responds with the reign it follows. */
+  /** Tells the master about a competing reign. The master responds with the reign that it now follows. */
   Rpc.make("ClusterContest", {
     payload: { reign: Reign.Wire },
     success: Schema.Struct({ reign: Schema.UndefinedOr(Reign.Wire) }),

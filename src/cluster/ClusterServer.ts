@@ -94,7 +94,8 @@ export const layer = ClusterRpc.toLayer(Effect.gen(function*() {
   })
 }))
 
-/** Connections whose handshake epoch has been reported to the actor. */
+/** Each connection's handshake carries an epoch. This set holds the connections whose epoch has been reported to the
+ * actor. */
 const knownCallers = new WeakSet<Caller["Service"]>()
 
 /** Identifies the process at the other end of the connection. */
@@ -205,7 +206,7 @@ const tryLookup = (
 
 const granted = (home: Member.Run | undefined): Found => ({ _tag: "Granted", home })
 
-/** Converts a lookup result to its wire form. `home` is the node that produced it. */
+/** Converts a lookup result to its wire form. `home` is the node that handled the lookup. */
 export const toFound = (where: Where, home: Member.Run): Found => {
   switch (where._tag) {
     case "Known":

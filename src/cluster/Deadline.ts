@@ -1,7 +1,7 @@
-/** Applies one timeout to many calls with a single timer. A fiber and timer per call would account for a quarter of
- * a lookup's cost.
+/** Enforces the same timeout on many calls, using a single timer. Giving each call its own fiber and timer would
+ * account for a quarter of the cost of a route lookup.
  *
- * Cancellation is not awaited, because it can block on a stalled connection. */
+ * Canceling a call can block on a stalled connection, so this module does not wait for cancellation to finish. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"

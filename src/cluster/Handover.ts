@@ -22,11 +22,11 @@ export interface HandedOver {
 
 /** Controls how this node gives up the master role. */
 export class Handover extends Context.Service<Handover, {
-  /** Transfers the master role to the member `to`. If the handover is rejected, nothing changes and the requester
-   * receives the error's `detail`. */
+  /** Transfers the master role to the member `to`. If the handover is rejected, nothing changes, and the error's
+   * `detail` tells the requester why. */
   readonly transfer: (to: MemberId) => Effect.Effect<HandedOver, HandoverRefused | NotMaster | Busy>
-  /** Runs on every node at shutdown. A master transfers its role to the highest-ranked node that accepts it. The
-   * effect is interrupted after 2 seconds, in which case the remaining nodes elect a master. */
+  /** Runs on every node at shutdown. A master transfers its role to the highest-ranked node that accepts it. If that
+   * takes more than 2 seconds, the effect is interrupted and the remaining nodes elect a master. */
   readonly retire: Effect.Effect<void>
 }>()("shoal/cluster/Handover") {}
 
@@ -61,7 +61,7 @@ const transfer = Effect.fn("Handover.transfer")(function*(actor: Actor, to: Memb
   return yield* new HandoverRefused(answer.refused ?? { reason: "aborted", detail: "the handover was aborted" })
 })
 
-/** Try several successors, because some of them may also be shutting down. */
+/** How many successors a retiring master tries. The first choice may be shutting down too. */
 const maxSuccessors = 3
 
 const retire = (actor: Actor): Effect.Effect<void> =>

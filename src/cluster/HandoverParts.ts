@@ -1,4 +1,5 @@
-/** Coordinates the state, such as the catalog, that moves to the next master along with the routing table.
+/** Coordinates the handover of state other than the routing table, such as the catalog. Each piece of state is called a
+ * part.
  *
  * Each part identifies its state with a fingerprint called a mark, and must check `ClusterManager.writable` before
  * it writes. */
@@ -62,10 +63,11 @@ const heardOf = (name: string, answer: Answer | undefined): AnnounceOutcome => {
   return mark === undefined ? { _tag: "Answers" } : { _tag: "Obeys", mark }
 }
 
-/** The longest that `calm` waits, so that continuous writes cannot block a handover. */
+/** Limits how long `calm` waits, so that continuous writes cannot block a handover. */
 const idleTimeout = "200 millis"
 
-/** Waits until no write is in progress, because replicating a write would compete with the handover for CPU time. */
+/** Waits until no write is in progress. Otherwise, replicating the write would compete with the handover for CPU
+ * time. */
 export const calm = (parts: Parts): Effect.Effect<void> =>
   Effect.asVoid(Effect.timeoutOption(
     Effect.forEach(parts.values(), ({ calm }) => calm, { concurrency: "unbounded", discard: true }),

@@ -1,6 +1,8 @@
-/** A fast path that sends an unchanged heartbeat as a bare `Pong`, which needs no acknowledgment.
+/** A fast path for heartbeats. If a heartbeat is identical to the previous one, the master sends a bare `Pong` instead,
+ * which needs no acknowledgment.
  *
- * Witnesses opt in with `brief`. Full heartbeats are sent if either side lacks support. */
+ * A witness opts in by setting `brief` when it subscribes. If either side does not support the fast path, the master
+ * sends full heartbeats. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as RpcMessage from "effect/rpc/RpcMessage"

@@ -37,24 +37,24 @@ export class Leader extends Context.Service<Leader, {
 
 /** The term that a leader's work runs in. */
 export interface ActiveTerm extends Term {
-  /** Interrupts the calling fiber if the term has ended. Run it before each step that has side effects: when a
-   * paused process resumes, the work may continue before the election's timer fires. The check reads the local
-   * clock and does not wait for the network. With `layerNode` there is no lease, so the check detects only a change
-   * of master that the node already knows about. */
+  /** Interrupts the calling fiber if the term has ended. Run it before each step that has side effects. A term can
+   * expire while the process is paused, and the work may resume before the election notices. The check reads the local
+   * clock and does not wait for the network. With `layerNode` there is no lease, so the check takes effect only after
+   * this node has learned of the new master. */
   readonly ensureLeading: Effect.Effect<void>
 }
 
 /** Runs `work` on the leader of the election `name`. Every member that runs this effect is a candidate.
  *
- * Each time this member becomes leader, the work starts in a new scope. When the term ends, the work is interrupted
- * and the scope is closed. If the work completes earlier, its scope stays open and it does not run again until the
- * next term.
+ * Each time this member becomes leader, the work starts in a new scope. When the term ends, the work is interrupted and
+ * the scope is closed. If the work completes before the term ends, its scope stays open, and the work does not run
+ * again until the next term.
  *
  * The returned effect never succeeds. It fails if `work` fails and dies if `work` interrupts itself. In both cases,
  * another member takes over.
  *
- * The guarantees during crashes, partitions and pauses depend on the layer. Send `fence` with every write, so that
- * the store can reject writes from a former leader. */
+ * The guarantees during crashes, partitions and pauses depend on the layer. Send the term's `fence` (a fencing token)
+ * with every write, so that the store can reject writes from a former leader. */
 export const run = <E, R>(
   name: string,
   work: Effect.Effect<unknown, E, R> | ((term: ActiveTerm) => Effect.Effect<unknown, E, R>)
@@ -142,8 +142,8 @@ const restartBackoff = Schedule.min([Schedule.exponential("1 second"), Schedule.
 
 /** Options for `layer`. */
 export interface Options {
-  /** How long a member's claim to leadership must go unopposed before it takes effect. Allow enough time for gossip
-   * to reach all members. The value is doubled in clusters of more than 32 members, and tripled above 1,024.
+  /** How long a member waits for competing claims before it starts to lead. Allow enough time for gossip to reach all
+   * members. The wait is doubled in clusters of more than 32 members, and tripled in clusters of more than 1,024.
    * Default: 1 second. */
   readonly settle?: Duration.Input | undefined
 }
@@ -198,9 +198,9 @@ const validateVoters = (voters: ReadonlyArray<string>, lease: number): string | 
 
 /** Elects a leader by a majority of fixed voters, so that at most one member leads at a time.
  *
- * Three voters tolerate one failure, and five tolerate two. A paused process may run one more step when it resumes,
- * so guard steps with `ensureLeading` and have the store check the fence. The guarantee does not hold if two
- * processes share a voter's name. */
+ * Three voters tolerate one failure, and five tolerate two. If a leader's process is paused, it may run one more step
+ * after its term has ended. To guard against this, run `ensureLeading` before each step and have the store check the
+ * fencing token. The guarantee does not hold if two processes share a voter's name. */
 export const layerVoters = ({ lease = "5 seconds", voters }: VoterOptions): Layer.Layer<
   Leader,
   InvalidVoters,
@@ -224,8 +224,9 @@ export const layerVoters = ({ lease = "5 seconds", voters }: VoterOptions): Laye
 
 /** Makes the master the leader of every election, for programs that embed a node. Failover takes less than a second.
  *
- * Call `run` on every node that can become master, because the master wins even if it is not a candidate. Fencing
- * tokens are derived from the epoch stored in the data directory. During a partition, each side has its own master. */
+ * Call `run` on every node that can become master. The master wins the election even if it has not called `run`, and in
+ * that case no node does the work. Fencing tokens are derived from the epoch stored in the data directory. During a
+ * partition, each side has its own master. */
 export const layerNode: Layer.Layer<Leader, never, Roles> = Layer.effect(
   Leader,
   Effect.map(NodeElections.make, ({ campaign }) => Leader.of({ campaign }))

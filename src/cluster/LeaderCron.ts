@@ -1,7 +1,7 @@
 /** Scheduled jobs that run on one member and survive failover.
  *
- * The leader records each finished run in a gossip item, and its successor continues from there. Runs are recorded after they finish,
- * so a failover can repeat a run but does not skip one. */
+ * The leader records each finished run in a gossip item, and the next leader resumes the schedule from that run. A run
+ * is recorded only after it finishes, so a failover can repeat a run but does not skip one. */
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Cron from "effect/Cron"
@@ -36,8 +36,9 @@ export interface Options {
  * clock. */
 const maxSleep = 60_000
 
-/** Runs `job` on the leader at every scheduled time, one run at a time and each in its own scope. A run that fails is logged and not
- * retried. The layer fails with `TooLarge` if the name is too long or the cluster has no free item key.
+/** Runs `job` on the leader at every scheduled time, one run at a time and each in its own scope. A run that fails is
+ * logged and not retried. The layer fails with `TooLarge` if the name is too long or all of the cluster's gossip items
+ * are in use.
  *
  * @example
  * LeaderCron.layer({ name: "report", cron: "0 6 * * *" }, ({ scheduledAt }) => sendReport(scheduledAt)) */
@@ -90,8 +91,9 @@ export const layer = <E, R>(
 
 const zero = 2n ** 63n
 
-/** Encodes a time for a gossip item, which keeps the highest value written. Callers negate member start times, so
- * the item holds the earliest start time until the time of a finished run replaces it. */
+/** Encodes a time as the value of a gossip item. An item keeps the highest value written to it. Members write their
+ * start times as negative numbers, so the earliest start time wins. The time of a finished run is positive, so it
+ * replaces any start time. */
 const encode = (time: number): Uint8Array => {
   const bytes = new Uint8Array(8)
   new DataView(bytes.buffer).setBigUint64(0, zero + BigInt(Math.trunc(time)))

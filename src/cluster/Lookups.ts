@@ -1,7 +1,7 @@
-/** A fast path for route lookups, whose latency adds to that of function calls.
+/** A fast path for route lookups. Function calls wait for these lookups, so their latency matters.
  *
- * It bypasses the RPC client and server but stays compatible with both. The peer is not notified when a lookup is
- * canceled. */
+ * The fast path bypasses Effect's RPC client and server, but stays wire-compatible with both. The peer is not notified
+ * when a lookup is canceled. */
 import type * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"

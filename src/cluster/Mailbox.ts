@@ -1,7 +1,7 @@
 /** The cluster manager's bounded queue, which is drained in batches.
  *
- * When the queue is full, requests fail with `Busy`. Local events wait for space instead, because they would never
- * be resent. Timer events are never lost. */
+ * When the queue is full, requests fail with `Busy`. Local events wait for space instead, because nothing would resend
+ * them if they were dropped. Timer events are never lost. */
 import type * as Cause from "effect/Cause"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -66,7 +66,7 @@ export type LocalEvent = Extract<Unstamped, { readonly _tag: TagsWithPolicy<"wai
 export type Beat = Extract<LocalEvent, { readonly _tag: "BeatReceived" }>
 /** A one-way message that is rejected if the mailbox is full. */
 export type Notification = Exclude<Extract<Unstamped, { readonly _tag: TagsWithPolicy<"refused"> }>, TicketedInput>
-/** A request that has not yet been assigned a ticket, the number that matches it to its reply. */
+/** A request before it is assigned a ticket. The ticket is the number that matches a request to its reply. */
 export type Request = TicketedInput extends infer A ? A extends TicketedInput ? Omit<A, "ask"> : never : never
 
 export type Mail =
@@ -91,7 +91,8 @@ export class Mailbox {
   private at = 0
   /** Set if the timer fired while the queue was full. */
   private timerPending = false
-  /** The latest unchanged heartbeat. It does not wake the actor, and is processed first in the next batch. */
+  /** The latest heartbeat that only repeated the previous one. Such a heartbeat does not wake the actor. It is
+   * processed at the start of the next batch. */
   private beat: Beat | undefined
 
   private constructor(queue: Queue.Queue<Mail, Cause.Done>) {
@@ -180,7 +181,8 @@ export class Mailbox {
     return deferred === undefined ? Effect.void : Effect.asVoid(Deferred.succeed(deferred, answer))
   }
 
-  /** Recovers from a defect by putting `first` at the front and failing the requests that were in progress. */
+  /** Recovers from a defect by putting `first` at the front of the queue and failing the requests that were in
+   * progress. */
   resume(first: LocalEvent): void {
     const last = this.turn[this.at - 1]
     if (last?._tag === "Read") last.refuse()

@@ -1,4 +1,4 @@
-/** Control plane metrics. None is labeled by member. */
+/** Control plane metrics. None of them has a per-member label. */
 import * as Metric from "effect/Metric"
 
 export const inputs = Metric.counter("shoal_cluster_inputs_total", {
@@ -57,7 +57,7 @@ export const withoutMaster = Metric.histogram("shoal_cluster_without_master_mill
   boundaries: [10, 20, 50, 100, 200, 500, 1000, 2000, 5000, 10_000, 30_000, 60_000]
 })
 
-/** The master sends an update or a digest at least once per second. */
+/** The master sends an update or a digest at least once per second, so a healthy replica lags by up to about 1 s. */
 export const replicaLag = Metric.gauge("shoal_cluster_replica_lag_milliseconds", {
   description: "Time since this replica was last in sync with the master; 0 on other nodes"
 })

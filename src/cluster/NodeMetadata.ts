@@ -21,8 +21,8 @@ const fields = (bytes: Uint8Array): Fields | undefined => {
 }
 
 /** Merges application metadata into the node's metadata. If `program` is a JSON object, its unreserved fields are
- * copied and its `tags`, if any, replace the node's tags. Any other value is stored under `metadata`, as text or
- * base64. */
+ * copied and its `tags`, if any, replace the node's tags. If `program` is anything else, it is stored in the `metadata`
+ * field as text or base64. */
 export const merge = (node: Uint8Array, program: Uint8Array): Uint8Array => {
   const known = fields(node) ?? {}
   const { tags = {} } = known

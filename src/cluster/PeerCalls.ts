@@ -1,4 +1,4 @@
-/** Sends the messages that `ClusterState` emits as RPCs, and posts the responses to the actor's mailbox. The state
+/** Turns the outgoing messages of `ClusterState` into RPCs, and posts the responses to the actor's mailbox. The state
  * machine is responsible for retries. */
 import * as Cause from "effect/Cause"
 import type * as Duration from "effect/Duration"
@@ -115,8 +115,8 @@ const isPeerUnavailable = Schema.is(Peers.PeerUnavailable)
 const maxPolls = 5
 const pollInterval = "2 millis"
 
-/** Polls a condition for a few milliseconds, because an exiting process may close its connections before its
- * listener. */
+/** Polls a condition for a few milliseconds. An exiting process may close its connections before it stops listening, so
+ * a single check could miss the exit. */
 export const pollBriefly = Effect.fnUntraced(function*(condition: Effect.Effect<boolean>) {
   for (let left = maxPolls; left > 1; left--) {
     if (yield* condition) return true
@@ -249,8 +249,8 @@ export const greeting = (self: Run): Reign => ({
 /** Connections that have been warmed up. */
 const warmedUp = new WeakSet<ClientCache.Connection>()
 
-/** Keeps a connection open. On a new connection, also makes a harmless call to each RPC that a failover uses,
- * because the first call to an RPC is much slower than later calls. */
+/** Keeps a connection open. If the connection is new, this also warms it up with a harmless call to each RPC that a
+ * failover uses. The first call to an RPC is much slower than later calls. */
 const greet = (call: PeerCalls["call"], self: Run, to: Run, reign: Reign): Effect.Effect<void> =>
   Effect.ignore(call(to, messageTimeout, (client, connection) => {
     if (warmedUp.has(connection)) return Effect.void
@@ -286,7 +286,7 @@ const register = (
   const own = Columns.ofOne(entries)
   const message = next === true ? { reign, entries: own, next } : { reign, entries: own }
   return call(to, registerTimeout, (client, { closed }) =>
-    // The RPC client is slow to notice a closed connection, which would delay registering with the successor.
+    // The RPC client is slow to notice a closed connection. Watch `closed` too, to reach the next master sooner.
     Effect.raceFirst(
       runDetached(client.ClusterRegister(message)),
       Effect.andThen(closed, new Unavailable({ id: to.id, reason: "closed" }))
@@ -305,8 +305,8 @@ const register = (
     )
 }
 
-/** Runs an effect in a separate fiber. An interrupted caller does not wait for that fiber to stop, because a stalled
- * connection can block the fiber. */
+/** Runs an effect in a separate fiber. A stalled connection can keep that fiber from stopping, so an interrupted caller
+ * does not wait for it. */
 export const runDetached = <A, E, R>(effect: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
   Effect.flatMap(
     Effect.forkDetach(effect),

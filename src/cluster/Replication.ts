@@ -1,6 +1,7 @@
 /** Streams the master's heartbeats to witnesses and its routing updates to replicas.
  *
- * Buffers are sliding, so a slow subscriber sees a gap instead of blocking the master. Invariants: R1, R5. */
+ * A full buffer drops its oldest message, so a slow subscriber misses messages instead of blocking the master.
+ * Invariants: R1, R5. */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -38,7 +39,8 @@ export interface Changed {
 
 export interface Replication {
   readonly beats: PubSub.PubSub<Beat | Resigned>
-  /** Carries only heartbeats that differ from the previous heartbeat, for subscribers that set `brief`. */
+  /** Like `beats`, but omits a heartbeat if it is identical to the previous one. Used for subscribers that set
+   * `brief`. */
   readonly news: PubSub.PubSub<Beat | Resigned>
   readonly listeners: Heartbeats.Listeners
   readonly feed: PubSub.PubSub<Changed | Resigned>
@@ -57,9 +59,9 @@ const feedBuffer = 256
 const retryInterval = "100 millis"
 const quickRetry = "1 millis"
 const quickRetries = 20
-/** How long to wait for evidence that the master exited after its heartbeat stream ends. */
+/** After the heartbeat stream ends, this is how long to wait for evidence that the master's process has exited. */
 const goneTimeout = "20 millis"
-/** Entries per snapshot chunk, chosen to block the event loop for only a few milliseconds. */
+/** The number of entries per snapshot chunk. A chunk of this size blocks the event loop for only a few milliseconds. */
 const chunkSize = 800
 
 export const make = Effect.fnUntraced(function*(directory: PeerCalls.Directory, calls: PeerCalls.PeerCalls) {
@@ -113,7 +115,7 @@ export const make = Effect.fnUntraced(function*(directory: PeerCalls.Directory, 
 /** Interrupts without waiting, so that a stalled connection cannot block the actor. */
 const stop = (handle: FiberHandle.FiberHandle): Effect.Effect<unknown> => FiberHandle.run(handle, Effect.void)
 
-/** Why the heartbeat stream ended. `refused` indicates that the process has exited. */
+/** Why the heartbeat stream ended. `refused` indicates that the master's process has exited. */
 type End = "refused" | "closed" | "silent" | "resigned"
 
 /** Subscribes to the master's heartbeats. After a disconnect, checks whether the master's process has exited and
@@ -221,7 +223,7 @@ const receive = (directory: PeerCalls.Directory, target: Run, item: Feed): Effec
 
 const countMalformed = Metric.update(Metric.withAttributes(Metrics.rejected, { reason: "malformed entries" }), 1)
 
-/** Caches encoded deltas, so that subscribers share them. */
+/** Caches encoded deltas, so that each delta is encoded only once for all subscribers. */
 const encodedDeltas = new WeakMap<Delta, Extract<Feed, { readonly _tag: "Delta" }>>()
 
 export const toFeed = (delta: Delta): Extract<Feed, { readonly _tag: "Delta" }> => {

@@ -14,10 +14,10 @@ export interface ClusterRoles {
   /** The local node. */
   readonly self: Run
   readonly role: ClusterView.Role
-  /** The current reign, if known. Its epoch increases with each new master, and its `kind` is `granted` after a
-   * handover. */
+  /** The current reign, if known. The epoch increases with each new master. `kind` is `granted` if the reign began with
+   * a handover. */
   readonly reign: Reign.Reign | undefined
-  /** The master, while it is alive or suspect. */
+  /** The master's ID. Undefined unless the master is alive or suspect. */
   readonly master: MemberId | undefined
   /** The replicas in rank order. */
   readonly replicas: ReadonlyArray<MemberId>

@@ -13,8 +13,8 @@ import * as Bytes from "../wire/Bytes.ts"
 /** A file operation failed. `Full`: out of disk space. `Permission`: access denied. `Path`: invalid path.
  * `TooLarge`: over 64 MiB.
  *
- * A failed `append` may leave partial data. Other writes apply fully or not at all. Retry after fixing the cause in
- * `detail`. */
+ * A failed `append` may leave partial data. Other writes apply fully or not at all. Fix the problem that `detail`
+ * describes, then retry. */
 export class StoreError extends Schema.TaggedError<StoreError>()("StoreError", {
   operation: Schema.Literals(["read", "replace", "append", "move", "remove", "list", "create"]),
   path: Schema.String,

@@ -1,11 +1,12 @@
 /** The index that is stored in place of the bundle when a function has assets. PURE.
  *
- * Asset data is stored in blobs called parts. The index is a small ES module that lists the parts by SHA-256 digest
- * and describes each file as byte ranges within them. The version hash depends on the index, so it changes whenever
- * an asset does.
+ * Asset data is stored in blobs called parts. The index is a small ES module that lists the parts by SHA-256 digest and
+ * describes each file as byte ranges within them. The version hash covers the index, so changing any asset produces a
+ * new version.
  *
- * The manifest needs no new field, so 0.1.0 nodes store such versions intact. If a 0.1.0 node tries to run the
- * index, the module throws an explanatory error. Indexes are untrusted input, and decoding never throws. */
+ * Because the index takes the bundle's place, the manifest needs no extra field, and 0.1.0 nodes can store these
+ * versions intact. If a 0.1.0 node tries to run the index, the module throws an explanatory error. An index is
+ * untrusted input and may be malformed, so decoding must never throw. */
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import { Digest } from "./Manifest.ts"

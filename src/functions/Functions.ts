@@ -55,7 +55,7 @@ export type Provided =
 /** `Call` is provided per request rather than by a layer. */
 type OfRequest = HttpRouter.Request<"Requires", Call>
 
-/** Builds the routes once for the lifetime of the instance. */
+/** Builds the routes once, and reuses them for the lifetime of the instance. */
 const run = <E>(routes: Layer.Layer<never, E, HttpRouter.HttpRouter | OfRequest>): Promise<Served> =>
   Effect.runPromise(Effect.gen(function*() {
     // oxlint-disable-next-line effecttsgo/unsafe-effect-type-assertion -- what is narrowed comes with each request
@@ -169,8 +169,8 @@ const PlatformError = Schema.Struct({
   message: Schema.optionalKey(Schema.String)
 })
 
-/** Converts platform errors to `HttpClientError`. Unlike a function's own responses, they have no `X-Shoal-Version`
- * header. */
+/** Converts platform errors to `HttpClientError`. A platform error is recognized by its lack of an `X-Shoal-Version`
+ * header, which a function's own responses always have. */
 const rejectPlatformError = (
   response: HttpClientResponse.HttpClientResponse
 ): Effect.Effect<HttpClientResponse.HttpClientResponse, HttpClientError.HttpClientError> => {

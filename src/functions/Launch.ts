@@ -1,25 +1,27 @@
 /** Describes how to start an app in the process runtime. PURE.
  *
- * An app is stored as ordinary assets. The entry of its `AssetIndex` is a JSON launch file at the root, which holds
- * a `Launch`. All paths are slash-separated and relative to that root. */
+ * An app is stored as ordinary assets. The `entry` field of its `AssetIndex` points to a JSON file in the app's root
+ * directory, and that file contains a `Launch`. All paths are slash-separated and relative to the root directory. */
 
 export const fileName = ".shoal-launch.json"
 
 export interface Launch {
   /** The main module of a Node.js app. Required unless `command` is set. */
   readonly entry?: string
-  /** A server that listens on `PORT`. A string runs in `sh`. An array runs directly, with `$PORT` and `$HOST`
-   * expanded in each argument. */
+  /** The command that starts a server listening on `PORT`. A string runs in `sh`. An array runs directly, with `$PORT`
+   * and `$HOST` expanded in each argument. */
   readonly command?: string | ReadonlyArray<string>
   /** The working directory. Default: the root. */
   readonly cwd?: string
-  /** Symbolic links to create, from each link's path to its target's path. */
+  /** Symbolic links to create. Each key is the path of a link, and each value is the path of its target. */
   readonly links?: Readonly<Record<string, string>>
   /** Empty directories to create. */
   readonly directories?: ReadonlyArray<string>
-  /** Compiled code for modules that Node.js cannot load directly, by module path. Each keeps its original URL. */
+  /** Compiled code for modules that Node.js cannot load directly, keyed by module path. A compiled module keeps the URL
+   * of its source file. */
   readonly modules?: Readonly<Record<string, { readonly file: string; readonly format: "module" | "commonjs" }>>
-  /** The targets of imports that Node.js cannot resolve, by importing module and then by specifier. */
+  /** The targets of imports that Node.js cannot resolve, keyed first by the importing module and then by the import
+   * specifier. */
   readonly resolutions?: Readonly<Record<string, Readonly<Record<string, string>>>>
 }
 

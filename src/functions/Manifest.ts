@@ -1,7 +1,7 @@
 /** Describes an immutable function version: its name, bundle digest, environment and limits. PURE.
  *
- * The version is the SHA-256 of `canonical`, which excludes the deploy time, so identical deploys produce the same
- * version. */
+ * The version is the SHA-256 hash of the text that `canonical` returns. That text excludes the deploy time, so
+ * identical deploys produce the same version. */
 import * as Schema from "effect/Schema"
 import * as Options from "./options/Options.ts"
 
@@ -62,7 +62,7 @@ export const Limits = Schema.Struct({
   /** Instances to keep running across the cluster, even when idle. */
   minInstances: Schema.optionalKey(Schema.Finite.check(between(0, 10_000, "instances"))),
   /** A hard limit on instances per node. It is present only if a deploy explicitly set `instances` to its default
-   * value. */
+   * value, and it distinguishes that case from leaving `instances` unset. */
   maxInstances: Schema.optionalKey(Schema.Finite.check(between(1, 256, "instances")))
 })
 export type Limits = typeof Limits.Type

@@ -1,8 +1,8 @@
 /** Identifies environment variables that Node.js or its native libraries read only at process startup. PURE.
  *
- * Instances are threads, so setting these per instance would have no effect. Instead, functions with the same
- * values share a process that was started with them. An unusable value causes a warning but never blocks a deploy
- * or a start. */
+ * Instances are threads, so setting these variables per instance would have no effect. Instead, they are set when a
+ * process is started, and functions that need the same values share that process. An unusable value causes a warning
+ * but never blocks a deploy or a start. */
 
 type Environment = Readonly<Record<string, string>>
 
@@ -27,7 +27,7 @@ export const of = (environment: Environment): Environment | undefined => {
   return entries.length === 0 ? undefined : Object.fromEntries(entries)
 }
 
-/** Lists the files that the variables refer to. They must exist on every node. */
+/** Lists the files that the variables refer to. These files must exist on every node. */
 export const files = ({ NODE_EXTRA_CA_CERTS, OPENSSL_CONF, SSL_CERT_FILE }: Environment): ReadonlyArray<
   readonly [name: string, path: string]
 > =>

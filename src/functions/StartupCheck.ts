@@ -1,7 +1,7 @@
 /** Checks that a version starts before it goes live.
  *
- * A gateway starts an instance, which stays warm if the deploy succeeds. A client disconnect cancels the
- * check, but never a deploy that is already being published.
+ * A gateway starts an instance of the version, and keeps it warm if the deploy succeeds. If the client disconnects
+ * during the check, the check is canceled. Once publishing has begun, a disconnect has no effect.
  *
  * Invariants: M5 (each check belongs to an admin request, and those are bounded). */
 import * as Deferred from "effect/Deferred"
@@ -26,8 +26,8 @@ export class NotStarted extends Schema.TaggedError<NotStarted>()("NotStarted", {
   node: Schema.optional(Schema.String)
 }) {}
 
-/** Starts the version, then makes it live by calling `publish` with the startup time. If `remote` is given, the
- * check runs on that node, and falls back to this node if the remote node is unavailable. */
+/** Starts the version, then makes it live by calling `publish` with the startup time. If `remote` is given, the check
+ * runs on that node. If that node is unavailable, the check runs locally instead. */
 export type Starter = <A, E, R>(
   manifest: Manifest.Manifest,
   publish: (tookMs: number, node?: string) => Effect.Effect<A, E, R>,
@@ -67,7 +67,7 @@ export class StartupChecks {
     if (client !== undefined) Deferred.doneUnsafe(client, Exit.succeed(abandoned))
   }
 
-  /** Runs an admin request, which may use the starter to deploy one version. */
+  /** Runs an admin request, and gives it a `Starter` that it can use to deploy one version. */
   runRequest<A, E, R>(question: number, request: (starter: Starter) => Effect.Effect<A, E, R>): Effect.Effect<A, E, R> {
     return Effect.suspend(() => {
       const gone = Deferred.makeUnsafe<Link.StartupResult>()

@@ -1,8 +1,8 @@
 /** Queues and batches the events for one handler. PURE.
  *
- * A batch consists of one event type and all the members that it applies to. If an event repeats, only its latest
- * occurrence is kept. Each member's events stay in order, so the last event that a handler sees reflects the
- * member's current state. Invariants: M5 (the oldest event is dropped when the backlog is full). */
+ * A batch consists of one event type and all the members that it applies to. If the same event occurs again for a
+ * member, only the latest occurrence is kept. Each member's events stay in order, so the last event that a handler sees
+ * reflects the member's current state. Invariants: M5 (the oldest event is dropped when the backlog is full). */
 import type { Member, MemberId } from "../swim/Member.ts"
 import type * as Events from "./Events.ts"
 
@@ -48,7 +48,8 @@ export const add = (backlog: Backlog, happened: Events.MemberEvent | Message): v
 export const take = ({ waiting }: Backlog): Batch | undefined => {
   let event: Events.Name | undefined
   const members: Array<Member> = []
-  /** Members that must wait for a later batch because they have an earlier event of another type. */
+  /** Members that have an earlier event of a different type. To keep their events in order, they wait for a later
+   * batch. */
   const later = new Set<MemberId>()
   for (const [key, happened] of waiting) {
     if (!("event" in happened)) {

@@ -1,7 +1,7 @@
 /** Converts membership changes to events with Serf-compatible names. PURE.
  *
- * Tracks each member's last known state, so that a snapshot produces only the events that were missed. Suspicions
- * and the local member's own departure produce no events. */
+ * Each member's last known state is tracked, so a snapshot produces events only for what has changed. No event is
+ * produced when a member becomes suspect or when the local member leaves. */
 import { isActive, type Member, type MemberId } from "../swim/Member.ts"
 
 export const names = ["member-join", "member-leave", "member-failed", "member-update", "member-reap"] as const

@@ -128,8 +128,8 @@ const runCommand = Effect.fnUntraced(function*({ execute, handler, limitMs, memb
 })
 
 /** Runs every handler that matches a query, and responds with the first non-empty output of a successful command. If
- * the query times out, commands that have not started are canceled. Running commands continue in `scope`, because
- * the sender's timeout must not abort a job halfway. */
+ * the query times out, commands that have not started are canceled. Running commands continue in `scope`, because a
+ * timeout chosen by the query's sender must not kill a command partway through. */
 const respond = Effect.fnUntraced(function*(
   workers: ReadonlyArray<Worker>,
   message: Backlog.Message,

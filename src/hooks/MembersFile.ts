@@ -16,7 +16,8 @@ import { formatAddress } from "../membership/Transport.ts"
 import * as SystemError from "../os/SystemError.ts"
 import type { Member } from "../swim/Member.ts"
 
-/** The members file cannot be written. At startup, this stops the member from joining. Fix the path and retry. */
+/** The members file cannot be written. If this happens at startup, the member does not join the cluster. Fix the path
+ * and retry. */
 export class MembersFileError extends Schema.TaggedError<MembersFileError>()("MembersFileError", {
   path: Schema.String,
   detail: Schema.String

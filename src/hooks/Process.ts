@@ -23,7 +23,8 @@ const keptOutput = 2048
 const shownOutput = 200
 /** The delay between SIGTERM and SIGKILL. */
 const killMs = 2000
-/** How long to wait for a killed process to exit. The process may be stuck in the kernel. */
+/** How long to wait for a killed process to exit. The wait is limited because the process may be stuck in the
+ * kernel. */
 const exitTimeoutMs = 10_000
 /** The initial interval for polling the process group. It doubles after each poll. */
 const pollMs = 25
@@ -31,8 +32,8 @@ const maxPollMs = 400
 /** How long to wait for remaining output after the command exits. */
 const closeMs = 100
 
-/** Runs a command and resolves to undefined on success. Aborting `signal` kills the command's processes and waits
- * for them to exit. The output that `capture` selects is appended to `captured`. */
+/** Runs a command and resolves to undefined on success. Aborting `signal` kills the command's processes and waits for
+ * them to exit. If `capture` is set, the command's output is appended to `captured`. */
 export const run = async (
   { capture, command, stdin, variables }: Input & { readonly command: string },
   signal: AbortSignal,

@@ -1,7 +1,7 @@
 /** Runs handler commands through a small helper process (`StarterMain`), which is restarted on demand.
  *
- * Forking blocks the parent process while its page tables are copied. Forking the node itself would take 50 ms or
- * more and delay gossip. */
+ * Forking blocks the parent process while its page tables are copied. If the node spawned commands directly, each fork
+ * would block it for 50 ms or more and delay gossip. */
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import { type ChildProcess, spawn } from "node:child_process"

@@ -22,8 +22,8 @@ export const put = async (file: string, content: string | Uint8Array): Promise<v
   await sync(Path.dirname(file))
 }
 
-/** Durably creates a directory and any missing parents. Avoids Node's `recursive` option, which loops forever if
- * `mkdir` reports ENOENT even though the parent exists, as it does under `/proc`. */
+/** Durably creates a directory and any missing parents. Node's `recursive` option is not used, because it loops forever
+ * if `mkdir` reports ENOENT when the parent exists. This happens under `/proc`, for example. */
 export const make = async (folder: string): Promise<void> => {
   try {
     await makeOne(folder)

@@ -1,11 +1,12 @@
 /** Ensures that only one process uses a data directory, and recovers the lock if its holder was killed.
  *
- * Lock files are numbered (`.lock.1`, `.lock.2`, ...) and the highest number is the current lock. Each is created
- * with a hard link, which fails if the name exists, so only one contender can claim the next number. Releasing the
- * lock marks the file as free instead of deleting it, which stops a slow contender from reusing an old number.
+ * Lock files are numbered (`.lock.1`, `.lock.2`, ...) and the highest number is the current lock. Each is created with
+ * a hard link, which fails if the name exists, so only one contender can claim the next number. Releasing the lock
+ * marks the file as free instead of deleting it. Otherwise, a slow contender could reuse an old number.
  *
- * A holder is alive if its process is running or, for another container, if its socket accepts connections. The
- * lock does not protect a directory that is shared between machines. */
+ * A holder is alive if its process is running. Processes in other containers are not visible, so such a holder counts
+ * as alive if its `LockSocket` accepts connections. The lock does not protect a directory that is shared between
+ * machines. */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Option from "effect/Option"

@@ -1,7 +1,7 @@
 /** Resolves host names, and rotates the list of addresses so that a random address comes first.
  *
- * The system resolver lists the host's own address first. Without rotation, members that share a DNS name as their
- * seed would only ever connect to themselves. */
+ * The system resolver lists the host's own address first. If several members use the same DNS name as their seed, each
+ * would connect only to itself without this rotation. */
 import * as Crypto from "node:crypto"
 import * as Dns from "node:dns"
 import type * as Net from "node:net"

@@ -4,7 +4,8 @@ import { NodeHttp } from "./NodeHttp.ts"
 
 const maxBodyLength = 1024
 
-/** Returns the status and the start of the body. The status is 0 if the request fails. Callers apply their own timeout. */
+/** Returns the status and the start of the body. The status is 0 if the request fails.
+ * Callers apply their own timeout. */
 export const get = (url: string): Effect.Effect<{ readonly status: number; readonly body: string }> =>
   Effect.callback((resume) => {
     const request = NodeHttp.get(url, { agent: false }, (response) => {

@@ -1,5 +1,5 @@
-/** Loads the dependencies that are too large to bundle. A release that a node downloaded during an upgrade has no
- * `node_modules`, so it uses the packages of the release that the operator installed. */
+/** Loads the dependencies that are too large to bundle. During an upgrade, a node downloads a release that has no
+ * `node_modules`. That release loads these dependencies from the operator's original installation. */
 import * as Fs from "node:fs"
 import * as Module from "node:module"
 import process from "node:process"

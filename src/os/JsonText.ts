@@ -54,11 +54,13 @@ export const locate = (text: string, at: number): Omit<Mistake, "cause"> => {
   return { line: lines.length, column: (lines.at(-1)?.length ?? 0) + 1 }
 }
 
-/** The expected token. `first` follows an opening bracket, where a closing bracket is also valid. */
+/** The kind of token expected next. `first` applies right after an opening bracket, where either an entry or the
+ * closing bracket may follow. */
 type Next = "value" | "first" | "name" | "colon" | "comma"
 
-/** Parses JSON, keeping the values of only the outermost `depth` levels. `lenient` also accepts comments, trailing commas, unquoted
- * names and JavaScript string and number literals, but rejects duplicate fields. */
+/** Parses JSON, keeping the values of only the outermost `depth` levels. If `lenient` is set, the parser also accepts
+ * comments, trailing commas, unquoted names, and JavaScript string and number literals. Duplicate fields are an error
+ * in that mode. */
 export const parse = (text: string, { depth = 64, lenient = false } = {}): Value | Mistake => {
   const syntax = lenient ? relaxed : strict
   const closing: Array<"}" | "]"> = []

@@ -16,7 +16,8 @@ export interface LockSocket {
 
 const pattern = /^\.lock-[0-9a-f-]{36}\.s$/
 
-/** Socket paths are limited to about 100 bytes, so this refers to the directory by file descriptor. */
+/** Socket paths are limited to about 100 bytes, so the path refers to the directory by its file descriptor instead of
+ * its name. */
 const socketPath = (descriptor: number, name: string): string => `/proc/self/fd/${descriptor}/${name}`
 
 export const open = async (folder: string): Promise<LockSocket | undefined> => {

@@ -1,5 +1,5 @@
-/** Locates Shoal's process and worker entry points. An application bundle does not include these files, so bundled
- * code falls back to the installed package. */
+/** Locates Shoal's process and worker entry points. If an application bundles Shoal, the bundle does not include these
+ * files, so they are loaded from the installed package instead. */
 import * as Fs from "node:fs"
 import * as Module from "node:module"
 import * as Path from "node:path"

@@ -15,7 +15,8 @@ export interface KeyPair {
   readonly issuer: string
   readonly validFrom: number
   readonly expiresAt: number
-  /** Whether the input contains the leaf's issuer, which clients need unless they trust it directly. */
+  /** Whether the input contains the certificate that issued the leaf. Clients need that certificate unless they already
+   * trust it. */
   readonly hasIssuer: boolean
 }
 
@@ -67,7 +68,7 @@ const readCertificates = (blocks: ReadonlyArray<Block>): Result.Result<Array<Cry
   )
 }
 
-/** Orders the chain, and drops unrelated certificates and the root, which clients already have. */
+/** Orders the chain and drops unrelated certificates. The root is dropped too, because clients already have it. */
 const chainOf = (leaf: Crypto.X509Certificate, all: ReadonlyArray<Crypto.X509Certificate>) => {
   const chain = new Set([leaf])
   for (const certificate of chain) {
@@ -92,7 +93,7 @@ export const parse = (text: string): Result.Result<KeyPair, string> =>
     const [leaf] = certificates.filter((certificate) => certificate.checkPrivateKey(privateKey))
       .sort((a, b) => b.validToDate.getTime() - a.validToDate.getTime())
     if (leaf === undefined) {
-      return yield* Result.fail("the private key does not match the certificate: pass the key that it was issued for")
+      return yield* Result.fail("the private key does not match the certificate: pass the certificate's own key")
     }
     const chain = chainOf(leaf, certificates)
     const key = privateKey.export({ type: "pkcs8", format: "pem" })

@@ -1,7 +1,7 @@
 /** Integrates with systemd: socket activation, status notifications and the watchdog.
  *
- * Node cannot send Unix datagrams, and spawning `systemd-notify` for each message would stall gossip (see
- * `hooks/Starter`), so a long-lived shell relays the notifications. */
+ * Notifications are Unix datagrams, which Node.js cannot send. Spawning `systemd-notify` for each one would stall
+ * gossip (see `hooks/Starter`), so a long-lived shell runs `systemd-notify` on the node's behalf. */
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import { type ChildProcess, spawn } from "node:child_process"
@@ -34,8 +34,8 @@ export type Activation =
   | { readonly _tag: "Foreign"; readonly owner: string }
   | { readonly _tag: "Unclear"; readonly message: string }
 
-/** Finds the sockets passed by socket activation. The names `public` and `public-tls` have a special meaning only if
- * those listeners are configured. */
+/** Finds the sockets passed by socket activation. A socket named `public` or `public-tls` is assigned to the listener
+ * of that name, but only if the listener is configured. */
 export const sockets = (
   env: Env,
   pid: number,

@@ -13,7 +13,7 @@ const fieldOf = (cause: unknown, field: "code" | "path"): string | undefined => 
 
 export const codeOf = (cause: unknown): string | undefined => fieldOf(cause, "code")
 
-/** Finds the path that blocks access: `path` itself, or its nearest ancestor that this user can stat. */
+/** Finds the path that blocks access: `path` itself, or the nearest ancestor on which `stat` succeeds. */
 const findBlockingPath = (path: string): { readonly path: string; readonly uid: number } | undefined => {
   try {
     return { path, uid: Fs.statSync(path).uid }

@@ -136,8 +136,8 @@ interface FallbackKeys {
   readonly onAccepted: (id: string) => void
 }
 
-/** For this long after a successful handshake, a rejection does not make us switch keys, since the rejecting server
- * may not belong to the cluster. */
+/** After a successful handshake, the client does not switch keys for this long. The key is known to work, so a server
+ * that rejects it may not belong to the cluster. */
 const trustedMs = 60_000
 
 /** Selects the key for outgoing connections. */

@@ -1,4 +1,5 @@
-/** Sends key rotation commands over encrypted gossip. Agents need this because they have no RPC listener. */
+/** Sends key rotation commands over encrypted gossip. Agents have no RPC listener, so gossip is the only way to reach
+ * them. */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"

@@ -1,6 +1,7 @@
 /** RPCs for managing a peer's keyring. The schemas must stay compatible across releases.
  *
- * Only nodes with a keyring serve them, so the connection is encrypted and the caller already holds a key. */
+ * These calls succeed only on a node that has a keyring. Such a node encrypts its connections, so any caller must
+ * already hold a cluster key. */
 import * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
 import * as Result from "effect/Result"

@@ -1,8 +1,9 @@
 /** Applies key rotation steps to every live member. Steps are idempotent, so the caller can repeat a step that
  * failed on some members.
  *
- * Unless `force` is set, a key is activated only if all members have it, and removed only if no member encrypts
- * with it. A failed member blocks both steps, since it could rejoin with its old keys. */
+ * Unless `force` is set, a key is activated only if all members have it, and removed only if no member encrypts with
+ * it. Both steps are also refused while any member is marked as failed, because that member could rejoin with its old
+ * keys. */
 import * as Cause from "effect/Cause"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -74,7 +75,8 @@ const findKeyProblems = (step: Step, held: ReadonlyArray<MemberKeys>): ReadonlyA
   })
 }
 
-/** Describes the failed members, which block a step because they could rejoin with their old keys. */
+/** Returns a message for each failed member. Such a member blocks the step because it could rejoin with its old
+ * keys. */
 const findFailedMembers = (step: Step, members: ReadonlyArray<ClusterView.MemberView>): ReadonlyArray<string> =>
   step._tag === "Install" || step.force ?
     [] :
@@ -132,7 +134,7 @@ export const make = ({ keyring, remote, view }: {
   return Keys.of({ list, apply })
 }
 
-/** Reaches other nodes by RPC, which every release supports, and agents by gossip. */
+/** Sends commands to other nodes over RPC, which every release supports. Agents receive their commands over gossip. */
 const makeForNode = Effect.gen(function*() {
   const { view } = yield* ClusterManager
   const clients = yield* Peers.clientsOf(KeyRpc.KeyRpc)

@@ -1,6 +1,7 @@
-/** Persists a node's keyring in a file that only its user can read. Changes are saved before they take effect.
+/** Persists a node's keyring in a file that only the owner can read. Changes are saved before they take effect.
  *
- * A corrupt file prevents startup, because a node with different keys would silently drop out of its cluster. */
+ * A corrupt file prevents startup. If the node started without its saved keys, it could silently drop out of the
+ * cluster. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"

@@ -1,8 +1,8 @@
 /** The candidate's state machine in a voter election. PURE.
  *
  * A member leads while it holds leases from a majority of voters. The member measures each lease from the moment it
- * sent the request, and treats the lease as expired early to allow for 5% clock drift and for its work to stop. The
- * oldest member campaigns first, but never displaces an existing leader. Invariants: L1, L2. */
+ * sent the request. It steps down before the lease expires, which allows for 5% clock drift and gives its work time to
+ * stop. The oldest member campaigns first, but never displaces an existing leader. Invariants: L1, L2. */
 import type { MemberId } from "../../swim/Member.ts"
 import * as TextHash from "../../swim/TextHash.ts"
 import * as Fence from "./Fence.ts"
@@ -13,7 +13,7 @@ interface Vote {
   readonly heard: number
   /** When the lease from this voter expires. */
   readonly until: number
-  /** The highest fence known to the voter. */
+  /** The highest fencing token known to the voter. */
   readonly fence: number
   /** When the voter can next grant a lease. */
   readonly freeAt: number
@@ -26,7 +26,7 @@ export interface Ballot {
   /** The lease duration in milliseconds, as measured by the voters. */
   readonly lease: number
   readonly votes: Map<MemberId, Vote>
-  /** Voters with mismatched settings, and when each last responded. */
+  /** The voters whose settings differ from this member's, with the time of each voter's last response. */
   readonly others: Map<MemberId, number>
   state: "follows" | "asks" | "leads"
   readonly begun: number
@@ -37,13 +37,14 @@ export interface Ballot {
   /** The current term's fencing token, or 0 if there is none. `known` is the highest token seen so far. */
   fence: number
   known: number
-  /** When this member became a candidate. For a follower, when a majority of voters became free to grant a lease. */
+  /** For a candidate or leader, the time at which its candidacy began. For a follower, the time at which a majority of
+   * voters became free to grant a lease. */
   since: number
   /** When the current attempt times out. */
   deadline: number
   /** The number of consecutive failed attempts. */
   tries: number
-  /** When to send the next request. `due` is when `step` must next be called. */
+  /** `next` is when to send the next request, and `due` is when `step` must be called again. */
   next: number
   due: number
 }
@@ -56,17 +57,17 @@ export interface Observation {
   readonly older: number
 }
 
-/** Fractions of the lease duration: how long a leader relies on a lease, how often it renews the lease, and how
- * often followers poll. With 5% clock drift, a lease is safe for 0.9 of its duration. Stepping down at 0.8 gives
- * the work time to stop. */
+/** These three constants are fractions of the lease duration. They set how long a leader relies on a lease, how often
+ * it renews the lease, and how often followers poll. With 5% clock drift, a lease is safe for 0.9 of its duration.
+ * Stepping down at 0.8 gives the work time to stop. */
 const trustedFraction = 0.8
 const renewal = 0.2
 const pollFraction = 0.5
 /** The delay between successive candidates, in milliseconds. */
 const spacing = 200
 const maxTurns = 5
-/** If the wall clock advances this many milliseconds more than the monotonic clock, the machine is assumed to have
- * been suspended. */
+/** If the wall clock gets ahead of the monotonic clock by more than this many milliseconds between two steps, the
+ * machine is assumed to have been suspended. */
 const suspendThreshold = 500
 
 export const make = (
@@ -151,8 +152,8 @@ const ask = (self: Ballot, wish: LeaseAction, after: number): LeaseAction => {
   return wish
 }
 
-/** Schedules the next periodic request at a multiple of the period, so that the requests for all of this member's
- * elections are sent in one batch. */
+/** Schedules the next periodic request. Request times are aligned to multiples of the period, so that all of this
+ * member's elections can send their requests in one batch. */
 const repeat = (self: Ballot, wish: LeaseAction, share: number): LeaseAction => {
   const period = Math.floor(share * self.lease)
   return ask(self, wish, (Math.floor(self.now / period) + 1) * period - self.now)

@@ -1,8 +1,9 @@
 /** The candidate's state machine in a gossip election. During a partition, each side elects its own leader. PURE.
  *
- * The member with the highest claim leads for as long as it is alive or suspect. When it is gone, the other members
- * claim leadership, oldest first, and a claim succeeds if it is unopposed for `settle`. A member whose process was
- * paused may have been replaced, so it steps down and starts over. */
+ * The member with the highest claim leads for as long as it is alive or suspect. When the leader is gone, the other
+ * members claim leadership, oldest first. A claim succeeds if no higher claim appears within the `settle` period. If a
+ * leader's process is paused, another member may take over in the meantime, so the paused leader steps down when it
+ * resumes. */
 import type { BootId } from "../../swim/Member.ts"
 import * as Claim from "./Claim.ts"
 import * as Fence from "./Fence.ts"
@@ -37,13 +38,13 @@ export interface Candidate {
   refused: boolean
 }
 
-/** A member abandons its claim if its process is paused for more than this many milliseconds. Other members take
- * longer than this to declare it dead. */
+/** A member abandons its claim if its process is paused for more than this many milliseconds. A shorter pause is safe,
+ * because it is too brief for the other members to declare this member dead. */
 export const maxPause = 2000
 /** The delay between successive candidates, in milliseconds. */
 const spacing = 200
 const maxTurns = 5
-/** A claim needs one more `settle` period each time the cluster size grows by this factor. */
+/** Each time the cluster grows by this factor, a claim must wait for one more `settle` period. */
 const settleBase = 32
 
 export const make = (options: {

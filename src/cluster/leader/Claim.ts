@@ -1,6 +1,7 @@
 /** Encodes a leadership claim as `fence u64 | resigned u8 | boot ID u48`. PURE.
  *
- * Gossip keeps whichever value sorts higher bytewise, so a higher claim must have a higher encoding. */
+ * Gossip compares two values byte by byte and keeps the higher one, so the encoding must preserve the order of
+ * claims. */
 import type { BootId } from "../../swim/Member.ts"
 import * as Fence from "./Fence.ts"
 

@@ -35,12 +35,12 @@ export const make = Effect.fnUntraced(function*<M>(options: {
   /** Re-evaluates an election that this member leads. If the process was paused, the term may have expired before
    * the election's timer could fire. */
   readonly refresh: (election: Election<M>) => Effect.Effect<void>
-  /** Called after the last campaign and its work have ended. */
+  /** Called after the election's last campaign has ended and its work has stopped. */
   readonly resign: (election: Election<M>) => Effect.Effect<void>
 }): Effect.fn.Return<Elections<M>> {
   const level = yield* LibraryLog.Level
-  /** Stores the state synchronously, so that no other fiber can read the old state after the state machine has
-   * changed. */
+  /** Publishes an election's new state. The state is stored synchronously, so that no other fiber can read a stale
+   * value. */
   const publish: Elections<M>["publish"] = (election, state) => {
     const { hub, name, state: before } = election
     if (Leadership.equals(before, state)) return Effect.void

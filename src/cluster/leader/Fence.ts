@@ -5,10 +5,11 @@
  * keep increasing after a full cluster restart. */
 
 const slots = 2 ** 20
-/** The exclusive upper bound. Higher fences leave no room for a successor and are ignored. */
+/** The exclusive upper bound. A token at or above this limit is ignored, because the next leader might be unable to
+ * pick a higher one. */
 export const limit = 2 ** 53 - 2 * slots
 
-/** Builds a fence from a term number, such as an epoch. */
+/** Builds a fencing token from a term number, such as an epoch. */
 export const ofTerm = (term: number, bootId: number): number => term * slots + bootId % slots
 
 /** Returns a token that is higher than `known` and higher than the tokens issued before a cluster restart. */

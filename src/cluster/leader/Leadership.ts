@@ -20,7 +20,7 @@ export class TooManyElections extends Schema.TaggedError<TooManyElections>()("To
   }
 }
 
-/** A majority of voters is unreachable, so this side of the network has no leader. The election retries
+/** A majority of voters is unreachable, so no member on this side of the partition can lead. The election retries
  * automatically. */
 export class NoMajority extends Schema.TaggedError<NoMajority>()("NoMajority", {
   election: Schema.String,
@@ -39,8 +39,8 @@ export class NoMajority extends Schema.TaggedError<NoMajority>()("NoMajority", {
 
 const causes = { absent: "stopped or unreachable", silent: "not configured as a voter, or overloaded" } as const
 
-/** A voter has different settings, which could allow two majorities. Members that detect this cannot lead until the
- * settings match. */
+/** A voter's settings differ from this member's, so two members could each win a majority. A member that detects the
+ * mismatch cannot lead until the settings match. */
 export class OtherVoters extends Schema.TaggedError<OtherVoters>()("OtherVoters", {
   election: Schema.String,
   voter: MemberIdSchema

@@ -1,4 +1,4 @@
-/** Makes the master the leader of every election, with its reign as the term. */
+/** Makes the master the leader of every election, and treats each reign as one term. */
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"

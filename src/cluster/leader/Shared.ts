@@ -1,5 +1,5 @@
-/** Shares election state between layers with the same membership and settings. Separate copies would compete and
- * vote twice. */
+/** Shares election state between layers with the same membership and settings. With separate copies, a member would
+ * compete against itself and vote twice. */
 import * as Effect from "effect/Effect"
 import * as RcRef from "effect/RcRef"
 import * as Scope from "effect/Scope"

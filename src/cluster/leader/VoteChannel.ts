@@ -36,8 +36,8 @@ const Answer = Broadcast.define({
     granted: Schema.Boolean,
     holder: Schema.optionalKey(MemberIdSchema),
     left: Schema.Finite,
-    /** Set to the voter's boot ID if it supports batches. Support is tracked per process, because the voter could be
-     * rolled back to an older release. */
+    /** Set to the voter's boot ID if it supports batches. The boot ID ties this support to one process, because the
+     * voter could restart on an older release. */
     batches: Schema.optionalKey(Schema.Finite)
   })
 })

@@ -1,6 +1,7 @@
-/** The voter's state machine, which grants one lease per election and tracks the highest fence. PURE.
+/** The voter's state machine, which grants one lease per election and tracks the highest fencing token. PURE.
  *
- * A restarted voter may have forgotten a lease, so it grants none for one lease period. Invariants: L1, L2. */
+ * Leases are kept only in memory, so a restarted voter may have forgotten a lease that is still valid. It therefore
+ * waits for one lease period before it grants any. Invariants: L1, L2. */
 import type { MemberId } from "../../swim/Member.ts"
 
 /** The request type: query the lease, acquire or renew it, or release it. */
@@ -9,12 +10,12 @@ export type LeaseAction = "look" | "hold" | "release"
 export interface LeaseRequest {
   /** See `VoteBatch.electionId`. */
   readonly election: number
-  /** Identifies a campaign of one process. */
+  /** Identifies one process's campaign in this election. */
   readonly candidate: number
   readonly wish: LeaseAction
-  /** The candidate's clock in milliseconds, echoed in the response. */
+  /** The send time on the candidate's clock, in milliseconds. The response echoes this value. */
   readonly at: number
-  /** The candidate's fence, or 0 if it has none yet. */
+  /** The candidate's fencing token, or 0 if it has none yet. */
   readonly fence: number
 }
 
@@ -22,7 +23,7 @@ export interface LeaseResponse {
   readonly candidate: number
   readonly at: number
   readonly granted: boolean
-  /** The highest fence that this voter knows. */
+  /** The highest fencing token that this voter has seen. */
   readonly fence: number
   /** Set if another candidate holds the lease. */
   readonly holder?: MemberId
@@ -47,8 +48,8 @@ export interface Voter {
   floor: number
 }
 
-/** The maximum number of elections that a voter tracks. At the limit, it evicts an expired lease, or ignores the
- * request if no lease has expired. */
+/** The maximum number of elections that a voter tracks. At the limit, a request for a new election evicts an expired
+ * lease. If no lease has expired, the request is ignored. */
 export const maxElections = 1024
 
 export const make = (options: { readonly lease: number; readonly now: number }): Voter => ({
@@ -93,10 +94,10 @@ export const judge = (
   return { ...answer, granted: true, fence: lease.fence }
 }
 
-/** How long a member that left the cluster is given to stop its work, as a fraction of the lease duration. */
+/** When a leader leaves the cluster, it gets this fraction of the lease duration to stop its work. */
 const leaveFraction = 0.25
 
-/** Shortens the leases of a member that left and can no longer release them. */
+/** Shortens a member's leases after it leaves the cluster, because it can no longer release them itself. */
 export const left = (self: Voter, holder: MemberId, now: number): void => {
   for (const [election, known] of self.leases) {
     if (known.holder !== holder) continue

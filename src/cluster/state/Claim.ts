@@ -1,9 +1,9 @@
 /** Decides when this node claims the master role and whether the claim succeeds. PURE.
  *
- * The highest-ranked eligible node claims the role if there is no master, if most witnesses have lost contact with
- * the master, or if gossip reports that the master failed or left. A master also makes a new claim when it
- * discovers another master. A claim's epoch must be saved first. This usually happens in advance, so that failover
- * need not wait for the disk. Invariants: R2 (a claim's epoch is higher than every known epoch). */
+ * The highest-ranked eligible node claims the role if there is no master, if most witnesses have lost contact with the
+ * master, or if gossip reports that the master failed or left. A master also makes a new claim when it discovers
+ * another master. A node must save an epoch to disk before claiming it. The next epoch is usually saved in advance, so
+ * that failover need not wait for the disk. Invariants: R2 (a claim's epoch is higher than every known epoch). */
 import type { Output } from "./ClusterMessage.ts"
 import type { Claim, ElectionState } from "./ElectionState.ts"
 import * as State from "./ElectionState.ts"
@@ -11,7 +11,7 @@ import * as Reign from "./Reign.ts"
 import * as Role from "./Role.ts"
 import * as Topology from "./Topology.ts"
 
-/** The outcome of a claim: the reign to accept, which may belong to a competing master. */
+/** The outcome of a claim. `reign` is the reign to accept: this node's own if it won, or a competing master's. */
 export interface Decision {
   readonly reign: Reign.Reign
   readonly reason: string
@@ -142,7 +142,7 @@ const claimBasis = (self: ElectionState, topology: Topology.Topology, now: numbe
   }
   if (!Topology.isActive(topology, reign)) {
     if (State.hearsMaster(self, topology, now) || now < State.earliestClaimAt(self)) return undefined
-    // Give a new master a grace period, because the report that it is dead may be out of date.
+    // If this master was never seen alive, the report of its death may be stale, so allow a grace period.
     return self.holderSeen || now - self.reignSince >= State.unknownGrace ? "departed" : undefined
   }
   return hasMajorityVerdict(self) ? "witnessed" : undefined
@@ -158,9 +158,9 @@ const hasDeparted = (topology: Topology.Topology, holder: Reign.Reign): boolean 
 
 const hasMajorityVerdict = (self: ElectionState): boolean => {
   const { announced, watch, witnesses } = self
-  // Trust only the master's witness list, since the local view may be missing members.
+  // Use only a witness list that came from the master. A locally computed list may be missing members.
   if (!announced || watch === undefined || !watch.lost || witnesses.length === 0) return false
-  // A lone witness cannot tell whether it or the master is cut off.
+  // From silence alone, a single witness cannot tell whether the master is down or the witness itself is cut off.
   if (witnesses.length === 1 && !watch.refused) return false
   let count = 0
   for (const id of witnesses) if (id === self.self.id || self.verdicts.has(id)) count++

@@ -1,7 +1,8 @@
 /** The inputs and outputs of `ClusterState`. PURE.
  *
- * `now` is monotonic time in milliseconds. `ask` is a ticket that matches a request to its `Reply`. Senders include
- * their boot ID, which distinguishes a restarted member from its previous process. */
+ * `now` is monotonic time in milliseconds. `ask` is a ticket that matches a request to its `Reply`. A sender is
+ * identified by a `Run`, which includes its boot ID. This distinguishes a restarted member from its previous
+ * process. */
 import type { Member, MemberId, Run } from "../../swim/Member.ts"
 import type { Message, Need } from "./HandoverMessage.ts"
 import type { Reign } from "./Reign.ts"
@@ -63,7 +64,7 @@ export interface Delta {
   readonly hash: number
 }
 
-/** A vote for the likely next master, sent before that node asks for it. */
+/** A vote for the node that is most likely to become master next. A witness sends it without being asked. */
 export interface Vote {
   readonly run: Run
   readonly epoch: number
@@ -75,7 +76,7 @@ export type Input =
   | { readonly _tag: "MemberChanged"; readonly now: number; readonly member: Member }
   | { readonly _tag: "MemberForgotten"; readonly now: number; readonly run: Run }
   | { readonly _tag: "Contacted"; readonly now: number }
-  /** `written` means that the catalog contains this epoch, so a master with a lower one must renew its reign. */
+  /** `written` means that the catalog contains this epoch. A master with a lower epoch must then start a new reign. */
   | { readonly _tag: "EpochSeen"; readonly now: number; readonly epoch: number; readonly written: boolean }
   /** `from` is set only if the reign came directly from a peer. */
   | { readonly _tag: "ReignHeard"; readonly now: number; readonly reign: Reign; readonly from: Run | undefined }
@@ -136,9 +137,9 @@ export type Input =
   | {
     readonly _tag: "RegisterAnswered"
     readonly now: number
-    /** The array from `SendRegister`, used to recognize stale responses. */
+    /** The same array that was passed in `SendRegister`. Its identity is used to detect stale responses. */
     readonly entries: ReadonlyArray<Entry>
-    /** The master's count of this node's live entries, or undefined if the call failed. */
+    /** How many live routes the master's routing table holds for this node. Undefined if the call failed. */
     readonly live: number | undefined
     /** Set if the master's process appears to have exited. */
     readonly gone?: boolean | undefined
@@ -170,7 +171,7 @@ export type Input =
     readonly ask: number
     readonly from: Run
     readonly version: string
-    /** The number of live entries that the caller has registered. */
+    /** The number of live routes that the caller has registered with the master. */
     readonly live: number
   }
   | {
@@ -192,9 +193,9 @@ export type Input =
   | { readonly _tag: "WriteAsked"; readonly now: number; readonly ask: number }
   | { readonly _tag: "HandoverAsked"; readonly now: number; readonly ask: number; readonly to: MemberId }
   | { readonly _tag: "HandoverReceived"; readonly now: number; readonly from: Run; readonly message: Message }
-  /** The other node in the handover is no longer listening at its address. */
+  /** This node's peer in the handover is no longer listening at its address. */
   | { readonly _tag: "HandoverLost"; readonly now: number; readonly run: Run }
-  /** All in-flight writes to the state being handed over have finished. */
+  /** Every handover part has finished its in-flight writes. */
   | { readonly _tag: "PartsClosed"; readonly now: number; readonly attempt: number; readonly marks: Need["marks"] }
   | {
     readonly _tag: "PartsLoaded"

@@ -26,13 +26,14 @@ export interface Options {
   readonly seed: number
   /** Whether the node was started with `--join`. */
   readonly joining: boolean
-  /** The persisted epoch that every claim must exceed. */
+  /** The highest epoch saved on disk. This node can claim only higher epochs. */
   readonly floor: number
   /** The last accepted reign, read from disk. */
   readonly reign: Reign.Reign | undefined
   /** Registrations carried over from before a defect. */
   readonly registrations?: Registrations.Registrations | undefined
-  /** Handover state carried over from before a defect, because a committed handover cannot be undone. */
+  /** The handover state from before a defect. It must be carried over, because a committed handover cannot be
+   * undone. */
   readonly succession?: HandoverDriver.HandoverDriver | undefined
   /** Set when rebuilding the state after a defect. */
   readonly rebuilt?: boolean | undefined
@@ -50,7 +51,7 @@ export interface ClusterState {
   role: Role
   /** The reign under which all local routes were last registered. */
   registeredUnder: Reign.Reign | undefined
-  /** The latest reign in which this master accepted a peer's registration. */
+  /** The latest reign in which this node, as master, accepted routes from a peer. */
   servedUnder: Reign.Reign | undefined
   changed: boolean
   started: boolean
@@ -86,7 +87,7 @@ export const step = (self: ClusterState, input: Input, out: Array<Output>): void
   const { now } = input
   if (!self.started) {
     self.started = true
-    // Gossip the saved reign, so that a master with a lower epoch learns that it needs a higher epoch.
+    // Gossip the saved reign. If the current master's epoch is lower, this prompts it to move to a higher one.
     if (self.election.reign !== undefined) out.push({ _tag: "SetItem", reign: self.election.reign })
   }
   if (now - self.election.expected > ElectionState.lateness && !HandoverDriver.isOpen(self.succession)) {
@@ -307,8 +308,8 @@ const applyRegistration = (
   }
 }
 
-/** Logs the first route registration that a new master accepts, which shows when other nodes recovered from the
- * failover. */
+/** Logs the first route registration that a new master accepts. The log entry shows how soon other nodes reached the
+ * new master after a failover. */
 const logFirst = (self: ClusterState, from: Run, now: number, out: Array<Output>): void => {
   const { reign, reignSince } = self.election
   if (reign === undefined || Reign.equals(self.servedUnder, reign)) return
@@ -317,7 +318,7 @@ const logFirst = (self: ClusterState, from: Run, now: number, out: Array<Output>
   out.push({ _tag: "Log", message: "accepted the first route registration since becoming master", fields })
 }
 
-/** Holds new writes while a handover is being committed. Invariants: H1. */
+/** Queues new writes while a handover is being committed. Invariants: H1. */
 const applyWrite = (self: ClusterState, input: Of<"WriteAsked">, out: Array<Output>): void => {
   const { reign } = self.election
   if (reign === undefined || !ElectionState.isMaster(self.election)) return refuse(self, input.ask, out)
@@ -430,11 +431,11 @@ const applyLookup = (
   }
 }
 
-/** Whether all of a node's registered routes are missing from this table. */
+/** Whether a node reports that it has registered routes, but the local routing table has none of them. */
 const isForgotten = (self: ClusterState, { live, run }: { readonly run: Run; readonly live: number }): boolean =>
   live > 0 && RoutingTable.liveOf(self.replica.table, run) === 0
 
-/** Asks a node to register its routes again if they are missing from this table. */
+/** Asks a node to register its routes again if they are missing from the local routing table. */
 const requestReregistration = (self: ClusterState, { from, live, now }: Of<"Query">, out: Array<Output>): void => {
   const { reign } = self.election
   if (self.role === "worker" || reign === undefined || !isForgotten(self, { run: from, live })) return
@@ -546,7 +547,7 @@ export interface Route {
   readonly nodes: ReadonlyArray<Run>
 }
 
-/** Returns the routes for the next `limit` versions from `rest`. */
+/** Takes up to `limit` versions from the iterator `rest`, and returns their routes. */
 export const someRoutes = (
   self: ClusterState,
   rest: Iterator<string>,

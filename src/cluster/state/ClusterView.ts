@@ -33,8 +33,8 @@ export interface ClusterView {
   readonly reign: Reign | undefined
   /** The replicas in rank order, without the master. */
   readonly replicas: ReadonlyArray<MemberId>
-  /** A former master that witnesses found unreachable, although gossip may still report it alive. Do not wait for it
-   * to respond. */
+  /** The previous master, if the witnesses found it unreachable. Gossip may still report it as alive, but callers
+   * should not wait for it to respond. */
   readonly lost: MemberId | undefined
   /** All known members sorted by ID, including those that failed or left. */
   readonly members: ReadonlyArray<MemberView>

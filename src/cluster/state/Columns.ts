@@ -1,4 +1,5 @@
-/** A columnar wire encoding for routing entries, which is several times cheaper than encoding them one by one. PURE. */
+/** A columnar wire encoding for routing entries. It is several times cheaper than encoding each entry separately.
+ * PURE. */
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import { MemberIdSchema, type Run } from "../../swim/Member.ts"
@@ -9,8 +10,9 @@ import type { Entry } from "./RoutingTable.ts"
 // Schema checks halve the codec's speed, so the receiver validates ranges instead.
 /* oxlint-disable effecttsgo/schema-number */
 
-/** One process's routing entries. Versions that are hashes come first, packed in `digests`, followed by those in
- * `versions`. Each entry has a counter, and `withdrawn` lists the indexes of the entries that are not live. */
+/** One process's routing entries. Versions that are hex digests are packed into `digests`, and all other versions are
+ * listed in `versions`. `counters` holds one counter per entry, starting with the entries in `digests`. `withdrawn`
+ * lists the indexes of the entries that are not live. */
 export const Columns = Schema.Struct({
   digests: Schema.Uint8Array,
   versions: Schema.Array(Schema.String),

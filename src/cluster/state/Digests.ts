@@ -1,4 +1,4 @@
-/** Packs 64-digit version hashes into 32 bytes, which halves the encoded size of a routing table. PURE. */
+/** Packs each version hash from 64 hex digits into 32 bytes, which halves the encoded size of a routing table. PURE. */
 const digits = "0123456789abcdef"
 /** Bytes per digest. */
 export const size = 32
@@ -9,7 +9,8 @@ for (let value = 0; value < digits.length; value++) values[digits.charCodeAt(val
 
 const codes = Uint8Array.from(digits, (digit) => digit.charCodeAt(0))
 
-/** Writes a digest at offset `at`. Returns false if the text is not a digest, and may then leave garbage in `bytes`. */
+/** Writes a digest at offset `at`. Returns false if the text is not a digest, in which case `bytes` may have been
+ * partly overwritten. */
 export const write = (text: string, bytes: Uint8Array, at: number): boolean => {
   if (text.length !== 2 * size) return false
   let seen = 0

@@ -1,10 +1,10 @@
 /** Decides which reign this node follows, and detects master failure. PURE.
  *
- * The oldest nodes other than the master act as witnesses and receive its heartbeats. When a majority of witnesses
- * lose contact, the highest-ranked eligible node claims the master role. If there are too few witnesses, failover
- * waits for gossip to declare the master dead. A node that can still reach its master switches to a new master only
- * after a handover or a majority vote of the witnesses. Heartbeats take precedence over gossip, which may be stale
- * after a partition. Invariants: R1, R2 (the reign only increases). */
+ * The oldest nodes other than the master act as witnesses and receive its heartbeats. When a majority of witnesses lose
+ * contact with the master, the highest-ranked eligible node claims the master role. If there are too few witnesses,
+ * failover waits for gossip to declare the master dead. While a node can still reach its master, it accepts a new
+ * master only after a handover or a majority vote of the witnesses. Heartbeats take precedence over gossip, which may
+ * be stale after a partition. Invariants: R1, R2 (the reign only increases). */
 import type { MemberId, Run } from "../../swim/Member.ts"
 import * as Claim from "./Claim.ts"
 import type { Answer, Output, Support, Vote } from "./ClusterMessage.ts"
@@ -203,8 +203,8 @@ const sendVerdict = (self: ElectionState, topology: Topology.Topology, lost: boo
   out.push({ _tag: "SendVerdict", to, reign, lost, vote: lost ? vote(self, topology, to) : undefined })
 }
 
-/** Votes for the likely successor without being asked, which saves a round trip. If the successor is also down, this
- * node can still claim the role with a higher epoch. */
+/** Votes for the likely successor without being asked, which saves a round trip. The vote applies to only one epoch, so
+ * this node can still claim the master role if the successor is also down. */
 const vote = (self: ElectionState, topology: Topology.Topology, witnesses: ReadonlyArray<Run>): Vote | undefined => {
   const heir = Claim.successors(self, topology)[0]
   if (heir === undefined || self.following || self.claim !== undefined) return undefined
@@ -220,8 +220,8 @@ const vote = (self: ElectionState, topology: Topology.Topology, witnesses: Reado
   return { run, epoch }
 }
 
-/** Decides whether to support a claim to the master role. A node supports at most one claim per epoch, and supports
- * no other candidate while the current master is reachable. */
+/** Decides whether to support a claim to the master role. A node supports at most one claim per epoch. While the
+ * current master is reachable, the node supports only that master's claims. */
 export const support = (
   self: ElectionState,
   topology: Topology.Topology,
@@ -307,8 +307,8 @@ const decide = (
   out: Array<Output>
 ): void => Reign.isLower(self.reign, reign) ? obey(self, topology, reign, reason, now, out) : Claim.abandon(self, now)
 
-/** If this process was paused, discards any evidence that the master failed, because no heartbeats could be received
- * during the pause. */
+/** Discards any evidence that the master failed if this process was paused. A paused process cannot receive heartbeats,
+ * so their absence proves nothing. */
 const checkLateness = (self: ElectionState, now: number, out: Array<Output>): void => {
   if (now - self.expected <= State.lateness) return
   out.push({ _tag: "Rejected", reason: "own evidence after a late wake-up" })
@@ -332,7 +332,7 @@ const followWitnesses = (self: ElectionState, topology: Topology.Topology, now: 
     self.goneAt = undefined
   } else if (Topology.isReportedDead(topology, reign)) self.goneAt ??= now
   if (self.watch !== undefined && State.isLost(self.watch, topology, now)) self.goneAt = Number.NEGATIVE_INFINITY
-  // Keep a departed master's witnesses, since they decide its successor.
+  // If the master is gone, keep its witness list, because those witnesses choose the next master.
   const computed = present ? computeWitnesses(self, topology, reign.id) : self.witnesses
   if (!self.announced || State.isMaster(self)) self.witnesses = computed
   const watches = heard && !State.isMaster(self) &&
@@ -433,8 +433,8 @@ const greets = (
   reign: Reign.Reign | undefined
 ): reign is Reign.Reign => reign !== undefined && !State.isMaster(self) && Topology.isActive(topology, reign)
 
-/** Returns the next timer deadline. A witness also wakes before the heartbeat timeout, so that a late timer reveals
- * whether its own process was paused. */
+/** Returns the next timer deadline. A witness also sets a timer shortly before the heartbeat timeout. If that timer
+ * fires late, the witness knows that its own process was paused. */
 export const nextWake = (self: ElectionState, topology: Topology.Topology, now: number): number => {
   let at = Number.POSITIVE_INFINITY
   const add = (candidate: number | undefined) => {

@@ -8,13 +8,13 @@ import * as Topology from "./Topology.ts"
 export const beatInterval = (active: number): number => active < 10 ? 200 : 100
 /** How often a witness checks again while a heartbeat is overdue. */
 const recheckInterval = 100
-/** How much longer each node waits before claiming the master role than the node ranked ahead of it. */
+/** Staggers claims to the master role. Each node waits this much longer than the node ranked just ahead of it. */
 export const rankDelay = 50
 /** A timer that fires this late indicates that the process was paused. */
 export const lateness = 200
 export const supportTimeout = 300
 export const retryDelay = 150
-/** The keepalive interval for witness connections, which close after 60 s of inactivity. */
+/** The keepalive interval for connections to and from witnesses. An idle connection closes after 60 s. */
 export const greetInterval = 30_000
 /** The maximum number of connections that a witness keeps warm. */
 export const maxGreeted = 64
@@ -24,7 +24,7 @@ export const contestInterval = 1000
 /** How long to keep following a new master that gossip has not yet reported as alive. */
 export const unknownGrace = 2000
 export const meetingGrace = 1000
-/** How long nodes other than witnesses wait for the master to refute a report that it is dead. */
+/** When gossip reports the master as dead, nodes that are not witnesses give it this long to refute the report. */
 export const denialGrace = 1000
 /** How long a newly joined node waits to hear of an existing master before claiming the role itself. */
 export const settleAfterContact = 200
@@ -69,9 +69,10 @@ export interface ElectionState {
   reignSince: number
   /** When this node last became master. */
   masterSince: number
-  /** Whether the master was seen alive during this reign. If not, a death report may be stale. */
+  /** Whether this node has seen the master alive during this reign. If not, a report that the master is dead may be
+   * stale. */
   holderSeen: boolean
-  /** When gossip reported the master dead, or `-Infinity` if this node lost contact first. */
+  /** When gossip reported the master dead, or `-Infinity` if this node lost the master's heartbeat itself. */
   goneAt: number | undefined
   /** The highest epoch seen or claimed. */
   floor: number
@@ -87,7 +88,7 @@ export interface ElectionState {
   /** Whether `witnesses` came from the master. */
   announced: boolean
   watch: Watch | undefined
-  /** The witnesses that have lost contact with the master, and the vote that each sent to this node, if any. */
+  /** The witnesses that have lost contact with the master. `vote` is set if the witness also voted for this node. */
   readonly verdicts: Map<MemberId, { readonly vote: number | undefined; readonly at: number }>
   supported: { readonly epoch: number; readonly run: Run } | undefined
   claim: Claim | undefined
@@ -192,7 +193,8 @@ export const hearsMaster = (self: ElectionState, topology: Topology.Topology, no
 export const isLost = (watch: Watch, topology: Topology.Topology, now: number): boolean =>
   watch.lost || watch.refused || now - watch.lastBeat > lostAfter(topology.active.length)
 
-/** Whether the master still has time to refute a death report, which may come from a node that was partitioned. */
+/** Whether the master still has time to refute a report that it is dead. The report may have come from a node that was
+ * cut off by a partition. */
 const mayRefute = (self: ElectionState, topology: Topology.Topology, now: number): boolean =>
   self.reign !== undefined && self.goneAt !== undefined && now - self.goneAt < denialGrace &&
   Topology.isReportedDead(topology, self.reign)
@@ -209,8 +211,8 @@ export const isDeathContradicted = (self: ElectionState, topology: Topology.Topo
     !isLost(watch, topology, now) && Topology.isReportedDead(topology, reign)
 }
 
-/** Returns when this node lost contact with the master, or undefined if it has not. A witness returns the time of
- * the last heartbeat, and other nodes return `now`. */
+/** Returns when this node lost contact with the master, or undefined if it has not. On a witness, this is the time of
+ * the last heartbeat. On other nodes, it is `now`. */
 export const masterlessSince = (
   self: ElectionState,
   topology: Topology.Topology,

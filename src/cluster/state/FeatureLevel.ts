@@ -1,7 +1,6 @@
 /** Feature levels, which keep new storage and wire formats disabled until the whole cluster supports them. PURE.
  *
- * A release that adds a format defines the next level here and makes it `current`. Releases before 0.3.0 are at
- * level 0. */
+ * To add a format, define the next level here and make it `current`. Releases before 0.3.0 are at level 0. */
 
 export interface FeatureLevel {
   readonly level: number

@@ -20,15 +20,15 @@ export type Held = Of<"WriteAsked" | "RegisterReceived">
 
 export interface HandoverDriver {
   hand: HandoverState.Handover
-  /** The request to respond to when the attempt ends. */
+  /** The request that started the handover. It receives its response when the attempt ends. */
   asked: { readonly attempt: number; readonly ask: number } | undefined
   /** Set on the target while it loads the master's state. `parts` becomes true once everything except the routing
    * table has loaded. */
   loading: { readonly attempt: number; readonly sealed: boolean; readonly need: Need; parts: boolean } | undefined
   /** Set on the master while it waits for in-flight writes. `marks` is set once those writes have finished. */
   closing: { readonly attempt: number; marks: Need["marks"] | undefined } | undefined
-  /** When the last in-flight write finished. The pause in writes is measured from this time, because new writes
-   * would have had to wait until then even without a handover. */
+  /** When the last in-flight write finished. Even without a handover, new writes would have had to wait until then, so
+   * the pause in writes is measured from this time. */
   closedAt: number | undefined
   closedFor: number
   readonly held: Array<Held>

@@ -1,4 +1,4 @@
-/** The handover wire messages. Different releases exchange them, so new fields must be optional. PURE. */
+/** The handover wire messages. Nodes on different releases exchange them, so new fields must be optional. PURE. */
 import * as Schema from "effect/Schema"
 import * as Reign from "./Reign.ts"
 
@@ -21,7 +21,7 @@ export const Message = Schema.Union([
   Schema.TaggedStruct("Commit", { ...attempt, need: Need, grant: Reign.Wire }),
   /** The target is now master. */
   Schema.TaggedStruct("Accepted", attempt),
-  /** Cancels the attempt. A target that sends this message guarantees that it will never take over in this attempt. */
+  /** Cancels the attempt. By sending this message, the target promises never to take over as part of this attempt. */
   Schema.TaggedStruct("Abort", { ...attempt, reason: Schema.String })
 ])
 export type Message = typeof Message.Type

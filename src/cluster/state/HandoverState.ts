@@ -1,12 +1,12 @@
 /** The immutable state machine for both sides of a planned handover. PURE.
  *
- * The master keeps serving while the target catches up (`Prepare`, `Ready`). It then persists the new epoch, drains
- * writes and grants the reign (`Commit`, `Accepted`). Messages may be lost, duplicated or reordered, so the master
- * resends until it gets a response.
+ * The master keeps serving while the target catches up (`Prepare`, `Ready`). The master then persists the new epoch,
+ * drains writes and grants the new reign to the target (`Commit`, `Accepted`). Messages may be lost, duplicated or
+ * reordered, so the master resends until it gets a response.
  *
- * Invariants: H1. The master may abort until it sends `Commit`. After that, it resumes only if the target rejects
- * the grant, and claims a higher reign only if the target is gone. The target accepts no writes before `Commit` and
- * never revives an abandoned attempt. */
+ * Invariants: H1. The master may abort until it sends `Commit`. After that, the master resumes its reign only if the
+ * target rejects the grant. It claims a higher reign only if the target is gone. The target accepts no writes before
+ * `Commit` and never revives an abandoned attempt. */
 import type { Run } from "../../swim/Member.ts"
 import type { Context, Event, Outcome, Output } from "./HandoverEvent.ts"
 import type { Message, Need } from "./HandoverMessage.ts"
@@ -17,7 +17,7 @@ export interface Params {
   readonly resend: number
   /** The timeout for the target's initial load. */
   readonly prepareWithin: number
-  /** The timeout for draining writes. The target gets as long again to load the final state. */
+  /** The timeout for draining writes. The same timeout applies again while the target loads the final state. */
   readonly closeWithin: number
   /** How long the target waits for a silent master before abandoning the attempt. */
   readonly silence: number
@@ -86,7 +86,8 @@ export interface Handover {
   readonly phase: Phase
   /** The number of attempts that this node has started. */
   readonly attempts: number
-  /** The last attempt that finished with this node as target. Earlier attempts in that reign are also finished. */
+  /** The latest finished attempt in which this node was the target. Any earlier attempt in the same reign also counts
+   * as finished. */
   readonly over: { readonly reign: Reign.Reign; readonly attempt: number; readonly accepted: boolean } | undefined
 }
 
@@ -98,7 +99,7 @@ export const make = (self: Run, params: Params = defaults): Handover => ({
   over: undefined
 })
 
-/** Restores the state after a defect, aborting the attempt unless `Commit` was already sent. */
+/** Restores the state after a defect. The current attempt is aborted unless this node has already sent `Commit`. */
 export const restore = (former: Handover): Handover => {
   const { phase } = former
   if (phase._tag === "Committing" || phase._tag === "Reclaiming") return former
@@ -376,7 +377,7 @@ const aborted = (
       ? { ...idle(self), over: { reign: phase.reign, attempt: phase.attempt, accepted: false } }
       : self
   }
-  // The `Abort` may have overtaken its `Prepare`.
+  // An `Abort` can arrive before its `Prepare`, so record the attempt as finished.
   if (phase._tag === "Idle") return remember(self, message)
   if (phase._tag === "Reclaiming" || !isFrom(phase, from, message)) return self
   if (phase._tag !== "Preparing") out.push({ _tag: "Open" })

@@ -1,13 +1,13 @@
-/** A start lease keeps several nodes from cold-starting the same version. Leases are granted by the version's
- * home node, which is the master or a replica, chosen by hashing the version. PURE.
+/** A start lease keeps several nodes from cold-starting the same version. Leases are granted by the version's home
+ * node. The home node is chosen from among the master and the replicas by hashing the version. PURE.
  *
  * A lease lasts 300 ms, is renewed every 100 ms, and ends when its holder registers the version. A version can
  * still start twice if the home node is unreachable or the registration arrives after the grace period. */
 import type { Run } from "../../swim/Member.ts"
 
 export const ttl = 300
-/** How long callers are still directed to a node after its lease has expired, in milliseconds. The node may have
- * started the version without its registration having arrived yet. */
+/** How long callers are still directed to a node after its lease has expired, in milliseconds. The node may already
+ * have started the version, and its registration may still be in transit. */
 export const grace = 100
 /** The maximum number of leases. At the limit, further versions may start without a lease. */
 export const maxLeases = 16_384
@@ -54,7 +54,8 @@ export const acquire = (
   return granted
 }
 
-/** Renews a lease and returns whether that succeeded. The holder keeps starting the version either way. */
+/** Renews a lease and returns whether that succeeded. Even if the renewal fails, the holder continues to start the
+ * version. */
 export const renew = (self: Leases, version: string, holder: Run, now: number): boolean => {
   const lease = self.get(version)
   if (lease !== undefined && lease.until > now && !sameRun(lease.holder, holder)) return false

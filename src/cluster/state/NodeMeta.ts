@@ -1,9 +1,9 @@
 /** Encodes the metadata that a node advertises: its addresses, release and eligibility to become master. PURE.
  *
- * Tags and application metadata may already use all 512 bytes, so the feature level is encoded in the order of the
- * JSON fields. Putting `tags` first, which releases before 0.3.0 never do, indicates that a level is present. The
- * order of the other five required fields then gives the level, from 1 to 120. Code that rewrites metadata must
- * preserve the order of these fields. */
+ * Tags and application metadata may already use all 512 bytes, which leaves no room for a feature level field. Instead,
+ * the order of the JSON fields encodes the level. If `tags` is the first field, a level is present. Releases before
+ * 0.3.0 never put it first. The order of the other five required fields then gives the level, from 1 to 120. Code that
+ * rewrites metadata must preserve the order of these fields. */
 import * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
 import * as FeatureLevel from "./FeatureLevel.ts"
@@ -14,7 +14,7 @@ export const maxBytes = 512
 export const NodeMeta = Schema.Struct({
   /** `HOST:PORT` of the HTTP listener. */
   http: Schema.String,
-  /** `HOST:PORT` of the control connections between nodes. */
+  /** The `HOST:PORT` at which the node accepts control connections from other nodes. */
   rpc: Schema.String,
   /** The `HOST:PORT` at which the node accepts data connections from other nodes. */
   data: Schema.String,
@@ -22,7 +22,7 @@ export const NodeMeta = Schema.Struct({
   /** Whether the node can become master. False for canaries. */
   eligible: Schema.Boolean,
   tags: Schema.Record(Schema.String, Schema.String),
-  /** Whether the node supports function assets, which 0.1.0 does not. */
+  /** Whether the node supports function assets. Nodes on 0.1.0 do not. */
   files: Schema.optionalKey(Schema.Boolean)
 })
 export type NodeMeta = typeof NodeMeta.Type & {
@@ -32,8 +32,8 @@ export type NodeMeta = typeof NodeMeta.Type & {
 
 const permuted: ReadonlyArray<string> = ["http", "rpc", "data", "release", "eligible"]
 
-/** Returns the field order that encodes a level. The digits of `level - 1` in the factorial number system select the
- * permutation. */
+/** Returns the field order that encodes a level. `level - 1` is written in the factorial number system, and each digit
+ * picks the next field from those that remain. */
 const orderOf = (level: number): ReadonlyArray<string> => {
   if (level === 0) return [...permuted, "tags"]
   const order = ["tags"]

@@ -1,4 +1,5 @@
-/** Buffers registrations that reach the likely successor before it has become master. PURE.
+/** Buffers route registrations during a failover. Nodes send their routes to the likely next master, and the routes may
+ * arrive before it has taken over. PURE.
  *
  * Invariants: R1 (buffered messages are meant for the reign directly after the current one). */
 import type { Input } from "./ClusterMessage.ts"

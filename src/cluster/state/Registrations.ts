@@ -1,7 +1,7 @@
 /** Tracks this node's routing entries and which of them the master has acknowledged. PURE.
  *
- * Unacknowledged entries are retried. All entries are resent at a random time shortly after a failover, and also if
- * the master reports a different number of entries than this node has. */
+ * Unacknowledged entries are retried. After a failover, all entries are resent following a short random delay. They are
+ * also resent if the master's count of this node's live entries differs from the local count. */
 import type { Run } from "../../swim/Member.ts"
 import type { Entry } from "./RoutingTable.ts"
 
@@ -142,10 +142,11 @@ export const take = (self: Registrations, now: number): ReadonlyArray<Entry> => 
 /** Returns when the next send is due. */
 export const nextWake = (self: Registrations): number => Math.min(self.inFlight?.until ?? self.sendAt, self.renewAt)
 
-/** Returns the number of live entries, or 0 if the master has not acknowledged all entries yet. */
+/** Returns the number of live entries, or 0 while any entry is waiting for the master's acknowledgment. */
 export const acknowledged = (self: Registrations): number => self.unsent.size > 0 || isRenewing(self) ? 0 : self.live
 
-/** Handles the response to a batch. `live` is the master's count of this node's entries, or undefined on failure. */
+/** Handles the response to a batch. `live` is the number of live entries that the master's routing table holds for this
+ * node, or undefined if the request failed. */
 export const answered = (
   self: Registrations,
   entries: ReadonlyArray<Entry>,

@@ -1,8 +1,8 @@
 /** A reign is one node's term as master. Control messages carry it as a fencing token. PURE.
  *
- * Invariants: R1 (reigns are totally ordered). They are compared by epoch, kind, the master's age, the master's ID
- * and then the remaining fields. The encoding preserves this order, because gossip keeps whichever value sorts
- * higher bytewise. */
+ * Invariants: R1 (reigns are totally ordered). Reigns are compared by epoch, kind, the master's age, the master's ID
+ * and then the remaining fields. The encoding preserves this order, because gossip compares two values byte by byte and
+ * keeps the higher one. */
 import * as Schema from "effect/Schema"
 import type { BootId, MemberId } from "../../swim/Member.ts"
 
@@ -34,7 +34,8 @@ export interface Reign {
   readonly witnesses: number
 }
 
-/** The wire schema. It omits range checks, which would halve the codec's speed, so validate with `isValid`. */
+/** The wire schema. Range checks would halve the codec's speed, so the schema omits them. Use `isValid` to validate a
+ * decoded reign. */
 /* oxlint-disable effecttsgo/schema-number */
 export const Wire = Schema.Struct({
   epoch: Schema.Number,
@@ -80,8 +81,9 @@ const get48 = (bytes: Uint8Array, offset: number): number => {
   return value
 }
 
-/** Encodes a reign so that higher reigns sort higher bytewise. The bits of the start time and ID are inverted,
- * because lower values rank higher. The ID ends with 0xff, a byte that an inverted ID cannot contain. */
+/** Encodes a reign so that higher reigns sort higher bytewise. The bits of the start time and ID are inverted, because
+ * an earlier start time or a smaller ID makes a reign higher. The ID ends with 0xff, a byte that an inverted ID cannot
+ * contain. */
 export const toBytes = (self: Reign): Uint8Array => {
   const id = encoder.encode(self.id)
   const bytes = new Uint8Array(33 + id.length)

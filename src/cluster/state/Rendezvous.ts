@@ -1,5 +1,5 @@
-/** Rendezvous hashing. All nodes map a key to the same member, and adding or removing a member moves only that
- * member's keys. PURE. */
+/** Rendezvous hashing. All nodes map a given key to the same member. When a member is added or removed, the only keys
+ * that move are those that it gains or loses. PURE. */
 import { hash } from "../../swim/TextHash.ts"
 
 /** Returns up to `count` candidates in order of preference. */

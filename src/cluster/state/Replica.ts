@@ -16,7 +16,7 @@ export const batchInterval = 100
 /** A short delay that lets concurrent changes share a batch. */
 const gather = 2
 const digestInterval = 1000
-/** How long into a new reign a replica keeps routes that the master lacks. */
+/** For this long after a reign begins, a replica keeps routes that are missing from the new master's table. */
 export const mergeWindow = 2000
 /** How long to keep the entries of a process that is no longer in the member list. */
 const eraseAfter = 10_000
@@ -173,7 +173,8 @@ const eraseAbsent = (self: Replica, topology: Topology.Topology, now: number): v
   }
 }
 
-/** Drops entries withdrawn before the previous collection, so that old versions do not fill the table. */
+/** Drops the entries that were already withdrawn at the previous garbage collection, so that old versions do not fill
+ * the table. */
 const collect = (self: Replica, now: number): void => {
   if (now < self.collectAt) return
   self.collectAt = now + collectInterval
@@ -195,7 +196,7 @@ const flush = (self: Replica, reign: Reign.Reign, now: number, out: Array<Output
   self.lastFlush = now
   self.flushAt = self.buffer.size > 0 ? now + gather : never
   self.digestAt = now + digestInterval
-  // The digest matches this sequence number only if no changes remain buffered.
+  // The table already includes buffered changes that replicas have not seen, so send a digest only if none remain.
   const { hash, size } = self.buffer.size > 0 ? unknownDigest : RoutingTable.digest(self.table)
   out.push({ _tag: "Publish", delta: { reign, sequence: self.sequence, entries, erased, collected, size, hash } })
 }

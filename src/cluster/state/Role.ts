@@ -1,8 +1,7 @@
 /** Assigns roles from the member list and the reign. PURE.
  *
- * Members are ranked by eligibility, then age, then ID. The member named in the reign is the master, the `k`
- * highest-ranked remaining members are replicas, and the rest are worker nodes. Invariants: R3 (a restart resets a
- * member's age). */
+ * Members are ranked by eligibility, then age, then ID. The reign names the master. Of the other members, the `k`
+ * highest-ranked are replicas and the rest are worker nodes. Invariants: R3 (a restart resets a member's age). */
 import type { BootId, MemberId } from "../../swim/Member.ts"
 import type { Role } from "./ClusterView.ts"
 import type { Reign } from "./Reign.ts"
@@ -32,7 +31,7 @@ export const replicaCount = (n: number): number => n < 1 ? 0 : Math.min(n - 1, M
 export const witnessCount = (n: number): number => Math.max(0, Math.min(n - 1, Math.max(3, replicaCount(n))))
 
 export interface Assignment<M extends Ranked> {
-  /** The holder of the reign, if it is among the members. */
+  /** The master named in the reign, or undefined if it is not among the members. */
   readonly master: M | undefined
   /** In rank order. */
   readonly replicas: ReadonlyArray<M>
@@ -67,7 +66,7 @@ export const shrinkAfter = 30_000
 /** The replica count, which grows immediately but shrinks only after `shrinkAfter`. */
 export interface Size {
   readonly k: number
-  /** When the target count first fell below `k`. */
+  /** When the cluster first became small enough to need fewer than `k` replicas. */
   readonly smallerSince: number | undefined
 }
 

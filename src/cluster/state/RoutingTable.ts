@@ -1,8 +1,8 @@
 /** A CRDT that records where each function version is warm. PURE.
  *
- * Each process writes only its own entries, and the higher counter wins a merge. Readers filter out inactive
- * processes. The master eventually drops withdrawn entries, leaving a watermark that keeps them from reappearing.
- * Invariants: R5 (`digest`). */
+ * Each process writes only its own entries, and a merge keeps the entry with the higher counter. Readers filter out
+ * inactive processes. When a process stops running a version, it marks the entry as withdrawn. The master eventually
+ * drops withdrawn entries, and records a watermark so that they cannot reappear. Invariants: R5 (`digest`). */
 import type { BootId, MemberId, Run } from "../../swim/Member.ts"
 import * as TextHash from "../../swim/TextHash.ts"
 
@@ -26,8 +26,7 @@ interface Writer {
   live: number
   /** The highest counter seen. */
   newest: number
-  /** The garbage collection watermark. An entry that is not in the table is ignored unless its counter is higher
-   * than this value. */
+  /** The garbage collection watermark. `merge` adds a new entry only if its counter is higher than this value. */
   floor: number
 }
 
@@ -195,7 +194,7 @@ export const raise = (self: RoutingTable, { counter, ...run }: Collected): void 
   writer.floor = Math.max(writer.floor, counter)
 }
 
-/** Returns the latest counter of each process that has withdrawn entries. */
+/** For each process with at least one withdrawn entry, returns the highest counter seen from that process. */
 export const withdrawals = (self: RoutingTable): Array<Collected> => {
   const out: Array<Collected> = []
   for (const { newest, run, withdrawn } of self.writers.values()) {

@@ -22,7 +22,7 @@ export interface Topology {
   revision: number
   stale: boolean
   reign: Reign.Reign | undefined
-  /** A failed master is excluded from `trusted` until this time. */
+  /** The previous master is excluded from `trusted` until this time if the witnesses voted to replace it. */
   shunUntil: number
 }
 
@@ -136,7 +136,7 @@ export const isReportedDead = (self: Topology, run: Run): boolean => {
   return node?.bootId === run.bootId && node.member.status === "dead"
 }
 
-/** Returns the failed master that gossip still considers active, if any. */
+/** Returns the previous master if the witnesses found it unreachable but gossip still considers it active. */
 export const lost = (self: Topology): Node | undefined =>
   self.trusted === self.active ? undefined : self.active.find((node) => !self.trusted.includes(node))
 

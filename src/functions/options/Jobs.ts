@@ -28,7 +28,7 @@ export const Jobs = Schema.Struct({
   backoffMs: Schema.optionalKey(BackoffMs),
   /** How many of the function's jobs may run at once. */
   concurrency: Schema.optionalKey(Concurrency),
-  /** The hosts that `X-Callback-Url` may name. */
+  /** The hosts that are allowed in `X-Callback-Url`. */
   callbackHosts: Schema.optionalKey(CallbackHosts)
 })
 export type Jobs = typeof Jobs.Type

@@ -1,7 +1,7 @@
 /** Lists the optional settings of a function version. Each option has its own schema file in this folder. PURE.
  *
  * Options are part of the version hash, so their values must be plain JSON, and an option that is left at its default
- * must be omitted. The admin API returns them to clients, so they never contain secrets. */
+ * must be omitted. The admin API returns options to clients, so an option must never contain a secret. */
 import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
 import { Jobs } from "./Jobs.ts"
@@ -30,7 +30,7 @@ export const canonical = (value: unknown): unknown => {
   return Object.fromEntries(Object.keys(value).sort().map((key) => [key, canonical(value[key])]))
 }
 
-/** Returns the `options` field to spread into a manifest or request. It is omitted if no option is set. */
+/** Returns the `options` field to spread into a manifest or request. Returns an empty object if no option is set. */
 export const toField = (options: Options = {}): { readonly options?: Options } =>
   Object.keys(options).length === 0 ? {} : { options }
 

@@ -13,7 +13,7 @@ export const Schedule = Schema.Struct({
   cron: printable(200, "a cron expression of up to 200 ASCII characters, such as \"0 3 * * *\""),
   /** An IANA time zone. Default: UTC. */
   timezone: Schema.optionalKey(printable(64, "a time zone such as \"Europe/Berlin\"")),
-  /** The path and query that a run requests. Default: `/`. */
+  /** The URL path and query to call on each run. Default: `/`. */
   path: Schema.optionalKey(
     Schema.String.check(
       Schema.isPattern(/^\/[!-~]{0,199}$/, { message: "expected a URL path such as \"/tasks/nightly\"" })
@@ -21,7 +21,7 @@ export const Schedule = Schema.Struct({
   ),
   /** How many missed runs to catch up on. */
   missed: Schema.optionalKey(Schema.Literals(["one", "all", "none"])),
-  /** Maximum delay before a missed run is skipped. */
+  /** A missed run is skipped if it is overdue by more than this. */
   missedWindowMs: Schema.optionalKey(
     Schema.Int.check(
       Schema.isBetween({ minimum: 60_000, maximum: 366 * 86_400_000 }, { message: "expected 1 minute to 366 days" })
@@ -48,6 +48,7 @@ export const defaults: Required<Omit<Schedule, "cron">> = {
 
 export const withDefaults = (schedule: Schedule): Required<Schedule> => ({ ...defaults, ...schedule })
 
-/** Identifies a schedule within its function. A schedule keeps its identity when only its policies change. */
+/** Identifies a schedule within its function. Changing `missed`, `missedWindowMs` or `overlap` does not change a
+ * schedule's identity. */
 export const identity = ({ cron, path = defaults.path, timezone = defaults.timezone }: Schedule): string =>
   `${cron}\n${timezone}\n${path}`

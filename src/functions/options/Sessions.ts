@@ -9,7 +9,7 @@ export const DrainMs = Schema.Int.check(
   Schema.isBetween({ minimum: 0, maximum: 3_600_000 }, { message: "expected 0 seconds to 1 hour" })
 )
 
-/** Limits on WebSockets. With `streams`, they also apply to streaming responses. */
+/** Limits on WebSockets. If `streams` is set, the limits also apply to streaming responses. */
 export const Connections = Schema.Struct({
   max: Schema.optionalKey(MaxConnections),
   idleMs: Schema.optionalKey(IdleMs),
@@ -17,7 +17,7 @@ export const Connections = Schema.Struct({
   streams: Schema.optionalKey(Schema.Literal(true))
 })
 
-/** How the calls of one session are recognized: `cookie`, or `header:` followed by a header name. */
+/** How to tell which session a call belongs to: `cookie`, or `header:` followed by a header name. */
 export const Affinity = Schema.String.check(
   Schema.isPattern(/^(?:cookie|header:[A-Za-z][\w-]{0,63})$/, {
     message: "expected \"cookie\" or \"header:NAME\", such as \"header:Mcp-Session-Id\""

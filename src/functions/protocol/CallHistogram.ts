@@ -1,4 +1,5 @@
-/** Mergeable histograms of call latency per function. Bucket bounds grow by 25%, from 0.1 ms to over an hour. PURE.
+/** Mergeable histograms of call latency per function. The buckets range from 0.1 ms to over an hour, and each bound is
+ * 25% higher than the previous one. PURE.
  *
  * Invariants: M5 (at most `maxFunctions` are tracked, and the least recently called is evicted). */
 const minMs = 0.1

@@ -8,9 +8,9 @@ import type { Options } from "../options/Options.ts"
 import type * as Mux from "./Mux.ts"
 
 /** Why an instance failed to start. `import-failed`: the bundle failed to load. `no-handler`: it exports no handler.
- * `init-timeout`: loading timed out. `capacity`: too many instances are running or starting. `closed`: the executor
- * is shutting down. `missing-secret`: a secret is not set or cannot be decrypted.
- * The rest mean that the instance exited while loading (see `ExitReason`). */
+ * `init-timeout`: loading timed out. `capacity`: too many instances are running or starting. `closed`: the executor is
+ * shutting down. `missing-secret`: a secret is not set or cannot be decrypted. The remaining reasons mean that the
+ * instance exited while loading (see `ExitReason`). */
 export const startReasons = [
   "import-failed",
   "no-handler",
@@ -79,8 +79,9 @@ export interface CallHead {
   readonly hasBody?: boolean | undefined
 }
 
-/** The head of a response, followed by the body and a `ReplyTrailer`. If the function throws or returns no
- * `Response`, the stream fails with `handler-error`. If the instance exits, it fails with the exit kind. */
+/** The head of a response, followed by the body and a `ReplyTrailer`. If the function throws or returns no `Response`,
+ * the stream fails with `handler-error`. If the instance exits, the stream fails with the `kind` of the
+ * `ExitReason`. */
 export interface ReplyHead {
   readonly status: number
   readonly headers: ReadonlyArray<readonly [name: string, value: string]>
@@ -108,10 +109,11 @@ export interface Instance {
   /** How long the instance took to start. */
   readonly initMs: number
   readonly inflight: number
-  /** True once the connection to the instance has closed, so that every call fails. This can happen before `exited`
+  /** True once the connection to the instance has closed, after which every call fails. This can happen before `exited`
    * resolves. */
   readonly isClosed?: boolean
-  /** Calls that are waiting for the event loop or blocking it, as opposed to waiting for I/O. */
+  /** The number of calls that are waiting for the event loop or blocking it. Calls that are waiting for I/O do not
+   * count. */
   readonly backlog?: number
   /** Recent event loop time per call, or 0 if unknown. */
   readonly costMs?: number
@@ -122,14 +124,15 @@ export interface Instance {
   /** Sends a call to the instance. This never throws: if the instance has exited, the returned stream fails through
    * `onError`. */
   call(head: CallHead): Mux.MuxStream
-  /** Checks that the instance's event loop is responsive. Resolves to false on exit or timeout. Calls sent after an
-   * unanswered ping are guaranteed not to have been read. */
+  /** Checks that the instance's event loop is responsive. Resolves to false on exit or timeout. If a ping goes
+   * unanswered, the instance has not read any call that was sent after that ping. */
   ping(timeoutMs?: number): Promise<boolean>
   /** Checks that no call or `waitUntil` task is running. Resolves to false on timeout. */
   isIdle(withinMs: number): Promise<boolean>
   /** Terminates the instance and its calls immediately. Resolves once it has exited. */
   stop(reason: string): Promise<void>
-  /** Resolves when the instance exits, or when an uncaught exception makes it stop accepting calls and drain. */
+  /** Resolves when the instance exits, or when it starts draining after an uncaught exception. A draining instance
+   * accepts no new calls. */
   readonly exited: Promise<ExitReason>
 }
 

@@ -22,8 +22,8 @@ export const Error = 5
 export const Credit = 6
 export const Ping = 7
 export const Pong = 8
-/** A frame that combines `Head`, `Data` and `End`. It is used only between a gateway and its own workers, which run
- * the same release. */
+/** A frame that combines `Head`, `Data` and `End`. It is used only between a gateway and its own workers, because they
+ * are certain to run the same release. */
 export const Whole = 9
 /** A worker's load report to its gateway. It belongs to no stream. */
 export const Load = 10

@@ -1,5 +1,5 @@
-/** A token's permissions. The gateway attaches a grant to each admin request that presents such a token. A
- * request without a grant was authenticated some other way, and has full access. PURE. */
+/** A token's permissions. When an admin request is authenticated with a scoped token, the gateway attaches that token's
+ * grant to the request. A request without a grant was authenticated some other way, and has full access. PURE. */
 
 /** Each scope includes the ones before it. */
 export const scopes = ["read", "deploy", "admin"] as const
@@ -9,11 +9,12 @@ export type Grant = {
   readonly id: string
   readonly name: string
   readonly scope: Scope
-  /** The only functions that the token may see and change. Omitting any of these lists allows everything. */
+  /** The only functions that the token may see and change. If `functions`, `secrets` or `domains` is omitted, the token
+   * is unrestricted for that kind of resource. */
   readonly functions?: ReadonlyArray<string>
   /** The only secrets that the token may use and change. */
   readonly secrets?: ReadonlyArray<string>
-  /** The domains that the token may add, besides those that its functions already have. */
+  /** The domains that the token may add, in addition to the domains that are already assigned to its functions. */
   readonly domains?: ReadonlyArray<string>
   /** Unix time in milliseconds. Absent if the token never expires. */
   readonly expiresAt?: number

@@ -1,8 +1,8 @@
-/** The messages that carry jobs between the gateway, which accepts and runs them, and the control plane, which stores
- * them. PURE.
+/** The messages that carry jobs between the gateway and the control plane. The gateway accepts and runs jobs, and the
+ * control plane stores them. PURE.
  *
- * Messages travel in batches, because a hop between threads costs more than a small job does. A `ticket` pairs a
- * request with its response. */
+ * Messages travel in batches, because passing a message between threads costs more than running a small job. A `ticket`
+ * pairs a request with its response. */
 import * as Predicate from "effect/Predicate"
 
 /** The stored HTTP request of a job. The method is always POST. */

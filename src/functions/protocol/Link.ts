@@ -56,8 +56,8 @@ export interface Canaries {
   readonly nodes: ReadonlyArray<string>
   /** The canaries' share of calls, in basis points. At 10,000, no other node receives calls. */
   readonly share: number
-  /** The canaries' Shoal version. It is hashed with each affinity key, so keys assigned to the canaries stay there
-   * as their share grows. */
+  /** The canaries' Shoal version. It is hashed together with each affinity key. The hash is the same at every step, so
+   * a key that is routed to the canaries stays with them as their share grows. */
   readonly release: string
   /** The key under which calls are counted during this upgrade step. If absent, the canaries are not compared with
    * the baseline. */
@@ -67,7 +67,8 @@ export interface Canaries {
   readonly isPromoted: boolean
 }
 
-/** A catalog value, as returned by its kind's `toGateway`. `value` is undefined if the value was withdrawn. */
+/** A catalog value in the form that the gateway needs (see `toGateway` in `catalog/Kind`). `value` is undefined if the
+ * value was withdrawn. */
 export interface Value {
   readonly kind: string
   readonly name: string
@@ -89,9 +90,9 @@ export interface Functions {
   readonly piece?: number | undefined
 }
 
-/** Whether the requesting node may start a version. `granted` means that it may, because it holds the lease or no
- * node responded. `wait` means that another node is starting the version. `none` means that the version is already
- * running on `nodes`. */
+/** Whether the requesting node may start a version. `granted` means that it may: either it holds the start lease, or
+ * the lookup got no response. `wait` means that another node is starting the version. `none` means that the version is
+ * already running on `nodes`. */
 export type Lease = "granted" | "wait" | "none"
 
 /** The result of a startup check. `lines` holds the function's last log lines. */
@@ -105,7 +106,7 @@ export type StartupResult =
     readonly tookMs: number
   }
 
-/** The load on one version's instances on one node. */
+/** The load on the instances that one node runs for one version. */
 export interface PoolLoad {
   readonly name: string
   readonly version: string
@@ -165,7 +166,7 @@ export type ToControl =
     readonly callId: string
     readonly grant?: Grant | undefined
   }
-  /** Acknowledges bytes of a streaming admin response. */
+  /** Reports how many bytes of a streaming admin response the gateway has consumed. */
   | { readonly _tag: "Taken"; readonly question: number; readonly bytes: number }
   /** The client of an admin request has disconnected. The request may be canceled if it has not changed anything
    * yet. */
@@ -196,8 +197,8 @@ export type ToGateway =
   /** The whole catalog is sent in batches at startup, followed by incremental updates. */
   | { readonly _tag: "Catalog" } & Functions
   | { readonly _tag: "Located"; readonly id: number; readonly nodes: ReadonlyArray<NodeRef>; readonly lease: Lease }
-  /** `manifest` is undefined if nothing matched. If `unavailable` is set, no node could be reached, so the function
-   * may still exist. */
+  /** `manifest` is undefined if nothing matched. If `unavailable` is set, the lookup could not reach any node, so the
+   * function may exist even though it was not found. */
   | {
     readonly _tag: "Resolved"
     readonly id: number

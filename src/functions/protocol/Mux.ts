@@ -5,8 +5,8 @@
  * fails or cancels it.
  *
  * Flow control is per stream and direction: a sender may have `Window` bytes outstanding until the receiver calls
- * `consumed`. The owner handles sockets and timeouts. Stream callbacks must not throw, and must be assigned in
- * `onOpen` or right after `open`.
+ * `consumed`. The code that owns the `Mux` handles sockets and timeouts. Stream callbacks must not throw, and must be
+ * assigned in `onOpen` or right after `open`.
  *
  * Invariants: M5 (streams, windows and frames are bounded), F1 (every stream finishes exactly once on each side). */
 import * as Frame from "./Frame.ts"
@@ -16,7 +16,7 @@ import { StreamTable } from "./StreamTable.ts"
 export const Window = 256 * 1024
 /** Default limit on concurrent streams per connection. */
 export const MaxStreams = 1024
-/** The limit for connections that carry calls. It covers all of a node's calls and WebSockets. */
+/** The stream limit for connections that carry calls. It is high enough for all of a node's calls and WebSockets. */
 export const MaxCallStreams = 40_960
 
 export type Role = "client" | "server"
@@ -33,16 +33,16 @@ export type ProtocolError =
 
 export interface Options {
   readonly role: Role
-  /** Writes chunks to the connection in order. They must not be modified. */
+  /** Writes chunks to the connection in order. The chunks must not be modified. */
   readonly write: (chunks: ReadonlyArray<Uint8Array>) => void
   /** Called when the client opens a stream. Assign the stream's callbacks here. */
   readonly onOpen?: (stream: MuxStream, head: Uint8Array) => void
   /** Called after a protocol violation has failed all streams with `broken`. The owner should close the connection. */
   readonly onBroken: (reason: ProtocolError) => void
-  /** Called when output is first buffered, so that the owner can schedule `flush`. `isWhole` means that the output
-   * is a complete message. If omitted, output is flushed immediately, or at the end of the current `receive`. */
+  /** Called when output is first buffered, so that the owner can schedule `flush`. `isWhole` means that the output is a
+   * complete message. Without this callback, output is flushed immediately, or at the end of the current `receive`. */
   readonly onPending?: (isWhole: boolean) => void
-  /** Receives `Load` frames. If omitted, they are a protocol violation. */
+  /** Receives `Load` frames. Without this callback, a `Load` frame is a protocol violation. */
   readonly onLoad?: (payload: Uint8Array) => void
   readonly maxStreams?: number
 }
@@ -72,7 +72,7 @@ export interface MuxStream {
   readonly finished: boolean
   /** True once this side has sent its head. */
   readonly headSent?: boolean
-  /** True if the peer's message arrived in one frame, so the remaining callbacks fire synchronously. */
+  /** True if the peer's message arrived in one frame. In that case, `onData` and `onEnd` fire right after the head. */
   readonly isWhole: boolean
   onHead: ((head: Uint8Array) => void) | undefined
   onData: ((chunk: Uint8Array) => void) | undefined
@@ -213,8 +213,8 @@ export class Mux {
     this.#options.write(chunks)
   }
 
-  /** Stops all I/O and fails every stream with `code`. Streams that were never flushed fail with `unsent` instead.
-   * The caller must close the socket. */
+  /** Stops all I/O and fails every stream with `code`. A stream whose request was never flushed fails with the code in
+   * `unsent` instead. The caller must close the socket. */
   closeAll(code: string, message: string = code, unsent: string = code): void {
     if (this.#closed) return
     // Buffered responses are still useful to the peer, but buffered requests are not.
@@ -330,9 +330,9 @@ export class Mux {
     else this.#accept(id, parts.head, parts)
   }
 
-  /** Answers the first ping in a chunk immediately, because later frames may block the event loop. A missing pong
-   * therefore proves that those frames were not read. Further pings in the chunk share one pong, so a flood of
-   * pings cannot fill the write queue. */
+  /** Answers the first ping in a chunk immediately, because handling later frames may block the event loop. If no pong
+   * arrives, the peer therefore knows that the frames after its ping were not read. Further pings in the chunk share
+   * one pong, so a flood of pings cannot fill the write queue. */
   #pinged(token: Uint8Array): void {
     if (this.#answeredPing) {
       this.#pongDue = Frame.readU32(token, 0)

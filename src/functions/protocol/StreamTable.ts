@@ -1,8 +1,8 @@
 /** A hash table of open streams, keyed by ID. PURE.
  *
- * A `Map` performs poorly when entries are added and removed this often, because V8 links each discarded backing
- * table to its successor. Once a table is promoted to the old generation, all later tables and their streams stay
- * in memory until the next full garbage collection. */
+ * Streams are added and removed too often for a `Map` to perform well. V8 keeps replacing the map's backing table, and
+ * links each discarded table to its replacement. Once a table is promoted to the old generation, all later tables and
+ * their streams stay in memory until the next full garbage collection. */
 
 export interface Numbered<A> {
   readonly id: number
