@@ -8,8 +8,8 @@ import { id as toMemberId, isActive, type Member, type MemberId } from "../swim/
 import * as Feed from "./Feed.ts"
 import * as QueryChannel from "./QueryChannel.ts"
 
-/** A query was not sent, because no live member matches its filters or its payload is too large. Only `no-match` is worth
- * retrying. */
+/** A query was not sent, because no live member matches its filters (`no-match`) or its payload is too large
+ * (`too-large`). Only `no-match` is worth retrying. */
 export class QueryError extends Schema.TaggedError<QueryError>()("QueryError", {
   reason: Schema.Literals(["no-match", "too-large"]),
   message: Schema.String

@@ -18,8 +18,8 @@ export interface Query<P, A> {
     payload: P,
     options?: Fanout.Options
   ) => Effect.Effect<Fanout.Results<A>, Fanout.QueryError | Schema.SchemaError, Membership>
-  /** Responds to the query until the scope closes. The sender sees a handler's error as text. A handler is interrupted when its
-   * query times out. */
+  /** Responds to the query until the scope closes. If the handler fails, the sender receives the error as text. A
+   * handler is interrupted when its query times out. */
   readonly handle: <E, R>(
     handler: (payload: P, origin: MemberId) => Effect.Effect<A, E, R>
   ) => Effect.Effect<void, never, Membership | Scope.Scope | R>
@@ -31,7 +31,8 @@ const orInvalid = <A>(what: string, effect: Effect.Effect<A, Schema.SchemaError>
     ({ message }) => QueryChannel.fail("invalid", `the ${what} does not match the schema: ${message}`)
   )
 
-/** Defines a query type. As JSON, payloads are limited to 900 bytes and responses to 8 KiB. Throws if the name is invalid.
+/** Defines a query type. A payload can be up to 900 bytes of JSON, and a response up to 8 KiB. Throws if the name is
+ * invalid.
  *
  * @example const Sessions = Query.define({ name: "sessions", payload: Schema.String, response: Schema.Finite }) */
 export const define = <P, PI, A, AI>(options: {

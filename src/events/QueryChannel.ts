@@ -1,8 +1,8 @@
 /** Sends queries and their responses as direct messages, which are retransmitted until acknowledged.
  *
- * Every recipient replies, even if it has no handler, so queries rarely time out. If a handler is slow, the
- * recipient first sends an empty reply, so that the sender knows that the query was not ignored. Invariants: M5
- * (message sizes and the number of running handlers are bounded). */
+ * Every recipient replies, even if it has no handler, so queries rarely time out. If a handler is slow, the recipient
+ * first sends an empty reply to tell the sender that the handler is running. Invariants: M5 (message sizes and the
+ * number of running handlers are bounded). */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
@@ -43,7 +43,8 @@ export type Handler = (request: Request, origin: MemberId) => Effect.Effect<Sche
 export type Members = Pick<Membership["Service"], "self" | "send" | "messages">
 
 export const maxResponseBytes = 8192
-/** The size of each part of a response, chosen so that a base64-encoded part fits in the smallest allowed datagram. */
+/** Responses are split into parts of this many bytes. Encoded as base64, a part still fits in the smallest allowed
+ * datagram. */
 const partBytes = 420
 const maxRunning = 64
 const announceMs = 100
@@ -183,8 +184,8 @@ export class QueryChannel {
   }
 }
 
-/** A member must have only one channel, or it would reply to each query twice. The key is the `send` function, which
- * stays the same when the membership service is wrapped. */
+/** A member must have only one channel, or it would reply to each query twice. The map is keyed by the `send` function,
+ * which stays the same when the membership service is wrapped. */
 const channels = new WeakMap<Members["send"], QueryChannel>()
 
 /** Returns a member's channel, starting it on first use. */

@@ -1,7 +1,8 @@
 /** Feeds mailbox messages to the SWIM core and collects its outputs.
  *
- * A turn processes one batch of messages on a single fiber. The actor only collects the resulting datagrams, dials,
- * events and timer, and `Shell` acts on them when the turn ends. Invariants: M5, M6. */
+ * A turn processes one batch of messages on a single fiber. The actor only records what the core asked for: datagrams
+ * to send, streams to open, events to log and the next timer deadline. `Shell` performs these actions when the turn
+ * ends. Invariants: M5, M6. */
 import type { NonEmptyReadonlyArray } from "effect/Array"
 import { type Address, sameBytes } from "../swim/Member.ts"
 import type { Message } from "../swim/Message.ts"
@@ -57,7 +58,7 @@ export class Actor {
     readonly streams: Streams
     readonly counters: Counters
     readonly traffic: Traffic
-    /** Called during the step that produced the event, which keeps events and snapshots in order. */
+    /** Called synchronously during the step that produced the event, so that events and snapshots stay in order. */
     readonly publish: (event: Swim.Event) => void
   }) {
     this.swim = options.swim

@@ -1,7 +1,7 @@
 /** A single timer that is cheap to reschedule and never fires early.
  *
- * Moving the deadline earlier restarts the sleeping fiber. The first postponement also restarts the fiber, so that
- * an idle node does not wake at the old deadline. Further postponements only update the deadline, and the fiber
+ * Moving the deadline earlier restarts the sleeping fiber. Moving it later restarts the fiber only the first time, so
+ * that an idle node does not wake at the old deadline. Further postponements just update the deadline, and the fiber
  * goes back to sleep if it wakes too soon. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"

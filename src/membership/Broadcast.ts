@@ -1,15 +1,15 @@
 /** Typed application messages, delivered by gossip.
  *
- * Values are encoded as JSON, so that versions with slightly different schemas interoperate, and are limited to
- * about 1 KB. Members forward broadcasts even if they do not subscribe to them. */
+ * Values are encoded as JSON, so that members with slightly different schemas can interoperate. An encoded value is
+ * limited to about 1 KB. Members forward broadcasts even if they do not subscribe to them. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import type { Member, MemberId } from "../swim/Member.ts"
 
-// The `name` field of these errors replaces the error's class name in stack traces, so each message ends with the
-// error's tag.
+// These errors have a `name` field, which stack traces show in place of the class name. Each message therefore ends
+// with the error's tag, so that the error can still be identified.
 
 /** The message does not fit in a datagram. `bytes` is the payload size. Nothing was queued, and retrying will not
  * help. */
@@ -24,10 +24,10 @@ export class MessageTooLarge extends Schema.TaggedError<MessageTooLarge>()("Mess
 
 /** The message was not sent or not acknowledged.
  *
- * Nothing was sent if this member has `left` or `stopped`, if the recipient is not a live member
- * (`unknown-member`), or if 256 earlier messages to the recipient are unacknowledged (`queue-full`). The message
- * may have arrived if the recipient failed, left or restarted (`member-gone`) or did not acknowledge it within a
- * minute (`expired`). In those two cases, retry only if it is safe to deliver the message twice. */
+ * If `reason` is `left`, `stopped`, `unknown-member` (the recipient is not a live member) or `queue-full` (256 earlier
+ * messages to the recipient are unacknowledged), nothing was sent. If it is `member-gone` (the recipient failed, left
+ * or restarted) or `expired` (no acknowledgment within a minute), the message may have arrived. In those two cases,
+ * retry only if it is safe to deliver the message twice. */
 export class Undelivered extends Schema.TaggedError<Undelivered>()("Undelivered", {
   name: Schema.String,
   reason: Schema.Literals(["left", "stopped", "unknown-member", "member-gone", "queue-full", "expired"])
@@ -84,16 +84,17 @@ export interface Options<A, I> {
   readonly name: string
   /** The schema used to encode values as JSON. */
   readonly schema: Schema.Codec<A, I>
-  /** A new message replaces any queued message with the same name, key and origin. Default: no key, so nothing is
-   * replaced. */
+  /** Returns a message's key. A new message replaces any queued message with the same name, key and origin. Default: no
+   * key, so nothing is replaced. */
   readonly key?: ((value: A) => string) | undefined
   /** Returns the keys of the queued messages that this message cancels. Only messages with the same name and origin
    * are affected. Default: none. */
   readonly invalidates?: ((value: A) => ReadonlyArray<string>) | undefined
-  /** Urgent messages are sent first, and are ordered only relative to each other. Default: false. */
+  /** Urgent messages are sent ahead of normal ones. They arrive in order with other urgent messages, but may overtake
+   * normal ones. Default: false. */
   readonly urgent?: boolean | undefined
-  /** Whether to compress values of up to 16 KiB that would not otherwise fit in a datagram. Sending such a value
-   * still fails with `MessageTooLarge` if a recipient does not support compression. Default: false. */
+  /** Whether to compress a value that is too large for a datagram. The uncompressed value can be up to 16 KiB. Sending
+   * such a value still fails with `MessageTooLarge` if a recipient does not support compression. Default: false. */
   readonly compress?: boolean | undefined
 }
 

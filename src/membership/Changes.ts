@@ -1,7 +1,8 @@
 /** Streams membership changes as a snapshot followed by deltas.
  *
- * Each reader has a bounded buffer, and receives a fresh snapshot if that buffer overflows. Snapshots are taken
- * between the actor's steps, so they reflect every earlier delta and no delta is skipped. Invariants: M5. */
+ * Each reader has a bounded buffer, and receives a fresh snapshot if that buffer overflows. Snapshots are taken between
+ * the actor's steps, so each snapshot includes all earlier changes and is followed by all later ones.
+ * Invariants: M5. */
 import * as Arr from "effect/Array"
 import type * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
@@ -51,7 +52,7 @@ const copyDelta = (delta: Delta): Delta => {
   }
 }
 
-/** Marks the place of a snapshot in a queue. The snapshot is taken only when the marker is read, so that member
+/** A placeholder for a snapshot in a reader's queue. The snapshot is taken only when the marker is read, so that member
  * lists do not pile up behind a stalled reader. */
 const gap = "gap"
 
@@ -89,7 +90,8 @@ export class Changes {
     }
   }
 
-  /** Replaces gap markers with one snapshot, which must follow every delta queued so far. */
+  /** Replaces gap markers with a single snapshot. The snapshot shows the current state, so it must come after every
+   * delta that has been queued so far. */
   private resolve({ queue }: Reader, taken: ReadonlyArray<Change | typeof gap>): Arr.NonEmptyReadonlyArray<Change> {
     const changes = taken.filter((change) => change !== gap)
     if (changes.length === taken.length && Arr.isArrayNonEmpty(changes)) return changes

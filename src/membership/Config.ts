@@ -56,8 +56,8 @@ export interface Options {
   readonly join?: ReadonlyArray<string> | undefined
   /** Up to 512 bytes of metadata, visible to all members. Default: empty. Per node. */
   readonly metadata?: Uint8Array | undefined
-  /** A member list from `Membership.saved`. Members that had failed or left are remembered, and the rest are used as
-   * seeds until `rejoinFor` elapses. Default: none. Per node. */
+  /** A member list from `Membership.saved`. Members that had failed or left are restored with that status. The other
+   * members are used as seeds until `rejoinFor` elapses. Default: none. Per node. */
   readonly restore?: Uint8Array | undefined
   /** Selects the defaults: "lan" for a data center, "wan" for the internet, or "local" for a single machine.
    * Default: "lan". */
@@ -71,8 +71,8 @@ export interface Options {
   readonly gossipInterval?: Duration.Input | undefined
   /** How many members to gossip to in each round. Default: lan 3, wan 4, local 3. */
   readonly gossipFanout?: number | undefined
-  /** Scales the suspicion timeout, which is this value × log10(members) × `probeInterval`. Must be at least 2.
-   * Default: lan 4, wan 6, local 3. */
+  /** Scales how long a suspect has to prove that it is alive. The minimum timeout is this value × log10(members) ×
+   * `probeInterval`. Must be at least 2. Default: lan 4, wan 6, local 3. */
   readonly suspicionMultiplier?: number | undefined
   /** The time between full state exchanges. Default: lan 30 s, wan 60 s, local 15 s. */
   readonly pushPullInterval?: Duration.Input | undefined
@@ -90,10 +90,11 @@ export interface Options {
   readonly maxStreams?: number | undefined
   /** Low-level protocol parameters, which take precedence over the other options. */
   readonly params?: Partial<Params.Params> | undefined
-  /** The capacity of the input queue. When it is full, datagrams are dropped and streams are paused. Default: 1024. Per node. */
+  /** How many inputs can be queued for the protocol. When it is full, datagrams are dropped and streams are paused.
+   * Default: 1024. Per node. */
   readonly mailbox?: number | undefined
-  /** How many changes to buffer per reader. A reader that falls further behind receives a new snapshot. Default: 1024. Per
-   * node. */
+  /** How many changes to buffer for each reader of `changes`. A reader that falls further behind receives a new
+   * snapshot. Default: 1024. Per node. */
   readonly changesBuffer?: number | undefined
   /** The maximum size of a state exchange in each direction, in uncompressed bytes. Default: 32 MiB. Per node. */
   readonly maxStreamBytes?: number | undefined

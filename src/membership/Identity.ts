@@ -12,14 +12,15 @@ export interface Options<A, I> {
   readonly schema: Schema.Codec<A, I>
   /** Derives the member's name. Two live members with the same name are in conflict. */
   readonly name: (identity: A) => string
-  /** Whether `self` wins a name conflict against `other`. Must be a pure function. By default, or if the function
-   * gives the same result for both members, the older member keeps the name. */
+  /** Whether `self` wins a name conflict against `other`. Must be a pure function. The older member keeps the name if
+   * this option is omitted, or if the function returns the same result with its arguments swapped. */
   readonly wins?: ((self: A, other: A) => boolean) | undefined
 }
 
 /** The value of a member's `identity` option. Create it with the `of` method of an `Identity`. */
 export interface Local {
-  /** A function that adds the identity to metadata, or the reason the identity does not match its schema. */
+  /** On success, a function that adds the identity to the member's metadata. On failure, the reason that the identity
+   * does not match its schema. */
   readonly attach: Result.Result<(meta: Uint8Array) => Uint8Array, string>
   readonly precedence: Member.Precedence
 }

@@ -11,7 +11,7 @@ import { Cipher } from "./Cipher.ts"
 import * as ClusterKey from "./ClusterKey.ts"
 
 export const maxKeys = 8
-/** How many removed fingerprints to remember, so that a stale configuration cannot reinstall a removed key. */
+/** How many removed keys to remember by fingerprint, so that a stale configuration cannot reinstall them. */
 const maxRemoved = 64
 
 const messages = {
@@ -87,7 +87,8 @@ const toSaved = (state: State): Saved => ({
 /** The result of loading a configured key at startup. */
 export interface ConfiguredKey {
   readonly id: string
-  /** The key is ignored if it was previously `removed` or the keyring is `full`. */
+  /** `removed` means that the key was removed earlier, and `full` that the keyring has no room for it. In both cases,
+   * the key is ignored. */
   readonly outcome: "known" | "installed" | "removed" | "full"
 }
 

@@ -1,4 +1,5 @@
-/** Carries SHOAL_LOG_LEVEL from `layerFromEnv` to the Shoal layers built on it, without changing the program's own log level. */
+/** Passes SHOAL_LOG_LEVEL from `layerFromEnv` to the Shoal layers that are built on top of it. The log level of the
+ * rest of the program is unaffected. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type * as LogLevel from "effect/LogLevel"

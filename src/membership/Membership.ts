@@ -1,4 +1,4 @@
-/** SWIM membership as an Effect service, which runs the pure `swim` core over a `Transport`.
+/** SWIM membership as an Effect service. It runs the pure `swim` core over a `Transport`.
  *
  * A defect in a background loop is logged as fatal and propagates to `conflict`, `ready`, `leave` and `changes`.
  * Invariants: M5, M6, M7 (given a seeded `Random` and a virtual clock). */
@@ -55,8 +55,8 @@ export class HasLeft extends Schema.TaggedError<HasLeft>()("HasLeft", { name: Sc
   }
 }
 
-/** `forget` was called on a member that is alive, suspect or unknown (`status` is undefined). Nothing changed. Retry
- * once the member has failed. */
+/** `forget` was called on a member that is alive, suspect or unknown. For an unknown member, `status` is undefined.
+ * Nothing changed. Retry once the member has failed. */
 export class NotFailed extends Schema.TaggedError<NotFailed>()("NotFailed", {
   name: Schema.String,
   status: Schema.UndefinedOr(StatusSchema)
@@ -80,8 +80,8 @@ export class TooLarge extends Schema.TaggedError<TooLarge>()("TooLarge", {
   what: Schema.Literals(["metadata", "item", "key"]),
   bytes: Schema.Finite,
   limit: Schema.Finite,
-  /** The maximum number of item keys, present only if the cluster has reached it. In that case no new key is
-   * accepted, so `limit` is 0. */
+  /** The maximum number of item keys in a cluster. Present only if a new key was rejected because the cluster has
+   * reached that number, in which case `limit` is 0. */
   maxKeys: Schema.optionalKey(Schema.Finite)
 }) {
   override get message(): string {
@@ -105,13 +105,14 @@ export class Membership extends Context.Service<Membership, {
   /** Emits a snapshot, then every change, including changes to the local metadata. A new snapshot follows if the
    * reader falls behind or this member may have missed broadcasts. Ends when the member stops. */
   readonly changes: Stream.Stream<Changes.Change>
-  /** Contacts `seeds` ("host:port", host names allowed) and retries them indefinitely. A member keeps at most 64
-   * seeds, and makes room by evicting those that have been unreachable for 15 minutes. Fails after `leave`. */
+  /** Contacts `seeds` ("host:port", host names allowed) and retries them indefinitely. A member keeps at most 64 seeds.
+   * When the list is full, it evicts seeds that have been unreachable for 15 minutes. Fails after `leave`. */
   readonly join: (
     seeds: ReadonlyArray<string>
   ) => Effect.Effect<void, Discovery.InvalidAddress | Discovery.TooManySeeds | HasLeft>
-  /** Merges member states from an outside source, such as a registry. Stale entries are ignored, and a live member
-   * that is listed as dead gets a chance to prove that it is alive. Changes are gossiped unless `gossip` is false. */
+  /** Merges member states from an outside source, such as a registry. Stale entries are ignored. If an entry says that
+   * a live member is dead, that member is only marked as suspect, so it can still prove that it is alive. Changes are
+   * gossiped unless `gossip` is false. */
   readonly merge: (
     members: ReadonlyArray<Member>,
     options?: { readonly gossip?: boolean | undefined }
@@ -127,20 +128,20 @@ export class Membership extends Context.Service<Membership, {
   /** Atomically updates this member's metadata. */
   readonly updateMetadata: (change: (meta: Uint8Array) => Uint8Array) => Effect.Effect<void, TooLarge>
   /** Proposes a value (up to 96 bytes) for a key (up to 64 bytes). Values are compared byte by byte, and all members
-   * keep the highest value. A cluster can use 32 keys over its lifetime, and setting any further key fails with
+   * keep the highest value. Keys cannot be removed, and a cluster can have at most 32. Adding another key fails with
    * `TooLarge`. */
   readonly setItem: (key: string, value: Uint8Array) => Effect.Effect<void, TooLarge>
   /** The highest value known for `key`. */
   readonly item: (key: string) => Effect.Effect<Option.Option<Uint8Array>>
-  /** Completes on first contact with a peer. Completes immediately if there is no one to contact: there are no
-   * seeds, all seeds point to this member, or `rejoinFor` has elapsed for all restored members. */
+  /** Completes on first contact with a peer. Also completes if there is no peer to contact, because there are no seeds,
+   * all seeds point to this member, or `rejoinFor` has elapsed for all restored members. */
   readonly ready: Effect.Effect<void>
   /** Fails if this member loses a name conflict, and dies if the membership service crashes. This effect never
    * succeeds, so race it against your program. */
   readonly conflict: Effect.Effect<never, NameConflict>
   /** Sends a message to all current members, including this one. Each sender's messages arrive in order, and lost
-   * messages are retransmitted for up to a minute. A member that still misses a message gets a new snapshot in
-   * `changes`. The call waits while the gossip queue is full. Pass `where` to restrict the recipients. */
+   * messages are retransmitted for up to a minute. If a member has not received a message by then, it emits a new
+   * snapshot in `changes`. The call waits while the gossip queue is full. Pass `where` to restrict the recipients. */
   readonly broadcast: <A>(
     definition: Broadcast.Broadcast<A>,
     value: A,
@@ -165,8 +166,8 @@ export class Membership extends Context.Service<Membership, {
   readonly configure: (settings: Config.Changeable) => Effect.Effect<void, Config.InvalidConfig>
   /** The current protocol parameters. */
   readonly params: Effect.Effect<Params>
-  /** Streams the protocol messages that this member sends and receives. A reader that falls 4,096 datagrams behind
-   * loses the oldest ones. Ends when the member stops. */
+  /** Streams the protocol messages that this member sends and receives. If a reader falls 4,096 datagrams behind, the
+   * oldest datagrams are dropped. Ends when the member stops. */
   readonly traffic: Stream.Stream<Traffic.Exchanged>
   /** The health of this member and its links to peers. */
   readonly health: Effect.Effect<Swim.Health>
@@ -281,7 +282,7 @@ const setItem = ({ ask, post, swim }: Shell.Shell): Membership["Service"]["setIt
     if (refused === "too-many-items") return yield* new TooLarge({ what: "key", bytes, limit: 0, maxKeys: maxItems })
   })
 
-/** Serializes `configure` calls, because each call modifies the settings that the previous call produced. */
+/** Runs `configure` calls one at a time, because each call modifies the settings that the previous call produced. */
 const configure = ({ ask, forced, swim }: Shell.Shell): Membership["Service"]["configure"] => {
   const lock = Semaphore.makeUnsafe(1)
   return (settings) =>
@@ -292,9 +293,9 @@ const configure = ({ ask, forced, swim }: Shell.Shell): Membership["Service"]["c
     )
 }
 
-/** Starts a member and joins the cluster. Call `leave` before closing the layer, or peers will see a failure. To run
- * several members in one process, use `Layer.fresh` or separate scopes. Fails with `InvalidConfig` if an option is
- * invalid, or `TransportError` if the address cannot be bound.
+/** Starts a member and joins the cluster. Call `leave` before closing the layer, or peers will report this member as
+ * failed. To run several members in one process, use `Layer.fresh` or separate scopes. Fails with `InvalidConfig` if an
+ * option is invalid, or `TransportError` if the address cannot be bound.
  *
  * @example
  * Membership.layer({ name: "a", bind: "127.0.0.1:7946" }).pipe(Layer.provide(NodeTransport.layer)) */

@@ -14,7 +14,8 @@ type Failure = MessageTooLarge | Undelivered | Schema.SchemaError
 
 /** The delay before retrying when the queue is full. */
 const retryMs = 20
-/** Limits concurrent filtered broadcasts, so that they do not overflow the send queue for any recipient. */
+/** The maximum number of concurrent broadcasts with a `where` filter. They are sent as direct messages, so without a
+ * limit they could overflow the send queue for a recipient. */
 const maxFiltered = 128
 
 /** Undefined on success, or the reason for the failure. */
@@ -51,7 +52,7 @@ export class MessageSender {
   /** Keeps broadcasts in order while they wait for queue space. */
   private readonly turn = Semaphore.makeUnsafe(1)
   private readonly filtered = Semaphore.makeUnsafe(maxFiltered)
-  /** The boot IDs of the members that have confirmed that they support compression. */
+  /** The members that are known to support compression, each with the boot ID of the process that confirmed it. */
   private readonly capable = new Map<MemberId, number>()
 
   constructor(shell: Shell) {

@@ -1,6 +1,6 @@
 /** Membership metrics. Counters are plain numbers that are read at scrape time, which keeps packet handling cheap.
  *
- * Metrics have no member label. If a process runs several members, give each member its own
+ * Metrics are not labeled with the member's name. If a process runs several members, give each member its own
  * `Metric.CurrentMetricAttributes` or `Metric.MetricRegistry`. Otherwise, only the last member's metrics are
  * exported. */
 import type * as Context from "effect/Context"
@@ -169,7 +169,8 @@ export interface Sources {
 type Read = (sources: Sources) => number
 type Series = (sources: Sources, context: Context.Context<never>) => Metric.Registration
 
-/** Creates one metric per series, so that its key is computed once rather than for every member. */
+/** Defines a counter series. The metric is created once and shared, so that its key is not recomputed for every member
+ * in the process. */
 const count = (base: Metric.Counter<number>, attributes: Record<string, string>, read: Read): Series => {
   const metric = Metric.counter(base.id, { description: base.description, attributes, incremental: true })
   return (sources, context) =>

@@ -1,4 +1,4 @@
-/** A datagram socket that rebinds to the same address after a fatal error, such as losing its interface.
+/** A datagram socket that rebinds to the same address after a fatal error, such as the loss of its network interface.
  *
  * It retries indefinitely with backoff, and sends fail with `NotSent` in the meantime. Only one fiber may call
  * `pull`. */

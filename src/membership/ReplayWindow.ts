@@ -1,8 +1,8 @@
 /** Detects replayed packets with a sliding window over each sender's counter. PURE.
  *
- * Only authenticated packets are recorded, so an attacker cannot fill the table without a key. A packet is treated
- * as a replay if its counter is at least 992 below the sender's highest counter. Invariants: M5 (an LRU table holds
- * at most `maxSenders` windows of 128 bytes). */
+ * Only authenticated packets are recorded, so an attacker cannot fill the table without a key. A packet whose counter
+ * is 992 or more below the sender's highest counter falls outside the window, and is treated as a replay.
+ * Invariants: M5 (an LRU table holds at most `maxSenders` windows of 128 bytes). */
 
 /** The length of the nonce prefix that identifies the sending process. */
 export const senderBytes = 8

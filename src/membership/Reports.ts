@@ -18,7 +18,7 @@ export interface Signals {
   readonly left: Deferred.Deferred<void>
   /** Completes when the loops have stopped or crashed. */
   readonly ended: Deferred.Deferred<void>
-  /** Fails with the member whose name conflicts with ours. */
+  /** Fails if we lose a name conflict. The error is the member that kept the name. */
   readonly conflict: Deferred.Deferred<never, Member.Member>
 }
 

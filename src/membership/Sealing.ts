@@ -1,5 +1,5 @@
-/** Wraps packets in envelopes, which are encrypted with AES-GCM if there is a cluster key. Streams are only prefixed
- * with the cluster label, because the transport encrypts them with TLS.
+/** Wraps packets in envelopes, which are encrypted with AES-GCM if there is a cluster key. Streams are not encrypted
+ * here, because the transport uses TLS for them. They only get a greeting that identifies the cluster.
  *
  * Each nonce consists of a counter and a random 8-byte prefix that identifies the process. `ReplayWindow` rejects
  * packets that this process has already seen. A packet replayed to a different process is accepted, but is harmless

@@ -58,7 +58,7 @@ export interface Shell {
   readonly stop: Effect.Effect<void>
 }
 
-/** Limits on draining pending datagrams before the core acts on a timeout. */
+/** Before acting on a timeout, the actor processes waiting datagrams for at most this many turns or milliseconds. */
 const maxDrainTurns = 100
 const maxDrainMs = 250
 /** The maximum number of batches queued for a slow socket. Further batches are dropped. */
@@ -153,8 +153,8 @@ export const make = Effect.fnUntraced(function*(config: Config) {
   return shell
 })
 
-/** Sets up state exchanges, which use the gossip socket if the transport has no streams. The returned `pull` reads
- * gossip datagrams. */
+/** Sets up the streams for state exchange. If the transport has no streams, they are emulated over the gossip socket.
+ * The returned `pull` reads only gossip datagrams. */
 const makeStreams = Effect.fnUntraced(function*(
   config: Config,
   { sockets, swim, wire }: { readonly sockets: Sockets; readonly swim: Swim.Swim; readonly wire: Wire },
@@ -203,7 +203,8 @@ const postTo = (mailbox: Queue.Queue<Mail, Cause.Done>): Shell["post"] => (mail)
     (taken) => taken ? Effect.void : Effect.asVoid(Queue.clear(mailbox))
   )
 
-/** Starts joining through seeds and restored members. If there are none, the member is ready immediately. */
+/** Starts joining the cluster by contacting seeds and restored members. If there are none, the member is ready
+ * immediately. */
 const contact = Effect.fnUntraced(function*(
   config: Config,
   { clock, post, self, signals }: {
@@ -329,7 +330,7 @@ const launch = Effect.fnUntraced(function*(parts: Parts): Effect.fn.Return<Effec
 
 const done = Cause.fail(Cause.Done())
 
-/** Races the response against shutdown, because a stopped actor never responds. */
+/** Sends a command and waits for the result. A stopped actor never responds, so the wait also ends at shutdown. */
 const ask = (mailbox: Queue.Queue<Mail, Cause.Done>, signals: Reports.Signals): Shell["ask"] => (command) =>
   Effect.suspend(() => {
     const answered = Deferred.makeUnsafe<string | undefined>()
@@ -497,7 +498,8 @@ const drain = Effect.fnUntraced(function*(loop: Loop, start: number): Effect.fn.
   actor.drained(now)
 })
 
-/** Starts the turn's sends and dials immediately, and returns an effect that logs its events and sets the alarm. */
+/** Sends the turn's datagrams and opens its streams immediately. Returns an effect that logs the turn's events and sets
+ * the alarm. */
 const perform = (loop: Loop, reports: Discovery.SeedReports): Effect.Effect<void> => {
   const { actor, alarm, send, streams } = loop
   const { datagrams, dials, events, refused } = actor

@@ -37,7 +37,7 @@ interface Connection {
   /** Undefined until the connection is open. */
   writer: Socket.Writer | undefined
   writing: boolean
-  /** True once the peer has offered our compression algorithm. */
+  /** True once the peer has said that it supports our compression algorithm. */
   compress: boolean
   /** True once this side has finished queuing frames. */
   ended: boolean
@@ -306,7 +306,7 @@ export class Streams {
   }
 }
 
-/** Each side offers compression in its first message of an exchange. */
+/** Whether this is a side's first message in an exchange. That message names the compression it supports. */
 const isOpening = (message: Message | undefined): message is Extract<Message, { _tag: "SyncDigest" | "SyncBuckets" }> =>
   message?._tag === "SyncDigest" || message?._tag === "SyncBuckets"
 

@@ -1,7 +1,7 @@
 /** The network abstraction: datagrams for gossip, and streams for state exchange and RPC.
  *
- * Real nodes implement it with UDP and TCP, and the simulator with a virtual network. It carries raw bytes, leaving
- * framing and member identity to higher layers. */
+ * Real nodes use UDP and TCP, and the simulator uses a virtual network. It carries raw bytes, leaving framing and
+ * member identity to higher layers. */
 import type { NonEmptyReadonlyArray } from "effect/Array"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -37,9 +37,9 @@ const messages = {
   Unknown: "the socket failed"
 } as const
 
-/** The peer was reachable but the handshake failed, so no data was sent. `refused` means the two sides share no
- * cluster key, which must be fixed first. `closed` means the peer disconnected, and it is safe to retry
- * immediately. */
+/** The peer was reachable but the handshake failed, so no data was sent. `refused` means that the two sides have no
+ * cluster key in common, so retries fail until the keys are fixed. `closed` means that the peer disconnected, and it is
+ * safe to retry immediately. */
 export class HandshakeFailed extends Schema.TaggedError<HandshakeFailed>()("HandshakeFailed", {
   reason: Schema.Literals(["refused", "closed"]),
   detail: Schema.String
@@ -144,7 +144,7 @@ export const datagramOnly = (
 
 /** Options for `Transport.listen`. */
 export interface ListenOptions {
-  /** Allows a delay of up to 100 ms before a reader sees that its stream has ended. Default: false. */
+  /** Lets the transport wait up to 100 ms before it tells a reader that its stream has ended. Default: false. */
   readonly unhurried?: boolean
 }
 
@@ -152,11 +152,11 @@ export interface ListenOptions {
 export interface DialOptions {
   /** The connection timeout in milliseconds. Default: 1,000. */
   readonly openTimeoutMs?: number
-  /** Called as soon as the peer disconnects. Return true to allow a delay of up to 100 ms before the reader is
-   * notified. */
+  /** Called as soon as the peer disconnects. Return true to let the transport wait up to 100 ms before it tells the
+   * reader. */
   readonly onEnd?: () => boolean
-  /** Called with each incoming chunk. Return true to consume the chunk and hide it from the reader. Transports may
-   * ignore this option. */
+  /** Called with each incoming chunk. Return true if you handled the chunk, and the reader will not see it. Transports
+   * may ignore this option. */
   readonly takes?: (bytes: Uint8Array) => boolean
 }
 

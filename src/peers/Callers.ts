@@ -26,7 +26,8 @@ export class Callers {
     }))
   }
 
-  /** Disconnects members that failed. A member that left may still be finishing its calls, and stays connected. */
+  /** Disconnects callers that have failed. A caller that left gracefully stays connected, because it may still be
+   * finishing its calls. */
   apply(change: Change): void {
     if (this.connections.size === 0) return
     const gone = new Set(goneIn(change))

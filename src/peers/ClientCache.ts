@@ -1,7 +1,7 @@
 /** Caches an RPC client per peer, because acquiring a connection adds about 50% to the cost of a call.
  *
- * Entries expire after `holdFor`. `Peers` keeps a released connection open much longer, so short calls are not cut
- * off. Long-running calls must acquire the connection in their own scope. */
+ * Entries expire after `holdFor`. Expiry releases the connection, but `Peers` keeps it open for much longer, so a short
+ * call that is still running is not cut off. A long-running call must acquire the connection in its own scope. */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Scope from "effect/Scope"
@@ -10,7 +10,7 @@ import type * as Peers from "./Peers.ts"
 
 /** Must be well below the idle timeout in `Peers`. */
 const holdFor = "20 seconds"
-/** Delays the cleanup of a closed connection, since the node may be busy with a failover. */
+/** How long to wait before cleaning up a closed connection. The node may be busy with a failover at that moment. */
 const closeAfter = "1 second"
 
 export type Connection = Pick<Peers.Connection, "closed" | "isClosed">

@@ -12,8 +12,8 @@ export const DefaultTimeout: Context.Reference<Duration.Input> = Context.Referen
 
 type Protocol = RpcServer.Protocol["Service"]
 
-/** Longer than a LAN gossip round, because callers keep sending until they learn that the service is no longer
- * advertised. */
+/** How long a service must go without calls to count as idle. Callers keep sending until gossip tells them that the
+ * service is closing, so this is longer than a LAN gossip round. */
 const quietPeriod = "250 millis"
 
 export interface Drain {

@@ -91,7 +91,7 @@ const classify = (
     reason,
     detail: line(isUnknown ? defect.slice(unknownTag.length) : defect)
   })
-  // A handler that dies with a string is indistinguishable from a rejected payload, so the call may have run.
+  // A rejected payload looks the same as a handler that died with a string, so the call may have run.
   return isUnknown || isIdempotent ? { _tag: "Next", reason, failure } : ended(failure)
 }
 

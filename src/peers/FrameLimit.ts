@@ -25,7 +25,8 @@ export const sizeOf = (defect: unknown): number | undefined => {
 
 const Refusal = Schema.Exit(Schema.Never, Schema.Never, Schema.Defect())
 
-/** Uses the error tag that makes Effect's RPC server close the connection. */
+/** Creates the error for undecodable data. It borrows the `MaxBufferSizeExceeded` tag, because that tag makes Effect's
+ * RPC server close the connection. */
 const unreadable = (cause: unknown): Error =>
   Object.assign(new Error("received an undecodable message from a peer", { cause }), { _tag: "MaxBufferSizeExceeded" })
 

@@ -7,7 +7,7 @@ import * as RpcSerialization from "effect/rpc/RpcSerialization"
 import * as Bytes from "../wire/Bytes.ts"
 import * as LookupFrames from "./LookupFrames.ts"
 
-/** A pre-encoded frame. When used as a payload, it is sent as is in place of the whole message. */
+/** A pre-encoded frame. If a message has a `Framed` payload, these bytes are sent instead of encoding the message. */
 export class Framed {
   readonly bytes: Uint8Array
 

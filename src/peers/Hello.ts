@@ -34,7 +34,8 @@ const limitBytes = 1024
 
 const isText = (value: unknown): value is string => typeof value === "string"
 
-/** Parses a hello, or returns undefined if it is invalid. Avoids Schema so that the gateway thread need not load it. */
+/** Parses a hello, or returns undefined if it is invalid. Validates by hand, so that the gateway thread does not have
+ * to load Schema. */
 const decode = (text: string): Hello | undefined => {
   try {
     const value: unknown = JSON.parse(text)
@@ -99,7 +100,7 @@ export const read = (bytes: Uint8Array): Result.Result<Option.Option<Read>, stri
 export type Mismatch = "label" | "protocol" | "kind" | "serialization"
 
 export const mismatch = (own: Hello, theirs: Hello): Mismatch | undefined => {
-  // Service callers find the server through gossip, which has already checked the label.
+  // Callers of an application service find its server through gossip, and gossip has already checked the label.
   if (own.service === undefined && own.label !== theirs.label) return "label"
   if (theirs.min > own.max || theirs.max < own.min) return "protocol"
   if (own.kind !== theirs.kind) return "kind"

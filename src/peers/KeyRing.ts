@@ -1,5 +1,5 @@
-/** Assigns keys to servers by consistent hashing. When a server joins or fails, only the keys that it gains or loses
- * are reassigned. */
+/** Assigns keys to servers by consistent hashing. When a server joins or fails, only the keys that move to or from that
+ * server are reassigned. */
 import * as HashRing from "effect/HashRing"
 import * as PrimaryKey from "effect/PrimaryKey"
 import * as TextHash from "../swim/TextHash.ts"

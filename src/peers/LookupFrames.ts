@@ -3,15 +3,16 @@
  *   length 2 | 1 | request u32 | live u32 | version                 request
  *   length 2 | 2 | request u32 | (length u8 | id | boot id u48)*  response
  *
- * The length is always a two-byte varint, and the next byte distinguishes these frames from regular ones.
- * Other response types, non-ASCII text and large numbers fall back to the regular encoding. */
+ * The length is always a two-byte varint, and the next byte distinguishes these frames from regular ones. The regular
+ * encoding is used for other response types, and for messages with non-ASCII text or numbers that do not fit. */
 import * as Member from "../swim/Member.ts"
 
 /** The RPC that these frames encode. */
 export const tag = "ClusterQuery"
 
-/** Asks which nodes have a warm instance of a function version. `live` is the number of entries that the requester
- * has in the master's table. */
+/** Asks which nodes have a warm instance of a function version. `live` is the number of routes that the requesting node
+ * has registered with the master. The responding node uses it to detect that those routes are missing from its routing
+ * table. */
 export interface Lookup {
   readonly version: string
   readonly live: number

@@ -58,7 +58,7 @@ const encoder = new TextEncoder()
 const Subscription = RpcGroup.make(Rpc.make("Watch", { success: Schema.String, stream: true }))
 const reconnect = Schedule.jittered(Schedule.spaced("1 second"))
 
-/** Publishes this member's value and follows those of its peers until the scope closes.
+/** Publishes this member's value and subscribes to its peers' values until the scope closes.
  *
  * @example
  * const load = yield* MemberState.make({ name: "load", schema: Schema.Finite, initial: 0 })

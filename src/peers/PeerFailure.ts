@@ -4,8 +4,9 @@ import { MemberIdSchema } from "../swim/Member.ts"
 
 const Tried = Schema.Array(Schema.Struct({ member: MemberIdSchema, reason: Schema.String }))
 
-/** No member could handle the call: either no live member matching the filter offers the service (`unserved`), or
- * none could be reached (`unreachable`). The call was not sent, so it is safe to retry. */
+/** No member could handle the call. `unserved` means that no live member both offers the service and matches the
+ * filter. `unreachable` means that such members exist, but none could be reached. The call was not sent, so it is safe
+ * to retry. */
 export class NoPeer extends Schema.TaggedError<NoPeer>()("NoPeer", {
   service: Schema.String,
   reason: Schema.Literals(["unserved", "unreachable"]),
@@ -60,7 +61,7 @@ export class OtherSchema extends Schema.TaggedError<OtherSchema>()("OtherSchema"
   detail: Schema.String
 }) {
   override get message(): string {
-    return `"${this.member}" runs another version of "${this.service}": ${mismatches[this.reason]} "${this.procedure}" `
+    return `"${this.member}" runs an incompatible version of "${this.service}": ${mismatches[this.reason]} "${this.procedure}" `
       + `(${this.detail}). Run the same release on both members, and make new fields optional`
   }
 }

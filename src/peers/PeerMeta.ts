@@ -1,5 +1,5 @@
-/** Reads and writes the RPC address, tags and services in a member's JSON metadata. Writes preserve all other
- * fields. Reads never throw, since the bytes come from the network. PURE. */
+/** Reads and writes the RPC address, tags and services in a member's JSON metadata. Writes preserve all other fields.
+ * The bytes come from the network and may be malformed, so reads must never throw. PURE. */
 import * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
 

@@ -1,5 +1,6 @@
 /** Service discovery and connections for `PeerRpc`. Tracks the services that live members offer and advertises this
- * member's services. A node reuses its control plane listener, while any other member opens a dedicated listener. */
+ * member's services. A full node serves RPCs on its control plane listener. Any other member opens a separate listener
+ * for them. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -110,7 +111,7 @@ class Directory {
   private readonly found = new Map<string, ReadonlyArray<Server>>()
   private own: Member | undefined
 
-  /** Applies local metadata immediately, without waiting for the change stream. */
+  /** Records this member's own metadata immediately, without waiting for the update to appear in the change stream. */
   announced(self: Member): void {
     if (this.own !== undefined && sameBytes(this.own.meta, self.meta)) return
     this.own = self
@@ -151,7 +152,7 @@ class Directory {
 }
 
 const maxNameBytes = 64
-/** How long after startup calls will wait for first contact with a peer. */
+/** Calls made just after startup wait for the member to contact a peer, but only until this much time has passed. */
 const firstContact = "5 seconds"
 const encoder = new TextEncoder()
 
@@ -243,8 +244,9 @@ interface Shared {
   readonly next: { bind?: string | undefined }
 }
 
-/** All layers on a member share one network, because a member advertises a single RPC address. The key is the `self`
- * effect, which is the same for a node's internal `Membership` and the one it exposes to the application. */
+/** All layers on a member share one network, because a member advertises a single RPC address. The map is keyed by the
+ * `self` effect, because a node's internal `Membership` and the one that it exposes to the application are different
+ * objects that share this effect. */
 const networks = new WeakMap<Membership["Service"]["self"], Shared>()
 
 const share = <R>(

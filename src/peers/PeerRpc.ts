@@ -46,8 +46,8 @@ export const caller: Effect.Effect<Option.Option<{ readonly id: MemberId; readon
 /** Options for `layerServer`. */
 export interface ServerOptions {
   /** How long to wait for running calls and streams when the layer closes, before interrupting them. Default: 5
-   * seconds. For a server that a leader runs, the default is 0, because the server must stop when the leader's term
-   * ends. */
+   * seconds. If the server runs as part of a leader's work, the default is 0, because it must stop as soon as the
+   * leader's term ends. */
   readonly drainTimeout?: Duration.Input | undefined
 }
 
@@ -93,8 +93,8 @@ export interface ClientOptions {
   readonly where?: ((peer: Peer) => boolean) | undefined
 }
 
-/** Creates a client that sends each call to a random member offering `service`, preferring members with matching
- * schemas. The client tracks membership changes automatically.
+/** Creates a client that sends each call to a random member offering `service`, preferring members whose schemas match
+ * the client's. The client tracks membership changes automatically.
  *
  * @example
  * const squares = yield* PeerRpc.client("squares", Squares, { where: ({ tags }) => tags["zone"] === "eu"
@@ -132,7 +132,8 @@ export interface Router<Rpcs extends Rpc.Any> {
   ) => Effect.Effect<ReadonlyArray<Reply<A, E>>, never, R>
 }
 
-/** Creates a router for the members that serve `service`. Members agree on a key's owner when they see the same servers.
+/** Creates a router for the members that serve `service`. Two members pick the same owner for a key as long as they see
+ * the same set of servers.
  *
  * @example
  * const limits = yield* PeerRpc.router("limits", Limits)
@@ -167,7 +168,7 @@ export const watchPeers = (
     Stream.changes
   )
 
-/** Prepares a group's procedures once, so that a client for any choice of servers is cheap to create. */
+/** Does the setup for an RPC group once, so that `clientFor` can cheaply create a client for any list of servers. */
 const connect = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
   service: string,
   group: RpcGroup.RpcGroup<Rpcs>,

@@ -52,7 +52,8 @@ const closedEarly = "closed before its hello"
 const starting = "not serving yet"
 const notServed = "service not served"
 
-/** The reasons allowed as metric labels. Peers can send arbitrary reasons, so the rest are counted as "other". */
+/** The reasons that may be used as metric labels. Peers can send arbitrary reasons, so any reason that is not listed
+ * here is counted as "other". */
 const knownReasons = new Set([
   "too many connections",
   closedEarly,

@@ -1,7 +1,8 @@
 /** Pools outgoing RPC connections and creates typed clients for them.
  *
- * Connections open on demand and close when idle. They never reconnect automatically, because callers need to see
- * the disconnect: if a connection drops and the next attempt is refused, they conclude that the peer has crashed. */
+ * Connections open on demand and close when idle. They never reconnect automatically, because callers use disconnects
+ * to detect crashes. If a connection drops and the next attempt is refused, the caller concludes that the peer has
+ * crashed. */
 import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
 import * as Duration from "effect/Duration"
@@ -43,8 +44,9 @@ export interface Peer {
   readonly service?: string | undefined
 }
 
-/** The peer was unreachable or rejected the connection. Nothing was sent, so it is safe to retry. `Refused` means
- * that no process is listening, whereas `Unreachable` is a network or local error that says nothing about the peer. */
+/** The peer was unreachable or rejected the connection. Nothing was sent, so it is safe to retry. `Refused` means that
+ * no process is listening at the peer's address. `Unreachable` means a network or local error, so the peer may still be
+ * running. */
 export class PeerUnavailable extends Schema.TaggedError<PeerUnavailable>()("PeerUnavailable", {
   id: Schema.String,
   reason: Schema.Literals(["Refused", "Timeout", "Unreachable", "Incompatible", "OtherMember", "Closed"]),
@@ -93,8 +95,8 @@ export interface Serialization {
 /** The name and layout digest of the binary serialization in release 0.1.0. */
 const first = { name: "binary+look-ups/effect-4.1.0", layout: "92eecfecdc835a31" }
 
-/** Lists the serializations in order of preference. The binary format's name includes its layout digest, so nodes
- * with incompatible Effect versions fall back to NDJSON. */
+/** Lists the serializations in order of preference. The binary format's name includes its layout digest. Nodes with
+ * incompatible Effect versions therefore offer different names, and fall back to NDJSON. */
 export const serializationsOf = (layout: string): ReadonlyArray<Serialization> => [
   {
     names: [`binary+look-ups/${layout}`, ...(layout === first.layout ? [first.name] : [])],
@@ -235,8 +237,8 @@ const open = Effect.fnUntraced(function*(self: Self, key: string, checks: Set<Li
   const closed = Deferred.makeUnsafe<void>()
   let isOpen = false
   let gone = false
-  // Every node is busy right after a peer crashes, so notify the fibers waiting on `closed` first and clean up the
-  // reader later.
+  // Every node is busy right after a peer crashes. Notify the fibers that wait on `closed` first, and leave the less
+  // urgent cleanup of the reader for later.
   const onEnd = () => {
     gone = true
     Deferred.doneUnsafe(closed, Exit.void)
@@ -289,7 +291,8 @@ const open = Effect.fnUntraced(function*(self: Self, key: string, checks: Set<Li
   }
 })
 
-/** The pool key includes the transport's identity, so calls move to a new connection after a key rotation. */
+/** The pool key includes the transport's `identity`, which changes with the cluster key. After a key rotation, calls
+ * therefore move to a new connection. */
 const toKey = (peer: Peer, identity: string): string =>
   JSON.stringify([peer.id, peer.bootId, peer.rpc.host, peer.rpc.port, identity, peer.service, peer.lane])
 
@@ -365,8 +368,8 @@ const middlewareOf = <Rpcs extends Rpc.Any>(group: RpcGroup.RpcGroup<Rpcs>, cont
     Array.from((rpc as Rpc.AnyWithProps).middlewares, ({ key }) => context.mapUnsafe.get(`${key}/Client`))
   )
 
-/** Returns a function that lazily creates one client per connection. `met` receives the peer's hello on first use of
- * a connection. */
+/** Returns a function that lazily creates one client per connection. `met` is called with the peer's hello the first
+ * time that each connection is used. */
 export const clientsOf = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
   group: RpcGroup.RpcGroup<Rpcs>,
   met: (hello: Hello.Hello) => Effect.Effect<void> = () => Effect.void

@@ -1,7 +1,7 @@
 /** Tracks a peer's liveness without waking the connection's reader.
  *
- * A chunk that is exactly one `Pong` at a message boundary is consumed on arrival. Everything else goes to the
- * reader. */
+ * If an incoming chunk starts at a message boundary and contains exactly one `Pong`, it is consumed on arrival. All
+ * other chunks go to the reader. */
 import * as RpcMessage from "effect/rpc/RpcMessage"
 import type * as RpcSerialization from "effect/rpc/RpcSerialization"
 import { sameBytes } from "../swim/Member.ts"

@@ -5,8 +5,8 @@ import * as Schema from "effect/Schema"
 /** Tag values by name. */
 export type Texts = Readonly<Record<string, string>>
 
-/** The tags do not match their schema (`invalid`) or exceed the size limit (`too-large`), or the member's metadata
- * is not a JSON object (`metadata`). Nothing changed. Fix the cause before retrying. */
+/** The tags could not be set. `invalid`: they do not match their schema. `too-large`: they exceed the size limit.
+ * `metadata`: the member's metadata is not a JSON object. Nothing changed. Fix the cause before retrying. */
 export class TagsRefused extends Schema.TaggedError<TagsRefused>()("TagsRefused", {
   reason: Schema.Literals(["invalid", "too-large", "metadata"]),
   detail: Schema.String
@@ -26,7 +26,7 @@ const messages = {
 /** The `tags` option of a member or node: a record of strings, or the result of `Tags.of`. */
 export type Given = Texts | Typed
 
-/** Typed tags that a layer encodes when it is built. */
+/** Typed tags, as returned by `Tags.of`. They are encoded as strings when the member's layer is built. */
 export class Typed {
   /** @internal */
   readonly encode: () => Result.Result<Texts, TagsRefused>

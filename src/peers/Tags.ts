@@ -22,7 +22,7 @@ export interface Tagged<A> {
 export interface Tags<A> {
   /** Creates a value for the `tags` option of `NodeMember.layer` or `Node.layer`. */
   readonly of: (tags: A) => TagOptions.Typed
-  /** Updates and advertises this member's tags. Tags outside the schema are preserved. */
+  /** Updates and advertises this member's tags. Existing tags that the schema does not define are preserved. */
   readonly set: (tags: A) => Effect.Effect<void, TagOptions.TagsRefused, Membership>
   /** Decodes a member's tags. Returns `None` if they do not match the schema. */
   readonly read: (member: Pick<Member, "meta">) => Option.Option<A>

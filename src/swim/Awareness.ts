@@ -1,5 +1,5 @@
-/** Lifeguard's local health score, where 0 is healthy. `Probe` multiplies its interval and timeout by `factor`. Also
- * tracks the loss rate of the last 50 direct probes. PURE. */
+/** Tracks Lifeguard's local health score (0 is healthy) and the loss rate of the last 50 direct probes. `Probe`
+ * multiplies its interval and timeout by `factor`, so an unhealthy member is slower to suspect its peers. PURE. */
 export interface Awareness {
   readonly enabled: boolean
   readonly max: number

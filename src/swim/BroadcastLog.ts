@@ -11,15 +11,15 @@ export interface Lane {
   readonly lane: number
   /** The next sequence number to deliver. */
   next: number
-  /** The value of `next` before a gap was skipped. Delivery resumes from here if a skipped broadcast arrives before
-   * a later broadcast is delivered. */
+  /** The value that `next` had before a gap was skipped. If a skipped broadcast turns up before any later broadcast has
+   * been delivered, delivery resumes from this position. */
   done: number
   /** One past the highest sequence number any peer has reported. */
   head: number
-  /** One past the highest sequence number received. Advertised instead of `head` so that false reports do not
-   * spread. */
+  /** One past the highest sequence number received. We advertise this value instead of `head`, so that we never repeat
+   * a peer's false report. */
   seen: number
-  /** An unconfirmed sequence number far ahead of `next`, or -1. */
+  /** The last sequence number that was too far ahead of `next` to accept without confirmation, or -1. */
   far: number
   /** Broadcasts with a sequence number below this value may have been evicted. */
   low: number
@@ -77,7 +77,8 @@ export interface LaneId {
 
 export const find = (self: Log, at: LaneId): Lane | undefined => self.lanes.get(laneKey(at.origin, at.bootId, at.lane))
 
-/** Finds a lane or creates it at sequence number `start`. Returns `undefined` at the lane limit. */
+/** Finds a lane, or creates one that starts at sequence number `start`. Returns `undefined` if the log has no room for
+ * another lane. */
 export const open = (self: Log, at: LaneId, start = 0): Lane | undefined => {
   const key = laneKey(at.origin, at.bootId, at.lane)
   const known = self.lanes.get(key)
@@ -185,7 +186,7 @@ const evict = (self: Log): void => {
   self.first = 0
 }
 
-/** Evicts expired entries and the idle lanes of processes that have ended. */
+/** Evicts expired entries, and removes idle lanes whose sender is no longer running. */
 export const reap = (self: Log, now: number, isOver: (lane: Lane) => boolean): void => {
   while (self.first < self.fifo.length && oldestAge(self, now) > self.maxAge) evict(self)
   for (const [key, lane] of self.lanes) {

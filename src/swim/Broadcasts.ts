@@ -1,10 +1,10 @@
 /** Gossips user broadcasts and delivers them in order, without duplicates. PURE.
  *
- * Each sender numbers its broadcasts in two sequences, called lanes: normal and urgent. A member that detects a gap
- * repairs it by sending `Want`, alternately to a random peer and to the original sender. Acks and state exchanges
- * report how far each lane has advanced (its head), so a member also notices if it missed the latest broadcast.
- * Broadcasts can be recovered until they are older than `broadcastAge`. A new member starts at the current head of
- * each lane.
+ * Each sender numbers its broadcasts in two sequences, called lanes: normal and urgent. A member that detects a gap in
+ * a lane requests the missing broadcasts with `Want`. Its requests alternate between a random peer and the original
+ * sender. A lost broadcast at the end of a lane leaves no gap, so acks and state exchanges also report how far each
+ * lane has advanced (its head). Broadcasts can be recovered until they are older than `broadcastAge`. A new member
+ * starts at the current head of each lane.
  *
  * Invariants: M5 (the queue, log and repair responses are bounded). */
 import * as Log from "./BroadcastLog.ts"
@@ -27,7 +27,7 @@ const maxResponses = 16
 /** Maximum lanes under repair at once. */
 const maxConcurrentRepairs = 4
 const headsPerAck = 6
-/** Repair attempts required before a gap may be skipped. */
+/** The minimum number of repair requests to send before giving up on a gap and skipping it. */
 const minRepairAttempts = 8
 
 const queueOf = (core: Core.Core, lane: number): Gossip.Gossip => lane === 0 ? core.broadcasts : core.urgent
@@ -68,8 +68,8 @@ export const publish = (core: Core.Core, options: PublishOptions): void => {
   Core.notify(core, { _tag: "Delivered", broadcast: message })
 }
 
-/** Whether to reject a new local broadcast. This keeps a quarter of the queue free for forwarding other members'
- * broadcasts, and avoids evicting log entries that peers may still request. */
+/** Whether to reject a new local broadcast. Rejecting early keeps a quarter of the queue free for forwarding other
+ * members' broadcasts. It also avoids evicting log entries that peers may still request. */
 const isBusy = (core: Core.Core, lane: number, size: number): boolean => {
   const { log } = core
   const queue = queueOf(core, lane)
@@ -90,7 +90,8 @@ const invalidate = (core: Core.Core, kind: string, key: string): void => {
   }
 }
 
-/** Finds or opens the lane of a known origin. If the lane predates our join, delivery begins at `start`. */
+/** Finds or opens a lane, provided that its sender is a known member. If the lane existed before we joined, delivery
+ * begins at `start` instead of 0. */
 const laneOf = (core: Core.Core, at: Log.LaneId, start: number): Log.Lane | undefined => {
   const known = Log.find(core.log, at)
   if (known !== undefined) return known
@@ -120,8 +121,8 @@ export const receive = (core: Core.Core, message: Message.Broadcast): void => {
   deliver(core, lane)
 }
 
-/** Skips a very large gap, such as after a long partition. A single sequence number could be forged, so the gap is
- * skipped only after two broadcasts with nearby sequence numbers have arrived. */
+/** Skips a very large gap, such as one caused by a long partition. A single sequence number could be forged, so the gap
+ * is skipped only after two broadcasts with nearby sequence numbers have arrived. */
 const trySkipAhead = (core: Core.Core, lane: Log.Lane, seq: number): boolean => {
   const { far } = lane
   lane.far = seq
@@ -133,8 +134,8 @@ const trySkipAhead = (core: Core.Core, lane: Log.Lane, seq: number): boolean => 
   return true
 }
 
-/** Undoes a skip. If a skipped broadcast arrives before a later broadcast is delivered, the head that a peer
- * reported was wrong. */
+/** Undoes a skip. Called when a skipped broadcast turns up before any later broadcast has been delivered, which means
+ * that the gap came from a peer reporting the wrong head. */
 const resume = (core: Core.Core, lane: Log.Lane): void => {
   core.log.missed -= lane.next - lane.done
   lane.next = lane.done
@@ -305,8 +306,8 @@ export const onSkip = (core: Core.Core, message: Message.Skip): void => {
   deliver(core, lane)
 }
 
-/** Handles a peer's report of which broadcasts it has. Stops waiting for broadcasts that their original sender has
- * evicted. */
+/** Handles a peer's report of which broadcasts it has. If the report comes from the original sender, skips any
+ * broadcasts that the sender has already evicted. */
 export const onHave = (core: Core.Core, message: Message.Have): void => {
   if (message.origin === core.self.id) return
   const lane = laneOf(core, message, message.head)

@@ -58,7 +58,7 @@ export interface Probe {
   relayed: boolean
   streamed: boolean
   readonly relays: Array<number>
-  /** The sequence number given to relays, or 0 if none were used. */
+  /** The sequence number sent to the relays, or 0 if none were used. */
   relaySeq: number
   nacks: number
   stream: number
@@ -83,7 +83,7 @@ export interface Suspicion {
   deadline: number
   /** When we first asked peers about the suspect, or -1 if we have not asked yet. */
   asked: number
-  /** Identifies the current timer, so that stale ones can be ignored. */
+  /** The ID of this suspicion's current timer. Timers with any other ID are stale and are ignored. */
   timer: number
   due: boolean
 }
@@ -93,7 +93,7 @@ export interface Stream {
   readonly initiator: boolean
   readonly purpose: "join" | "seed" | "periodic" | "heal" | "leave" | "ping" | "accepted"
   readonly address: Member.Address
-  /** The seed's index or the probe's sequence number. */
+  /** The seed's index when contacting a seed, or the probe's sequence number for a ping. */
   readonly argument: number
   sent: boolean
   received: boolean
@@ -101,7 +101,7 @@ export interface Stream {
   /** Suppresses gossip about the received state. Set while joining. */
   quiet: boolean
   opened: boolean
-  /** If the peer is joining, the value that `Core.letIn` had when we sent the peer our table. */
+  /** Set only if the peer is joining: the value of `Core.letIn` at the time we sent it our member table. */
   joiner: number | undefined
   /** Undefined until the peer identifies itself. */
   peer: Member.MemberId | undefined
@@ -111,9 +111,9 @@ export interface Stream {
   refused: string | undefined
   /** Whether the outcome has been passed to `Recovery`. */
   reported: boolean
-  /** The number of received states that had an effect. */
+  /** The number of received member states that changed our view of the cluster. */
   changed: number
-  /** The number of long-running members we first learned of in this exchange. */
+  /** The number of members in this exchange that were new to us although they had been running for a long time. */
   strangers: number
 }
 
@@ -198,7 +198,7 @@ export interface Core {
   itemSum: number
   // user messages
   readonly log: BroadcastLog.Log
-  /** How many times this member may have missed messages, because a broadcast was lost or peers declared it dead. */
+  /** How many times this member may have missed messages. Counts lost broadcasts and times it was declared dead. */
   gaps: number
   /** The highest incarnation at which peers declared this member dead, or -1. */
   declaredDead: number
@@ -222,9 +222,9 @@ export interface Core {
   announced: boolean
   /** Whether we started a new cluster because there was no seed left to try. */
   alone: boolean
-  /** Whether we lost our name to another member, in which case we must not announce ourselves. */
+  /** Whether we lost a name conflict. If so, we must not announce ourselves. */
   conflicted: boolean
-  /** A reportedly live process that has our name and takes precedence over us, and when it was first reported. */
+  /** Another process that has our name, outranks us and is reportedly alive. `since` is when we first heard of it. */
   rival: { readonly bootId: number; readonly since: number } | undefined
   contacted: number
   recoveryTimer: number
@@ -238,7 +238,7 @@ export interface Core {
   introducedTwice: number
   introducedAt: number
   introducing: boolean
-  /** Members that joined recently. `before` is the value that `letIn` had when we sent the member our table. */
+  /** Members that joined recently. `before` is the value of `letIn` at the time we sent that member our table. */
   readonly newcomers: Array<{ readonly alive: Message.Alive; readonly before: number }>
   /** Requests an early state exchange, so that no member misses a join. */
   settle: boolean
@@ -454,8 +454,8 @@ export const itemHash = (item: Message.Item): number => {
 /** Hashes all members and items. Members with the same state get the same hash. */
 export const view = (core: Core): number => (core.table.sum + selfHash(core) + core.itemSum) >>> 0
 
-/** The hash sent in pings. It excludes tombstones, which can differ between members in normal operation. A member
- * that missed a failure still gets a different hash, because it has an extra live entry. */
+/** The hash sent in pings. It excludes tombstones, which can differ between members in normal operation. A missed
+ * failure still changes the hash, because the failed member is then counted as live. */
 export const digest = (core: Core): number => (view(core) - core.table.gone) >>> 0
 
 /** How many times to send each update. Large clusters lower this limit under packet loss, to offset the extra relay
@@ -478,8 +478,8 @@ const piggyback = (core: Core, messages: Array<Message.Message>, room: number, b
   if (share > 0) fillBroadcasts(core, { ...fill, room: left })
 }
 
-/** When more than this many bytes are queued, each broadcast is sent fewer times and receivers request any that they
- * miss. */
+/** Above this queue size, each broadcast is gossiped fewer times. Members that miss a broadcast as a result request a
+ * retransmission. */
 const congestedBytes = 64 * 1024
 const congestedLimit = 4
 
@@ -494,7 +494,7 @@ export const broadcastsQueued = (core: Core): number => Gossip.length(core.broad
 
 const room = (core: Core): number => core.params.datagramBudget - core.overhead
 
-/** Packs messages into datagrams. Returns the last datagram unsent, after sending the others. */
+/** Packs messages into datagrams and sends all but the last, which is returned so that the caller can add to it. */
 const pack = (core: Core, to: Member.Address, messages: ReadonlyArray<Message.Message>) => {
   let packet: Array<Message.Message> = []
   let left = room(core)

@@ -1,5 +1,5 @@
-/** Reliable, ordered messages to a single member. A message is retransmitted until it is acked, the recipient's
- * process ends or `broadcastAge` elapses. The sender is notified of the outcome. PURE.
+/** Reliable, ordered messages to a single member. A message is retransmitted until it is acked. The send fails if the
+ * recipient fails, leaves or restarts, or if `broadcastAge` elapses first. The sender is notified of the outcome. PURE.
  *
  * Invariants: M5 (the number of peers and of in-flight messages per peer are bounded). */
 import * as Core from "./Core.ts"
@@ -80,7 +80,7 @@ export const send = (core: Core.Core, options: SendOptions): void => {
   scheduleRetransmit(core)
 }
 
-/** Whether a message to `to` fits in a datagram, whatever its sequence number. */
+/** Whether a message to the given member would fit in a datagram, even with the largest possible sequence number. */
 export const fits = (core: Core.Core, to: Member.Run, kind: string, payload: Uint8Array): boolean =>
   Spread.isSendable(core, create(core, to.id, { bootId: to.bootId, seq: 2 ** 48, base: 2 ** 48, kind, payload }))
 
@@ -99,7 +99,7 @@ const lowest = (outbox: Outbox): number => {
   return outbox.next
 }
 
-/** Creates an outbox, failing any messages addressed to the member's previous process. */
+/** Creates an outbox for a member. If the member has restarted, messages still addressed to its old process fail. */
 const outboxFor = (core: Core.Core, to: Member.MemberId, bootId: number): Outbox | undefined => {
   const known = core.outboxes.get(to)
   if (known !== undefined) abandon(core, known, "member-gone")

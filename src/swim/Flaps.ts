@@ -1,6 +1,6 @@
 /** Detects flapping members. A member that fails twice within two minutes is quarantined for one minute. If it fails
- * again during the quarantine or up to two minutes afterward, the duration doubles, up to an hour. Quarantine is
- * only reported by `health` and does not affect the protocol. PURE.
+ * again during the quarantine or within two minutes after it ends, the next quarantine lasts twice as long, up to an
+ * hour. Quarantine is advisory: `health` reports it, but the protocol ignores it. PURE.
  *
  * Invariants: M5 (at most 4,096 entries). */
 import type * as Core from "./Core.ts"

@@ -1,7 +1,8 @@
 /** The gossip queue. Holds the latest message for each key, with its transmit count. PURE.
  *
- * The least-sent messages go first, then the largest (in 16-byte size classes), then the oldest. Insertion and
- * removal are O(1). Invariants: M5 (entry count, size and age are bounded). */
+ * Messages with the lowest transmit count are sent first. Ties are broken by size (largest first, in 16-byte size
+ * classes) and then by age (oldest first). Insertion and removal are O(1). Invariants: M5 (entry count, size and age
+ * are bounded). */
 import type * as Message from "./Message.ts"
 
 const classes = 96
@@ -15,7 +16,8 @@ interface Level {
   readonly ends: Uint32Array
 }
 
-/** Entries are numbered from 1 and packed into typed arrays, because the simulator scans thousands of queues. */
+/** Entries are numbered from 1. They are packed into typed arrays for speed, because the simulator scans thousands of
+ * queues. */
 export interface Gossip {
   readonly levels: Array<Level>
   readonly byKey: Map<string, number>

@@ -8,7 +8,8 @@ export interface Identities {
   readonly rows: Map<Member.MemberId, number>
   readonly names: Array<Member.MemberId>
   readonly runs: Runs.Runs
-  /** The newest record for each row. While a restart propagates, older records are chained through `links`. */
+  /** The newest record for each row. Tables may still refer to older records until they learn of a restart, so those
+   * records are chained through `links`. */
   readonly records: Array<number>
   readonly entries: Array<Member.Identity | undefined>
   readonly introductions: Array<Message.Alive | undefined>
@@ -28,7 +29,7 @@ const initialCapacity = 16
 const links = 3
 const maxMetas = 8
 
-// Record 0 means "none" in the tables.
+// Record 0 is never allocated, because member tables use 0 to mark an empty row.
 export const make = (): Identities => ({
   rows: new Map(),
   names: [],

@@ -1,5 +1,5 @@
-/** Gossiped key-value pairs, where the lexicographically highest value wins. Leader election uses an item to publish
- * the current master and epoch. PURE.
+/** Key-value pairs that spread by gossip. If a key has conflicting values, the lexicographically highest one wins.
+ * Leader election uses an item to publish the current master and epoch. PURE.
  *
  * Invariants: M5 (key count and value size are bounded). */
 import * as Core from "./Core.ts"

@@ -22,8 +22,8 @@ export const start = (core: Core.Core): void => {
   notifyPeers(core, core.params.tellAll && core.table.active <= Core.smallCluster ? core.table.active : 0)
 }
 
-/** Sends `Left` to two members for each ack still needed, but to no fewer than `atLeast` members. Then schedules a
- * retry. */
+/** Sends `Left` to twice as many members as there are acks outstanding, or to `atLeast` members if that is more. Then
+ * schedules a retry. */
 const notifyPeers = (core: Core.Core, atLeast: number): void => {
   const { leaving } = core
   if (leaving === undefined) return

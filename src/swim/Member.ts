@@ -16,7 +16,7 @@ export interface Run {
   readonly bootId: BootId
 }
 
-/** The version of a member's state, starting at 0. Only the member itself increments it (M2). */
+/** The version of a member's state, starting at 0. Only the member itself increments it (invariant M2). */
 export type Incarnation = number
 
 /** A `suspect` member did not respond to a probe but can still prove that it is alive. A `dead` member is considered
@@ -40,8 +40,9 @@ export interface Identity {
   readonly meta: Uint8Array
 }
 
-/** Resolves a conflict between two live members with the same name. Returns a positive number if `self` keeps the
- * name, a negative one if `other` does, or 0 to let the older member keep it. All members must use the same rule. */
+/** Resolves a conflict between two live members with the same name. Returns a positive number if `self` keeps the name,
+ * or a negative number if `other` does. If it returns 0, the older member keeps the name. All members must use the same
+ * rule. */
 export type Precedence = (self: Identity, other: Identity) => number
 
 /** The local view of a member. */

@@ -10,8 +10,9 @@ import * as Runs from "./Runs.ts"
 
 export interface Members {
   readonly identities: Identities.Identities
-  /** Four words per row: identity record (0 if empty), the incarnation's low 32 bits, its high 21 bits plus a 2-bit
-   * status, and the time of the last status change in 100 ms units since `base`. */
+  /** Four 32-bit words per row. Word 0 is the identity record, or 0 if the row is empty. Word 1 is the low 32 bits of
+   * the incarnation. Word 2 is the incarnation's high 21 bits, followed by a 2-bit status. Word 3 is the time of the
+   * last status change, in 100 ms units since `base`. */
   entries: Uint32Array
   /** Active rows in random order. Those before `cursor` have been probed this round. */
   order: Uint32Array
@@ -122,7 +123,7 @@ export const status = (self: Members, row: number): Member.Status => Member.stat
 
 export const isActive = (self: Members, row: number): boolean => has(self, row) && rank(self, row) < 2
 
-/** Hashes an entry for the digest. Suspicion is transient, so suspects hash as alive. */
+/** Hashes an entry for the digest. Suspicion is short-lived, so a suspect member gets the same hash as a live one. */
 export const hashOf = (hash: number, incarnation: number, status: Member.Status): number => {
   const h = Identities.mix(Identities.mix(hash, incarnation % 4294967296), Math.floor(incarnation / 4294967296))
   return Identities.mix(h, Member.isActive(status) ? 0 : Member.rankOf(status))
@@ -168,8 +169,9 @@ export const forEach = (self: Members, f: (row: number) => void): void => {
   }
 }
 
-/** Inserts a row at a random position in the probe order. If a member was removed after being probed this round, the
- * new row waits for the next round, so that churn cannot prolong a round indefinitely (M3). */
+/** Inserts a row at a random position in the probe order. If a member that was already probed this round has been
+ * removed, the new row is not probed until the next round. Otherwise, constant churn could keep a round from ever
+ * ending (M3). */
 const activate = (self: Members, row: number, random: Prng.Prng): void => {
   const waits = self.made > self.cursor
   const place = waits ? self.cursor : Prng.below(random, self.active + 1)

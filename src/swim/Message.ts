@@ -9,12 +9,12 @@ import { MemberIdSchema, StatusSchema } from "./Member.ts"
 /* oxlint-disable effecttsgo/schema-number */
 const Whole = Schema.Number
 const Address = Schema.Struct({ host: Schema.String, port: Whole })
-/** The compression algorithm that the sender supports. Releases before 0.3.0 neither send nor read this field. */
+/** The compression algorithm that the sender supports. Versions before 0.3.0 neither send nor read this field. */
 const compression = Schema.optionalKey(Schema.String)
 
-/** Requests an `Ack`. `target` names the intended recipient, in case another member now has its address. `digest` is
- * a hash of the sender's view of the live members. If it keeps differing from the recipient's digest, the two
- * members exchange state. */
+/** Requests an `Ack`. `target` names the intended recipient, because another member may have taken over the address.
+ * `digest` is a hash of the sender's view of the live members. If the two members' digests keep differing, they
+ * exchange state. */
 export const Ping = Schema.TaggedStruct("Ping", {
   seq: Whole,
   target: MemberIdSchema,
@@ -38,7 +38,7 @@ export const Ack = Schema.TaggedStruct("Ack", { seq: Whole, digest: Whole })
 /** Tells the prober that the relay is reachable but the target has not responded yet. */
 export const Nack = Schema.TaggedStruct("Nack", { seq: Whole })
 
-/** Announces a live member. A higher incarnation refutes a suspicion. */
+/** Announces a live member. A suspect refutes the suspicion by sending this message with a higher incarnation. */
 export const Alive = Schema.TaggedStruct("Alive", {
   id: MemberIdSchema,
   bootId: Whole,
@@ -48,7 +48,7 @@ export const Alive = Schema.TaggedStruct("Alive", {
   meta: Schema.Uint8Array
 })
 
-/** Reports that a member did not respond to a probe by `from`. */
+/** Reports that the member `id` did not respond when the member `from` probed it. */
 export const Suspect = Schema.TaggedStruct("Suspect", {
   id: MemberIdSchema,
   bootId: Whole,
@@ -72,10 +72,10 @@ export const Left = Schema.TaggedStruct("Left", {
   incarnation: Whole
 })
 
-/** Acknowledges a leave to the leaving member. */
+/** Tells a leaving member that its `Left` message was received. */
 export const LeftAck = Schema.TaggedStruct("LeftAck", { bootId: Whole, from: MemberIdSchema })
 
-/** Checks whether a peer has newer state for a member that the sender is about to declare dead. */
+/** Sent just before declaring a member dead, to ask a peer whether it has newer state for that member. */
 export const Ask = Schema.TaggedStruct("Ask", {
   id: MemberIdSchema,
   bootId: Whole,
@@ -86,10 +86,11 @@ export const Ask = Schema.TaggedStruct("Ask", {
 /** Asks a peer with an unknown name or boot ID to identify itself. */
 export const Who = Schema.TaggedStruct("Who", {})
 
-/** A key-value pair. The lexicographically highest value wins. */
+/** A key-value pair. If a key has conflicting values, the lexicographically highest one wins. */
 export const Item = Schema.TaggedStruct("Item", { key: Schema.String, value: Schema.Uint8Array })
 
-/** A user message to all members. Each origin, boot ID and `lane` (0 normal, 1 urgent) has its own sequence. */
+/** A user message to all members. Each sending process numbers its broadcasts separately for each `lane` (0 for normal,
+ * 1 for urgent). */
 export const Broadcast = Schema.TaggedStruct("Broadcast", {
   origin: MemberIdSchema,
   bootId: Whole,
@@ -100,7 +101,7 @@ export const Broadcast = Schema.TaggedStruct("Broadcast", {
   payload: Schema.Uint8Array
 })
 
-/** Reports that the broadcasts from `seq` to `until` (exclusive) of a lane were replaced by newer ones. */
+/** Reports that a range of broadcasts in a lane, from `seq` up to but excluding `until`, has been superseded. */
 export const Skip = Schema.TaggedStruct("Skip", {
   origin: MemberIdSchema,
   bootId: Whole,
@@ -142,7 +143,7 @@ export const Direct = Schema.TaggedStruct("Direct", {
   payload: Schema.Uint8Array
 })
 
-/** Acknowledges a `Direct` message. `bootId` is that of the original sender. */
+/** Acknowledges a `Direct` message. `bootId` identifies the process that sent that message. */
 export const DirectAck = Schema.TaggedStruct("DirectAck", {
   from: MemberIdSchema,
   bootId: Whole,
@@ -168,7 +169,7 @@ export const SyncBuckets = Schema.TaggedStruct("SyncBuckets", {
   compression
 })
 
-/** Names the buckets that differ, as a bit set; both sides then send the states in them. */
+/** Lists the buckets that differ, as a bit set. Both sides then send the member states in those buckets. */
 export const SyncWant = Schema.TaggedStruct("SyncWant", { buckets: Schema.Uint8Array, count: Whole })
 
 /** A member's entry in a state exchange. `age` is how long the member has had its status, in milliseconds. For a

@@ -14,15 +14,16 @@ const batchInterval = 30
 const isEnabled = ({ params, table }: Core.Core, most: number): boolean =>
   params.tellAll && params.settleInterval > 0 && table.active <= most
 
-/** Whether seeds announce new members to the whole cluster, in which case other members need not forward joins
- * immediately. */
+/** Whether seeds announce new members to the whole cluster. If they do, other members can skip eager forwarding of
+ * joins. */
 export const areIntroduced = (core: Core.Core): boolean => isEnabled(core, limit)
 
-/** A seed sees the cluster grow before other members do. It uses a higher size limit so that it does not stop
- * announcing joins while they still expect it to. */
+/** Whether this member announces the joins that it handles as a seed. A seed sees the cluster grow before its peers do.
+ * With the same size limit as theirs, it would stop announcing while they still relied on it, so its limit is
+ * higher. */
 const introduces = (core: Core.Core): boolean => isEnabled(core, 2 * limit)
 
-/** Queues the announcement of a new member. `before` is the value that `core.letIn` had when we sent that member our
+/** Queues the announcement of a new member. `before` is the value of `core.letIn` at the time we sent that member our
  * table. */
 export const admit = (core: Core.Core, member: Message.State, before: number): void => {
   if (!introduces(core) || member.status !== "alive") return

@@ -10,22 +10,24 @@ export interface Params {
   readonly probeTimeout: number
   /** The number of relays to use when a direct ping times out. */
   readonly relays: number
-  /** Replaces `relays` while this member is losing more than 10% of its probes. */
+  /** The number of relays to use instead of `relays` while more than 10% of this member's probes are being lost. */
   readonly relaysUnderLoss: number
   /** Milliseconds between gossip rounds. */
   readonly gossipInterval: number
   /** The number of members to gossip to in each round. */
   readonly gossipFanout: number
-  /** Milliseconds to wait before forwarding a new update eagerly, that is, between gossip rounds. 0 disables eager
-   * forwarding. */
+  /** New updates are forwarded eagerly, without waiting for the next gossip round. This is the delay before they are
+   * forwarded, in milliseconds. 0 disables eager forwarding. */
   readonly eagerDelay: number
   /** The maximum number of eagerly forwarded packets per gossip interval. May differ between members. */
   readonly eagerBudget: number
-  /** The minimum suspicion timeout is `alpha * max(1, log10 n) * probeInterval`. Must be at least 2. */
+  /** Scales the minimum suspicion timeout, which is `suspicionAlpha * max(1, log10 n) * probeInterval` in a cluster of
+   * `n` members. Must be at least 2. */
   readonly suspicionAlpha: number
   /** The maximum suspicion timeout, as a multiple of the minimum. */
   readonly suspicionBeta: number
-  /** A member sends each update at most retransmit * ceil(log10(n + 1)) times. */
+  /** Scales how many times a member sends each update. In a cluster of `n` members, the limit is
+   * `retransmit * ceil(log10(n + 1))`. `tunedGossip` adjusts this limit. */
   readonly retransmit: number
   /** Milliseconds between periodic state exchanges. Scaled up in clusters of more than 32 members. */
   readonly pushPullInterval: number
@@ -37,20 +39,20 @@ export interface Params {
   readonly maxTombstones: number
   /** The maximum number of members, including those that failed or left. */
   readonly maxMembers: number
-  /** The maximum datagram size in bytes, excluding IP and UDP headers (M6). */
+  /** The maximum datagram size in bytes, excluding IP and UDP headers. */
   readonly datagramBudget: number
-  /** Lifeguard: scale probe interval and timeout by the local health score. */
+  /** Lengthen the probe interval and timeout while this member's own health is poor (a Lifeguard extension). */
   readonly awareness: boolean
   /** The upper limit of the local health score. A higher score means worse health. */
   readonly awarenessMax: number
   /** Have relays send a `Nack` when the target does not respond. */
   readonly nacks: boolean
-  /** Lifeguard: tell a suspect that it is suspected whenever it is pinged. */
+  /** When pinging a suspect, tell it about the suspicion so that it can refute it sooner (a Lifeguard extension). */
   readonly buddy: boolean
   /** Ask peers for newer information about a suspect before declaring it dead. */
   readonly askFirst: boolean
-  /** Send the current state to peers that gossip outdated state, and ask the sender of a ping to identify itself if
-   * it is unknown. */
+  /** When a peer gossips outdated state, reply with the current state. When a ping comes from an unknown member, ask
+   * that member to identify itself. */
   readonly corrections: boolean
   /** Have a few members probe a new suspect immediately. */
   readonly confirmProbes: boolean
@@ -58,12 +60,14 @@ export interface Params {
   readonly drainThenJudge: boolean
   /** When a direct ping times out, retry over a stream as well as through relays. */
   readonly streamPing: boolean
-  /** In a cluster of up to 64 members, send joins, leaves and failures to every member at once. */
+  /** In a cluster of up to 64 members, send joins, leaves and failures directly to every member. */
   readonly tellAll: boolean
-  /** Enable gossip optimizations: retransmit more often in clusters of fewer than ten members and less often in
-   * large clusters with packet loss, avoid recent targets, and send older updates first. */
+  /** Enable gossip optimizations. Updates are retransmitted more often in clusters of fewer than ten members, and less
+   * often in large clusters with packet loss. Older updates are sent first, and each round prefers members that were
+   * not contacted recently. */
   readonly tunedGossip: boolean
-  /** Fetch a peer's state before announcing a join. If false, announce immediately and gossip everything received. */
+  /** When joining, fetch a peer's member list before announcing this member. If false, the member announces itself
+   * immediately and gossips every entry that it receives. */
   readonly readFirst: boolean
   /** If a timer fires more than this many milliseconds late, the member assumes that its process was paused and
    * postpones all deadlines. */
@@ -72,13 +76,14 @@ export interface Params {
   readonly leaveAcks: number
   /** How long to wait for acks when leaving, in milliseconds. */
   readonly leaveTimeout: number
-  /** Minimum milliseconds between the extra state exchanges that follow a join or digest mismatch. 0 disables them. */
+  /** A join or a digest mismatch triggers an extra state exchange. This is the minimum time between such exchanges, in
+   * milliseconds. 0 disables them. */
   readonly settleInterval: number
   /** The timeout for a state exchange, in milliseconds. */
   readonly streamTimeout: number
   /** The maximum number of concurrent state exchanges in each direction. */
   readonly maxStreams: number
-  /** The size limit in bytes for the broadcast queue and, separately, for the retransmission log. */
+  /** The maximum size of the broadcast queue, in bytes. The retransmission log has its own limit of the same size. */
   readonly broadcastBytes: number
   /** How long a broadcast is gossiped and retained, in milliseconds. */
   readonly broadcastAge: number
@@ -171,7 +176,8 @@ export interface Invalid {
   readonly rule: string
 }
 
-/** Timestamps are 32-bit counts of 100 ms, so retention plus uptime must stay under 13 years. */
+/** The member table stores times as 32-bit counts of 100 ms. They overflow after 13 years, which must cover both the
+ * retention period and the process's uptime. */
 const maxRetention = 366 * 24 * 3_600_000
 
 const rules: ReadonlyArray<readonly [keyof Params, string, (p: Params) => boolean]> = [

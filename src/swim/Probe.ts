@@ -14,7 +14,7 @@ import * as Suspicion from "./Suspicion.ts"
 
 const maxRelays = 1024
 const maxExtra = 16
-/** A relay sends its nack after this fraction of the probe's remaining time. */
+/** A relay sends a nack if the target has not responded after this fraction of the probe's remaining time. */
 const nackAt = 0.8
 
 const interval = (core: Core.Core): number => core.params.probeInterval * Awareness.factor(core.awareness)
@@ -89,7 +89,7 @@ const succeed = (core: Core.Core, probe: Core.Probe): void => {
   Awareness.record(core.awareness, !probe.direct)
 }
 
-/** Probes a suspect out of turn to confirm the suspicion sooner. */
+/** Probes a suspect outside the regular probe order, to confirm the suspicion sooner. */
 export const startExtra = (core: Core.Core, row: number): void => {
   let running = 0
   for (const probe of core.probes.values()) {
@@ -125,7 +125,7 @@ export const onTimeout = (core: Core.Core, seq: number, openStream: (probe: Core
     into: relayed
   })
   const left = Math.max(1, Math.round(probe.sentAt + probe.interval - core.now))
-  // A separate sequence number distinguishes relayed acks from late direct ones without relying on source addresses.
+  // Relays get their own sequence number, so we can tell relayed acks from late direct acks whatever their source.
   if (relayed.length > 0) probe.relaySeq = Core.nextSeq(core)
   for (const row of relayed) {
     probe.relays.push(row)
@@ -250,7 +250,8 @@ export const ask = (core: Core.Core, suspicion: Core.Suspicion): void => {
   }
 }
 
-/** Randomly decides whether to probe a new suspect, so that about `needed + 1` members in the cluster probe it. */
+/** Decides at random whether to probe a new suspect. The odds are set so that about `needed + 1` members across the
+ * cluster do so. */
 export const maybeConfirm = (core: Core.Core, row: number): void => {
   if (!core.params.confirmProbes || core.status !== "alive") return
   const suspicion = core.suspicions.get(row)

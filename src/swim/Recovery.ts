@@ -1,5 +1,5 @@
-/** Joins the cluster and heals partitions by scheduling contact with seeds, failed members and random peers. Retries
- * use jittered backoff, capped at the push-pull interval. PURE. */
+/** Joins the cluster and heals partitions. Decides when to contact seeds, failed members and random peers. Retries use
+ * jittered backoff, capped at the push-pull interval. PURE. */
 import * as Core from "./Core.ts"
 import * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
@@ -12,13 +12,14 @@ import * as Sync from "./Sync.ts"
 import * as WallClock from "./WallClock.ts"
 
 export const maxSeeds = 64
-/** Consecutive failures after which a seed may be evicted (about 15 minutes with the `lan` preset). */
+/** A seed may be evicted after this many consecutive failures (about 15 minutes with the `lan` preset). */
 const evictAfterFailures = 40
 const maxConcurrentJoins = 3
 /** The number of failed members to contact in each round. */
 const perRound = 3
 const firstRetry = 200
-/** The delay between exchanges while tables differ: 200 ms to 2 s, depending on cluster size. */
+/** The delay between state exchanges while our table still differs from our peers' tables: 200 ms to 2 s, depending on
+ * cluster size. */
 const resyncDelay = (core: Core.Core): number => Math.min(2000, Math.max(200, 10 * Core.clusterSize(core)))
 
 /** Contacts `addresses`, retrying for up to `limit` ms. Rejects the whole list if it would exceed the seed limit. */
@@ -62,8 +63,8 @@ const withSeeds = (
   return seeds
 }
 
-/** Picks a seed slot to reuse: an expired seed, or else the one with the most failures. Seeds cannot move, because
- * open exchanges refer to them by index. */
+/** Picks a seed slot to reuse: an expired seed, or else the one with the most failures. Seeds must keep their positions
+ * in the list, because open exchanges refer to them by index. */
 const findEvictableSeed = (core: Core.Core, seeds: ReadonlyArray<Core.Seed>, named: ReadonlySet<number>): number => {
   let place = -1
   let most = evictAfterFailures
@@ -77,8 +78,8 @@ const findEvictableSeed = (core: Core.Core, seeds: ReadonlyArray<Core.Seed>, nam
   return place
 }
 
-/** Whether the seed's address belongs to an active member. Never true for a host name, which may later resolve to an
- * unknown member. */
+/** Whether the seed's address belongs to an active member. Always false for a host name, because the name may later
+ * resolve to a member that we do not know. */
 const isSatisfied = (core: Core.Core, seed: Core.Seed): boolean => {
   if (seed.member === undefined) return false
   const row = Members.find(core.table, seed.member)
@@ -170,8 +171,8 @@ const firstContact = (core: Core.Core): void => {
   Core.notify(core, { _tag: "JoinDone", contacted: core.contacted })
 }
 
-/** Completes a join after the seed's table arrives. Ensures that our start time is later than every peer's, then
- * announces this member. */
+/** Completes a join after the seed's table arrives. Moves our start time past every peer's if necessary, then announces
+ * this member. */
 export const onJoinPulled = (core: Core.Core, stream: Core.Stream): void => {
   if (core.conflicted) return Sync.close(core, stream)
   if (!core.announced) {
@@ -195,8 +196,8 @@ const newestStart = (core: Core.Core): number => {
   return newest
 }
 
-/** Responds to `Who`. Repeated requests suggest that our clock is ahead and peers are rejecting our start time. In
- * that case, we change our start time to just after that of the newest peer. */
+/** Responds to `Who`. Repeated requests suggest that our clock is ahead, and that peers reject our start time because
+ * it is in their future. In that case, we move our start time back to just after the newest peer's. */
 export const onWho = (core: Core.Core): void => {
   const { startedAt: own } = core.self
   const newest = newestStart(core)
@@ -217,7 +218,8 @@ export const schedulePushPull = (core: Core.Core, within?: number): void => {
   Core.timer(core, delay, Core.Kind.pushPull, ++core.pushPullTimer)
 }
 
-/** Schedules the first exchange. If `settleInterval` is 0, it falls at a random point in the first interval. */
+/** Schedules the first periodic exchange. If `settleInterval` is 0, the exchange happens at a random point within the
+ * first `pushPullInterval`. */
 export const beginPushPull = (core: Core.Core): void => {
   const { pushPullInterval, settleInterval } = core.params
   schedulePushPull(core, settleInterval > 0 ? undefined : Prng.float(core.random) * pushPullInterval)
@@ -270,7 +272,8 @@ export const heal = (core: Core.Core): void => {
 const quietPeriod = 1000
 const repairEvery = 5000
 
-/** Starts a rate-limited exchange if a peer's digest differs from ours, since one of us has missed an update. */
+/** Starts a state exchange if a peer's digest differs from ours, because one side must have missed an update. These
+ * exchanges are rate-limited. */
 export const compare = (core: Core.Core, digest: number, row: number): void => {
   if (core.table.version !== core.changedTo) {
     core.changedTo = core.table.version
@@ -293,7 +296,7 @@ export const scheduleDead = (core: Core.Core, fresh: boolean): void => {
   Core.timer(core, Prng.jitter(core.random, delay, 0.25), Core.Kind.recovery, ++core.recoveryTimer)
 }
 
-/** Tells a few failed members that we consider them dead, so that those still running can prove that they are alive. */
+/** Tells a few failed members that we consider them dead. Any that are still running can then refute the claim. */
 export const onDead = (core: Core.Core, timer: number): void => {
   if (timer !== core.recoveryTimer) return
   if (core.status === "alive" && core.table.counts[2] > 0) {

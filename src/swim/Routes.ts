@@ -13,7 +13,7 @@ export interface Route {
   readonly failed: number
   /** Whether a relay reached the peer. */
   readonly relayed: boolean
-  /** Whether a stream reached the peer, which means only datagrams are being lost. */
+  /** Whether the peer responded over a stream. If so, only datagrams are being lost. */
   readonly stream: boolean
   /** Milliseconds since the first failed probe. */
   readonly lasted: number

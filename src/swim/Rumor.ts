@@ -1,6 +1,6 @@
-/** Applies claims, which are statements about a member's status that come from packets, state exchanges or local
- * probes. When a claim is accepted, this module updates the table, gossips the claim, emits an event and starts or
- * ends a suspicion as needed. PURE.
+/** Applies claims to the member table. A claim is a statement about a member's status, and comes from a packet, a state
+ * exchange or a local probe. When a claim is accepted, this module updates the table, gossips the claim, emits an event
+ * and starts or ends a suspicion as needed. PURE.
  *
  * Invariants: M1 (stale claims are ignored), M2 (accusations against the local member are refuted). */
 import * as Awareness from "./Awareness.ts"
@@ -34,7 +34,8 @@ export interface Claim {
   readonly incarnation: number
 }
 
-/** Refutes an accusation against us, raising our incarnation unless the accusation is stale. */
+/** Refutes an accusation against us by announcing that we are alive. Raises our incarnation first, unless it is already
+ * higher than the accused incarnation. */
 const refute = (core: Core.Core, accused: number, from: Member.Address | undefined): void => {
   if (core.status === "left") return
   if (accused >= core.incarnation) {
@@ -45,8 +46,8 @@ const refute = (core: Core.Core, accused: number, from: Member.Address | undefin
   if (from !== undefined) Core.reply(core, Core.selfAlive(core))
 }
 
-/** Refutes a claim that we are not alive. If peers considered us dead or departed, they stopped gossiping to us, so
- * we also record that we may have missed messages and request an early state exchange. */
+/** Refutes a claim that we are not alive. Peers stop gossiping to a member that they consider dead or departed. After
+ * such a claim, we therefore record that we may have missed messages, and request an early state exchange. */
 const onAccused = (core: Core.Core, incarnation: number, status: Member.Status, source: Source): void => {
   if (!Member.isActive(status) && core.status === "alive" && incarnation > core.declaredDead) {
     core.declaredDead = incarnation
@@ -61,7 +62,7 @@ export const announce = (core: Core.Core, sentToAll = false): void => {
   Spread.update(core, core.self.id, Core.selfAlive(core), sentToAll)
 }
 
-/** Moves our start time past that of a previous process with our name, so that we supersede it. */
+/** Supersedes a previous process with our name by moving our start time past its start time. */
 const outrank = (core: Core.Core, other: Member.Member): void => {
   if (isFuture(core, other.startedAt)) return Core.reject(core, "start-in-the-future")
   core.self = { ...core.self, startedAt: other.startedAt + 1 }
@@ -74,15 +75,15 @@ const outrank = (core: Core.Core, other: Member.Member): void => {
 const onSameName = (core: Core.Core, other: Member.Member, from: Member.Address | undefined): void => {
   const older = Member.compareRun(other, core.self) < 0
   if (!Member.isActive(other.status)) {
-    // If the dead process has a later start time than ours, peers will ignore us until we move our start time past it.
+    // Peers ignore us if the dead process started later than we did, so in that case move our start time past it.
     if (older || core.status === "left") return
     outrank(core, other)
     if (from !== undefined) Core.reply(core, Core.selfAlive(core))
     return
   }
   if (Member.sameAddress(other.address, core.self.address)) {
-    // This is our previous process. If the clock was set back, that process appears newer than us, so peers would keep
-    // its entry.
+    // The address is ours, so this is our previous process. If the clock was set back, that process appears newer than
+    // this one, and peers would keep its entry instead of ours.
     if (!older && core.status !== "left") outrank(core, other)
     if (from !== undefined) Core.reply(core, Core.selfAlive(core))
     return
@@ -93,8 +94,9 @@ const onSameName = (core: Core.Core, other: Member.Member, from: Member.Address 
 }
 
 /** Handles a report of a process that has our name and takes precedence over us. The report may be outdated, so we
- * contact the process and declare a conflict if it responds. Behind NAT, its response comes from another address and
- * goes unrecognized, so we also declare a conflict if peers still report it as alive after the failure timeout. */
+ * contact the process and declare a conflict if it responds. If the process is behind NAT, its response comes from
+ * another address and we cannot recognize it. We therefore also declare a conflict if peers still report the process as
+ * alive after they would have detected its failure. */
 const onRival = (core: Core.Core, other: Member.Member, from: Member.Address | undefined): void => {
   if (other.status !== "alive" || core.conflicted) return
   if (core.rival?.bootId !== other.bootId) core.rival = { bootId: other.bootId, since: core.now }
@@ -133,17 +135,17 @@ export const stateOf = (core: Core.Core, row: number): Message.Message => {
 
 const isFull = (core: Core.Core): boolean => core.table.size + 1 >= core.params.maxMembers
 
-/** Whether a process with a different boot ID should take over the name. */
+/** Whether the claim should replace the table entry that has the same name but a different boot ID. */
 const replaces = (core: Core.Core, row: number, claim: Member.Member, source: Source): boolean => {
   const current = Members.member(core.table, row)
   const newer = Member.compareRun(claim, current) > 0
   if (!Member.isActive(claim.status)) return newer && !Member.isActive(current.status)
   const over = !Member.isActive(current.status) || Member.sameAddress(current.address, claim.address)
   if (newer && over) return true
-  // A process with higher precedence replaces the entry only if it also started later, so that outdated gossip cannot
-  // bring back an old process. If it started earlier, it has to wait for the current process to exit.
+  // Higher precedence is not enough: the process must also have started later, or outdated gossip could bring back an
+  // old process. A process that started earlier has to wait for the current one to exit.
   if (newer && claim.status === "alive" && (core.precedence?.(claim, current) ?? 0) > 0) return true
-  // The name is taken or the claim is outdated. Send the claimant the state of the name's current holder.
+  // The name is taken or the claim is outdated. Tell the claimant which process currently holds the name.
   if (current.status !== "suspect" && source.from !== undefined && Core.mayRespond(core, claim.address)) {
     const known: Message.Message = current.status === "alive" ? stateOf(core, row) : state(core, row)
     Core.send(core, claim.address, [known])
@@ -241,7 +243,7 @@ const insert = (core: Core.Core, member: Member.Member, source: Source): void =>
 const onSelfClaim = (core: Core.Core, member: Member.Member, source: Source): void => {
   if (member.bootId !== core.self.bootId) return onSameName(core, member, source.from)
   if (member.status !== "alive") return onAccused(core, member.incarnation, member.status, source)
-  // Only we may raise our incarnation, so override any higher value.
+  // Only we may raise our incarnation. If a peer reports a higher value than ours, move past that value.
   if (member.incarnation > core.incarnation) refute(core, member.incarnation, source.from)
 }
 

@@ -1,5 +1,5 @@
-/** A hash table from boot ID to member row, which is faster than a lookup by name. Boot IDs can collide, so callers
- * must check the row's name. PURE. */
+/** A hash table that maps boot IDs to member rows. Looking up a boot ID is faster than looking up a name. Boot IDs can
+ * collide, so callers must check the row's name. PURE. */
 import type * as Member from "./Member.ts"
 
 export interface Runs {

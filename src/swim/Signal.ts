@@ -3,9 +3,11 @@ import type * as Member from "./Member.ts"
 import type * as Message from "./Message.ts"
 import type * as Params from "./Params.ts"
 
-/** A request from the application. A rejected command has no effect and emits `Rejected`, or `Sent` with an error. */
+/** A request from the application. A rejected command has no effect. The state machine reports the rejection with a
+ * `Rejected` output or, for `Send`, with a `Sent` event that carries an error. */
 export type Command =
-  /** Contacts the seeds, retrying forever or for `limit` milliseconds. Rejected if the total would exceed 64 seeds. */
+  /** Contacts the seeds, retrying forever or for `limit` milliseconds. Rejected if the member would have more than 64
+   * seeds. */
   | { readonly _tag: "Join"; readonly seeds: ReadonlyArray<Member.Address>; readonly limit?: number }
   | { readonly _tag: "Leave" }
   | { readonly _tag: "SetMeta"; readonly meta: Uint8Array }
@@ -100,7 +102,8 @@ export type Event =
   /** The local clock (`own`) differs from the newest peer's start time (`cluster`) by more than a day. Both values
    * are in Unix milliseconds. The member continues to operate. */
   | { readonly _tag: "ClockDiffers"; readonly own: number; readonly cluster: number }
-  /** Two clusters merged: an exchange with `through` revealed several unknown live members. */
+  /** Two clusters merged. A state exchange with the member at `through` revealed several long-running members that this
+   * member had never heard of. */
   | { readonly _tag: "ClustersMet"; readonly members: number; readonly through: Member.Address }
   /** Several consecutive pings reached a peer only over a stream. Emitted again with `back` set to true once
    * datagrams get through. */
@@ -124,5 +127,5 @@ export type Output =
   }
   | { readonly _tag: "CloseStream"; readonly stream: number }
   | { readonly _tag: "Notify"; readonly event: Event }
-  /** A command, or a message sent by `from`, was rejected. */
+  /** A command or a message was rejected. For a message, `from` is the sender's address. */
   | { readonly _tag: "Rejected"; readonly reason: string; readonly from?: Member.Address }

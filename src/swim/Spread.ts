@@ -11,9 +11,9 @@ import * as Prng from "./Prng.ts"
 
 const targets: Array<number> = []
 
-/** An entry is forwarded eagerly while its transmit count is below this value. The value allows up to four eager
- * rounds and leaves two transmissions for periodic gossip. With only three rounds, one update in 40 would fail to
- * reach all of 1,000 members. */
+/** An entry is forwarded eagerly while its transmit count is below this value. This allows up to four eager rounds, and
+ * leaves two transmissions for periodic gossip. With only three rounds, one update in 40 would miss at least one member
+ * of a 1,000-member cluster. */
 const eagerBelow = (core: Core.Core): number => {
   const fanout = core.params.gossipFanout
   const limit = Core.transmitLimit(core)
@@ -38,8 +38,8 @@ const wakeEager = (core: Core.Core): void => {
   Core.timer(core, core.params.eagerDelay * (Awareness.isLossy(core.awareness) ? 5 : 1), Core.Kind.eager)
 }
 
-/** Queues an update, replacing any queued update with the same subject. Set `sentToAll` to skip eager forwarding if
- * the update is already being sent directly to every member. */
+/** Queues an update, replacing any queued update with the same subject. Set `sentToAll` if the update is already being
+ * sent directly to every member. Eager forwarding is then skipped. */
 export const update = (core: Core.Core, subject: string, message: Message.Message, sentToAll = false): void => {
   const size = core.sizeOf(message)
   const limit = core.params.datagramBudget - core.overhead
@@ -51,7 +51,7 @@ export const update = (core: Core.Core, subject: string, message: Message.Messag
   if (!sentToAll) wakeEager(core)
 }
 
-/** The size limit for user messages, which must fit in a packet with a ping. */
+/** The size limit for a user message. It leaves room for a ping in the same packet. */
 export const userLimit = (core: Core.Core): number => core.params.datagramBudget - core.overhead - 256
 
 export const isSendable = (core: Core.Core, message: Message.Message): boolean =>
@@ -71,7 +71,7 @@ export const broadcast = (
   wakeEager(core)
 }
 
-/** Records a target so that the next rounds prefer other members. */
+/** Remembers a gossip target, so that the next few rounds prefer other members. */
 const remember = (core: Core.Core, row: number): void => {
   core.recentTargets.push(row)
   if (core.recentTargets.length > 24) core.recentTargets.shift()

@@ -1,7 +1,8 @@
 /** Suspicion timers. Each member runs its own timer for a suspect. Confirmations from other members shorten the
  * timer, and a refutation from the suspect cancels it. PURE.
  *
- * The timeout is `max(min, max - (max - min) * log(c + 1) / log(k + 1))` (Lifeguard, section IV). */
+ * The timeout is `max(min, max - (max - min) * log(c + 1) / log(k + 1))` (Lifeguard, section IV), where `c` is the
+ * number of confirmations received and `k` is the number needed to reach the minimum. */
 import * as Awareness from "./Awareness.ts"
 import * as Core from "./Core.ts"
 import type * as Member from "./Member.ts"
@@ -21,7 +22,7 @@ const fireAt = (core: Core.Core, self: Core.Suspicion): number =>
     ? Math.max(self.deadline, self.asked + core.params.probeInterval)
     : self.deadline
 
-/** Whether we are the only accuser and are unhealthy ourselves, so our messages may not be getting through. */
+/** Whether we are the only accuser and are unhealthy ourselves. If so, the fault may be ours and not the suspect's. */
 const isDoubtful = ({ awareness, self: { id } }: Core.Core, self: Core.Suspicion): boolean =>
   self.accusers.length === 1 && self.accusers[0] === id && (awareness.score > 0 || Awareness.isLossy(awareness))
 
@@ -34,7 +35,8 @@ const schedule = (core: Core.Core, self: Core.Suspicion): void => {
   Core.timer(core, Math.max(0, at - core.now), Core.Kind.suspicion, self.row, self.timer)
 }
 
-/** Returns the original accuser, so that forwarding a suspicion does not count as confirming it. */
+/** Returns the original accuser. A forwarded suspicion must name that member, or it would count as a confirmation from
+ * us. */
 export const accuser = (core: Core.Core, row: number): Member.MemberId =>
   core.suspicions.get(row)?.accusers[0] ?? core.self.id
 

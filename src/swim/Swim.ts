@@ -1,8 +1,8 @@
 /** The membership protocol as a deterministic state machine, with no clock or I/O of its own. PURE.
  *
- * Pass inputs to `step` and perform the actions that it outputs. Send `Drained` when no more datagrams are waiting,
- * and after each `TimerFired`. The state machine waits up to 250 ms for `Drained` before it suspects a member or
- * declares it dead, in case an ack has arrived but has not been read yet. Invariants: M1, M2, M3, M5, M6, M7. */
+ * Pass inputs to `step` and perform the actions that it outputs. Send `Drained` when no more datagrams are waiting, and
+ * after each `TimerFired`. An ack may have arrived without being read yet, so the state machine waits up to 250 ms for
+ * `Drained` before it suspects a member or declares it dead. Invariants: M1, M2, M3, M5, M6, M7. */
 import * as Broadcasts from "./Broadcasts.ts"
 import * as Core from "./Core.ts"
 import * as Direct from "./Direct.ts"
@@ -195,8 +195,8 @@ const dropStaleTimers = (core: Core.Core): void => {
   }
 }
 
-/** Postpones deadlines after this process was paused, so that healthy peers are not suspected. Must run before the
- * step sets any timer. */
+/** Postpones deadlines if this process was paused, so that it does not blame healthy peers for the delay. Must run
+ * before the step sets any timer. */
 const shiftWhenLate = (core: Core.Core): void => {
   // `wake` is still the earliest deadline, because no timer has been set since the last step.
   const late = core.now - core.wake
@@ -352,8 +352,8 @@ const receive = (core: Core.Core, message: Message.Message, from: Member.Address
   }
 }
 
-/** Acks a ping. If we do not consider the sender alive, also reports its status to it. If the sender is unknown,
- * asks it to identify itself. */
+/** Acks a ping. If our table lists the sender as suspect, dead or left, also tells the sender so. If the sender is
+ * unknown, asks it to identify itself. */
 const onPing = (core: Core.Core, message: Message.Ping, from: Member.Address): void => {
   if (message.target !== core.self.id) return Core.reject(core, "ping-for-another", from)
   Core.reply(core, { _tag: "Ack", seq: message.seq, digest: Core.digest(core) })
@@ -384,7 +384,8 @@ const onLeft = (core: Core.Core, message: Message.Left, from: Member.Address): v
   if (bootId === message.bootId) Core.reply(core, { _tag: "LeftAck", bootId, from: core.self.id })
 }
 
-/** Responds with newer state for the suspect if we have any. Otherwise gossips the suspicion so it can be refuted. */
+/** Responds with newer state for the suspect, if we have any. Otherwise, gossips the suspicion so that the suspect can
+ * refute it. */
 const onAsk = (core: Core.Core, message: Message.Ask, from: Member.Address): void => {
   if (message.id === core.self.id) return Rumor.claim(core, message, "suspect", { from, spread: true })
   const row = Members.find(core.table, message.id)

@@ -1,4 +1,5 @@
-/** Push-pull state exchange over a stream, transferring only the parts of the tables that differ. PURE.
+/** Synchronizes two members' tables over a stream (push-pull). Entries are hashed into buckets, and only the buckets
+ * that differ are transferred. PURE.
  *
  * The initiator sends `SyncDigest` and receives `SyncBuckets`. If any buckets differ, it sends `SyncWant`, and both
  * sides send those buckets' states and items, followed by `SyncEnd`. A joining member instead receives the full
@@ -16,13 +17,14 @@ import * as Newcomers from "./Newcomers.ts"
 import * as Rumor from "./Rumor.ts"
 import * as WallClock from "./WallClock.ts"
 
-/** Chunk sizes are only estimated, to avoid encoding entries twice, so this value is well below the frame size
- * limit. */
+/** The target size of a chunk. Sizes are estimated to avoid encoding each entry twice, so this value stays well below
+ * the frame size limit in case the estimate is too low. */
 const chunkBytes = 32 * 1024
 const otherBytes = 192
 const maxBuckets = 1024
 
-/** Excludes tombstones that are about to expire, since peers remove them at slightly different times. */
+/** Whether an entry is included in state exchanges. Tombstones that are about to expire are left out, because peers
+ * remove them at slightly different times and would otherwise appear to disagree. */
 const isExchanged = (core: Core.Core, row: number): boolean =>
   Members.isActive(core.table, row) ||
   Members.age(core.table, row, core.now) < core.params.tombstoneRetention * 0.9
@@ -337,7 +339,8 @@ export const introduceSelf = (core: Core.Core, stream: Core.Stream): void => {
 /** An upper bound on the time for the whole cluster to learn of a new member, in milliseconds. */
 const newcomerFor = 60_000
 
-/** Whether an unknown live member has been running so long that it must come from another cluster. */
+/** Whether a live member has been running for so long that we should know it by now. If we do not, it must come from
+ * another cluster. */
 const isStranger = (core: Core.Core, { id, startedAt, status }: Message.State): boolean =>
   (core.joined || core.alone) && id !== core.self.id && Member.isActive(status) &&
   core.now + core.wall.offset - startedAt > newcomerFor

@@ -1,5 +1,5 @@
 /** A non-cryptographic 32-bit string hash: FNV-1a, followed by a mixing step that distributes short strings evenly.
- * Nodes exchange these hashes, so the values must never change. PURE. */
+ * Nodes compare these hashes with each other, so the algorithm must never change. PURE. */
 
 const offset = 0x811c9dc5
 const prime = 0x01000193

@@ -1,5 +1,5 @@
-/** Uses the wall clock to reject implausible start times and incarnations. If a seed's table shows that the local
- * clock is behind, the start time check is disabled. PURE. */
+/** Uses the wall clock to reject implausible start times and incarnations. If the start times in a seed's member table
+ * show that the local clock is behind, start times are no longer checked. PURE. */
 
 const day = 86_400_000
 /** This many `Who` requests within a minute suggest that peers are rejecting our announcement. */
@@ -25,13 +25,14 @@ export const make = (startedAt: number, now: number): WallClock => ({
 export const isFuture = (self: WallClock, now: number, startedAt: number): boolean =>
   !self.isBehind && startedAt > now + self.offset + day
 
-/** Whether an incarnation is implausibly high. The limit is based on the Unix time in milliseconds and therefore
- * keeps rising. Even if a forged value at the limit is accepted, the member can refute it with a higher value. */
+/** Whether an incarnation is implausibly high. The limit is based on the Unix time in milliseconds, so it keeps rising.
+ * If a forged incarnation right at the limit is accepted, the accused member can therefore still refute it with a
+ * higher one. */
 export const isForged = (self: WallClock, now: number, incarnation: number): boolean =>
   incarnation > now + self.offset + day
 
-/** Compares a start time from a seed's table with our clock. Returns true when it first detects that our clock is
- * behind. */
+/** Compares a start time from a seed's table with our clock. Returns true the first time that this shows our clock to
+ * be behind. */
 export const learn = (self: WallClock, now: number, startedAt: number): boolean => {
   if (!isFuture(self, now, startedAt)) return false
   self.offset = startedAt - now

@@ -1,5 +1,5 @@
-/** Compact binary serialization. Uses the `SchemaBinary` layout in which every field has a header, so older releases
- * can skip unknown fields. PURE. */
+/** Compact binary serialization. Uses the `SchemaBinary` layout in which every field has a header, so that older
+ * versions of Shoal can skip unknown fields. PURE. */
 import * as SchemaBinary from "effect/encoding/SchemaBinary"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"

@@ -17,8 +17,8 @@ export interface Codec {
 
 const maxText = 255
 const maxPayload = 65_535
-/** The highest incarnation at which a member can be reported as not alive. The member must be able to respond with a
- * higher value. */
+/** The highest incarnation allowed in a claim that a member is not alive. It is lower than the limit for `Alive`, so
+ * that the member can always refute the claim with a higher incarnation. */
 const maxAccused = 2 ** 52
 const maxStart = 2 ** 47
 

@@ -1,4 +1,5 @@
-/** The envelope around every datagram: protocol range, cluster label and optional encryption. PURE.
+/** The envelope around every datagram. It carries the supported protocol versions and a hash of the cluster label (the
+ * label hint), and can encrypt the payload. PURE.
  *
  *   "SE" | kind u8 | min u4, max u4 | label hint u32be                                          kind 0: payload follows
  *   ... | key hint u16be | nonce 12 | ciphertext | tag 16                                       kind 1: AES-GCM
@@ -8,7 +9,8 @@
 import * as Result from "effect/Result"
 import * as Bytes from "./Bytes.ts"
 
-/** The protocol versions this release can read, from 1 to 15. It writes version `min`. */
+/** The range of protocol versions that this release can read. It always writes version `min`. Version numbers must be
+ * from 1 to 15. */
 export const protocol: Range = { min: 1, max: 1 }
 
 export interface Range {

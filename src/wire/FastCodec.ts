@@ -1,5 +1,6 @@
-/** A fast path for the most common messages: `Alive`, `Ping` and `Ack`. It uses exactly the same format as the
- * schema-based codec, and returns `undefined` if the caller must use that codec instead. PURE.
+/** A fast path for the most common messages: `Alive`, `Ping` and `Ack`. It produces and accepts exactly the same bytes
+ * as the schema-based codec. For a message that it cannot handle, it returns `undefined` and the caller falls back to
+ * that codec. PURE.
  *
  * Field headers are extracted from sample messages encoded with the schema. If a sample has an unexpected layout,
  * the fast path is disabled for that message type. */
@@ -25,7 +26,7 @@ interface AliveHeaders {
   readonly incarnation: FieldHeader
 }
 
-/** Every field has a distinct one-byte value, so its position can be verified. */
+/** Each field of this sample has a distinct one-byte value, so that we can verify its position in the encoded bytes. */
 const sample: Message.Alive = {
   _tag: "Alive",
   id: Member.id("\u0001"),

@@ -1,7 +1,8 @@
 /** The datagram format: `"SH" | version u8 | flags u8 | (length u16be | message)*`. No flags are defined yet. PURE.
  *
- * Messages are encoded separately, so their sizes add up exactly (M6) and their bytes can be cached. Decoding never
- * throws. It skips unreadable messages, which may come from a newer release. */
+ * Each message is encoded separately, so its bytes can be cached and a packet's size can be computed exactly from the
+ * sizes of its messages (M6). Decoding never throws. It skips unreadable messages, which may come from a newer
+ * release. */
 import * as Result from "effect/Result"
 import type * as Message from "../swim/Message.ts"
 import type * as Codec from "./Codec.ts"
@@ -12,8 +13,8 @@ export const version = 1
 export const overhead = 4
 const prefix = 2
 const maxParts = 1024
-/** The maximum number of unreadable messages per packet. Rejecting a message takes about ten times as long as
- * decoding a valid message. */
+/** The maximum number of unreadable messages per packet. There is a limit because rejecting a message takes about ten
+ * times as long as decoding a valid one. */
 const maxSkipped = 64
 
 /** Encodes and decodes datagrams. */
@@ -27,15 +28,16 @@ export interface Packet {
   readonly decode: (bytes: Uint8Array, out: Array<Message.Message>) => string | undefined
 }
 
-/** Lets a derived class put its private fields on any object. */
+/** A base class whose constructor returns its argument. This lets a subclass add private fields to an existing
+ * object. */
 class Carrier {
   constructor(message: Message.Message) {
     return message
   }
 }
 
-/** Caches a message's bytes in a private field on the message. With a `WeakMap`, the extra garbage collection would
- * double the cost of handling a packet. `owner` is the encoder that produced the bytes. */
+/** Caches a message's bytes in a private field on the message. A `WeakMap` would cause enough extra garbage collection
+ * to double the cost of handling a packet. `owner` is the encoder that produced the bytes. */
 class Encoded extends Carrier {
   #owner: Packet
   #bytes: Uint8Array

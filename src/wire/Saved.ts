@@ -54,7 +54,8 @@ export interface Restored {
   readonly contacts: ReadonlyArray<Member.Address>
 }
 
-/** Restores active members only as addresses to contact, so that a stale snapshot cannot resurrect a dead member. */
+/** Splits a snapshot into tombstones and addresses to contact. Members that were active are not added to the member
+ * list, because they may have failed since the snapshot was taken. */
 export const restore = (
   saved: Saved,
   options: { readonly now: number; readonly retention: number; readonly maxContacts: number }

@@ -1,4 +1,5 @@
-/** A piece of a stream that travels in a datagram: `kind u8 | to u32be | from u32be | seq u32be | data`. PURE. */
+/** The format of a stream segment, which carries part of a stream in a datagram:
+ * `kind u8 | to u32be | from u32be | seq u32be | data`. PURE. */
 
 export const Kind = { open: 0, data: 1, end: 2, ack: 3 } as const
 

@@ -11,8 +11,8 @@ import type { Compression } from "./Compression.ts"
 import * as Packet from "./Packet.ts"
 
 export const maxFrame = 256 * 1024
-/** The maximum number of unreadable messages per stream. It is high because a newer release may send an unknown
- * message for every member. */
+/** The maximum number of unreadable messages per stream. The limit is high because a newer version of Shoal might send
+ * one message of an unknown type for every member. */
 const maxSkipped = 65_536
 const head = 5
 const kindMessages = 0
@@ -100,7 +100,8 @@ class StreamDecoder implements Decoder {
   private readonly codec: Codec.Codec
   private readonly compression: Compression | undefined
   private bytesLeft: number
-  /** Holds the incomplete frame. The buffer grows as bytes arrive, because the declared length cannot be trusted. */
+  /** Holds the incomplete frame. The declared length cannot be trusted, so the buffer is not preallocated and grows
+   * only as bytes arrive. */
   private buffer = new Uint8Array(256)
   private filled = 0
   private maxSkipped = maxSkipped
