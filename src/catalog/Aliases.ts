@@ -17,7 +17,7 @@ export const Move = Schema.Struct({
   version: Manifest.Digest,
   /** Unix time in milliseconds. */
   at: Schema.Finite,
-  /** The move that this one replaced. Two moves that replace the same move were concurrent. */
+  /** The move that this one replaced. If two moves replaced the same move, they were concurrent. */
   over: Schema.optionalKey(Stamp),
   /** The access token that made the move. Excluded from the digest because older releases drop this field. */
   by: Schema.optionalKey(Token)
@@ -47,8 +47,8 @@ export const merge = (a: History, b: History, removed: Stamp | undefined): Histo
     .slice(0, maxHistory)
 }
 
-/** Returns the versions that successive rollbacks would visit, as a stack with the current version last. When an
- * alias moves back to an earlier version, the versions above that version are popped. */
+/** Returns the stack of versions that successive rollbacks would visit, with the current version last. Moving an alias
+ * back to an earlier version pops all later versions off the stack. */
 export const rollbackStack = (history: History): ReadonlyArray<string> => {
   const versions: Array<string> = []
   for (const { version } of history.toReversed()) {

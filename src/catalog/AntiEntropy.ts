@@ -1,7 +1,7 @@
 /** Keeps the catalog records of all nodes in sync.
  *
  * Changes are pushed immediately. Nodes also compare digests with a random peer every few seconds and pull any
- * differences. Records merge in any order, so a failed exchange is harmless. Pulling works without a master.
+ * differences. Records can be merged in any order, so a failed exchange is harmless. Pulling works without a master.
  * Invariants: R4. */
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
@@ -38,8 +38,7 @@ export const copies = 3
 const maxConcurrency = 16
 
 export interface AntiEntropy {
-  /** Pulls missing records from a member. Returns the number of changes that the member has prepared but not
-   * committed. */
+  /** Pulls missing records from a member. Returns the number of uncommitted changes that the member has prepared. */
   readonly pull: (id: string) => Effect.Effect<number, CatalogPeers.Unreachable>
   /** Syncs with the outgoing master during a handover. `mark` is that master's catalog digest after its last write. */
   readonly load: (from: Run, mark: string | undefined) => Effect.Effect<void, CatalogPeers.Unreachable>
@@ -47,7 +46,7 @@ export interface AntiEntropy {
   readonly heard: (from: Run, reign: Reign.Reign, heard: AnnounceOutcome) => Effect.Effect<void>
   /** Waits until this node may write in `reign`. */
   readonly ready: (reign: Reign.Reign) => Effect.Effect<void>
-  /** Waits until this node has every acknowledged write, and can therefore report that a record does not exist. */
+  /** Waits until this node has every acknowledged write. Only then can it be sure that a record does not exist. */
   readonly complete: (reign: Reign.Reign) => Effect.Effect<void>
   /** Pushes records to every member. Unreachable members catch up in a later sync round. */
   readonly spread: (records: ReadonlyArray<CatalogState.CatalogRecord>) => Effect.Effect<void>
@@ -93,8 +92,7 @@ const pullBucket = Effect.fnUntraced(function*({ ledger, peers }: Dependencies, 
   )
 })
 
-/** Pulls missing records from a member. Returns the number of changes that the member has prepared but not
- * committed. */
+/** Pulls missing records from a member. Returns the number of uncommitted changes that the member has prepared. */
 const pull = Effect.fnUntraced(function*(parts: Dependencies, id: string) {
   const { cluster, ledger, peers } = parts
   const { prepared, same } = yield* peers.call(
@@ -107,7 +105,7 @@ const pull = Effect.fnUntraced(function*(parts: Dependencies, id: string) {
     const digest = theirs.buckets[bucket]
     return digest !== CatalogState.emptyDigest && digest !== CatalogState.bucketDigest(ledger.state, bucket)
   }
-  // Shuffling lets concurrent pulls share the work, since each skips buckets that are already in sync.
+  // Each pull skips the buckets that are already in sync, so a random order lets concurrent pulls split the work.
   const differing = Array.from({ length: CatalogState.buckets }, (_, bucket) => bucket).filter(hasMore)
   yield* Effect.forEach(
     yield* Random.shuffle(differing),
@@ -172,8 +170,8 @@ const spread = Effect.fnUntraced(function*(parts: Dependencies, records: Readonl
   yield* Effect.forEach(CatalogPeers.others(view), push, { concurrency: maxConcurrency, discard: true })
 })
 
-/** Sends changes that were prepared under earlier masters to the current master, which commits them unless they were
- * aborted. */
+/** Forwards changes that were prepared under an earlier master to the current master. The current master commits each
+ * change unless it was aborted. */
 const forwardPrepared = Effect.fnUntraced(function*(parts: Dependencies) {
   const { ledger, peers } = parts
   const { reign, self } = yield* peers.view
@@ -296,8 +294,8 @@ export const make = (parts: Dependencies): AntiEntropy => {
   })
   const readyOnTimeout = Effect.gen(function*() {
     yield* Effect.sleep(initialSyncTimeout)
-    // A new node that has peers stays unready until it has their data. Otherwise an operator might remove an old node
-    // too early.
+    // If a new node has peers, it does not report ready until it has copied their data. Otherwise, an operator might
+    // remove an old node too early.
     while (!compared && parts.repair.isNew && CatalogPeers.others(yield* peers.view).length > 0) yield* pause
     if (compared) return
     yield* Effect.logWarning("no other member responded; serving functions from the local catalog")

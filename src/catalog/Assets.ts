@@ -31,8 +31,8 @@ const maxWaiting = 512
 /** How long unused assets stay extracted. */
 const idleMs = 10 * 60_000
 const sweepMs = 60_000
-/** The maximum total size of the extracted assets on a node. At this limit, all unused asset directories are
- * deleted. */
+/** The maximum total size of the extracted assets on a node. When a node reaches this limit, it deletes all unused
+ * asset directories. */
 const maxExtractedBytes = 8 * 1024 * 1024 * 1024
 
 /** Some nodes run 0.1.0, which does not support assets. Nothing was changed. Retry after upgrading those nodes. */
@@ -48,7 +48,8 @@ export interface Assets {
   readonly missing: (digests: ReadonlyArray<string>) => Effect.Effect<ReadonlyArray<string>, OldNodes>
   /** Stores a part on min(N, 3) disks. */
   readonly receive: (digest: string, bytes: Uint8Array) => Effect.Effect<void, Invalid | NotDurable | OldNodes>
-  /** Checks that a bundle's assets can be deployed, and replicates their parts. Returns whether it has any. */
+  /** Checks that a bundle's assets can be deployed, and replicates their parts. Returns whether the bundle has
+   * assets. */
   readonly admit: (name: string, bundle: Uint8Array) => Effect.Effect<boolean, Invalid | NotDurable>
   /** Stores durable copies of parts, fetching them from `holder`. */
   readonly keep: (digests: ReadonlyArray<string>, holder: string) => Effect.Effect<void, NoCopy>

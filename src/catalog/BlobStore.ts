@@ -1,7 +1,7 @@
 /** A directory of files addressed by SHA-256. Missing or corrupt files are fetched from peers.
  *
- * When the disk is full, new files are written to a temporary overflow store. Files in that store can be run and
- * served to peers, but do not count as durable copies. */
+ * When the disk is full, new files are written to a temporary overflow store. Overflow files can be executed and sent
+ * to peers, but they do not count as durable copies. */
 import * as Cache from "effect/Cache"
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"

@@ -1,7 +1,7 @@
 /** The replicated catalog of deployed functions.
  *
- * Writes are forwarded to the master. Lookups use local records, and query the master and two other nodes before
- * reporting that a function does not exist. Invariants: R4. */
+ * Writes are forwarded to the master. Lookups read the local records first. If a function is not found there, the node
+ * checks with the master and two other nodes before reporting that it does not exist. Invariants: R4. */
 import * as Cache from "effect/Cache"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -366,8 +366,8 @@ const update = Effect.fnUntraced(function*<A, E>(
   return yield* new NotDurable({ name, copies: 0, needed: 1, detail: "too many concurrent updates; try again" })
 })
 
-/** Fills in the default limits. The optional limits are stored only once every node supports them, because older
- * nodes would drop them. */
+/** Fills in the default limits. Optional limits such as `minInstances` are not stored until every node supports them,
+ * because older nodes would drop them. */
 const resolveLimits = Effect.fnUntraced(function*(node: CatalogNode["Service"], given: Deployment["limits"]) {
   const { minInstances = 0, ...limits } = Manifest.withDefaults(given)
   const gate = checkFeature({ view: yield* node.peers.view, state: node.ledger.state }, FeatureLevel.v1, "minInstances")
@@ -379,7 +379,8 @@ const resolveLimits = Effect.fnUntraced(function*(node: CatalogNode["Service"], 
   }
 })
 
-/** Rejects options until every node supports them, because older nodes would run the function without them. */
+/** Rejects function options until every node supports them, because older nodes would ignore the options and run the
+ * function anyway. */
 const resolveOptions = Effect.fnUntraced(function*(node: CatalogNode["Service"], given: Deployment["options"]) {
   const field = Options.toField(given)
   if (field.options === undefined) return field

@@ -31,8 +31,8 @@ export interface RestoreOptions {
 }
 
 export interface CatalogBackup {
-  /** Waits until this node has every write that the master has acknowledged. `hasJoined` is false if the node has
-   * not reached its seeds, in which case it acts as its own master and its catalog may be incomplete. */
+  /** Waits until this node has every write that the master has acknowledged. `hasJoined` is false if the node has not
+   * contacted its seeds yet. Such a node acts as its own master, so its catalog may be incomplete. */
   readonly catchUp: Effect.Effect<{ readonly hasJoined: boolean }, NoMaster>
   /** Reads a bundle or an asset part from any node that has it, without storing a copy here. */
   readonly read: (digest: string) => Effect.Effect<Option.Option<Uint8Array>>
@@ -41,8 +41,8 @@ export interface CatalogBackup {
     digest: string,
     bytes: Uint8Array
   ) => Effect.Effect<void, Invalid | NotDurable | FeatureUnavailable>
-  /** Predicts the outcome of a restore and lists the bundles to upload. Also postpones garbage collection of the
-   * required bundles that this node already has. */
+  /** Predicts the outcome of a restore and lists the bundles to upload. If this node already has some of the required
+   * bundles, their garbage collection is postponed. */
   readonly preview: (options: RestoreOptions) => Effect.Effect<
     { readonly outcome: Snapshot.Outcome; readonly missing: ReadonlyArray<string> },
     NoMaster | FeatureUnavailable
@@ -98,8 +98,8 @@ const read = Effect.fnUntraced(function*({ bundles, peers }: Node, digest: strin
   return bytes
 })
 
-/** Replicates a bundle before the catalog write, because that write would time out if it had to transfer the bundles
- * of every version. */
+/** Replicates a bundle ahead of the catalog write. Transferring every version's bundle during the write would make the
+ * write time out. */
 const distribute = Effect.fnUntraced(function*({ bundles, peers }: Node, digest: string) {
   const view = yield* peers.view
   const others = CatalogPeers.others(view)

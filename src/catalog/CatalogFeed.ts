@@ -58,7 +58,8 @@ const canariesOf = (state: CatalogState.CatalogState): Link.Canaries | undefined
 const gatewayValueNames = ({ kinds, values }: CatalogState.CatalogState): ReadonlyArray<string> =>
   [...values.values()].filter(({ kind = "" }) => kinds.get(kind)?.toGateway !== undefined).map(({ name }) => name)
 
-/** Returns the values with this name that differ from the reader's copies, and marks them as sent. */
+/** Returns the values named `name` that have changed since they were last sent to the reader, and marks them as
+ * sent. */
 const takeValues = (state: CatalogState.CatalogState, reader: Reader, name: string): ReadonlyArray<Link.Value> => {
   const values: Array<Link.Value> = []
   for (const { name: kind, toGateway } of state.kinds.values()) {

@@ -30,7 +30,7 @@ const admit = Effect.fnUntraced(function*(reign: Reign.Reign): Effect.fn.Return<
   yield* cluster.admit(reign)
 })
 
-/** Fails unless this node is the master and its epoch matches the epoch in the request, if there is one. */
+/** Fails unless this node is the master. If the request specifies an epoch, it must match the master's epoch. */
 const checkMaster = (cluster: ClusterManager["Service"], epoch: number | undefined): Effect.Effect<void, NotMaster> =>
   Effect.flatMap(
     cluster.mastership,
@@ -73,8 +73,8 @@ const adopt = Effect.fnUntraced(function*({ digest, holder }: { readonly holder:
     yield* Effect.mapError(sync.pull(holder), ({ detail }) => new NoCopy({ detail }))
     yield* ledger.flush
   } else yield* bundles.ensure(digest, holder)
-  // Check after storing the copy. If this node began leaving during the transfer, its own handover may have missed the
-  // copy.
+  // Run this check after storing the copy. If this node started leaving during the transfer, it may not have included
+  // the copy in its own handover.
   if (departure.isLeaving()) return yield* new NoCopy({ detail: "the target node is also leaving the cluster" })
 })
 

@@ -49,7 +49,7 @@ export const setAside = Metric.counter("shoal_catalog_set_aside_total", {
   incremental: true
 })
 
-/** These records are rejected because an out-of-range stamp could take precedence over every later write. */
+/** A record with an out-of-range stamp is rejected because it could take precedence over every later write. */
 export const refused = Metric.counter("shoal_catalog_refused_total", {
   description: "Catalog records rejected because their logical timestamp is out of range",
   incremental: true

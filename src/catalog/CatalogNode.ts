@@ -46,8 +46,8 @@ export const Kinds = Context.Reference<ReadonlyArray<Kind.Known>>("shoal/catalog
   defaultValue: () => []
 })
 
-/** Waits until the cluster has replicated the data that it keeps outside the catalog. A node that joins with an empty
- * disk does this before it becomes ready. `/readyz` shows the reason passed to `onDelay`. */
+/** Waits until data stored outside the catalog, such as jobs, has been replicated. A node that joins with an empty disk
+ * does this before it becomes ready. `/readyz` shows the reason passed to `onDelay`. */
 export const AwaitCopies = Context.Reference<(onDelay: (reason: string) => void) => Effect.Effect<void>>(
   "shoal/catalog/AwaitCopies",
   { defaultValue: () => () => Effect.void }

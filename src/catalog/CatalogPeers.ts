@@ -47,8 +47,8 @@ const peerOf = (view: ClusterView.ClusterView, id: string): Peers.Peer | undefin
   return member && PeerAddress.peerOf(member)
 }
 
-/** Lists active peers in rank order: the master, replicas, workers, then suspects. Excludes membership-only agents,
- * which store no data, and a master that has been reported lost. */
+/** Lists active peers in rank order: the master, replicas, workers, then suspects. Membership-only agents are excluded
+ * because they store no data. A master that has been reported lost is also excluded. */
 export const others = (view: ClusterView.ClusterView): ReadonlyArray<Member.MemberId> => {
   const place = (member: ClusterView.MemberView): number => {
     if (member.status === "suspect") return Number.MAX_SAFE_INTEGER

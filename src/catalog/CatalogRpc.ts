@@ -43,7 +43,7 @@ export class Invalid extends Schema.TaggedError<Invalid>()("Invalid", { detail: 
   }
 }
 
-/** A compare-and-swap lost to a concurrent write and changed nothing. Retry with the current value. */
+/** A compare-and-swap failed because of a concurrent write. Nothing was changed. Retry with the current value. */
 export class Changed extends Schema.TaggedError<Changed>()("Changed", {
   /** The current record. */
   record: Schema.optionalKey(CatalogRecord)
@@ -209,13 +209,13 @@ export class CatalogRpc extends RpcGroup.make(
       problem: Schema.optionalKey(Schema.String)
     })
   }),
-  /** Returns the subset of `digests` for which the receiver has both the bundle and its assets on disk. Since 0.3.0. */
+  /** Returns the bundles in `digests` that the receiver has on disk, complete with their assets. Since 0.3.0. */
   Rpc.make("CatalogInventory", {
     payload: { digests: Schema.Array(Manifest.Digest).check(Schema.isMaxLength(maxInventory)) },
     success: Schema.Array(Manifest.Digest)
   }),
   /** Asks the receiver to copy a bundle from `holder`, a node that is leaving or restoring a backup. If `digest` is
-   * omitted, the receiver copies that node's catalog records instead. Since 0.3.0. */
+   * omitted, the receiver copies the holder's catalog records instead. Since 0.3.0. */
   Rpc.make("CatalogAdopt", {
     payload: { holder: Schema.String, digest: Schema.optionalKey(Manifest.Digest) },
     error: NoCopy

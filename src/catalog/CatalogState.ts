@@ -4,8 +4,9 @@
  * idempotent: the latest move of an alias wins, and a removal hides every write with an equal or lower stamp. Nodes
  * find differences by comparing digests.
  *
- * A record retains its aliased versions and its newest `keptVersions` versions. Dropping the rest does not affect
- * later merges, because any record that points an alias to a version also contains that version. Invariants: R4. */
+ * A record retains its aliased versions and its newest `keptVersions` versions. Older versions can be dropped safely: a
+ * record that points an alias to a version always contains that version, so a later merge restores the version if it is
+ * needed. Invariants: R4. */
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Manifest from "../functions/Manifest.ts"
@@ -17,14 +18,14 @@ import * as Stamp from "./Stamp.ts"
 export const Entry = Schema.Struct({ stamp: Stamp.Stamp, manifest: Manifest.Manifest })
 export type Entry = typeof Entry.Type
 
-/** Marks a version as erased. Tombstones count toward the retention limit like versions. By the time a tombstone is
- * old enough to be dropped, any stale copy of the erased version is too old to be retained. */
+/** Marks a version as erased. A tombstone counts toward the retention limit, just as a version does. Dropping an old
+ * tombstone is safe, because any stale copy of the erased version is even older and is dropped too. */
 const Tombstone = Schema.Struct({ stamp: Stamp.Stamp, version: Manifest.Digest })
 
 type Slot = Entry | typeof Tombstone.Type
 
-/** The deploys that the master knew about when it removed a function. These are all deploys up to the sequence
- * number `since`, plus each master's deploys up to that master's stamp in `latest`. */
+/** The deploys that the master knew about when it removed a function. A deploy was known if its sequence number is at
+ * most `since`, or if it is no newer than the stamp that `latest` holds for the deploy's master. */
 const Observed = Schema.Struct({
   since: Schema.Finite,
   latest: Schema.Array(Stamp.Stamp).check(Schema.isMaxLength(4096))
@@ -343,15 +344,15 @@ export interface CatalogState {
   readonly values: Map<string, CatalogRecord>
   /** The number of retained versions that reference each bundle digest. */
   readonly needed: Map<string, number>
-  /** The last stamp of each removed function or finished value. */
+  /** The latest stamp of each record that may be evicted: removed functions and final values. */
   readonly gone: Map<string, Stamp.Stamp | undefined>
   readonly bucketDigests: ReadonlyArray<Words>
   /** The cached digest of the whole catalog, cleared on every change. */
   digest: string | undefined
   readonly keptRemoved: number
   highest: Stamp.Stamp | undefined
-  /** The stamp that older releases consider highest, since they compare epochs first, and the name of the record
-   * that contains it. */
+  /** The highest stamp in epoch-first order, which is the order that older releases use. `name` identifies the record
+   * that contains the stamp. */
   highestByEpoch: { readonly stamp: Stamp.Stamp; readonly name: Manifest.FunctionName } | undefined
   visible: number
   /** IDs evicted since the last call to `takeForgotten`. */
@@ -387,14 +388,14 @@ const toggleRecord = (self: CatalogState, bucket: number, digest: Words): void =
 const lastOf = (record: CatalogRecord): Stamp.Stamp | undefined =>
   record.aborted.reduce<Stamp.Stamp | undefined>(Stamp.max, stampOf(record))
 
-/** Whether a record holds a callable function or an unfinished value. */
+/** Whether a record holds a callable function, or a value that is not final (see `Kind.isOver`). */
 const isPresent = ({ kinds }: CatalogState, record: CatalogRecord): boolean =>
   record.kind === undefined
     ? isVisible(record)
     : record.value !== undefined && kinds.get(record.kind)?.isOver(record.value.text) !== true
 
-/** Evicts the oldest removal once there are more than `keptRemoved`. A node that has been offline since before that
- * removal can then resurrect the function. */
+/** Evicts the oldest removal once there are more than `keptRemoved`. After the eviction, a node that was offline and
+ * missed the removal can bring the function back when it rejoins. */
 const forget = (self: CatalogState): void => {
   if (self.gone.size <= self.keptRemoved) return
   let first: string | undefined

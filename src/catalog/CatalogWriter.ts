@@ -1,8 +1,8 @@
 /** The master's write path, which makes each change durable before it becomes visible.
  *
- * Writes run one at a time. Each is stamped, prepared on enough disks, merged, and pushed to all nodes. A write
- * that gets too few copies is marked as aborted so that its prepared copies are never committed. If the master
- * crashes after preparing a write, its successor decides the outcome.
+ * Writes run one at a time. Each is stamped, prepared on enough disks, merged, and pushed to all nodes. If too few
+ * nodes store a write, it is marked as aborted so that its prepared copies are never committed. If the master crashes
+ * after preparing a write, the next master decides whether to commit it.
  *
  * Invariants: R1, R4 (an acknowledged write is on min(N, 3) disks, including the master's). */
 import * as Clock from "effect/Clock"
@@ -39,8 +39,8 @@ import * as Stamp from "./Stamp.ts"
 const deadlineOf = ({ bundleBytes = 0 }: Change) =>
   `${Math.min(2 + 2 * Math.floor(bundleBytes / 2 ** 20), 20)} seconds` as const
 const hedgeMs = 200
-/** How long the master waits for a change to reach all nodes before responding, so that the caller can usually read
- * the change on any node. */
+/** How long the master waits for a change to reach all nodes before it responds. This wait usually lets the caller read
+ * the change from any node right away. */
 const pushTimeout = "100 millis"
 /** The maximum number of additional peers to try when the first peers are slow or fail. */
 const maxHedges = 6
@@ -123,8 +123,9 @@ const prepareOn = Effect.fnUntraced(function*(parts: Dependencies, change: Chang
   )
 })
 
-/** Replicates a change with hedged requests, so that one unresponsive peer cannot make the write time out. Initially
- * asks one more peer than necessary, and asks another whenever a request fails or `hedgeMs` elapses. */
+/** Replicates a change with hedged requests, so that one unresponsive peer cannot make the write time out. The first
+ * round of requests goes to one more peer than is needed. Another peer is added whenever a request fails or `hedgeMs`
+ * elapses. */
 const replicate = Effect.fnUntraced(function*(parts: Dependencies, change: Change, missing: number) {
   const reasons: Array<string> = []
   const holders: Array<MemberId> = []
@@ -241,8 +242,8 @@ interface WriteResult<A> {
   readonly push: Fiber.Fiber<void>
 }
 
-/** Waits for the master to catch up and returns its reign. If the catalog contains a higher epoch, triggers a reign
- * renewal and fails with `NotMaster` so that the caller retries. */
+/** Waits for the master to catch up and returns its reign. If the catalog contains an epoch higher than the reign's,
+ * this triggers a reign renewal and fails with `NotMaster` so that the caller retries. */
 const begin = Effect.fnUntraced(function*({ cluster, ledger, sync }: Dependencies, needs: "ready" | "complete") {
   const reign = yield* cluster.mastership
   yield* sync[needs](reign)
@@ -414,8 +415,8 @@ export const make = (parts: Dependencies): CatalogWriter => {
   const leave = Effect.sync(() => {
     if (--callers === 0) calm.openUnsafe()
   })
-  /** Runs a write once the master is accepting writes (H1). Fails if another node was master while the write was
-   * queued, because the caller has already retried with that node, and repeating the write could undo newer
+  /** Runs a write once the master is accepting writes (H1). Fails if another node became master while the write was
+   * queued. In that case, the caller has already retried on that node, and repeating the write here could undo newer
    * changes. */
   const enqueue = <A, E>(effect: Effect.Effect<A, E>): Effect.Effect<A, E | NotMaster> =>
     Effect.flatMap(cluster.tenure, (asked) => {

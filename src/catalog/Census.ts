@@ -1,8 +1,8 @@
 /** Counts the copies of bundles by asking other nodes what is on their disks.
  *
- * The master and replicas are asked first, and the census stops once it has found enough copies of every bundle. In
- * a healthy cluster of any size, this takes three small requests. Acting on an outdated census is safe, because no
- * node deletes a bundle that a retained version needs. */
+ * The master and replicas are asked first, and the census stops once it has found enough copies of every bundle. In a
+ * healthy cluster of any size, this takes three small requests. Nodes never delete a bundle while a retained version
+ * needs it, so it is safe to act on an outdated census. */
 import * as Arr from "effect/Array"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"

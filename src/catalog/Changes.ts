@@ -1,8 +1,8 @@
 /** Builds the changes that a master writes to a function's record. PURE.
  *
  * In a merge, the higher stamp always wins, so this module controls the outcome of conflicts by choosing stamps.
- * Removals and automatic promotions are backdated so that they lose to newer deploys. The rollback target gets a
- * newer stamp when it would otherwise be dropped by the retention limit. */
+ * Removals and automatic promotions are backdated so that they lose to newer deploys. If the retention limit would drop
+ * the rollback target, that version is given a newer stamp to keep it. */
 import * as Manifest from "../functions/Manifest.ts"
 import * as Aliases from "./Aliases.ts"
 import * as CatalogState from "./CatalogState.ts"
@@ -22,8 +22,8 @@ const backdate = (record: FunctionRecord, fresh: Stamp.Stamp, sequence: number):
   return fresh
 }
 
-/** Returns a marker with the actual time of a backdated write, so that the write still advances every node's logical
- * clock. */
+/** Returns a marker that records when a backdated write really happened. The marker advances every node's logical
+ * clock, which the backdated stamp would not do. */
 const timeMarkers = (stamp: Stamp.Stamp, fresh: Stamp.Stamp): ReadonlyArray<Stamp.Stamp> =>
   stamp === fresh ? [] : [Stamp.marker(fresh)]
 

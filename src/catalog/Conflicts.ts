@@ -1,8 +1,8 @@
-/** Resolves concurrent writes, and finds acknowledged writes that were overridden by a concurrent write. PURE.
+/** Resolves conflicts between concurrent writes, and reports the acknowledged writes that lost. PURE.
  *
- * Conflicts are derived from the function's record, so every node reports the same conflicts, even after a restart.
- * The next deploy or rollback dismisses each conflict by adding a marker to the record's `aborted` list, a field
- * that every release preserves. */
+ * Conflicts are derived from the function's record, so every node reports the same conflicts, even after a restart. The
+ * next deploy or rollback dismisses each conflict by adding a marker to the record's `aborted` list. That list is used
+ * because every release preserves it. */
 import * as Manifest from "../functions/Manifest.ts"
 import * as Aliases from "./Aliases.ts"
 import * as CatalogState from "./CatalogState.ts"
@@ -32,7 +32,7 @@ export interface Conflict {
   readonly stamp: Stamp.Stamp
 }
 
-/** Whether a move was made without knowledge of an earlier write. */
+/** Whether the master that made a move had not seen the earlier write identified by `stamp`. */
 const missed = ({ over }: Aliases.Move, stamp: Stamp.Stamp): boolean =>
   over === undefined || Stamp.compare(over, stamp) < 0
 
@@ -78,8 +78,8 @@ const isReplaced = (moves: Aliases.History, move: Aliases.Move): boolean =>
     (!isRepeat(moves, other) || isReplaced(moves, other))
   )
 
-/** Returns the last move of each losing branch of an alias's history. Skips moves that only record an aborted
- * rollout, and moves to the same version as the winning move. */
+/** Returns the moves that lost to a concurrent move. If several consecutive moves lost, only the last is returned. A
+ * move is ignored if it only records an aborted rollout, or if it points to the same version as the winner. */
 const losers = (moves: Aliases.History): Aliases.History =>
   moves.filter((move, i) =>
     !Stamp.isMarker(move.stamp) && !isRepeat(moves, move) &&

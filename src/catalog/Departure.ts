@@ -1,8 +1,8 @@
 /** Hands over the records and bundles that would be under-replicated without this node.
  *
- * A node reports that it is leaving in every census, and other nodes then stop counting its copies. Nodes that
- * leave at the same time therefore never rely on each other's copies. If a recipient leaves later, it hands the
- * data over again. If all nodes are leaving, the handover ends immediately. Invariants: R4. */
+ * A leaving node says so in its response to every census, and other nodes then stop counting its copies. Nodes that
+ * leave at the same time therefore never rely on each other's copies. If a recipient leaves later, it hands the data
+ * over again. If all nodes are leaving, the handover ends immediately. Invariants: R4. */
 import * as Arr from "effect/Array"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -156,8 +156,8 @@ export const make = (parts: Parts): Departure => {
     const progress: Progress = { sent: new Map(), failures: new Map(), transfers: 0 }
     const log = (message: string) =>
       Effect.suspend(() => Effect.annotateLogs(Effect.logInfo(message), { copies: progress.transfers }))
-    // Later calls do not wait for unresponsive peers. By then this node has left the cluster, so its member list may be
-    // out of date.
+    // Only the first call waits for unresponsive peers. Later calls happen after this node has left the cluster, when
+    // its member list may be out of date.
     yield* transferAll(parts, progress, { digests, maxStallMs: earlier === undefined ? stallTimeoutMs : 0 }).pipe(
       Effect.raceFirst(
         Effect.forever(Effect.delay(log("copying function code to other nodes before leaving"), progressEvery))

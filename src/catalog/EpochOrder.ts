@@ -1,8 +1,9 @@
 /** Makes all nodes agree on the order of writes. Nodes older than 0.3.0 order stamps by epoch, whereas newer nodes
  * order them by time. PURE.
  *
- * An old node may join after clock-based stamps are in use. The two corrections in this module are deterministic
- * and do not affect ordering by time, so every node can apply them independently of the master. */
+ * An old node may join a cluster that already uses clock-based stamps, so this module adjusts records to make the two
+ * orders match. The adjustments are deterministic and do not change the order by time, so each node can apply them
+ * without involving the master. */
 import * as Record from "effect/Record"
 import * as CatalogState from "./CatalogState.ts"
 import type * as Kind from "./Kind.ts"
@@ -42,9 +43,9 @@ export const align = (
   }
 }
 
-/** A master older than 0.3.0 derives its next sequence number from the stamp with the highest epoch. If another
- * stamp has a higher sequence number, this function returns a marker that combines the highest epoch with the
- * highest sequence number. The old master's next write is then ordered after all existing writes. */
+/** Returns a marker that ensures an old master's next write is ordered after all existing writes. A master older than
+ * 0.3.0 takes its next sequence number from the stamp with the highest epoch, even if another stamp has a higher
+ * sequence number. In that case, the marker combines the highest epoch with the highest sequence number. */
 export const clockMarker = (
   { highest, highestByEpoch }: CatalogState.CatalogState
 ): CatalogState.CatalogRecord | undefined => {

@@ -1,7 +1,7 @@
 /** Erases one unused version of a function. Runs on the master.
  *
- * On every node, a tombstone replaces the version's manifest, which contains its environment variables. The bundle
- * is then garbage collected unless another version uses it. */
+ * Every node replaces the version's manifest with a tombstone, which also deletes the version's environment variables.
+ * The bundle is then garbage collected unless another version uses it. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
@@ -33,7 +33,7 @@ const find = (record: CatalogState.FunctionRecord, prefix: string): Result.Resul
   if (Aliases.parse(`@${prefix}`) === undefined) return fail("the version must be 6 to 64 hexadecimal digits")
   const [match, ...others] = [...versions.map(({ manifest }) => manifest), ...erased]
     .filter(({ version }) => version.startsWith(prefix))
-  if (match === undefined) return fail(`${prefix} is not among the versions of ${name}`)
+  if (match === undefined) return fail(`no version of ${name} matches ${prefix}`)
   return others.length > 0 ? fail(`several versions of ${name} start with ${prefix}`) : Result.succeed(match.version)
 }
 
@@ -50,7 +50,7 @@ const usageOf = (
     return `is live: deploy or roll back to another version first, or ${removeAll}`
   }
   if (splitOf(state, name)?.to === version) return `is being rolled out: run \`shoal rollout ${name} abort\` first`
-  // The `rollout` alias remains after a rollout ends, so it prevents erasure only if it is the function's only alias.
+  // The `rollout` alias remains after a rollout ends, so ignore it unless the function has no other alias.
   const aliases = Object.keys(targets).filter((alias, _, all) =>
     targets[alias] === version && (alias !== Aliases.rollout || all.length === 1)
   )

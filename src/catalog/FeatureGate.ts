@@ -1,5 +1,5 @@
-/** Decides whether the cluster may use a feature level. Every node must support the level, and it must no longer be
- * possible to roll back to a release without that support. PURE. */
+/** Decides whether the cluster may use a feature level. Every node must support the level. In addition, a rollback to a
+ * release that lacks the level must no longer be possible. PURE. */
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
@@ -30,7 +30,7 @@ const Upgrade = Schema.Struct({
   upgrade: Schema.Struct({ final: Schema.Boolean, release: Schema.Struct({ from: Schema.String }) })
 })
 
-/** For reading only, because `Upgrade` omits most fields. */
+/** Use this kind only for reads. `Upgrade` omits most of the stored fields, so a write would lose them. */
 export const upgradeKind = Kind.make({ name: "platform", schema: Upgrade })
 
 export interface Cluster {

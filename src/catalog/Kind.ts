@@ -28,9 +28,11 @@ export interface Known {
   readonly merge: (a: string, b: string) => string | undefined
   /** Whether the value is final, which makes it eligible for eviction. */
   readonly isOver: (text: string) => boolean
-  /** Returns the traffic split that a value defines for the function it is named after. */
+  /** Returns the traffic split that a value defines. The split applies to the function with the same name as the
+   * value. */
   readonly splitOf: (text: string) => Link.Split | undefined
-  /** Identifies and reads the value that splits traffic between nodes during an upgrade. */
+  /** The name of the value that defines how traffic is split between nodes during an upgrade, and a function to read
+   * that split. */
   readonly canaries: CanarySource<string> | undefined
   /** Converts a value to the form that gateways receive. Absent if gateways do not use this kind. */
   readonly toGateway?: ((text: string) => unknown) | undefined

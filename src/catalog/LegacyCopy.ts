@@ -1,9 +1,9 @@
 /** Copies bundles to a node that runs 0.1.0 or 0.2.0. This is needed when a rollback starts the old release on new
  * machines.
  *
- * Those releases have no RPC for accepting a bundle. However, they store the bundle of a prepared change before
- * validating the change, and they always reject a negative sequence number. Preparing a change with a negative
- * sequence number therefore copies the bundle without modifying the catalog. */
+ * Those releases have no RPC for accepting a bundle. However, when asked to prepare a change, they store its bundle
+ * first and validate the change afterward. They also always reject a change with a negative sequence number. Sending
+ * such a change therefore copies the bundle without modifying the catalog. */
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import type { Unreachable } from "./CatalogPeers.ts"
@@ -11,8 +11,8 @@ import { NoCopy, staleChange } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
 import type * as Census from "./Census.ts"
 
-/** Error details that show the peer stored the bundle before rejecting the change. The first is the exact text that
- * 0.1.0 and 0.2.0 send. */
+/** The error details that a peer returns when it has stored the bundle but rejected the change. The first is the exact
+ * text that 0.1.0 and 0.2.0 send. */
 const stored = new Set(["the change has failed or was taken already", staleChange])
 
 /** Returns a function that copies a bundle and its assets to the target node and waits until they are stored. */

@@ -1,7 +1,8 @@
 /** Brings a new master's catalog up to date, once per reign.
  *
- * Writes are replicated to the oldest peers first. After a witnessed failover, the new master may therefore write
- * as soon as it has synced with those peers. Invariants: R4 (a master knows every acknowledged write). */
+ * Writes are replicated to the oldest peers first, so those peers normally have every acknowledged write. After a
+ * witnessed failover, the new master may start writing as soon as it has synced with them. Invariants: R4 (a master
+ * knows every acknowledged write). */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -11,8 +12,8 @@ import type { AnnounceOutcome } from "../cluster/HandoverParts.ts"
 import * as Reign from "../cluster/state/Reign.ts"
 import type { Run } from "../swim/Member.ts"
 
-/** How long to wait for all peers. After this, the master waits only for enough peers to be sure that it has every
- * acknowledged write. */
+/** How long to wait for all peers. After this timeout, the master proceeds as soon as enough peers have responded to
+ * guarantee that it has every acknowledged write. */
 const stragglerTimeout = "100 millis"
 const maxConcurrency = 16
 /** The retry interval when too few peers respond. Each retry queries all peers, because any of them may have
@@ -70,7 +71,7 @@ const responseOf = ({ answers }: Round, id: string): Deferred.Deferred<AnnounceO
   return answer
 }
 
-/** Whether this reign began with a witnessed failover from another process. */
+/** Whether this reign began with a witnessed failover, and the previous master was a different process. */
 const isWitnessedFailover = ({ bootId, kind, predecessor }: Reign.Reign): boolean =>
   kind === "witnessed" && predecessor !== undefined && predecessor.bootId !== bootId
 
@@ -89,8 +90,8 @@ const gather = Effect.fnUntraced(function*<E>(options: Options<E>, round: Round)
     const answer = Option.getOrUndefined(
       yield* Effect.timeoutOption(Deferred.await(responseOf(round, id)), stragglerTimeout)
     )
-    // Skip a peer that the announcement could not reach. If a peer responded but has not accepted the reign yet, still
-    // pull from it.
+    // Skip peers that the reign announcement could not reach. Pull from a peer that responded, even if it has not
+    // accepted the reign yet.
     if (answer?._tag === "Unreachable") return
     if (answer?._tag !== "Obeys" || !isSame(answer.mark)) yield* pull(id)
     heard.add(id)

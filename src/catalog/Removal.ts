@@ -1,9 +1,9 @@
 /** Ensures that removing a function deletes only the deploys that the master knew about at the time. PURE.
  *
- * Every release discards writes whose stamps are not higher than the removal's stamp. To protect concurrent
- * deploys, a removal carries a version vector of the known deploys. When a node finds an earlier deploy that is
- * missing from the vector, it gives that deploy a new stamp just after the removal. All nodes compute the same new
- * stamp. */
+ * Every release discards writes whose stamps are not higher than the removal's stamp. To protect concurrent deploys, a
+ * removal carries a version vector of the known deploys. If a deploy has a lower stamp than the removal but is missing
+ * from the vector, it was concurrent. A node that finds such a deploy gives it a new stamp just after the removal. All
+ * nodes compute the same new stamp. */
 import * as Aliases from "./Aliases.ts"
 import * as CatalogState from "./CatalogState.ts"
 import * as Stamp from "./Stamp.ts"
@@ -11,9 +11,9 @@ import * as Stamp from "./Stamp.ts"
 /** The maximum number of masters in a version vector. */
 const maxMasters = 64
 
-/** Builds the version vector for a removal from the record's alias histories and its previous removal. If a history
- * has been truncated, all older deploys are treated as known. So are deploys that predate both the record and
- * `startedAt` (the start time of the oldest known node), because they come from an earlier cluster. */
+/** Builds the version vector for a removal from the record's alias histories and its previous removal. If a history has
+ * been truncated, all older deploys are treated as known. A deploy is also treated as known if it predates both the
+ * record and `startedAt`, the start time of the oldest known node. Such a deploy must come from an earlier cluster. */
 export const observe = (
   { aliases, observed, removed }: CatalogState.FunctionRecord,
   startedAt: number
@@ -28,8 +28,8 @@ export const observe = (
   return { since: Math.max(start, ...cutoffs.map((stamp) => stamp?.sequence ?? 0)), latest: latest.slice(-maxMasters) }
 }
 
-/** Returns the stamp to look up in the version vector for a move. An automatic promotion uses the stamp of the
- * deploy that started the rollout, or the stamp of the abort if the rollout was aborted. */
+/** Returns the stamp that represents a move in the version vector. An automatic promotion uses the stamp of the deploy
+ * that started the rollout, or the stamp of the abort if the rollout was aborted. */
 const originOf = ({ aliases }: CatalogState.FunctionRecord, stamp: Stamp.Stamp): Stamp.Stamp =>
   Stamp.isBackdated(stamp) && !Stamp.isMarker(stamp)
     ? aliases[Aliases.rollout]?.find((move) => Stamp.isSameTick(move.stamp, stamp))?.stamp ?? stamp
@@ -41,8 +41,8 @@ const isUnseen = ({ latest, since }: CatalogState.Observed, stamp: Stamp.Stamp):
   Stamp.isTimed(stamp) && !Stamp.isBackdated(stamp) && !Stamp.isMarker(stamp) && stamp.sequence > since &&
   !latest.some(({ master, sequence }) => master === stamp.master && sequence >= stamp.sequence)
 
-/** Returns changes that preserve concurrent deploys in `record`, which the removal in the second record would
- * otherwise discard. */
+/** Returns changes that protect the deploys in `record` from a concurrent removal. The second argument is the record
+ * that contains the removal. */
 export const survivors = (
   record: CatalogState.FunctionRecord,
   { observed, removed }: CatalogState.FunctionRecord

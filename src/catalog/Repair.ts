@@ -1,4 +1,4 @@
-/** Fetches the bundles that this node is responsible for storing, known as its share.
+/** Fetches this node's share of the bundles, meaning the bundles that it is responsible for storing.
  *
  * The master and replicas store every retained bundle. A worker node stores a bundle if fewer than three other nodes
  * have a confirmed copy, not counting nodes that are leaving. Each node fetches its own share, so repair needs no
@@ -24,7 +24,8 @@ const idleMs = 60_000
 /** Backoff between rounds while copies are missing. */
 const minBackoffMs = 1000
 const maxBackoffMs = 15_000
-/** Once a round has run for this long, an unreachable peer ends the round, because the census may be out of date. */
+/** If a peer is unreachable and the round has already run for this long, the round stops, because its census may be out
+ * of date. */
 const staleMs = 5000
 /** How long a starting node keeps trying to fetch bundles when no transfer succeeds. */
 const stallTimeoutMs = 30_000
@@ -182,9 +183,9 @@ export class Repair {
 
   /** Waits until this node has fetched every bundle that it should store and that other nodes can supply.
    *
-   * A new node keeps trying as long as a peer has a missing bundle, because operators treat its readiness as the
-   * signal that an old node can be removed. A node that restarts with existing data gives up if its disk is full or
-   * transfers stall, and serves the bundles that it has. */
+   * A new node keeps trying as long as any peer has a bundle that it needs. It must not become ready sooner, because
+   * operators take readiness to mean that an old node can be removed. A node that restarts with existing data gives up
+   * if its disk is full or transfers stall, and serves the bundles that it has. */
   readonly fill: Effect.Effect<void> = Effect.gen({ self: this }, function*() {
     const { ledger, peers } = this.parts
     let progressAt = yield* monotonicTime

@@ -54,8 +54,8 @@ export const target = ({ aliases }: Snapshot, alias: string): string | undefined
 
 const unstamped: Aliases.Stamp = { epoch: 0, sequence: 0, master: "" }
 
-/** Removes versions from a snapshot. An alias that pointed to a removed version moves to the version that a rollback
- * would choose. Returns undefined if no aliases remain. */
+/** Removes versions from a snapshot. If an alias pointed to a removed version, it moves to its rollback target. Returns
+ * undefined if no aliases remain. */
 export const without = (snapshot: Snapshot, dropped: ReadonlyArray<string>): Snapshot | undefined => {
   const versions = snapshot.versions.filter(({ version }) => !dropped.includes(version))
   const aliases = snapshot.aliases.flatMap(({ alias, history }) => {

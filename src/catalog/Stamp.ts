@@ -1,9 +1,9 @@
 /** Stamps are the logical timestamps that order catalog writes. PURE.
  *
- * From feature level 1, stamps are "timed": `sequence` is a hybrid logical clock, which follows the master's wall
- * clock but always exceeds the highest sequence number that the master has seen. A write is therefore ordered after
- * every write that its master knew about, regardless of clock skew, and concurrent writes are ordered by time.
- * Earlier releases use a plain counter and compare epochs first. Their stamps are ordered before all timed stamps.
+ * From feature level 1, stamps are "timed": `sequence` is a hybrid logical clock. It follows the master's wall clock
+ * but always exceeds the highest sequence number that the master has seen. A write is therefore ordered after every
+ * write that its master knew about, regardless of clock skew, and concurrent writes are ordered by time. Earlier
+ * releases use a plain counter and compare epochs first. Their stamps are ordered before all timed stamps.
  *
  * Both kinds of stamp have the same format, so older nodes store and forward timed stamps intact. `EpochOrder`
  * makes old and new nodes agree on the order. */
@@ -29,8 +29,8 @@ const origin = 2 ** 40
 /** Each millisecond, or tick, spans this many sequence numbers. An ordinary write uses the first number, and the
  * rest are reserved for backdated writes. */
 const tick = 32
-/** The position of each kind of backdated write within the tick of the preceding deploy. Retries use the sequence
- * numbers in between. */
+/** A backdated write shares the tick of the deploy that it follows. These are the offsets within that tick for each
+ * kind of write. The gaps between offsets leave room for retries. */
 const offsets = { promotion: 1, abort: 12, removal: 20 } as const
 
 export const isTimed = ({ sequence }: Stamp): boolean => sequence >= origin
@@ -83,8 +83,8 @@ export const isSameWrite = (a: Stamp, b: Stamp): boolean =>
  * write. */
 export const marker = (stamp: Stamp): Stamp => ({ ...stamp, master: `${stamp.master}\t` })
 
-/** Returns a new stamp for `write` that sorts immediately after `above`. Writes that are moved after the same stamp
- * keep their relative order. */
+/** Returns a new stamp for `write` that sorts immediately after `above`. If several writes are moved above the same
+ * stamp, they keep their relative order. */
 export const moveAbove = (write: Stamp, { above }: { readonly above: Stamp }): Stamp =>
   marker({ ...above, master: `${above.master}\t${String(write.sequence).padStart(15, "0")} ${write.master}` })
 

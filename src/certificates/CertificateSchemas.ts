@@ -12,7 +12,7 @@ export const Listed = Schema.Struct({
   source: Schema.NullOr(Schema.Literals(["acme", "manual"])),
   issuer: Schema.NullOr(Schema.String),
   expiresAt: Schema.NullOr(Schema.String),
-  /** Whether a domain, or this node's admin domain, needs the certificate. */
+  /** Whether the certificate is needed for a function's domain or for this node's admin domain. */
   inUse: Schema.Boolean,
   /** Whether an order is in progress. */
   ordering: Schema.Boolean,

@@ -25,7 +25,7 @@ export class CertificateError extends Schema.TaggedError<CertificateError>()("Ce
   message: Schema.String
 }) {}
 
-/** The parts of the node's configuration that show whether it handles HTTPS. */
+/** The parts of the node's configuration that determine whether it serves HTTPS. */
 export interface Options {
   readonly acme?: object | undefined
   readonly publicTls?: object | undefined
@@ -37,7 +37,8 @@ type HostError = CertificateError | Invalid | NotDurable | NoMaster
 export interface Certificates {
   /** Empty if the cluster does not handle HTTPS, for example because it runs behind a proxy. */
   readonly list: Effect.Effect<ReadonlyArray<Listed>>
-  /** Installs a certificate for each of its names, replacing their current certificates. Retrying is safe. */
+  /** Installs a certificate for every host name that it covers, replacing any existing certificates for those hosts.
+   * Retrying is safe. */
   readonly add: (pem: Add) => Effect.Effect<Added, Invalid | SealError>
   /** Removes a host's certificate and returns the canonical host name. */
   readonly remove: (host: string) => Effect.Effect<string, HostError>

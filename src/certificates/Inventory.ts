@@ -38,7 +38,8 @@ export const read = Effect.fnUntraced(
   }
 )
 
-/** Returns `snapshot` with the current records of one host, which is much cheaper than reading every record. */
+/** Returns a copy of `snapshot` with one host's records refreshed. This is much cheaper than reading every record
+ * again. */
 export const reread = Effect.fnUntraced(function*(snapshot: Snapshot, host: string) {
   const [catalog, name] = [yield* Catalog, yield* recordName(host)]
   const replace = <A>(entries: ReadonlyMap<string, A>, value: A | undefined): ReadonlyMap<string, A> => {
@@ -69,7 +70,7 @@ export const updateCertificate = Effect.fnUntraced(
   }
 )
 
-/** Replaces an order, unless it has changed since `seen`. */
+/** Replaces a host's order record. Fails with `Superseded` if the stored record is no longer `seen`. */
 export const writeOrder = Effect.fnUntraced(
   function*(host: string, seen: OrderRecord.OrderRecord | undefined, state: OrderRecord.State) {
     const next = { ...state, host, revision: (seen?.revision ?? 0) + 1, updatedAt: yield* Clock.currentTimeMillis }

@@ -6,7 +6,8 @@ import { iso } from "./CertificateStatus.ts"
 import * as HostName from "./HostName.ts"
 
 const maxHosts = 100
-/** Keeps the record within the catalog's limit, after encryption and JSON encoding. */
+/** The maximum combined length of the chain and key. It ensures that the record still fits in a catalog value after
+ * encryption and JSON encoding. */
 const maxLength = 20_000
 
 export interface KeyPair extends Pem.KeyPair {

@@ -1,5 +1,5 @@
-/** The catalog record of the ACME order for one host name. It holds everything that another node needs to finish the
- * order, and the backoff after a failure. */
+/** The catalog record of the ACME order for one host name. It holds enough state for another node to finish the order.
+ * After a failure, it also holds the backoff state. */
 import * as Schema from "effect/Schema"
 import * as Kind from "../catalog/Kind.ts"
 import { Sealed } from "../secrets/Sealing.ts"

@@ -13,11 +13,11 @@ const day = 24 * hour
 export const attemptMs = 5 * minute
 /** After this long without progress, another node may take over an order even if its owner is still alive. */
 const leaseMs = 2 * attemptMs
-/** Protects against a `Retry-After` that would outlast the certificate. */
+/** Caps `Retry-After`, so that a very long delay cannot postpone renewal until after the certificate expires. */
 const maxRetryAfterMs = 7 * day
 
-/** Let's Encrypt allows five failed validations per host per hour. Attempts that never reach validation do not
- * count. */
+/** Let's Encrypt allows five failed validations per host per hour. Attempts that fail before validation do not count
+ * toward that limit, so they can be retried sooner. */
 const backoff = {
   rejected: { firstMs: minute, maxMs: 6 * hour },
   unavailable: { firstMs: 10_000, maxMs: hour }
@@ -42,11 +42,13 @@ export interface Viewpoint {
 export const renewsAt = ({ expiresAt, installedAt }: Certificate): number =>
   Math.floor(installedAt + (expiresAt - installedAt) * 2 / 3)
 
-/** An ACME certificate is expiring once half of its renewal window has passed. */
+/** An ACME certificate counts as expiring in the last sixth of its lifetime, halfway between its renewal time and its
+ * expiry. */
 export const isExpiring = ({ directory, expiresAt, installedAt }: Certificate, now: number): boolean =>
   expiresAt - now < (directory === undefined ? 14 * day : (expiresAt - installedAt) / 6)
 
-/** Whether ACME is responsible for a host. HTTP-01 cannot validate a wildcard. */
+/** Whether a host's certificate is managed through ACME. Wildcards are excluded because HTTP-01 cannot validate
+ * them. */
 export const isAutomatic = ({ certificates, wanted }: Snapshot, host: string): boolean => {
   const certificate = HostName.lookup(certificates, host)
   return wanted.has(host) && !HostName.isWildcard(host) && !HostName.isLocal(host) &&
@@ -59,7 +61,8 @@ export const dueAt = (snapshot: Snapshot, host: string, { directory, isMaster, p
   const certificate = snapshot.certificates.get(host)
   const order = snapshot.orders.get(host)
   if (order?.owner !== undefined) return peers.has(order.owner) ? order.updatedAt + leaseMs : 0
-  // Only the master switches CAs. Otherwise, nodes with different settings would keep replacing each other's work.
+  // Only the master switches CAs. Otherwise, nodes with different settings would keep replacing each other's
+  // certificates.
   const isFromOtherCa = (record: { readonly directory?: string }) => isMaster && record.directory !== directory
   const isNeeded = certificate === undefined || order?.requested === true || isFromOtherCa(certificate)
   const retryAt = order?.failure === undefined || isFromOtherCa(order.failure) ? 0 : order.failure.retryAt
@@ -67,7 +70,8 @@ export const dueAt = (snapshot: Snapshot, host: string, { directory, isMaster, p
 }
 
 export interface Problem {
-  /** `unavailable` means that the attempt did not get a verdict from the CA, so its order can be resumed. */
+  /** `unavailable` means that the CA neither issued the certificate nor rejected the order, so the order can be
+   * resumed. */
   readonly reason: keyof typeof backoff
   readonly message: string
   readonly retryAfterMs?: number | undefined

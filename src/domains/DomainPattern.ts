@@ -1,6 +1,7 @@
 /** Parses domains such as `shop.example.com`, `*.example.com` and `example.com/api`. PURE.
  *
- * IP addresses and single-label names are rejected, so a node's own routes always stay reachable through them. */
+ * IP addresses and single-label names cannot be used as domains. This guarantees that a node's built-in routes are
+ * always reachable at those addresses. */
 import * as Result from "effect/Result"
 
 const maxHostLength = 253

@@ -52,13 +52,14 @@ export const byFunction: Effect.Effect<ReadonlyMap<string, ReadonlyArray<string>
     )
 )
 
-/** Writes a record, and returns its name. Record names must be DNS labels, hence the hash. */
+/** Writes a domain's record and returns the record's name. The name is a hash of the domain, because record names must
+ * be DNS labels. */
 const update = Effect.fnUntraced(function*<E>(
   domain: string,
   change: (current: DomainRecord.DomainRecord | undefined) => Result.Result<DomainRecord.DomainRecord, E>
 ) {
   const catalog = yield* Catalog
-  // Simulations provide a synchronous implementation.
+  // Use the `Digest` service if one is provided, so that simulations can hash synchronously.
   const provided = yield* Effect.serviceOption(Digest.Digest)
   const digests = Option.isSome(provided) ? provided.value : yield* Effect.provide(Digest.Digest, Digest.layerWebCrypto)
   const digest = yield* digests.digestHex(Digest.sha256, new TextEncoder().encode(domain))
@@ -67,7 +68,7 @@ const update = Effect.fnUntraced(function*<E>(
   return name
 })
 
-/** Runs all writes before waiting for any gateway, so that an unresponsive node causes only one delay. */
+/** Runs all writes before waiting for any gateway, so that an unresponsive node delays the operation only once. */
 const updateAll = <E>(domains: ReadonlyArray<string>, change: (domain: string) => Parameters<typeof update<E>>[1]) =>
   Effect.flatMap(
     Effect.forEach(domains, (domain) => update(domain, change(domain)), { concurrency }),
@@ -116,7 +117,8 @@ export const add = Effect.fn("Domains.add")(function*(request: Request) {
   })
 })
 
-/** Removes the domains that match, unless they change owner in the meantime. Returns the matching domains. */
+/** Removes the domains that satisfy `matches`. A domain is left alone if its owner changes during the operation.
+ * Returns the matching domains. */
 export const remove = Effect.fn("Domains.remove")(function*(matches: (domain: Domain) => boolean) {
   yield* (yield* Catalog).refresh
   const removed = (yield* list).filter(matches)

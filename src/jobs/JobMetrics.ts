@@ -37,13 +37,14 @@ const reasons = {
 export const countRejection = (reason: JobStoreError["reason"]): Effect.Effect<void> =>
   Metric.update(Metric.withAttributes(rejected, { reason: reasons[reason] }), 1)
 
-/** Creates an effect that updates the gauges from the store. If the store is slow or down, they keep their values. */
+/** Creates an effect that updates the gauges from the store. If the store is slow or down, the gauges keep their
+ * previous values. */
 export const makeRefresh = (store: JobStore["Service"]): Effect.Effect<void> => {
   let previous: ReadonlyArray<string> = []
   return Effect.gen(function*() {
     const counts = new Map((yield* store.counts("node")).map((each) => [each.queue, each]))
     const now = yield* Clock.currentTimeMillis
-    // A gauge cannot be removed, so the queues that have disappeared are set to zero.
+    // A gauge cannot be removed, so reset the gauges to zero for queues that no longer exist.
     for (const name of new Set([...previous, ...counts.keys()])) {
       const queue = counts.get(name)
       for (const state of Job.State.literals) {
@@ -56,7 +57,8 @@ export const makeRefresh = (store: JobStore["Service"]): Effect.Effect<void> => 
   }).pipe(Effect.timeoutOption("500 millis"), Effect.ignore)
 }
 
-/** Refreshes the gauges between pushes to a collector. A scrape refreshes them itself. */
+/** Periodically refreshes the gauges for export to an OpenTelemetry collector. Prometheus does not need this, because
+ * each scrape triggers a refresh. */
 export const keepFresh = (exportIntervalMs: number): Effect.Effect<never, never, JobStore> =>
   Effect.flatMap(
     JobStore,

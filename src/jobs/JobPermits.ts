@@ -1,7 +1,7 @@
 /** Enforces a function's job concurrency limit across the cluster. The master grants the permits.
  *
  * A remote permit lasts as long as its RPC stream, so a node's permits are released if it crashes. Permits are not
- * replicated: jobs that started under one master do not count against the limit under the next. */
+ * replicated. After the master changes, jobs that are already running no longer count toward the limit. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -22,7 +22,7 @@ export interface Limit {
 }
 
 export class JobPermits extends Context.Service<JobPermits, {
-  /** Waits for one of the permits that this node grants, and holds it until the scope closes. */
+  /** Waits for a permit from this node's own pool, and holds it until the scope closes. */
   readonly acquire: (limit: Limit) => Effect.Effect<void, never, Scope.Scope>
 }>()("shoal/jobs/JobPermits") {}
 

@@ -25,7 +25,8 @@ export const attempts = ({ options }: Settings): number => options?.jobs?.attemp
 export interface Attempt {
   /** Starts at 1. */
   readonly attempt: number
-  /** A random number from 0 to 1. Jitter separates jobs that failed together, such as those on a crashed instance. */
+  /** A random number from 0 to 1. Jitter spreads out the retries of jobs that failed together, for example when an
+   * instance crashed. */
   readonly jitter: number
 }
 
@@ -59,8 +60,8 @@ export const onResponse = (
   return onFailure(settings, attempt, message, /^\d{1,9}$/.test(retryAfter ?? "") ? Number(retryAfter) * 1000 : 0)
 }
 
-/** Explains why a function may not send results to a URL, or returns undefined if it may. A host that is listed
- * without a port allows only the scheme's default port. */
+/** Explains why a function may not send results to a URL, or returns undefined if it may. If an allowed host is listed
+ * without a port, only the scheme's default port is allowed. */
 export const refuseCallback = ({ options }: Settings, text: string): string | undefined => {
   const url = text.length <= 2048 ? URL.parse(text) : null
   if (url === null || !/^https?:$/.test(url.protocol) || url.username !== "" || url.password !== "") {

@@ -34,7 +34,7 @@ export interface JobRunner {
 /** The gateway enforces each function's own attempt limit. The queue's limit is far higher, so that attempts cut short
  * by a node failure do not turn a job into a dead letter. */
 const maxAttempts = 1000
-/** How long a claimed job waits for a permit. This also bounds how long it can delay a node that is leaving. */
+/** How long a claimed job waits for a permit. This also limits how long a waiting job can delay the node's shutdown. */
 const permitTimeout = "10 seconds"
 /** How long a worker fiber pauses after a job is shed or the store fails. */
 const pause = Effect.sleep("250 millis")
@@ -93,7 +93,8 @@ const settle = (
   outcome: JobLink.Outcome
 ): Effect.Effect<void, AttemptFailed | Postponed> => {
   if (outcome._tag === "Done") return Effect.void
-  // Pause while holding the job, because the next job would be shed too.
+  // Pause before releasing the job. Otherwise, this worker would immediately take another job, which would also be
+  // shed.
   if (outcome._tag === "Shed") return Effect.andThen(pause, Effect.fail(new Postponed({ delayMs: 0 })))
   const { message } = outcome
   const log = outcome._tag === "Dead"
@@ -116,7 +117,8 @@ export const make = Effect.fnUntraced(function*(
   const pools = new Map<string, Pool>()
 
   const run = Effect.fnUntraced(function*(pool: Pool, job: JobLink.Job, attempt: number) {
-    // If the function is gone, the gateway confirms that and fails the job.
+    // Deliver the job even if the function is not found. The gateway checks again, and fails the job if the function no
+    // longer exists.
     const live = yield* Effect.orElseSucceed(catalog.resolve(pool.name, undefined), () => undefined)
     const limit = pool.limit = live === undefined ? JobPolicy.defaults.concurrency : JobPolicy.concurrency(live)
     if (pool.running >= limit) return JobLink.shed
@@ -130,7 +132,8 @@ export const make = Effect.fnUntraced(function*(
   })
 
   const work = Effect.fnUntraced(function*(pool: Pool) {
-    // The gateway chooses each delay, because it depends on the version that ran and on its `Retry-After` header.
+    // The gateway chooses each retry delay, because the delay depends on which version ran and on the response's
+    // `Retry-After` header.
     let retryDelay = Duration.zero
     const retrySchedule = Schedule.modifyDelay(Schedule.forever, () => Effect.sync(() => retryDelay))
     const queue = yield* factory.make({ name: pool.name, schema: Schema.String, maxAttempts, retrySchedule })

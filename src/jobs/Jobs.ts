@@ -1,6 +1,6 @@
-/** Accepts background jobs, and starts the job runner when the node first has a job to run.
+/** Accepts background jobs. The job runner is started lazily, when the node has its first job to run.
  *
- * The gateway receives async calls and runs the attempts. This service connects it to the `JobStore`. */
+ * The gateway receives async calls and runs the attempts. This service connects the gateway to the `JobStore`. */
 import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -47,7 +47,7 @@ const toRefusal = ({ message, reason }: JobStoreError): JobLink.Refusal => ({
   mayBeStored: reason === "Unavailable"
 })
 
-/** Tracks the deliveries that the gateway has not reported on yet. */
+/** Tracks jobs that were sent to the gateway and are still awaiting an outcome. */
 const makeDeliveries = (send: (item: JobLink.ToGateway) => void) => {
   const pending = new Map<number, (outcome: Effect.Effect<JobLink.Outcome>) => void>()
   let lastTicket = 0

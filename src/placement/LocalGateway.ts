@@ -17,7 +17,8 @@ export class Connection {
   /** The live versions that set `minInstances`, by function name. */
   readonly minimums = new Map<string, Link.Version>()
   readonly hasMinimums = Latch.makeUnsafe()
-  /** The versions that this node has evicted and another node may have room for, with their functions' names. */
+  /** Versions that this node has evicted and that may be restarted on another node. Maps each version to its function's
+   * name. */
   readonly evicted = new Map<string, string>()
   readonly hasEvicted = Latch.makeUnsafe()
   isUpgrading = false

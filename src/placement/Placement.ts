@@ -20,7 +20,7 @@ export const poolOf = (node: Node, version: string | undefined): PoolLoad | unde
   node.pools.find((pool) => pool.version === version)
 
 /** Picks the node with the most headroom per instance. `pending` counts the instances that are starting on each node
- * but are not in its load report yet. The `preferred` node wins if the result is close. */
+ * but are not in its load report yet. The `preferred` node is chosen if it is nearly as good as the best node. */
 export const choose = (
   nodes: ReadonlyArray<Node>,
   manifest: Version,
@@ -44,8 +44,8 @@ export const increment = (counts: Map<string, number>, key: string, by = 1): voi
   else counts.set(key, count)
 }
 
-/** Finds a node to take over `count` instances, preferring one that does not run the version yet, and updates
- * `pending`. Returns the total number of instances that the node should run. */
+/** Finds a node to take over `count` instances, and adds them to `pending`. Nodes that do not run the version yet are
+ * preferred. Returns the node's ID and the total number of instances that it should run. */
 export const replace = (
   nodes: ReadonlyArray<Node>,
   manifest: Version,
@@ -59,8 +59,8 @@ export const replace = (
   return { id: node.id, instances: count + (poolOf(node, manifest.version)?.instances ?? 0) }
 }
 
-/** Finds a node that can run an evicted version without evicting another, and updates `pending`. Returns undefined
- * if there is none, or if the version is already running somewhere. */
+/** Finds a node with spare capacity for an evicted version, and updates `pending`. Returns undefined if no node has
+ * room, or if the version is already running somewhere. */
 export const relocate = (
   nodes: ReadonlyArray<Node>,
   manifest: Version,
@@ -90,9 +90,9 @@ interface Budget {
   added: number
 }
 
-/** Reserves one instance on the node that has the fewest instances of this function reserved so far. Ties go to a
- * node that already had the reservation, then to a node that already runs the instance, then to the node with the
- * most headroom. */
+/** Reserves one instance of a function on the node with the fewest reservations for that function. Ties go to a node
+ * that already had the reservation, then to a node that already runs the instance, then to the node with the most
+ * headroom. */
 const reserveOne = (budgets: ReadonlyArray<Budget>, manifest: Version): boolean => {
   const { limits, name, version } = manifest
   let best: { budget: Budget; rank: number; value: number } | undefined

@@ -1,8 +1,8 @@
 /** Carries out `Placement` decisions. It starts newly deployed versions on the best node and pre-warms replacement
  * instances. On the master, it also maintains `minInstances`.
  *
- * Load is fetched for each decision and never cached. Nodes that are slow to respond or predate 0.3.0 are skipped.
- * Invariants: M5 (every request has a timeout). */
+ * Load is fetched for each decision and never cached. A node is skipped if it is slow to respond or runs a release
+ * older than 0.3.0. Invariants: M5 (every request has a timeout). */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -43,7 +43,7 @@ const startMs = 15_000
 /** The maximum time by which pre-warming may delay a deploy or a node's departure. */
 const prewarmMs = 7000
 const reconcileMs = 2000
-/** The pauses between relocations limit how often a node fetches the load of every other node. */
+/** Pausing between relocations limits how often a node polls its peers for load statistics. */
 export const relocatePauseMs = 1000
 export const fullClusterPauseMs = 10_000
 const remedy = "add nodes, raise --instances, or lower --memory or --min-instances"
@@ -82,7 +82,7 @@ const connect = Effect.gen(function*() {
     cluster,
     gateway,
     catalog: yield* Catalog,
-    /** Deploys in progress, by node. */
+    /** The number of deploys in progress on each node. */
     pending: new Map<string, number>(),
     load,
     survey,
@@ -97,8 +97,8 @@ const connect = Effect.gen(function*() {
 
 type Parts = Effect.Success<typeof connect>
 
-/** Chooses the node that runs the startup check. Also returns an effect that pre-warms the new version wherever the
- * live version has active instances. */
+/** Chooses the node that runs the startup check. Also returns an effect that pre-warms the new version on each node
+ * where the current live version has active instances. */
 const planDeploy = Effect.fnUntraced(function*(parts: Parts, manifest: Link.Version, options: DeployOptions) {
   const { catalog, cluster, pending, self, start } = parts
   const record = Option.getOrUndefined(yield* catalog.describe(manifest.name))
@@ -152,8 +152,8 @@ const handOver = Effect.fnUntraced(function*(parts: Parts) {
   yield* Effect.forEach(active.sort((a, b) => b.utilization - a.utilization), move, { concurrency: 8 })
 })
 
-/** Restarts the versions that this node evicts on nodes that have room. Otherwise, a full node would keep evicting
- * functions, and causing cold starts, while other nodes stood empty. */
+/** When this node evicts a version, restarts that version on a node with spare capacity. Otherwise, a full node would
+ * keep evicting functions and causing cold starts while other nodes sat idle. */
 const relocateEvicted = Effect.fnUntraced(function*(parts: Parts) {
   const { gateway, self, start, survey } = parts
   while (true) {

@@ -1,13 +1,15 @@
 /** The keys that encrypt secrets, and the format of an encrypted value.
  *
- * Each cluster key yields one sealing key with the same fingerprint. Values are never re-encrypted, because such a
- * write could override a concurrent change. Instead, the catalog stores links: earlier sealing keys, encrypted with a
- * later one. A node that has only the current cluster key follows the links to decrypt everything.
+ * A sealing key is derived from each cluster key, and shares that key's fingerprint. Values are not re-encrypted when
+ * the key changes, because rewriting a value could overwrite a concurrent update. Instead, the catalog stores links. A
+ * link is an older sealing key encrypted with a newer sealing key. A node that has only the current cluster key follows
+ * the links to decrypt everything.
  *
  * The gateway thread loads this module, so it must not import the Effect runtime. */
 import type { Aead } from "../membership/Cipher.ts"
 
-/** The catalog kind that stores links. Each value is named after the fingerprint of the key that encrypts it. */
+/** The catalog kind that stores links. Each record is named after the fingerprint of the key that encrypted its
+ * links. */
 export const kindName = "keylink"
 
 /** Encrypted sealing keys, by fingerprint. */
@@ -31,11 +33,12 @@ export const keyIdOf = (sealed: string): string => sealed.slice(0, 16)
 const encoder = new TextEncoder()
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
 
-/** Authenticated along with each ciphertext, so that a link cannot be passed off as a value or as another link. */
+/** The additional authenticated data for each ciphertext. It prevents a link from being passed off as a value or as a
+ * different link. */
 const purposes = { value: "shoal/1 value", link: (id: string): string => `shoal/1 link ${id}` }
 
-/** Holds one key for each cluster key that this process has seen or reached through a link. Keys are kept after they
- * leave the keyring, so that a missing link can still be written. */
+/** Holds the sealing keys that this process has derived from cluster keys or decrypted from links. A sealing key is
+ * kept after its cluster key is removed from the keyring, so that a missing link to it can still be written. */
 export class KeyChain {
   readonly #primitives: Primitives
   readonly #keys = new Map<string, Uint8Array>()
@@ -64,12 +67,12 @@ export class KeyChain {
     this.#follow(from)
   }
 
-  /** Whether the key has a link record, which is written before the key encrypts its first value. */
+  /** Whether the key has a link record. That record is written before the key is first used to encrypt a value. */
   isInUse(id: string): boolean {
     return this.#links.has(id)
   }
 
-  /** Lists the keys in use that this chain holds but that cannot be reached from the key `from`. */
+  /** Lists the in-use keys in this chain that are unreachable by following links from `from`. */
   unlinked(from: string): ReadonlyArray<string> {
     const reached = new Set([from])
     for (const id of reached) for (const next of Object.keys(this.#links.get(id) ?? {})) reached.add(next)

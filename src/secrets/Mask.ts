@@ -2,7 +2,7 @@
 import { minMaskedLength } from "./SecretValue.ts"
 
 const placeholder = "[secret]"
-/** The minimum length of a partial value, such as one line of a private key. */
+/** Parts of a secret, such as one line of a private key, are masked only if they are at least this long. */
 const minFragment = 8
 /** Text of at least this length may have been truncated in the middle of a value. */
 const minTruncated = 400
@@ -24,7 +24,7 @@ export const formsOf = (value: string): ReadonlyArray<string> => {
   return [...new Set([...escaped, encodeURIComponent(value), base64])]
 }
 
-/** Returns the index of a partial `form` at the end of truncated text, or -1 if there is none. */
+/** Returns the index at which `form` starts if the text was truncated partway through it, or -1 otherwise. */
 const findTruncated = (text: string, form: string): number => {
   const end = text.endsWith("…") ? text.length - 1 : text.length
   const start = form.slice(0, minMaskedLength)

@@ -1,7 +1,8 @@
 /** Backs up and restores the catalog records that contain a sealed value.
  *
- * A backup re-encrypts each value with the primary key, so that earlier keys cannot read it, and optionally adds a
- * copy encrypted with a passphrase. A restore never replaces a readable value, since that could undo a rotation. */
+ * A backup re-encrypts each value with the primary key, so that older keys cannot decrypt it. The backup can also
+ * include a second copy encrypted with a passphrase. A restore never overwrites a value that the cluster can decrypt,
+ * because the value may have been rotated since the backup. */
 import * as Effect from "effect/Effect"
 import * as Hex from "effect/encoding/Hex"
 import * as Option from "effect/Option"
@@ -39,7 +40,7 @@ export interface Section extends SealedBackup<Dependencies> {
   readonly kind: string
 }
 
-/** Stands in for a fingerprint in values that are encrypted with a passphrase. */
+/** The placeholder key fingerprint for values that are encrypted with a passphrase. */
 const passphraseId = "0".repeat(16)
 
 const chainOf = Effect.fnUntraced(function*({ key }: PassphraseKey) {
@@ -64,7 +65,7 @@ const save = Effect.fnUntraced(function*<A>(definition: Definition<A>, passphras
     })
     const value = Option.getOrUndefined(yield* Effect.option(sealing.open(sealed)))
     if (value === undefined) {
-      // Keep the ciphertext, because the operator may still have its key.
+      // This node cannot decrypt the value. Back it up unchanged, because the operator may still have the key.
       all.push(toEntry(sealed))
       continue
     }

@@ -1,8 +1,8 @@
 /** Encrypts values for storage in the catalog, and keeps them readable when the cluster key changes.
  *
- * Every node ensures that the sealing keys it holds can be reached from its primary key (see `KeyChain`). Links are
- * merged by union, so a node that returns from an outage or a partition adds whichever links are missing. Nothing is
- * written until the first value is sealed. */
+ * Each node makes sure that all its in-use sealing keys are reachable through links from its primary key (see
+ * `KeyChain`). Merging two link records keeps the links of both, so a node can add any missing links when it returns
+ * from an outage or a partition. Nothing is written until the first value is sealed. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
@@ -124,7 +124,7 @@ const make = Effect.fnUntraced(function*({ cipher, ring }: Keyring["Service"]) {
   })
 })
 
-/** Without a `Keyring` in the context, sealing fails with `KeyRequired`. The catalog must know about `kind`. */
+/** If no `Keyring` is provided, sealing fails with `KeyRequired`. `kind` must be registered with the catalog. */
 export const layer: Layer.Layer<Sealing, never, Catalog | CatalogNode> = Layer.effect(Sealing)(
   Effect.flatMap(
     Effect.serviceOption(Keyring),
@@ -132,7 +132,7 @@ export const layer: Layer.Layer<Sealing, never, Catalog | CatalogNode> = Layer.e
   )
 )
 
-/** Wraps `Keys` so that a key is removed only once the values it encrypted can be read without it. `force` does not
+/** Wraps `Keys` so that a cluster key cannot be removed while it is still needed to decrypt a value. `force` does not
  * skip this check, because the values would be lost for good. */
 export const layerKeys: Layer.Layer<Keys, never, Keys | Sealing> = Layer.effect(Keys)(Effect.gen(function*() {
   const keys = yield* Keys

@@ -1,4 +1,4 @@
-/** The catalog record of a secret. It has no history, and the latest write wins, whether it sets or removes the secret. */
+/** The catalog record of a secret. No history is kept. The latest write wins, even if it is a removal. */
 import * as Schema from "effect/Schema"
 import * as Kind from "../catalog/Kind.ts"
 import { Sealed } from "./Sealing.ts"

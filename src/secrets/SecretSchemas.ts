@@ -51,7 +51,7 @@ export const Restore = Schema.Struct({
 })
 export type Restore = typeof Restore.Type
 
-/** `kept` means that the cluster already has a value, which a restore never replaces. */
+/** `kept` means that the cluster already has a value, so the restore left it unchanged. */
 export const Restored = Schema.Struct({
   kind: Schema.String,
   name: Schema.String,

@@ -1,4 +1,5 @@
-/** Sets, lists and removes the secrets that functions receive as environment variables. No operation returns a value. */
+/** Sets, lists and removes the secrets that functions receive as environment variables. No operation reveals a secret's
+ * value. */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Digest from "effect/crypto/Digest"
@@ -36,7 +37,7 @@ export class SecretError extends Schema.TaggedError<SecretError>()("SecretError"
 
 export class Secrets extends Context.Service<Secrets, {
   readonly set: (name: string, value: Redacted.Redacted<string>) => Effect.Effect<Changed, Invalid | SealError>
-  /** Unless `force` is set, fails if a live, aliased or canary version uses the secret. */
+  /** Fails if a live, aliased or canary version uses the secret, unless `force` is set. */
   readonly remove: (
     name: string,
     options: { readonly force: boolean }
@@ -58,7 +59,7 @@ const usage = Effect.gen(function*() {
   for (const record of yield* (yield* Catalog).list) {
     if (record.versions.every(({ manifest }) => manifest.options?.secrets === undefined)) continue
     for (const [alias, version] of Object.entries(CatalogState.targets(record))) {
-      // This alias remains after its rollout has ended.
+      // The `rollout` alias remains after a rollout ends, so count it only while the rollout is active.
       if (alias === Aliases.rollout && CatalogFeed.splitOf(state, record.name) === undefined) continue
       for (const name of Object.values(CatalogState.manifestOf(record, version)?.options?.secrets ?? {})) {
         users.set(name, (users.get(name) ?? new Set<string>()).add(record.name))
@@ -76,7 +77,7 @@ const checkName = (name: string): Effect.Effect<void, Invalid> =>
 /** Stores a value, or a tombstone if `sealed` is undefined, and waits for the gateways to receive it. */
 const write = Effect.fnUntraced(function*(name: string, sealed: Sealed | undefined) {
   const catalog = yield* Catalog
-  // Catalog names must be DNS labels.
+  // Record names must be DNS labels, so use a hash of the secret's name.
   const digest = yield* (yield* Digest.Digest).digestHex(Digest.sha256, new TextEncoder().encode(name))
   const id = Manifest.FunctionName.make(digest.slice(0, 32))
   const updatedAt = yield* Clock.currentTimeMillis
@@ -117,7 +118,7 @@ const remove = Effect.fn("Secrets.remove")(function*(name: string, force: boolea
   return yield* new SecretError({
     reason: "secret-in-use",
     message:
-      `${name} is used by ${listed}: deploy without the secret first, or pass --force to stop every function that uses it`
+      `${name} is used by ${listed}: redeploy without the secret first, or pass --force to remove it and stop the functions that use it`
   })
 })
 
@@ -154,7 +155,7 @@ const requireAll = Effect.fn("Secrets.require")(function*(names: ReadonlyArray<s
 
 export type Dependencies = Catalog | CatalogNode | Sealing | Digest.Digest
 
-/** The catalog must know about `SecretRecord.kind`. */
+/** `SecretRecord.kind` must be registered with the catalog. */
 export const layer: Layer.Layer<Secrets, never, Dependencies> = Layer.effect(Secrets)(
   Effect.map(Effect.context<Dependencies>(), (context) =>
     Secrets.of({

@@ -1,6 +1,6 @@
-/** The catalog record of an access token, which holds its hash but not the token. PURE.
+/** The catalog record of an access token. It stores the token's hash, never the token itself. PURE.
  *
- * A record changes in only two ways, revocation and retirement, and merging keeps both. Invariants: R4. */
+ * After it is created, a record can only be revoked or retired. A merge never undoes either change. Invariants: R4. */
 import * as Schema from "effect/Schema"
 import * as Kind from "../catalog/Kind.ts"
 import * as Manifest from "../functions/Manifest.ts"
@@ -23,8 +23,8 @@ export const TokenRecord = Schema.Struct({
   grant: Grant,
   createdAt: Schema.Finite,
   revokedAt: Schema.optionalKey(Schema.Finite),
-  /** Set some time after the token expires. Only retired records may be evicted from the catalog, because by then a
-   * stale copy can no longer undo a revocation. */
+  /** Set some time after the token expires. Only retired records may be evicted from the catalog. Evicting a record
+   * sooner could let a stale copy undo a revocation, which is harmless once the token has expired. */
   retired: Schema.optionalKey(Schema.Literal(true))
 })
 export type TokenRecord = typeof TokenRecord.Type

@@ -5,7 +5,8 @@ import * as Secrets from "../functions/options/Secrets.ts"
 import { Grant, TokenRecord } from "./TokenRecord.ts"
 import * as TokenText from "./TokenText.ts"
 
-/** Together with the limits on each name, this keeps a record within the size limit of a catalog value. */
+/** The maximum number of names in each list. Name lengths are also limited, so a token's record always fits in a
+ * catalog value. */
 const maxNames = 64
 export const maxLifetimeDays = 3650
 export const maxRestoreBatch = 100
@@ -23,7 +24,7 @@ export const Create = Schema.Struct({
   functions: names(Manifest.FunctionName),
   secrets: names(matching(Secrets.isName, Secrets.nameRule)),
   domains: names(Schema.String.check(Schema.isMaxLength(300))),
-  /** The token's lifetime in milliseconds. Without it, the token never expires. */
+  /** The token's lifetime in milliseconds. If omitted, the token never expires. */
   expiresInMs: Schema.optionalKey(
     Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: maxLifetimeDays * 86_400_000 }))
   )
@@ -47,7 +48,7 @@ export type Created = typeof Created.Type
 export const Revoked = Schema.Struct({ revoked: Schema.Array(Listed), pending })
 export type Revoked = typeof Revoked.Type
 
-/** `token` is null if the request did not use an access token, in which case it has full access. */
+/** `token` is null if the request did not use an access token, in which case the caller has full access. */
 export const Identity = Schema.Struct({ token: Schema.NullOr(Grant) })
 export type Identity = typeof Identity.Type
 
@@ -57,7 +58,8 @@ export const Restore = Schema.Struct({
 })
 export type Restore = typeof Restore.Type
 
-/** `revoked` means that the token is revoked in the backup or in the cluster, and `kept` that it was already active. */
+/** `revoked` means that the token is revoked in the backup or in the cluster. `kept` means that the token was already
+ * active in the cluster. */
 export const Restored = Schema.Struct({
   id: Schema.String,
   name: Schema.String,

@@ -45,13 +45,14 @@ export class Tokens extends Context.Service<Tokens, {
   /** Domains must be in canonical form. */
   readonly create: (request: Create) => Effect.Effect<Created, TokenError | WriteError>
   readonly list: Effect.Effect<ReadonlyArray<Listed>>
-  /** Revokes every token with this name or ID, and waits for the gateways to reject it. Safe to repeat. */
+  /** Revokes every token with this name or ID, and waits for the gateways to apply the revocation. Retrying is safe. */
   readonly revoke: (nameOrId: string) => Effect.Effect<Revoked, TokenError | WriteError>
-  /** Merges records from a backup, so a restore can revoke a token but never revive one. */
+  /** Merges the records from a backup into the catalog. A restore can revoke a token, but never reactivates a revoked
+   * token. */
   readonly restore: (request: Restore) => Effect.Effect<ReadonlyArray<Restored>, WriteError>
 }>()("shoal/tokens/Tokens") {}
 
-/** Lists the records that a backup contains, ordered by name and age. */
+/** Lists the records to include in a backup, sorted by name and then by creation time. */
 export const records: Effect.Effect<ReadonlyArray<TokenRecord>, never, Catalog> = Effect.gen(function*() {
   const all = yield* (yield* Catalog).values(kind)
   return all.map(([, record]) => record).filter(({ retired }) => retired !== true)
@@ -141,7 +142,8 @@ const revoke = Effect.fn("Tokens.revoke")(function*(nameOrId: string) {
     matches.filter(({ revokedAt }) => revokedAt === undefined),
     (record) => Effect.tap(write({ ...record, revokedAt: now }), audit("a token was revoked", record))
   )
-  // If all matches were already revoked, wait for the newest one again, in case the first attempt missed a node.
+  // If every match was already revoked, this may be a retry. Wait for the gateways to apply the newest match's
+  // revocation, in case the first attempt missed a node.
   const revoked = written.length > 0 ? written : matches.slice(-1)
   return { revoked: revoked.map((record) => toListed(record, now)), pending: yield* follow(revoked) }
 })
@@ -172,7 +174,7 @@ export const list: Effect.Effect<ReadonlyArray<Listed>, never, Catalog> = Effect
 
 type Dependencies = Catalog | ClusterManager | Cipher | Digest.Digest
 
-/** The catalog must know about `TokenRecord.kind`. */
+/** `TokenRecord.kind` must be registered with the catalog. */
 export const make: Effect.Effect<Tokens["Service"], never, Dependencies> = Effect.map(
   Effect.context<Dependencies>(),
   (context) =>

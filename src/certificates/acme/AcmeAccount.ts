@@ -11,7 +11,8 @@ import * as AccountRecord from "../AccountRecord.ts"
 import * as Inventory from "../Inventory.ts"
 import * as AcmeClient from "./AcmeClient.ts"
 
-/** Loads the account key. A key that cannot be decrypted is replaced, since only the account's open orders are lost. */
+/** Loads the account key. If the stored key cannot be decrypted, a new key replaces it. This loses only the old
+ * account's pending orders. */
 const loadKey = Effect.fnUntraced(function*(directory: string) {
   const [catalog, sealing, name] = [yield* Catalog, yield* Sealing, yield* Inventory.recordName(directory)]
   const stored = Option.getOrUndefined(yield* catalog.value(AccountRecord.kind, name))?.key
@@ -30,7 +31,7 @@ export const make = (settings: AcmeClient.Settings) => {
   const lock = Semaphore.makeUnsafe(1)
   let registered: AcmeClient.Account | undefined
 
-  /** Registering an existing key returns its account and updates the contact address. */
+  /** If the key is already registered, the CA returns the existing account and updates the contact address. */
   const register = Effect.gen(function*() {
     const key = yield* loadKey(settings.directory)
     if (registered !== undefined && Redacted.value(registered.key) === Redacted.value(key)) return registered

@@ -41,8 +41,8 @@ export const make = Effect.fnUntraced(function*(settings: Settings, account: Acc
     accountKey: Redacted.value(account.key),
     ...(account.url === undefined ? {} : { accountUrl: account.url })
   })
-  // Replace the library's HTTP client, whose settings are global, whose retries cannot be interrupted, and whose errors
-  // omit the problem type and `Retry-After`.
+  // Replace the library's HTTP client. The built-in client uses global settings, cannot be interrupted while it
+  // retries, and omits the problem type and `Retry-After` from its errors.
   Reflect.get(client, "http").request = (url: string, method: string, options?: { readonly data?: unknown }) =>
     runPromise(send({ url, method, data: options?.data }))
   const run: AcmeClient = (call) => Effect.tryPromise({ try: () => call(client, acme), catch: toError })

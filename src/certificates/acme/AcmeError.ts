@@ -5,7 +5,8 @@ import * as Schema from "effect/Schema"
 
 /** An ACME request or order failed. Retry after a backoff of at least `retryAfterMs`. */
 export class AcmeError extends Schema.TaggedError<AcmeError>()("AcmeError", {
-  /** `rejected`: the CA refused the request. `unavailable`: it gave no verdict, so the order may still be usable. */
+  /** `rejected`: the CA refused the request. `unavailable`: the CA gave no definite answer, so the order may still be
+   * usable. */
   reason: Schema.Literals(["rejected", "unavailable"]),
   message: Schema.String,
   /** The last part of the problem type, such as `rateLimited`. */

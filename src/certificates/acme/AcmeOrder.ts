@@ -1,7 +1,7 @@
 /** Drives a new or partly completed ACME order until its certificate is issued.
  *
- * The CA holds the order's state, and the catalog holds its URL and private key, so another node can repeat any
- * step. */
+ * The CA stores the order's state, and the catalog stores the order's URL and private key. Any node can therefore
+ * resume the order at any step. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Redacted from "effect/Redacted"

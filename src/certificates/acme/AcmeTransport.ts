@@ -33,7 +33,7 @@ const headers = { "content-type": "application/jose+json", "user-agent": "shoal"
 
 const decodeJson = Schema.decodeUnknownOption(Schema.fromJsonString(Schema.Unknown))
 
-/** Describes a failure that is not a response from the CA. */
+/** Converts a failure that did not come from the CA, such as a network error, to an `AcmeError`. */
 export const unavailable = (directory: string) => (cause: unknown): AcmeError.AcmeError => {
   if (Schema.is(AcmeError.AcmeError)(cause)) return cause
   const code = SystemError.codeOf(cause) ?? ""
@@ -45,10 +45,12 @@ export const unavailable = (directory: string) => (cause: unknown): AcmeError.Ac
   return new AcmeError.AcmeError({ reason: "unavailable", message })
 }
 
-/** Error responses become failures, except for `badNonce`, which the caller retries with the response's nonce. */
+/** Error responses become failures. A `badNonce` response is returned instead, so that the caller can retry with the
+ * new nonce that it contains. */
 export const make = Effect.fnUntraced(function*({ ca, directory, proxyEnv }: Settings) {
   const toError = unavailable(directory)
-  // The agent rejects URLs with another scheme, so an HTTPS directory never leads to plain HTTP.
+  // The agent accepts only URLs with the directory's scheme, so an HTTPS directory cannot send this client to a plain
+  // HTTP URL.
   const { Agent, request } = directory.startsWith("http:") ? NodeHttp : Https
   const options = { keepAlive: true, proxyEnv, ca: ca && [ca, ...Tls.getCACertificates()] }
   const agent = yield* Effect.acquireRelease(

@@ -54,7 +54,8 @@ const install = Effect.fnUntraced(
   }
 )
 
-/** Returns the problem if the attempt failed. The effect itself fails only if the order cannot be written. */
+/** Runs one attempt, and returns a `Problem` if no certificate was obtained. The effect fails only if the order record
+ * cannot be written. */
 export const attempt = Effect.fn("Issuer.attempt")(function*(options: Attempt) {
   const { account, directory, host, seen, self } = options
   let order = yield* Inventory.writeOrder(host, seen, { ...seen, owner: self })
@@ -78,7 +79,7 @@ export const attempt = Effect.fn("Issuer.attempt")(function*(options: Attempt) {
     return undefined
   }
   const error = result.failure
-  // The catalog's own errors say nothing about the CA, so the order is resumed without a backoff.
+  // These errors come from the catalog rather than the CA, so the order can be resumed without a backoff.
   if (error._tag === "Superseded" || error._tag === "NoMaster") return yield* error
   if (error._tag === "AcmeError" && error.type === "accountDoesNotExist") yield* account.reset
   const problem: Renewal.Problem = error._tag === "AcmeError"

@@ -1,8 +1,8 @@
 /** Orders and renews certificates on a node that has ACME settings.
  *
- * The master normally does the work. Other nodes give it a head start and then step in, so ordering also works if the
- * master has no ACME settings or a different admin domain. The loop sleeps until a record changes, the membership
- * changes, or an order is due. */
+ * The master normally does the work. Other nodes wait briefly and then place any order that is still due. Certificates
+ * are therefore ordered even if the master has no ACME settings or uses a different admin domain. The loop sleeps until
+ * a record changes, the membership changes, or an order is due. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
@@ -31,10 +31,11 @@ const concurrency = 4
 const maxQueued = 64
 const headStart = "5 seconds"
 const retryDelay = "2 seconds"
-/** How long ordering waits for the node to join. Until it reaches its seeds, the node may be missing certificates that
- * the cluster already has. */
+/** How long to wait for the node to join the cluster before placing orders. Until it has contacted its seeds, the node
+ * may be missing certificates that the cluster already has. */
 const joinTimeoutMs = 60_000
-/** The longest that a `Retry-After` response holds up other orders. The rate limit may apply to the whole account. */
+/** After a `Retry-After` response, other orders are also delayed, for at most this long, because the rate limit may
+ * apply to the whole account. */
 const maxCooldownMs = 60_000
 /** Caps each sleep, because timers do not follow changes to the system clock. */
 const maxSleepMs = 3_600_000
@@ -48,7 +49,7 @@ const viewpoint = Effect.fnUntraced(function*(directory: string) {
   return { self, directory, isMaster: role === "master", peers: new Set(peers) }
 })
 
-/** Deletes the records of hosts that no longer need them. A certificate is kept until it expires, in case its domain is
+/** Deletes abandoned orders and unused ACME certificates. A certificate is kept until it expires, in case its domain is
  * added again. */
 const prune = Effect.fnUntraced(function*({ certificates, orders, wanted }: Renewal.Snapshot, now: number) {
   for (const [host, order] of orders) {

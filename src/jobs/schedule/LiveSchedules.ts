@@ -1,5 +1,5 @@
-/** Derives a function's active schedules from its catalog record. They belong to the live version, so deploys,
- * rollbacks and removals need no extra step. PURE. */
+/** Derives a function's active schedules from its catalog record. Schedules are part of the live version, so they
+ * follow deploys, rollbacks and removals automatically. PURE. */
 import * as DateTime from "effect/DateTime"
 import * as Base64 from "effect/encoding/Base64"
 import type * as Result from "effect/Result"
@@ -35,7 +35,8 @@ export const of = (record: CatalogState.FunctionRecord | undefined): ReadonlyArr
       if (!schedulesOf(move.version).some((other) => keyOf(other) === key)) break
       first = move
     }
-    // A restore keeps the original time of a move but gives it a new stamp.
+    // A restored alias move keeps its original time but gets a new stamp. Use the later of the two times, so that the
+    // schedule starts at the restore.
     const since = Math.floor(Math.max(first.at, Stamp.timeOf(first.stamp)))
     return {
       ...Schedules.withDefaults(schedule),
@@ -49,8 +50,9 @@ export const of = (record: CatalogState.FunctionRecord | undefined): ReadonlyArr
 
 export const iso = (time: number): string => DateTime.formatIso(DateTime.makeUnsafe(time))
 
-/** Returns the job ID of a run, such as `report-20270131T030000Z-5f0c2a9e`. Every master derives the same ID. The key
- * separates schedules of one function that are due at the same time. */
+/** Returns the job ID of a run, such as `report-20270131T030000Z-5f0c2a9e`. Every master derives the same ID. The final
+ * part is the schedule's key, which keeps IDs unique when several of a function's schedules are due at the same
+ * time. */
 export const runId = (schedule: Pick<LiveSchedule, "function" | "key">, time: number): string =>
   `${schedule.function}-${iso(time).replace(/[-:]|\.000/g, "")}-${schedule.key}`
 

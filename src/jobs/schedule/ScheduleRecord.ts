@@ -1,8 +1,8 @@
 /** Stores the progress of one function's schedules as a catalog value. PURE.
  *
- * Each record accounts for every scheduled time up to its cursors. If both sides of a partition write a record, the
- * merge can therefore keep the later one and discard the other. Times are in milliseconds since the Unix epoch.
- * Invariants: R4. */
+ * A record has a cursor for each schedule, and every scheduled time up to that cursor has been handled. If both sides
+ * of a partition write the record, a merge can therefore keep the later version and discard the earlier one. Times are
+ * in milliseconds since the Unix epoch. Invariants: R4. */
 import * as Option from "effect/Option"
 import * as Order from "effect/Order"
 import * as Schema from "effect/Schema"
@@ -27,7 +27,8 @@ const Progress = Schema.Struct({
   through: Schema.Int,
   /** Runs that are waiting for the previous run to finish, oldest first. */
   waiting: Schema.Array(Schema.Int),
-  /** Runs that must be enqueued. Storing them first lets a new master finish what its predecessor began. */
+  /** Runs that must be enqueued. They are recorded before they are enqueued, so that a new master can enqueue them
+   * after a failover. */
   starting: Schema.Array(Schema.Int),
   /** The scheduled time of the run that was enqueued last. */
   last: Schema.optionalKey(Schema.Int),
@@ -60,8 +61,8 @@ export const empty = (name: Manifest.FunctionName): ScheduleRecord => ({
 
 export const shortHash = (text: string): string => (hash(text) >>> 0).toString(16).padStart(8, "0")
 
-/** Returns the record's name. It differs from the function's name, because a write under that name would resend the
- * function to every gateway. */
+/** Returns the record's name. The function's own name is not used, because every write to the record would then resend
+ * the function to all gateways. */
 export const nameOf = (name: string): Manifest.FunctionName =>
   Manifest.FunctionName.make(`${name.slice(0, 54)}-${shortHash(name)}`)
 
@@ -87,7 +88,8 @@ const decode = (state: CatalogState.CatalogState, name: string): ScheduleRecord 
   return text === undefined ? undefined : Option.getOrUndefined(kind.decode(text))
 }
 
-/** Given the name of a function or a value, returns the function whose schedules it affects, if any. */
+/** Returns the function whose schedules are affected by a change to the catalog entry `name`, if there is one. The
+ * entry can be a function or a value. */
 export const ownerOf = (state: CatalogState.CatalogState, name: string): Manifest.FunctionName | undefined => {
   const record = CatalogState.get(state, name)
   const live = record && CatalogState.current(record, Manifest.live)

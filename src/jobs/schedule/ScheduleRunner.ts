@@ -1,5 +1,5 @@
-/** Enqueues scheduled runs by executing the decisions of `ScheduleState`. Only the master does so, with one fiber per
- * function that has a schedule.
+/** Enqueues scheduled runs by executing the decisions of `ScheduleState`. Only the master runs schedules. It uses one
+ * fiber for each function that has a schedule.
  *
  * Each decision is stored with a compare-and-swap before it takes effect, and job IDs are derived from the scheduled
  * time. A master can therefore fail at any point without losing or repeating a run. */
@@ -134,7 +134,7 @@ const follow = Effect.fnUntraced(function*(name: Manifest.FunctionName, changed:
   }
 })
 
-/** Follows every function that has or gains a schedule. */
+/** Starts a `follow` fiber for each function that has a schedule, including functions that get one later. */
 const lead = Effect.fnUntraced(function*(reign: Reign.Reign) {
   const { ledger, sync } = yield* CatalogNode
   yield* sync.complete(reign)
@@ -158,7 +158,7 @@ const lead = Effect.fnUntraced(function*(reign: Reign.Reign) {
       if (followers.has(name)) continue
       followers.set(name, latch)
       yield* follow(name, latch).pipe(
-        // The function may have gained a schedule again during the last pass.
+        // Check the function again, because a new schedule may have been deployed during the last pass.
         Effect.andThen(Effect.sync(() => followers.delete(name) && touch(name))),
         Effect.annotateLogs({ function: name }),
         Effect.forkScoped

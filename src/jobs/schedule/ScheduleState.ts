@@ -1,7 +1,7 @@
 /** The scheduler's decisions for one function: which runs start, wait or are skipped. PURE.
  *
- * The caller stores each new record before it acts on it, enqueues the runs in `starting`, and then calls `confirm`.
- * Scheduled times come from the timetable and never from the previous run, so a failed run cannot stop a schedule.
+ * The caller first stores the new record, then enqueues the runs in `starting`, and finally calls `confirm`. Scheduled
+ * times come from the timetable and never from the previous run, so a failed run cannot stop a schedule.
  *
  * Invariant: every scheduled time that a cursor passes is enqueued, held in the record, or counted as skipped. */
 import * as Result from "effect/Result"
@@ -14,9 +14,11 @@ const graceMs = 60_000
 /** The maximum number of waiting runs per schedule. Beyond this limit, the oldest runs are skipped. */
 const maxWaiting = 100
 const keptSkips = 10
-/** The maximum number of scheduled times per schedule in one step, which keeps steps short after a long outage. */
+/** The maximum number of scheduled times that one step processes for each schedule. The limit keeps steps short after a
+ * long outage. */
 const maxTimes = 250
-/** If the clock is this far behind the record, it is assumed to have been corrected, and the cursors are moved back. */
+/** If the clock is more than this far behind the record's timestamp, the scheduler assumes that the clock was corrected
+ * and moves the cursors back. */
 const maxClockSetbackMs = 3 * 3_600_000
 /** How often to check whether a run has finished while another one is waiting. */
 const pollMs = 500
@@ -42,7 +44,8 @@ export interface Step {
   readonly hasMore: boolean
 }
 
-/** Prepends a skip, extending the newest entry if no other scheduled time lies between them. */
+/** Adds a skip to the front of the list. If the skip directly follows the newest entry and has the same reason, the two
+ * are merged. */
 const addSkip = (skips: ReadonlyArray<Skip>, skip: Skip, timetable: Timetable.Timetable): ReadonlyArray<Skip> => {
   const [newest, ...older] = skips
   return newest?.reason === skip.reason && Timetable.next(timetable, newest.to) === skip.from
@@ -91,7 +94,7 @@ const advance = (progress: Progress, schedule: LiveSchedule, { busy, now }: Inpu
   return { progress: { ...progress, through, waiting, starting, skipped: totals, skips }, skipped, hasMore }
 }
 
-/** Returns a schedule's progress, with a cursor that excludes the times before the schedule was deployed. */
+/** Returns a schedule's progress. The cursor is moved past any times from before the schedule was deployed. */
 const progressOf = (record: ScheduleRecord, { key, since }: LiveSchedule, now: number): Progress => {
   const known = record.schedules.find((progress) => progress.key === key)
   if (known === undefined) {
@@ -153,7 +156,8 @@ export const dueAt = (record: ScheduleRecord, schedules: ReadonlyArray<LiveSched
     return Math.min(nextTime(progress, schedule), progress.waiting.length > 0 ? now + pollMs : Infinity)
   }))
 
-/** Lists the runs whose state the next step depends on. The caller looks them up to fill in `Input.busy`. */
+/** Lists the earlier runs that may still be in progress and could block the next run. The caller looks them up to fill
+ * in `Input.busy`. */
 export const runsToCheck = (
   record: ScheduleRecord,
   schedules: ReadonlyArray<LiveSchedule>,

@@ -1,11 +1,12 @@
 /** Computes the times at which a cron expression fires in a time zone. PURE.
  *
- * Clock changes follow Vixie cron. An expression that matches every hour follows elapsed time, so it also fires during
- * a repeated hour. Any other expression fires on the first pass through a repeated hour, and once at the moment of the
- * change if the clocks skip any of its times.
+ * Daylight saving time is handled as in Vixie cron. An expression that matches every hour follows elapsed time, so it
+ * also fires during a repeated hour. Any other expression fires only the first time that a repeated hour occurs. If the
+ * clocks jump forward past any of its times, it fires once, at the moment of the jump.
  *
- * `Cron` is evaluated on wall-clock time and offsets are applied here, because around a skipped hour the result of
- * `Cron.next` depends on where the search starts. Times are in milliseconds since the Unix epoch. */
+ * This module evaluates `Cron` on wall-clock time and applies the time zone offsets itself. `Cron`'s own time zone
+ * support is not used, because near a skipped hour the result of `Cron.next` depends on where the search starts. Times
+ * are in milliseconds since the Unix epoch. */
 import * as Cron from "effect/Cron"
 import * as DateTime from "effect/DateTime"
 import * as Option from "effect/Option"
@@ -36,7 +37,7 @@ const macros: ReadonlyMap<string, string> = new Map([
 
 const fieldNames = ["second", "minute", "hour", "day-of-month", "month", "day-of-week"]
 
-/** Names the first invalid field, which `Cron.parse` does not report. */
+/** Identifies the first invalid field, because errors from `Cron.parse` do not say which field is wrong. */
 const explain = (expression: string): string => {
   const fields = expression.trim().split(/\s+/)
   const problems = fields.length !== 5 && fields.length !== 6 ? [] : fields.flatMap((field, at) => {
@@ -121,7 +122,8 @@ export function* times(self: Timetable, after: number): Generator<number, never>
   while (true) {
     const time = after = next(self, after)
     yield time
-    // Listing the rest of a matching minute without a search makes it cheap to count the runs of a long outage.
+    // Yield the remaining times in this minute directly instead of searching for each one. This makes it cheap to count
+    // the runs that were missed during a long outage.
     if (seconds.size === 1 || !Cron.match(self.cron, time + offsetAt(self, time))) continue
     for (let later = time + second; later % minute !== 0; later += second) {
       if (seconds.size === 0 || seconds.has(later % minute / second)) yield after = later

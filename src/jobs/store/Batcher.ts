@@ -9,7 +9,7 @@ export interface Options<A, B, E> {
   readonly sizeOf: (item: A) => number
   /** The error for an item that would exceed the backlog limit. */
   readonly overflow: () => E
-  /** Runs the fiber that processes the backlog. There is none while the backlog is empty. */
+  /** Forks the fiber that processes the backlog. That fiber exits when the backlog is empty. */
   readonly fork: (effect: Effect.Effect<unknown>) => unknown
 }
 

@@ -1,8 +1,8 @@
-/** Implements `take` for the embedded store: claims due jobs in batches for the waiting takers, and records how each
- * attempt ends.
+/** Implements `take` for the embedded store. Due jobs are claimed in batches and handed to takers (callers waiting in
+ * `take`), and the outcome of each attempt is recorded.
  *
- * A claim is sent to the job's holders before the job runs. If one of them has a newer version, as it does after a
- * takeover, the job is left to its new owner. */
+ * Before a job runs, the claim is sent to its holders (the nodes that store it). If a holder has a newer version of the
+ * job, for example after a takeover, this node leaves the job to its new owner. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as FiberSet from "effect/FiberSet"
@@ -41,7 +41,7 @@ interface Queue {
 
 /** Unresponsive holders delay a batch of jobs by at most this long. */
 const fenceTimeout = "1 second"
-/** Limits the effect of a clock change on delayed jobs. */
+/** Caps each sleep, so that a change to the system clock cannot hold up a delayed job for long. */
 const maxSleepMs = 60_000
 
 export const make = Effect.fnUntraced(function*({ disk, onWaiting, ready, replicator, roster }: Options) {
@@ -57,7 +57,7 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, ready, replic
     else idle.closeUnsafe()
   }
 
-  /** Records an outcome in the background, so that it shares a commit with the taker's next claim. */
+  /** Records an outcome in the background, so that it can be written in the same commit as the taker's next claim. */
   const settle = ({ attempts, generation, id }: Record, outcome: JobRecord.Outcome): void => {
     const write = disk.run("settle", { id, attempts, generation, outcome, now: clock.currentTimeMillisUnsafe() })
     fork(Effect.map(Effect.catch(write, () => Effect.retry(write, Schedule.spaced("1 second"))), (record) => {

@@ -1,7 +1,8 @@
 /** The default job store, which replicates jobs across the nodes' own disks.
  *
  * The node that accepts a job owns it, and copies it to `min(N, 3)` disks before acknowledging it. If the owner fails,
- * the next holder takes over. There is no consensus: both sides of a partition may run a job, but neither loses it. */
+ * the next node that holds a copy takes over. The store does not use consensus. During a partition, both sides may run
+ * the same job, but the job is never lost. */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
@@ -31,7 +32,7 @@ export interface EmbeddedStore {
   readonly store: Service
   /** Serves the requests of other nodes. */
   readonly handlers: JobPeers.Handlers
-  /** Merges the records of another data directory. Returns whether all of them are now stored. */
+  /** Imports job records from another data directory. Returns whether all of them are now stored. */
   readonly adopt: (records: ReadonlyArray<JobRecord.JobRecord>) => Effect.Effect<boolean, JobStoreError>
 }
 

@@ -1,7 +1,8 @@
 /** Accepts jobs for the embedded store, and looks up job IDs across the cluster.
  *
- * To deduplicate without a coordinator, a node marks an ID as being accepted before it asks the other nodes about it.
- * If two nodes race for the same ID, at least one sees the other's mark and backs off. */
+ * Job IDs are deduplicated without a coordinator. A node first marks the ID as "being accepted", and then asks the
+ * other nodes whether they have stored or marked the same ID. If two nodes race for the same ID, at least one sees the
+ * other's mark and backs off. */
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -39,7 +40,8 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, repair, repli
   const fork = yield* FiberSet.makeRuntime()
   const { self } = roster
   const accepting = new Set<string>()
-  /** Expiring marks, held on behalf of nodes that this node cannot query because they are joining or leaving. */
+  /** Marks that this node stores on behalf of joining or leaving nodes, which it cannot query. Each mark expires after
+   * `foreignMarkMs`. */
   const foreign = new Map<string, { readonly node: string; readonly until: number }>()
   let inFlight = 0
 
@@ -64,7 +66,8 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, repair, repli
       return Effect.map(disk.run("find", { id, withElement }), (record) => ({ accepting: isAccepting, record }))
     }, { concurrency: "unbounded" })
 
-  /** Queries all other nodes. Fails if so many are unresponsive that they could hold every copy of a job. */
+  /** Queries all other nodes. Fails if too many nodes do not respond, because all copies of a job could then be on
+   * those nodes. */
   const askAll = Effect.fnUntraced(function*<A>(use: <E>(handlers: Handlers<E>) => Effect.Effect<A, E>) {
     const others = roster.others()
     const silent = others.filter((id) => roster.troubleOf(id) === "silent")
@@ -109,11 +112,12 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, repair, repli
     const steward = roster.stewardOf(holders) ?? self
     return steward === self ? serveChange({ id, action }) : Effect.mapError(
       replicator.call(steward, (_) => _.JobChange({ id, action })),
-      () => unavailable(`node ${steward}, which has the job, is not responding; try again`)
+      () => unavailable(`the job is stored on node ${steward}, which is not responding; try again`)
     )
   }
 
-  /** Acknowledges a duplicate once the job is fully replicated, since the original request may have failed partway. */
+  /** Waits until the existing job is fully replicated before acknowledging a duplicate, because the original request
+   * may have failed partway through replication. */
   const acknowledge = (record: Record | undefined) =>
     record !== undefined && JobRecord.isPending(record)
       ? Effect.as(change(record, "none"), { duplicate: true })
@@ -143,7 +147,8 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, repair, repli
     if (result !== "added") return yield* result === "DiskFull" ? StoreRules.diskFull(self) : StoreRules.queueFull()
     if (holders[0] === self) onWaiting(name)
     const deliveries = yield* replicator.send(record, holders)
-    // The membership may have changed after the last repair looked for jobs.
+    // Check the holders again. If the membership changed just now, the resulting repair may have run before this job
+    // was stored.
     if (deliveries.includes("failed") || roster.plan(holders)._tag !== "Sync") yield* repair.secure(id)
     return { duplicate: false }
   })

@@ -1,7 +1,7 @@
 /** The description of a stored job, shared by the job stores, their RPCs and the admin API. PURE. */
 import * as Schema from "effect/Schema"
 
-/** A `waiting` job may be delayed or backing off. A `dead` job has failed for the last time. */
+/** A `waiting` job may be delayed or backing off. A `dead` job has failed and will not be retried automatically. */
 export const State = Schema.Literals(["waiting", "running", "succeeded", "dead", "cancelled"])
 export type State = typeof State.Type
 

@@ -1,5 +1,6 @@
 /** Asynchronous access to one node's `Ledger`. Operations run in the order of submission, and complete once their
- * changes are durable. Only a power failure can undo a completed `claim` or `settle`. */
+ * changes are durable. The exceptions are `claim` and `settle`, whose changes survive a process crash but may be lost
+ * in a power failure. */
 import * as Effect from "effect/Effect"
 import type { JobStoreError } from "./JobStore.ts"
 import * as JobTable from "./JobTable.ts"

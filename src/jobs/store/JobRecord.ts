@@ -1,4 +1,5 @@
-/** A job as the embedded store keeps and replicates it, with its state transitions and merge order. PURE.
+/** The record that the embedded store saves and replicates for each job, along with its state transitions and merge
+ * order. PURE.
  *
  * The database thread loads this module, so it imports only types. */
 import type * as Job from "./Job.ts"
@@ -12,11 +13,11 @@ export interface JobRecord extends Omit<Job.Job, "node"> {
   readonly term: number
   /** Increases with every change. */
   readonly revision: number
-  /** The element's JSON. It is left out where the receiver should already have it. */
+  /** The element's JSON. It is omitted when the record is sent to a node that should already have the element. */
   readonly element?: string | undefined
 }
 
-/** How an attempt ended. A released attempt does not count. */
+/** How an attempt ended. A released attempt does not count toward the attempt limit. */
 export type Outcome =
   | { readonly _tag: "Succeeded" }
   | { readonly _tag: "Dead"; readonly error: string }
@@ -32,8 +33,8 @@ export const groupOf = ({ holders }: Pick<JobRecord, "holders">): string => JSON
 
 export const holdersOf = (group: string): ReadonlyArray<string> => JSON.parse(group) as ReadonlyArray<string>
 
-/** Orders two versions of a job; the greater one wins a merge. A finished version beats an unfinished one from any
- * term, so a takeover never revives a job that its old owner completed. */
+/** Orders two versions of a job; the greater one wins a merge. A finished version beats an unfinished version
+ * regardless of `term`, so a takeover never restarts a job that its previous owner completed. */
 export const compare = (a: JobRecord, b: JobRecord): number =>
   a.generation - b.generation || progress[a.state] - progress[b.state] || a.term - b.term ||
   a.revision - b.revision || compareText(groupOf(a), groupOf(b))
@@ -63,7 +64,7 @@ const revise = (self: JobRecord, now: number, change: Partial<JobRecord>): JobRe
   revision: self.revision + 1
 })
 
-/** Starts the next attempt, or gives up on a job that has none left. */
+/** Starts the next attempt, or marks the job as dead if it has no attempts left. */
 export const claim = (self: JobRecord, now: number, maxAttempts: number): JobRecord =>
   revise(self, now, self.attempts < maxAttempts ? { state: "running", attempts: self.attempts + 1 } : { state: "dead" })
 

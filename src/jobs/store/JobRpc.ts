@@ -22,8 +22,8 @@ const Node = Schema.Struct({ id: Schema.String, bootId: Schema.Finite })
 const error = JobStoreError
 
 export class JobRpc extends RpcGroup.make(
-  /** Merges records, and responds once they are durable. Each side says whether it is leaving the cluster.
-   * `live` lists the records' other holders that the sender considers live. */
+  /** Merges records, and responds once they are durable. The request and the response each state whether their sender
+   * is leaving the cluster. `live` lists the other holders of these records that the sender believes are alive. */
   Rpc.make("JobMerge", {
     payload: { from: Node, live: Schema.Array(Node), leaving: Schema.Boolean, records: Schema.Array(JobRecord) },
     success: Schema.Struct({
@@ -32,8 +32,8 @@ export class JobRpc extends RpcGroup.make(
     }),
     error
   }),
-  /** Looks up jobs by ID. `accepting` means that the receiver is in the middle of accepting a job with that ID.
-   * `acceptor` identifies the caller if the caller is accepting these IDs itself. */
+  /** Looks up jobs by ID. `accepting` means that the receiver is in the middle of accepting a job with that ID. A
+   * caller that is itself accepting jobs with these IDs identifies itself in `acceptor`. */
   Rpc.make("JobFind", {
     payload: { ids: Schema.Array(Schema.String), withElement: Schema.Boolean, acceptor: Schema.optional(Node) },
     success: Schema.Array(Schema.Struct({ accepting: Schema.Boolean, record: Schema.optional(JobRecord) })),
@@ -49,6 +49,6 @@ export class JobRpc extends RpcGroup.make(
   Rpc.make("JobList", { payload: { filter: Job.Filter }, success: Schema.Array(Job.Job), error }),
   /** Counts the jobs for which the node is the first live holder. */
   Rpc.make("JobCounts", { payload: {}, success: Schema.Array(Job.Counts), error }),
-  /** Whether the receiver has seen the caller join, and has no copies left to restore. */
+  /** Returns true once the receiver has seen the caller join and all the receiver's jobs are fully replicated. */
   Rpc.make("JobReplicated", { payload: { from: Node }, success: Schema.Boolean, error })
 ) {}

@@ -1,4 +1,4 @@
-/** Serves `JobRpc` from the node's embedded store, which the first request may have to load. */
+/** Serves `JobRpc` from the node's embedded store. If the store is not loaded yet, the first request loads it. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
@@ -11,11 +11,11 @@ import { JobStoreError } from "./JobStore.ts"
 
 export class JobServer extends Context.Service<JobServer, {
   readonly handlers: Effect.Effect<Handlers>
-  /** False as long as the store has not been loaded, which means that the node has no jobs. */
+  /** Whether the store has been loaded. If it has not, the node has no jobs. */
   readonly isInUse: Effect.Effect<boolean>
 }>()("shoal/jobs/store/JobServer") {}
 
-/** Behaves like a node without jobs, and refuses to store any, if no `JobServer` is provided. */
+/** If no `JobServer` is provided, the node reports that it has no jobs to replicate and rejects all other requests. */
 export const layerRpc: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof JobRpc>>> = JobRpc.toLayer(
   Effect.map(Effect.serviceOption(JobServer), (server) => {
     const handlers: Effect.Effect<Handlers, JobStoreError> = Option.isSome(server)

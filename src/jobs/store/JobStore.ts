@@ -1,7 +1,7 @@
 /** Durable storage for jobs: Effect's `PersistedQueueStore`, extended with inspection, retries and cancellation.
  *
- * Each function has its own queue. Job IDs must be unique across all queues, and at most 255 characters long.
- * Delivery is at least once. The stores expire finished jobs by themselves. */
+ * Each function has its own queue. Job IDs must be unique across all queues, and at most 255 characters long. Delivery
+ * is at least once. Finished jobs expire automatically. */
 import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
 import type * as Effect from "effect/Effect"
@@ -34,7 +34,7 @@ export interface NewJob {
   readonly id: string
   /** Any JSON value. */
   readonly element: unknown
-  /** Whether the ID may have been used before. Only these IDs are checked against the other nodes. */
+  /** Whether the ID may have been used before. Other nodes are checked for a duplicate only if this is true. */
   readonly isCustomId: boolean
   readonly delay?: Duration.Duration | undefined
 }
@@ -57,15 +57,15 @@ export interface Service extends Base {
   /** Like `offer`, but with typed errors. Succeeds once the job is durable. If an unexpired job has the same ID,
    * nothing is added and `duplicate` is true. */
   readonly enqueue: (job: NewJob) => Effect.Effect<{ readonly duplicate: boolean }, JobStoreError>
-  /** Emits the name of each queue that has unfinished jobs for this node to `take`, first for the existing jobs and
-   * then as jobs arrive. Names repeat. Subscribing does not start an unused store. */
+  /** Emits the names of queues that have unfinished jobs for this node to `take`. Queues with existing jobs come first,
+   * and a name is emitted again as new jobs arrive. Subscribing does not start a store that has not been used yet. */
   readonly queues: Stream.Stream<string>
   /** Finds a job anywhere in the cluster. */
   readonly get: (id: string) => Effect.Effect<Option.Option<StoredJob>, JobStoreError>
   /** Lists the cluster's jobs, newest first. */
   readonly list: (filter: Job.Filter) => Effect.Effect<ReadonlyArray<Job.Job>, JobStoreError>
-  /** Counts jobs by queue. The `node` scope is for metrics: it covers this node's share, so that the sum over all
-   * nodes counts each job once. */
+  /** Counts jobs by queue. The `node` scope is meant for metrics. It counts only the jobs that this node is responsible
+   * for, so a sum over all nodes counts each job once. */
   readonly counts: (scope: "node" | "cluster") => Effect.Effect<ReadonlyArray<Job.Counts>, JobStoreError>
   /** Requeues a dead or cancelled job with its attempts reset, or makes a waiting job due now. */
   readonly retry: (id: string) => Effect.Effect<Option.Option<Change>, JobStoreError>

@@ -22,7 +22,8 @@ export interface Selection extends Pick<Job.Filter, "after" | "idPrefix" | "limi
 export interface JobTable {
   readonly get: (id: string) => Record | undefined
   readonly element: (id: string) => string | undefined
-  /** Inserts or replaces a record. The stored element is kept unless the record has its own or has succeeded. */
+  /** Inserts or replaces a record. If the record has no element, the stored element is kept. The element is deleted
+   * once the job has succeeded. */
   readonly put: (record: Record) => void
   readonly remove: (id: string) => void
   /** An owner's waiting jobs, by `runAt` and then in the order of arrival. */
@@ -36,7 +37,7 @@ export interface JobTable {
     query: { readonly queue: string; readonly state: Job.State; readonly time: number; readonly limit: number }
   ) => Array<Record>
   readonly totals: () => Iterable<Total>
-  /** Whether the disk has room for new jobs, beyond a reserve for finishing the existing ones. */
+  /** Whether the disk has room for new jobs. Some space is held in reserve so that existing jobs can finish. */
   readonly hasRoom: () => boolean
 }
 

@@ -8,14 +8,14 @@ import type { JobTable, Total } from "./JobTable.ts"
 
 type Record = JobRecord.JobRecord
 
-/** The result of merging a record. `stored`: this node now has that version. `missing`: it needs the element first.
- * `full`: its disk is full. If this node has a newer version, the result is that record. */
+/** The result of merging a record. `stored`: this node now has that version. `missing`: the record must be sent again
+ * with its element. `full`: this node's disk is full. If this node has a newer version, the result is that record. */
 export type Merged = "stored" | "missing" | "full" | Record
 
 export interface Claimed {
   /** Running jobs with their elements, and jobs that turned out to have no attempts left. */
   readonly records: ReadonlyArray<Record>
-  /** When to claim again, unless the queue is now empty. */
+  /** When the next job is due, or undefined if the queue is now empty. */
   readonly nextRunAt: number | undefined
 }
 
@@ -23,7 +23,7 @@ export interface Options {
   readonly self: string
   /** The maximum number of unfinished jobs on this node, including copies. */
   readonly maxPending: number
-  /** The maximum number of succeeded jobs to keep. Any excess expires early. */
+  /** The maximum number of succeeded jobs to keep. Beyond this limit, older jobs expire early. */
   readonly maxSucceeded: number
 }
 
@@ -121,7 +121,8 @@ export class Ledger {
         if (record.element === undefined) return "missing"
         if (!this.#table.hasRoom()) return "full"
       }
-      // A node stores its claims before sending them, so an unknown claim in its name came from an earlier process.
+      // A node always stores a claim before sending it. If a record says that the job is running here but this node has
+      // not stored that claim, an earlier process made it, so requeue the job.
       this.#put(stored, this.#isRunningHere(record) ? JobRecord.recover(record, now) : record)
       return stored === undefined ? "added" : "stored"
     })
@@ -148,7 +149,7 @@ export class Ledger {
     return { records, nextRunAt: undefined }
   }
 
-  /** Records how an attempt ended. A success counts even if another node has taken the job over since. */
+  /** Records how an attempt ended. A success counts even if another node has since taken over the job. */
   settle(
     { attempts, generation, id, now, outcome }: Pick<Record, "attempts" | "generation" | "id"> & {
       readonly now: number

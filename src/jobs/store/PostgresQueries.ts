@@ -28,7 +28,8 @@ export const explain = (error: unknown): { readonly code: unknown; readonly mess
   return { code, message: error instanceof Error && error.message !== "" ? error.message : String(code ?? error) }
 }
 
-/** Adds the indexes for listing and expiring jobs. The lock keeps nodes that start together from colliding. */
+/** Adds the indexes for listing and expiring jobs. The advisory lock prevents conflicts when several nodes start at the
+ * same time. */
 export const createIndexes = (sql: SqlClient) =>
   sql.withTransaction(Effect.all([
     sql`SELECT pg_advisory_xact_lock(hashtext(${table}))`,
@@ -101,7 +102,8 @@ export const make = (sql: SqlClient, lockSeconds: number) => {
             element: row.state === "succeeded" ? undefined : StoreRules.decode(row.element)
           }))
       ),
-    /** The exact time of the job named by `after` is used if it still exists, since `createdAt` is rounded. */
+    /** `after.createdAt` is rounded to milliseconds, so pagination uses the exact creation time of the `after` job if
+     * that job still exists. */
     list: (filter: Job.Filter, id?: string) => {
       const { after, idPrefix, queue, states } = filter
       const conditions = [
@@ -146,7 +148,7 @@ export const make = (sql: SqlClient, lockSeconds: number) => {
         sql`SELECT 1 FROM ${jobs} WHERE state = 'pending' OFFSET ${count - 1} LIMIT 1`,
         ({ length }) => length > 0
       ),
-    /** Locks an ID until the transaction ends, and returns whether a job has it. */
+    /** Locks an ID until the transaction ends, and returns whether a job with that ID exists. */
     lockId: (id: string) =>
       Effect.andThen(
         sql`SELECT pg_advisory_xact_lock(hashtextextended(${id}, 0))`,

@@ -1,7 +1,7 @@
-/** A job store in PostgreSQL. Effect's SQL store creates the table, adds jobs, and claims and locks them; this module
- * adds the rest of `JobStore` on the same table.
+/** A job store in PostgreSQL. Effect's SQL store creates the table and handles adding, claiming and locking jobs. This
+ * module implements the rest of `JobStore` on the same table.
  *
- * The store connects in the background, so a node starts and serves calls while the database is down. */
+ * The store connects in the background, so a node can start and serve calls even while the database is down. */
 import * as Cause from "effect/Cause"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -25,7 +25,8 @@ type Queries = PostgresQueries.PostgresQueries
 export interface Options {
   /** Names the database in messages. It must not contain the password. */
   readonly label: string
-  /** Whether this node reports the table's counts as its own. */
+  /** Whether this node reports the job counts in its metrics. All nodes share the table, so only one of them should
+   * report. */
   readonly isReporter: Effect.Effect<boolean>
   /** How often to look for jobs that other nodes have added. Default: 250 ms. */
   readonly pollInterval?: Duration.Input
@@ -34,7 +35,8 @@ export interface Options {
 
 /** A job whose node has died runs again after this long. */
 const lockExpiration = "30 seconds"
-/** The store enforces the attempt limit itself, because Effect fixes it when a queue is first used. */
+/** Disables Effect's attempt limit, which cannot be changed after a queue is first used. This store enforces the limit
+ * itself. */
 const unlimited = { maxAttempts: 2 ** 31 - 1, retryDelay: () => Effect.succeed(Duration.zero) }
 
 const rootOf = (error: unknown): unknown =>

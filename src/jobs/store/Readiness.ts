@@ -1,5 +1,5 @@
-/** Keeps a node with an empty disk unready until the cluster has restored the missing copies of its jobs. Operators
- * treat readiness as the signal that they may remove another disk. */
+/** Delays readiness on a node that starts with an empty disk, until the cluster's jobs are fully replicated again.
+ * Operators take readiness to mean that it is safe to remove another disk. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as CatalogNode from "../../catalog/CatalogNode.ts"
@@ -7,9 +7,10 @@ import * as JobPeers from "./JobPeers.ts"
 
 const pollInterval = "200 millis"
 const requestTimeout = "3 seconds"
-/** A peer that fails this many requests is skipped. If it held any jobs, their other holders report that. */
+/** A peer is skipped after this many failed requests. If that peer held any jobs, their other holders will report that
+ * replication is incomplete. */
 const maxFailures = 3
-/** Repair may be unable to finish, for example because a disk is full. */
+/** The wait is limited because repair may never finish, for example if a disk is full. */
 const maxWait = "60 seconds"
 
 /** Waits until every peer reports that its jobs are fully replicated. `onDelay` receives the reason for waiting. */

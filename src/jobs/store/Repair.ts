@@ -1,7 +1,7 @@
 /** Keeps `min(N, 3)` copies of every job as nodes fail, join and leave, by carrying out the `Roster`'s plans.
  *
  * A node deletes its copy of an unexpired job only after all the job's holders have confirmed the same version. Repair
- * runs when something changes, and sets no timers once it has succeeded. */
+ * is event-driven, and uses timers only to retry an incomplete sweep. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import type * as Latch from "effect/Latch"
@@ -28,7 +28,7 @@ const maxEstranged = 16
 const rejoinTimeout = "5 seconds"
 /** Long enough for the cluster to declare an unresponsive holder dead. */
 const secureTimeout = "15 seconds"
-/** A leaving node keeps its remaining jobs on disk if it has been unable to hand any over for this long. */
+/** If a leaving node cannot hand over any job for this long, it gives up and leaves the remaining jobs on its disk. */
 const maxStallMs = 10_000
 const greetTimeout = "1 second"
 
@@ -36,7 +36,7 @@ const isStored = (delivery: Delivery): boolean => delivery === "stored"
 
 export const make = ({ damaged, disk, onWaiting, replicator, roster }: Options) => {
   const { self } = roster
-  /** The sessions under which each group was last synced. */
+  /** For each group, the peers' sessions at the time of the last sync (see `Roster.sessionsOf`). */
   const synced = new Map<string, string>()
   /** For each group, the former holders that were replaced while unreachable. After a partition, their versions of the
    * jobs may have diverged. */
@@ -100,7 +100,8 @@ export const make = ({ damaged, disk, onWaiting, replicator, roster }: Options) 
     return isComplete
   })
 
-  /** Compares versions with the former holders that have returned, so that each job has one owner again. */
+  /** Syncs a group's jobs with former holders that are reachable again, so that each job ends up with a single
+   * owner. */
   const reconcile = Effect.fnUntraced(function*(group: string, nodes: ReadonlyArray<string>) {
     const returned = nodes.filter((id) => roster.isLive(id))
     estranged.set(group, nodes.filter((id) => !returned.includes(id)))
@@ -121,8 +122,8 @@ export const make = ({ damaged, disk, onWaiting, replicator, roster }: Options) 
     return isComplete
   }).pipe(lock.withPermits(1), Effect.orElseSucceed(() => false))
 
-  /** Gives the other holders time to appear after a restart. Until then, this node cannot tell whether they have
-   * failed, or have already run its jobs. */
+  /** After a restart, waits briefly for the other holders of this node's jobs to respond. Until they do, this node
+   * cannot tell whether they have failed or have already run the jobs. */
   const rejoin = Effect.gen(function*() {
     const absent = yield* otherHolders
     while (absent.size > 0) {
@@ -144,8 +145,8 @@ export const make = ({ damaged, disk, onWaiting, replicator, roster }: Options) 
     }
   })
 
-  /** Whether this node has seen `from` join, and all its jobs have enough copies. It contacts the other holders,
-   * because the cluster may not have noticed yet that one of them has crashed. */
+  /** Whether this node has seen `from` join and all of this node's jobs have enough copies. The other holders are
+   * contacted directly, because one of them may have crashed without the cluster noticing yet. */
   const isReplicated = Effect.fnUntraced(function*({ from }: { readonly from: Node }) {
     if ((yield* groups).size === 0) return true
     const isSettled = (): boolean => isSwept && !damaged.isOpen() && roster.bootOf(from.id) === from.bootId
@@ -155,7 +156,7 @@ export const make = ({ damaged, disk, onWaiting, replicator, roster }: Options) 
     return responses.every(Boolean) && isSettled()
   }, Effect.timeoutOrElse({ duration: greetTimeout, orElse: () => Effect.succeed(false) }))
 
-  /** Waits until all the holders of a job have it, replacing those that do not respond. */
+  /** Waits until every holder has stored a job. Holders that do not respond are replaced. */
   const secure = Effect.fnUntraced(
     function*(id: string) {
       while (true) {

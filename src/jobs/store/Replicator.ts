@@ -1,7 +1,7 @@
 /** Sends job records to their holders in batches, and merges the records that other nodes send.
  *
- * A failed request starts a new session with that peer in the `Roster`, so that `Repair` later sends it whatever it
- * missed. */
+ * When a request fails, the `Roster` starts a new session for that peer. `Repair` notices the new session and resends
+ * any records that the peer may have missed. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -27,19 +27,20 @@ export interface Options {
   readonly onDamage: () => void
 }
 
-/** `stored`: the node has this version and is staying. `superseded`: it has a newer version, which this node has now
- * merged. */
+/** `stored`: the peer has this version and is not leaving. `superseded`: the peer has a newer version, which this node
+ * has now merged. */
 export type Delivery = "stored" | "superseded" | "failed"
 
 export interface Replicator {
   readonly self: Node
   /** Calls a peer with a timeout, and records a failure in the roster. */
   readonly call: JobPeers["call"]
-  /** Delivers a record to each of these nodes other than this one, adding the element if a holder lacks it. */
+  /** Sends a record to each node in `nodes`, skipping this node. If a holder lacks the job's element, the element is
+   * sent too. */
   readonly send: (record: Record, nodes: ReadonlyArray<string>) => Effect.Effect<Array<Delivery>>
   /** Like `send`, but does not wait. */
   readonly post: (record: Record, nodes: ReadonlyArray<string>) => void
-  /** Tells a peer whether this node is leaving, and learns the same about the peer. Returns whether it responded. */
+  /** Exchanges leaving status with a peer. Returns whether the peer responded. */
   readonly greet: (id: string) => Effect.Effect<boolean>
   /** Merges records into the local disk. */
   readonly merge: (records: ReadonlyArray<Record>) => Effect.Effect<Array<Merged>, JobStoreError>
@@ -56,7 +57,7 @@ export const make = Effect.fnUntraced(function*({ disk, onDamage, onWaiting, pee
   const fork = yield* FiberSet.makeRuntime()
   const { self } = roster
   const outboxes = new Map<string, Batcher.Batcher<Record, Merged | "leaving", Unreachable>>()
-  /** Bounds the memory used for the elements that peers lack. */
+  /** Limits how many elements are loaded into memory at once to be sent to peers. */
   const elementReads = Semaphore.makeUnsafe(64)
   const from = { id: self, bootId: peers.bootId }
   const nodeOf = (id: string) => ({ id, bootId: roster.bootOf(id) ?? 0 })
@@ -108,7 +109,8 @@ export const make = Effect.fnUntraced(function*({ disk, onDamage, onWaiting, pee
     const stored = records.filter((_, i) => results[i] === "stored")
     for (const record of stored) if (record.holders[0] === self && JobRecord.isPending(record)) onWaiting(record.queue)
     for (const record of records.filter((_, i) => merged[i] === "added")) {
-      // A steward that lost its disk gets its jobs back from one holder, and the others may lack them too.
+      // If this node is the steward but did not have the job, it may have lost its disk. Forward the job to the other
+      // holders, because they may be missing it too.
       if (roster.stewardOf(record.holders) === self) {
         post(JobRecord.withoutElement(record), record.holders)
       }
@@ -118,11 +120,12 @@ export const make = Effect.fnUntraced(function*({ disk, onDamage, onWaiting, pee
     return results
   })
 
-  /** Handles the responses that need another step. */
+  /** Handles a peer's response to a record, by merging the peer's newer version or sending a missing element. */
   const follow = Effect.fnUntraced(function*(id: string, record: Record, result: Merged | "leaving") {
     if (typeof result !== "string") {
       yield* merge([result])
-      // The losing version's other holders would otherwise keep their copies.
+      // Send the newer version to the nodes that are no longer holders. Otherwise, they would keep their outdated
+      // copies.
       post(JobRecord.withoutElement(result), record.holders.filter((one) => !result.holders.includes(one)))
       return "superseded"
     }

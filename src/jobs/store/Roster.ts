@@ -30,7 +30,7 @@ export const copies = 3
 /** How long a failed request affects the choice of holders, unless a later request succeeds. */
 const troubleMs = { silent: 10_000, full: 5000, gone: 30_000 }
 
-/** How long gossip may take to announce a node that a peer already knows. */
+/** How long to wait for gossip to confirm a node that a peer has reported as live. */
 const announcementMs = 5000
 
 export class Roster {
@@ -57,8 +57,8 @@ export class Roster {
     return before.size !== nodes.length || nodes.some(({ id }) => before.get(id) !== this.#peers.get(id))
   }
 
-  /** Notes nodes that a peer considers live. Without this, a node that has only just joined would look as if it had
-   * failed, and would have its jobs taken over. Returns whether any of them are new. */
+  /** Records the nodes that a peer considers live. Otherwise, a node that has just joined could be mistaken for a
+   * failed node, and its jobs would be taken over. Returns whether any of the nodes were unknown. */
   expect(nodes: ReadonlyArray<Node>, now: number): boolean {
     const unknown = nodes.filter(({ bootId, id }) => id !== this.self && this.bootOf(id) !== bootId)
     for (const { id } of unknown) this.#expected.set(id, now + announcementMs)
@@ -73,7 +73,7 @@ export class Roster {
     return this.#expected.size > 0 || peers.some(({ trouble }) => trouble !== undefined)
   }
 
-  /** Whether this process is a known peer that is live and not leaving. */
+  /** Whether the given node is a known peer with the same boot ID, and is live and not leaving. */
   knows({ bootId, id }: Node): boolean {
     return this.bootOf(id) === bootId && this.isStaying(id)
   }
@@ -122,8 +122,8 @@ export class Roster {
     return holders.find((id) => this.isLive(id) || this.#expected.has(id))
   }
 
-  /** Returns a key for the current sessions of these nodes. Jobs that were synced under another key must be
-   * resynced. */
+  /** Returns a key for the current sessions of these nodes. If the key has changed since a group was last synced, the
+   * group must be synced again. */
   sessionsOf(nodes: ReadonlyArray<string>): string {
     return nodes.map((id) => this.#peers.get(id)?.session).join()
   }

@@ -1,7 +1,7 @@
 /** Buffers this process's recent log lines per function, so that a noisy function evicts only its own lines. PURE.
  *
- * Readers hold cursors, which also reveal how many lines they missed. Invariants: M5 (per-function and total size
- * limits). */
+ * Each reader has a cursor, which is also used to count the lines that were evicted before it read them. Invariants: M5
+ * (per-function and total size limits). */
 import * as Line from "./Line.ts"
 
 /** The line limit for each function and for the node's own log. */

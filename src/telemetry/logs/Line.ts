@@ -93,8 +93,8 @@ export const newest = (lines: ReadonlyArray<Line>, { most, size }: Limits): Read
 const ageOf = (line: Line, now: number): number => Math.floor(32 * Math.log2(Math.max(0, now - line.at) + 1))
 const ages = 32 * 64
 
-/** Returns the newest `most` lines, possibly with a few older lines, so that the caller need not sort the whole
- * input. */
+/** Returns the newest `most` lines, and possibly a few older ones. This approximate filter saves the caller from
+ * sorting the whole input. */
 const recent = (lines: ReadonlyArray<Line>, most: number): ReadonlyArray<Line> => {
   if (lines.length <= most) return lines
   const now = lines.reduce((latest, { at }) => Math.max(latest, at), 0)

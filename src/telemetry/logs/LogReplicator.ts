@@ -1,6 +1,6 @@
 /** Copies recent log lines to two peers every second and to disk every 30 seconds, so that they outlive the process.
  *
- * Both copies are best effort and are flushed at shutdown. Invariants: M5 (bounded batches). */
+ * Both kinds of copy are best effort. Any remaining lines are flushed at shutdown. Invariants: M5 (bounded batches). */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
@@ -87,8 +87,8 @@ export const make = Effect.gen(function*() {
     saved = next
   }, (saving) => Effect.ignore(saving))
 
-  /** Sends pending lines, then waits for more lines or for a membership change, which may change the peers that
-   * store the copies. */
+  /** Sends pending lines, then waits for more lines or for a membership change. After a membership change, the lines
+   * may need to be sent to different peers. */
   const sending = Effect.gen(function*() {
     const view = yield* cluster.view
     yield* sendAll(view)

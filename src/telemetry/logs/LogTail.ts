@@ -1,4 +1,5 @@
-/** Merges live log lines from all nodes into one ordered stream, shared by local readers with the same filter.
+/** Merges live log lines from all nodes into one ordered stream. Readers on this node that use the same filter share
+ * one stream.
  *
  * Invariants: M5 (buffers are bounded, so slow readers miss lines). */
 import * as Clock from "effect/Clock"

@@ -14,8 +14,8 @@ export class Ordering {
     return this.#waited.length + this.#arrived.length === 0
   }
 
-  /** Returns the lines held since the previous call, plus any new arrivals that are no newer than the latest held
-   * line. */
+  /** Returns the lines that the previous call held back. New arrivals are included too, unless they are newer than all
+   * of those lines. */
   take(): ReadonlyArray<Line.Line> {
     let last = -Infinity
     for (const { at } of this.#waited) last = Math.max(last, at)

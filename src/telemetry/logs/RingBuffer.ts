@@ -3,7 +3,7 @@
 export interface Piece<A> {
   readonly value: A
   readonly size: number
-  /** How much this item adds to `missed` if a reader skips it. */
+  /** The amount added to a reader's `missed` total if this item is evicted before it is read. */
   readonly count: number
 }
 

@@ -17,7 +17,7 @@ export interface Settings {
 }
 
 export interface Sampling {
-  /** The fraction of traces to sample. With `followsCaller`, it applies only to root spans. */
+  /** The fraction of traces to sample. If `followsCaller` is set, the ratio applies only to root spans. */
   readonly ratio: number
   /** Whether to honor the caller's sampling decision. */
   readonly followsCaller: boolean
@@ -131,7 +131,8 @@ export const read = (
     const endpoint = variableFor(all, signal, "ENDPOINT")
     const exporters = (variables[name] ?? (endpoint in all ? "otlp" : "none")).split(",").map((_) => _.trim())
     if (exporters.some((one) => one !== "otlp" && one !== "none")) warnings.push(`${name} must be otlp or none`)
-    // An invalid endpoint disables the export. Falling back could send data and credentials to the wrong server.
+    // An invalid endpoint disables the export. Falling back to another endpoint could send data and credentials to the
+    // wrong server.
     if (!exporters.includes("otlp") || endpoint in all && !(endpoint in variables)) return undefined
     variables[name] = "otlp"
     if (!(endpoint in all)) {

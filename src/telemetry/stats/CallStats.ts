@@ -1,4 +1,5 @@
-/** Aggregates call counts and latencies from all live nodes on demand, using cached values for slow nodes.
+/** Aggregates call counts and latencies from all live nodes on demand. If a node is slow to respond, its cached
+ * statistics are used.
  *
  * Invariants: M5 (one request per node at a time, for up to `maxNames` functions). */
 import * as Context from "effect/Context"
