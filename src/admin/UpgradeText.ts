@@ -120,7 +120,7 @@ export const choices = (upgrade: Upgrade): ReadonlyArray<Choice> => {
   const abort: Choice = { action: "abort", does: `rolls back to ${from}` }
   switch (phase) {
     case "growing":
-      return [promote, { action: "pause", does: "pauses the upgrade at the current share of calls" }, abort]
+      return [promote, { action: "pause", does: "pauses the upgrade at the current traffic split" }, abort]
     case "paused":
       return paused === "by-hand"
         ? [{ action: "resume", does: "resumes the upgrade" }, promote, abort]

@@ -18,7 +18,9 @@ export const enqueue: Enqueue = async (name, body, { delayMs, headers: own, idem
   if (!/^[a-z\d][\w.:@-]*$/.test(name)) throw new TypeError(`cannot enqueue a job: "${name}" is not a function name`)
   const base = `${process.env["SHOAL_SERVER"]}/async-function/${name}/`
   const url = new URL(base + path.replace(/^\//, ""))
-  if (!url.href.startsWith(new URL(base).href)) throw new TypeError(`cannot enqueue a job: ${path} leaves the function`)
+  if (!url.href.startsWith(new URL(base).href)) {
+    throw new TypeError(`cannot enqueue a job: ${path} is outside the function's URL`)
+  }
   const headers = new Headers(own)
   if (delayMs !== undefined) {
     const isExact = delayMs < 1e9 // A duration has at most nine digits.

@@ -94,7 +94,7 @@ export class TooLarge extends Schema.TaggedError<TooLarge>()("TooLarge", {
 
 /** A cluster member. It tracks its peers, detects failures and exchanges small messages.
  *
- * Returned values are safe to mutate. A failed call changes nothing. */
+ * Returned values are safe to mutate. A failed call leaves the member's state unchanged. */
 export class Membership extends Context.Service<Membership, {
   /** The name of the cluster. */
   readonly label: string

@@ -50,9 +50,10 @@ export class PeerLost extends Schema.TaggedError<PeerLost>()("PeerLost", {
   }
 }
 
-/** The server runs an incompatible version of the service. If `reason` is `procedure-unknown` or `payload`, the call
- * did not run. If it is `answer`, the call ran but the response could not be decoded. Retries fail until the
- * versions are compatible. */
+/** The server runs an incompatible version of the service. Retries fail until the versions are compatible.
+ *
+ * If `reason` is `procedure-unknown`, the call did not run. If it is `answer`, the call ran but the response could not
+ * be decoded. If it is `payload`, the server probably rejected the request, but the call may have run. */
 export class OtherSchema extends Schema.TaggedError<OtherSchema>()("OtherSchema", {
   service: Schema.String,
   procedure: Schema.String,
@@ -61,7 +62,9 @@ export class OtherSchema extends Schema.TaggedError<OtherSchema>()("OtherSchema"
   detail: Schema.String
 }) {
   override get message(): string {
-    return `"${this.member}" runs an incompatible version of "${this.service}": ${mismatches[this.reason]} "${this.procedure}" `
+    return `"${this.member}" runs an incompatible version of "${this.service}": ${
+      mismatches[this.reason]
+    } "${this.procedure}" `
       + `(${this.detail}). Run the same release on both members, and make new fields optional`
   }
 }

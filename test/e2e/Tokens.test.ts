@@ -51,7 +51,7 @@ describe("access tokens", { concurrent: false }, () => {
     const { http } = cluster.node("n2")
     tokens.admin = (await run(["token", "create", "ada", "--scope", "admin", "--server", http])).stdout.trim()
     const unknown = await run(["login", http], { SHOAL_TOKEN: `shoal_${"x".repeat(43)}` }, 1)
-    assert.include(unknown.stderr, "does not know the supplied token")
+    assert.include(unknown.stderr, "does not recognize the supplied token")
     assert.include((await run(["login", http, "--name", "test"], { SHOAL_TOKEN: tokens.admin })).stdout, "as ada")
     assert.strictEqual(Fs.statSync(inFolder("config/shoal/contexts.json")).mode & 0o777, 0o600)
     tokens.ci = (await run(["token", "create", "ci", "--function", "shop", "--domain", "shop.test"])).stdout.trim()

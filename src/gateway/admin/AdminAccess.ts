@@ -92,7 +92,7 @@ export class AdminAccess {
     const hash = Crypto.hash("sha256", token)
     const credential = accessTokens.get(TokenText.recordNameOf(hash))
     if (credential === undefined || !equals(hash, credential.hash)) {
-      return "this cluster does not know the supplied token"
+      return "this cluster does not recognize the supplied token"
     }
     const { grant, revokedAt } = credential
     if (revokedAt !== undefined) return `the token ${grant.name} has been revoked`

@@ -146,7 +146,11 @@ export const make = Effect.fnUntraced(function*(
         { jobs }
       )
     }
-  }).pipe(Effect.catch(({ message }) => Effect.annotateLogs(Effect.logWarning("cannot hand jobs over"), { message })))
+  }).pipe(
+    Effect.catch(({ message }) =>
+      Effect.annotateLogs(Effect.logWarning("cannot hand over this node's jobs"), { message })
+    )
+  )
 
   const { enqueue, serveChange: JobChange, serveFind: JobFind } = intake
   const offer = StoreRules.toOffer(enqueue)

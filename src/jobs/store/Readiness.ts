@@ -36,7 +36,7 @@ export const awaitCopies = (peers: JobPeers.JobPeers, onDelay: (reason: string) 
   }).pipe(Effect.timeoutOrElse({
     duration: maxWait,
     orElse: () =>
-      Effect.annotateLogs(Effect.logWarning("becoming ready although some jobs are not fully replicated"), {
+      Effect.annotateLogs(Effect.logWarning("some jobs are not fully replicated; reporting ready anyway"), {
         nodes: [...pending].join(", ")
       })
   }))

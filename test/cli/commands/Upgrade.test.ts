@@ -72,7 +72,7 @@ describe("shoal upgrade", () => {
         "baseline  0.2.0: 9 of 900 calls failed (1.0%)",
         "next      advance to all nodes after 100 healthy calls; roll back to 0.2.0 at 2026-01-31 13:01:00Z otherwise",
         "          `shoal upgrade promote` upgrades all nodes to 0.3.0",
-        "          `shoal upgrade pause` pauses the upgrade at the current share of calls",
+        "          `shoal upgrade pause` pauses the upgrade at the current traffic split",
         "          `shoal upgrade abort` rolls back to 0.2.0",
         "",
         "NODE  REPLACES  RELEASE  STATE   SINCE                 DETAIL",
