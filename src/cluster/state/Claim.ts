@@ -138,12 +138,12 @@ const claimBasis = (self: ElectionState, topology: Topology.Topology, now: numbe
     const { pending } = self
     if (pending === undefined) return self.renewing ? "renewal" : undefined
     if (Topology.isActive(topology, pending)) return "meeting"
-    return hasDeparted(topology, pending) || now - self.pendingSince >= State.meetingGrace ? "meeting" : undefined
+    return hasDeparted(topology, pending) || now >= self.pendingSince + State.meetingGrace ? "meeting" : undefined
   }
   if (!Topology.isActive(topology, reign)) {
     if (State.hearsMaster(self, topology, now) || now < State.earliestClaimAt(self)) return undefined
     // If this master was never seen alive, the report of its death may be stale, so allow a grace period.
-    return self.holderSeen || now - self.reignSince >= State.unknownGrace ? "departed" : undefined
+    return self.holderSeen || now >= self.reignSince + State.unknownGrace ? "departed" : undefined
   }
   return hasMajorityVerdict(self) ? "witnessed" : undefined
 }

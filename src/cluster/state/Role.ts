@@ -76,5 +76,6 @@ export const resize = (self: Size, n: number, now: number): Size => {
   const target = replicaCount(n)
   if (target >= self.k) return { k: target, smallerSince: undefined }
   if (self.smallerSince === undefined) return { k: self.k, smallerSince: now }
-  return now - self.smallerSince >= shrinkAfter ? { k: target, smallerSince: undefined } : self
+  // Compute the deadline exactly as the timer does. With fractional times, a subtraction can round the other way.
+  return now >= self.smallerSince + shrinkAfter ? { k: target, smallerSince: undefined } : self
 }

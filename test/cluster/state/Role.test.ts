@@ -99,4 +99,11 @@ describe("Role", () => {
     size = Role.resize(Role.resize(size, 10, 20_000), 4, 30_000)
     assert.strictEqual(Role.resize(size, 4, 31_000).k, 3)
   })
+
+  it("shrinks exactly at the deadline, even if the times are fractional", () => {
+    for (let since = 0.1; since < 200_000; since += 997.3) {
+      const size = Role.resize(Role.resize(Role.initialSize, 10, 0), 4, since)
+      assert.strictEqual(Role.resize(size, 4, since + Role.shrinkAfter).k, 2)
+    }
+  })
 })
