@@ -214,7 +214,7 @@ export class FunctionsGroup extends HttpApiGroup.make("functions").add(
     payload: SecretSchemas.PassphraseKey,
     success: HttpApiSchema.StreamUint8Array({ contentType: "application/x-tar" }),
     error
-  }).annotateMerge(summary("Stream a backup whose secrets can also be restored with a passphrase")),
+  }).annotateMerge(summary("Stream a backup with passphrase recovery enabled for its secrets")),
   HttpApiEndpoint.put("sendBundle", "/system/bundles/:digest", {
     params: { digest: Schema.String },
     payload: Schema.Uint8Array.pipe(HttpApiSchema.asUint8Array()),
@@ -355,7 +355,7 @@ export class SecretsGroup extends HttpApiGroup.make("secrets").add(
 /** Endpoints for managing access tokens. */
 export class TokensGroup extends HttpApiGroup.make("tokens").add(
   HttpApiEndpoint.get("identity", "/system/identity", { success: TokenSchemas.Identity, error })
-    .annotateMerge(summary("Describe the access token that made this request")),
+    .annotateMerge(summary("Describe the access token used for this request")),
   HttpApiEndpoint.get("list", "/system/tokens", { success: Schema.Array(TokenSchemas.Listed), error })
     .annotateMerge(summary("List the access tokens")),
   HttpApiEndpoint.post("create", "/system/tokens", {
@@ -396,7 +396,7 @@ export class Api
         title: "Shoal",
         version: "1",
         description:
-          "Manages a cluster through any of its nodes. Requests need a bearer token, which `shoal token create` or `shoal key token` prints. " +
+          "Manages a cluster through any of its nodes. Requests require a bearer token from `shoal token create` or `shoal key token`. " +
           "Local programs can omit it if the node listens on loopback and runs without `--admin-auth required`.",
         servers: [{ url: "http://127.0.0.1:8080", description: "The default address of a local node" }],
         transform: (spec) => ({

@@ -23,8 +23,7 @@ const notANode = new AdminError({
   component: "admin",
   reason: "not-a-node",
   retryable: false,
-  detail:
-    "this is an agent, which only handles members, tags, events, queries and keys; send the request to a full node"
+  detail: "this is an agent and only supports members, tags, events, queries and keys; send the request to a full node"
 })
 
 export const make = ({ keyring, leave, membership }: Options): Effect.Effect<AdminHandler["Service"]> => {

@@ -76,7 +76,7 @@ const publish = Effect.fnUntraced(function*(member: Member, request: Request) {
     Effect.mapError(({ _tag, message }) => _tag === "MessageTooLarge" ? tooLarge(message) : notSent(message)),
     Effect.timeoutOrElse({
       duration: "10 seconds",
-      orElse: () => Effect.fail(notSent("the gossip queue is full; send events more slowly"))
+      orElse: () => Effect.fail(notSent("the gossip queue is full; reduce the event rate"))
     })
   )
   return yield* json(202, { name })

@@ -22,7 +22,7 @@ const noJob = (id: string): AdminError =>
     component: "admin",
     reason: "no-job",
     retryable: false,
-    detail: `no job has the ID ${id} (it may have expired); run \`shoal jobs list\` to see the current jobs`
+    detail: `job ${id} not found (it may have expired); run \`shoal jobs list\` to see the current jobs`
   })
 
 const wrongState = (action: string, { id, state }: Job.Job): AdminError =>

@@ -29,7 +29,7 @@ export const require = (
   if (grant === undefined || denied === undefined) return Effect.void
   const noun = resource.slice(0, -1)
   return Effect.fail(
-    forbidden(grant, `does not cover the ${noun} ${denied}: use a token that was created with --${noun} ${denied}`)
+    forbidden(grant, `does not grant access to the ${noun} ${denied}: use a token created with --${noun} ${denied}`)
   )
 }
 
@@ -43,7 +43,7 @@ const allFunctions = (advice: string): Check => ({ grant }) =>
     forbidden(grant, `is limited to ${grant.functions.slice(0, 5).join(", ") || "no functions"}: ${advice}`)
   )
 
-const clusterWide = allFunctions("this request needs a token that covers all functions")
+const clusterWide = allFunctions("this request requires a token with access to all functions")
 
 const functionInQuery: Check = (request) => {
   const name = new URLSearchParams(request.query).get("function")

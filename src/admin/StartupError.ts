@@ -74,7 +74,7 @@ export const of = (failure: {
     }
     case "init-timeout":
       return plain(
-        `it did not finish loading in ${Math.round(tookMs / 1000)} s`,
+        `it did not finish loading within ${Math.round(tookMs / 1000)} s`,
         "Look for a top-level loop or await that never finishes, and defer slow work to the first call."
       )
     case "out-of-memory":

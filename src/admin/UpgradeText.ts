@@ -64,7 +64,7 @@ export const describeState = (upgrade: Upgrade): string => {
     case "paused":
       return {
         "by-hand": `${to} is held at ${share}% of calls: paused by an operator`,
-        "no-traffic": `${to} is held at ${share}% of calls: too little traffic to evaluate the release`,
+        "no-traffic": `${to} is held at ${share}% of calls: not enough traffic to evaluate the release`,
         "cannot-roll-back": `${to} is failing, and there is no ${from} node to roll back to`
       }[paused ?? "by-hand"]
     case "promoting":

@@ -101,7 +101,7 @@ export const pack = (options: {
   const files = options.files.toSorted((a, b) => a.path < b.path ? -1 : 1)
   const invalid = files.find(({ path }) => !AssetIndex.isPath(path))
   if (invalid !== undefined) {
-    throw fileError(source, `contains ${invalid.path}, whose path is too long or has a backslash: rename it`)
+    throw fileError(source, `contains ${invalid.path}, whose path is too long or includes a backslash: rename it`)
   }
   const slices = new Map(files.map((file): [File, Array<[number, number, number]>] => [file, []]))
   const parts = new Map<string, Uint8Array>()

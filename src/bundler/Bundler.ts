@@ -73,7 +73,7 @@ const makeTree = ({ excluded = [], files = [] }: Options, folder: string, copies
   const boundary = Packages.projectOf(folder)
   for (const pattern of files) {
     const found = Fs.existsSync(pattern) ? [pattern] : Fs.globSync(pattern).map((path) => Path.resolve(path)).sort()
-    if (found.length === 0) throw fileError(pattern, "is listed in the function's files, but there is no such file")
+    if (found.length === 0) throw fileError(pattern, "is listed in the function's files but does not exist")
     const skip = (path: string): boolean => Path.basename(path) === "node_modules"
     for (const path of found) tree.addAll(path, { boundary, skip, keepsKeys: true })
   }
@@ -91,10 +91,10 @@ const describeTree = (tree: FileTree.FileTree, parcel: AssetPack.AssetPack) => {
   ).sort()
   const notices = [
     withheld.length > 0 &&
-    `left out files that may hold credentials: ${listPaths(withheld)}. ` +
+    `excluded files that may contain credentials: ${listPaths(withheld)}. ` +
       `Pass variables with --env-file or --secret, or list the files under "files" in function.json`,
     included.length > 0 &&
-    `the deploy includes files that may hold credentials, and nodes store them unencrypted: ${listPaths(included)}`
+    `the deploy includes files that may contain credentials and will be stored unencrypted: ${listPaths(included)}`
   ].filter((notice) => notice !== false)
   const inputs = [...tree.sources, ...tree.directories]
   return { code: new Uint8Array(0), parcel, isNeeded: true, inputs, warnings: [], notices }
@@ -183,7 +183,7 @@ const packFiles = async (entry: string, bundle: WorkerBundle.WorkerBundle | unde
   if (platforms?.length === 0) {
     throw fileError(
       entry,
-      "uses native packages that have no platform in common: reinstall them for the same OS and CPU"
+      "uses native packages built for different platforms: reinstall them for the same OS and CPU"
     )
   }
   const tree = makeTree(options, folder, isWorker)
@@ -203,7 +203,9 @@ const packFiles = async (entry: string, bundle: WorkerBundle.WorkerBundle | unde
     : ProcessApp.pack({ tree, cwd, compiler, platforms, start: { entry } })
   const { inputs, notices, ...described } = describeTree(tree, parcel)
   if (unshipped.size > 0) {
-    notices.push(`left out ${listPaths([...unshipped])}: too large, or has a symlink that leads outside the project`)
+    notices.push(
+      `excluded ${listPaths([...unshipped])}: too large, or contains a symlink that points outside the project`
+    )
   }
   return { ...described, notices, inputs: [...inputs, ...bundle?.inputs ?? []], warnings: bundle?.warnings ?? [] }
 }
@@ -290,11 +292,11 @@ const make = async (given: string, settings: Options): Promise<Bundled> => {
   const { command, runtime } = options
   if (command !== undefined) {
     if (runtime === undefined || runtime === "process") return packCommand(options.directory ?? path, command, options)
-    throw fileError(given, `has a command, which cannot run in the ${runtime} runtime`)
+    throw fileError(given, `specifies a command, which the ${runtime} runtime does not support`)
   }
   if (runtime === "static") {
     const site = FileTree.isDirectory(path) ? Frameworks.findSite(path) : undefined
-    if (site === undefined) throw fileError(given, "is not a directory with an index.html, so it is not a static site")
+    if (site === undefined) throw fileError(given, "is not a static site: expected a directory containing index.html")
     return { ...packSite(site, options), reason: requested }
   }
   const build = runtime === "worker" ? undefined : await Frameworks.detect(path)

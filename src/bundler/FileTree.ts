@@ -120,7 +120,7 @@ export class FileTree {
       throw fileError(
         path,
         `cannot be included: a function is limited to ${AssetIndex.maxBytes / 2 ** 20} MiB and ` +
-          `${AssetIndex.maxFiles} files; leave files out with "files": ["!PATTERN"] in function.json`
+          `${AssetIndex.maxFiles} files; exclude files with "files": ["!PATTERN"] in function.json`
       )
     }
     this.#sources.set(path, source)

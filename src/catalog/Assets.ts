@@ -183,7 +183,7 @@ class ExtractedAssets {
     const { bundles, folders, peers } = this.parts
     const index = yield* bundles.index(bundle)
     if (index === undefined) return undefined
-    if (folders === undefined) return yield* new NoCopy({ detail: "this node has no directory for function assets" })
+    if (folders === undefined) return yield* new NoCopy({ detail: "no asset directory is configured on this node" })
     const problem = platformProblem(this.parts, index, (yield* peers.view).self)
     if (problem !== undefined) return yield* new NoCopy({ detail: problem })
     yield* this.lock.withPermit(Effect.uninterruptible(Effect.gen({ self: this }, function*() {
@@ -273,7 +273,7 @@ export const make = (parts: Dependencies): Assets => {
         ? Effect.void
         : new NoCopy({
           detail:
-            `too many uploads have not been deployed yet (the limit is ${maxWaiting}); unused uploads expire after 10 minutes`
+            `too many uploads are waiting to be deployed (the limit is ${maxWaiting}); unused uploads expire after 10 minutes`
         })
     )
   return {

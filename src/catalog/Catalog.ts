@@ -401,7 +401,7 @@ const stage = Effect.fnUntraced(function*(
   )
   if (bundle.length === 0 || bundle.length > Manifest.maxBundleBytes) {
     return yield* new Invalid({
-      detail: `the bundle must be 1 to ${Manifest.maxBundleBytes} bytes, but is ${bundle.length} bytes`
+      detail: `the bundle must be 1 to ${Manifest.maxBundleBytes} bytes (got ${bundle.length})`
     })
   }
   const digest = yield* Effect.mapError(

@@ -32,7 +32,7 @@ export class NotDurable extends Schema.TaggedError<NotDurable>()("NotDurable", {
   detail: Schema.String
 }) {
   override get message(): string {
-    return `${this.name} was stored on only ${this.copies} of the ${this.needed} required disks: ${this.detail}`
+    return `${this.name} was written to disk on only ${this.copies} of the ${this.needed} required nodes: ${this.detail}`
   }
 }
 

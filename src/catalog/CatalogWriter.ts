@@ -174,7 +174,7 @@ const replicate = Effect.fnUntraced(function*(parts: Dependencies, change: Chang
 
 const detailOf = (error: { readonly _tag: string; readonly detail?: string }): string => {
   if (error.detail !== undefined) return error.detail
-  return error._tag === "LowerReign" ? "the node already follows a newer master" : error._tag
+  return error._tag === "LowerReign" ? "the node has already switched to a newer master" : error._tag
 }
 
 /** Records and broadcasts an abort. Fails with `NotMaster` if the reign has changed, so that the caller retries with
@@ -187,7 +187,7 @@ const abort = Effect.fnUntraced(function*(parts: Dependencies, { record, reign }
     yield* parts.ledger.merge(mark)
     yield* Effect.forkIn(parts.sync.spread([mark]), parts.scope)
   }
-  yield* Effect.logWarning("a catalog change could not be stored on enough nodes").pipe(
+  yield* Effect.logWarning("failed to replicate a catalog change to enough nodes").pipe(
     Effect.annotateLogs({
       function: record.name,
       copies: failure.copies,

@@ -20,7 +20,7 @@ export class FeatureUnavailable extends Schema.TaggedError<FeatureUnavailable>()
   override get message(): string {
     const remedy = this.nodes.length === 0
       ? "the last upgrade has not been finalized and could still be rolled back; run `shoal upgrade finalize` first"
-      : `upgrade ${this.nodes.join(", ")}, or run \`shoal forget NAME\` for a failed node that will not return`
+      : `upgrade ${this.nodes.join(", ")}, or run \`shoal forget NAME\` if a node is permanently gone`
     return `${this.feature} requires Shoal ${this.since} or later on every node: ${remedy}`
   }
 }

@@ -83,7 +83,7 @@ const reportConflicts = (
     Conflicts.of(after).filter(({ stamp }) => !Conflicts.of(before).some((old) => Stamp.isSameWrite(old.stamp, stamp))),
     ({ alias, lost, serving, stamp }) =>
       (lost === undefined
-        ? Effect.logWarning("a function's removal was overridden by a concurrent deploy")
+        ? Effect.logWarning("a function removal was overridden by a concurrent deploy")
         : Effect.logWarning("a deploy was overridden by a concurrent deploy")).pipe(
           Effect.annotateLogs({
             function: after?.name,

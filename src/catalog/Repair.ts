@@ -120,7 +120,7 @@ export class Repair {
       Effect.gen({ self: this }, function*() {
         if (isStopped || !this.retained.has(digest)) return
         if (this.problem === undefined) {
-          ledger.feed.delay(`the node is copying code from other nodes: ${copied} of ${share.length} bundles`)
+          ledger.feed.delay(`the node is fetching function code from its peers: ${copied} of ${share.length} bundles`)
         }
         const [holder] = yield* Random.shuffle(census.filter(({ holds }) => holds(digest)))
         const result = yield* Effect.result(bundles.ensure(digest, holder?.id ?? self))
@@ -148,16 +148,16 @@ export class Repair {
     const round = yield* this.copy(census, Census.liveFirst(ledger, share))
     const { copied, failure, missing } = round
     if (failure !== undefined) {
-      ledger.feed.delay(`the node cannot copy code from other nodes: ${failure.detail}`)
+      ledger.feed.delay(`the node cannot fetch function code from its peers: ${failure.detail}`)
       if (this.problem === undefined) {
-        yield* Effect.logWarning("cannot copy code from other nodes; retrying").pipe(
+        yield* Effect.logWarning("cannot fetch function code from peers; retrying").pipe(
           Effect.annotateLogs({ missing: missing.length, cause: failure.detail })
         )
       }
     }
     this.problem = failure?.detail
     if (copied > 0) {
-      yield* Effect.annotateLogs(Effect.logInfo("copied code from other nodes"), { bundles: copied })
+      yield* Effect.annotateLogs(Effect.logInfo("fetched function code from peers"), { bundles: copied })
       yield* this.survey(false)
     }
     const isHealthy = missing.length + report.underReplicated + report.unavailable === 0

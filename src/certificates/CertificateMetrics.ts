@@ -4,7 +4,7 @@ import * as Metric from "effect/Metric"
 import { type Listed, statuses } from "./CertificateSchemas.ts"
 
 export const hosts = Metric.gauge("shoal_certificate_hosts", {
-  description: "Hosts that need a certificate, by the status that `shoal cert list` shows"
+  description: "Hosts that need a certificate, by status (as shown by `shoal cert list`)"
 })
 
 export const expiry = Metric.gauge("shoal_certificate_expiry_timestamp_seconds", {

@@ -70,13 +70,13 @@ const add = Effect.fn("Certificates.add")(function*(pem: Add) {
   const { chain, expiresAt, hosts, issuer, key, validFrom } = yield* orInvalid(KeyPair.parse(pem, installedAt))
   if (validFrom > installedAt) {
     return yield* new Invalid({
-      detail: `the certificate is not valid until ${CertificateStatus.iso(validFrom)}: add it after that time`
+      detail: `the certificate is not valid until ${CertificateStatus.iso(validFrom)}: try again once it is valid`
     })
   }
   const manual = [...(yield* Inventory.read(undefined)).certificates].filter(([, each]) => each.directory === undefined)
   if (new Set([...manual.map(([host]) => host), ...hosts]).size > maxManualHosts) {
     return yield* new Invalid({
-      detail: `manually added certificates are limited to ${maxManualHosts} hosts: remove some`
+      detail: `manually added certificates are limited to ${maxManualHosts} hosts: remove a certificate first`
     })
   }
   const certificate = { chain, key: yield* (yield* Sealing).seal(Redacted.make(key)), issuer, installedAt, expiresAt }
@@ -90,7 +90,7 @@ const remove = Effect.fn("Certificates.remove")(function*(text: string) {
   const host = yield* orInvalid(HostName.parse(text))
   yield* (yield* Catalog).refresh
   if (!(yield* Inventory.read(undefined)).certificates.has(host)) {
-    const message = `${host} has no certificate under that exact name; see \`shoal cert list\``
+    const message = `no certificate found with the exact name ${host}; see \`shoal cert list\``
     return yield* new CertificateError({ reason: "no-certificate", message })
   }
   yield* Inventory.updateCertificate(host, () => undefined)
@@ -108,7 +108,7 @@ const explainNotRenewable = (snapshot: Renewal.Snapshot, host: string, now: numb
     return "its certificate was added manually; replace it with `shoal cert add`, or run `shoal cert remove` to use ACME"
   }
   const until = snapshot.orders.get(host)?.failure?.limitedUntil ?? 0
-  return until > now ? `the CA asked the cluster to wait until ${CertificateStatus.iso(until)}` : undefined
+  return until > now ? `the CA does not allow another attempt until ${CertificateStatus.iso(until)}` : undefined
 }
 
 const renew = Effect.fn("Certificates.renew")(function*({ acme, adminDomain }: Options, text: string) {

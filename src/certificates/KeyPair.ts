@@ -20,10 +20,12 @@ export const parse = ({ chain, key }: Add, now: number): Result.Result<KeyPair, 
     const hosts = [...new Set(pair.names.flatMap((name) => Result.getOrUndefined(HostName.parse(name)) ?? []))]
     if (pair.expiresAt <= now) return Result.fail(`the certificate expired at ${iso(pair.expiresAt)}`)
     if (hosts.length === 0) {
-      return Result.fail("the certificate has no host name such as shop.example.com in its subjectAltName extension")
+      return Result.fail(
+        "the certificate has no host name in its subjectAltName extension; expected a DNS name such as shop.example.com"
+      )
     }
     if (hosts.length > maxHosts) return Result.fail(`the certificate has more than ${maxHosts} names`)
     return pair.chain.length + pair.key.length > maxLength
-      ? Result.fail(`the certificate chain and key are longer than ${maxLength} characters`)
+      ? Result.fail(`the certificate chain and key together exceed ${maxLength} characters`)
       : Result.succeed({ ...pair, hosts })
   })

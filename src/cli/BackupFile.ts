@@ -72,8 +72,8 @@ const remedies: Readonly<Record<Archive.ArchiveError["reason"], string>> = {
   "not-a-backup":
     "Use a file written by `shoal backup`. If it was compressed or encrypted, decompress or decrypt it first.",
   "newer-format": "Upgrade Shoal to the version that wrote the backup.",
-  truncated: "Copy the backup from its source again, or use another backup.",
-  corrupt: "Copy the backup from its source again, or use another backup."
+  truncated: "Get a fresh copy of the backup, or use another backup.",
+  corrupt: "Get a fresh copy of the backup, or use another backup."
 }
 
 /** Opens a backup. The returned stream can be run more than once. Every run uses the same file handle, so the contents

@@ -17,7 +17,7 @@ const cost = { N: 2 ** 17, r: 8, p: 1, maxmem: 256 * 1024 * 1024 }
 /** Derives a key from the passphrase in `file`. Omit `salt` for a new backup. */
 export const deriveKey = Effect.fnUntraced(
   function*(server: URL, file: string, salt: string = randomBytes(16).toString("hex")) {
-    yield* PlainHttp.warn(server, "the key to the backup's secrets")
+    yield* PlainHttp.warn(server, "the encryption key for the backup's secrets")
     const text = yield* SecretInput.fromStream(() => createReadStream(file), `the passphrase file ${file}`)
     const passphrase = text.trim().normalize("NFKC")
     if (passphrase.length < minLength) {

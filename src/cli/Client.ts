@@ -266,7 +266,7 @@ const reasonOf = (error: NodeJS.ErrnoException): string => {
     case "EAI_AGAIN":
       return "host not found"
     case "ECONNRESET":
-      return "the connection closed before a response arrived"
+      return "the connection closed before a response was received"
     default:
       return messageOf(error)
   }

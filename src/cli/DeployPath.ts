@@ -9,12 +9,14 @@ export const requireName = (
   remedy = "name it with --name NAME"
 ): Effect.Effect<string, UsageError> =>
   name !== "" ? Effect.succeed(name) : Effect.fail(
-    new UsageError({ message: `"${path}" has no letters (a-z) or digits to derive a function name from; ${remedy}` })
+    new UsageError({
+      message: `cannot derive a function name from "${path}": it has no letters (a-z) or digits; ${remedy}`
+    })
   )
 
 export const formatIgnoredSettings = (path: string, file: string): string =>
-  `${file} was not read, because it only applies when deploying its directory or a file named index, handler or main. ` +
-  `To use it for ${path}, set "main" in it and deploy the directory`
+  `${file} was ignored because it only applies when deploying its directory or a file named index, handler or main. ` +
+  `To use it for ${path}, set its "main" field and deploy the directory`
 
 const packageOf = (message: string): string | undefined => /'((?:@[^/']+\/)?[^/']+)/.exec(message)?.[1]
 const ownerOf = (file: string): string | undefined =>

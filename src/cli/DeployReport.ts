@@ -44,7 +44,7 @@ export const advise = Effect.fnUntraced(function*(bundle: Bundle, { env, limits 
   }
   if (style === "lambda" && limits.concurrency === undefined) {
     yield* warn(
-      `${name} is a Lambda handler, and unlike on AWS, its concurrent calls share module-level state. ` +
+      `${name} is a Lambda handler; unlike on AWS, concurrent calls share module-level state. ` +
         "Pass --concurrency 1 to run one call per instance, or another value to silence this warning"
     )
   }
@@ -55,7 +55,7 @@ export const advise = Effect.fnUntraced(function*(bundle: Bundle, { env, limits 
   }
   if (style === "server" && domains.length === 0 && env["NODE_ENV"] === undefined) {
     yield* (yield* Session).printError(
-      `hint: ${name} runs without NODE_ENV, so its framework may send stack traces to clients. ` +
+      `hint: ${name} does not have NODE_ENV set, so its framework may send stack traces to clients. ` +
         "Pass --env NODE_ENV=production, or --domain, which sets it for you\n"
     )
   }

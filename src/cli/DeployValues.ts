@@ -27,7 +27,7 @@ export const parseEnv = (
   for (const text of given) {
     const [, name, value = inherited[text]] = /^([A-Za-z_]\w*)(?:=([\s\S]*))?$/.exec(text) ?? []
     if (name === undefined || typeof value !== "string") {
-      const unset = name === undefined ? "" : ", and no such variable is set"
+      const unset = name === undefined ? "" : " or the name of an existing environment variable"
       return Effect.fail(new UsageError({ message: `--env: "${text}" is not NAME=VALUE${unset}` }))
     }
     env[name] = value
@@ -57,7 +57,7 @@ export const parseLimits = (flags: LimitFlags): Effect.Effect<Record<string, num
       if (text === undefined) continue
       const digits = flag === "memory" ? toMebibytes(text) : text
       if (!/^[1-9]\d{0,8}$/.test(digits)) {
-        const unit = flag === "memory" ? " of MiB, or a size such as 1GiB" : ""
+        const unit = flag === "memory" ? " (in MiB) or a size such as 1GiB" : ""
         return yield* new UsageError({ message: `--${flag}: "${text}" is not a positive integer${unit}` })
       }
       yield* set(flag, limit, Number(digits))

@@ -56,7 +56,7 @@ const bareValue = (source: string, start: number): Value => {
     ? {
       text: text.trim(),
       end,
-      warning: "is cut off at #, which starts a comment; quote the value to include the rest"
+      warning: "is truncated at #, which starts a comment; quote the value to include the rest"
     }
     : { text: text.trim(), end }
 }

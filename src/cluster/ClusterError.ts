@@ -30,7 +30,7 @@ export class Malformed extends Schema.TaggedError<Malformed>()("Malformed", {
   field: Schema.String
 }) {
   override get message(): string {
-    return `the field "${this.field}" of a control message is out of range`
+    return `control message field "${this.field}" is out of range`
   }
 }
 

@@ -185,9 +185,9 @@ const maxLease = 600_000
 
 const validateVoters = (voters: ReadonlyArray<string>, lease: number): string | undefined => {
   const twice = voters.find((voter, i) => voters.indexOf(voter) !== i)
-  if (twice !== undefined) return `the voter "${twice}" is listed twice; list three or five different members`
+  if (twice !== undefined) return `the voter "${twice}" is listed twice; specify three or five distinct members`
   if (![1, 3, 5].includes(voters.length)) {
-    return `${voters.length} voters are listed; list three or five members, so that a majority remains when one fails, `
+    return `invalid number of voters (${voters.length}); use three or five members to tolerate a failure, `
       + "or a single member for development"
   }
   const name = voters.find((voter) => voter.trim() !== voter || voter === "")

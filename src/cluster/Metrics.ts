@@ -49,7 +49,7 @@ export const role = Metric.gauge("shoal_cluster_role", {
 
 /** Drops to 0 when this node loses contact with the master, and returns to 1 once it has a master again. */
 export const hasMaster = Metric.gauge("shoal_cluster_has_master", {
-  description: "1 if this node knows of a live master, otherwise 0"
+  description: "1 if this node sees a live master, otherwise 0"
 })
 
 export const withoutMaster = Metric.histogram("shoal_cluster_without_master_milliseconds", {

@@ -50,7 +50,7 @@ export const make: Effect.Effect<ReignStore, Store.StoreError, Store.Store> = Ef
   const found = yield* store.read(path)
   const read = Option.match(found, { onNone: () => none, onSome: fromBytes })
   if (read === undefined) {
-    yield* Effect.logError("ignoring the damaged file that records the last known master").pipe(
+    yield* Effect.logError("ignoring corrupt record of the last known master").pipe(
       Effect.annotateLogs({ path: store.location(path) })
     )
   }

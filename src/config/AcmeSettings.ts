@@ -10,7 +10,7 @@ export const settings = {
     flag: "acme-email",
     env: "SHOAL_ACME_EMAIL",
     metavar: "EMAIL",
-    description: "Contact address for automatic TLS certificates; setting it enables them and accepts the CA's terms"
+    description: "Enable automatic TLS certificates with this contact email and accept the CA's terms"
   },
   acmeDirectory: {
     flag: "acme-directory",
@@ -65,11 +65,13 @@ export const resolve = (
       return lone === undefined ? undefined : yield* Result.fail(`${lone.from}: this setting requires --acme-email`)
     }
     if (!/^[^\s@,:<>?]{1,64}@[^\s@,:<>?]{1,253}$/.test(email.text)) {
-      return yield* Result.fail(`${email.from}: "${email.text}" is not an email address, such as ops@example.com`)
+      return yield* Result.fail(
+        `${email.from}: "${email.text}" is not a valid email address; use a value such as ops@example.com`
+      )
     }
     if (input.keyed !== true) {
       return yield* Result.fail(
-        `${email.from}: private keys are encrypted with the cluster key, so the node needs one; create it with ` +
+        `${email.from}: a cluster key is required to encrypt private keys; create one with ` +
           "`shoal key generate` and pass it with --key-file or SHOAL_KEY"
       )
     }

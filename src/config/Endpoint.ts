@@ -25,7 +25,7 @@ export const parse = (text: string): Result.Result<Endpoint, string> => {
 const explain = (text: string, problem?: HostPort.Problem): string => {
   if (problem === "no-host") return `has no host; try 127.0.0.1:${/:(\d+)$/.exec(text)?.[1] ?? 7946}`
   if (problem === "no-port") return `has no port; try ${text}7946`
-  if (problem === "port-too-large") return "has a port above 65535"
+  if (problem === "port-too-large") return "has an invalid port; the maximum is 65535"
   const authority = /^[a-z][a-z0-9+.-]*:\/\/([^/?#\s]*)/i.exec(text)?.[1] ?? /^([^\s/]+:\d+)\/.*$/.exec(text)?.[1]
   if (authority !== undefined) return `is a URL; write only HOST:PORT, such as ${authority || "127.0.0.1:7946"}`
   const parts = text.split(/[\s,;]+/).filter((part) => part !== "")

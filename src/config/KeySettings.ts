@@ -90,14 +90,14 @@ export const readText = (path: string, from: string): Effect.Effect<string, Sett
     try: () =>
       readFile(path).then((bytes) => {
         const text = bytes.length > maxFileBytes ? undefined : TextFile.decode(bytes)
-        if (text === undefined) throw new RangeError("the file is too large or is not text")
+        if (text === undefined) throw new RangeError("the file is too large or is not a text file")
         return text
       }),
     catch: (cause) =>
       SystemError.codeOf(cause) !== "EACCES" && mayBeKey(path)
         ? new SettingsError({
           reason: "usage",
-          message: `${from} must name a readable file that holds the key; to pass the key itself, use SHOAL_KEY`
+          message: `${from} must be the path to a readable key file; to pass the key itself, use SHOAL_KEY`
         })
         : new SettingsError({ reason: "file", message: SystemError.explainRead(cause, "the key file", path) })
   })

@@ -360,7 +360,7 @@ const parseLocalAddress = ({ addressOn }: Input, given: RawValue): Result.Result
   const isSubnet = place.includes("/") && isNetwork(place)
   const host = isSubnet || plain !== undefined && !Endpoint.isIPv4(plain) ? addressOn?.(place) : undefined
   return isSubnet && host === undefined
-    ? Result.fail(`${given.from}: this machine has no address in ${place}`)
+    ? Result.fail(`${given.from}: no local address is in the subnet ${place}`)
     : endpoint(host === undefined ? given : { ...given, text: Endpoint.format({ host, port: Number(port) }) })
 }
 
@@ -383,7 +383,7 @@ const connectable = (given: RawValue, parsed = endpoint(given)): Result.Result<E
     parsed,
     (at) =>
       at.port === 0
-        ? Result.fail(`${given.from}: "${given.text}" needs a port other than 0`)
+        ? Result.fail(`${given.from}: "${given.text}" must have a non-zero port`)
         : Result.succeed(at)
   )
 
@@ -398,7 +398,7 @@ const resolveAdvertise = (
   const example = `such as eth0:${bind.port || 7946} or 10.0.0.0/8:${bind.port || 7946}`
   if (given === undefined) {
     return isUnspecified(bind)
-      ? Result.fail(`--advertise: specify the address at which other members can reach this machine, ${example}`)
+      ? Result.fail(`--advertise: specify the address that other members use to reach this machine, ${example}`)
       : Result.succeed(undefined)
   }
   return Result.flatMap(
@@ -432,7 +432,7 @@ const nodeName = (input: Input, bind: Endpoint.Endpoint): Result.Result<string, 
     )
   }
   if (bind.port === 0) {
-    return Result.fail("--name: a node on port 0 needs a name, because the default name includes the gossip port")
+    return Result.fail("--name: required when the gossip port is 0, because the default name includes the port")
   }
   const host = input.hostname.replace(/[^A-Za-z0-9._-]/g, "-").replace(/^[^A-Za-z0-9]+/, "").slice(0, 57)
   return Result.succeed(`${host === "" ? "node" : host}-${bind.port}`)

@@ -75,7 +75,7 @@ const resolveDataDir = (name: string): Result.Result<string, SettingsError> => {
     return Result.fail(
       toSettingsError(
         "dataDir",
-        "specify a directory; the default is inside the home directory, which could not be found"
+        "specify a directory; the default cannot be used because no home directory was found"
       )
     )
   }

@@ -7,7 +7,7 @@ export const settings = {
     flag: "queue",
     env: "SHOAL_QUEUE",
     metavar: "embedded|URL",
-    description: "Where to store jobs: on the nodes' own disks, or in the database at a postgres:// URL",
+    description: "Job storage: embedded (on the nodes' local disks) or a postgres:// database URL",
     default: "embedded"
   }
 } as const

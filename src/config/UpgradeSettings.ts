@@ -183,7 +183,7 @@ const parseKey = (
   if (keyPattern.test(key)) return Result.succeed(key)
   return Result.fail(
     text.includes("PRIVATE KEY") || key.startsWith("MC4CAQ")
-      ? `${given.from}: this is the private key, which belongs only on the signing machine; ` +
+      ? `${given.from}: this is the private key, which should stay on the signing machine; ` +
         "pass the public key printed by `openssl pkey -pubout -in FILE`"
       : `${given.from}: expected an Ed25519 public key, as printed by \`openssl pkey -pubout\``
   )

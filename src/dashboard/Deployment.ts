@@ -24,7 +24,7 @@ const send = async (file: string, code: Uint8Array): Promise<void> => {
   const service = Text.functionName(file)
   const bad = (title: string, ...lines: ReadonlyArray<string>) => Toasts.show({ kind: "bad", title, lines })
   if (!/\.[cm]?[jt]s$/.test(file)) return void bad(`${file} is not a .js or .ts file`)
-  if (service === "") return void bad(`${file} needs at least one letter or digit in its name`)
+  if (service === "") return void bad(`The file name ${file} must contain a letter or digit`)
   if (code.length > maxBytes) return void bad(`${file} is larger than ${Text.size(maxBytes)}`)
   const id = Toasts.show({ kind: "busy", title: `Starting ${service} …`, lines: [] })
   try {

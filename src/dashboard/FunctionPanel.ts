@@ -102,7 +102,7 @@ const versions = (one: Schemas.Listed): Element => {
 const load = (): Element => {
   if (state.described === undefined) return h("p", { class: "quiet" }, "Loading …")
   const pools = state.described.load ?? []
-  return pools.length === 0 ? h("p", { class: "quiet" }, "No node reports a running instance.") : h(
+  return pools.length === 0 ? h("p", { class: "quiet" }, "No running instances.") : h(
     "ol",
     { class: "versions" },
     ...pools.map(({ inflight, instances, node, queued, queueMs, utilization, version }) =>

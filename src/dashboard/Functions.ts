@@ -130,7 +130,7 @@ export const view = ({ functions, members, next, status }: Cluster): Element => 
       ? empty()
       : h("ul", {}, ...shown.map((one) => row(one, nodes))),
     status.functions > 0 && shown.length === 0 &&
-      h("p", { class: "quiet" }, `No function name starts with “${state.from}”.`),
+      h("p", { class: "quiet" }, `No functions start with “${state.from}”.`),
     next !== null && shown.length === functions.length &&
       h("p", { class: "quiet" }, `Showing the first ${shown.length} of ${Text.amount(status.functions)} functions.`)
   )

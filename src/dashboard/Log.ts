@@ -90,7 +90,7 @@ const renderLine = ({ at, event, level, lines, node, problem, text }: Line): Ele
     event === "line"
       ? Text.sanitize(text ?? "")
       : event === "lost"
-      ? `${lines} log lines were dropped here`
+      ? `${lines} log lines dropped`
       : `${node}: ${problem}`
   )
 

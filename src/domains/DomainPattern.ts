@@ -20,7 +20,7 @@ export const split = (domain: string): { readonly host: string; readonly prefix:
 const parseHost = (text: string): Result.Result<string, string> => {
   const wildcard = text.startsWith("*.") ? "*." : ""
   const name = text.slice(wildcard.length)
-  if (name.includes("*")) return Result.fail("a wildcard must be the whole first label, as in *.example.com")
+  if (name.includes("*")) return Result.fail("a wildcard must be the entire leftmost label, as in *.example.com")
   if (/^[^:]*:\d*$/.test(name)) return Result.fail("omit the port, because a domain matches every port")
   const ascii = /[\s@?#%\\]/.test(name) ? "" : URL.parse(`http://${name}`)?.hostname.replace(/\.$/, "") ?? ""
   if (/^\[|^[\d.]+$/.test(ascii)) return Result.fail("IP addresses are reserved for the admin API; use a host name")

@@ -35,7 +35,7 @@ export interface Results<A> {
 
 const maxPayloadBytes = 900
 const maxTimeoutMs = 300_000
-const unknownName = QueryChannel.fail("unreachable", "no member has this name")
+const unknownName = QueryChannel.fail("unreachable", "no such member")
 
 /** Validates a query and returns the effect that runs it. */
 export const prepare = Effect.fnUntraced(function*<A>(

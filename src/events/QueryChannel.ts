@@ -73,7 +73,7 @@ const tooLarge = fail("too-large", `the response exceeds ${maxResponseBytes} byt
 const timeouts = {
   sent: fail("unreachable", "the member did not acknowledge the query"),
   delivered: fail("unsupported", "the member ignored the query; it may be running a release older than 0.3.0"),
-  running: fail("timeout", "the handler did not finish in time")
+  running: fail("timeout", "the handler timed out")
 }
 
 interface Pending {

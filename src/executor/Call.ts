@@ -113,7 +113,7 @@ export class Call {
     this.body?.fail(this.#abortReason)
     // Once the response has started, only the gateway knows whether the deadline still applies.
     if (this.hasTimedOut && this.stream.headSent !== true) {
-      const text = `the call timed out after ${this.head.timeoutMs} ms: it was still waiting for ${this.awaits}`
+      const text = `the call timed out after ${this.head.timeoutMs} ms while waiting for ${this.awaits}`
       LogCapture.currentCall.run(this, () => console.error(text))
     }
     this.#controller?.abort(this.#abortReason)

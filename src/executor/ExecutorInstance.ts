@@ -90,7 +90,10 @@ export class ExecutorInstance implements Executor.Instance {
       fail(ended?.kind ?? "capacity", ended?.message ?? "the function's configuration is too large")
       return promise
     }
-    const timer = setTimeout(() => fail("init-timeout", `${name} did not load in ${how.timeoutMs} ms`), how.timeoutMs)
+    const timer = setTimeout(
+      () => fail("init-timeout", `${name} did not load within ${how.timeoutMs} ms`),
+      how.timeoutMs
+    )
     stream.onError = (code, message) => {
       clearTimeout(timer)
       fail(Executor.isStartReason(code) ? code : "crashed", message)

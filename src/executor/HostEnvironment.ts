@@ -11,7 +11,7 @@ export const resolve = (env: Environment, warn: (text: string) => void): Environ
   const usable = { ...env }
   for (const [name, path] of ProcessVariables.files(env)) {
     if (Fs.existsSync(path)) continue
-    warn(`${name} is ignored: it refers to a file that does not exist on this node`)
+    warn(`ignoring ${name}: the file does not exist on this node`)
     delete usable[name]
   }
   return ProcessVariables.of(usable)

@@ -75,7 +75,7 @@ const isFull = (): boolean => {
 
 const spawn = ({ id, memoryMb, nice, path }: Control.Spawn): void => {
   folder = Path.dirname(path)
-  if (isFull()) return send({ _tag: "Full", id, message: `the process is near its limit on open files (${openFiles})` })
+  if (isFull()) return send({ _tag: "Full", id, message: `the process is near its open file limit (${openFiles})` })
   const data: Control.WorkerData = { path, nice, sources: code.sources }
   const worker = new Worker(code.entry, {
     eval: typeof code.entry === "string",

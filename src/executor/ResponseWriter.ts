@@ -59,7 +59,7 @@ const bytesOf = (chunk: unknown): Uint8Array => {
   if (typeof chunk === "string") return Buffer.from(chunk)
   if (ArrayBuffer.isView(chunk)) return new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.byteLength)
   throw new StackTraces.UsageError(
-    `the body of the Response has a chunk that is ${nameOf(chunk)} instead of bytes or text`
+    `Response body chunks must be bytes or text; received ${nameOf(chunk)}`
   )
 }
 
@@ -122,7 +122,7 @@ const bodyOf = (response: Fields): ConstructorParameters<typeof Response>[0] => 
   const getReader = isObject(body) ? body["getReader"] : undefined
   if (typeof getReader === "function") return from(readAll(() => getReader.call(body)))
   throw new StackTraces.UsageError(
-    `the body of the returned Response is ${nameOf(body)} instead of text, bytes or a stream`
+    `the Response body must be text, bytes or a stream; received ${nameOf(body)}`
   )
 }
 

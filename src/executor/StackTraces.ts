@@ -149,6 +149,6 @@ export const describe = (error: unknown): string => {
       : `thrown: ${inspect(error)}`
     return shortenPaths(text).slice(0, Control.MaxMessage)
   } catch {
-    return "the thrown value could not be converted to text"
+    return "the thrown value could not be converted to a string"
   }
 }

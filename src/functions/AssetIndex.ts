@@ -68,7 +68,7 @@ export const encode = (index: Index): Uint8Array =>
 /** Checks the constraints that span several fields. */
 const validate = ({ entry, files, parts }: Index): string | undefined => {
   const paths = new Set(files.map(({ path }) => path))
-  if (paths.size < files.length) return "the file list contains the same path twice"
+  if (paths.size < files.length) return "the file list contains a duplicate path"
   if (!paths.has(entry)) return "the entry point is missing from the file list"
   const total = parts.reduce((sum, { size }) => sum + size, 0)
   if (total > maxBytes) return `the files total ${total} bytes; the limit is ${maxBytes}`

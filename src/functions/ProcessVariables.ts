@@ -77,7 +77,7 @@ const checkZone = (zone: string): string | undefined => {
 
 const checkCertificates = (value: string): string | undefined =>
   value.includes("-----BEGIN")
-    ? "NODE_EXTRA_CA_CERTS must be the path of a file on each node, not the certificate itself"
+    ? "NODE_EXTRA_CA_CERTS must be the path to a file on each node, not the certificate itself"
     : undefined
 
 /** Returns a warning for each value that cannot take effect. */

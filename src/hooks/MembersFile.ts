@@ -111,13 +111,13 @@ export const keep = (membership: Members, path: string): Effect.Effect<void> => 
       onSuccess: () => {
         const wasFailing = failed
         failed = false
-        return wasFailing ? Effect.logInfo("the members file is up to date again") : Effect.void
+        return wasFailing ? Effect.logInfo("resumed writing the members file") : Effect.void
       },
       onFailure: (error) => {
         const isFirstFailure = !failed
         failed = true
         return isFirstFailure
-          ? Effect.annotateLogs(Effect.logWarning("cannot write the members file; trying again"), {
+          ? Effect.annotateLogs(Effect.logWarning("cannot write the members file; retrying"), {
             problem: error.message
           })
           : Effect.void

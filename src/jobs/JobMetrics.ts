@@ -11,7 +11,7 @@ export const accepted = Metric.counter("shoal_jobs_accepted_total", {
 })
 
 export const rejected = Metric.counter("shoal_jobs_rejected_total", {
-  description: "Jobs that the store refused, by reason",
+  description: "Jobs rejected by the job store, by reason",
   incremental: true
 })
 
@@ -23,7 +23,7 @@ export const attempts = Metric.counter("shoal_job_attempts_total", {
 export const stored = Metric.gauge("shoal_jobs", { description: "Jobs in this node's queues, by function and state" })
 
 export const lag = Metric.gauge("shoal_jobs_lag_seconds", {
-  description: "How long each function's oldest waiting job has been due"
+  description: "Time since the oldest waiting job became due, by function"
 })
 
 const reasons = {

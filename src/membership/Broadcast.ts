@@ -54,7 +54,7 @@ const causes = {
   "unknown-member": "the recipient is not a live member",
   "member-gone": "the recipient failed, left or restarted",
   "queue-full": "too many messages to the recipient are awaiting acknowledgment",
-  expired: "the recipient did not acknowledge the message in time"
+  expired: "timed out waiting for the recipient to acknowledge the message"
 } as const
 
 /** A message type created by `define`. Pass it to the methods of `Membership`. */

@@ -52,7 +52,7 @@ export const parseAddress = (
   const { host, port } = parsed
   if (host.length > maxHostLength) return problem(`the host is longer than ${maxHostLength} characters`)
   const pattern = text.startsWith("[") ? ipv6 : hostName
-  if (!pattern.test(host)) return problem(`"${host}" is neither a host name nor an IP address`)
+  if (!pattern.test(host)) return problem(`"${host}" is not a valid host name or IP address`)
   if (port === 0 && options.anyPort !== true) return problem("the port must not be 0")
   return Result.succeed({ host, port })
 }

@@ -17,9 +17,9 @@ const maxRemoved = 64
 const messages = {
   "bad-key": "not a cluster key: it must be 16, 24 or 32 random bytes in base64",
   "unknown-key": "the keyring does not contain this key",
-  "in-use": "the keyring still encrypts with this key; switch to another key first",
+  "in-use": "this key is still in use for encryption; switch to another key first",
   full: `the keyring is full (${maxKeys} keys); remove a key first`,
-  "no-ring": "this node runs without a cluster key",
+  "no-ring": "this node has no cluster key",
   "not-saved": "could not save the keyring to the data directory; check the disk"
 } as const
 

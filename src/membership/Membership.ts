@@ -63,8 +63,8 @@ export class NotFailed extends Schema.TaggedError<NotFailed>()("NotFailed", {
 }) {
   override get message(): string {
     return this.status === undefined
-      ? `no member is named "${this.name}" (${this._tag})`
-      : `"${this.name}" is ${this.status}, and only failed members can be forgotten (${this._tag})`
+      ? `no such member "${this.name}" (${this._tag})`
+      : `"${this.name}" is ${this.status}; only failed members can be forgotten (${this._tag})`
   }
 }
 

@@ -92,7 +92,7 @@ export const report = (
       return Effect.annotateLogs(Effect.logDebug("item changed"), { key: event.key })
     case "NameConflict":
       return Effect.andThen(
-        Effect.annotateLogs(Effect.logError("this member's name is taken by another member"), describe(event.other)),
+        Effect.annotateLogs(Effect.logError("member name is already in use by another member"), describe(event.other)),
         Deferred.fail(signals.conflict, event.other)
       )
     case "LeaveDone":
@@ -103,7 +103,7 @@ export const report = (
     case "JoinDone":
       return Effect.andThen(
         event.contacted === 0
-          ? Effect.logInfo("no other member to contact, starting a new cluster")
+          ? Effect.logInfo("no other members found, starting a new cluster")
           : Effect.annotateLogs(Effect.logInfo("joined the cluster"), { contacted: event.contacted }),
         Deferred.succeed(signals.ready, undefined)
       )
@@ -137,7 +137,7 @@ const logMisconfiguration = (
       return Effect.annotateLogs(
         event.back
           ? Effect.logInfo("member is reachable over UDP again")
-          : Effect.logWarning("a member can be reached over TCP only; allow UDP to and from its gossip port"),
+          : Effect.logWarning("member is only reachable over TCP; allow UDP to and from its gossip port"),
         describe(event.member)
       )
     case "ClockDiffers":

@@ -24,7 +24,7 @@ const versionAt = (name: string, place: string): string | undefined => {
 
 export const explain = (cause: unknown, installed: string | undefined): string =>
   installed === undefined
-    ? `the package @effect/platform-node is missing, and Shoal requires it: ${remedy}`
+    ? `the required package @effect/platform-node is missing: ${remedy}`
     : `@effect/platform-node ${installed} is incompatible with effect ${Version.getCurrentVersion()}: ${remedy} ` +
       `(${cause instanceof Error ? cause.message.split("\n", 1)[0] : String(cause)})`
 

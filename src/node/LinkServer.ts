@@ -202,7 +202,7 @@ const serve = Effect.fnUntraced(function*(shared: Shared, port: Link.ControlPort
         Effect.forEach((each) => handleNotification(services, each), { discard: true })
       )
     )
-  ]).pipe(Effect.andThen(Effect.die("a stream that sends updates to the gateway ended unexpectedly")))
+  ]).pipe(Effect.andThen(Effect.die("a gateway update stream ended unexpectedly")))
 }, Effect.scoped)
 
 const make = Effect.gen(function*() {

@@ -8,7 +8,7 @@ import * as Network from "../upgrade/sources/Network.ts"
 
 export const start = ({ ca, directory = defaultDirectory, email }: Acme, adminDomain: string | undefined) =>
   RenewalLoop.run({ email, directory, ca, adminDomain, proxyEnv: Network.read(process.env).proxyEnv }).pipe(
-    Effect.catchDefect((defect) => Effect.logError("certificate renewal failed and will restart", defect)),
+    Effect.catchDefect((defect) => Effect.logError("certificate renewal loop crashed; restarting it", defect)),
     Effect.andThen(Effect.sleep("10 seconds")),
     Effect.forever,
     Effect.forkScoped

@@ -77,7 +77,7 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
     const onLeaving = () => {
       if (manager === undefined) return
       const report = successor.next === undefined
-        ? ServiceManager.reportStopping(manager, "leaving the cluster and finishing calls in progress")
+        ? ServiceManager.reportStopping(manager, "leaving the cluster and draining in-flight calls")
         : ServiceManager.reportUpgrading(manager, "restarting with another release once in-flight calls have finished")
       forkReport(Effect.timeoutOption(report, maxLeaveMs))
     }

@@ -23,7 +23,7 @@ import * as NodeCipher from "./NodeCipher.ts"
  * address, then retry. */
 export class KeyNeeded extends Schema.TaggedError<KeyNeeded>()("KeyNeeded", { address: Schema.String }) {
   override get message(): string {
-    return `${this.address} can be reached from other machines, so the node needs a cluster key: set one, or listen on a loopback address`
+    return `${this.address} is reachable from other machines, so a cluster key is required: set one, or listen on a loopback address`
   }
 }
 
@@ -62,7 +62,7 @@ export const localToken = Effect.fnUntraced(function*(
   if (adminAuth === "optional") {
     if (hasKey) {
       yield* Effect.logWarning(
-        "the admin API needs no token on loopback addresses, so a local proxy could expose it to other machines; set --admin-auth required"
+        "the admin API does not require a token on loopback addresses, so a local proxy could expose it to other machines; set --admin-auth required"
       )
     }
     return undefined
@@ -106,7 +106,7 @@ export const make = Effect.fnUntraced(function*(config: NodeConfig, homeDir: str
   const onAccepted = (key: string) =>
     runFork(
       keyring.use(key).pipe(
-        Effect.andThen(Effect.logInfo("switched to the key that the rest of the cluster uses")),
+        Effect.andThen(Effect.logInfo("switched to the cluster's active key")),
         Effect.catch(({ message }) => Effect.logWarning("cannot switch to the cluster's key", message)),
         Effect.annotateLogs({ key })
       )

@@ -100,8 +100,8 @@ export const parse = (text: string, { depth = 64, lenient = false } = {}): Value
       at++
     } else if (next === "comma" || next === "colon") {
       if (close === undefined) return fail("unexpected text after the end of the document")
-      if (next === "comma" && char !== ",") return fail("a comma is missing before this line or entry")
-      if (next === "colon" && char !== ":") return fail("a colon is missing after the property name")
+      if (next === "comma" && char !== ",") return fail("missing comma before this line or entry")
+      if (next === "colon" && char !== ":") return fail("expected a colon after the property name")
       separator = at++
       next = next === "comma" && close === "}" ? "name" : "value"
     } else if (!isName && (char === "{" || char === "[")) {
@@ -134,6 +134,6 @@ export const mistake = (text: string): Mistake | undefined => {
 
 const explain = (char: string, isName: boolean): string => {
   if (char === ",") return "unexpected comma"
-  if (char === "\"") return "this string is not closed, or contains a \\ that must be written as \\\\"
-  return `${isName ? "the name of a setting" : "a value"} must be in double quotes`
+  if (char === "\"") return "unterminated string or unescaped backslash (write \\ as \\\\)"
+  return `${isName ? "a property name" : "a value"} must be in double quotes`
 }

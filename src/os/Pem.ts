@@ -47,10 +47,10 @@ const normalize = ({ body = "", label }: Block): string => {
 const readKey = (blocks: ReadonlyArray<Block>): Result.Result<Crypto.KeyObject, string> => {
   const keys = blocks.filter(({ label }) => label.endsWith("PRIVATE KEY"))
   const [block] = keys
-  if (block === undefined) return Result.fail("no private key was found: pass the key file as well as the certificate")
+  if (block === undefined) return Result.fail("no private key found: pass the key file as well as the certificate")
   if (new Set(keys.map(normalize)).size > 1) return Result.fail("found several private keys: pass only one")
   return block.label.startsWith("ENCRYPTED") || block.body?.includes("Proc-Type:") === true
-    ? Result.fail("the private key has a passphrase: remove it with `openssl pkey -in KEY -out plain.key`")
+    ? Result.fail("the private key is passphrase-protected: decrypt it with `openssl pkey -in KEY -out plain.key`")
     : attempt(() => Crypto.createPrivateKey(normalize(block)), "the private key is corrupt or in an unsupported format")
 }
 
@@ -64,7 +64,7 @@ const readCertificates = (blocks: ReadonlyArray<Block>): Result.Result<Array<Cry
       ? "found a certificate signing request: pass the certificate that your CA issued for it"
       : blocks.some(({ label }) => label === "PKCS7")
       ? "found a PKCS #7 bundle: convert it with `openssl pkcs7 -print_certs -in FILE -out chain.pem`"
-      : "no certificate was found: expected a block that starts with -----BEGIN CERTIFICATE-----"
+      : "no certificate found: expected a block that starts with -----BEGIN CERTIFICATE-----"
   )
 }
 
@@ -93,7 +93,9 @@ export const parse = (text: string): Result.Result<KeyPair, string> =>
     const [leaf] = certificates.filter((certificate) => certificate.checkPrivateKey(privateKey))
       .sort((a, b) => b.validToDate.getTime() - a.validToDate.getTime())
     if (leaf === undefined) {
-      return yield* Result.fail("the private key does not match the certificate: pass the certificate's own key")
+      return yield* Result.fail(
+        "the private key does not match the certificate: pass the key that the certificate was issued for"
+      )
     }
     const chain = chainOf(leaf, certificates)
     const key = privateKey.export({ type: "pkcs8", format: "pem" })

@@ -58,7 +58,7 @@ export const explainFile = (cause: unknown, path: string): string => {
       return explainPermission(cause, path)
     case "ENOSPC":
     case "EDQUOT":
-      return `no space left on device; free some space for ${path}`
+      return `no space left on device; free up space for ${path}`
     case "EROFS":
       return `the file system is read-only; remount it read-write or choose another path`
     case "ENOENT":
@@ -80,7 +80,7 @@ export const explainListen = (
   { host, port }: { readonly host: string; readonly port: number }
 ): string | undefined => {
   if (code === "EADDRNOTAVAIL" || code === "ENOTFOUND") {
-    return `this machine does not have the address ${host}; it has ${Interfaces.describe()}`
+    return `${host} is not a local address; available addresses: ${Interfaces.describe()}`
   }
   if (code === "EADDRINUSE") {
     return `port ${port} is in use (${host}); stop the process that is using it or choose another port`

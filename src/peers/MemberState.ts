@@ -118,7 +118,7 @@ const follow = Effect.fnUntraced(function*<A>(owner: PeerRpc.Peer, { decode, rea
     if (values.delete(owner.id)) readers.notify()
   })
   const warnOnce = yield* Effect.cached(Effect.annotateLogs(
-    Effect.logWarning("ignoring a member's state that does not match the schema; make new fields optional"),
+    Effect.logWarning("ignoring member state that does not match the schema; make new fields optional"),
     { service, member: owner.id }
   ))
   const receive = (text: string) => {

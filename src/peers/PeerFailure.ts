@@ -17,16 +17,16 @@ export class NoPeer extends Schema.TaggedError<NoPeer>()("NoPeer", {
   override get message(): string {
     if (this.reason === "unreachable") {
       const tried = this.tried.map(({ member, reason }) => `"${member}" (${reason})`).join(", ")
-      return `no member that serves "${this.service}" could be reached: ${tried}; the call was not sent, so it is safe to retry`
+      return `could not reach any member serving "${this.service}": ${tried}; the call was not sent, so it is safe to retry`
     }
     if (this.announced.includes(this.service)) {
-      return `some members serve "${this.service}", but this client's \`where\` filter accepts none of them; the call was not sent. `
+      return `some members serve "${this.service}", but this client's \`where\` filter matches none of them; the call was not sent. `
         + "Check the filter against the tags of the live members"
     }
     const others = this.announced.length === 0
       ? "no services"
       : this.announced.map((name) => `"${name}"`).join(", ")
-    return `no member serves "${this.service}"; the live members offer ${others}; the call was not sent. `
+    return `no member serves "${this.service}"; live members provide ${others}; the call was not sent. `
       + "Start a member with PeerRpc.layerServer for this service, or check the service name"
   }
 }
@@ -42,10 +42,10 @@ export class PeerLost extends Schema.TaggedError<PeerLost>()("PeerLost", {
 }) {
   override get message(): string {
     if (this.midStream === true) {
-      return `lost the connection to "${this.member}" while streaming "${this.procedure}" of "${this.service}". `
+      return `lost the connection to "${this.member}" while streaming "${this.procedure}" from service "${this.service}". `
         + "A stream is not retried after its first element; call the procedure again, and resume from the last element you received"
     }
-    return `lost the connection to "${this.member}" during "${this.procedure}" of "${this.service}"; the call may have run. `
+    return `lost the connection to "${this.member}" while calling "${this.procedure}" on service "${this.service}"; the call may have run. `
       + "Annotate the procedure with PeerRpc.Idempotent if it is safe to retry"
   }
 }

@@ -52,7 +52,7 @@ export class NotAnnounced extends Schema.TaggedError<NotAnnounced>()("NotAnnounc
 const causes = {
   metadata: "this member's metadata is not a JSON object; pass tags to PeerRpc.layer instead of setting raw metadata",
   "too-large": "a member's tags and service names must fit in 512 bytes; shorten them",
-  twice: "this program already has a service with that name; merge the RPC groups or use another name",
+  twice: "a service with that name is already registered; merge the RPC groups or use another name",
   name: "the name must be 1 to 64 bytes long",
   bind: "a member has only one RPC listener; pass the same `bind` to every PeerRpc.layer, or set `rpc` on the node"
 } as const

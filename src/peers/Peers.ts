@@ -139,7 +139,7 @@ export const ownHello = (self: Self, kind: Hello.Kind, service?: string): Effect
 
 type Pull = Socket.Reader["pull"]
 
-/** Reads the peer's hello. The returned `pull` starts with any bytes that followed it. */
+/** Reads the peer's hello. The returned `pull` first yields any bytes already read past the end of the hello. */
 export const readHello = Effect.fnUntraced(function*(pull: Pull): Effect.fn.Return<
   { readonly hello: Hello.Hello; readonly size: number; readonly pull: Pull },
   Socket.SocketError | HelloRejected

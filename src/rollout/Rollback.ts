@@ -101,7 +101,7 @@ export const rollback = Effect.fn("Rollback.rollback")(function*(options: {
         () => publish
       )
     )
-    yield* Effect.logInfo("a function was rolled back").pipe(
+    yield* Effect.logInfo("function rolled back").pipe(
       Effect.annotateLogs({ function: name, version: manifest.version, former })
     )
   }

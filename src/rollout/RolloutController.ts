@@ -175,7 +175,7 @@ const make = Effect.gen(function*() {
           )),
       { concurrency: maxConcurrency, discard: true }
     )
-  }).pipe(Effect.catchCause((cause) => Effect.logError("failed to check and advance the active rollouts", cause)))
+  }).pipe(Effect.catchCause((cause) => Effect.logError("failed to reconcile active rollouts", cause)))
   yield* Effect.forkScoped(Effect.forever(Effect.andThen(Effect.sleep(reconcileInterval), reconcileAll)))
 
   return RolloutController.of({

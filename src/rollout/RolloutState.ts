@@ -270,7 +270,7 @@ export const applyCommand = (
 ): Result.Result<RolloutState, string> => {
   const { phase, verdict } = release
   if (phase !== "growing" && phase !== "paused") {
-    return Result.fail(`the outcome is already decided: ${verdict?.outcome ?? phase}`)
+    return Result.fail(`the rollout's outcome is already decided: ${verdict?.outcome ?? phase}`)
   }
   return Result.map(changeFor(release, command, now, numbers), (change) => update(release, change))
 }

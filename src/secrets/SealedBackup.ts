@@ -83,7 +83,7 @@ const unlock = Effect.fnUntraced(function*({ passphrase, saved }: Restore, seale
   if (passphrase !== undefined && saved.passphrase !== undefined) {
     const text = (yield* chainOf(passphrase)).open(saved.passphrase.sealed)
     return text === undefined
-      ? yield* new BackupLocked({ message: "the passphrase does not match the backup" })
+      ? yield* new BackupLocked({ message: "incorrect passphrase for this backup" })
       : Redacted.make(text)
   }
   const alternative = saved.passphrase === undefined ? "" : ", or pass --passphrase-file"

@@ -162,7 +162,7 @@ export class SimDisk {
       const { conditions, world } = this
       if (conditions.full && (operation === "replace" || operation === "append")) {
         this.counters.refused++
-        const error = new StoreError({ operation, path, reason: "Full", detail: "no space left on the device" })
+        const error = new StoreError({ operation, path, reason: "Full", detail: "no space left on device" })
         world.after(this.step(), () => gate(() => resume(Effect.fail(error))))
         return
       }

@@ -95,7 +95,7 @@ const checkCapacity = (count: number): Effect.Effect<void, Invalid> =>
   count <= maxTokens ? Effect.void : Effect.fail(
     new Invalid({
       detail:
-        `the cluster has reached its limit of ${maxTokens} tokens, which includes revoked tokens until they expire`
+        `the cluster has reached its limit of ${maxTokens} tokens; revoked tokens count toward the limit until they expire`
     })
   )
 

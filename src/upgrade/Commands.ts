@@ -158,7 +158,7 @@ const apply = (
   const { failed, found, upgrade } = platform
   if (isRunning(platform)) return reject("running", `an upgrade to ${upgrade?.program.version} is already in progress`)
   if (found === undefined) {
-    return reject("no-release", `the release source has no release ${version ?? `newer than ${now.running}`}`)
+    return reject("no-release", `no release ${version ?? `newer than ${now.running}`} found in the release source`)
   }
   if (version !== undefined && version !== found.version) {
     return reject("no-release", `the release source offers ${found.version}, not ${version}`)
@@ -193,7 +193,7 @@ const retry = (platform: UpgradeRecord.UpgradeRecord, now: CommandContext): Comm
     const again = reopen(upgrade, now.at)
     return Result.succeed({
       ...platform,
-      upgrade: Upgrade.addStep(again, now.at, "trying again to replace the remaining nodes")
+      upgrade: Upgrade.addStep(again, now.at, "retrying the upgrade on the remaining nodes")
     })
   }
   if (isRunning(platform)) return reject("running", `an upgrade to ${upgrade?.program.version} is already in progress`)

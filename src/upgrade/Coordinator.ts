@@ -91,7 +91,7 @@ export const run = Effect.fnUntraced(function*(store: UpgradeStore) {
         cause: typeof error === "string" ? error : error.message
       })
     ),
-    Effect.catchCause((cause) => Effect.logError("failed to check and advance the upgrade", cause))
+    Effect.catchCause((cause) => Effect.logError("failed to reconcile the upgrade", cause))
   )
   return yield* Effect.forever(Effect.gen(function*() {
     yield* reconcile

@@ -37,7 +37,7 @@ const makeInstaller = Effect.gen(function*() {
       return version === program.version ? Effect.succeed(own.installed) : Effect.fail(
         new SourceError({
           reason: "not-found",
-          message: `release ${program.version} is not installed on this machine, which has ${version}`
+          message: `release ${program.version} is not installed on this machine (found ${version})`
         })
       )
     }

@@ -102,7 +102,7 @@ const reasonToLeave = (
   const launch = launchOf(platform, own)
   if (launch === undefined) {
     return !own.hasAddress && at - own.unnamedSince >= orphanTimeoutMs
-      ? "this node was started for an upgrade that no longer includes it"
+      ? "this node is no longer part of the upgrade that started it"
       : undefined
   }
   const isNeeded = own.hasAddress && !nodes.some(({ name }) => name === launch.replaces)

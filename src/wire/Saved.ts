@@ -38,7 +38,7 @@ export const decode = (bytes: Uint8Array): Result.Result<Saved, string> => {
   if (bytes.length < head || bytes[0] !== 0x53 || bytes[1] !== 0x48 || bytes[2] !== 0x4d) {
     return Result.fail("the data is not a saved member list")
   }
-  if (bytes[3] !== version) return Result.fail("the members were saved by an incompatible release")
+  if (bytes[3] !== version) return Result.fail("the member list was saved by an incompatible release")
   const savedAt = new DataView(bytes.buffer, bytes.byteOffset).getFloat64(4)
   if (!Number.isFinite(savedAt) || savedAt < 0) return Result.fail("the saved member list has an invalid timestamp")
   const out: Array<Message.Message> = []

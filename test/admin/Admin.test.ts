@@ -12,7 +12,7 @@ describe("Admin", () => {
     const [living, unknown, wrong] = [forget({ name: "b" }), forget({ name: "x" }), forget({ member: "b" })]
     assert.deepStrictEqual([living.status, unknown.status, wrong.status], [409, 404, 400])
     assert.deepInclude(living.body, { reason: "not-failed", retryable: false })
-    assert.match(JSON.stringify(living.body), /\\"b\\" is alive, and only failed members can be forgotten/)
+    assert.match(JSON.stringify(living.body), /\\"b\\" is alive; only failed members can be forgotten/)
     assert.deepInclude(unknown.body, { component: "cluster", reason: "not-a-member" })
   })
 

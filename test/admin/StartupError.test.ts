@@ -47,8 +47,8 @@ describe("StartupError", () => {
 
   it("explains failures that have no stack trace and suggests a fix", () => {
     assert.strictEqual(
-      verdict("init-timeout", "hello did not load in 10000 ms").error,
-      "it did not finish loading in 10 s"
+      verdict("init-timeout", "hello did not load within 10000 ms").error,
+      "it did not finish loading within 10 s"
     )
     assert.include(verdict("out-of-memory", "the heap reached its limit").error, "128 MiB")
     const none = verdict("no-handler", "it has no handler: it exports nothing. Export a default function.")

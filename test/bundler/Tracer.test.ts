@@ -128,7 +128,7 @@ module.exports = (name) => [join(__dirname, "data", name), readFileSync("${outsi
       })
       const bundled = yield* Bundler.bundle(folder)
       assert.deepStrictEqual(pathsOf(bundled), ["data/a.txt", "index.js", "package.json", "tls.key"])
-      assert.match(bundled.notices?.join("\n") ?? "", /^left out .*\.env\.local\. .*\nthe deploy includes .*tls\.key$/)
+      assert.match(bundled.notices?.join("\n") ?? "", /^excluded .*\.env\.local\. .*\nthe deploy includes .*tls\.key$/)
     }).pipe(Effect.scoped))
 
   it.live("includes the dependencies that a computed name may load, but no files that only a package's pattern matches", () =>
@@ -421,7 +421,7 @@ exports.serveStatic = (root) => (name) => {
       Fs.symlinkSync("/", Path.join(folder, "links/out"))
       const bundled = yield* Bundler.bundle(folder)
       assert.deepStrictEqual(pathsOf(bundled), ["index.js", "package.json", "small.txt"])
-      assert.match(bundled.notices?.join() ?? "", /^left out .*uploads, .*links: too large/)
+      assert.match(bundled.notices?.join() ?? "", /^excluded .*uploads, .*links: too large/)
     }).pipe(Effect.scoped))
 
   it.live("includes view engines, transports, drivers and external packages", () =>

@@ -131,7 +131,7 @@ describe("Assets", () => {
     for (let i = 0; i < 512; i++) cluster.get(cluster.catalog("a").receivePart(digestOf(part(i)), part(i)))
     assert.match(
       cluster.error(cluster.catalog("a").receivePart(digestOf(part(512)), part(512))).message,
-      /have not been deployed yet \(the limit is 512\)/
+      /are waiting to be deployed \(the limit is 512\)/
     )
     cluster.world.runFor(15 * 60_000)
     cluster.get(cluster.catalog("a").receivePart(digestOf(part(512)), part(512)))

@@ -7,7 +7,7 @@ describe("DeployPath", () => {
     Effect.gen(function*() {
       assert.strictEqual(yield* DeployPath.requireName("a/hello.ts", "hello"), "hello")
       const { message } = yield* Effect.flip(DeployPath.requireName("日本.ts", ""))
-      assert.match(message, /^"日本\.ts" has no letters .*--name NAME$/)
+      assert.match(message, /^cannot derive a function name from "日本\.ts": it has no letters .*--name NAME$/)
     }))
 
   it("lists each skipped package once, with its importers", () => {

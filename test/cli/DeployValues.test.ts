@@ -10,7 +10,10 @@ describe("DeployValues", () => {
         B: "",
         C: "x=y"
       })
-      assert.match((yield* Effect.flip(DeployValues.parseEnv(["A"], {}))).message, /no such variable is set/)
+      assert.match(
+        (yield* Effect.flip(DeployValues.parseEnv(["A"], {}))).message,
+        /the name of an existing environment variable/
+      )
     }))
 
   it.effect("accepts a memory limit with or without a unit", () =>
@@ -20,6 +23,6 @@ describe("DeployValues", () => {
       for (const text of ["512", "512MB", "512Mi", "0.5GiB"]) {
         assert.deepStrictEqual(yield* parse(text), { memoryMb: 512 })
       }
-      assert.match((yield* Effect.flip(parse("lots"))).message, /MiB, or a size such as 1GiB/)
+      assert.match((yield* Effect.flip(parse("lots"))).message, /\(in MiB\) or a size such as 1GiB/)
     }))
 })

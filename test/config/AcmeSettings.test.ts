@@ -23,7 +23,7 @@ describe("AcmeSettings", () => {
 
   it.each([
     ["requires --acme-email", resolve({ SHOAL_ACME_DIRECTORY: "https://ca.test" })],
-    ["not an email address", resolve({ SHOAL_ACME_EMAIL: "ops" })],
+    ["not a valid email address", resolve({ SHOAL_ACME_EMAIL: "ops" })],
     ["shoal key generate", resolve(email, false)],
     ["https://", resolve({ ...email, SHOAL_ACME_DIRECTORY: "http://ca.test" })],
     ["cannot read", resolve({ ...email, SHOAL_ACME_CA: "absent" })],

@@ -26,7 +26,7 @@ describe("Endpoint", () => {
     ["127.0.0.1", /is not HOST:PORT/],
     ["127.0.0.1:", /has no port/],
     [":7946", /has no host/],
-    ["127.0.0.1:65536", /port above 65535/],
+    ["127.0.0.1:65536", /invalid port; the maximum is 65535/],
     ["127.0.0.1:x", /is not HOST:PORT/],
     ["127.0.0.1:-1", /is not HOST:PORT/],
     ["256.0.0.1:1", /neither an IP address nor a host name/],

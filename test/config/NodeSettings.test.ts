@@ -151,12 +151,12 @@ describe("NodeSettings", () => {
     [{ http: "[::]:80" }, {}, /^--http: :: is reachable/],
     [{ rpc: "10.0.0.1:80" }, {}, /^--rpc: /],
     [{ data: "example.org:80" }, {}, /^--data: /],
-    [{ join: ["127.0.0.1:0"] }, {}, /^--join: .* port other than 0/],
+    [{ join: ["127.0.0.1:0"] }, {}, /^--join: .* non-zero port/],
     [{ join: ["127.0.0.1:1", "x"] }, {}, /^--join: "x" is not HOST:PORT/],
     [{ join: Array.from({ length: 65 }, () => "127.0.0.1:1") }, {}, /^--join: 65 addresses/],
-    [{ advertise: "127.0.0.1:0" }, {}, /^--advertise: .* port other than 0/],
+    [{ advertise: "127.0.0.1:0" }, {}, /^--advertise: .* non-zero port/],
     [{ advertise: "example.org:1" }, {}, /^--advertise: .* not a host name/],
-    [{ bind: "127.0.0.1:0" }, {}, /^--name: a node on port 0 needs a name/],
+    [{ bind: "127.0.0.1:0" }, {}, /^--name: required when the gossip port is 0/],
     [{ name: "../etc" }, {}, /^--name: "..\/etc" is not a valid node name/],
     [{ name: "" }, {}, /^--name: /],
     [{ dataDir: "" }, {}, /^--data-dir: the path must not be empty/],
@@ -279,7 +279,7 @@ describe("with a cluster key", () => {
     for (const bind of ["0.0.0.0:7000", "[::]:7000"]) {
       assert.match(
         refusal({ bind }),
-        /^--advertise: specify the address at which other members can reach this machine, such as eth0:7000/
+        /^--advertise: specify the address that other members use to reach this machine, such as eth0:7000/
       )
     }
     assert.match(
@@ -323,7 +323,7 @@ describe("with a cluster key", () => {
     assert.deepStrictEqual(hosts({ bind: "box.example:1" }), Result.succeed(["box.example", "127.0.0.1", undefined]))
     assert.deepStrictEqual(
       hosts({ bind: "192.168.0.0/16:7946" }),
-      Result.fail("--bind: this machine has no address in 192.168.0.0/16")
+      Result.fail("--bind: no local address is in the subnet 192.168.0.0/16")
     )
   })
 

@@ -94,7 +94,7 @@ describe("UpgradeSettings", () => {
     for (const releaseKey of [privateKey, pem("PRIVATE", privateKey), "release.key"]) {
       const resolved = resolve({ releases: "npm:shoal", releaseKey })
       const why = Result.isFailure(resolved) ? resolved.failure : "accepted"
-      assert.match(why, /^--release-key: this is the private key, which belongs only on the signing machine/)
+      assert.match(why, /^--release-key: this is the private key, which should stay on the signing machine/)
       assert.notInclude(why, privateKey.slice(10, 30))
     }
   })

@@ -147,7 +147,7 @@ export const suiteWith = (name: string, { spec, streams }: Shape, { executor, lo
         const line = await log.until(({ callId, instance, text }) =>
           instance === running.id && callId === "late" && text.startsWith("the call timed out after 1 ms")
         )
-        assert.match(line.text, /it was still waiting for (?:the handler's promise|response\.end)/)
+        assert.match(line.text, /while waiting for (?:the handler's promise|response\.end)/)
         assert.notInclude(
           log.seen.map(({ callId, text }) => callId === "late" ? "" : text).join(),
           "timed out after"

@@ -43,7 +43,7 @@ describe.each([64, 256, 1024])("a node limited to %i open files", (limit) => {
       const names = ["before", ...Array.from({ length: 12 }, (_, at) => `after-${at}`)]
       for (const name of names.slice(1)) await deploy(node, name)
       for (const name of names) assert.strictEqual((await request(`${node.http}/function/${name}`)).body, name)
-      assert.match(node.stderr, /limit on open files/)
+      assert.match(node.stderr, /open file limit/)
       assert.strictEqual((await cluster.status(node)).members.alive, 2)
     } finally {
       sockets.forEach((socket) => socket.destroy())

@@ -51,7 +51,7 @@ if (require.main === module) createServer((_, res) => res.end(next())).listen(30
       ".env": "A=1",
       "debug.log": ""
     })
-    assert.match(stderr, /warning: left out files that may hold credentials: \S*\.env\./)
+    assert.match(stderr, /warning: excluded files that may contain credentials: \S*\.env\./)
     assert.strictEqual(await get("command"), ".shoal-launch.json,serve.cjs")
   })
 

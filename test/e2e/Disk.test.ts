@@ -54,7 +54,7 @@ describe.skipIf(!possible)("a master whose disk is full", () => {
       for (const node of cluster.alive) {
         for (const name of names) assert.strictEqual((await node.call(`/function/${name}`)).body, name, node.name)
       }
-      assert.match(full.stderr, /handing over.*free some space for/)
+      assert.match(full.stderr, /handing over.*free up space for/)
       free()
       await waitUntil("it has written what it could not", async () => {
         const records = Fs.readdirSync(`/proc/${full.process.pid}/root${full.dataDir}/records`)

@@ -91,7 +91,7 @@ describe("shoal doctor", () => {
 
   it("detects the loss of large datagrams or all datagrams", async () => {
     const narrow = await joined("narrow", first(losing("bytes > 1000")))
-    assert.match((await wrong(narrow))["packet size"] ?? "", /^datagrams of \d+ bytes are lost on the way to n1, n2/)
+    assert.match((await wrong(narrow))["packet size"] ?? "", /^\d+-byte datagrams to n1, n2/)
     await gone(narrow)
     const mute = await joined("mute", first(losing("true")))
     assert.match((await wrong(mute))["datagrams"] ?? "", /^UDP datagrams to n1, n2 are not acknowledged$/)
@@ -100,7 +100,7 @@ describe("shoal doctor", () => {
 
   it("detects a node isolated by a mismatched key", async () => {
     const node = await cluster.add("lost", { env: { SHOAL_KEY: Buffer.alloc(32, 5).toString("base64") } })
-    assert.strictEqual((await wrong(node))["members"], "lost has not reached any other member since it started")
+    assert.strictEqual((await wrong(node))["members"], "lost has been unable to contact any other member since startup")
     node.kill("SIGKILL")
   })
 

@@ -113,7 +113,7 @@ describe("a planned handover", () => {
     assert.strictEqual(done.code, 0, done.stderr)
     assert.match(
       done.stdout,
-      /^n2 is master in reign \d+, handed over by n1 in \d+ ms; writes were paused for \d+ ms\n$/
+      /^n2 is now the master \(epoch \d+\), taking over from n1 in \d+ ms; writes were paused for \d+ ms\n$/
     )
     const json = await shoal(["handover", "--to", "n1", "--json", "--server", server])
     assert.containsAllKeys(JSON.parse(json.stdout), ["from", "to", "epoch", "tookMs", "closedMs"])

@@ -167,7 +167,7 @@ describe("a cluster with a key", () => {
     n3.kill("SIGTERM")
     await ended(n3)
     const again = await cluster.add("n3")
-    assert.include(again.stderr, "it was removed from the keyring earlier")
+    assert.include(again.stderr, "it was previously removed from the keyring")
     await allSee(3)
     const fourth = await cluster.add("n4", { env: { SHOAL_KEY: current } })
     await allSee(4)

@@ -85,7 +85,7 @@ describe("Query", () => {
       const filters = { members: ["typo", "a", "b", "typo"], tags: { name: "b" } }
       const results = yield* a.run(Repeat.ask(1, filters))
       assert.deepStrictEqual(summarize(results), { b: "é", typo: "unreachable" })
-      assert.deepStrictEqual(results.missing.map(({ message }) => message), ["no member has this name"])
+      assert.deepStrictEqual(results.missing.map(({ message }) => message), ["no such member"])
     }))
 
   it.effect("runs at most 64 handlers at once, and recovers afterward", () =>

@@ -142,8 +142,8 @@ describe("A fetch handler", () => {
     ["({ status: \"open\", body: 1 })", /returned Object instead of a Response/],
     ["({ statusCode: 200 })", /must be exported as `handler`$/],
     ["Response.error()", /Response.error\(\) cannot be sent/],
-    ["({ status: 200, body: 5n })", /the body of the returned Response is bigint/],
-    ["new Response(ReadableStream.from([{ a: 1 }]))", /a chunk that is Object instead of bytes or text/]
+    ["({ status: 200, body: 5n })", /the Response body must be text, bytes or a stream; received bigint/],
+    ["new Response(ReadableStream.from([{ a: 1 }]))", /chunks must be bytes or text; received Object/]
   ]
   it("gets a helpful error for an invalid response", async () => {
     for (const [code, message] of mistakes) {

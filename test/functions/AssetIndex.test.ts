@@ -33,7 +33,7 @@ describe("AssetIndex", () => {
     ["absolute paths", { files: [{ path: "/x", slices: [] }] }, /relative path/],
     ["paths with a backslash", { files: [{ path: "a\\..\\x", slices: [] }] }, /relative path/],
     ["an entry that is not there", { entry: "x" }, /entry point is missing/],
-    ["a path twice", { files: [...index.files, ...index.files] }, /same path/],
+    ["a path twice", { files: [...index.files, ...index.files] }, /duplicate path/],
     [
       "a file that is a folder too",
       { files: [...index.files, { path: "a", slices: [] }] },

@@ -27,7 +27,7 @@ describe("ProcessVariables", () => {
       [{ NODE_OPTIONS: "--no-warnings --require dd-trace/init" }, /--require in NODE_OPTIONS is ignored.*import/],
       [{ NODE_OPTIONS: "--max_old_space_size=1" }, /--max-old-space-size/],
       [{ NODE_OPTIONS: "--inspect-brk=9229" }, /--inspect-brk/],
-      [{ NODE_EXTRA_CA_CERTS: "-----BEGIN CERTIFICATE-----\nMII" }, /path of a file/]
+      [{ NODE_EXTRA_CA_CERTS: "-----BEGIN CERTIFICATE-----\nMII" }, /path to a file/]
     ]
     for (const [env, problem] of problems) assert.match(ProcessVariables.warnings(env).join(), problem)
   })

@@ -29,7 +29,7 @@ describe("Discovery", () => {
     assert.strictEqual(problemOf("a:70000"), "the port is larger than 65535")
     assert.strictEqual(problemOf("a:0"), "the port must not be 0")
     assert.strictEqual(problemOf("::1:7946"), "an IPv6 address needs brackets, as in [::1]:7946")
-    assert.strictEqual(problemOf("a b:1"), `"a b" is neither a host name nor an IP address`)
+    assert.strictEqual(problemOf("a b:1"), `"a b" is not a valid host name or IP address`)
     const parsed = Discovery.parseSeeds(["10.0.0.1:7946", "nowhere"])
     assert.isTrue(Result.isFailure(parsed) && parsed.failure.message.includes(`"nowhere"`))
   })

@@ -7,7 +7,7 @@ describe("Installation", () => {
     const cause = new Error("Cannot find module 'effect/Crypto'\n    at somewhere")
     assert.match(
       Installation.explain(cause, undefined),
-      /^the package @effect\/platform-node is missing.*`npm install /
+      /^the required package @effect\/platform-node is missing.*`npm install /
     )
     const misfit = Installation.explain(cause, "4.0.6")
     assert.match(misfit, /^@effect\/platform-node 4\.0\.6 is incompatible with effect 4\.\d+\.\d+: run `npm install /)

@@ -19,13 +19,13 @@ describe("JsonText", () => {
     ["{\n  # why\n}", 2, /does not allow comments/],
     ["{\n  \"a\": [\n    1,\n  ]\n}", 3, /remove the comma before the closing \]/],
     ["{\n  \"a\": 1,\n\n}", 2, /remove the comma before the closing }/],
-    ["{\n  \"a\": 1\n  \"b\": 2\n}", 3, /a comma is missing before/],
+    ["{\n  \"a\": 1\n  \"b\": 2\n}", 3, /missing comma before/],
     ["{ \"a\": 1,, \"b\": 2 }", 1, /unexpected comma/],
-    ["{ \"a\" 1 }", 1, /a colon is missing/],
+    ["{ \"a\" 1 }", 1, /expected a colon/],
     ["{ \"a\": }", 1, /expected a value after the colon/],
-    ["{ a: 1 }", 1, /the name of a setting must be in double quotes/],
+    ["{ a: 1 }", 1, /a property name must be in double quotes/],
     ["{ \"a\": 'b' }", 1, /a value must be in double quotes/],
-    ["{ \"a\": \"C:\\x\" }", 1, /not closed, or contains a/],
+    ["{ \"a\": \"C:\\x\" }", 1, /unterminated string or unescaped backslash/],
     ["{ \"a\": 1 } }", 1, /unexpected text after the end/]
   ]
   for (const [text, line, cause] of mistakes) {

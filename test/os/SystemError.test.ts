@@ -22,12 +22,12 @@ describe("SystemError", () => {
 
   it("lists the available addresses when the requested one is missing", () => {
     const missing = SystemError.explainListen("EADDRNOTAVAIL", { host: "10.77.0.1", port: 80 })
-    assert.match(missing ?? "", /^this machine does not have the address 10\.77\.0\.1; it has .*127\.0\.0\.1 \(lo/)
+    assert.match(missing ?? "", /^10\.77\.0\.1 is not a local address; available addresses: .*127\.0\.0\.1 \(lo/)
   })
 
   it("explains file errors and passes unknown ones through", () => {
     const told = (code: string) => SystemError.explainFile(failed(code), "/data")
-    assert.include(told("ENOSPC"), "free some space for /data")
+    assert.include(told("ENOSPC"), "free up space for /data")
     assert.include(told("EROFS"), "read-only")
     assert.include(told("EMFILE"), "ulimit -n")
     assert.strictEqual(told("EISDIR"), "EISDIR: no")

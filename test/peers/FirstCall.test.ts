@@ -31,6 +31,6 @@ describe("The first call of a program", () => {
       yield* a.vanish
       yield* cluster.start("c", { limit: "10 seconds" })
       assert.strictEqual(answers[0], "a")
-      assert.match(answers[1] ?? "", /no member that serves "names" could be reached/)
+      assert.match(answers[1] ?? "", /could not reach any member serving "names"/)
     }))
 })

@@ -164,10 +164,10 @@ describe("PeerRpc", () => {
           const client = yield* PeerRpc.client(service, Images, options)
           return yield* Effect.flip(client.Resize({ id: "x" }))
         })))
-      assert.match((yield* ask("image")).message, /no member serves "image"; the live members offer "images"/)
+      assert.match((yield* ask("image")).message, /no member serves "image"; live members provide "images"/)
       const refused = yield* ask("images", { where: () => false })
       assert.strictEqual(refused._tag, "NoPeer")
-      assert.match(refused.message, /members serve "images", but this client.s `where` filter accepts none/)
+      assert.match(refused.message, /members serve "images", but this client.s `where` filter matches none/)
     }))
 
   it.effect("prefers servers with matching schemas, and names an incompatible one", () =>

@@ -116,7 +116,7 @@ const mutants: Readonly<Record<string, readonly [by: RegExp, seed: number, rules
   }],
   "keeps nodes that no release names": [/^P5: .* named/, 74, {
     duties: without((duty) =>
-      duty._tag === "Leave" && duty.why === "this node was started for an upgrade that no longer includes it"
+      duty._tag === "Leave" && duty.why === "this node is no longer part of the upgrade that started it"
     )
   }],
   "does not end what hangs": [/^P5: .* hangs/, 51, { duties: without(({ _tag }) => _tag === "End") }],

@@ -17,7 +17,7 @@ const short = (version: string): string => version.slice(0, 12)
 const describe = ({ alias, lost, name, serving }: Conflict): string => {
   const target = alias === Manifest.live ? name : `${name}:${alias}`
   const loser = lost === undefined ? "removal" : `deploy of ${short(lost)}`
-  return `${target} serves ${short(serving)}, which overrode a concurrent ${loser}`
+  return `${target} is serving ${short(serving)}, which overrode a concurrent ${loser}`
 }
 
 const remedyFor = ({ alias, lost, name, serving }: Conflict): string => {

@@ -28,7 +28,7 @@ const members: Check = ({ hasJoined, master, members, self }) => {
   if (!hasJoined) {
     return fail(
       "members",
-      `${self} has not reached any other member since it started`,
+      `${self} has been unable to contact any other member since startup`,
       "Check --join, --label, the cluster key and the firewall; `shoal logs --level warn` shows why the join failed."
     )
   }
@@ -37,7 +37,9 @@ const members: Check = ({ hasJoined, master, members, self }) => {
     return fail(
       "members",
       `${formatList(dead)} ${dead.length === 1 ? "has" : "have"} failed`,
-      `Start ${dead.length === 1 ? "it" : "them"} again, or run \`shoal forget ${dead[0]}\` if it will not return.`
+      `Restart ${dead.length === 1 ? "it" : "them"}, or run \`shoal forget ${
+        dead[0]
+      }\` if that node is permanently gone.`
     )
   }
   if (master === undefined) {
@@ -74,7 +76,7 @@ const clock: Check = ({ peers, self }) => {
   return pass(
     "clock",
     measured.length === 0
-      ? `no other node's clock is available for comparison${rest}`
+      ? `no peer clocks to compare against${rest}`
       : `within a second of ${pluralize(measured.length, "other node")}${rest}`
   )
 }
@@ -115,7 +117,9 @@ const packetSize: Check = ({ long, peers, self }) => {
   if (stalled.length > 0) {
     return fail(
       "packet size",
-      `full-size TCP packets are lost between ${self} and ${idsOf(stalled)}, so function code cannot be replicated`,
+      `full-size TCP packets are being dropped between ${self} and ${
+        idsOf(stalled)
+      }, so function code cannot be replicated`,
       "Lower the MTU on these machines to match the network, or allow ICMP \"fragmentation needed\" messages."
     )
   }
@@ -123,7 +127,7 @@ const packetSize: Check = ({ long, peers, self }) => {
   return lost.length > 0
     ? fail(
       "packet size",
-      `datagrams of ${long} bytes are lost on the way to ${idsOf(lost)}, but smaller ones arrive`,
+      `${long}-byte datagrams to ${idsOf(lost)} are being dropped, but smaller ones get through`,
       "Restart all nodes with a smaller --datagram-size, such as 1200, or allow IP fragments on the network."
     )
     : pass("packet size", `datagrams of ${long} bytes and full-size TCP packets arrive`)
@@ -177,7 +181,7 @@ const descriptors: Check = ({ machine: { descriptors: { limit, open } } }) => {
   const remedy =
     "Raise the open file limit: run `ulimit -n 65536` before starting the node, or set LimitNOFILE=65536 in its systemd unit."
   if (limit < minDescriptors) {
-    return fail("descriptors", `the node can open only ${limit} files and connections`, remedy)
+    return fail("descriptors", `the open file limit is only ${limit}`, remedy)
   }
   if (open !== undefined && open > limit * 0.9) return fail("descriptors", `${open} of ${limit} are in use`, remedy)
   const used = open === undefined ? "" : `${open} in use, `
@@ -199,7 +203,7 @@ const key: Check = ({ keys }) => {
   if (unknown.length > 0) {
     return fail(
       "key",
-      `could not read the keys of ${formatList(unknown)}`,
+      `could not list the keys on ${formatList(unknown)}`,
       "Run `shoal key list` once these nodes are reachable."
     )
   }
@@ -228,10 +232,10 @@ const key: Check = ({ keys }) => {
 /** Checks whether the admin API requires a token. A finding that passes but includes a remedy is displayed as a
  * warning. */
 const adminApi: Check = ({ keys, requiresToken }) => {
-  if (requiresToken === true) return pass("admin API", "every request needs a token")
+  if (requiresToken === true) return pass("admin API", "all requests require a token")
   if (keys === undefined) return pass("admin API", "local programs do not need a token")
   return {
-    ...pass("admin API", "loopback requests need no token, so a local proxy could expose the API"),
+    ...pass("admin API", "loopback requests are not authenticated, so a local proxy could expose the API"),
     remedy: "Start the node with --admin-auth required."
   }
 }

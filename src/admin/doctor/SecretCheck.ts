@@ -7,7 +7,7 @@ const maxListed = 3
 
 const describe = ({ name, status, usedBy }: Listed): string =>
   status === "missing"
-    ? `${name} is not set, but ${usedBy[0]} needs it`
+    ? `${name} is not set, but ${usedBy[0]} requires it`
     : `${name} cannot be decrypted with this node's keys`
 
 /** Returns no finding if the cluster does not use secrets. */

@@ -15,7 +15,7 @@ export const examine = (tokens: ReadonlyArray<Listed>, now: number): ReadonlyArr
     expiresAt - now < noticeMs && expiresAt - createdAt > 2 * noticeMs
   ).map(({ name }) => name)
   if (expiring.length === 0) {
-    return [{ check, isWell: true, text: "no long-lived token is about to expire", remedy: null }]
+    return [{ check, isWell: true, text: "no long-lived tokens are expiring soon", remedy: null }]
   }
   const more = expiring.length > maxListed ? ` and ${expiring.length - maxListed} more` : ""
   return [{

@@ -27,7 +27,10 @@ export interface Attempt {
   readonly seen: OrderRecord | undefined
 }
 
-const timedOut = new AcmeError.AcmeError({ reason: "unavailable", message: "the CA did not finish the order in time" })
+const timedOut = new AcmeError.AcmeError({
+  reason: "unavailable",
+  message: "timed out waiting for the CA to complete the order"
+})
 
 const count = (outcome: "issued" | Renewal.Problem["reason"]) =>
   Metric.update(Metric.withAttributes(CertificateMetrics.orders, { outcome }), 1)

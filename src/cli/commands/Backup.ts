@@ -36,7 +36,7 @@ const failed = (server: URL, reason: string, problem: string): CommandError =>
     retryable: reason !== "newer-format",
     message: `the backup from ${server.origin} ${problem}; no file was written`,
     remedy: reason === "newer-format"
-      ? "Run this command with the version of Shoal that the node is running."
+      ? "Run this command with the same Shoal version as the node."
       : "Try again, or choose another node with --server URL."
   })
 
@@ -88,7 +88,7 @@ export const backup = Effect.fn("Backup.backup")(function*({ allowMissing, file,
     )
   )
   const missing = inventory.missing()
-  const incomplete = `no reachable node has the code or assets of ${BackupFile.list(missing)}`
+  const incomplete = `no reachable node has the code or assets for ${BackupFile.list(missing)}`
   if (missing.length > 0 && !allowMissing) {
     return yield* new CommandError({
       reason: "incomplete",

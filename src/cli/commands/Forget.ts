@@ -17,6 +17,6 @@ export const forget = Effect.fn("Forget.forget")(function*(flags: Inspect.Flags 
   yield* print(
     flags.json
       ? `${Formatter.formatJson(value, { space: 2 })}\n`
-      : `${flags.name} is now marked as having left; the cluster will no longer wait for it\n`
+      : `marked ${flags.name} as permanently gone; the cluster will no longer wait for it\n`
   )
 })

@@ -34,7 +34,7 @@ export const handover = Effect.fn("Handover.handover")(function*(flags: Flags) {
   if (flags.json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
   const done = yield* Inspect.decode(HandoverResult, value, "/system/handover")
   yield* session.print(
-    `${done.to} is master in reign ${done.epoch}, handed over by ${
+    `${done.to} is now the master (epoch ${done.epoch}), taking over from ${
       done.from ?? "no node"
     } in ${done.tookMs} ms; writes were paused for ${done.closedMs} ms\n`
   )

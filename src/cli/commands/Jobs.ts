@@ -85,11 +85,11 @@ type Line = readonly [label: string, text: string | null]
 
 const describeRequest = (name: string, request: JobSchemas.Request): ReadonlyArray<Line> => {
   const { body, bodyEncoding, callback, headers, ref } = request
-  const text = body.length > maxShownBody ? `${body.slice(0, maxShownBody)}... (use --json to see all of it)` : body
+  const text = body.length > maxShownBody ? `${body.slice(0, maxShownBody)}... (use --json for the full body)` : body
   return [
     ["request", `POST ${Target.prefix}${Target.format(name, ref ?? undefined)}${request.path}`],
     ...Object.entries(headers).map(([header, value]): Line => ["", `${header}: ${value}`]),
-    ...(bodyEncoding === "base64" ? ["binary; use --json to get it in Base64"] : text.trimEnd().split(/\r?\n/))
+    ...(bodyEncoding === "base64" ? ["binary data; use --json for Base64 output"] : text.trimEnd().split(/\r?\n/))
       .map((line, at): Line => [at === 0 ? "body" : "", body === "" ? null : line]),
     ["callback", callback]
   ]

@@ -38,7 +38,7 @@ const readToken = Effect.gen(function*() {
     (yield* SecretInput.read("Access token")).trim()
   return TokenText.isToken(token) ? token : yield* new CommandError({
     reason: "bad-value",
-    message: `that is not an access token; a token starts with ${TokenText.prefix} and is 49 characters long`
+    message: `invalid access token; tokens start with ${TokenText.prefix} and are 49 characters long`
   })
 })
 
@@ -73,7 +73,7 @@ export const login = Effect.fn("Login.login")(
       flags,
       { context: name, server: server.origin, file, ...identity },
       `logged in to ${server.origin}${holder}\n` +
-        `Commands now use the context ${name}. Switch back with \`shoal context use ${Contexts.local}\`.`
+        `Switched to context ${name}. Switch back with \`shoal context use ${Contexts.local}\`.`
     )
   },
   Effect.mapError(suggestCreating)
@@ -112,5 +112,5 @@ export const use = Effect.fn("Login.use")(function*({ name, ...flags }: Flags & 
   const saved = yield* Contexts.read
   const server = (yield* Contexts.find(saved, name))?.server ?? Client.defaultServer
   if (name !== saved.current) yield* Contexts.write({ ...saved, current: name })
-  yield* report(flags, { context: name, server }, `commands now use the context ${name} (${server})`)
+  yield* report(flags, { context: name, server }, `switched to context ${name} (${server})`)
 })

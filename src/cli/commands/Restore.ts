@@ -141,7 +141,7 @@ const select = Effect.fnUntraced(function*(inventory: BackupFile.Inventory, { al
   if (missing.length === 0 || allowMissing) return selected
   return yield* new CommandError({
     reason: "incomplete",
-    message: `${file} lacks the code or assets of ${BackupFile.list(missing)}; nothing was restored`,
+    message: `${file} is missing code or assets for ${BackupFile.list(missing)}; nothing was restored`,
     remedy:
       "Pass --allow-missing to restore everything else. An alias that points to a missing version will fall back to an earlier version.",
     answer: { missing }
@@ -251,6 +251,6 @@ export const restore = Effect.fn("Restore.restore")(function*(flags: Flags) {
       ? `${Formatter.formatJson(result, { space: 2 })}\n`
       : `${dryRun ? "would restore" : "restored"} ${
         BackupFile.count(changed, "function")
-      } from the backup of ${result.createdAt}\n`
+      } from the backup created at ${result.createdAt}\n`
   )
 }, Effect.scoped)

@@ -82,7 +82,7 @@ const reasons: Readonly<Record<string, string>> = {
   "by-hand": "an operator requested it",
   errors: "the canary failed significantly more often than the baseline",
   deadline: "the deadline passed",
-  superseded: "another version was made live"
+  superseded: "another version went live"
 }
 const pauses: Readonly<Record<string, string>> = {
   "by-hand": "paused by an operator",
@@ -152,11 +152,11 @@ export const rollout = Effect.fn("Rollout.rollout")(function*(flags: Flags) {
   const session = yield* Session
   const { action = "status", json, name } = flags
   if (!actions.includes(action)) {
-    return yield* new UsageError({ message: `the action "${action}" is not one of ${actions.join(", ")}` })
+    return yield* new UsageError({ message: `unknown action "${action}"; expected one of ${actions.join(", ")}` })
   }
   const share = flags.share === undefined ? undefined : yield* checkShare(ShareText.parse(flags.share))
   if (share !== undefined && action !== "promote") {
-    return yield* new UsageError({ message: "--share: this flag can only be used with `promote`" })
+    return yield* new UsageError({ message: "--share can only be used with `promote`" })
   }
   const server = yield* Client.serverUrl(flags.server, session.env)
   const path = `${yield* Versions.pathOf(name)}/rollout`

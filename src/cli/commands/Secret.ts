@@ -33,7 +33,7 @@ const send = <A, I>(server: URL, request: Client.Request, schema: Schema.Codec<A
 /** Validates a secret's name. The error does not echo the input, because the user may have typed NAME=VALUE. */
 const checkName = (name: string): Effect.Effect<void, UsageError> =>
   isName(name) ? Effect.void : Effect.fail(
-    new UsageError({ message: `a secret's name must be ${nameRule}; its value is read from stdin or a prompt` })
+    new UsageError({ message: `secret names must be ${nameRule}; the value is read from stdin or a prompt` })
   )
 
 const report = Effect.fnUntraced(function*(flags: Inspect.Flags, changed: Changed, summary: string) {
@@ -65,7 +65,7 @@ export const set = Effect.fn("Secret.set")(function*({ name, ...flags }: Flags) 
     yield* printError(`shoal: warning: values shorter than ${minMaskedLength} characters are not masked in logs\n`)
   }
   if (value !== value.trim()) {
-    yield* printError("shoal: warning: the value starts or ends with whitespace, which is kept\n")
+    yield* printError("shoal: warning: the value has leading or trailing whitespace, which will not be trimmed\n")
   }
   const changed = yield* store(server, { name, value })
   const detail = changed.usedBy.length === 0

@@ -32,10 +32,16 @@ const installedUnits = (): ReadonlyArray<string> => allUnits.filter((unit) => Fs
 const requireSystemd = Effect.suspend(() => {
   if (!Fs.existsSync("/run/systemd/system")) {
     const remedy = "Run `shoal up` under your own supervisor instead."
-    return Effect.fail(new CommandError({ reason: "no-systemd", message: "this machine does not run systemd", remedy }))
+    return Effect.fail(
+      new CommandError({ reason: "no-systemd", message: "systemd is not running on this machine", remedy })
+    )
   }
   return process.geteuid?.() === 0 ? Effect.void : Effect.fail(
-    new CommandError({ reason: "not-root", message: "only root can manage services", remedy: "Run it with sudo." })
+    new CommandError({
+      reason: "not-root",
+      message: "managing the service requires root privileges",
+      remedy: "Run it with sudo."
+    })
   )
 })
 
@@ -132,7 +138,9 @@ export const install = Effect.fn("Service.install")(function*(flags: Omit<UpFlag
   if (keys.length > 0) yield* write(keyFile, keys.map((key) => `${ClusterKey.format(key)}\n`).join(""), 0o600)
   for (const [unit, text] of plan.units) yield* write(pathOf(unit), text)
   yield* systemctl("enable", ...plan.units.keys())
-  if (!flags.json) yield* session.printError(`starting ${plan.config.name}; follow it with journalctl -fu shoal\n`)
+  if (!flags.json) {
+    yield* session.printError(`starting ${plan.config.name}; follow its logs with journalctl -fu shoal\n`)
+  }
   yield* Effect.catch(systemctl("restart", service), explainFailure)
   const summary = { name: plan.config.name, config: configFile, dataDir, units: [...plan.units.keys()] }
   yield* session.print(`${flags.json ? Formatter.formatJson(summary) : describe(plan)}\n`)

@@ -245,8 +245,8 @@ const explain = Effect.fnUntraced(function*(simulator: Simulator, experiment: Ex
   const shrunk = experiment.shrunk()
   if (shrunk !== undefined) {
     const story = Report.story(shrunk.regression.plan)
-    lines.push(`reduced to these steps in ${shrunk.tries} attempts:`, ...story.map((line) => `  ${line}`))
-    if (flags.save === undefined) lines.push("pass --save DIR to save this minimal reproduction to a file")
+    lines.push(`minimal reproduction, found in ${shrunk.tries} attempts:`, ...story.map((line) => `  ${line}`))
+    if (flags.save === undefined) lines.push("pass --save DIR to save this reproduction to a file")
     else {
       const file = Path.join(flags.save, Regression.fileName(shrunk.regression))
       yield* write("save", file, `${Formatter.formatJson(shrunk.regression, { space: 2 })}\n`)

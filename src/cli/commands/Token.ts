@@ -60,12 +60,12 @@ const parseLifetime = (text: string): Effect.Effect<number | undefined, UsageErr
 }
 
 const findProblem = ({ name, scope = "deploy", ...limits }: CreateFlags): string | undefined => {
-  if (!TokenText.isName(name)) return `a token's name must be ${TokenText.nameRule}`
+  if (!TokenText.isName(name)) return `token names must be ${TokenText.nameRule}`
   if (!Schema.is(Listed.fields.scope)(scope)) return `--scope: expected one of ${Grant.scopes.join(", ")}`
   if (scope !== "deploy" && resources.some((resource) => limits[resource].length > 0)) {
     return "--function, --secret and --domain only apply to the deploy scope"
   }
-  return limits.secrets.every(Secrets.isName) ? undefined : `--secret: a secret's name must be ${Secrets.nameRule}`
+  return limits.secrets.every(Secrets.isName) ? undefined : `--secret: secret names must be ${Secrets.nameRule}`
 }
 
 const warnPending = Effect.fnUntraced(function*(pending: ReadonlyArray<string>, consequence: string) {

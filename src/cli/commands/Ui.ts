@@ -60,7 +60,7 @@ export const ui = Effect.fn("Ui.ui")(function*(flags: Inspect.Flags & { readonly
     : "it expires when the node stops or the cluster key is removed"
   const dim = (text: string) => Table.paint(text, "dim", Inspect.style(session))
   yield* print(
-    `${dim("url  ")}  ${url.href}${opened ? "" : dim("   open this address in a browser")}\n` +
+    `${dim("url  ")}  ${url.href}${opened ? "" : dim("   open this URL in a browser")}\n` +
       `${dim("token")}  ${token}${dim(`   paste this token into the dashboard; ${note}`)}\n`
   )
 })

@@ -183,7 +183,9 @@ export const upgrade = Effect.fn("Upgrade.upgrade")(function*(flags: Flags) {
   const { action = "status", json, version } = flags
   if (!actions.includes(action)) {
     const hint = /^v?\d+\./.test(action) ? `; did you mean \`shoal upgrade apply ${action}\`?` : ""
-    return yield* new UsageError({ message: `the action "${action}" is not one of ${actions.join(", ")}${hint}` })
+    return yield* new UsageError({
+      message: `unknown action "${action}"; expected one of ${actions.join(", ")}${hint}`
+    })
   }
   if (version !== undefined && action !== "apply") {
     return yield* new UsageError({ message: `"${version}": only \`apply\` takes a version` })

@@ -127,7 +127,7 @@ export const rollback = Effect.fn("Versions.rollback")(function*(flags: Flags & 
   yield* session.printError(
     `shoal: ${
       unconfirmed.join(", ")
-    } did not confirm the rollback in time and may serve the replaced version until contact is restored\n`
+    } did not confirm the rollback in time and may keep serving the replaced version until connectivity is restored\n`
   )
 })
 

@@ -46,9 +46,9 @@ const makeUpgrade = (name: "upgrade" | "release") =>
   Command.make(name, {
     action: optionalArgument(
       "action",
-      "status, apply, promote, pause, resume, abort, retry or finalize; status by default"
+      "status, apply, promote, pause, resume, abort, retry or finalize (default: status)"
     ),
-    version: optionalArgument("version", "Version to install; defaults to the latest that the release policy allows"),
+    version: optionalArgument("version", "Version to install; defaults to the latest allowed by the release policy"),
     follow: Flag.withAlias(toggle("follow", "Print progress until the upgrade finishes"), "f"),
     ...client
   }, (flags) => runClient(flags, () => import("../commands/Upgrade.ts"), (_) => _.upgrade(flags)))
@@ -85,7 +85,7 @@ export const restore = Command.make("restore", {
   dryRun: toggle("dry-run", "Verify the backup and show what would change"),
   ...client
 }, (flags) => runClient(flags, () => import("../commands/Restore.ts"), (_) => _.restore(flags))).pipe(
-  Command.withDescription("Load functions from a backup into a new or running cluster"),
+  Command.withDescription("Restore functions from a backup into a new or running cluster"),
   Command.withExamples([{ command: "shoal restore shoal.tar hello", description: "Restore a single function" }])
 )
 
@@ -94,14 +94,14 @@ export const leave = Command.make(
   client,
   (flags) => runClient(flags, () => import("../commands/Leave.ts"), (_) => _.leave(flags))
 ).pipe(
-  Command.withDescription("Make a node leave the cluster and exit")
+  Command.withDescription("Gracefully leave the cluster and shut down the node")
 )
 
 export const forget = Command.make("forget", {
   name: Argument.String("name").pipe(Argument.withDescription("Name of the failed member, from `shoal members`")),
   ...client
 }, (flags) => runClient(flags, () => import("../commands/Forget.ts"), (_) => _.forget(flags))).pipe(
-  Command.withDescription("Mark a permanently failed member as having left"),
+  Command.withDescription("Force a permanently failed member into the left state"),
   Command.withExamples([{ command: "shoal forget n3" }])
 )
 
@@ -109,6 +109,6 @@ export const handover = Command.make("handover", {
   to: text({ flag: "to", metavar: "NODE", description: "Member that should become master" }),
   ...client
 }, (flags) => runClient(flags, () => import("../commands/Handover.ts"), (_) => _.handover(flags))).pipe(
-  Command.withDescription("Move the master role to another member, without interrupting calls"),
+  Command.withDescription("Transfer the master role to another member without interrupting calls"),
   Command.withExamples([{ command: "shoal handover --to n2" }])
 )

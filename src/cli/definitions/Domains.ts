@@ -13,7 +13,7 @@ const list = Command.make("list", client, (flags) => runClient(flags, load, (_) 
 const add = Command.make("add", {
   domain,
   name: Argument.String("name").pipe(Argument.withDescription("Function name")),
-  force: toggle("force", "Move the domain if another function owns it"),
+  force: toggle("force", "Reassign the domain if another function owns it"),
   ...client
 }, (flags) => runClient(flags, load, (_) => _.add(flags))).pipe(
   Command.withDescription("Route a domain to a deployed function"),

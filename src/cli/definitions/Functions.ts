@@ -79,7 +79,7 @@ export const deploy = Command.make("deploy", {
   external: texts({
     flag: "external",
     metavar: "PACKAGE",
-    description: "Package to leave out of the bundle; if installed, it is uploaded separately; repeatable"
+    description: "Package to exclude from the bundle; if installed, it is uploaded separately; repeatable"
   }),
   ...OptionFlags.flags,
   share: text({
@@ -125,7 +125,7 @@ export const versions = Command.make(
 
 export const rollout = Command.make("rollout", {
   name: functionName,
-  action: optionalArgument("action", "status, promote, pause, resume or abort; status by default"),
+  action: optionalArgument("action", "status, promote, pause, resume or abort (default: status)"),
   share: text({
     flag: "share",
     metavar: "SHARE",
@@ -192,7 +192,7 @@ export const invoke = Command.make("invoke", {
   idempotencyKey: text({
     flag: "idempotency-key",
     metavar: "KEY",
-    description: "With --async, do not enqueue a second job with this key"
+    description: "With --async, deduplicate jobs by this key"
   }),
   ...client
 }, (flags) => runAnonymous(flags, () => import("../commands/Invoke.ts"), (_) => _.invoke(flags))).pipe(

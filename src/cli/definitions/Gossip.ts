@@ -6,7 +6,7 @@ const load = () => import("../commands/Gossip.ts")
 
 const message = {
   name: Argument.String("name").pipe(Argument.withDescription("Name of the event or query")),
-  payload: optionalArgument("payload", "Text that handlers receive on stdin"),
+  payload: optionalArgument("payload", "Payload passed to handlers on stdin"),
   jsonPayload: toggle("json-payload", "Send the payload as a JSON value instead of a string")
 }
 
@@ -46,6 +46,6 @@ export const join = Command.make("join", {
   ),
   ...client
 }, (flags) => runClient(flags, load, (_) => _.join(flags))).pipe(
-  Command.withDescription("Make a running member join a cluster"),
+  Command.withDescription("Tell a running member to join a cluster"),
   Command.withExamples([{ command: "shoal join 127.0.0.1:7947" }])
 )

@@ -11,7 +11,7 @@ const list = Command.make("list", {
   state: texts({
     flag: "state",
     metavar: "STATE",
-    description: "Show only waiting, running, succeeded, dead or cancelled jobs; repeatable"
+    description: "Filter by state: waiting, running, succeeded, dead or cancelled; repeatable"
   }),
   limit: text({ flag: "limit", metavar: "N", description: "Maximum number of jobs to show", default: "50" }),
   ...client
@@ -43,7 +43,7 @@ const cancel = Command.make(
   "cancel",
   selection("Cancel all of a function's waiting jobs"),
   (flags) => runClient(flags, load, (_) => _.change("cancel", flags))
-).pipe(Command.withDescription("Cancel a job, so that it is not attempted again"))
+).pipe(Command.withDescription("Cancel a job and prevent further attempts"))
 
 export const jobs = Command.make("jobs", client, (flags) => runClient(flags, load, (_) => _.queues(flags))).pipe(
   Command.withDescription("Count, list, retry and cancel background jobs"),

@@ -24,10 +24,10 @@ const keyList = Command.make(
 
 const keyInstall = Command.make("install", {
   newKey: optionalArgument("key", "New key; visible in process lists, so prefer --from FILE"),
-  from: text({ flag: "from", metavar: "FILE", description: "File that holds the new key" }),
+  from: text({ flag: "from", metavar: "FILE", description: "Read the new key from a file" }),
   ...client
 }, (flags) => runClient(flags, () => import("../commands/Key.ts"), (_) => _.install(flags))).pipe(
-  Command.withDescription("Install a key on all members, so that they accept messages encrypted with it")
+  Command.withDescription("Install a key on all members so they can accept messages encrypted with it")
 )
 
 const keyStep = {
@@ -40,7 +40,7 @@ const keyUse = Command.make(
   "use",
   keyStep,
   (flags) => runClient(flags, () => import("../commands/Key.ts"), (_) => _.use(flags))
-).pipe(Command.withDescription("Make all members encrypt with an installed key"))
+).pipe(Command.withDescription("Switch all members to an installed key for encryption"))
 
 const keyRemove = Command.make(
   "remove",

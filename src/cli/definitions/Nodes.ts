@@ -94,7 +94,7 @@ export const agent = Command.make("agent", {
   keyFile: text(KeyOption.keyFile),
   dataDir: text({
     ...settings.dataDir,
-    description: "Directory in which to keep the member list and keys across restarts",
+    description: "Directory for persisting the member list and keys across restarts",
     default: "none"
   }),
   membersFile: text(settings.membersFile),
@@ -121,7 +121,7 @@ export const dev = Command.make("dev", {
   port: text({
     flag: "port",
     metavar: "PORT",
-    description: "HTTP port of the first node; other nodes use the next ports; pass 0 to pick free ports",
+    description: "HTTP port of the first node; the rest use consecutive ports; 0 picks free ports",
     default: "8080"
   }),
   dataDir: text({
@@ -178,13 +178,13 @@ export const simulate = Command.make("simulate", {
   plan: text({
     flag: "plan",
     metavar: "FILE",
-    description: "Run the simulation in this JSON file, such as a file written by --save"
+    description: "Run a simulation plan from a JSON file, such as one written by --save"
   }),
   plot: text({ flag: "plot", metavar: "FILE", description: "Write a plot to this .svg or .html file" }),
   save: text({
     flag: "save",
     metavar: "DIR",
-    description: "Directory in which to save a minimal reproduction of a failed run"
+    description: "Save a minimal reproduction of a failed run to this directory"
   }),
   bytes: toggle("bytes", "Encode and decode every simulated datagram, as real nodes do"),
   fast: toggle("fast", "Skip invariant checks and stop once the cluster converges"),

@@ -19,7 +19,7 @@ const list = Command.make("list", client, (flags) => runClient(flags, load, (_) 
 
 const remove = Command.make(
   "remove",
-  { name, force: toggle("force", "Remove the secret even if this stops the functions that use it"), ...client },
+  { name, force: toggle("force", "Remove the secret even if it is in use; dependent functions will stop"), ...client },
   (flags) => runClient(flags, load, (_) => _.remove(flags))
 ).pipe(Command.withDescription("Remove a secret"))
 

@@ -45,7 +45,7 @@ const revoke = Command.make(
 ).pipe(Command.withDescription("Revoke an access token on every node"))
 
 export const token = Command.make("token").pipe(
-  Command.withDescription("Manage access tokens for people and CI"),
+  Command.withDescription("Manage access tokens for users and CI"),
   Command.withSubcommands([create, list, revoke])
 )
 

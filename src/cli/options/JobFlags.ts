@@ -17,7 +17,7 @@ export const flags = {
   jobConcurrency: text({
     flag: "job-concurrency",
     metavar: "N",
-    description: "Maximum jobs running at once in the whole cluster",
+    description: "Maximum concurrent jobs across the cluster",
     default: "up to 64 per node"
   }),
   callbackHost: texts({

@@ -7,7 +7,7 @@ export const flags = {
     metavar: "CRON",
     description: "Run the function on a cron schedule, such as \"0 3 * * *\"; repeatable"
   }),
-  timezone: text({ flag: "timezone", metavar: "ZONE", description: "IANA time zone of the schedules", default: "UTC" }),
+  timezone: text({ flag: "timezone", metavar: "ZONE", description: "IANA time zone for schedules", default: "UTC" }),
   schedulePath: text({
     flag: "schedule-path",
     metavar: "PATH",
@@ -17,7 +17,7 @@ export const flags = {
   missed: text({
     flag: "missed",
     metavar: "POLICY",
-    description: "How many missed runs to make up after an outage: one, all or none",
+    description: "Missed runs to catch up on after an outage: one, all or none",
     default: "one"
   }),
   missedWindow: text({

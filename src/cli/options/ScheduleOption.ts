@@ -57,7 +57,7 @@ export const option = DeployOption.make({
     if (entries.length === 0) {
       const [flag] = overrides[0] ?? []
       if (flag === undefined) return {}
-      return yield* new UsageError({ message: `--${flag} needs a schedule: add one, such as --schedule "0 3 * * *"` })
+      return yield* new UsageError({ message: `--${flag} requires a schedule, such as --schedule "0 3 * * *"` })
     }
     const invalid = (problem: string) =>
       isFromFlags || overrides.length > 0

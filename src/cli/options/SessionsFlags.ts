@@ -5,13 +5,13 @@ export const flags = {
   maxConnections: text({
     flag: "max-connections",
     metavar: "N",
-    description: "Maximum open WebSockets and long streams per node",
+    description: "Maximum open WebSockets and long-lived streams per node",
     default: "10000"
   }),
   connectionIdle: text({
     flag: "connection-idle",
     metavar: "DURATION",
-    description: "Close a WebSocket or long stream after this long without traffic",
+    description: "Idle timeout for WebSockets and long-lived streams",
     default: "10m"
   }),
   connectionDrain: text({
@@ -24,7 +24,7 @@ export const flags = {
   affinity: text({
     flag: "affinity",
     metavar: "KIND",
-    description: "Keep each session on one instance: cookie or header:NAME"
+    description: "Pin each session to one instance: cookie or header:NAME"
   }),
-  singleInstance: toggle("single-instance", "Run only one instance in the whole cluster")
+  singleInstance: toggle("single-instance", "Run a single instance across the cluster")
 }

@@ -60,7 +60,7 @@ export const make = Effect.fnUntraced(function*(given: ReadonlyArray<ClusterKey.
 
 const sentences = {
   installed: "installed a configured cluster key in the keyring",
-  removed: "ignored a configured cluster key: it was removed from the keyring earlier",
+  removed: "ignored a configured cluster key: it was previously removed from the keyring",
   full: "ignored a configured cluster key: the keyring is full"
 } as const
 

@@ -15,7 +15,7 @@ export class TooManyElections extends Schema.TaggedError<TooManyElections>()("To
   election: Schema.String
 }) {
   override get message(): string {
-    return `no member can lead "${this.election}": all 32 gossip items are in use, and they are freed only when the whole cluster stops; `
+    return `cannot elect a leader for "${this.election}": each election needs a gossip slot, and all 32 are in use until the whole cluster stops; `
       + "use fewer election names, or use Leader.layerVoters"
   }
 }
@@ -32,8 +32,8 @@ export class NoMajority extends Schema.TaggedError<NoMajority>()("NoMajority", {
   override get message(): string {
     const all = this.answered.length + this.missing.length
     const missing = this.missing.map(({ reason, voter }) => `"${voter}" (${causes[reason]})`).join(", ")
-    return `no member can lead "${this.election}": ${this.needed} of ${all} voters must respond, but ${this.answered.length} `
-      + `${this.answered.length === 1 ? "does" : "do"}; missing: ${missing}. Restart a missing voter with the same name`
+    return `cannot elect a leader for "${this.election}": ${this.needed} of ${all} voters must respond, but ${this.answered.length} `
+      + `responded; missing: ${missing}. Restart a missing voter with the same name`
   }
 }
 
@@ -46,7 +46,7 @@ export class OtherVoters extends Schema.TaggedError<OtherVoters>()("OtherVoters"
   voter: MemberIdSchema
 }) {
   override get message(): string {
-    return `no member can lead "${this.election}": the voter "${this.voter}" uses a different voter list or lease; `
+    return `cannot elect a leader for "${this.election}": the voter "${this.voter}" uses a different voter list or lease; `
       + "stop all members, then start them with the same settings"
   }
 }

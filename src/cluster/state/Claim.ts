@@ -198,7 +198,7 @@ export const progress = (
   const supporting = 1 + responses.filter((word) => word === "supported").length
   if (claim.phase === "asking" && claim.basis === "meeting" && self.pending !== undefined) {
     if (hearing > supporting || (hearing === supporting && !isOlder(self, topology))) {
-      return { reign: self.pending, reason: "most nodes follow another master" }
+      return { reign: self.pending, reason: "most nodes are following a different master" }
     }
     const kind = 2 * supporting > 1 + claim.asked.size ? "witnessed" : "plain"
     return win(claim, { kind, witnesses: Math.min(supporting - 1, 255) })
@@ -235,7 +235,7 @@ const win = (
 const reasons: Readonly<Record<State.Basis, string>> = {
   vacant: "there was no master",
   departed: "the master has left or failed",
-  witnessed: "most of the nodes that monitor the master lost contact with it",
+  witnessed: "most nodes monitoring the master lost contact with it",
   meeting: "another master was discovered",
   renewal: "the current master started a new epoch"
 }

@@ -239,7 +239,7 @@ const applyElection = (
     case "SupportAsked": {
       const answer = Election.support(election, topology, input.claim, now)
       if (answer.support === "supported" && HandoverDriver.isFollowing(self.succession)) {
-        HandoverDriver.cancel(self, "the node voted for another candidate for master", now, out)
+        HandoverDriver.cancel(self, "the node voted for a different master candidate", now, out)
       }
       return reply(out, input.ask, answer)
     }

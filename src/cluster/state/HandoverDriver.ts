@@ -130,7 +130,7 @@ export const apply = (
   }
 }
 
-const busy: Refused = { reason: "busy", detail: "another handover is under way" }
+const busy: Refused = { reason: "busy", detail: "another handover is in progress" }
 
 const receive = (parts: Parts, { from, message, now }: Of<"HandoverReceived">, out: Array<Output>): void => {
   if (!HandoverMessage.isValid(message)) {

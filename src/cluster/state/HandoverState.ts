@@ -181,7 +181,7 @@ const settle = (self: Handover, context: Context, out: Array<Output>): Handover 
       if (now >= phase.deadline) return abort(self, "the target node did not load the master's state in time", out)
       return now >= phase.resendAt ? repeat(self, phase, now, out) : self
     case "Closing":
-      return now >= phase.deadline ? abort(self, "writes in progress did not finish in time", out) : self
+      return now >= phase.deadline ? abort(self, "timed out waiting for in-flight writes", out) : self
     case "Committing":
       return now >= phase.resendAt ? repeat(self, phase, now, out) : self
     case "Following":
@@ -189,7 +189,7 @@ const settle = (self: Handover, context: Context, out: Array<Output>): Handover 
       return abandon(
         self,
         phase,
-        phase.grant === undefined ? "the old master stopped responding" : "loading the master's state took too long",
+        phase.grant === undefined ? "the old master stopped responding" : "timed out loading the master's state",
         out
       )
     case "Reclaiming":
@@ -228,7 +228,7 @@ const start = (
     out.push({ _tag: "Ended", attempt, outcome: { _tag: "Aborted", reason } })
     return { ...self, attempts: attempt }
   }
-  if (self.phase._tag !== "Idle") return refuse("another handover is under way")
+  if (self.phase._tag !== "Idle") return refuse("another handover is in progress")
   if (reign === undefined || !Reign.isHeldBy(reign, self.self)) return refuse("this node is not the master")
   if (sameRun(target, self.self)) return refuse("this node is already the master")
   const phase: Preparing = {
@@ -442,7 +442,7 @@ const prepare = (
   }
   if (isOver(self, message)) return refuse(self, from, message, "this handover attempt has already ended", out)
   if (!Reign.equals(message.reign, reign) || !Reign.isHeldBy(message.reign, from)) {
-    return refuse(self, from, message, "the node follows another master", out)
+    return refuse(self, from, message, "the node is following a different master", out)
   }
   // A new attempt may replace a handover to this node, but not a handover from this node.
   if (phase._tag !== "Idle" && phase._tag !== "Following") {

@@ -32,8 +32,8 @@ export type NodeMeta = typeof NodeMeta.Type & {
 
 const permuted: ReadonlyArray<string> = ["http", "rpc", "data", "release", "eligible"]
 
-/** Returns the field order that encodes a level. `level - 1` is written in the factorial number system, and each digit
- * picks the next field from those that remain. */
+/** Encodes a feature level as a permutation of the metadata fields. `level - 1` is written in the factorial number
+ * system, and each digit picks the next field from those that remain. */
 const orderOf = (level: number): ReadonlyArray<string> => {
   if (level === 0) return [...permuted, "tags"]
   const order = ["tags"]

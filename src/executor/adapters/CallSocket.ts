@@ -194,7 +194,7 @@ export class CallSocket extends Duplex {
 
   #close(): void {
     if (this.#parser.end()) return
-    this.#settle.reject(new StackTraces.UsageError("the app closed the connection before its response was complete"))
+    this.#settle.reject(new StackTraces.UsageError("the app closed the connection before sending a complete response"))
   }
 
   /** Completes the pending write asynchronously, as a real socket would. `node:http` assumes that a write never

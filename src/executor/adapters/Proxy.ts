@@ -72,7 +72,7 @@ class Upstream {
 
   noteFailure(): void {
     if (++this.#failures !== MaxFailures) return
-    this.#options.onUnresponsive?.(`the app did not respond to ${MaxFailures} calls in a row`)
+    this.#options.onUnresponsive?.(`the app did not respond to ${MaxFailures} consecutive calls`)
   }
 }
 

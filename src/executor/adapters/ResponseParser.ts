@@ -102,7 +102,7 @@ export class ResponseParser {
     this.#pending = nothing
     const [first = "", ...lines] = latin1(head.subarray(0, end)).split(/\r?\n/)
     const status = Number(/^HTTP\/1\.[01] (\d{3})\b/.exec(first)?.[1])
-    if (Number.isNaN(status)) return "the app wrote an invalid HTTP response"
+    if (Number.isNaN(status)) return "the app sent an invalid HTTP response"
     if (status === 101 && this.#sink.onUpgrade?.() !== true) {
       return "the app switched protocols, but the request was not a WebSocket handshake"
     }

@@ -72,7 +72,7 @@ export class App {
 
   async #run(): Promise<void> {
     const { directories, id, send, source } = this.#options
-    await this.#start().catch((error: Error) => this.#end(`the app could not be set up: ${error.message}`))
+    await this.#start().catch((error: Error) => this.#end(`failed to set up the app: ${error.message}`))
     const prepare = setTimeout(() => directories.prepare(source), PrepareMs)
     const exit = await this.#exit.promise
     if (!this.#isReady) clearTimeout(prepare)

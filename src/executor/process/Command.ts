@@ -13,7 +13,7 @@ export const argumentsOf = (
       word.replace(/\$(?:PORT\b|\{PORT\})/g, variables.PORT).replace(/\$(?:HOST\b|\{HOST\})/g, variables.HOST)
     )
 
-const install = "Install it on every node, in the PATH of the Shoal process, or correct \"command\" in function.json"
+const install = "Install it in Shoal's PATH on every node, or fix \"command\" in function.json"
 const rebuild = "Make the file executable (chmod +x), and build it for the node's operating system and CPU"
 
 export const explainSpawnError = (program: string, code: string | undefined): string =>

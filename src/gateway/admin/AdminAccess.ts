@@ -134,7 +134,7 @@ export class AdminAccess {
   #demand(exchange: Exchange, localToken: LocalToken.LocalToken): void {
     const { request } = exchange
     const cause = request.headers.authorization === undefined
-      ? "the node runs with --admin-auth required"
+      ? "the node is running with --admin-auth required"
       : "the supplied token is not valid for this node"
     const offer = AdminGuard.indirection(request.headers) === undefined ? LocalToken.offer(localToken, request) : []
     this.#reject(exchange, cause, offer)
@@ -156,7 +156,7 @@ export class AdminAccess {
       else if (!socket.destroyed && !response.destroyed && !response.headersSent) proceed()
     }, (cause: unknown) => {
       this.#proxies.delete(socket)
-      exchange.error("unavailable", { message: `cannot tell whether the client is a proxy: ${String(cause)}` })
+      exchange.error("unavailable", { message: `cannot determine whether the client is a proxy: ${String(cause)}` })
     })
   }
 

@@ -21,7 +21,7 @@ export const indirection = (headers: Request["headers"]): string | undefined => 
   for (const name in headers) {
     // Checking `Origin` is not enough: browsers omit it from same-origin GETs, and functions share the node's origin.
     if (name === "origin" || (name === "sec-fetch-site" && headers[name] !== "none")) {
-      return "the request comes from a web page (it has an Origin or Sec-Fetch-Site header)"
+      return "the request came from a web page (it has an Origin or Sec-Fetch-Site header)"
     }
     if (proxyHeader.test(name)) return `the request came through a proxy (${name})`
   }
@@ -31,8 +31,8 @@ export const indirection = (headers: Request["headers"]): string | undefined => 
 /** Explains why the request needs a token, or returns undefined if it needs none. */
 export const refusal = ({ bound, headers, remote }: Request): string | undefined => {
   if (![...bound].every(isLoopback)) return "the node listens on a non-loopback address"
-  if (!isLoopback(remote)) return "the request comes from another machine"
+  if (!isLoopback(remote)) return "the request came from another machine"
   const { host } = headers
   const isLocal = typeof host === "string" && isLoopback(host.replace(/:\d{1,5}$/, ""))
-  return indirection(headers) ?? (isLocal ? undefined : "the Host header does not refer to this machine")
+  return indirection(headers) ?? (isLocal ? undefined : "the Host header is not localhost or a loopback address")
 }

@@ -47,7 +47,7 @@ const parse = (body: Uint8Array | undefined): Request | string => {
     } catch {
       return `the header ${name.slice(0, 100)} has an invalid name or value`
     }
-    if (!isText(value)) return `the value of the header ${name.slice(0, 100)} must be a string`
+    if (!isText(value)) return `the header ${name.slice(0, 100)} must have a string value`
     if (/^(host|content-length|transfer-encoding|connection|expect|upgrade)$/i.test(name)) {
       return `the header ${name} is reserved and cannot be set`
     }
@@ -80,7 +80,7 @@ export const run = (exchange: Exchange.Exchange, { body, grant, server }: Option
   if (isText(request)) return exchange.error("bad-request", { message: request })
   const url = new URL(request.path, server)
   if (!mayCall(grant, url)) {
-    return exchange.error("forbidden", { message: "a token can only call the functions that it can deploy" })
+    return exchange.error("forbidden", { message: "calling a function requires a token with permission to deploy it" })
   }
   const { callId, response } = exchange
   const hasBody = request.body.length > 0

@@ -68,9 +68,9 @@ export const kinds: Readonly<Record<Reason, Kind>> = {
 
 /** Default messages, used when the caller supplies none. */
 const defaultMessages: Readonly<Partial<Record<Reason, string>>> = {
-  "request-timeout": "timed out waiting for the complete request",
+  "request-timeout": "timed out reading the request",
   "body-too-large": "the request body is too large",
-  "expectation-failed": "the only supported value of the Expect header is 100-continue",
+  "expectation-failed": "unsupported Expect header; only 100-continue is supported",
   concurrency: "the function is overloaded: all of its instances are busy and its queue is full",
   "headers-too-large": "the request headers are too large",
   "handler-error": "the function failed; search the logs for this call ID to find the cause",
@@ -78,7 +78,7 @@ const defaultMessages: Readonly<Partial<Record<Reason, string>>> = {
   crashed: "the function's instance exited during the call",
   "out-of-memory": "the function exceeded its memory limit",
   "over-cpu": "the function exceeded its CPU limit",
-  "host-crash": "the process that ran the function exited during the call",
+  "host-crash": "the function process exited during the call",
   "start-failed": "the function failed to start",
   "peer-lost": "lost the connection to the node that was running the call",
   "no-capacity": "the node is at capacity",

@@ -62,7 +62,7 @@ export class StickyRouting {
     if (slot === undefined || pool.heldUntil === Infinity) return
     if (pool.isStandby && slot.connections > 0) connections.closeLocal(pool)
     if (slot.inflight + slot.connections + pool.queue.size > 0 || slot.workingUntil > now) return
-    if (pool.isStandby) void pool.stopIfIdle(slot, "another instance has taken over")
+    if (pool.isStandby) void pool.stopIfIdle(slot, "replaced by another instance")
   }
 
   #listNodes(): ReadonlyArray<Link.Member> {

@@ -38,13 +38,13 @@ const refusalOf = ({ code = "", message }: NodeJS.ErrnoException): Refusal | und
     case "HPE_HEADER_OVERFLOW":
       return { reason: "headers-too-large", message: `the request headers exceed ${NodeHttp.maxHeaderSize} bytes` }
     case "HPE_CHUNK_EXTENSIONS_OVERFLOW":
-      return { reason: "body-too-large", message: "the chunk extensions of the request body are too long" }
+      return { reason: "body-too-large", message: "the request's chunk extensions are too large" }
     case "ERR_HTTP_REQUEST_TIMEOUT":
       return { reason: "request-timeout" }
     case "HPE_INVALID_EOF_STATE":
-      return { reason: "bad-request", message: "the request ended before it was complete" }
+      return { reason: "bad-request", message: "the connection closed before the full request was received" }
     case "HPE_INVALID_URL":
-      return { reason: "bad-request", message: "the URL has characters that must be percent-encoded" }
+      return { reason: "bad-request", message: "the URL contains characters that must be percent-encoded" }
     case "HPE_PAUSED_H2_UPGRADE":
       return { reason: "bad-request", message: "HTTP/2 is not supported; use HTTP/1.1" }
     default:

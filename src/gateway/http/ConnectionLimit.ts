@@ -118,7 +118,7 @@ export class ConnectionLimit {
     this.#state = "free"
     this.#options.log({
       level: "info",
-      message: "client connections are below the limit again",
+      message: "client connections are back below the limit",
       fields: { clients: this.clients }
     })
   }
@@ -202,7 +202,7 @@ export class ConnectionLimit {
       message,
       fields: {
         clients: this.#softLimit,
-        cause: byFiles ? `the limit on open files is ${this.#limit}` : `a node serves at most ${maxClients} clients`,
+        cause: byFiles ? `the open file limit is ${this.#limit}` : `the limit is ${maxClients} clients per node`,
         remedy: byFiles ? "raise the open file limit (ulimit -n, or LimitNOFILE= in the systemd unit)" : "add a node"
       }
     })

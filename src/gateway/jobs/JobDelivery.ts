@@ -101,7 +101,10 @@ export class JobDelivery {
   #admit(resolved: Resolved): void {
     const { delivery, manifest } = resolved
     if (manifest.options?.static !== undefined) {
-      return this.#report(delivery, { _tag: "Dead", message: `${manifest.name} is now a static site` })
+      return this.#report(delivery, {
+        _tag: "Dead",
+        message: `${manifest.name} is now a static site, so it cannot run jobs`
+      })
     }
     const waiting = this.#waiting.get(manifest.version)
     if (waiting !== undefined) return void waiting.add(resolved)
@@ -194,7 +197,7 @@ export class JobDelivery {
     // The job stays claimed until its callback is sent, so that a crash cannot lose the callback.
     void Callback.send({ url, job, manifest, result, durationMs: dispatcher.now() - startedAt }).then((cause) => {
       if (cause !== undefined) {
-        dispatcher.local.log("warn", "could not send a job's callback", {
+        dispatcher.local.log("warn", "failed to send a job callback", {
           function: job.function,
           callId: job.id,
           cause

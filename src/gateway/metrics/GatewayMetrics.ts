@@ -88,7 +88,7 @@ export class GatewayMetrics {
       {
         type: "histogram",
         name: "shoal_gateway_call_duration_seconds",
-        help: "Time from a call's arrival to the end of its response",
+        help: "Call duration, from request arrival to the end of the response",
         bounds,
         counts,
         sum: this.#seconds,
@@ -105,17 +105,21 @@ export class GatewayMetrics {
         "Calls retried after a peer refused them, or after an instance or node failed",
         this.retried
       ),
-      counter("shoal_gateway_silent_total", "Times a peer stopped responding with calls in flight", this.silent),
+      counter(
+        "shoal_gateway_silent_total",
+        "Number of times a peer stopped responding with calls in flight",
+        this.silent
+      ),
       counter("shoal_gateway_lookups_total", "Route lookups", this.lookups),
       counter("shoal_gateway_lookups_timed_out_total", "Route lookups that timed out", this.lookupsTimedOut),
       counter(
         "shoal_gateway_clients_closed_total",
-        "Idle client connections closed at the connection limit",
+        "Idle client connections closed because the connection limit was reached",
         this.clientsClosed
       ),
       counter(
         "shoal_gateway_clients_refused_total",
-        "Client connections rejected at the connection limit",
+        "Client connections rejected because the connection limit was reached",
         this.clientsRefused
       ),
       gauge("shoal_gateway_clients", "Open client connections", gauges.clients),

@@ -116,7 +116,7 @@ export class Http2Connection implements Client, ClientConnection {
     if (this.surplus) exchange.error("no-capacity", { message: "the node has reached its connection limit" })
     else if (!methods.has(request.method)) exchange.error("method-not-allowed", {}, ["Allow", HttpServer.methods])
     else if (/[^!-~]/.test(request.url)) {
-      exchange.error("bad-request", { message: "the URL has characters that must be percent-encoded" })
+      exchange.error("bad-request", { message: "the URL contains characters that must be percent-encoded" })
     } else this.ingress.accept(exchange)
   }
 

@@ -60,7 +60,7 @@ export const parse = ({ cron: text, timezone = "UTC" }: Schedule): Result.Result
   const cron = Cron.parse(macros.get(text) ?? text, utc)
   if (Result.isFailure(cron)) return Result.fail(`"${text}" is not a valid cron expression: ${explain(text)}`)
   return Result.isFailure(Result.try(() => Cron.next(cron.success, Cron.next(cron.success, 0))))
-    ? Result.fail(`"${text}" matches no upcoming date, so it would never run`)
+    ? Result.fail(`"${text}" does not match any future date, so it would never run`)
     : Result.succeed({ cron: cron.success, zone: zone.value })
 }
 

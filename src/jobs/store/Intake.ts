@@ -76,7 +76,7 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, repair, repli
     const ask = (id: string) => Effect.ignore(Effect.map(replicator.call(id, use), (answer) => answers.push(answer)))
     yield* Effect.forEach(asked, ask, { concurrency: 64, discard: true })
     if (roster.others().length - answers.length < copies) return answers
-    return yield* unavailable("too few nodes are responding; run `shoal doctor` and try again")
+    return yield* unavailable("not enough nodes are responding; run `shoal doctor` and try again")
   })
 
   const lookups = Batcher.make({

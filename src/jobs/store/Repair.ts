@@ -176,7 +176,7 @@ export const make = ({ damaged, disk, onWaiting, replicator, roster }: Options) 
       duration: secureTimeout,
       orElse: () => {
         const nodes = roster.others().filter((id) => roster.troubleOf(id) !== undefined).join(", ") || "other nodes"
-        const message = `the job could not be copied to ${nodes}, but may still run; check \`shoal doctor\``
+        const message = `the job could not be replicated to ${nodes}, but may still run; check \`shoal doctor\``
         return new JobStoreError({ reason: "Unavailable", message })
       }
     })

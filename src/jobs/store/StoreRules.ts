@@ -31,7 +31,7 @@ export const queueFull = (): JobStoreError =>
   })
 
 export const diskFull = (node: string): JobStoreError =>
-  new JobStoreError({ reason: "DiskFull", message: `the disk of node ${node} is full; free some space and try again` })
+  new JobStoreError({ reason: "DiskFull", message: `the disk on node ${node} is full; free up space and try again` })
 
 export const toQueueError = (cause: JobStoreError): PersistedQueueError =>
   new PersistedQueueError({ message: cause.message, cause })

@@ -36,7 +36,7 @@ const bounded = (client: HttpClient.HttpClient, within: number, report: FailureR
   return HttpClient.transform(client, (response, request) => {
     const failed = (description: string) =>
       new HttpClientError.HttpClientError({ reason: new HttpClientError.TransportError({ request, description }) })
-    if (open >= maxOpen) return Effect.fail(failed("the collector is too slow"))
+    if (open >= maxOpen) return Effect.fail(failed("too many pending requests to the collector"))
     open++
     return response.pipe(
       Effect.timeoutOrElse({ duration: within, orElse: () => Effect.fail(failed("timed out")) }),

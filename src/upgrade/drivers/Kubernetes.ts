@@ -126,7 +126,7 @@ const retryOnConflict = <A>(
 
 const unknownContainer = ({ metadata }: Objects.Deployment): InfrastructureError =>
   refuse(
-    `cannot tell which container of the Deployment ${metadata.name} runs Shoal: set the pod annotation ${Objects.containerAnnotation} to the container's name`
+    `cannot determine which container in the Deployment ${metadata.name} runs Shoal: set the pod annotation ${Objects.containerAnnotation} to the container's name`
   )
 
 const make = (own: LaunchEnv.Options, place: PodContext): Infrastructure["Service"] => {

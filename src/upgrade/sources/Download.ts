@@ -11,7 +11,7 @@ const digestMismatch = ({ digest, version }: Release, place: string, found: stri
   new SourceError({
     reason: "digest",
     message:
-      `${place} has the digest ${found}, but release ${version} should have ${digest}: copy the same file to every machine`
+      `${place} has digest ${found}, expected ${digest} for release ${version}: copy the same file to every machine`
   })
 
 const inspect = (

@@ -158,7 +158,7 @@ export const execute = (request: Request): Effect.Effect<Response, SourceError> 
     if (url.startsWith("https:") && !last.startsWith("https:")) {
       return yield* unreachable(
         url,
-        `redirects to ${redactUrl(last)} without encryption: use a server that only redirects to HTTPS URLs`
+        `redirects to the insecure URL ${redactUrl(last)}: use a server that only redirects to HTTPS URLs`
       )
     }
     const bytes = method === "HEAD" ? new Uint8Array() : yield* bodyOf(response, request)

@@ -124,7 +124,7 @@ export const fetchArchive = (
     const [layer] = layers
     if (layer === undefined || layers.length > 1 || !isDigest(layer.digest)) {
       return yield* Package.malformed(
-        `${host}/${repository} has neither an image nor a single .tgz file: push the release in one of those formats`
+        `${host}/${repository} is not a container image or a single .tgz file: push the release in one of those formats`
       )
     }
     if (layer.size > Package.maxArchive) return yield* Package.tooLarge(`${host}/${repository}`)

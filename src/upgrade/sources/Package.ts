@@ -124,14 +124,15 @@ const packageOf = (files: ReadonlyArray<File>, name: string): Effect.Effect<Pack
     new SourceError({
       reason: "unsupported",
       message:
-        `${name} needs Node ${described.node}, but this machine runs ${process.versions.node}: upgrade Node first`
+        `${name} requires Node ${described.node}, but this machine runs ${process.versions.node}: upgrade Node first`
     })
   )
 }
 
 type Chunks = () => Iterable<Uint8Array> | AsyncIterable<Uint8Array>
 
-const incomplete = (name: string): SourceError => malformed(`${name} is not a complete .tgz archive: copy it again`)
+const incomplete = (name: string): SourceError =>
+  malformed(`${name} is truncated or is not a .tgz archive: copy it again`)
 
 /** Decompresses an archive. The size limit applies to all decompressed bytes, including tar headers and padding. */
 const gunzip = (chunks: Chunks, name: string): Stream.Stream<Uint8Array, SourceError> =>
@@ -218,7 +219,7 @@ export const readDirectory = (folder: string): Effect.Effect<Package, SourceErro
     catch: (cause) =>
       malformed(
         cause instanceof RangeError
-          ? `${folder} has more than ${
+          ? `${folder} exceeds the limit of ${
             maxUnpacked / 1024 / 1024
           } MB or ${maxFiles} files: specify a directory that contains only the package`
           : `${folder} could not be read: ${cause instanceof Error ? cause.message : String(cause)}`

@@ -51,7 +51,9 @@ const parseEntry = (value: unknown, place: string, at: string): Result.Result<En
       `has an invalid "sha256" field (got ${quote(sha256)}): use the 64 hex digits that \`sha256sum FILE\` prints`
     )
   }
-  if (signature !== undefined && typeof signature !== "string") return fail("has a signature that is not a string")
+  if (signature !== undefined && typeof signature !== "string") {
+    return fail("has an invalid \"signature\" field: expected a string")
+  }
   const digest = `sha256:${hex.toLowerCase()}`
   return Result.succeed({
     version: full.value,

@@ -57,7 +57,7 @@ describe("Findings", () => {
     if (a === undefined || b === undefined || c === undefined) throw new Error("there are three")
     only("members", "b has failed", { members: [a, { ...b, status: "dead" }, c] })
     assert.deepStrictEqual(wrong({ members: [a, { ...b, status: "left", release: "0" }] }), {})
-    only("members", /^a has not reached any other member/, { hasJoined: false, peers: [], members: [a] })
+    only("members", /^a has been unable to contact any other member/, { hasJoined: false, peers: [], members: [a] })
     only("members", /no master/, { master: undefined })
     only("versions", "nodes run different releases: 1 on a, b; 2 on c", { members: [a, b, { ...c, release: "2" }] })
   })
@@ -95,7 +95,7 @@ describe("Findings", () => {
     only("datagrams", /^UDP .* to c are/, {
       peers: [peer("b"), peer("c", { datagrams: { short: false, long: false } })]
     })
-    only("packet size", /1144 bytes .* to c,/, {
+    only("packet size", /1144-byte datagrams to c are/, {
       peers: [peer("b"), peer("c", { datagrams: { short: true, long: false } })]
     })
   })
@@ -112,6 +112,6 @@ describe("Findings", () => {
     only("key", "k2 is still installed alongside k1", {
       keys: [{ node: "a", problem: undefined, keys: [{ id: "k1", primary: true }, { id: "k2", primary: false }] }]
     })
-    only("key", "could not read the keys of a", { keys: [{ node: "a", problem: "no response", keys: [] }] })
+    only("key", "could not list the keys on a", { keys: [{ node: "a", problem: "no response", keys: [] }] })
   })
 })

@@ -171,7 +171,7 @@ describe("KeyOption", () => {
         const failed = await attempt().then(() => "accepted", String)
         assert.include(
           failed,
-          `${name} must name a readable file that holds the key; to pass the key itself, use SHOAL_KEY`
+          `${name} must be the path to a readable key file; to pass the key itself, use SHOAL_KEY`
         )
         assert.notInclude(failed, given.slice(1, 12))
       }

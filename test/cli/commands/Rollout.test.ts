@@ -72,8 +72,8 @@ describe("shoal rollout", () => {
         `POST ${path} {"action":"abort"}`
       ])
       const wrong: ReadonlyArray<readonly [Parameters<typeof run>[0], RegExp]> = [
-        [{ action: "undo" }, /"undo" is not one of status, promote, pause, resume, abort/],
-        [{ action: "abort", share: "3%" }, /--share: this flag can only be used with `promote`/],
+        [{ action: "undo" }, /unknown action "undo"; expected one of status, promote, pause, resume, abort/],
+        [{ action: "abort", share: "3%" }, /--share can only be used with `promote`/],
         [{ action: "promote", share: "much" }, /--share: "much" is not a valid percentage; use a value such as 10%/]
       ]
       for (const [flags, message] of wrong) {

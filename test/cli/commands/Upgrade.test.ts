@@ -136,7 +136,7 @@ describe("shoal upgrade", () => {
         "shoal: no upgrade is in progress (admin: no-release, call ID 1)"
       ])
       events = [() => assert.fail("the node was asked")]
-      assert.match(String(yield* failure("undo")), /^2,shoal: the action "undo" is not one of status, apply/)
+      assert.match(String(yield* failure("undo")), /^2,shoal: unknown action "undo"; expected one of status, apply/)
       assert.match(String(yield* failure("abort", { version: "1" })), /^2,shoal: "1": only `apply` takes a version/)
     }))
 

@@ -28,7 +28,7 @@ describe("the schedule option", () => {
     [{ schedule: [""] }, {}, "expected a cron expression"],
     [{ schedule: ["@daily"], timezone: "CEST" }, {}, `unknown time zone "CEST"`],
     [{ schedule: ["@daily"], overlap: "replace" }, {}, "--overlap"],
-    [{ timezone: "Asia/Tokyo" }, {}, "--timezone needs a schedule"],
+    [{ timezone: "Asia/Tokyo" }, {}, "--timezone requires a schedule"],
     [{}, { schedule: "daily" }, `"schedule" in function.json: "daily" is not a valid cron expression`],
     [{}, { schedule: { cron: "@daily", tz: "UTC" } }, `unknown field "tz"`],
     [{}, { schedule: [{ cron: "@daily", path: "tasks" }] }, `"path": expected a URL path`]

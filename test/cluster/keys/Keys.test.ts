@@ -229,7 +229,7 @@ describe("Keys", () => {
     if (!Exit.isSuccess(held)) return
     assert.deepStrictEqual(held.value.map(({ node }) => node), names)
     assert.deepStrictEqual(held.value[0]?.keys, [{ id: idOf(1), bits: 256, primary: true }])
-    assert.strictEqual(held.value[1]?.problem, "this node runs without a cluster key")
+    assert.strictEqual(held.value[1]?.problem, "this node has no cluster key")
     assert.strictEqual(held.value[2]?.problem, "no known address")
   })
 
@@ -244,6 +244,6 @@ describe("Keys", () => {
 
   it("fails on a node without a keyring", () => {
     const cluster = new Cluster({ ringless: ["a"] })
-    assert.match(problemsOf(cluster.run((keys) => keys.list))[0] ?? "", /without a cluster key/)
+    assert.match(problemsOf(cluster.run((keys) => keys.list))[0] ?? "", /has no cluster key/)
   })
 })

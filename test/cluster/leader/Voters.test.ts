@@ -69,7 +69,7 @@ describe("Leader by voters", () => {
     assert.deepStrictEqual(cluster.leaders(at + 10), ["b"])
     assert.match(
       reasons(cluster, "a"),
-      /2 of 3 voters must respond, but 1 does; missing: .*b.* \(stopped or unreachable\)/
+      /2 of 3 voters must respond, but 1 responded; missing: .*b.* \(stopped or unreachable\)/
     )
     cluster.net.heal()
     cluster.runFor(30)
@@ -121,8 +121,8 @@ describe("Leader by voters", () => {
       const exit = world.join(world.fork(Effect.flip(Effect.scoped(Layer.build(layer)))), 10)
       return exit?._tag === "Success" ? exit.value.message : String(exit)
     }
-    assert.match(problem(["a", "b", "a"]), /"a" is listed twice; list three or five different members/)
-    assert.match(problem(["a", "b"]), /2 voters are listed; list three or five/)
+    assert.match(problem(["a", "b", "a"]), /"a" is listed twice; specify three or five distinct members/)
+    assert.match(problem(["a", "b"]), /invalid number of voters \(2\); use three or five/)
     assert.match(problem(["a", "b", "c "]), /"c " is not a valid member name/)
     assert.match(
       problem(abc, "1 milli"),

@@ -137,7 +137,7 @@ describe("ConnectionLimit", () => {
     assert.strictEqual(node.metrics.clientsClosed, 5)
     assert.strictEqual(node.metrics.clientsRefused, 0)
     assert.deepStrictEqual(messages(node.log), ["too many clients; closing idle connections"])
-    assert.include(String(node.log[0]?.fields["cause"]), "the limit on open files is 70")
+    assert.include(String(node.log[0]?.fields["cause"]), "the open file limit is 70")
   })
 
   it("keeps active connections, returns 503 to a few extra and drops the rest", async () => {
@@ -161,7 +161,7 @@ describe("ConnectionLimit", () => {
     await node.pass(2000)
     assert.include((await node.connect("/")).heard(), "200 OK")
     await node.pass(70_000)
-    assert.strictEqual(messages(node.log).at(-1), "client connections are below the limit again")
+    assert.strictEqual(messages(node.log).at(-1), "client connections are back below the limit")
   })
 
   it("lowers the limit when the node needs more descriptors", async () => {

@@ -102,8 +102,8 @@ describe("EmbeddedStore in a cluster", () => {
     const refusal = (node: string, id: string) =>
       cluster.run(node, (store) => Effect.flip(store.enqueue(job(id, hour))))
     assert.strictEqual(refusal("n2", "a").reason, "DiskFull")
-    assert.include(refusal("n1", "b").message, "could not be copied to n2")
-    assert.include(refusal("n1", "c").message, "the disk of node n2 is full")
+    assert.include(refusal("n1", "b").message, "could not be replicated to n2")
+    assert.include(refusal("n1", "c").message, "the disk on node n2 is full")
     isFull = false
     cluster.world.runFor(30_000)
     cluster.run("n1", (store) => store.enqueue(job("c")))

@@ -247,7 +247,7 @@ export class ControlChecks implements Watcher {
 const expected = [
   /could not save the current master and epoch to disk/,
   /cannot write the catalog to disk/,
-  /ignoring the damaged file that records the last known master/
+  /ignoring corrupt record of the last known master/
 ]
 
 export const show = (reign: Reign.Reign | undefined): string =>

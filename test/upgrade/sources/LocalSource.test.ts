@@ -53,7 +53,7 @@ describe("a local source", () => {
       const source = yield* Sources.of(root, root)
       assert.match(
         yield* Sources.troubleOf(source.newest("1.0.0")),
-        /^malformed: .*half\.tgz is not a complete \.tgz archive/
+        /^malformed: .*half\.tgz is truncated or is not a \.tgz archive/
       )
       Fs.writeFileSync(Path.join(root, "whole.tgz"), whole)
       assert.strictEqual(Sources.versionIn(yield* source.newest("1.0.0")), "1.1.0")
@@ -76,7 +76,7 @@ describe("a local source", () => {
         assert.match(yield* Sources.troubleOf(source.newest("1.0.0")), expected)
       }
       Fs.writeFileSync(file, yield* Packed.pack(Packed.filesOf("1.1.0", { engines: { node: ">=999" } })))
-      assert.match(yield* Sources.troubleOf(source.newest("1.0.0")), /^unsupported: .* needs Node >=999/)
+      assert.match(yield* Sources.troubleOf(source.newest("1.0.0")), /^unsupported: .* requires Node >=999/)
       assert.deepStrictEqual(Fs.readdirSync(root), ["bad.tgz"])
     }))
 
