@@ -87,7 +87,7 @@ describe("a deploy", () => {
     assert.include(refused({ name: "No Name", bundle }), "name")
     assert.include(refused({ name: "hello", bundle, limits: { memoryMb: 1 } }), "from 16 to 16384")
     assert.include(refused({ name: "hello", bundle, env: { "1": "" } }), "env")
-    assert.include(refused({ name: "hello", bundle: new Uint8Array(0) }), "0 bytes")
+    assert.include(refused({ name: "hello", bundle: new Uint8Array(0) }), "(got 0)")
     assert.include(refused({ name: "hello", bundle, alias: "Live!" }), "alias")
     for (const id of three) assert.isUndefined(cluster.live(id, "hello"))
   })

@@ -70,7 +70,7 @@ describe("UpgradeSettings", () => {
       /^--releases: remove the user name and password from the URL/
     ],
     [{ releases: "npm:shoal@1.2.3" }, /^--releases: "npm:shoal@1.2.3" is not npm:NAME/],
-    [{ releases: "oci://ghcr.io/tools/shoal:1.2" }, /^--releases: .* is not oci:\/\/HOST\/REPOSITORY without a tag/],
+    [{ releases: "oci://ghcr.io/tools/shoal:1.2" }, /^--releases: .* must be oci:\/\/HOST\/REPOSITORY without a tag/],
     [{ releasePolicy: "major" }, /^--release-policy: "major" is not one of patch, minor, any, announce, prerelease/],
     [{ releasePolicy: "patch, any" }, /^--release-policy: choose one of patch and any/],
     [{ releaseKey: "missing.pub" }, /^--release-key: expected a public key or the path of a readable key file/],

@@ -201,7 +201,7 @@ it("serves restored certificates while the CA is rate limiting, and waits across
 
   const second = await start("restored", args)
   await Promise.all([served("shop.test"), served("a.apps.test")])
-  expect(await run(second, 1, "cert", "renew", "shop.test")).toContain(`wait until ${nextOrderAt}`)
+  expect(await run(second, 1, "cert", "renew", "shop.test")).toContain(`another attempt until ${nextOrderAt}`)
   expect(requests).toBe(1)
   limited.close()
   await kill(second)
