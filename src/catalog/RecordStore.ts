@@ -245,7 +245,7 @@ export class RecordStore {
     const isNews = this.refused.size === 0
     this.refused.add(id)
     if (!isNews) return Effect.void
-    return Effect.logError("cannot write the catalog to disk; keeping the catalog in memory and retrying the write")
+    return Effect.logError("cannot write the catalog to disk; keeping it in memory and retrying")
       .pipe(
         Effect.annotateLogs({ function: id, cause: error.message })
       )

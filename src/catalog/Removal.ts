@@ -1,8 +1,10 @@
 /** Ensures that removing a function deletes only the deploys that the master knew about at the time. PURE.
  *
  * Every release discards writes whose stamps are not higher than the removal's stamp. To protect concurrent deploys, a
- * removal carries a version vector of the known deploys. If a deploy has a lower stamp than the removal but is missing
- * from the vector, it was concurrent. A node that finds such a deploy gives it a new stamp just after the removal. All
+ * removal carries a version vector of the known deploys. A deploy is concurrent with the removal if it has a lower
+ * stamp but is missing from the vector.
+ *
+ * A node that finds such a deploy gives it a new stamp just after the removal. All
  * nodes compute the same new stamp. */
 import * as Aliases from "./Aliases.ts"
 import * as CatalogState from "./CatalogState.ts"

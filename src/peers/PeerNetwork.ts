@@ -152,7 +152,7 @@ class Directory {
 }
 
 const maxNameBytes = 64
-/** Calls made just after startup wait for the member to contact a peer, but only until this much time has passed. */
+/** The period after startup during which calls wait for the member to contact its first peer. */
 const firstContact = "5 seconds"
 const encoder = new TextEncoder()
 

@@ -101,7 +101,7 @@ export const forget = Command.make("forget", {
   name: Argument.String("name").pipe(Argument.withDescription("Name of the failed member, from `shoal members`")),
   ...client
 }, (flags) => runClient(flags, () => import("../commands/Forget.ts"), (_) => _.forget(flags))).pipe(
-  Command.withDescription("Force a permanently failed member into the left state"),
+  Command.withDescription("Mark a failed member as permanently gone"),
   Command.withExamples([{ command: "shoal forget n3" }])
 )
 
