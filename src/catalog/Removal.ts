@@ -4,8 +4,7 @@
  * removal carries a version vector of the known deploys. A deploy is concurrent with the removal if it has a lower
  * stamp but is missing from the vector.
  *
- * A node that finds such a deploy gives it a new stamp just after the removal. All
- * nodes compute the same new stamp. */
+ * A node that finds such a deploy gives it a new stamp just after the removal. All nodes compute the same new stamp. */
 import * as Aliases from "./Aliases.ts"
 import * as CatalogState from "./CatalogState.ts"
 import * as Stamp from "./Stamp.ts"

@@ -122,7 +122,8 @@ it("renews under load without a failed request", async () => {
   const done = new AbortController()
   const clients = Promise.all(
     cluster.alive.flatMap((node) =>
-      [false, new Https.Agent({ keepAlive: true })].map(async (agent) => {
+      // A resumed TLS session would not show the server's certificate.
+      [false, new Https.Agent({ keepAlive: true, maxCachedSessions: 0 })].map(async (agent) => {
         const serials = new Set([await visit(node, "shop.test", { agent })])
         while (!done.signal.aborted) serials.add(await sleep(5).then(() => visit(node, "shop.test", { agent })))
         return [...serials, await visit(node, "shop.test", { agent })]

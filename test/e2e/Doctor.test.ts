@@ -79,7 +79,7 @@ describe("shoal doctor", () => {
     const found = await wrong(node)
     assert.match(found["clock"] ?? "", /^the clock on cramped is 90\.\d s ahead of the others$/)
     assert.match(found["memory"] ?? "", /^only 47 MiB available/)
-    assert.match(found["descriptors"] ?? "", /only 400 files/)
+    assert.match(found["descriptors"] ?? "", /limit is only 400/)
     assert.include(found["versions"], "0.1.9 on cramped")
     if (mounts) assert.match(found["disk"] ?? "", /^only \d+ MiB free in /)
     const others = await wrong(cluster.node("n1"))
