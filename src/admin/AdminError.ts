@@ -71,6 +71,14 @@ export const internal: AdminError = new AdminError({
   detail: "internal error; see this node's log for details"
 })
 
+export const interrupted: AdminError = new AdminError({
+  status: 503,
+  component: "admin",
+  reason: "draining",
+  retryable: true,
+  detail: "the node shut down before the request finished, so the change may or may not have been applied"
+})
+
 export const unavailable = (reason: "not-durable" | "no-master" | "unavailable", detail: string): AdminError =>
   new AdminError({ status: 503, component: "catalog", reason, retryable: true, detail })
 

@@ -124,7 +124,8 @@ export const make = Effect.fnUntraced(
         }),
         Effect.catchTag("Refusal", (refusal) => AdminError.reply(request, refusal)),
         Effect.catchCause((cause) =>
-          Effect.andThen(
+          // A service that shuts down interrupts the work that the request is waiting for.
+          Cause.hasInterruptsOnly(cause) ? AdminError.reply(request, AdminError.interrupted) : Effect.andThen(
             Effect.logError("an admin API request failed", Cause.pretty(cause)),
             AdminError.reply(request, AdminError.internal)
           )

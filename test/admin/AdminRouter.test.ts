@@ -1,5 +1,8 @@
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
+import * as Scope from "effect/Scope"
 import { json } from "../../src/admin/AdminError.ts"
 import * as AdminRouter from "../../src/admin/AdminRouter.ts"
 import * as MemberRoutes from "../../src/admin/MemberRoutes.ts"
@@ -23,4 +26,19 @@ it.effect("serves only the given routes, without a cluster manager or a catalog"
     for (const [method, path, status] of cases) {
       assert.strictEqual((yield* handle({ method, path, query: "", body: undefined })).status, status, path)
     }
+  }))
+
+it.effect("responds with a retryable 503 when a service shuts down during a request", () =>
+  Effect.gen(function*() {
+    const service = yield* Scope.make()
+    const write = yield* Effect.forkIn(Effect.never, service)
+    const { handle } = yield* AdminRouter.make<never>({ "functions.deploy": () => Fiber.join(write) })
+    const pending = yield* Effect.forkChild(
+      handle({ method: "POST", path: "/system/functions", query: "", body: undefined }),
+      { startImmediately: true }
+    )
+    yield* Scope.close(service, Exit.void)
+    const { body, status } = yield* Fiber.join(pending)
+    assert.strictEqual(status, 503)
+    assert.include(JSON.parse(new TextDecoder().decode(body)), { reason: "draining", retryable: true })
   }))

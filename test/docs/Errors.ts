@@ -43,7 +43,7 @@ const adminDescriptions: Readonly<Record<string, string>> = {
   "bad-key": "The value is not a valid cluster key.",
   "bad-request": "The request is invalid, and the message identifies the field.",
   busy: "Another handover is in progress.",
-  draining: "The node is shutting down and cannot run the startup check.",
+  draining: "The node is shutting down. A change that was already in progress may have been applied.",
   full: "The keyring is full.",
   "domain-taken": "Another function owns the domain. Move it with `shoal domains add --force`.",
   "in-use": "The key or version is still in use.",
