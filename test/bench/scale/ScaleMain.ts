@@ -50,10 +50,17 @@ const cpu = async (servers: Servers, count: number): Promise<void> => {
   using baseline = new Servers()
   await baseline.startBaseline()
   await servers.grow(count, count > 1)
-  const ideal = goodput(await closedLoop({ ports: baseline.ports, path: cpuPath, ms }, 16))
   const run = { ports: servers.ports.slice(0, 1), path: await servers.deploy({}) + cpuPath, ms }
+  // The speed of a shared core drifts, so alternate between the two servers and report the median round.
+  const rounds = []
+  for (let round = 0; round < 5; round++) {
+    const ideal = goodput(await closedLoop({ ports: baseline.ports, path: cpuPath, ms }, 16))
+    const results = await closedLoop(run, 16)
+    rounds.push({ ratio: goodput(results) / ideal, text: compare(results, ideal) })
+  }
+  rounds.sort((a, b) => a.ratio - b.ratio)
   const name = `CPU-bound, ${count > 1 ? "two pinned nodes" : "one node"}, against node:cluster`
-  print(name, compare(await closedLoop(run, 16), ideal))
+  print(name, `${rounds[2]?.text}; all rounds: ${rounds.map(({ ratio }) => ratio.toFixed(2)).join(", ")}`)
 }
 
 /** Starts four nodes and describes a run through the first. Their capacity is 800 calls per second. */
