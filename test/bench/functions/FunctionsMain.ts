@@ -163,8 +163,8 @@ const warmAndLoaded = async (servers: ReadonlyArray<Contestant.Server>): Promise
 const starts = async (all: ReadonlyArray<Contestant.Contestant>, folder: string): Promise<void> => {
   const start = async (each: Contestant.Contestant): Promise<Contestant.Server> =>
     Contestant.start(each, Path.join(folder, `of-${each.name}`), await freePort())
-  // A graceful shutdown saves the compile cache for the next start.
-  for (const each of all) await (await start(each)).leave()
+  // Fill the compile cache first. A thread saves its part two seconds after startup or on a graceful shutdown.
+  for (const each of all) await (await sleep(3000, await start(each))).leave()
   for (let round = 0; round < rounds; round++) {
     note(`start ${round + 1} of ${rounds}`)
     for (const each of turns(all, round)) {
