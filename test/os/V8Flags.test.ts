@@ -53,6 +53,38 @@ describe("V8Flags", () => {
     }
   })
 
+  it("discards the bytecode of unused functions soon after startup", () => {
+    const folder = Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-compiled-"))
+    try {
+      const functions = Array.from({ length: 200 }, (_, index) => uncalled.replace("later", `later${index}`))
+      Fs.writeFileSync(Path.join(folder, "later.mjs"), functions.join("\n"))
+      Fs.writeFileSync(
+        Path.join(folder, "main.mjs"),
+        `const { keep, load } = await import(${JSON.stringify(compiled)})
+        const bytecode = () => process.getBuiltinModule("node:v8").getHeapCodeStatistics().bytecode_and_metadata_size
+        globalThis.later = await load(() => import("./later.mjs"))
+        const before = bytecode()
+        keep()
+        // Forced collections do not age bytecode, so allocate until three have happened.
+        const { getHeapStatistics } = process.getBuiltinModule("node:v8")
+        for (let collections = 0, used = 0; collections < 3;) {
+          globalThis.garbage = new Array(10_000).fill(0)
+          const now = getHeapStatistics().used_heap_size
+          if (now < used) collections++
+          used = now
+        }
+        console.log(bytecode() / before)`
+      )
+      const { stderr, stdout } = spawnSync(process.execPath, ["--gc-global", Path.join(folder, "main.mjs")], {
+        encoding: "utf8"
+      })
+      assert.notInclude(stderr, "flag")
+      assert.isBelow(Number.parseFloat(stdout), 0.5)
+    } finally {
+      Fs.rmSync(folder, { recursive: true })
+    }
+  })
+
   it("saves the cache even if the process is killed", async () => {
     const folder = Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-compiled-"))
     const cache = Path.join(folder, "cache")
