@@ -5,9 +5,9 @@ import * as PackageFile from "../os/PackageFile.ts"
 
 const main = () => new URL("./GatewayMain.ts", import.meta.url)
 
-/** A call's objects are short-lived, so V8's young generation can be small. This saves memory and shortens GC
- * pauses. */
-const resourceLimits = { maxYoungGenerationSizeMb: 12 }
+/** Limits V8's young generation to save memory under load. A lower limit reduces throughput, because more objects of
+ * in-flight calls have to be copied. */
+const resourceLimits = { maxYoungGenerationSizeMb: 48 }
 
 /** The environment is shared, so variables deleted on the main thread disappear in the worker too. */
 export const start = (entry?: URL): Worker =>
