@@ -40,5 +40,6 @@ it.effect("responds with a retryable 503 when a service shuts down during a requ
     yield* Scope.close(service, Exit.void)
     const { body, status } = yield* Fiber.join(pending)
     assert.strictEqual(status, 503)
+    assert(body instanceof Uint8Array)
     assert.include(JSON.parse(new TextDecoder().decode(body)), { reason: "draining", retryable: true })
   }))
