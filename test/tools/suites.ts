@@ -46,6 +46,7 @@ const suites: ReadonlyArray<Suite> = [
   bash("compat-data", "test/compat/data.sh"),
   bash("compat-old-node", "test/install/old-node.sh"),
   bash("compat-0.2.0", "test/compat/0.2.0/all.sh"),
+  bash("compat-0.3.0", "test/compat/0.3.0/all.sh"),
   { name: "install", command: process.execPath, args: ["test/install/main.ts"] }
 ]
 
