@@ -6,13 +6,14 @@ import * as Order from "effect/Order"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import { Catalog } from "../catalog/Catalog.ts"
+import * as Timetable from "../cluster/Timetable.ts"
 import type { Options } from "../functions/options/Options.ts"
 import { withDefaults } from "../functions/options/Schedules.ts"
 import * as Grant from "../functions/protocol/Grant.ts"
 import type { Jobs } from "../jobs/Jobs.ts"
 import * as LiveSchedules from "../jobs/schedule/LiveSchedules.ts"
+import * as ScheduleCheck from "../jobs/schedule/ScheduleCheck.ts"
 import * as ScheduleRecord from "../jobs/schedule/ScheduleRecord.ts"
-import * as Timetable from "../jobs/schedule/Timetable.ts"
 import type { JobStore } from "../jobs/store/JobStore.ts"
 import { type AdminError, badRequest, decodeBody, json, notFound, unavailable } from "./AdminError.ts"
 import { paginate, type RouteRequest } from "./AdminRouter.ts"
@@ -31,7 +32,10 @@ export type NextRuns = (now: number) => Pick<Schemas.Deployed, "schedules">
 /** Validates a deploy's schedules before anything changes. */
 export const prepare = Effect.fnUntraced(function*(options: Options): Effect.fn.Return<NextRuns, AdminError> {
   if (options.static !== undefined) return yield* badRequest("a static site has no code to run on a schedule")
-  const timetables = yield* Effect.mapError(Effect.fromResult(Timetable.parseAll(options.schedules ?? [])), badRequest)
+  const timetables = yield* Effect.mapError(
+    Effect.fromResult(ScheduleCheck.parseAll(options.schedules ?? [])),
+    badRequest
+  )
   return (now) => ({
     schedules: timetables.map(([schedule, timetable]) => {
       const { cron, timezone } = withDefaults(schedule)

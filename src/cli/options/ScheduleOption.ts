@@ -74,7 +74,7 @@ export const option = DeployOption.make({
       Schema.decodeUnknownEffect(Schedules.Schedules)(settings, { onExcessProperty: "error" }),
       (error) => invalid(describeIssue(error))
     )
-    const { parseAll } = yield* Effect.promise(() => import("../../jobs/schedule/Timetable.ts"))
+    const { parseAll } = yield* Effect.promise(() => import("../../jobs/schedule/ScheduleCheck.ts"))
     yield* Effect.mapError(Effect.fromResult(parseAll(schedules)), invalid)
     return { schedules }
   })

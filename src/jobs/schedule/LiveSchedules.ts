@@ -5,12 +5,12 @@ import * as Base64 from "effect/encoding/Base64"
 import type * as Result from "effect/Result"
 import * as CatalogState from "../../catalog/CatalogState.ts"
 import * as Stamp from "../../catalog/Stamp.ts"
+import * as Timetable from "../../cluster/Timetable.ts"
 import * as Manifest from "../../functions/Manifest.ts"
 import * as Schedules from "../../functions/options/Schedules.ts"
 import type * as JobLink from "../../functions/protocol/JobLink.ts"
 import * as ScheduledCall from "../../functions/protocol/ScheduledCall.ts"
 import * as ScheduleRecord from "./ScheduleRecord.ts"
-import * as Timetable from "./Timetable.ts"
 
 export interface LiveSchedule extends Required<Schedules.Schedule> {
   readonly function: string

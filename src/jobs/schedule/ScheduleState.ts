@@ -5,9 +5,9 @@
  *
  * Invariant: every scheduled time that a cursor passes is enqueued, held in the record, or counted as skipped. */
 import * as Result from "effect/Result"
+import * as Timetable from "../../cluster/Timetable.ts"
 import type { LiveSchedule } from "./LiveSchedules.ts"
 import type { Progress, ScheduleRecord, Skip } from "./ScheduleRecord.ts"
-import * as Timetable from "./Timetable.ts"
 
 /** A run that is at most this late counts as on time, so that an ordinary failover does not skip it. */
 const graceMs = 60_000

@@ -1,6 +1,7 @@
 import { describe, expect, it } from "@effect/vitest"
 import * as Result from "effect/Result"
-import * as Timetable from "../../../src/jobs/schedule/Timetable.ts"
+import * as Timetable from "../../../src/cluster/Timetable.ts"
+import * as ScheduleCheck from "../../../src/jobs/schedule/ScheduleCheck.ts"
 import * as Oracle from "./Oracle.ts"
 
 const parse = (cron: string, timezone = "UTC") => Result.getOrThrow(Timetable.parse({ cron, timezone }))
@@ -50,12 +51,12 @@ describe("Timetable", () => {
     [{ cron: "0 0 30 2 *" }, "would never run"],
     [{ cron: "0 3 * * *", timezone: "Berlin" }, `unknown time zone "Berlin"`]
   ])("rejects %j", (schedule, message) => {
-    expect(Result.merge(Timetable.parseAll([schedule]))).toContain(message)
+    expect(Result.merge(ScheduleCheck.parseAll([schedule]))).toContain(message)
   })
 
   it("rejects a schedule that is listed twice, but not the same expression with another path", () => {
     const cron = "0 3 * * *"
-    expect(Result.merge(Timetable.parseAll([{ cron }, { cron, overlap: "allow" }]))).toContain("listed twice")
-    expect(Result.merge(Timetable.parseAll([{ cron }, { cron, path: "/other" }]))).toHaveLength(2)
+    expect(Result.merge(ScheduleCheck.parseAll([{ cron }, { cron, overlap: "allow" }]))).toContain("listed twice")
+    expect(Result.merge(ScheduleCheck.parseAll([{ cron }, { cron, path: "/other" }]))).toHaveLength(2)
   })
 })

@@ -1,9 +1,9 @@
 /** To replay a failure or try other seeds, set SEED. */
 import { describe, expect, it } from "@effect/vitest"
+import * as Timetable from "../../../src/cluster/Timetable.ts"
 import type { LiveSchedule } from "../../../src/jobs/schedule/LiveSchedules.ts"
 import type { Progress, ScheduleRecord } from "../../../src/jobs/schedule/ScheduleRecord.ts"
 import * as ScheduleState from "../../../src/jobs/schedule/ScheduleState.ts"
-import * as Timetable from "../../../src/jobs/schedule/Timetable.ts"
 import * as Oracle from "./Oracle.ts"
 import * as Year from "./Year.ts"
 

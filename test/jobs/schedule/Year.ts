@@ -1,12 +1,12 @@
 /** Runs the pure scheduler for a year, under masters that fail between any two steps, and checks the outcome against
  * `Oracle`. */
 import * as Result from "effect/Result"
+import * as Timetable from "../../../src/cluster/Timetable.ts"
 import * as Manifest from "../../../src/functions/Manifest.ts"
 import * as Schedules from "../../../src/functions/options/Schedules.ts"
 import type { LiveSchedule } from "../../../src/jobs/schedule/LiveSchedules.ts"
 import * as ScheduleRecord from "../../../src/jobs/schedule/ScheduleRecord.ts"
 import type * as ScheduleState from "../../../src/jobs/schedule/ScheduleState.ts"
-import * as Timetable from "../../../src/jobs/schedule/Timetable.ts"
 import * as Prng from "../../../src/swim/Prng.ts"
 import * as Oracle from "./Oracle.ts"
 

@@ -11,7 +11,6 @@ import * as Cron from "effect/Cron"
 import * as DateTime from "effect/DateTime"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
-import { identity, type Schedule } from "../../functions/options/Schedules.ts"
 
 export interface Timetable {
   /** Matches wall-clock times, represented as if they were UTC. */
@@ -50,7 +49,9 @@ const explain = (expression: string): string => {
 }
 
 /** Fails with a message for the user if the expression or the time zone is invalid. */
-export const parse = ({ cron: text, timezone = "UTC" }: Schedule): Result.Result<Timetable, string> => {
+export const parse = (
+  { cron: text, timezone = "UTC" }: { readonly cron: string; readonly timezone?: string }
+): Result.Result<Timetable, string> => {
   const zone: Option.Option<DateTime.TimeZone> = timezone === "UTC"
     ? Option.some(utc)
     : DateTime.zoneMakeNamed(timezone)
@@ -63,16 +64,6 @@ export const parse = ({ cron: text, timezone = "UTC" }: Schedule): Result.Result
     ? Result.fail(`"${text}" does not match any future date, so it would never run`)
     : Result.succeed({ cron: cron.success, zone: zone.value })
 }
-
-/** Validates the schedules of one version, and pairs each with its timetable. */
-export const parseAll = (
-  schedules: ReadonlyArray<Schedule>
-): Result.Result<ReadonlyArray<readonly [Schedule, Timetable]>, string> =>
-  Result.all(schedules.map((schedule, at) =>
-    schedules.map(identity).indexOf(identity(schedule)) < at
-      ? Result.fail(`the schedule "${schedule.cron}" is listed twice`)
-      : Result.map(parse(schedule), (timetable) => [schedule, timetable] as const)
-  ))
 
 const offsetAt = ({ zone }: Timetable, time: number): number =>
   DateTime.zonedOffset(DateTime.makeZonedUnsafe(time, { timeZone: zone }))
