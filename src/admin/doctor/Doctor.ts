@@ -11,6 +11,7 @@ import type { Certificates } from "../../certificates/Certificates.ts"
 import { ClusterManager } from "../../cluster/ClusterManager.ts"
 import type { Keys } from "../../cluster/keys/Keys.ts"
 import * as PeerAddress from "../../cluster/PeerAddress.ts"
+import * as Problems from "../../cluster/Problems.ts"
 import * as ClusterView from "../../cluster/state/ClusterView.ts"
 import type { JobStore } from "../../jobs/store/JobStore.ts"
 import * as Broadcast from "../../membership/Broadcast.ts"
@@ -30,6 +31,7 @@ import type * as Facts from "./Facts.ts"
 import * as Findings from "./Findings.ts"
 import * as JobCheck from "./JobCheck.ts"
 import * as PeerProbe from "./PeerProbe.ts"
+import * as ProblemCheck from "./ProblemCheck.ts"
 import * as SecretCheck from "./SecretCheck.ts"
 import * as TokenCheck from "./TokenCheck.ts"
 
@@ -179,9 +181,14 @@ export const make = Effect.fnUntraced(
         replication,
         keys: Option.getOrUndefined(held)
       })
+      // A silent peer already fails the connection check.
+      const nodes = [
+        { id: view.self, problems: yield* Problems.list },
+        ...peers.filter(({ silent }) => silent === undefined)
+      ]
       return {
         node: view.self,
-        findings: [
+        findings: ProblemCheck.merge([
           ...findings,
           yield* conflicts,
           ...CertificateCheck.examine(certificates ? yield* certificates.list : []),
@@ -189,7 +196,7 @@ export const make = Effect.fnUntraced(
           ...TokenCheck.examine(tokens ? yield* tokens.list : [], yield* Clock.currentTimeMillis),
           ...jobs ? yield* JobCheck.examine(jobs) : [],
           ...yield* domains
-        ]
+        ], nodes)
       }
     })
     return { checkup }

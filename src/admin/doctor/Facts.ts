@@ -1,4 +1,5 @@
 /** The measurements that `Doctor` collects. PURE. */
+import type { Problem } from "../../cluster/Problems.ts"
 import type { Status } from "../../swim/Member.ts"
 import type { Replication } from "../Schemas.ts"
 
@@ -14,6 +15,8 @@ export interface Peer {
   readonly dropsFullPackets?: boolean
   /** Free space in the peer's data directory, in bytes, if known. */
   readonly freeDisk?: number | undefined
+  /** The ongoing failures that the peer reports about itself. */
+  readonly problems?: ReadonlyArray<Problem> | undefined
   /** The peer's unreachable listeners, such as `data 10.0.0.2:7948`. */
   readonly closed: ReadonlyArray<string>
 }

@@ -4,6 +4,7 @@ import type * as Layer from "effect/Layer"
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
+import * as Problems from "../../cluster/Problems.ts"
 
 /** The size of the echo payload, which is large enough to fill several packets even on a network with jumbo frames. */
 export const echoBytes = 32 * 1024
@@ -15,10 +16,16 @@ export class ProbeRpc extends RpcGroup.make(
     success: Schema.String
   }),
   /** Returns the free bytes in the data directory, or null if the operating system does not report them. */
-  Rpc.make("ProbeDisk", { success: Schema.NullOr(Schema.Finite) })
+  Rpc.make("ProbeDisk", { success: Schema.NullOr(Schema.Finite) }),
+  /** Returns the node's ongoing failures. Since 0.4.0. */
+  Rpc.make("ProbeProblems", { success: Schema.Array(Problems.Problem) })
 ) {}
 
 export const layer = (
   freeBytes: Effect.Effect<number | null>
 ): Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof ProbeRpc>>> =>
-  ProbeRpc.toLayer(ProbeRpc.of({ ProbeEcho: ({ padding }) => Effect.succeed(padding), ProbeDisk: () => freeBytes }))
+  ProbeRpc.toLayer(ProbeRpc.of({
+    ProbeEcho: ({ padding }) => Effect.succeed(padding),
+    ProbeDisk: () => freeBytes,
+    ProbeProblems: () => Problems.list
+  }))
