@@ -9,6 +9,7 @@ import { existsSync } from "node:fs"
 import { readFile, stat } from "node:fs/promises"
 import { basename, dirname, join, resolve } from "node:path"
 import type * as Bundler from "../bundler/Bundler.ts"
+import * as Procfile from "../bundler/Procfile.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as JsonText from "../os/JsonText.ts"
 import * as TextFile from "../os/TextFile.ts"
@@ -60,6 +61,9 @@ export interface Settings {
   readonly fields: Readonly<Record<string, unknown>>
   /** The files that these settings were read from. */
   readonly inputs: ReadonlyArray<string>
+  /** The commands in the directory's `Procfile`. Empty if there is none, or if a file is being deployed. */
+  readonly procfile: Procfile.Procfile
+  readonly notices: ReadonlyArray<string>
 }
 
 /** A validation error. `at` is the index in the file's text where the problem was found. */
@@ -142,9 +146,20 @@ const findDirectory = (path: string): Promise<string | undefined> =>
     () => undefined
   )
 
+const readProcfile = (directory: string): Pick<Settings, "inputs" | "notices" | "procfile"> => {
+  const file = join(directory, "Procfile")
+  if (!existsSync(file)) return { inputs: [], notices: [], procfile: new Map() }
+  const text = TextFile.readSync(file)
+  const { commands, ignoredLines } = Procfile.parse(text ?? "")
+  const notices = text === undefined
+    ? [`${file} was ignored because it is not a UTF-8 text file of at most 64 KiB`]
+    : ignoredLines.slice(0, 5).map((line) => `${file}:${line} was ignored: expected TYPE: COMMAND`)
+  return { inputs: [file], notices, procfile: commands }
+}
+
 /** Reads a function's settings, or returns the defaults if it has no `function.json`. */
 export const read = Effect.fn("FunctionSettings.read")(function*(path: string) {
-  const defaults: Settings = { path, env: {}, limits: {}, external: [], files: [], fields: {}, inputs: [] }
+  const defaults: Settings = { path, env: {}, limits: {}, external: [], files: [], fields: {}, ...readProcfile(path) }
   const directory = yield* Effect.promise(() => findDirectory(path))
   if (directory === undefined) {
     const ignored = join(dirname(path), "function.json")
@@ -178,6 +193,7 @@ export const read = Effect.fn("FunctionSettings.read")(function*(path: string) {
   const files = list(found.files).filter((name) => !isExclusion(name)).map((name) => resolve(directory, name))
   const excluded = list(found.files).filter(isExclusion).map((name) => resolve(directory, name.slice(1)))
   const settings: Settings = {
+    ...defaults,
     ...(found.name === undefined ? {} : { name: found.name }),
     path: found.main === undefined || directory !== path ? path : join(directory, found.main),
     env: Object.assign({}, ...variables, found.env),
@@ -187,7 +203,7 @@ export const read = Effect.fn("FunctionSettings.read")(function*(path: string) {
     build: { runtime: found.runtime, command: found.command, directory, excluded, envFiles },
     spa: found.spa,
     fields: found,
-    inputs: [file, ...envFiles]
+    inputs: [file, ...envFiles, ...defaults.inputs]
   }
   return settings
 })

@@ -95,7 +95,7 @@ export const bundle: (
     const settings = yield* FunctionSettings.read(path)
     const [options, runtime = settings.build?.runtime] = yield* Effect.catchTag(
       Effect.all([
-        DeployOptions.resolve(flags, settings.fields),
+        DeployOptions.resolve(flags, settings.fields, settings.procfile),
         DeployOption.decodeFlag("runtime", Schema.UndefinedOr(FunctionSettings.Runtime), flags.runtime)
       ]),
       "UsageError",
@@ -113,6 +113,7 @@ export const bundle: (
     const warning = warnings.length === 0 ? "" : DeployPath.formatSkippedPackages(warnings)
     const spa = flags.spa === true || settings.spa
     const notices = [
+      ...settings.notices,
       ...sent.notices ?? [],
       ...(settings.ignored === undefined ? [] : [DeployPath.formatIgnoredSettings(path, settings.ignored)]),
       ...(spa === true && sent.runtime !== "static" ? [`"spa" has no effect because ${path} is not a static site`] : [])

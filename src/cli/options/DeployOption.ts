@@ -3,6 +3,7 @@ import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
+import type { Procfile } from "../../bundler/Procfile.ts"
 import type { Options } from "../../functions/options/Options.ts"
 import * as DurationText from "../../os/DurationText.ts"
 import { type CommandError, UsageError } from "../Failure.ts"
@@ -16,7 +17,8 @@ export interface DeployOption<F extends Fields = Fields> {
   /** Returns the options to set, or `{}` if the feature is not in use. Flags take precedence over the file. */
   resolve(
     flags: OptionFlags.Values,
-    file: { readonly [Name in keyof F]?: F[Name]["Type"] }
+    file: { readonly [Name in keyof F]?: F[Name]["Type"] },
+    procfile?: Procfile
   ): Effect.Effect<Options, UsageError | CommandError>
 }
 

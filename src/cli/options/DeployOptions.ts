@@ -23,8 +23,8 @@ const all: ReadonlyArray<DeployOption> = [
 export const fields: DeployOption["fields"] = Object.assign({}, ...all.map((option) => option.fields))
 
 /** Resolves every option. `file` holds the decoded fields of `function.json`. */
-export const resolve: DeployOption["resolve"] = (flags: OptionFlags.Values, file) =>
+export const resolve: DeployOption["resolve"] = (flags: OptionFlags.Values, file, procfile) =>
   Effect.map(
-    Effect.forEach(all, (option) => option.resolve(flags, file)),
+    Effect.forEach(all, (option) => option.resolve(flags, file, procfile)),
     (parts): Options => Object.assign({}, ...parts)
   )
