@@ -3,9 +3,7 @@
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import process from "node:process"
-import { maxHandoverMs } from "../catalog/Departure.ts"
-import { maxLingerMs, type NodeConfig } from "../config/NodeConfig.ts"
-import * as Manifest from "../functions/Manifest.ts"
+import type { NodeConfig } from "../config/NodeConfig.ts"
 import type { GatewayThread } from "../gateway/GatewayThread.ts"
 import type * as Handler from "../hooks/Handler.ts"
 import * as DirectoryLock from "../os/DirectoryLock.ts"
@@ -17,11 +15,9 @@ import type * as InPlace from "../upgrade/drivers/InPlace.ts"
 import * as LaunchInfo from "../upgrade/drivers/LaunchInfo.ts"
 import * as Reexec from "../upgrade/drivers/Reexec.ts"
 import * as Node from "./Node.ts"
+import * as NodeShutdown from "./NodeShutdown.ts"
 import type * as NodeUpgrades from "./upgrade/NodeUpgrades.ts"
 import * as Resume from "./upgrade/Resume.ts"
-
-/** The longest that leaving the cluster can take, given each step's timeout. A node that takes longer is stuck. */
-const maxLeaveMs = maxHandoverMs + maxLingerMs + Manifest.longestCallMs + 60_000
 
 const pollInterval = "50 millis"
 
@@ -79,7 +75,7 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
       const report = successor.next === undefined
         ? ServiceManager.reportStopping(manager, "leaving the cluster and draining in-flight calls")
         : ServiceManager.reportUpgrading(manager, "restarting with another release once in-flight calls have finished")
-      forkReport(Effect.timeoutOption(report, maxLeaveMs))
+      forkReport(Effect.timeoutOption(report, NodeShutdown.maxMs))
     }
     if (launched !== undefined) yield* awaitUnlocked(own.dataDir)
     yield* Node.run(own, begin, {

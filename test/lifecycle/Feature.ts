@@ -4,7 +4,6 @@
  * with the feature's state. */
 import type * as Effect from "effect/Effect"
 import type * as Admin from "../../src/admin/Admin.ts"
-import type * as Kind from "../../src/catalog/Kind.ts"
 import type { Client } from "./Client.ts"
 import type { Services } from "./SimNode.ts"
 
@@ -23,8 +22,6 @@ export interface Target {
 
 export interface Feature {
   readonly name: string
-  /** The catalog kinds that simulated nodes need. */
-  readonly kinds: ReadonlyArray<Kind.Known>
   /** Builds the services behind the feature's admin routes on a simulated node. */
   readonly services?: Effect.Effect<Partial<Admin.Options>, never, Services>
   /** Runs before the first step. `deploy` adds a function that the other checks then cover too. It responds with `NAME-v0`, or at

@@ -2,7 +2,6 @@
 import * as Effect from "effect/Effect"
 import * as Redacted from "effect/Redacted"
 import { X509Certificate } from "node:crypto"
-import * as CertificateRecord from "../../../src/certificates/CertificateRecord.ts"
 import * as Certificates from "../../../src/certificates/Certificates.ts"
 import type { Add, Listed } from "../../../src/certificates/CertificateSchemas.ts"
 import * as Inventory from "../../../src/certificates/Inventory.ts"
@@ -25,7 +24,6 @@ const addInVirtualTime = Effect.fnUntraced(function*({ chain, key }: Add) {
 /** The state maps each host to its certificate's issuer. */
 export const certificates: Feature = {
   name: "certificates",
-  kinds: [CertificateRecord.kind],
   services: Effect.gen(function*() {
     const context = yield* Effect.context<Certificates.Dependencies>()
     const add = (pem: Add) => Effect.provideContext(addInVirtualTime(pem), context)

@@ -1,13 +1,11 @@
 /** Adds and removes domains. Every node must route exactly the current ones. */
 import type * as DomainSchemas from "../../../src/admin/DomainSchemas.ts"
-import * as DomainRecord from "../../../src/domains/DomainRecord.ts"
 import { compareKeys, type Feature, pickToRemove, removed } from "../Feature.ts"
 
 const path = "/system/domains"
 
 export const domains: Feature = {
   name: "domains",
-  kinds: [DomainRecord.kind],
   setUp: (_, deploy) => deploy("site"),
   write: async ({ client, machine }, state, { choice, serial }) => {
     const [existing] = pickToRemove(state, choice) ?? []

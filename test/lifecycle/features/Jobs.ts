@@ -32,7 +32,6 @@ export const findJobProblem = async (
 
 export const jobs: Feature = {
   name: "jobs",
-  kinds: [],
   setUp: async (target, deploy) => {
     await deploy(name)
     return enqueue(target)

@@ -2,7 +2,6 @@
  * a skip, and each run must be a job that succeeds. */
 import type { Queue } from "../../../src/admin/JobSchemas.ts"
 import type { Schedule, Started } from "../../../src/admin/ScheduleSchemas.ts"
-import * as ScheduleRecord from "../../../src/jobs/schedule/ScheduleRecord.ts"
 import { Violation } from "../Client.ts"
 import type { Feature, Target } from "../Feature.ts"
 import { findJobProblem } from "./Jobs.ts"
@@ -17,7 +16,6 @@ const read = async ({ client, machine }: Target): Promise<Schedule | undefined> 
 
 export const schedules: Feature = {
   name: "schedules",
-  kinds: [ScheduleRecord.kind],
   setUp: async (target, deploy) => {
     await deploy(name, { options: { schedules: [{ cron: `*/${periodMs / 1000} * * * * *`, overlap: "allow" }] } })
     let first = NaN

@@ -3,7 +3,6 @@
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as SecretRecord from "../../../src/secrets/SecretRecord.ts"
 import * as Secrets from "../../../src/secrets/Secrets.ts"
 import type { Listed } from "../../../src/secrets/SecretSchemas.ts"
 import { type Change, compareKeys, type Feature, pickToRemove, removed, type Target } from "../Feature.ts"
@@ -18,7 +17,6 @@ const set = async ({ client, machine }: Target, name: string, value: string): Pr
 
 export const secrets: Feature = {
   name: "secrets",
-  kinds: [SecretRecord.kind],
   services: Effect.map(Layer.build(Secrets.layer), (context) => ({ secrets: Context.get(context, Secrets.Secrets) })),
   setUp: async (target, deploy) => {
     const change = await set(target, used, "value-0")

@@ -1,6 +1,5 @@
 /** Creates and revokes access tokens. Every node must accept exactly the ones that have not been revoked. */
 import * as Effect from "effect/Effect"
-import * as TokenRecord from "../../../src/tokens/TokenRecord.ts"
 import * as Tokens from "../../../src/tokens/Tokens.ts"
 import type { Created } from "../../../src/tokens/TokenSchemas.ts"
 import { type Feature, pickToRemove, removed } from "../Feature.ts"
@@ -10,7 +9,6 @@ const path = "/system/tokens"
 /** The state maps each token to its name. */
 export const tokens: Feature = {
   name: "tokens",
-  kinds: [TokenRecord.kind],
   services: Effect.map(Tokens.make, (tokens) => ({ tokens })),
   write: async ({ client, machine }, state, { choice, serial }) => {
     const existing = pickToRemove(state, choice)

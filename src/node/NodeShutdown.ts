@@ -1,0 +1,78 @@
+/** The steps that a node takes to leave the cluster without dropping calls, for real and simulated nodes.
+ *
+ * Each step has a time limit that holds even if the step cannot be interrupted. A step that fails or is stuck is logged
+ * and skipped, so shutdown always ends. Invariants: F3. */
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
+import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import * as Scope from "effect/Scope"
+import { Catalog } from "../catalog/Catalog.ts"
+import { maxHandoverMs } from "../catalog/Departure.ts"
+import { ClusterManager } from "../cluster/ClusterManager.ts"
+import { Store } from "../cluster/Store.ts"
+import { maxLingerMs } from "../config/NodeConfig.ts"
+import { longestCallMs } from "../functions/Manifest.ts"
+import { JobStore } from "../jobs/store/JobStore.ts"
+import { Membership } from "../membership/Membership.ts"
+import { Placer } from "../placement/Placer.ts"
+import { LinkServer } from "./LinkServer.ts"
+import * as SavedMembers from "./SavedMembers.ts"
+
+/** Added to the time for which each step can have good reason to wait. */
+const graceMs = 60_000
+
+const waitsMs = {
+  "save the member list": 0,
+  "finish jobs": longestCallMs,
+  "hand over": maxHandoverMs,
+  "announce the departure": 0,
+  "drain calls": maxLingerMs + longestCallMs,
+  "hand over late arrivals": maxHandoverMs,
+  "flush logs": 0,
+  "release resources": 0
+}
+
+/** The longest that a shutdown can take. */
+export const maxMs = Object.values(waitsMs).reduce((sum, waitMs) => sum + waitMs + graceMs, 0)
+
+/** Uses separate fibers, because the caller is usually a finalizer whose fiber has already been interrupted. */
+export const step = Effect.fnUntraced(function*(name: keyof typeof waitsMs, effect: Effect.Effect<unknown>) {
+  const fiber = yield* Effect.forkDetach(effect)
+  const timer = yield* Effect.forkDetach(Effect.timeoutOption(Fiber.await(fiber), waitsMs[name] + graceMs))
+  const exit = Option.getOrUndefined(yield* Fiber.join(timer))
+  if (exit !== undefined && Exit.isSuccess(exit)) return
+  fiber.interruptUnsafe()
+  yield* Effect.annotateLogs(
+    Effect.logError("skipped a shutdown step that did not finish", ...(exit === undefined ? [] : [exit.cause])),
+    { step: name }
+  )
+})
+
+/** Returns the effect that leaves the cluster. `drain` finishes the gateway's calls. */
+export const makeLeave = Effect.fnUntraced(function*({ drain, flushLogs }: {
+  readonly drain: Effect.Effect<void>
+  readonly flushLogs: Effect.Effect<void>
+}) {
+  const [member, jobs, placer, link] = [yield* Membership, yield* JobStore, yield* Placer, yield* LinkServer]
+  const [{ retire }, { handOver }, store] = [yield* ClusterManager, yield* Catalog, yield* Store]
+  return Effect.all([
+    step("save the member list", Effect.provideService(SavedMembers.save(member), Store, store)),
+    step("finish jobs", jobs.handOver), // before the rest, because running jobs still need this node's instances
+    step("hand over", Effect.all([retire, handOver, placer.handOver], { concurrency: 3 })),
+    step("announce the departure", Effect.andThen(link.drain, member.leave)),
+    step("drain calls", drain),
+    step("hand over late arrivals", Effect.all([handOver, jobs.handOver])),
+    step("flush logs", flushLogs)
+  ], { discard: true })
+})
+
+/** Like `Layer.build`, but a stuck finalizer cannot keep the scope from closing. */
+export const build = Effect.fnUntraced(function*<A, E, R>(layer: Layer.Layer<A, E, R>) {
+  const scope = yield* Effect.acquireRelease(
+    Scope.make(),
+    (scope, exit) => step("release resources", Effect.uninterruptible(Scope.close(scope, exit)))
+  )
+  return yield* Layer.buildWithScope(layer, scope)
+})
