@@ -14,16 +14,17 @@ import * as PubSub from "effect/PubSub"
 import * as Random from "effect/Random"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import * as PriorityLane from "../actor/PriorityLane.ts"
 import * as Alarm from "../membership/Alarm.ts"
 import type { Change } from "../membership/Changes.ts"
 import { Membership } from "../membership/Membership.ts"
 import type * as Peers from "../peers/Peers.ts"
 import type { Run } from "../swim/Member.ts"
 import type { Busy } from "./ClusterError.ts"
+import { ClusterMailbox, type LocalEvent, type Notification, type Request } from "./ClusterMailbox.ts"
 import type { Found } from "./ClusterRpc.ts"
 import * as Deadline from "./Deadline.ts"
 import * as HandoverParts from "./HandoverParts.ts"
-import { type LocalEvent, Mailbox, type Notification, type Request } from "./Mailbox.ts"
 import * as Metrics from "./Metrics.ts"
 import * as PeerAddress from "./PeerAddress.ts"
 import * as PeerCalls from "./PeerCalls.ts"
@@ -77,7 +78,6 @@ const granted: Found = { _tag: "Granted", home: undefined }
 /** A replica may have to ask the home node before it responds, so this timeout is longer than `homeMillis`. */
 const replicaMillis = 50
 const homeMillis = 40
-const restartPause = "10 millis"
 const headStart = "15 millis"
 
 type Post = (input: LocalEvent) => Effect.Effect<void>
@@ -88,7 +88,7 @@ interface Shell {
   readonly clock: Clock.Clock
   readonly scope: Scope.Scope
   readonly membership: Membership["Service"]
-  readonly mailbox: Mailbox
+  readonly mailbox: ClusterMailbox
   readonly store: ReignStore.ReignStore
   readonly viewHub: PubSub.PubSub<ClusterView>
   readonly parts: Map<string, HandoverParts.Part>
@@ -116,7 +116,7 @@ export const make = Effect.fnUntraced(function*(options: Options) {
     joining: options.joining,
     ...store.saved
   })
-  const mailbox = yield* Mailbox.make
+  const mailbox = yield* ClusterMailbox.make
   const shell: Shell = {
     self,
     options,
@@ -148,9 +148,13 @@ export const make = Effect.fnUntraced(function*(options: Options) {
   const perform = (output: Output) => carryOut({ shell, alarm, calls, replication, post }, output)
   const feed = yield* FiberHandle.make()
   const follow = FiberHandle.run(feed, feedMembership(membership, post))
-  yield* supervise(shell, perform, follow).pipe(Effect.forkScoped)
+  // The message that failed may have been a membership change, so resubscribe to get a fresh snapshot.
+  yield* mailbox.inbox.supervise(
+    loop(shell, perform),
+    (cause) => Effect.asVoid(Effect.andThen(rebuild(shell, cause), follow))
+  )
   yield* follow
-  yield* Effect.addFinalizer(() => mailbox.close)
+  yield* Effect.addFinalizer(() => mailbox.inbox.close)
   return ClusterActor.of({
     self,
     post,
@@ -172,7 +176,7 @@ export const make = Effect.fnUntraced(function*(options: Options) {
 export const layer = (
   options: Options
 ): Layer.Layer<ClusterActor, Store.StoreError, Membership | Peers.Peers | Store.Store> =>
-  Layer.effect(ClusterActor, make(options))
+  Layer.effect(ClusterActor, PriorityLane.provide(make(options)))
 
 /** Caches parsed addresses by node metadata. */
 const peers = new WeakMap<NodeMeta, Peers.Peer>()
@@ -187,39 +191,28 @@ const peerOf = (shell: Shell, run: Run): Peers.Peer | undefined => {
   return peer
 }
 
-/** Runs the loop, restarting it with fresh state after a defect. */
-const supervise = (
-  shell: Shell,
-  perform: (output: Output) => Effect.Effect<void>,
-  follow: Effect.Effect<unknown>
-): Effect.Effect<void> =>
-  Effect.forever(Effect.catchCause(loop(shell, perform), (cause) => restart(shell, cause, follow))).pipe(
-    Effect.catchTag("Done", () => Effect.void)
-  )
-
 const loop = Effect.fnUntraced(function*(
   shell: Shell,
   perform: (output: Output) => Effect.Effect<void>
-): Effect.fn.Return<never, Cause.Done> {
+): Effect.fn.Return<void> {
   const { mailbox } = shell
   const out: Array<Output> = []
   const context = yield* Effect.context<never>()
-  while (true) {
-    yield* mailbox.awaitBatch
+  while (yield* mailbox.inbox.wait) {
     for (let mail = mailbox.next(); mail !== undefined; mail = mailbox.next()) {
       if (mail._tag === "Read") {
         mail.read(shell.state)
         continue
       }
       const now = Alarm.monotonicMillis(shell.clock)
-      ClusterState.step(shell.state, { ...mail.input, now } as Input, out)
-      inputCounter(mail.input._tag).updateUnsafe(1, context)
+      ClusterState.step(shell.state, { ...mail, now } as Input, out)
+      inputCounter(mail._tag).updateUnsafe(1, context)
       for (const output of out) if (isUrgent(output)) yield* perform(output)
       for (const output of out) if (!isUrgent(output)) yield* perform(output)
       out.length = 0
     }
     if (shell.unpublished) yield* publishView(shell)
-    Metrics.mailbox.updateUnsafe(mailbox.size, context)
+    Metrics.mailbox.updateUnsafe(mailbox.inbox.sizeUnsafe(), context)
     observe(shell, context)
   }
 })
@@ -259,13 +252,8 @@ const inputCounter = (kind: string): ReturnType<typeof makeInputCounter> => {
   return made
 }
 
-const restart = Effect.fnUntraced(function*(
-  shell: Shell,
-  cause: Cause.Cause<Cause.Done>,
-  follow: Effect.Effect<unknown>
-): Effect.fn.Return<void, Cause.Done> {
-  // Without a defect, the loop ended because the mailbox or the scope was closed.
-  if (!Cause.hasDies(cause)) return yield* Effect.fail(Cause.Done())
+/** Replaces the state after a defect. */
+const rebuild = Effect.fnUntraced(function*(shell: Shell, cause: Cause.Cause<never>): Effect.fn.Return<void> {
   shell.restarts++
   yield* Metric.update(Metrics.restarts, 1)
   yield* Effect.logError("cluster manager is restarting after an internal error").pipe(
@@ -285,10 +273,6 @@ const restart = Effect.fnUntraced(function*(
   })
   // Restore the member list before processing the remaining messages.
   shell.mailbox.resume({ _tag: "Members", members: Array.from(topology.nodes.values(), ({ member }) => member) })
-  // Avoid a busy loop if the defect recurs.
-  yield* Effect.sleep(restartPause)
-  // The message that failed may have been a membership change, so resubscribe to get a fresh snapshot.
-  yield* follow
 })
 
 const receiveItem = (value: Uint8Array, post: Post): Effect.Effect<void> => {
@@ -378,7 +362,7 @@ const carryOut = (executor: OutputContext, output: Output): Effect.Effect<void> 
     case "SetItem":
       return propagateReign(executor, output.reign)
     case "Reply":
-      return shell.mailbox.answer(output.ask, output.answer)
+      return Effect.sync(() => shell.mailbox.answer(output.ask, output.answer))
     case "Beat":
     case "Watch":
     case "Follow":

@@ -11,7 +11,7 @@ export type Rule = (files: Files) => ReadonlyArray<string>
 
 /** A folder may import itself and the folders before it. */
 const folders = [
-  "swim os wire membership peers events cluster hooks functions catalog secrets tokens domains certificates",
+  "swim os wire actor membership peers events cluster tiers hooks functions catalog secrets tokens domains certificates",
   "placement telemetry jobs rollout config upgrade admin dashboard bundler executor gateway testing node cli"
 ].join(" ").split(" ")
 

@@ -2,8 +2,9 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Metric from "effect/Metric"
+import * as TestClock from "effect/testing/TestClock"
 import { Busy } from "../../src/cluster/ClusterError.ts"
-import { capacity, Mailbox } from "../../src/cluster/Mailbox.ts"
+import { capacity, ClusterMailbox } from "../../src/cluster/ClusterMailbox.ts"
 import * as Metrics from "../../src/cluster/Metrics.ts"
 import * as Member from "../../src/swim/Member.ts"
 
@@ -15,17 +16,17 @@ const refused = Effect.map(
 )
 
 /** Drains one batch and returns its message tags. */
-const turn = Effect.fnUntraced(function*(mailbox: Mailbox) {
-  yield* mailbox.awaitBatch
+const turn = Effect.fnUntraced(function*(mailbox: ClusterMailbox) {
+  yield* mailbox.inbox.wait
   const tags: Array<string> = []
   for (let mail = mailbox.next(); mail !== undefined; mail = mailbox.next()) {
-    tags.push(mail._tag === "Input" ? mail.input._tag : mail._tag)
+    tags.push(mail._tag)
   }
   return tags
 })
 
 const filled = Effect.gen(function*() {
-  const mailbox = yield* Mailbox.make
+  const mailbox = yield* ClusterMailbox.make
   for (let i = 0; i < capacity; i++) yield* mailbox.post(own(`v${i}`))
   return mailbox
 })
@@ -33,10 +34,10 @@ const filled = Effect.gen(function*() {
 describe("an unchanged heartbeat", () => {
   it.effect("does not wake the actor and comes first in the next batch", () =>
     Effect.gen(function*() {
-      const mailbox = yield* Mailbox.make
+      const mailbox = yield* ClusterMailbox.make
       const reign = { ...from, epoch: 1, startedAt: 1, predecessor: undefined, kind: "plain", witnesses: 0 } as const
       for (const at of [1, 2]) mailbox.repeated({ _tag: "BeatReceived", from, reign, witnesses: [], at })
-      assert.strictEqual(mailbox.size, 0)
+      assert.strictEqual(mailbox.inbox.sizeUnsafe(), 0)
       mailbox.ring()
       assert.deepStrictEqual(yield* turn(mailbox), ["BeatReceived", "TimerFired"])
     }))
@@ -81,23 +82,25 @@ describe("a full mailbox", () => {
 describe("a batch interrupted by a defect", () => {
   it.effect("fails the request in progress, restores the members and then continues", () =>
     Effect.gen(function*() {
-      const mailbox = yield* Mailbox.make
+      const mailbox = yield* ClusterMailbox.make
       const first = yield* Effect.forkChild(Effect.flip(mailbox.ask({ _tag: "WriteAsked" })), {
         startImmediately: true
       })
       const second = yield* Effect.forkChild(mailbox.ask({ _tag: "WriteAsked" }), { startImmediately: true })
       yield* mailbox.post(own("behind"))
-      yield* mailbox.awaitBatch
-      assert.isDefined(mailbox.next())
-      mailbox.resume({ _tag: "Members", members: [] })
-      assert.deepStrictEqual(yield* Fiber.join(first), new Busy())
-      assert.strictEqual(mailbox.size, 3)
       const handled: Array<string> = []
-      for (let mail = mailbox.next(); mail?._tag === "Input"; mail = mailbox.next()) {
-        handled.push(mail.input._tag)
-        if ("ask" in mail.input) yield* mailbox.answer(mail.input.ask, { _tag: "NotMaster", reign: undefined })
-      }
-      assert.deepStrictEqual(handled, ["Members", "WriteAsked", "OwnChanged"])
+      const consume = Effect.gen(function*() {
+        while (yield* mailbox.inbox.wait) {
+          for (let mail = mailbox.next(); mail !== undefined; mail = mailbox.next()) {
+            if (handled.push(mail._tag) === 1) return yield* Effect.die("a defect")
+            if ("ask" in mail) mailbox.answer(mail.ask, { _tag: "NotMaster", reign: undefined })
+          }
+        }
+      })
+      yield* mailbox.inbox.supervise(consume, () => Effect.sync(() => mailbox.resume({ _tag: "Members", members: [] })))
+      assert.deepStrictEqual(yield* Fiber.join(first), new Busy())
+      yield* TestClock.adjust("10 millis")
+      assert.deepStrictEqual(handled.slice(1, 4), ["Members", "WriteAsked", "OwnChanged"])
       assert.strictEqual((yield* Fiber.join(second))._tag, "NotMaster")
     }))
 })
