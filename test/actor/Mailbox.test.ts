@@ -1,7 +1,7 @@
-import * as PriorityLane from "../../src/actor/PriorityLane.ts"
 import { assert, describe, it } from "@effect/vitest"
 import { Context, Effect, Exit, Fiber, Latch, Layer, Logger, Scope } from "effect"
 import { TestClock } from "effect/testing"
+import * as PriorityLane from "../../src/actor/PriorityLane.ts"
 import { Mailbox } from "../../src/index.ts"
 
 type Message =
