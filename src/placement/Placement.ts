@@ -5,7 +5,15 @@ import type { NodeLoad, PoolLoad, Version } from "../functions/protocol/Link.ts"
 
 export interface Node extends NodeLoad {
   readonly id: string
+  /** True for the node that has been up the longest, where gateways send all calls to `singleInstance` versions. */
+  readonly isOldest?: boolean
 }
+
+export const isSingle = ({ options }: Version): boolean => options?.singleInstance === true
+
+/** The number of instances to keep running across the cluster. */
+export const minimumOf = (manifest: Version): number =>
+  Math.min(manifest.limits.minInstances ?? 0, isSingle(manifest) ? 1 : Infinity)
 
 /** The amount of free memory, in megabytes, that is considered equivalent to one spare CPU core. */
 const mbPerCore = 512
@@ -100,7 +108,7 @@ const reserveOne = (budgets: ReadonlyArray<Budget>, manifest: Version): boolean 
     const count = budget.counts.get(name) ?? 0
     const isRunning = count < (budget.running.get(version) ?? 0)
     if (count >= limits.instances || budget.slots === 0 || budget.memoryMb < limits.memoryMb) continue
-    if (budget.node.isFull && !isRunning) continue
+    if ((budget.node.isFull && !isRunning) || (isSingle(manifest) && budget.node.isOldest !== true)) continue
     const isKept = count < (budget.before.get(name) ?? 0)
     const rank = count * 3 + (isKept ? 0 : isRunning ? 1 : 2)
     // Ignore the load for an existing reservation, so that changes in load do not move it to another node.
@@ -133,7 +141,7 @@ export const reserve = (nodes: ReadonlyArray<Node>, manifests: ReadonlyArray<Ver
   let open = manifests.toSorted((a, b) => a.name < b.name ? -1 : 1)
   for (let placed = 0; open.length > 0; placed++) {
     open = open.filter((manifest) => {
-      const remaining = (manifest.limits.minInstances ?? 0) - placed
+      const remaining = minimumOf(manifest) - placed
       if (remaining <= 0) return false
       if (reserveOne(budgets, manifest)) return true
       missing.set(manifest.name, remaining)

@@ -16,6 +16,7 @@ import * as Manifest from "../functions/Manifest.ts"
 import type * as Link from "../functions/protocol/Link.ts"
 import type { Starter } from "../functions/StartupCheck.ts"
 import * as Peers from "../peers/Peers.ts"
+import * as Member from "../swim/Member.ts"
 import { Connection, LocalGateway } from "./LocalGateway.ts"
 import * as Placement from "./Placement.ts"
 import { PlacementRpc } from "./PlacementRpc.ts"
@@ -68,11 +69,15 @@ const connect = Effect.gen(function*() {
     id === self ? attempt(gateway.load, loadMs) : call(id, loadMs, (client) => client.PlacementLoad())
   const survey: Effect.Effect<ReadonlyArray<Placement.Node>> = Effect.gen(function*() {
     const { lost, members } = yield* cluster.view
+    // Members are sorted by ID, so ties are broken as in `StickyRouting`.
+    const [oldest] = members.filter(({ meta, status }) =>
+      Member.isActive(status) && FeatureLevel.supports(meta, FeatureLevel.v1)
+    ).sort((a, b) => a.startedAt - b.startedAt)
     const reports = yield* Effect.forEach(
       members.filter(({ id, meta, status }) =>
         status === "alive" && id !== lost && FeatureLevel.supports(meta, FeatureLevel.v1)
       ),
-      ({ id }) => Effect.map(load(id), (report) => report ? [{ ...report, id }] : []),
+      ({ id }) => Effect.map(load(id), (report) => report ? [{ ...report, id, isOldest: id === oldest?.id }] : []),
       { concurrency: "unbounded" }
     )
     return reports.flat()
@@ -109,11 +114,12 @@ const planDeploy = Effect.fnUntraced(function*(parts: Parts, manifest: Link.Vers
   // between releases.
   const eligible = nodes.filter(({ id }) => releases.get(id) === releases.get(self))
   const warm = eligible.filter((node) => Placement.poolOf(node, live) !== undefined)
-  const best = nodes.find(({ id }) => id === options.node) ??
+  const isSingle = Placement.isSingle(manifest)
+  const best = nodes.find(({ id }) => id === options.node) ?? nodes.find(({ isOldest }) => isSingle && isOldest) ??
     Placement.choose(warm.length > 0 ? warm : eligible, manifest, pending, self)
   const id = best === undefined || options.node === self ? self : best.id
   Placement.increment(pending, id)
-  const prewarm = Effect.forEach(options.goesLive ? nodes : [], (node) => {
+  const prewarm = Effect.forEach(options.goesLive && !isSingle ? nodes : [], (node) => {
     const pool = Placement.poolOf(node, live)
     const isNeeded = pool?.isActive === true && (node.id !== id || pool.instances > 1)
     return isNeeded ? Effect.asVoid(start(node.id, manifest, pool.instances)) : Effect.void
@@ -145,7 +151,7 @@ const handOver = Effect.fnUntraced(function*(parts: Parts) {
   const pending = new Map<string, number>()
   const move = Effect.fnUntraced(function*({ instances, name, version }: Link.PoolLoad) {
     const manifest = yield* findManifest(parts, name, version)
-    if (manifest === undefined) return
+    if (manifest === undefined || Placement.isSingle(manifest)) return
     const target = Placement.replace(nodes, manifest, instances, pending)
     if (target !== undefined) yield* start(target.id, manifest, target.instances)
   })
@@ -186,9 +192,11 @@ const maintainMinimums = Effect.fnUntraced(function*({ cluster, gateway, reserve
     if ((yield* cluster.view).role === "master") {
       const nodes = yield* survey
       const plan = Placement.reserve(nodes, [...gateway.minimums.values()])
-      yield* Effect.forEach(nodes, ({ id, reserved }) => {
+      yield* Effect.forEach(nodes, ({ id, pools, reserved }) => {
         const counts = plan.nodes.get(id) ?? new Map<string, number>()
-        const isSame = counts.size === reserved.length && reserved.every(([name, count]) => counts.get(name) === count)
+        // Repeat a reservation that has no instance yet, because the node may have discarded the function's idle pool.
+        const isSame = counts.size === reserved.length &&
+          reserved.every(([name, count]) => counts.get(name) === count && pools.some((pool) => pool.name === name))
         return isSame ? Effect.void : reserve(id, [...counts])
       }, { concurrency: "unbounded" })
       for (const [name, missing] of plan.missing) {
@@ -208,6 +216,9 @@ const maintainMinimums = Effect.fnUntraced(function*({ cluster, gateway, reserve
 const warnings = Effect.fnUntraced(function*({ gateway, survey }: Parts, manifest: Link.Version) {
   const { limits: { minInstances }, name } = manifest
   if (minInstances === undefined) return []
+  if (Placement.minimumOf(manifest) < minInstances) {
+    return [`minInstances is ${minInstances}, but singleInstance allows only one instance`]
+  }
   const all = new Map(gateway.minimums).set(name, manifest)
   const missing = Placement.reserve(yield* survey, [...all.values()]).missing.get(name)
   return missing === undefined

@@ -47,6 +47,15 @@ describe("placement", () => {
     assert.lengthOf(await hosts("moved"), 1)
   })
 
+  const singles = ["bot-a", "bot-b", "bot-c"]
+  const singleHosts = async () => (await Promise.all(singles.map(hosts))).join(" ")
+
+  it("starts single instances on the oldest node", async () => {
+    const fields = { limits: { minInstances: 1, idleMs: 1000 }, options: { singleInstance: true } }
+    for (const name of singles) assert.strictEqual((await deploy(name, fields)).started?.node, "n1")
+    assert.strictEqual(await singleHosts(), "n1 n1 n1")
+  })
+
   it("keeps minInstances through a redeploy and the loss of the master, then releases them", async () => {
     const limits = { minInstances: 2, idleMs: 1000 }
     await deploy("kept", { limits, node: "n1" })
@@ -61,6 +70,10 @@ describe("placement", () => {
       "all versions stop",
       async () => (await entry().json<Schemas.Described>("/system/functions/kept")).load?.length === 0
     )
+  })
+
+  it("moves single instances to one survivor without any traffic", async () => {
+    await waitUntil("one survivor runs them", async () => /^(n[23]) \1 \1$/.test(await singleHosts()))
   })
 
   it("runs as much of an oversized minimum as fits, and reports the shortfall", async () => {

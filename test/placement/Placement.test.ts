@@ -61,6 +61,15 @@ describe("Placement", () => {
     assert.deepStrictEqual(countsOf(plan, "f"), [1, 2, 1])
   })
 
+  it("reserves a single instance once, on the node that receives its calls", () => {
+    const manifest = { ...manifestOf("f", { minInstances: 3 }), options: { singleInstance: true as const } }
+    const plan = Placement.reserve(cluster({ spareCores: 64, reserved: [["f", 1]] }, { isOldest: true }, {}), [
+      manifest
+    ])
+    assert.deepStrictEqual(countsOf(plan, "f"), [0, 1, 0])
+    assert.isEmpty(plan.missing)
+  })
+
   it("caps an oversized minimum without starving a small one", () => {
     const manifests = [manifestOf("a", { minInstances: 10_000, instances: 256 }), manifestOf("b", { minInstances: 2 })]
     const plan = Placement.reserve(cluster({}, {}), manifests)
