@@ -1,6 +1,7 @@
-/** Prevents the CLI from sending settings introduced in 0.3.0 to older nodes, which would silently ignore them. */
+/** Prevents the CLI from sending new settings to older nodes, which would silently ignore them. */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
+import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as Client from "./Client.ts"
 import { CommandError } from "./Failure.ts"
 
@@ -9,18 +10,21 @@ const Members = Schema.Array(
   Schema.Struct({ id: Schema.String, status: Schema.String, release: Schema.optional(Schema.NullOr(Schema.String)) })
 )
 
-const requirement = "requires Shoal 0.3.0 or later on every node"
+const requirement = ({ since }: FeatureLevel.FeatureLevel): string => `requires Shoal ${since} or later on every node`
 
 /** Fails if a live node is too old for `feature`. If the members cannot be listed, the check is left to the server. */
-export const reject = Effect.fnUntraced(function*(server: URL, feature: string) {
+export const reject = Effect.fnUntraced(function*(server: URL, feature: string, needed = FeatureLevel.v1) {
   const members = yield* Effect.orElseSucceed(Client.json(server, { method: "GET", path: "/system/members" }), () => [])
   const old = (Schema.is(Members)(members) ? members : [])
-    .filter(({ release = "0.1.0", status }) => status === "alive" && /^0\.[12]\./.test(release ?? ""))
+    .filter(({ release = "0.1.0", status }) =>
+      // A custom release name says nothing about the version of Shoal.
+      status === "alive" && /^0\.[1-9]\./.test(release ?? "") && FeatureLevel.predates(release ?? "", needed)
+    )
   if (old.length === 0) return
-  const message = `${feature} ${requirement}: upgrade ${old.map(({ id }) => id).join(", ")}`
+  const message = `${feature} ${requirement(needed)}: upgrade ${old.map(({ id }) => id).join(", ")}`
   return yield* new CommandError({ message, reason: "not-ready", retryable: true })
 })
 
 /** Whether a deploy failed because 0.3.0 features are not available yet. This happens while some nodes are older, and
  * while the upgrade to 0.3.0 can still be rolled back. */
-export const isCause = ({ message }: CommandError): boolean => message.includes(requirement)
+export const isCause = ({ message }: CommandError): boolean => message.includes(requirement(FeatureLevel.v1))
