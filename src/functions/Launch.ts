@@ -6,8 +6,16 @@
 export const fileName = ".shoal-launch.json"
 
 export interface Launch {
-  /** The main module of a Node.js app. Required unless `command` is set. */
+  /** The main module of a Node.js app. Required unless `command` or `script` is set. */
   readonly entry?: string
+  /** A shell command line that runs in `cwd` as npm would run it, such as `npm start`. It takes precedence over `entry`
+   * and `command`, which 0.3.0 runs instead. A launch that has neither of those requires `FeatureLevel.v2`. */
+  readonly script?: string
+  /** Directories to add to the front of `PATH`. */
+  readonly path?: ReadonlyArray<string>
+  /** Whether the app's own code refers to the `PORT` variable. If it does, a server on a fixed port is not used until
+   * the app has had time to listen on `PORT`. If this is absent, the first server to listen is used, as in 0.3.0. */
+  readonly readsPort?: boolean
   /** The command that starts a server listening on `PORT`. A string runs in `sh`. An array runs directly, with `$PORT`
    * and `$HOST` expanded in each argument. */
   readonly command?: string | ReadonlyArray<string>

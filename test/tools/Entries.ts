@@ -14,7 +14,9 @@ export const executor = [
   "src/executor/HostMain.ts",
   "src/executor/WorkerMain.ts",
   "src/executor/SupervisorMain.ts",
-  "src/executor/ProcessMain.ts"
+  "src/executor/ProcessMain.ts",
+  "src/executor/PreloadMain.ts",
+  "src/executor/ScriptMain.ts"
 ]
 export const gateway = ["src/gateway/GatewayMain.ts"]
 export const handlers = ["src/hooks/StarterMain.ts"]

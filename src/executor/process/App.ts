@@ -3,22 +3,18 @@
  * A Node.js app serves the gateway's connection itself (see `ProcessMain`). For an app that runs a custom `command`,
  * the supervisor serves that connection and proxies calls to the app's port. Invariants: F2 (the process group never
  * outlives the instance). */
-import { spawn } from "node:child_process"
 import * as Path from "node:path"
 import process from "node:process"
 import { Readable } from "node:stream"
-import { setTimeout as sleep } from "node:timers/promises"
-import * as SystemError from "../../os/SystemError.ts"
 import * as Control from "../Control.ts"
 import type { Handler } from "../Handler.ts"
 import type { InstanceServer } from "../InstanceServer.ts"
-import * as MemoryWatch from "../MemoryWatch.ts"
-import * as Priority from "../Priority.ts"
 import * as Command from "./Command.ts"
+import * as CommandLine from "./CommandLine.ts"
 import * as LaunchFile from "./LaunchFile.ts"
 import * as Output from "./Output.ts"
 import * as Ports from "./Ports.ts"
-import * as ProcessGroup from "./ProcessGroup.ts"
+import { type Ending, Supervised } from "./Supervised.ts"
 import * as WorkDirectories from "./WorkDirectories.ts"
 
 export interface Options extends Control.AppSpec, Omit<Control.Spawn, "app"> {
@@ -30,12 +26,6 @@ export interface Options extends Control.AppSpec, Omit<Control.Spawn, "app"> {
 
 type Exit = Pick<Extract<Control.ToAgent, { readonly _tag: "Exit" }>, "kind" | "message">
 
-const MiB = 1024 * 1024
-const WatchMs = 200
-const ExitPollMs = 50
-/** How long to wait for remaining output. The wait needs a limit, because a process that has left the process group can
- * keep the pipes open. */
-const FlushMs = 500
 /** The delay before making a spare working directory, so that copying does not slow down this instance's startup. */
 const PrepareMs = 3000
 
@@ -46,11 +36,9 @@ export class App {
   readonly #output: Output.Output
   readonly #exit = Promise.withResolvers<Exit>()
   readonly #stopping = new AbortController()
-  /** The children of a Node.js app, which may lead process groups of their own. */
-  readonly #children = new Set<number>()
   #root: string | undefined
   #port = 0
-  #process: { readonly pid: number; readonly exited: Promise<unknown>; readonly closed: Promise<unknown> } | undefined
+  #group: Supervised | undefined
   #server: InstanceServer | undefined
   #isReady = false
 
@@ -92,13 +80,17 @@ export class App {
     const directory = Path.join(root, cwd)
     if (command === undefined) {
       const data: Control.ProcessData = { root, path, port, listenMs }
-      return this.#spawn([process.execPath, ...nodeFlags(memoryMb), main, JSON.stringify(data)], directory, env)
+      return this.#spawn(
+        [process.execPath, ...CommandLine.nodeFlags(memoryMb), main, JSON.stringify(data)],
+        directory,
+        env
+      )
     }
     const { InstanceServer } = await import("../InstanceServer.ts")
     this.#server = new InstanceServer({
       load: (head) => this.#startCommand(command, directory, head),
       hasBackgroundWork: () => false,
-      busyMs: () => this.#process === undefined ? 0 : ProcessGroup.cpuMs(this.#process.pid),
+      busyMs: () => this.#group?.cpuMs ?? 0,
       onClose: () => this.stop()
     })
     await this.#server.listen(path)
@@ -127,95 +119,53 @@ export class App {
     return Proxy.make({ host, port, onUnresponsive: (cause) => this.#end(cause) })
   }
 
-  #spawn([program = "", ...args]: ReadonlyArray<string>, cwd: string, env: Control.AppSpec["env"]): void {
+  #spawn(args: ReadonlyArray<string>, cwd: string, env: Control.AppSpec["env"]): void {
     if (this.#stopping.signal.aborted) return
-    const { id, nice, send } = this.#options
-    const child = spawn(program, args, {
+    const { id, memoryMb, nice, send } = this.#options
+    const isNode = this.#server === undefined
+    const group = this.#group = new Supervised({
+      args,
       cwd,
       env: { PATH: process.env["PATH"], ...env },
-      stdio: ["ignore", "pipe", "pipe", this.#server === undefined ? "pipe" : "ignore"],
-      detached: true
+      memoryMb,
+      nice,
+      isNode,
+      hasMessagePipe: isNode
     })
-    child.on("error", (error) => this.#end(Command.explainSpawnError(program, SystemError.codeOf(error))))
-    const { pid } = child
-    if (pid === undefined) return
-    send({ _tag: "Group", id, pid })
-    Priority.lower(nice, pid)
-    this.#output.follow(child)
-    const messages = child.stdio[Control.messageDescriptor]
+    void group.ended.then((ending) => this.#onEnded(ending))
+    if (group.pid === undefined) return
+    send({ _tag: "Group", id, pid: group.pid })
+    this.#output.follow(group.child)
+    const messages = group.child.stdio[Control.messageDescriptor]
     if (messages instanceof Readable) Output.readMessages(messages, (message) => this.#receive(message))
-    const exited = new Promise((resolve) => child.once("exit", resolve))
-    const closed = new Promise((resolve) => child.once("close", resolve))
-    this.#process = { pid, exited, closed }
-    void exited.then(() => this.#onExit(pid, child.exitCode, child.signalCode))
-    void this.#watchMemory(pid)
   }
 
   #receive(value: unknown): void {
     const { id, send } = this.#options
     const message = Control.parse(value)
     if (message === undefined || message._tag === "Graceful") return
-    if (message._tag === "Child") return Control.trackChild(this.#children, message)
+    if (message._tag === "Child") return this.#group?.track(message)
     this.#isReady = true
     send({ ...message, id })
   }
 
-  async #onExit(pid: number, code: number | null, signal: string | null): Promise<void> {
-    if (this.#stopping.signal.aborted) return
-    await this.#kill(pid)
+  #onEnded({ code, kind, message }: Ending): void {
     const { isOutOfMemory, lastError } = this.#output
+    if (kind === "out-of-memory") return this.#end(message, kind)
     if (isOutOfMemory) return this.#end("the JavaScript heap reached its size limit", "out-of-memory")
-    const status = signal === null ? `it exited with code ${code}` : `it was killed by ${signal}`
-    if (this.#isReady) return this.#end(status)
-    this.#end(`${status}: ${this.#server === undefined ? lastError : Command.explainEarlyExit(code)}`)
-  }
-
-  async #watchMemory(pid: number): Promise<void> {
-    const watch = MemoryWatch.make(this.#options.memoryMb * MiB)
-    const overhead = this.#server === undefined ? nodeOverhead : 0
-    for (await sleep(WatchMs); !this.#stopping.signal.aborted; await sleep(WatchMs)) {
-      const message = MemoryWatch.recordSample(watch, 0, await ProcessGroup.memoryBytes(pid, watch.limit) - overhead)
-      if (message === undefined) continue
-      this.#end(message, "out-of-memory")
-      ProcessGroup.signal(pid, "SIGKILL")
-    }
+    if (this.#isReady || kind === "not-started") return this.#end(message)
+    this.#end(`${message}: ${this.#server === undefined ? lastError : Command.explainEarlyExit(code)}`)
   }
 
   async #terminate(): Promise<void> {
-    if (this.#process === undefined) return
-    const { exited, pid } = this.#process
-    const deadline = performance.now() + this.#options.graceMs
-    ProcessGroup.signal(pid, "SIGTERM")
-    await Promise.race([exited, sleep(this.#options.graceMs)])
-    // If the main process is a shell, it exits immediately, while the server that it started may still be cleaning up.
-    while (performance.now() < deadline && ProcessGroup.isRunning(pid)) await sleep(ExitPollMs)
-    if (ProcessGroup.isRunning(pid)) {
-      this.#output.writer.line(
-        "warn",
-        `the app was killed because it was still running ${this.#options.graceMs / 1000} s after SIGTERM`
-      )
-    }
-    await this.#kill(pid)
-  }
-
-  /** Kills all of the app's processes and reads their remaining output. */
-  async #kill(pid: number): Promise<void> {
-    for (const leader of [pid, ...this.#children]) ProcessGroup.signal(leader, "SIGKILL")
-    await Promise.race([this.#process?.closed, sleep(FlushMs)])
+    const { graceMs } = this.#options
+    if (await this.#group?.stop(graceMs) !== "killed") return
+    this.#output.writer.line(
+      "warn",
+      `the app was killed because it was still running ${graceMs / 1000} s after SIGTERM`
+    )
   }
 }
-
-/** The baseline memory use of Node.js. As in the worker runtime, it does not count toward the limit. */
-const nodeOverhead = 64 * MiB
-
-const nodeFlags = (memoryMb: number): ReadonlyArray<string> => [
-  // Without this flag, the warning would be logged as an error on every start. Its advice is also misleading, because
-  // it names a temporary copy of package.json.
-  "--disable-warning=MODULE_TYPELESS_PACKAGE_JSON",
-  `--max-old-space-size=${memoryMb + MemoryWatch.heapSlack / MiB}`,
-  // V8's default young generation size depends on the machine, and can exceed a small memory limit.
-  `--max-semi-space-size=${memoryMb < 512 ? 16 : 64}`
-]
 
 const exposed = "the app listens on all network interfaces, so other machines can bypass the gateway; " +
   "make it listen on $HOST (127.0.0.1)"

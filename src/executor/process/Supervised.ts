@@ -1,0 +1,125 @@
+/** Runs a program in its own process group, and enforces the group's memory limit.
+ *
+ * Invariants: F2 (no process of the group is left once `ended` or `stop` has resolved). */
+import { type ChildProcess, spawn } from "node:child_process"
+import { setTimeout as sleep } from "node:timers/promises"
+import * as SystemError from "../../os/SystemError.ts"
+import * as Control from "../Control.ts"
+import * as MemoryWatch from "../MemoryWatch.ts"
+import * as Priority from "../Priority.ts"
+import * as Command from "./Command.ts"
+import * as ProcessGroup from "./ProcessGroup.ts"
+
+export interface Options {
+  /** The program and its arguments. */
+  readonly args: ReadonlyArray<string>
+  readonly cwd: string
+  readonly env: Readonly<Record<string, string | undefined>>
+  readonly memoryMb: number
+  readonly nice: number
+  /** Whether to exempt the baseline memory use of Node.js from the limit. Default: true. */
+  readonly isNode?: boolean
+  /** Whether to open a pipe at `Control.messageDescriptor`. */
+  readonly hasMessagePipe?: boolean
+}
+
+export interface Ending {
+  readonly kind: "exited" | "out-of-memory" | "not-started"
+  readonly code: number | null
+  readonly signal: NodeJS.Signals | null
+  /** A description such as "it exited with code 1". */
+  readonly message: string
+}
+
+const MiB = 1024 * 1024
+/** The baseline memory use of Node.js. As in the worker runtime, it does not count toward the limit. */
+const nodeOverhead = 64 * MiB
+const WatchMs = 200
+const ExitPollMs = 50
+/** How long to wait for remaining output. The wait needs a limit, because a process that has left the process group can
+ * keep the pipes open. */
+const FlushMs = 500
+
+export class Supervised {
+  /** The group's leader. The caller must read its `stdout` and `stderr`. */
+  readonly child: ChildProcess
+  readonly pid: number | undefined
+  /** Resolves once the leader has exited, the rest of the group has been killed, and the output has been read. */
+  readonly ended: Promise<Ending>
+  /** Descendants that may lead process groups of their own. */
+  readonly #children = new Set<number>()
+  #stopping: Promise<"exited" | "killed"> | undefined
+  #memoryError: string | undefined
+  #isRunning = true
+
+  constructor(options: Options) {
+    const { args: [program = "", ...args], cwd, env, hasMessagePipe, nice } = options
+    const child = this.child = spawn(program, args, {
+      cwd,
+      env,
+      stdio: ["ignore", "pipe", "pipe", hasMessagePipe === true ? "pipe" : "ignore"],
+      detached: true
+    })
+    const pid = this.pid = child.pid
+    const failed = new Promise<Ending>((resolve) =>
+      child.on("error", (error) => {
+        const message = Command.explainSpawnError(program, SystemError.codeOf(error))
+        resolve({ kind: "not-started", code: null, signal: null, message })
+      })
+    )
+    this.ended = pid === undefined ? failed : this.#supervise(pid)
+    if (pid === undefined) return
+    Priority.lower(nice, pid)
+    void this.#watchMemory(pid, options)
+  }
+
+  get cpuMs(): number {
+    return this.pid === undefined ? 0 : ProcessGroup.cpuMs(this.pid)
+  }
+
+  /** Records a descendant, so that it is killed even if it has left the group. */
+  track(child: { readonly pid: number; readonly runs: boolean }): void {
+    Control.trackChild(this.#children, child)
+  }
+
+  /** Sends SIGTERM to the group, then SIGKILL after `graceMs`. Resolves to `killed` if SIGKILL was needed. */
+  async stop(graceMs: number): Promise<"exited" | "killed"> {
+    if (this.pid !== undefined && this.#isRunning) this.#stopping ??= this.#terminate(this.pid, graceMs)
+    await this.ended
+    return this.#stopping ?? "exited"
+  }
+
+  async #terminate(pid: number, graceMs: number): Promise<"exited" | "killed"> {
+    const deadline = performance.now() + graceMs
+    const exited = new Promise((resolve) => this.child.once("exit", resolve))
+    ProcessGroup.signal(pid, "SIGTERM")
+    await Promise.race([exited, sleep(graceMs, undefined, { ref: false })])
+    // If the leader is a shell, it exits immediately, while the server that it started may still be cleaning up.
+    while (performance.now() < deadline && ProcessGroup.isRunning(pid)) await sleep(ExitPollMs)
+    const result = ProcessGroup.isRunning(pid) ? "killed" : "exited"
+    ProcessGroup.signal(pid, "SIGKILL")
+    return result
+  }
+
+  async #supervise(pid: number): Promise<Ending> {
+    const closed = new Promise((resolve) => this.child.once("close", resolve))
+    await new Promise((resolve) => this.child.once("exit", resolve))
+    this.#isRunning = false
+    await this.#stopping
+    for (const leader of [pid, ...this.#children]) ProcessGroup.signal(leader, "SIGKILL")
+    await Promise.race([closed, sleep(FlushMs)])
+    const { exitCode: code, signalCode: signal } = this.child
+    if (this.#memoryError !== undefined) return { kind: "out-of-memory", code, signal, message: this.#memoryError }
+    const message = signal === null ? `it exited with code ${code}` : `it was killed by ${signal}`
+    return { kind: "exited", code, signal, message }
+  }
+
+  async #watchMemory(pid: number, { isNode = true, memoryMb }: Options): Promise<void> {
+    const watch = MemoryWatch.make(memoryMb * MiB)
+    for (await sleep(WatchMs); this.#isRunning && this.#stopping === undefined; await sleep(WatchMs)) {
+      const bytes = await ProcessGroup.memoryBytes(pid, watch.limit) - (isNode ? nodeOverhead : 0)
+      this.#memoryError ??= MemoryWatch.recordSample(watch, 0, bytes)
+      if (this.#memoryError !== undefined) ProcessGroup.signal(pid, "SIGKILL")
+    }
+  }
+}
