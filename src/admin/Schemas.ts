@@ -418,7 +418,7 @@ export const NodeKeys = Struct({
 })
 export type NodeKeys = typeof NodeKeys.Type
 /** The result of a key operation on one node. */
-export const Outcome = Struct({ node: String, problem: NullOr(String) })
+export const Outcome = Struct({ node: String, problem: NullOr(String), warnings: optionalKey(Array(String)) })
 export type Outcome = typeof Outcome.Type
 
 /** The maximum number of items per page. */

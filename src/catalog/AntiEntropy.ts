@@ -56,6 +56,8 @@ export interface AntiEntropy {
   readonly differs: (id: string) => void
   /** Whether the initial sync has finished. Until then, a function that is missing locally may exist on other nodes. */
   readonly isCompared: () => boolean
+  /** Waits for the initial sync. */
+  readonly compared: Effect.Effect<void>
   /** Runs the sync, repair and flush loops until interrupted. */
   readonly run: Effect.Effect<never>
 }
@@ -277,6 +279,7 @@ export const make = (parts: Dependencies): AntiEntropy => {
     Stream.runDrain
   )
   let compared = !parts.joining
+  const hasCompared = Latch.makeUnsafe(compared)
   /** Performs the initial sync, then marks the catalog as ready. */
   const initialSync = Effect.gen(function*() {
     while (!compared) {
@@ -288,6 +291,7 @@ export const make = (parts: Dependencies): AntiEntropy => {
       }
       if (!compared) yield* Effect.sleep(initialSyncRetry)
     }
+    yield* hasCompared.open
     yield* parts.repair.fill
     if (parts.repair.isNew && ledger.state.visible > 0) yield* parts.awaitCopies((reason) => ledger.feed.delay(reason))
     ledger.feed.complete()
@@ -321,6 +325,7 @@ export const make = (parts: Dependencies): AntiEntropy => {
     promote: offer,
     differs,
     isCompared: () => compared,
+    compared: hasCompared.await,
     run: Effect.andThen(
       Effect.all([
         initialSync,

@@ -88,6 +88,7 @@ export class CatalogFeed {
   private readonly listeners = new Set<(name: string) => void>()
   private isComplete = false
   private delayedBy: string | undefined
+  private rejection: string | undefined
   private pieces = 0
 
   constructor(state: CatalogState.CatalogState) {
@@ -104,6 +105,12 @@ export class CatalogFeed {
   delay(reason: string): void {
     if (this.isComplete) return
     this.delayedBy = reason
+    for (const reader of this.readers) reader.news.openUnsafe()
+  }
+
+  /** Tells readers why the cluster rejects this node, or that it no longer does. */
+  reject(reason: string | undefined): void {
+    this.rejection = reason
     for (const reader of this.readers) reader.news.openUnsafe()
   }
 
@@ -204,6 +211,7 @@ export class CatalogFeed {
       whole,
       piece,
       ...delay,
+      ...(this.rejection !== undefined && { rejection: this.rejection }),
       ...(canaries && { canaries }),
       ...(values.length > 0 && { values })
     }

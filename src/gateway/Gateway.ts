@@ -225,6 +225,7 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
     gauges: read,
     tracing: options.telemetry?.tracing,
     explainNotReady: () => explainNotReady(known, executor, peers),
+    explainRejection: () => known.rejection,
     isYielded: () => listeners.isYielded,
     holdUntil: http.descriptor === undefined ? undefined : now() + holdMs
   })
@@ -281,6 +282,7 @@ interface ControlState {
   catalog: boolean
   /** Why the catalog is not ready. */
   delayedBy?: string | undefined
+  rejection?: string | undefined
   /** Whether the executor has ever started a worker. */
   executor: boolean
   epoch: number
@@ -318,6 +320,7 @@ const makeReceiver = ({ dispatcher, known, link, peers, prewarm, router }: Parts
       if (isDivided) updateCanaries()
       if (change.piece !== undefined) link.post({ _tag: "Follows", piece: change.piece })
       known.delayedBy = change.delayedBy
+      known.rejection = change.rejection
       if (!change.whole) return
       known.catalog = true
       capacity.markReplaced()
@@ -335,6 +338,7 @@ const explainNotReady = (
   executor: Executor.Executor,
   peers: PeerPool
 ): string | undefined => {
+  if (known.rejection !== undefined) return known.rejection
   if (!known.view) return "the node has not joined the cluster yet"
   if (!known.catalog) return known.delayedBy ?? "the node has not synced its functions with the cluster yet"
   known.executor ||= executor.isAble

@@ -46,6 +46,7 @@ export interface Options extends Settings, Omit<AdminOptions, "server"> {
   readonly gauges: () => Parameters<GatewayMetrics["text"]>[0]
   /** Explains why the node is not ready, or returns undefined if it is. */
   readonly explainNotReady: () => string | undefined
+  readonly explainRejection?: (() => string | undefined) | undefined
   /** Whether another process has taken over the listening socket. */
   readonly isYielded: () => boolean
   /** If set, calls are queued until the node is ready, but no later than this time. */

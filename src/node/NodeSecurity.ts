@@ -2,6 +2,8 @@
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
+import * as Queue from "effect/Queue"
+import * as Redacted from "effect/Redacted"
 import * as Schema from "effect/Schema"
 import * as NodeKeyring from "../cluster/keys/NodeKeyring.ts"
 import type { Store, StoreError } from "../cluster/Store.ts"
@@ -18,6 +20,7 @@ import * as Tcp from "../os/Tcp.ts"
 import * as PeerServer from "../peers/PeerServer.ts"
 import type { Address } from "../swim/Member.ts"
 import * as NodeCipher from "./NodeCipher.ts"
+import type * as NodeTrust from "./NodeTrust.ts"
 
 /** A non-loopback address was configured without a cluster key. The node did not start. Set a key or use a loopback
  * address, then retry. */
@@ -42,6 +45,7 @@ export interface Security {
   /** The keyring that encrypts secrets under `shoal dev`, which runs without a cluster key. */
   readonly developmentKeyring?: Keyring.Keyring["Service"] | undefined
   readonly tcp: Tcp.Tcp
+  readonly handshakes?: NodeTrust.Handshakes | undefined
   /** Counts a rejected connection, and logs a warning at most once a minute for each peer. */
   readonly onRefused: (refused: Tcp.Refused) => void
 }
@@ -73,6 +77,40 @@ export const localToken = Effect.fnUntraced(function*(
     try: () => LocalToken.open(directory),
     catch: (cause) => new TokenFileError({ file, detail: SystemError.explainFile(cause, file) })
   })
+})
+
+const proofPrefix = "removed-"
+
+const proofKey = (id: string, proof: string): Tcp.Key => ({
+  id: proofPrefix + id,
+  psk: Redacted.make(Buffer.from(proof, "base64"))
+})
+
+/** Uses the proof as a pre-shared key, so the handshake succeeds only if the server knows it too. */
+const confirmRemoval: NodeTrust.Handshakes["confirm"] = ({ address, key }, proof) =>
+  Effect.callback<boolean>((resume) => {
+    const ring = { primary: () => proofKey(key, proof), get: () => undefined, onRemoved: () => {} }
+    const socket = Tcp.secured({ ring, onRefused: () => {} }).connect(address, () => finish(true))
+    const finish = (isConfirmed: boolean): void => {
+      socket.destroy()
+      resume(Effect.succeed(isConfirmed))
+    }
+    socket.on("error", () => finish(false))
+    return Effect.sync(() => socket.destroy())
+  }).pipe(Effect.timeoutOrElse({ duration: "3 seconds", orElse: () => Effect.succeed(false) }))
+
+const makeHandshakes = Effect.map(Queue.sliding<NodeTrust.Refusal>(16), (refusals) => {
+  let findProof: ((key: string) => string | undefined) | undefined
+  const handshakes: NodeTrust.Handshakes = { refusals, confirm: confirmRemoval, serve: (find) => findProof = find }
+  return {
+    handshakes,
+    onKeyRefused: (address: Address, key: string) => void Queue.offerUnsafe(refusals, { address, key }),
+    handshakeOnly: (identity: string) => {
+      const id = identity.slice(proofPrefix.length)
+      const proof = identity.startsWith(proofPrefix) ? findProof?.(id) : undefined
+      return proof === undefined ? undefined : proofKey(id, proof)
+    }
+  }
 })
 
 export const make = Effect.fnUntraced(function*(config: NodeConfig, homeDir: string = config.dataDir): Effect.fn.Return<
@@ -112,5 +150,6 @@ export const make = Effect.fnUntraced(function*(config: NodeConfig, homeDir: str
       )
     )
   const others = { keys: () => keyring.ring.keys(), onAccepted }
-  return { keyring, tcp: Tcp.secured({ ring: keyring.ring, onRefused, others }), onRefused }
+  const { handshakes, ...hooks } = yield* makeHandshakes
+  return { keyring, tcp: Tcp.secured({ ring: keyring.ring, onRefused, others, ...hooks }), handshakes, onRefused }
 })

@@ -11,7 +11,7 @@ import * as Scope from "effect/Scope"
 import { Catalog } from "../catalog/Catalog.ts"
 import { maxHandoverMs } from "../catalog/Departure.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
-import { Store } from "../cluster/Store.ts"
+import type { Store } from "../cluster/Store.ts"
 import { maxLingerMs } from "../config/NodeConfig.ts"
 import { longestCallMs } from "../functions/Manifest.ts"
 import { JobStore } from "../jobs/store/JobStore.ts"
@@ -38,27 +38,31 @@ const waitsMs = {
 export const maxMs = Object.values(waitsMs).reduce((sum, waitMs) => sum + waitMs + graceMs, 0)
 
 /** Uses separate fibers, because the caller is usually a finalizer whose fiber has already been interrupted. */
-export const step = Effect.fnUntraced(function*(name: keyof typeof waitsMs, effect: Effect.Effect<unknown>) {
-  const fiber = yield* Effect.forkDetach(effect)
-  const timer = yield* Effect.forkDetach(Effect.timeoutOption(Fiber.await(fiber), waitsMs[name] + graceMs))
-  const exit = Option.getOrUndefined(yield* Fiber.join(timer))
-  if (exit !== undefined && Exit.isSuccess(exit)) return
-  fiber.interruptUnsafe()
-  yield* Effect.annotateLogs(
-    Effect.logError("skipped a shutdown step that did not finish", ...(exit === undefined ? [] : [exit.cause])),
-    { step: name }
-  )
-})
+export const step = Effect.fnUntraced(
+  function*<R>(name: keyof typeof waitsMs, effect: Effect.Effect<unknown, never, R>) {
+    const fiber = yield* Effect.forkDetach(effect)
+    const timer = yield* Effect.forkDetach(Effect.timeoutOption(Fiber.await(fiber), waitsMs[name] + graceMs))
+    const exit = Option.getOrUndefined(yield* Fiber.join(timer))
+    if (exit !== undefined && Exit.isSuccess(exit)) return
+    fiber.interruptUnsafe()
+    yield* Effect.annotateLogs(
+      Effect.logError("skipped a shutdown step that did not finish", ...(exit === undefined ? [] : [exit.cause])),
+      { step: name }
+    )
+  }
+)
 
-/** Returns the effect that leaves the cluster. `drain` finishes the gateway's calls. */
-export const makeLeave = Effect.fnUntraced(function*({ drain, flushLogs }: {
+interface Gateway {
+  /** Finishes the gateway's calls. */
   readonly drain: Effect.Effect<void>
   readonly flushLogs: Effect.Effect<void>
-}) {
+}
+
+const leave = Effect.fnUntraced(function*({ drain, flushLogs }: Gateway) {
   const [member, jobs, placer, link] = [yield* Membership, yield* JobStore, yield* Placer, yield* LinkServer]
-  const [{ retire }, { handOver }, store] = [yield* ClusterManager, yield* Catalog, yield* Store]
-  return Effect.all([
-    step("save the member list", Effect.provideService(SavedMembers.save(member), Store, store)),
+  const [{ retire }, { handOver }] = [yield* ClusterManager, yield* Catalog]
+  yield* Effect.all([
+    step("save the member list", SavedMembers.save(member)),
     step("finish jobs", jobs.handOver), // before the rest, because running jobs still need this node's instances
     step("hand over", Effect.all([retire, handOver, placer.handOver], { concurrency: 3 })),
     step("announce the departure", Effect.andThen(link.drain, member.leave)),
@@ -67,6 +71,12 @@ export const makeLeave = Effect.fnUntraced(function*({ drain, flushLogs }: {
     step("flush logs", flushLogs)
   ], { discard: true })
 })
+
+type Services = Catalog | ClusterManager | JobStore | LinkServer | Membership | Placer | Store
+
+/** Returns the effect that leaves the cluster. */
+export const makeLeave = (gateway: Gateway): Effect.Effect<Effect.Effect<void>, never, Services> =>
+  Effect.map(Effect.context<Services>(), (context) => Effect.provideContext(leave(gateway), context))
 
 /** Like `Layer.build`, but a stuck finalizer cannot keep the scope from closing. */
 export const build = Effect.fnUntraced(function*<A, E, R>(layer: Layer.Layer<A, E, R>) {

@@ -3,6 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Store from "../cluster/Store.ts"
+import { Trust } from "../cluster/Trust.ts"
 import type { Membership } from "../membership/Membership.ts"
 import * as Member from "../swim/Member.ts"
 import * as Saved from "../wire/Saved.ts"
@@ -14,6 +15,8 @@ export interface Loaded {
   readonly bytes: Uint8Array
   /** Whether any saved member was alive or suspect. */
   readonly living: boolean
+  /** Whether any saved member had not left. A member that was marked as failed may have been cut off instead. */
+  readonly hasPeers: boolean
 }
 
 export const load: Effect.Effect<Loaded | undefined, never, Store.Store> = Effect.gen(function*() {
@@ -29,7 +32,8 @@ export const load: Effect.Effect<Loaded | undefined, never, Store.Store> = Effec
     })
     return undefined
   }
-  return { bytes, living: saved.success.states.some(({ status }) => Member.isActive(status)) }
+  const statuses = saved.success.states.map(({ status }) => status)
+  return { bytes, living: statuses.some(Member.isActive), hasPeers: statuses.some((status) => status !== "left") }
 }).pipe(
   Effect.catch((error) =>
     Effect.as(
@@ -41,9 +45,12 @@ export const load: Effect.Effect<Loaded | undefined, never, Store.Store> = Effec
   )
 )
 
-/** Saves the member list. A failed write is logged and otherwise ignored. */
+/** Saves the member list. A failed write is logged and otherwise ignored. A node that is still looking for its former
+ * peers keeps its old list, so that another restart does not make it forget them. */
 export const save = (membership: Membership["Service"]): Effect.Effect<void, never, Store.Store> =>
   Effect.gen(function*() {
+    const standing = yield* (yield* Trust).standing
+    if (standing !== "current" && standing !== "isolated") return
     const store = yield* Store.Store
     yield* store.replace(path, Store.seal(yield* membership.saved))
   }).pipe(

@@ -66,6 +66,10 @@ export const secured = (options: {
   readonly onRefused: (refused: Refused) => void
   /** Fallback keys to try if peers reject the primary key. */
   readonly others?: FallbackKeys
+  /** Called when a server refuses one of this node's keys. */
+  readonly onKeyRefused?: (address: Address, key: string) => void
+  /** Looks up an identity that may complete a handshake but is never given a connection. */
+  readonly handshakeOnly?: (id: string) => Key | undefined
   readonly lingerMs?: number
 }): Tcp => {
   const { onRefused, ring } = options
@@ -86,13 +90,13 @@ export const secured = (options: {
         handshakeTimeout,
         secureOptions: Crypto.constants.SSL_OP_NO_TICKET,
         pskCallback: (socket, id) => {
-          const key = ring.get(id)
+          const key = ring.get(id) ?? options.handshakeOnly?.(id)
           offeredKeys.set(socket, { id, known: key !== undefined })
           return key === undefined ? null : Buffer.from(Redacted.value(key.psk))
         }
       }, (socket) => {
         const identity = offeredKeys.get(socket)?.id ?? ""
-        if (ring.get(identity) === undefined) socket.destroy() // the key was removed mid-handshake
+        if (ring.get(identity) === undefined) socket.destroy() // a removed key or a handshake-only identity
         else {
           open.add(identity, socket)
           onConnection(socket)
@@ -117,7 +121,11 @@ export const secured = (options: {
         pskCallback: () => {
           const key = choice.key()
           open.add(key.id, socket)
-          const onError = ({ code = "" }: NodeJS.ErrnoException) => refusal.test(code) && choice.refused(key.id)
+          const onError = ({ code = "" }: NodeJS.ErrnoException) => {
+            if (!refusal.test(code)) return
+            choice.refused(key.id)
+            options.onKeyRefused?.({ host, port }, key.id)
+          }
           socket.once("error", onError).once("secureConnect", () => {
             socket.off("error", onError)
             choice.accepted(key.id)

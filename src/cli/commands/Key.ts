@@ -69,7 +69,7 @@ export const token = Effect.fn("Key.token")(function*(flags: Flags) {
 })
 
 const Keyrings = Schema.Array(pick(Schemas.NodeKeys, "node", "keys", "problem"))
-const Outcomes = Schema.Array(pick(Schemas.Outcome, "node", "problem"))
+const Outcomes = Schema.Array(pick(Schemas.Outcome, "node", "problem", "warnings"))
 
 export const list = Effect.fn("Key.list")(function*(flags: Flags) {
   const session = yield* Session
@@ -114,6 +114,9 @@ const step = Effect.fn("Key.step")(function*(
   const failed = outcomes.filter(({ problem }) => problem !== null)
   const count = `${outcomes.length - failed.length} of ${outcomes.length} members`
   yield* session.print(flags.json ? `${Formatter.formatJson(value, { space: 2 })}\n` : `${done} on ${count}\n`)
+  for (const warning of outcomes.flatMap(({ warnings = [] }) => warnings)) {
+    yield* session.printError(`shoal: warning: ${Table.clean(warning)}\n`)
+  }
   if (failed.length === 0) return
   const names = failed.map(({ node, problem }) => `${node} (${problem ?? ""})`).join(", ")
   return yield* new CommandError({

@@ -3,7 +3,7 @@
  *
  * Unless `force` is set, a key is activated only if all members have it, and removed only if no member encrypts with
  * it. Both steps are also refused while any member is marked as failed, because that member could rejoin with its old
- * keys. */
+ * keys. Members that have left cause only a warning, because most of them never return. */
 import * as Cause from "effect/Cause"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -35,6 +35,8 @@ export interface Outcome {
   readonly node: string
   /** Undefined on success. */
   readonly problem: string | undefined
+  /** Concerns about the step as a whole. Only the member that coordinated the step has any. */
+  readonly warnings?: ReadonlyArray<string> | undefined
 }
 
 export type Step =
@@ -84,6 +86,15 @@ const findFailedMembers = (step: Step, members: ReadonlyArray<ClusterView.Member
       `${id} has failed and would miss this change: start it, or run \`shoal forget ${id}\` if it is gone for good`
     )
 
+const maxNamed = 10
+
+const warnAboutDeparted = (step: Step, members: ReadonlyArray<ClusterView.MemberView>): ReadonlyArray<string> => {
+  const ids = members.filter(({ status }) => status === "left").map(({ id }) => id)
+  if (step._tag === "Install" || ids.length === 0) return []
+  const names = ids.slice(0, maxNamed).join(", ") + (ids.length > maxNamed ? ` and ${ids.length - maxNamed} more` : "")
+  return [`${names} left the cluster and missed this change; a member that returns must be started with the new key`]
+}
+
 const failureOf = (cause: Cause.Cause<unknown>): string => {
   const error = Option.getOrUndefined(Cause.findErrorOption(cause))
   if (Schema.is(KeyringError)(error)) return error.message
@@ -129,7 +140,13 @@ export const make = ({ keyring, remote, view }: {
     yield* Effect.logInfo("cluster keys changed").pipe(
       Effect.annotateLogs({ step: step._tag, ...(step._tag === "Install" ? {} : { key: step.id }) })
     )
-    return all.map(({ node, problem }): Outcome => ({ node, problem }))
+    const { members, self } = yield* view
+    const warnings = warnAboutDeparted(step, members)
+    return all.map(({ node, problem }): Outcome => ({
+      node,
+      problem,
+      ...(node === self && warnings.length > 0 && { warnings })
+    }))
   })
   return Keys.of({ list, apply })
 }

@@ -84,6 +84,8 @@ export interface Functions {
   readonly whole: boolean
   /** Why a starting node is not ready, for `/readyz`. */
   readonly delayedBy?: string | undefined
+  /** Why the cluster rejects this node. While it is set, the node is not ready and accepts only its local token. */
+  readonly rejection?: string | undefined
   /** The current canary nodes, if any. */
   readonly canaries?: Canaries | undefined
   /** A sequence number that the gateway acknowledges with `Follows`. */

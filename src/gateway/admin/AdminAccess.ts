@@ -30,6 +30,8 @@ export interface Options extends Settings {
   readonly accessTokens?: ReadonlyMap<string, Credential> | undefined
   /** Explains why the node is not ready, or returns undefined if it is. */
   readonly explainNotReady?: (() => string | undefined) | undefined
+  /** Explains why the cluster rejects this node, or returns undefined if it does not. */
+  readonly explainRejection?: (() => string | undefined) | undefined
   readonly metrics: Pick<GatewayMetrics, "reject">
 }
 
@@ -62,6 +64,10 @@ export class AdminAccess {
 
   /** Calls `proceed` if the request is allowed, and responds with an error otherwise. */
   check(exchange: Exchange, proceed: (grant?: Grant.Grant) => void): void {
+    const rejection = this.#explainRejection(exchange)
+    if (rejection !== undefined) {
+      return exchange.error("unavailable", { message: `only this node's local token is accepted: ${rejection}` })
+    }
     const accessToken = accessTokenOf(exchange)
     if (accessToken !== undefined) return this.#checkAccessToken(exchange, accessToken, proceed)
     if (this.hasValidToken(exchange)) return proceed()
@@ -73,6 +79,13 @@ export class AdminAccess {
     const refusal = AdminGuard.refusal({ remote: request.socket.remoteAddress ?? "", headers, bound })
     if (refusal !== undefined) return this.#reject(exchange, refusal)
     this.#ifDirect(exchange, proceed)
+  }
+
+  /** A node that the cluster rejects cannot know which keys and tokens have been revoked. */
+  #explainRejection(exchange: Exchange): string | undefined {
+    const token = bearer(exchange)
+    const { explainRejection, localToken } = this.#options
+    return token === undefined || equals(token, localToken?.token) ? undefined : explainRejection?.()
   }
 
   /** A starting node accepts no access tokens until it has synced with the cluster. Its stored records may be stale, so
@@ -102,6 +115,7 @@ export class AdminAccess {
   /** Whether the request's token is no longer valid, for example because its cluster key has been removed. A node
    * without a cluster key checks only access tokens. */
   isRevoked(exchange: Exchange): boolean {
+    if (this.#explainRejection(exchange) !== undefined) return true
     const isChecked = this.#options.keyTokens !== undefined || accessTokenOf(exchange) !== undefined
     return isChecked && exchange.request.headers.authorization !== undefined && !this.hasValidToken(exchange)
   }

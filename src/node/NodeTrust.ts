@@ -1,0 +1,152 @@
+/** Works out a node's `Trust.Standing`, and reports it to the gateway and to `shoal doctor`.
+ *
+ * A refused handshake is not authenticated: any program that listens on a peer's address can cause one. It therefore
+ * counts only on a node that is still looking for its first peer, and only while the refusals continue. Any other node
+ * must be shown the proof that its key was removed (see `RemovedKeys`). Incoming traffic never counts. */
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import * as Queue from "effect/Queue"
+import * as Stream from "effect/Stream"
+import * as SubscriptionRef from "effect/SubscriptionRef"
+import { CatalogNode } from "../catalog/CatalogNode.ts"
+import * as CatalogPeers from "../catalog/CatalogPeers.ts"
+import { ClusterManager } from "../cluster/ClusterManager.ts"
+import * as Problems from "../cluster/Problems.ts"
+import * as Trust from "../cluster/Trust.ts"
+import { Keyring } from "../membership/Keyring.ts"
+import { Membership } from "../membership/Membership.ts"
+import { formatAddress } from "../membership/Transport.ts"
+import * as RemovedKeys from "../secrets/RemovedKeys.ts"
+import type { Address } from "../swim/Member.ts"
+import * as SavedMembers from "./SavedMembers.ts"
+
+/** An outgoing connection that was refused because of its key. */
+export interface Refusal {
+  readonly address: Address
+  /** The key's fingerprint. */
+  readonly key: string
+}
+
+/** The transport's part in detecting a rejected key. */
+export interface Handshakes {
+  readonly refusals: Queue.Dequeue<Refusal>
+  /** Whether the server that refused the key knows `proof`. */
+  readonly confirm: (refusal: Refusal, proof: string) => Effect.Effect<boolean>
+  /** Sets how this node finds the proof for a removed key. */
+  readonly serve: (findProof: (key: string) => string | undefined) => void
+}
+
+export const Handshakes = Context.Reference<Handshakes | undefined>("shoal/node/Handshakes", {
+  defaultValue: () => undefined
+})
+
+const startingMs = 10_000
+const waitingMs = 5 * 60_000
+/** Several times the longest interval between attempts to reach a seed. */
+const refusalLifetime = "3 minutes"
+
+const problems = {
+  waiting: {
+    check: "membership",
+    message: "has not reached any of its former peers since it started, so missed schedules and old jobs are on hold",
+    remedy: "Start the other nodes or repair the network. The node continues alone five minutes after it started."
+  },
+  isolated: {
+    check: "membership",
+    message: "has not reached any of its former peers since it started, and is using data that may be out of date",
+    remedy: "Start the other nodes or repair the network. If they are gone for good, restart this node.",
+    isWarning: true
+  }
+}
+
+const rejection = ({ address, key }: Refusal): Problems.Problem => ({
+  check: "keys",
+  message: `the peer at ${formatAddress(address)} rejects this node's cluster key ${key}`,
+  remedy: "Restart the node with the cluster's current key. Until then, it is not ready and runs no jobs or schedules."
+})
+
+interface State {
+  /** The standing, apart from any rejection. */
+  phase: Exclude<Trust.Standing, "rejected">
+  /** The keys that were refused, without and with proof of their removal. */
+  readonly refused: Map<string, Refusal>
+  readonly removed: Map<string, Refusal>
+}
+
+const watchRefusals = Effect.fnUntraced(function*(
+  { handshakes, keyring }: { readonly handshakes: Handshakes; readonly keyring: Keyring["Service"] },
+  state: State,
+  publish: Effect.Effect<void>
+) {
+  const { refused, removed } = state
+  const take = Queue.take(handshakes.refusals)
+  while (true) {
+    const next = yield* refused.size === 0 ? Effect.asSome(take) : Effect.timeoutOption(take, refusalLifetime)
+    const refusal = Option.getOrUndefined(next)
+    const proof = refusal && RemovedKeys.deriveProof(keyring, refusal.key)
+    if (refusal === undefined) refused.clear()
+    else if (proof !== undefined) {
+      if (state.phase === "starting" || state.phase === "waiting") refused.set(refusal.key, refusal)
+      if (!removed.has(refusal.key) && (yield* handshakes.confirm(refusal, proof))) removed.set(refusal.key, refusal)
+      // Nodes that missed the same rotation accept each other's old key, so they would not try the new one.
+      const successor = keyring.ring.keys().findLast(({ id }) => !removed.has(id))
+      if (successor !== undefined && removed.has(keyring.ring.primary().id)) {
+        yield* Effect.ignore(keyring.use(successor.id), { log: "Warn" })
+      }
+    }
+    yield* publish
+  }
+})
+
+const make = Effect.gen(function*() {
+  const { ledger, sync } = yield* CatalogNode
+  const keyring = Option.getOrUndefined(yield* Effect.serviceOption(Keyring))
+  const handshakes = yield* Handshakes
+  const hadPeers = !sync.isCompared() && (yield* SavedMembers.load)?.hasPeers === true
+  const state: State = { phase: sync.isCompared() ? "current" : "starting", refused: new Map(), removed: new Map() }
+  const standing = yield* SubscriptionRef.make<Trust.Standing>(state.phase)
+  const publish = Effect.gen(function*() {
+    const refusals = keyring?.ring.keys().map(({ id }) => state.removed.get(id) ?? state.refused.get(id)) ?? []
+    const refusal = refusals.includes(undefined) ? undefined : refusals[0]
+    const next = refusal === undefined ? state.phase : "rejected"
+    if (next === (yield* SubscriptionRef.get(standing))) return
+    const problem = refusal
+      ? rejection(refusal)
+      : next === "waiting" || next === "isolated"
+      ? problems[next]
+      : undefined
+    ledger.feed.reject(refusal && `${problem?.message}; restart the node with the cluster's current key`)
+    yield* SubscriptionRef.set(standing, next)
+    yield* Problems.resolve("trust")
+    if (problem !== undefined) yield* Problems.report("trust", problem)
+  })
+  const enter = (phase: State["phase"]) => Effect.andThen(Effect.sync(() => state.phase = phase), publish)
+  const wait = Effect.gen(function*() {
+    yield* Effect.delay(enter(hadPeers ? "waiting" : "current"), startingMs)
+    if (hadPeers) yield* Effect.delay(enter("isolated"), waitingMs - startingMs)
+    return yield* Effect.never
+  })
+  yield* Effect.forkScoped(Effect.gen(function*() {
+    yield* Effect.raceFirst(sync.compared, wait)
+    state.refused.clear()
+    yield* enter("current")
+  }))
+  if (keyring !== undefined && handshakes !== undefined) {
+    handshakes.serve((key) => RemovedKeys.findProof(ledger, key))
+    yield* Effect.forkScoped(watchRefusals({ handshakes, keyring }, state, publish))
+  }
+  return { standing: SubscriptionRef.get(standing), changes: SubscriptionRef.changes(standing) }
+})
+
+/** Saves the member list as soon as the node gains its first peer or loses its last, so that it knows after a crash
+ * whether it was alone. */
+const saveMembers = Effect.gen(function*() {
+  const [member, { views }, { changes }] = [yield* Membership, yield* ClusterManager, yield* Trust.Trust]
+  const hasPeers = Stream.changes(Stream.map(views, (view) => CatalogPeers.others(view).length > 0))
+  const triggers = Stream.merge(Stream.drop(hasPeers, 1), Stream.drop(changes, 1))
+  yield* Effect.forkScoped(Stream.runForEach(triggers, () => SavedMembers.save(member)))
+})
+
+export const layer = Layer.provideMerge(Layer.effectDiscard(saveMembers), Layer.effect(Trust.Trust, make))
