@@ -34,14 +34,41 @@ const makeResolver = (condition: string): ResolverFactory =>
     }
   })
 
+/** Resolves as Node.js does, which prefers JavaScript and needs exact paths in an `import`. */
+const makeNativeResolver = (condition: string): ResolverFactory =>
+  new ResolverFactory({
+    conditionNames: ["node", condition, "module-sync", "default"],
+    extensions: [".js", ".json", ".node"],
+    fullySpecified: condition === "import"
+  })
+
 /** Definitions of the CommonJS variables, which functions may also use in ES modules. */
 const commonJsVariables: Readonly<Record<string, string>> = {
   __dirname: "import.meta.dirname",
   __filename: "import.meta.filename",
-  require:
-    `Object.assign(process.getBuiltinModule("node:module").createRequire(import.meta.url), { main: globalThis })`,
-  module: "import.meta.main ? globalThis : {}"
+  require: `Object.assign(process.getBuiltinModule("node:module").createRequire(import.meta.url), ` +
+    `{ main: import.meta.main ? __module : undefined })`,
+  module: "__module",
+  exports: "__module.exports"
 }
+
+/** Defines the CommonJS variables that an ES module uses. If it assigns `module.exports` instead of exporting anything,
+ * that value becomes its default export. */
+const defineVariables = (code: string, program: Syntax.Node, withTested: boolean): string => {
+  if (!/\b(?:__dirname|__filename|require|module|exports)\b/.test(code)) return code
+  const free = Syntax.freeVariables(program, Object.keys(commonJsVariables), withTested)
+  if (free.length === 0) return code
+  const definitions = free.map((name) => `, ${name} = ${commonJsVariables[name]}`).join("")
+  const isAssigned = free.some((name) => name === "module" || name === "exports") && /\bexports\b/.test(code) &&
+    !Syntax.nodesOf(program["body"]).some(({ type }) => type.startsWith("Export"))
+  return Syntax.edit(code, [Syntax.prepend(code, `var __module = { exports: {} }${definitions};`)]) +
+    (isAssigned ? "\nexport default __module.exports\n" : "")
+}
+
+/** Whether a module has no imports or exports, and needs the CommonJS variables. */
+const isCommonJs = (program: Syntax.Node | undefined): boolean =>
+  program !== undefined && !Syntax.isModule(program) &&
+  Syntax.freeVariables(program, ["module", "exports", "require"]).length > 0
 
 const transform = (file: string, source: string): string | undefined => {
   const lowered = Decorators.compile(file, source)
@@ -87,8 +114,9 @@ const exportProperties = (names: ReadonlyArray<string>): string =>
 const wrapCommonJs = (importer: string, target: string, names: ReadonlyArray<string>): string | undefined => {
   if (names.length === 0 || /\.(?:m[jt]s|node)$/.test(target) || needsTransform(target)) return undefined
   const source = FileTree.read(target).toString()
-  if (!target.endsWith(".cjs") && (packageTypeOf(target) === "module" || /^(?:import|export)[\s{*]/m.test(source))) {
-    return undefined
+  if (!target.endsWith(".cjs") && /^(?:import|export)[\s{*]/m.test(source)) return undefined
+  if (!target.endsWith(".cjs") && packageTypeOf(target) === "module") {
+    if (Packages.isInstalled(target) || !isCommonJs(Syntax.parse(source, target))) return undefined
   }
   const isNodeStyle = /\.m[jt]s$/.test(importer) || packageTypeOf(importer) === "module"
   const isMissing = (name: string): boolean =>
@@ -124,28 +152,47 @@ export class Compiler {
   /** The redirected imports, by importing module and then by specifier. */
   readonly resolutions = new Map<string, Map<string, string>>()
   readonly #resolvers = { import: makeResolver("import"), require: makeResolver("require") }
+  readonly #native = { import: makeNativeResolver("import"), require: makeNativeResolver("require") }
   /** The directory for helper modules. */
   readonly #folder: string
+  /** A handler can rely on the CommonJS variables, as in a worker, even if it tests for them first. */
+  readonly #isHandler: boolean
 
-  constructor(folder: string) {
+  constructor(folder: string, { isHandler }: { readonly isHandler: boolean }) {
     this.#folder = folder
+    this.#isHandler = isHandler
+  }
+
+  static isNeededFor(file: string): boolean {
+    return needsTransform(file)
+  }
+
+  /** Returns the file that an import loads, and redirects the import if Node.js cannot resolve it. */
+  link(specifier: string, importer: string, isRequire: boolean): string | undefined {
+    const path = specifier.replace(AssetLoader.marked, "")
+    const native = this.#native[isRequire ? "require" : "import"].sync(Path.dirname(importer), path).path
+    const target = (native ?? this.#resolve(path, importer, isRequire))?.replace(/\?[^/]*$/, "")
+    if (target === undefined || !FileTree.isFile(target)) return undefined
+    const isRedirected = this.resolutions.get(importer)?.has(specifier) === true
+    if (native === undefined && !isRedirected) this.#redirect(importer, specifier, target)
+    return target
   }
 
   /** Resolves a specifier as the bundler would. */
-  resolve(specifier: string, importer: string, isRequire: boolean): string | undefined {
+  #resolve(specifier: string, importer: string, isRequire: boolean): string | undefined {
     return this.#resolvers[isRequire ? "require" : "import"].resolveFileSync(importer, specifier).path
   }
 
-  redirect(importer: string, specifier: string, target: string): void {
+  #redirect(importer: string, specifier: string, target: string): void {
     this.resolutions.set(importer, (this.resolutions.get(importer) ?? new Map<string, string>()).set(specifier, target))
   }
 
-  /** Returns a module's compiled JavaScript and its syntax tree. The result is undefined if the file does not
+  /** Compiles a module, and returns its syntax tree and imports. The result is undefined if the file does not
    * compile, which is normal for an asset that merely has a source file's extension. */
   async compile(
     file: string,
     source: string
-  ): Promise<{ readonly code: string; readonly program: Syntax.Node } | undefined> {
+  ): Promise<{ readonly imports: ReadonlyArray<Syntax.Import>; readonly program: Syntax.Node } | undefined> {
     const plain = needsTransform(file) || Decorators.compile(file, source) !== undefined
       ? transform(file, source)
       : source
@@ -158,22 +205,19 @@ export class Compiler {
       (needsTransform(file) && !/\brequire\(|\bexports\b/.test(code))
     const imports = Syntax.imports(program).filter(({ source }) => !isBuiltin(source.value))
     for (const [specifier, uses] of Map.groupBy(imports, ({ source }) => source.value)) {
-      await this.#link(file, specifier, uses, uses.flatMap((use) => importedNames(program, use)))
+      await this.#adapt(file, specifier, uses, uses.flatMap((use) => importedNames(program, use)))
     }
-    const free = isModule ? Syntax.freeVariables(program, Object.keys(commonJsVariables)) : []
-    code = Syntax.edit(code, [
-      Syntax.prepend(code, free.map((name) => `var ${name} = ${commonJsVariables[name]};`).join(""))
-    ])
-    if (
-      code !== source || needsTransform(file) ||
-      (isModule && file.endsWith(".js") && packageTypeOf(file) === "commonjs")
-    ) {
+    if (isModule) code = defineVariables(code, program, this.#isHandler)
+    const type = file.endsWith(".js") ? packageTypeOf(file) : undefined
+    const isMislabeled = isModule ? type === "commonjs" : type === "module" && isCommonJs(program)
+    if (code !== source || needsTransform(file) || isMislabeled) {
       this.modules.set(file, { code, format: isModule ? "module" : "commonjs" })
     }
-    return { code, program }
+    return { imports, program }
   }
 
-  async #link(
+  /** Generates the module that stands in for an asset, a CommonJS module or a compiler helper. */
+  async #adapt(
     importer: string,
     specifier: string,
     uses: ReadonlyArray<Syntax.Import>,
@@ -181,7 +225,7 @@ export class Compiler {
   ): Promise<void> {
     const generate = (path: string, code: string): string => {
       this.modules.set(path, { code, format: "module" })
-      this.redirect(importer, specifier, path)
+      this.#redirect(importer, specifier, path)
       return path
     }
     if (specifier.startsWith(helperPrefix)) {
@@ -190,12 +234,12 @@ export class Compiler {
     }
     const isRequire = uses.every(({ node }) => node.type === "CallExpression")
     const marker = AssetLoader.marked.exec(specifier)?.[0] ?? ""
-    const target = this.resolve(specifier.replace(AssetLoader.marked, ""), importer, isRequire)
+    const target = this.#resolve(specifier.replace(AssetLoader.marked, ""), importer, isRequire)
     if (target === undefined || !Fs.existsSync(target)) return
     const generated = `${importer}.${this.resolutions.get(importer)?.size ?? 0}.mjs`
     if (marker === "" && !AssetLoader.isAsset(target)) {
       const wrapper = wrapCommonJs(importer, target, names)
-      if (wrapper !== undefined) this.redirect(generate(generated, wrapper), "shoal:target", target)
+      if (wrapper !== undefined) this.#redirect(generate(generated, wrapper), "shoal:target", target)
       return
     }
     const isNative = marker === "" && target.endsWith(".json") &&

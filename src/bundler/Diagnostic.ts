@@ -48,6 +48,9 @@ export const displayPath = (file: string): string => {
   return relative.startsWith("..") || relative === "" ? file : relative
 }
 
+export const listPaths = (paths: ReadonlyArray<string>): string =>
+  paths.slice(0, 5).map(displayPath).join(", ") + (paths.length > 5 ? ` and ${paths.length - 5} more` : "")
+
 const encoding = /^Could not load (\S+) - .*valid UTF-8/
 
 export const fromDiagnostic = (entry: string, diagnostic: Diagnostic): Problem => {

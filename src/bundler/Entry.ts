@@ -1,10 +1,12 @@
 /** Resolves a path to a function's entry file and default name.
  *
- * A directory's entry file comes from `exports`, `main` or the start script in package.json. Conventional file
- * names such as `index.ts` are the fallback. */
-import * as Fs from "node:fs/promises"
+ * If a directory declares no command (see `Start`), its entry file comes from `exports` or `main` in package.json, or
+ * from the arguments of the development tool in its start script. Conventional names such as `index.ts` come last. */
+import * as Fs from "node:fs"
 import * as Path from "node:path"
+import * as TextFile from "../os/TextFile.ts"
 import { fileError } from "./Diagnostic.ts"
+import { isDirectory, isFile, read } from "./FileTree.ts"
 
 export const sources = [".ts", ".mts", ".js", ".mjs", ".tsx", ".jsx", ".cts", ".cjs"]
 
@@ -25,8 +27,6 @@ export const nameOf = (path: string): string => {
   return named.toLowerCase().replace(/[^a-z0-9]+/g, "-").slice(0, 63).replace(/^-+|-+$/g, "")
 }
 
-const isFile = (path: string): Promise<boolean> => Fs.stat(path).then((found) => found.isFile(), () => false)
-
 /** Lists the files that a path may refer to. For example, `server` may mean `server.ts` or `server/index.js`, and
  * `server.js` may mean `server.ts` if the project has not been built. */
 const candidatePaths = (path: string): ReadonlyArray<string> => [
@@ -36,9 +36,17 @@ const candidatePaths = (path: string): ReadonlyArray<string> => [
   ...sources.map((extension) => Path.join(path, `index${extension}`))
 ]
 
-const find = async (paths: ReadonlyArray<string>): Promise<string | undefined> => {
-  for (const path of paths) if (sources.includes(Path.extname(path)) && await isFile(path)) return path
-  return undefined
+const find = (paths: ReadonlyArray<string>): string | undefined =>
+  paths.find((path) => sources.includes(Path.extname(path)) && isFile(path))
+
+/** Finds the source file that a path refers to, even if it has not been compiled. */
+export const resolveSource = (path: string): string | undefined => find(candidatePaths(path))
+
+/** Finds the file that `node PATH` runs. */
+export const resolveMain = (path: string): string | undefined => {
+  const main = isDirectory(path) ? readEntryHints(path).main.slice(-1).map((name) => Path.join(path, name)) : []
+  return [path, ...main].flatMap((one) => [one, `${one}.js`]).concat([...main, path].map((one) => `${one}/index.js`))
+    .filter(isFile).map((file) => Fs.realpathSync(file))[0]
 }
 
 /** Lists the files that an `exports` value can resolve to, in order of preference. */
@@ -54,60 +62,58 @@ const targets = (value: unknown, wanted: ReadonlySet<string>): ReadonlyArray<str
 
 interface EntryHints {
   readonly main: ReadonlyArray<string>
-  /** The words of the start script, one of which may be the entry file. */
-  readonly start: ReadonlyArray<string>
+  readonly start: string
 }
 
-const readEntryHints = async (folder: string): Promise<EntryHints> => {
+const readEntryHints = (folder: string): EntryHints => {
   const file = Path.join(folder, "package.json")
-  const text = await Fs.readFile(file, "utf8").catch(() => "{}")
+  const text = isFile(file) ? TextFile.decode(read(file)) ?? read(file).toString() : "{}"
   let manifest: unknown
   try {
-    manifest = JSON.parse(text.replace(/^\ufeff/, ""))
+    manifest = JSON.parse(text)
   } catch (cause) {
     throw fileError(file, `is not valid JSON${cause instanceof Error ? `: ${cause.message}` : ""}`)
   }
-  if (typeof manifest !== "object" || manifest === null) return { main: [], start: [] }
+  if (typeof manifest !== "object" || manifest === null) return { main: [], start: "" }
   const exported = "exports" in manifest ? manifest.exports : undefined
   const main = "main" in manifest && typeof manifest.main === "string" ? [manifest.main] : []
   const scripts = "scripts" in manifest ? manifest.scripts : undefined
   const start = typeof scripts === "object" && scripts !== null && "start" in scripts ? String(scripts.start) : ""
-  return {
-    main: [...conditions.flatMap((wanted) => targets(exported, wanted)), ...main],
-    start: start.split(/[\s"']+/).filter((word) => /^[\w.][\w./-]*$/.test(word))
-  }
+  return { main: [...conditions.flatMap((wanted) => targets(exported, wanted)), ...main], start: start.trim() }
 }
 
+export const startScriptOf = (folder: string): string | undefined => readEntryHints(folder).start || undefined
+
 /** Finds a directory's entry file from its package.json, falling back to conventional top-level file names. */
-export const findIn = async (folder: string): Promise<string | undefined> => {
-  const { main, start } = await readEntryHints(folder)
+export const findIn = (folder: string): string | undefined => {
+  const { main, start } = readEntryHints(folder)
+  const words = start.split(/[\s"']+/).filter((word) => /^[\w.][\w./-]*$/.test(word))
   return find([
-    ...[...main, ...start].flatMap((name) => candidatePaths(Path.join(folder, name))),
+    ...[...main, ...words].flatMap((name) => candidatePaths(Path.join(folder, name))),
     ...entries.map((name) => Path.join(folder, name))
   ])
 }
 
-export const entryOf = async (path: string): Promise<string> => {
-  const stat = await Fs.stat(path).catch(() => undefined)
-  if (stat === undefined) {
-    const found = await find(candidatePaths(path))
+/** Finds an entry file with a conventional name in a directory's `src`. */
+export const findNested = (folder: string): string | undefined =>
+  find(nestedEntries.map((name) => Path.join(folder, name)))
+
+/** `advice` replaces the default remedy for a directory that has no entry file. */
+export const entryOf = (path: string, advice?: string): string => {
+  if (!isDirectory(path)) {
+    const found = Fs.existsSync(path) ? path : resolveSource(path)
     if (found === undefined) throw fileError(path, "does not exist or cannot be read")
-    return found
+    if (sources.includes(Path.extname(found))) return found
+    throw fileError(path, `is not a supported source file: use one of the extensions ${sources.join(", ")}`)
   }
-  if (!stat.isDirectory()) {
-    if (!sources.includes(Path.extname(path))) {
-      throw fileError(path, `is not a supported source file: use one of the extensions ${sources.join(", ")}`)
-    }
-    return path
-  }
-  const { main: named } = await readEntryHints(path)
-  const found = await findIn(path) ?? await find(nestedEntries.map((name) => Path.join(path, name)))
+  const found = findIn(path) ?? findNested(path)
   if (found !== undefined) return found
+  const [named] = readEntryHints(path).main
+  const remedy = `add a start script to its package.json, a Procfile with a "web:" line, or one of ${listed}`
   throw fileError(
     path,
-    named.length === 0
-      ? `has no entry file: set "main" in its package.json, add one of ${listed}, ` +
-        `or set "command" in function.json`
-      : `is missing ${named[0]}, the entry point listed in its package.json: build the project first`
+    named === undefined || advice !== undefined
+      ? `has no entry file: ${advice ?? remedy}`
+      : `is missing ${named}, the entry point listed in its package.json: build the project first`
   )
 }

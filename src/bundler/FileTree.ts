@@ -29,7 +29,9 @@ export interface DirectoryOptions {
   readonly boundary: string
   /** Where to place the files. Default: their own location. */
   readonly as?: string
-  readonly skip?: (path: string) => boolean
+  readonly skip?: (path: string, isFile: boolean) => boolean
+  /** Whether to leave out a symlink that cannot be deployed, instead of failing. */
+  readonly skipsBadLinks?: boolean
   /** Whether to include private keys. Set this when the user's code or configuration explicitly refers to the
    * directory. */
   readonly keepsKeys?: boolean
@@ -59,7 +61,7 @@ export const read = (file: string): Buffer => {
 
 const toolDirectory = /^\.(?:git|hg|svn|shoal)$/
 const credentials =
-  /^(?:.*\.env|\.env(?:\..*|rc)|\.dev\.vars|\.(?:npmrc|netrc|pypirc|git-credentials|ssh|aws|gnupg|kube))$/
+  /^(?:.*\.env|\.env(?:\..*|rc)|\.dev\.vars|.*\.tfstate(?:\.backup)?|\.(?:npmrc|netrc|pypirc|git-credentials|ssh|aws|gnupg|kube))$/
 const template = /\.(?:example|sample|template)$/
 
 /** Whether a file or directory name conventionally holds credentials, such as `.env.local` or `.ssh`. */
@@ -69,10 +71,14 @@ export const isToolDirectory = (name: string): boolean => toolDirectory.test(nam
 
 export const isPrivateKey = (file: string): boolean =>
   /\.(?:key|p12|pfx)$|[\\/]id_(?:rsa|dsa|ecdsa|ed25519)$/i.test(file) ||
-  (/\.pem$|(?:account|credentials|adminsdk|key)[^\\/]*\.json$/i.test(file) && read(file).includes("PRIVATE KEY-----"))
+  (/\.pem$|(?:account|credentials|adminsdk|key)[^\\/]*\.json$/i.test(file) && isFile(file) &&
+    read(file).includes("PRIVATE KEY-----"))
+
+/** Whether a file belongs to an installed Node.js or Python package. */
+export const isThirdParty = (path: string): boolean => /[\\/](?:node_modules|site-packages)[\\/]/.test(path)
 
 /** Resolves a symlink, or explains why it cannot be deployed. */
-export const targetOf = (link: string, isAllowed: (target: string) => boolean): string => {
+const targetOf = (link: string, isAllowed: (target: string) => boolean): string => {
   let target: string
   try {
     target = Fs.realpathSync(link)
@@ -94,14 +100,22 @@ export class FileTree {
   readonly directories = new Set<string>()
   /** Files that were left out because they appear to hold credentials. */
   readonly withheld = new Set<string>()
+  /** Paths that were left out because they are too large, or because of a symlink that cannot be deployed. */
+  readonly unshipped = new Set<string>()
   /** Maps each path to the file to copy there, or to generated content. */
   readonly #sources = new Map<string, string | Uint8Array>()
-  readonly #packages = new Set<string>()
+  readonly #exclusions: ReadonlyArray<(path: string) => boolean>
   readonly #options: Options
   #bytes = 0
 
   constructor(options: Options) {
     this.#options = options
+    this.#exclusions = options.excluded.map((glob) => {
+      // Globs are slow, so test their literal ends first.
+      const [prefix = "", suffix = ""] = [/^[^*?[{(!+@]*/, /[^*?\]})/]*$/].map((part) => part.exec(glob)?.[0])
+      return (path) =>
+        isInside(glob, path) || (path.startsWith(prefix) && path.endsWith(suffix) && Path.matchesGlob(path, glob))
+    })
   }
 
   /** The local files that the tree copies. */
@@ -114,7 +128,7 @@ export class FileTree {
   }
 
   add(path: string, source: string | Uint8Array = path): void {
-    if (this.#sources.has(path) || (typeof source === "string" && this.#isExcluded(source))) return
+    if (this.#sources.has(path) || (typeof source === "string" && this.isExcluded(source))) return
     this.#bytes += typeof source === "string" ? Fs.statSync(source).size : source.length
     if (this.#bytes > AssetIndex.maxBytes || this.#sources.size >= AssetIndex.maxFiles) {
       throw fileError(
@@ -134,37 +148,24 @@ export class FileTree {
     this.#visit(from, options.as ?? from, options, [])
   }
 
-  /** Runs `add` on a scratch tree first, and adds the files to this tree only if they can be deployed and fit within
-   * `limit`. Returns whether they were added. */
-  attempt(add: (tree: FileTree) => void, limit = { files: AssetIndex.maxFiles, bytes: AssetIndex.maxBytes }): boolean {
-    const trial = new FileTree(this.#options)
+  /** Runs `add`, and undoes its changes if the files cannot be deployed. Returns whether it succeeded. */
+  attempt(add: () => void): boolean {
+    const bytes = this.#bytes
+    const sizes = [this.#sources, this.links, this.emptyDirectories, this.directories, this.withheld, this.unshipped]
+      .map((entries) => [entries, entries.size] as const)
     try {
-      add(trial)
+      add()
+      return true
     } catch {
+      for (const [entries, size] of sizes) for (const key of [...entries.keys()].slice(size)) entries.delete(key)
+      this.#bytes = bytes
       return false
     }
-    const added = [...trial.#sources.keys()].filter((path) => !this.has(path))
-    const bytes = added.reduce((sum, path) => sum + (statOf(path)?.size ?? 0), 0)
-    const fits = added.length <= Math.min(limit.files, AssetIndex.maxFiles - this.#sources.size) &&
-      bytes <= Math.min(limit.bytes, AssetIndex.maxBytes - this.#bytes)
-    if (fits) add(this)
-    return fits
-  }
-
-  /** Adds a whole package and its dependencies, if it is installed. */
-  addPackage(name: string, from: string): void {
-    const found = Packages.locate(name, from)
-    if (found === undefined) return
-    const folder = this.follow(found)
-    if (this.#packages.has(folder)) return
-    this.#packages.add(folder)
-    this.addAll(folder, packageOptions(folder))
-    for (const dependency of Packages.dependenciesOf(folder)) this.addPackage(dependency, folder)
   }
 
   /** Records every symlink along a path, and returns the real path. */
   follow(path: string): string {
-    const real = Fs.realpathSync(path)
+    const real = Fs.realpathSync.native(path)
     if (real === path) return path
     const link = Path.join(this.follow(Path.dirname(path)), Path.basename(path))
     if (link !== real) this.links.set(link, real)
@@ -182,30 +183,37 @@ export class FileTree {
     return [...this.#sources].map(([path, source]) => ({
       path: relativeTo(root, path),
       bytes: typeof source === "string" ? read(source) : source,
-      executable: typeof source === "string" && (Fs.statSync(source).mode & 0o111) !== 0
+      executable: typeof source === "string" ? (Fs.statSync(source).mode & 0o111) !== 0 : hasShebang(source)
     }))
   }
 
-  #isExcluded(path: string): boolean {
-    return this.#options.excluded.some((glob) => isInside(glob, path) || Path.matchesGlob(path, glob))
+  isExcluded(path: string): boolean {
+    return this.#exclusions.some((matches) => matches(path))
   }
 
   #visit(from: string, to: string, options: DirectoryOptions, parents: ReadonlyArray<string>): void {
-    if (this.#isExcluded(from)) return
+    if (this.isExcluded(from)) return
     const stats = Fs.lstatSync(from)
     if (stats.isFile()) return this.add(to, from)
-    if (stats.isSymbolicLink()) return this.#visitLink(from, to, options, parents)
+    if (stats.isSymbolicLink()) {
+      const visit = (): void => this.#visitLink(from, to, options, parents)
+      if (options.skipsBadLinks !== true) visit()
+      else if (!this.attempt(visit)) this.unshipped.add(from)
+      return
+    }
     if (!stats.isDirectory()) return // a socket, pipe or device
     this.directories.add(from)
-    const names = Fs.readdirSync(from).sort()
-    if (names.length === 0) this.emptyDirectories.add(to)
-    for (const name of names) {
-      const path = Path.join(from, name)
-      if (isToolDirectory(name) || options.skip?.(path) === true) continue
-      const isSecret = !Packages.isInstalled(path) &&
-        (isCredentials(name) || (options.keepsKeys !== true && isFile(path) && isPrivateKey(path)))
-      if (!isSecret) this.#visit(path, Path.join(to, name), options, [...parents, from])
-      else if (!this.#isExcluded(path)) this.withheld.add(path)
+    const entries = Fs.readdirSync(from, { withFileTypes: true }).sort((a, b) => a.name < b.name ? -1 : 1)
+    if (entries.length === 0) this.emptyDirectories.add(to)
+    const isOwn = !isThirdParty(from + Path.sep)
+    for (const entry of entries) {
+      const [path, target] = [from + Path.sep + entry.name, to + Path.sep + entry.name]
+      if (isToolDirectory(entry.name) || options.skip?.(path, entry.isFile()) === true) continue
+      const isSecret = isOwn &&
+        (isCredentials(entry.name) || (options.keepsKeys !== true && !entry.isDirectory() && isPrivateKey(path)))
+      if (isSecret && !this.isExcluded(path)) this.withheld.add(path)
+      else if (entry.isFile()) this.add(target, path)
+      else this.#visit(path, target, options, [...parents, from])
     }
   }
 
@@ -225,15 +233,10 @@ export class FileTree {
   }
 }
 
+const hasShebang = (bytes: Uint8Array): boolean => bytes[0] === 0x23 && bytes[1] === 0x21
+
 const isInPackage = (path: string): boolean =>
   Packages.isInstalled(path) || Fs.existsSync(Path.join(path, "package.json"))
-
-/** The options for adding a package's own files, without its nested packages. */
-export const packageOptions = (folder: string): DirectoryOptions => ({
-  boundary: folder,
-  keepsKeys: true,
-  skip: (path) => Path.basename(path) === "node_modules"
-})
 
 /** Returns a slash-separated relative path. */
 export const relativeTo = (root: string, path: string): string => Path.relative(root, path).replaceAll(Path.sep, "/")

@@ -3,7 +3,6 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { displayPath, fileError } from "./Diagnostic.ts"
 import * as Entry from "./Entry.ts"
-import * as FileTree from "./FileTree.ts"
 import * as Packages from "./Packages.ts"
 import * as Syntax from "./Syntax.ts"
 import * as Usage from "./Usage.ts"
@@ -45,14 +44,14 @@ const ownNeeds = (module: string, entry: string, bundle: WorkerBundle): Readonly
 
 /** Lists the optional peer dependencies, such as database drivers, that a package's module may load at runtime. Returns
  * only installed peers, and only if the module calls `require` with a computed specifier. */
-export const runtimePeers = (module: string, code: string): ReadonlyArray<string> => {
+const runtimePeers = (module: string, code: string): ReadonlyArray<string> => {
   const root = Packages.rootOf(module)
   if (root === undefined || !/require\(\s*[\w$.]+\s*\)/.test(code)) return []
   return Packages.optionalPeers(root).filter((name) => Packages.locate(name, root) !== undefined)
 }
 
 const packageNeeds = (module: string, code: string, root: string): ReadonlyArray<Need> => {
-  const name = Packages.nameOf(FileTree.relativeTo(root.slice(0, root.lastIndexOf("node_modules") + 13), root))
+  const name = Packages.nameAt(root)
   const [peer] = runtimePeers(module, code)
   if (peer !== undefined) return [{ reason: `${name} may load ${peer} at runtime`, worker: "optional-files" }]
   const program = Usage.mayUseLocation.test(code) ? Syntax.parse(code, "module.js") : undefined
@@ -61,10 +60,21 @@ const packageNeeds = (module: string, code: string, root: string): ReadonlyArray
 }
 
 const relativeWrite = /\b(?:Database(?:Sync)?|(?:write|append)File(?:Sync)?|createWriteStream)\(\s*["'`][\w.]/
+const relativeRead = /\b(?:readFile(?:Sync)?|createReadStream)\(\s*["']([\w.][^"']*)["']/g
 
-/** Whether the user's code appears to write to its working directory. */
-export const writesRelativePath = ({ modules }: WorkerBundle): boolean =>
-  [...modules].some(([module, code]) => !Packages.isInstalled(module) && relativeWrite.test(code))
+const ownCode = ({ modules }: WorkerBundle): string =>
+  [...modules].flatMap(([module, code]) => Packages.isInstalled(module) ? [] : [code]).join("\n")
+
+/** Whether the user's code appears to write to its working directory, or to read a file that is not deployed there. */
+export const usesWorkingDirectory = (bundle: WorkerBundle, directories: ReadonlyArray<string>): boolean =>
+  relativeWrite.test(ownCode(bundle)) ||
+  ownCode(bundle).matchAll(relativeRead).some(([, path = ""]) =>
+    !directories.some((directory) => Fs.existsSync(Path.join(directory, path)))
+  )
+
+/** Whether the user's code starts a server, other than one for local development that only `PORT` enables. */
+export const startsServer = (bundle: WorkerBundle): boolean =>
+  /\b(?:listen|serve|start)\w*\(/.test(ownCode(bundle)) && !/\bif \(process\.env\.PORT\)/.test(ownCode(bundle))
 
 const handlerNames = /^(?:default|handler|GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS)$/
 

@@ -16,6 +16,7 @@ export interface Manifest {
   readonly optionalDependencies?: Versions
   readonly peerDependencies?: Versions
   readonly peerDependenciesMeta?: Readonly<Record<string, { readonly optional?: boolean }>>
+  readonly workspaces?: ReadonlyArray<string> | { readonly packages?: ReadonlyArray<string> }
   readonly os?: unknown
   readonly cpu?: unknown
 }
@@ -23,7 +24,7 @@ export interface Manifest {
 /** Reads a directory's package.json. A missing or invalid file counts as empty. */
 export const manifestOf = (folder: string): Manifest => {
   try {
-    return JSON.parse(TextFile.readSync(Path.join(folder, "package.json")) ?? "") ?? {}
+    return JSON.parse(TextFile.decode(Fs.readFileSync(Path.join(folder, "package.json"))) ?? "") ?? {}
   } catch {
     return {}
   }
@@ -36,7 +37,11 @@ export const nameOf = (specifier: string): string => specifier.split("/", specif
 export const rootOf = (path: string): string | undefined =>
   /^.*[\\/]node_modules[\\/](?:@[^\\/]+[\\/])?[^\\/]+/s.exec(path)?.[0]
 
-export const isInstalled = (path: string): boolean => rootOf(path) !== undefined
+export const isInstalled = (path: string): boolean => /[\\/]node_modules[\\/][^\\/]/.test(path)
+
+/** Returns the name under which a package's directory is installed. */
+export const nameAt = (root: string): string =>
+  root.slice(root.lastIndexOf("node_modules") + "node_modules/".length).replaceAll("\\", "/")
 
 /** Lists a directory and its ancestors, innermost first. */
 export const ancestors = (folder: string): ReadonlyArray<string> =>
@@ -48,6 +53,31 @@ export const findUp = (folder: string, ...names: ReadonlyArray<string>): string 
 
 /** Finds the enclosing package or repository. */
 export const projectOf = (folder: string): string => findUp(folder, "package.json", ".git") ?? folder
+
+/** Lists the members of the npm, pnpm or Yarn workspace at `root`. */
+export const membersOf = (root: string): ReadonlyArray<string> => {
+  const { workspaces = [] } = manifestOf(root)
+  const yaml = /^packages:.*(?:\r?\n(?:[ \t#-].*)?)*/m.exec(
+    TextFile.readSync(Path.join(root, "pnpm-workspace.yaml")) ?? ""
+  )
+  const globs = [
+    ...("length" in workspaces ? workspaces : workspaces.packages ?? []),
+    ...yaml?.[0].replace(/^packages:|#.*|^\s*-/gm, "").match(/[^\s"',[\]]+/g) ?? []
+  ].filter((glob) => !glob.startsWith("!"))
+  const exclude = (path: string): boolean => Path.basename(path) === "node_modules"
+  return Fs.globSync(globs.map((glob) => `${glob}/package.json`), { cwd: root, exclude })
+    .map((file) => Path.join(root, file, "..")).sort()
+}
+
+/** Finds the root of the workspace that a project is a member of. */
+export const workspaceOf = (project: string): string | undefined =>
+  ancestors(project).slice(1).find((root) => membersOf(root).includes(project))
+
+/** Lists a package's programs, as pairs of name and file. */
+export const programsOf = (name: string, folder: string): ReadonlyArray<readonly [string, string]> => {
+  const { bin } = manifestOf(folder)
+  return typeof bin === "string" ? [[Path.posix.basename(name), bin]] : Object.entries(bin ?? {})
+}
 
 /** Finds a package's directory as Node.js would, searching upward from `from`. The result may be a symlink. */
 export const locate = (name: string, from: string): string | undefined => {
@@ -84,8 +114,11 @@ export const optionalPeers = (folder: string): ReadonlyArray<string> => {
   return Object.keys(peers).filter((name) => peers[name]?.optional === true).sort()
 }
 
+/** Lists the packages that a package may load. This includes optional peers, such as database drivers, but not those
+ * that only supply types. */
 export const dependenciesOf = (folder: string): ReadonlyArray<string> => {
-  const { dependencies, optionalDependencies, peerDependencies = {}, peerDependenciesMeta = {} } = manifestOf(folder)
-  const peers = Object.keys(peerDependencies).filter((name) => peerDependenciesMeta[name]?.optional !== true)
+  const { dependencies, optionalDependencies, peerDependencies, peerDependenciesMeta = {} } = manifestOf(folder)
+  const peers = Object.keys({ ...peerDependencies, ...peerDependenciesMeta })
+    .filter((name) => peerDependenciesMeta[name]?.optional !== true || !/^(?:typescript$|@types\/)/.test(name))
   return [...Object.keys({ ...dependencies, ...optionalDependencies }), ...peers]
 }

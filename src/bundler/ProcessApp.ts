@@ -8,7 +8,10 @@ import { type File, type FileTree, relativeTo } from "./FileTree.ts"
 export interface Options {
   readonly tree: FileTree
   readonly cwd: string
-  readonly start: { readonly entry: string } | { readonly command: NonNullable<Launch.Launch["command"]> }
+  /** `entry` and `path` hold local paths. */
+  readonly start: Pick<Launch.Launch, "command" | "entry" | "path" | "readsPort" | "script"> & {
+    readonly imports?: true
+  }
   readonly compiler?: Pick<Compiler, "modules" | "resolutions"> | undefined
   readonly platforms?: ReadonlyArray<string> | undefined
 }
@@ -24,8 +27,11 @@ export const pack = ({ compiler, cwd, platforms, start, tree }: Options): AssetP
     Object.fromEntries([...entries].sort(([a], [b]) => a < b ? -1 : 1).map(([key, value]) => to(value, key)))
   const compiledPath = (module: string): string => Path.posix.join(compiledDirectory, relative(module))
   const modules = [...compiler?.modules ?? []]
+  const { entry, path = [], ...rest } = start
   const launch: Launch.Launch = {
-    ...("entry" in start ? { entry: relative(start.entry) } : start),
+    ...rest,
+    ...entry === undefined ? {} : { entry: relative(entry) },
+    ...path.length === 0 ? {} : { path: path.map(relative) },
     cwd: relative(cwd),
     links: sorted(tree.links, (target, link) => [relative(link), relative(target)]),
     directories: [...tree.emptyDirectories].map(relative).sort(),

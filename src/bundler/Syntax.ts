@@ -24,13 +24,12 @@ export interface Import {
   readonly node: Node
   readonly source: Literal
   readonly attributes: ReadonlyMap<string, string>
+  /** Whether the import is inside a `try` block. */
+  readonly isGuarded: boolean
 }
 
 export const isNode = (value: unknown): value is Node =>
   typeof value === "object" && value !== null && "type" in value && typeof value.type === "string"
-
-const childrenOf = (node: Node): ReadonlyArray<Node> =>
-  Object.values(node).flatMap((value) => Array.isArray(value) ? value.filter(isNode) : isNode(value) ? [value] : [])
 
 /** Parses a module. Returns undefined if there is a syntax error, which rolldown reports later. */
 export const parse = (source: string, file: string): Node | undefined => {
@@ -47,7 +46,11 @@ export const walk = (root: Node, visit: (node: Node, around: ReadonlyArray<Node>
   const enter = (node: Node): void => {
     visit(node, around)
     around.push(node)
-    for (const child of childrenOf(node)) enter(child)
+    for (const key in node) {
+      const value = node[key]
+      if (isNode(value)) enter(value)
+      else if (Array.isArray(value)) { for (const child of value) if (isNode(child)) enter(child) }
+    }
     around.pop()
   }
   enter(root)
@@ -56,10 +59,15 @@ export const walk = (root: Node, visit: (node: Node, around: ReadonlyArray<Node>
 export const text = (node: unknown): string | undefined => {
   if (!isNode(node)) return undefined
   if (node.type === "Literal") return typeof node["value"] === "string" ? node["value"] : undefined
-  if (node.type !== "TemplateLiteral" || !Array.isArray(node["quasis"]) || node["quasis"].length !== 1) return undefined
-  const [{ value }] = node["quasis"]
-  return typeof value?.cooked === "string" ? value.cooked : undefined
+  const [only, ...others] = node.type === "TemplateLiteral" ? nodesOf(node["quasis"]) : []
+  return only === undefined || others.length > 0 ? undefined : templateText(only)
 }
+
+/** Returns one of the literal parts of a template. */
+export const templateText = ({ value }: Node): string | undefined =>
+  typeof value === "object" && value !== null && "cooked" in value && typeof value.cooked === "string"
+    ? value.cooked
+    : undefined
 
 const literal = (node: unknown): Literal | undefined => {
   const value = text(node)
@@ -127,11 +135,12 @@ export const specifierOf = (node: Node): Node | undefined => {
 export const imports = (program: Node | undefined): ReadonlyArray<Import> => {
   const found: Array<Import> = []
   if (program === undefined) return found
-  walk(program, (node) => {
+  walk(program, (node, around) => {
     const source = literal(specifierOf(node))
     if (source === undefined) return
     const attributes = node.type === "ImportExpression" ? optionsOf(node["options"]) : pairs(node["attributes"])
-    found.push({ node, source, attributes: new Map(attributes) })
+    const isGuarded = around.some((one, at) => one.type === "TryStatement" && one["block"] === around[at + 1])
+    found.push({ node, source, attributes: new Map(attributes), isGuarded })
   })
   return found
 }
@@ -146,14 +155,19 @@ export const isBinding = (node: Node, around: ReadonlyArray<Node>): boolean =>
     return [outer["id"], outer["local"], outer["param"], ...nodesOf(outer["params"])].includes(inner)
   })
 
-/** Returns the subset of `names` that a module uses without declaring them or testing for them with `typeof`. */
-export const freeVariables = (program: Node, names: ReadonlyArray<string>): ReadonlyArray<string> => {
+/** Returns the subset of `names` that a module uses without declaring them. A name that the module tests with
+ * `typeof` counts only if `withTested` is set. */
+export const freeVariables = (
+  program: Node,
+  names: ReadonlyArray<string>,
+  withTested = false
+): ReadonlyArray<string> => {
   const [used, handled] = [new Set<string>(), new Set<string>()]
   walk(program, (node, around) => {
     const name = nameOf(node)
     const parent = around.at(-1)
     if (name === undefined || !names.includes(name) || parent === undefined) return
-    if (isBinding(node, around) || parent["operator"] === "typeof") handled.add(name)
+    if (isBinding(node, around) || (!withTested && parent["operator"] === "typeof")) handled.add(name)
     else if (!isKey(node, parent) || parent["shorthand"] === true) used.add(name)
   })
   return [...used].filter((name) => !handled.has(name))
@@ -168,15 +182,7 @@ export const prepend = (source: string, text: string): Edit => {
 /** Checks whether `specifier` is only loaded inside `try` blocks. */
 export const isGuarded = (source: string, file: string, specifier: string): boolean => {
   const program = parse(source, file)
-  let isOpen = program === undefined
-  if (program !== undefined) {
-    walk(program, (node, around) => {
-      if (text(specifierOf(node)) !== specifier) return
-      const path = [...around, node]
-      if (!path.some((one, i) => one.type === "TryStatement" && one["block"] === path[i + 1])) isOpen = true
-    })
-  }
-  return !isOpen
+  return program !== undefined && imports(program).every((one) => one.source.value !== specifier || one.isGuarded)
 }
 
 /** Applies the edits to `source`. An edit that is nested inside another edit is skipped. */

@@ -18,6 +18,8 @@ export interface Usage {
   readonly paths: Set<string>
   /** The subset of `paths` that is resolved against the module's location. These are definitely paths. */
   readonly anchored: Set<string>
+  /** Strings that may be part of a path, such as `/pages/` in `__dirname + "/pages/" + name`. */
+  readonly fragments: Set<string>
   /** Strings that may name a package that a framework loads, such as a view engine or a log transport. */
   readonly packages: Set<string>
   /** Whether the module uses its entire directory, as in `express.static(__dirname)`. */
@@ -62,6 +64,17 @@ const visitString = (usage: Usage, text: string, [receiver, values]: ReturnType<
   if (/[\\/]|\.\w+$/.test(text) || setting === "views" || takesDirectory.test(receiver)) usage.paths.add(text)
 }
 
+const visitFragment = (usage: Usage, node: Syntax.Node): void => {
+  const text = Syntax.text(node) ?? Syntax.templateText(node) ?? ""
+  if (/^\.{0,2}\/[^\n\0]{1,200}$/.test(text)) usage.fragments.add(`./${text}`).add(Path.posix.dirname(`./${text}x`))
+}
+
+/** Joins the literal arguments of `path.join(base, "a", "b")`. */
+const visitSegments = (usage: Usage, values: ReadonlyArray<Syntax.Node>): void => {
+  const [, segments] = /^[\0/]*([^\0]{1,200})/.exec(values.map((value) => Syntax.text(value) ?? "\0").join("/")) ?? []
+  if (segments !== undefined) usage.fragments.add(segments)
+}
+
 const visitLocation = (usage: Usage, name: string, [receiver, values]: ReturnType<typeof receiverOf>): void => {
   // Ignore `__filename` unless it is passed to a function or option. Stack trace filters only compare it with strings,
   // which still works in a bundle.
@@ -95,7 +108,7 @@ export const isSloppy = (program: Syntax.Node): boolean => {
 }
 
 export const of = (program: Syntax.Node): Usage => {
-  const usage: Usage = { paths: new Set(), anchored: new Set(), packages: new Set() }
+  const usage: Usage = { paths: new Set(), anchored: new Set(), fragments: new Set(), packages: new Set() }
   const specifiers = new Set<unknown>()
   Syntax.walk(program, (node, around) => {
     const source = Syntax.specifierOf(node)
@@ -113,6 +126,9 @@ export const of = (program: Syntax.Node): Usage => {
     const isPrefix = parent?.["operator"] === "+" && parent["left"] === node
     const receiver = () => isPrefix ? receiverOf(parent, around.at(-2)) : receiverOf(node, parent)
     if (text !== undefined && !specifiers.has(node)) visitString(usage, text, receiver())
+    const isAppended = parent?.["operator"] === "+" ? parent["right"] === node : node.type === "TemplateElement"
+    if (isAppended) visitFragment(usage, node)
+    if (/^(?:join|resolve)$/.test(Syntax.calledName(node) ?? "")) visitSegments(usage, Syntax.argumentsOf(node))
     const name = Syntax.qualifiedName(node) ?? ""
     if (name === "process.loadEnvFile") usage.paths.add(".env")
     // In a thread, setting the time zone has no effect.

@@ -19,9 +19,13 @@ export const countFiles = (files: number, bytes: number): string =>
   `${files} file${files === 1 ? "" : "s"} totaling ${size(bytes)}`
 
 /** Formats the line that says how a function will run, and why. */
-export const runtime = (name: string, { options, reason, runtime }: Bundle): string => {
+export const runtime = (name: string, { command, options, reason, runtime }: Bundle): string => {
   const kind = runtime !== "static" ? runtime : options.static?.spa === true ? "static single-page app" : "static site"
-  return kind === undefined ? "" : `${Table.clean(`${name} runs as a ${kind} because ${reason}`)}\n`
+  const lines = [
+    `${name} runs as a ${kind} because ${reason}`,
+    ...typeof command === "string" ? [`command: ${command}`] : []
+  ]
+  return kind === undefined ? "" : lines.map((line) => `${Table.clean(line)}\n`).join("")
 }
 
 export const warn = Effect.fnUntraced(function*(text: string) {
@@ -63,7 +67,7 @@ export const advise = Effect.fnUntraced(function*(bundle: Bundle, { env, limits 
 
 /** Describes what a deploy would send. It lists the names of variables but not their values. */
 export const plan = (
-  { code, domains, name, options, parcel, reason, runtime = "worker" }: Bundle,
+  { code, command, domains, name, options, parcel, reason, runtime = "worker" }: Bundle,
   settings: Settings
 ) => {
   const index = parcel && Result.getOrUndefined(AssetIndex.decode(parcel.index))
@@ -77,6 +81,7 @@ export const plan = (
     name,
     runtime,
     runtimeReason: reason,
+    command,
     bytes,
     env,
     limits: settings.limits,

@@ -241,7 +241,7 @@ export default async () => {
         "plain.ts": entry("plain"),
         "started/package.json": manifest({
           main: "index.js",
-          scripts: { start: "PORT=80 node --no-warnings ./bin/web" }
+          scripts: { start: "node --no-warnings ./bin/web" }
         }),
         "started/bin/web.js": entry("started"),
         "started/server.js": entry("wrong"),

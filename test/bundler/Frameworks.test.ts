@@ -89,6 +89,55 @@ describe("Frameworks", () => {
       assert.match((yield* Effect.flip(Bundler.bundle(project))).message, /build the project first/)
     }).pipe(Effect.scoped))
 
+  it.live("does not publish a server's source", () =>
+    Effect.gen(function*() {
+      const page = { "index.html": `<script src="/app.js"></script>` }
+      const node = yield* shop({ ...page, "app.js": `require("node:http").createServer().listen(3000)` })
+      assert.strictEqual((yield* Bundler.bundle(node)).runtime, "process")
+      const flask = yield* shop({ ...page, "app.py": "from flask import Flask" })
+      assert.match((yield* Effect.flip(Bundler.bundle(flask))).message, /to run .*app\.py, add a Procfile/)
+      const site = yield* shop({ ...page, "app.js": "history.listen(draw)", "preview.py": "import http.server" })
+      assert.deepStrictEqual(Project.pathsOf(yield* Bundler.bundle(site)), ["app.js", "index.html"])
+      assert.include(Project.pathsOf(yield* Bundler.bundle(site, { runtime: "static" })), "preview.py")
+    }).pipe(Effect.scoped))
+
+  it.live("finds the output of any site generator, or names the directory to deploy", () =>
+    Effect.gen(function*() {
+      const angular = { "package.json": dependingOn("@angular/cli"), "angular.json": "", "src/main.ts": "" }
+      for (
+        const [files, output] of [
+          [{ "hugo.toml": "" }, "public"],
+          [{ ".gitignore": "/www" }, "www"],
+          [{ "_config.yml": "", "index.html": "---\nlayout: home\n---" }, "_site"],
+          [angular, "dist/shop/browser"]
+        ] as const
+      ) {
+        const project = yield* shop({ ...files, [`${output}/index.html`]: "" })
+        const { entry, name, style } = yield* Bundler.bundle(project)
+        assert.deepStrictEqual([entry, name], [Path.join(project, output, "index.html"), "shop"])
+        assert.strictEqual(style, files === angular ? "spa" : undefined)
+      }
+      const unknown = yield* shop({ "web/html/index.html": "" })
+      assert.match((yield* Effect.flip(Bundler.bundle(unknown))).message, /deploy .*shop\/web\/html\./)
+    }).pipe(Effect.scoped))
+
+  it.live("runs the server that Astro, Angular or TanStack Start builds", () =>
+    Effect.gen(function*() {
+      for (
+        const [name, entry] of [
+          ["astro", "dist/server/entry.mjs"],
+          ["@angular/ssr", "dist/shop/server/server.mjs"],
+          ["@tanstack/react-start", "dist/server/server.js"]
+        ] as const
+      ) {
+        const project = yield* shop({ "package.json": dependingOn(name), [entry]: "export const handler = 1" })
+        for (const path of [project, Path.join(project, entry)]) {
+          const bundled = yield* Bundler.bundle(path)
+          assert.deepStrictEqual([Project.launchOf(bundled).entry, bundled.style], [entry, "framework"])
+        }
+      }
+    }).pipe(Effect.scoped))
+
   it.live("rejects a project that has not been built", () =>
     Effect.gen(function*() {
       for (const name of ["next", "nuxt", "@sveltejs/kit", "@react-router/dev", "vite"]) {

@@ -8,6 +8,7 @@ import * as Path from "node:path"
 import { promisify } from "node:util"
 import type * as Bundler from "../../src/bundler/Bundler.ts"
 import * as AssetIndex from "../../src/functions/AssetIndex.ts"
+import * as Launch from "../../src/functions/Launch.ts"
 
 const make = (prefix: string): string => Fs.realpathSync(Fs.mkdtempSync(Path.join(Os.tmpdir(), prefix)))
 
@@ -47,6 +48,18 @@ export const filesOf = (bundled: Pick<Bundler.Bundled, "parcel">): Record<string
     Buffer.concat(slices.map(([at, start, length]) => partOf(at).subarray(start, start + length)))
   ]))
 }
+
+export const launchOf = (bundled: Bundler.Bundled): Launch.Launch =>
+  JSON.parse(String(filesOf(bundled)[Launch.fileName]))
+
+/** The files of an installed package, which may provide a program. */
+export const installed = (name: string, program?: string): Record<string, string> => ({
+  [`node_modules/${name}/package.json`]: JSON.stringify(
+    program === undefined ? {} : { bin: { [program]: "index.js" } }
+  ),
+  [`node_modules/${name}/index.js`]: "",
+  ...program === undefined ? {} : { [`node_modules/.bin/${program}`]: "" }
+})
 
 const runner = `
 const [root, entry, hooks] = process.argv.slice(1)

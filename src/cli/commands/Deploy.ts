@@ -105,6 +105,7 @@ export const bundle: (
       bundler.bundle(settings.path, {
         ...settings.build,
         runtime,
+        procfile: settings.procfile,
         external: [...flags.external ?? [], ...settings.external],
         files: settings.files
       }),
@@ -337,10 +338,10 @@ const deployAndReport = Effect.fnUntraced(function*(server: URL, request: Deploy
   }
   yield* DeployReport.advise({ ...request.bundle, domains: deployed.domains ?? [] }, resolveSettings(request))
   for (const warning of deployed.warnings ?? []) yield* DeployReport.warn(warning)
-  const { reason, runtime } = sent
+  const { command, reason, runtime } = sent
   return runtime === undefined
     ? value
-    : Object.assign({}, value, { runtime, runtimeReason: reason, uploadedBytes: uploaded })
+    : Object.assign({}, value, { runtime, runtimeReason: reason, command, uploadedBytes: uploaded })
 })
 
 const isName = Schema.is(Manifest.FunctionName)

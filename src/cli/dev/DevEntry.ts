@@ -94,7 +94,7 @@ const build = (entry: string, dir: string): Effect.Effect<void, NotBundled> =>
       rolldown({
         input: entry,
         platform: "node",
-        external: /^(?:rolldown|@vercel\/nft)(\/|$)/,
+        external: /^rolldown(\/|$)/,
         plugins: [sourceAddresses(utils.Visitor)],
         logLevel: "silent"
       })

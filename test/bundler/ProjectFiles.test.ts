@@ -29,7 +29,7 @@ export const footer = () => readFileSync(\`\${__dirname}/footer #1.txt\`, "utf8"
   "lib/footer #1.txt": "footer"
 }
 
-describe("Tracer", () => {
+describe("ProjectFiles", () => {
   it.live("includes exactly the files that the function reads, at the expected paths", () =>
     Effect.gen(function*() {
       const folder = yield* Project.of(site)
@@ -145,7 +145,7 @@ module.exports = (name) => [join(__dirname, "data", name), readFileSync("${outsi
 export default (name) => fs.readFileSync(path.join(process.cwd(), name + ".js"))`,
         "node_modules/scan/types.js": ""
       })
-      const bundled = yield* Bundler.bundle(folder)
+      const bundled = yield* Bundler.bundle(Path.join(folder, "index.js"))
       assert.notInclude(pathsOf(bundled), "private.js")
       assert.strictEqual(yield* Project.run(bundled), "parsed")
     }).pipe(Effect.scoped))

@@ -1,0 +1,73 @@
+/** Follows the imports of the user's own modules, to compile those that Node.js cannot run as they are and to select
+ * the packages that they import. Installed packages are deployed whole, so their code is not read. */
+import { isBuiltin } from "node:module"
+import * as Path from "node:path"
+import { Compiler } from "./Compiler.ts"
+import type { Dependencies } from "./Dependencies.ts"
+import * as FileTree from "./FileTree.ts"
+import * as Packages from "./Packages.ts"
+import type * as Syntax from "./Syntax.ts"
+import * as Usage from "./Usage.ts"
+
+export interface Options {
+  readonly tree: FileTree.FileTree
+  readonly dependencies: Dependencies
+  readonly compiler: Compiler
+}
+
+const isCode = (file: string): boolean => /^(?:\.[mc]?[jt]s|\.[jt]sx|)$/.test(Path.extname(file))
+
+const portVariable = /\benv\??\.PORT\b|\bPORT\b[^=;]{0,200}\}\s*=\s*process\.env|["'`]PORT["'`]/
+
+export class ModuleGraph {
+  /** What each module needs besides its imports. Undefined for a file that is not valid code. */
+  readonly usage = new Map<string, Usage.Usage | undefined>()
+  /** The directories of the packages that are imported outside a `try` block. */
+  readonly required = new Set<string>()
+  /** Whether any module refers to the `PORT` variable. */
+  readsPort = false
+  readonly #options: Options
+
+  constructor(options: Options) {
+    this.#options = options
+  }
+
+  /** Adds modules and everything that they import. */
+  async add(modules: ReadonlyArray<string>): Promise<void> {
+    const { compiler, tree } = this.#options
+    const queue = new Set(modules)
+    for (const file of queue) {
+      if (this.usage.has(file)) continue
+      tree.add(file)
+      // The closest package.json determines the module's format and its `#` imports.
+      const scope = Packages.findUp(Path.dirname(file), "package.json")
+      if (scope !== undefined) tree.add(Path.join(scope, "package.json"))
+      const source = isCode(file) ? FileTree.read(file).toString().replace(/^\ufeff/, "") : "\0"
+      const compiled = source.slice(0, 1000).includes("\0") ? undefined : await compiler.compile(file, source)
+      this.usage.set(file, compiled && Usage.of(compiled.program))
+      this.readsPort ||= portVariable.test(source)
+      for (const one of compiled?.imports ?? []) {
+        const target = this.#resolve(file, one)
+        if (target === undefined) continue
+        const isOwn = !Packages.isInstalled(target) || Packages.rootOf(target) === Packages.rootOf(file)
+        if (isOwn || Compiler.isNeededFor(target)) queue.add(target)
+        else tree.add(target)
+      }
+    }
+  }
+
+  #resolve(file: string, { isGuarded, node, source: { value } }: Syntax.Import): string | undefined {
+    const { compiler, dependencies, tree } = this.#options
+    const target = isBuiltin(value) ? undefined : compiler.link(value, file, node.type === "CallExpression")
+    if (target === undefined) return undefined
+    const root = Packages.rootOf(target)
+    if (root !== undefined && root !== Packages.rootOf(file)) {
+      dependencies.addFolder(root)
+      if (!isGuarded) this.required.add(root)
+    }
+    const written = Path.resolve(Path.dirname(file), value)
+    if (!value.startsWith(".")) dependencies.add(Packages.nameOf(value), Path.dirname(file))
+    else tree.follow(FileTree.isFile(written) || FileTree.isDirectory(written) ? written : Path.dirname(target))
+    return target
+  }
+}

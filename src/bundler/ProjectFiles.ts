@@ -1,0 +1,200 @@
+/** Selects the files of an app that runs as a process.
+ *
+ * A project is deployed whole, with its production dependencies. A single file has no project of its own, so it gets
+ * only its modules, the packages that they import and the paths that they name. */
+import * as Fs from "node:fs"
+import * as Os from "node:os"
+import * as Path from "node:path"
+import { Compiler } from "./Compiler.ts"
+import { Dependencies } from "./Dependencies.ts"
+import { listPaths } from "./Diagnostic.ts"
+import * as Entry from "./Entry.ts"
+import * as FileTree from "./FileTree.ts"
+import * as GitIgnore from "./GitIgnore.ts"
+import { ModuleGraph } from "./ModuleGraph.ts"
+import * as Packages from "./Packages.ts"
+import type { Requirements } from "./Requirements.ts"
+import * as Usage from "./Usage.ts"
+import * as VirtualEnv from "./VirtualEnv.ts"
+import type { WorkerBundle } from "./WorkerBundle.ts"
+
+export interface Options {
+  readonly tree: FileTree.FileTree
+  /** The app's working directory. */
+  readonly cwd: string
+  /** Whether to deploy all of `cwd`. */
+  readonly isProject: boolean
+  /** The modules that the app starts from. */
+  readonly modules: ReadonlyArray<string>
+  /** Packages to deploy even if nothing declares or imports them. */
+  readonly external: ReadonlyArray<string>
+  /** What the app's shell commands need, if it has any. */
+  readonly commands?: Requirements | undefined
+  readonly bundle?: WorkerBundle | undefined
+  readonly isHandler?: boolean
+  /** The files that the user listed. */
+  readonly listed: ReadonlyArray<string>
+}
+
+export interface Selection {
+  readonly compiler: Compiler
+  readonly graph: ModuleGraph
+  /** Directories to add to `PATH`. */
+  readonly path: ReadonlyArray<string>
+  readonly notices: ReadonlyArray<string>
+}
+
+const caches = new RegExp(
+  "[\\\\/](?:__pycache__|function\\.json|\\.DS_Store|\\.(?:next|yarn)[\\\\/](?:cache|dev)|" +
+    "\\.(?:\\w+_cache|(?:parcel-)?cache|angular|idea|nx|pnpm-store|svelte-kit|terraform|tox|turbo|vercel|vscode|wrangler))$"
+)
+
+/** Adds everything under `root` but caches and installed packages. Packages that a build has copied into a hidden
+ * output directory, such as `.output`, are part of that build. */
+const addProject = (tree: FileTree.FileTree, root: string): void => {
+  const isInstall = (path: string): boolean =>
+    Path.basename(path) === "node_modules" && !/(?:^|[\\/])\./.test(Path.relative(root, path)) &&
+    (Path.dirname(path) === root || FileTree.isFile(Path.join(path, "../package.json")))
+  const skip = (path: string, isFile: boolean): boolean =>
+    caches.test(path) || (!isFile && (isInstall(path) || VirtualEnv.isVirtualEnv(path)))
+  tree.addAll(root, { boundary: root, skip, skipsBadLinks: true })
+}
+
+/** Adds the paths that a module names, and returns them. Naming a credential file is also how code opts in to it. */
+const addNamed = (module: string, usage: Usage.Usage, { cwd, modules, tree }: Options): ReadonlyArray<string> => {
+  const [folder, project] = [Path.dirname(module), Packages.projectOf(Path.dirname(module))]
+  // Let `new URL("../shared/page.html", import.meta.url)` reach outside the project.
+  const depth = Math.max(0, ...[...usage.paths].map((text) => text.split("/").filter((name) => name === "..").length))
+  const above = usage.location === undefined ? project : Packages.ancestors(folder)[depth] ?? folder
+  const boundary = FileTree.isInside(project, above) || FileTree.isInside(above, Os.homedir()) ? project : above
+  const options = { boundary, keepsKeys: true, skip: (path: string) => Path.basename(path) === "node_modules" }
+  if (usage.usesOwnDirectory === true) tree.attempt(() => tree.addAll(folder, { ...options, keepsKeys: false }))
+  const workingDirectories = [cwd, Path.dirname(modules[0] ?? module), Packages.projectOf(cwd)]
+  const bases = [...workingDirectories, ...Packages.ancestors(folder).filter((at) => FileTree.isInside(boundary, at))]
+  const named = Usage.referencedPaths({ ...usage, paths: usage.paths.union(usage.fragments) }, {
+    module,
+    project: boundary,
+    bases
+  })
+  for (const { base, isCertain, path } of named) {
+    if (isCertain) tree.addAll(path, options)
+    else if (!tree.attempt(() => tree.addAll(path, options))) tree.unshipped.add(path)
+    if (isCertain || tree.unshipped.has(path) || !workingDirectories.includes(base)) continue
+    // The code may expect a different working directory than it gets. Add a symlink so that the path still resolves.
+    const [name = ".."] = Path.relative(base, path).split(Path.sep)
+    const alias = Path.join(cwd, name)
+    if (!Fs.existsSync(alias) && !tree.links.has(alias)) tree.links.set(alias, Path.join(base, name))
+  }
+  return [...named.map(({ path }) => path), ...usage.usesOwnDirectory === true ? [folder] : []]
+}
+
+/** Bounds the time spent on a project's modules that nothing imports by name. Most need no compiling. */
+const maxUnimported = 2000
+
+/** Adds the app's modules, then any modules in the paths that they name, which the app may load at runtime. */
+const addModules = async (graph: ModuleGraph, dependencies: Dependencies, options: Options): Promise<void> => {
+  const { cwd, isProject, modules, tree } = options
+  const done = new Set<string>()
+  for (let next = modules; next.length > 0;) {
+    await graph.add(next)
+    const [named, loaded] = [new Set<string>(), new Set<string>()]
+    for (const [module, usage] of graph.usage) {
+      if (usage === undefined || done.has(module)) continue
+      done.add(module)
+      for (const name of usage.packages) if (!name.startsWith(".")) dependencies.add(name, Path.dirname(module))
+      if (usage.computedImport === "any") dependencies.addDeclared(Packages.projectOf(cwd))
+      for (const path of addNamed(module, usage, options)) {
+        named.add(path)
+        if (!isProject || usage.computedImport !== undefined || FileTree.isFile(path)) loaded.add(path)
+      }
+    }
+    next = named.size === 0 ? [] : tree.sources.filter((file) => {
+      if (!Entry.sources.includes(Path.extname(file)) || graph.usage.has(file)) return false
+      const roots = Compiler.isNeededFor(file) ? named : loaded
+      return roots.size > 0 && Packages.ancestors(file).some((path) => roots.has(path))
+    }).filter((file, at) => at < maxUnimported || Compiler.isNeededFor(file))
+  }
+}
+
+/** Matches a relative import without an extension, which only a bundler resolves. */
+const bundlerImport = /\b(?:from|import)\s*["']\.[^"'\n]*(?<!\.[mc]?js|\.json)["']/
+
+/** Adds the packages that the bundler reached, declared or not, and prepares their modules that need a bundler. */
+const addBundled = async (graph: ModuleGraph, dependencies: Dependencies, { bundle, tree }: Options) => {
+  for (const { from, name } of bundle?.unbundled ?? []) if (!Path.isAbsolute(name)) dependencies.add(name, from)
+  const installed = (bundle?.inputs ?? []).filter((file) => Packages.isInstalled(file) && FileTree.isFile(file))
+  for (const file of installed) {
+    tree.add(file)
+    dependencies.addFolder(Packages.rootOf(file) ?? file)
+  }
+  await graph.add(
+    installed.filter((file) => Compiler.isNeededFor(file) || bundlerImport.test(FileTree.read(file).toString()))
+  )
+}
+
+const localData = /^.*?\/(?:uploads?|media|storage|data)(?=\/(?!\.git\w+$))|^.*\.(?:db|sqlite3?|duckdb|rdb)$/i
+
+/** Lists the databases and directories of uploads among `files` that Git ignores. */
+const findLocalData = (files: ReadonlyArray<string>, root: string): ReadonlyArray<string> => {
+  const candidates = Map.groupBy(files, (file) => localData.exec(`/${FileTree.relativeTo(root, file)}`)?.[0] ?? "")
+  return [...candidates].filter(([path]) => path !== "").slice(0, 100).flatMap(([path, [first = "", ...rest]]) => {
+    const whole = Path.join(root, path)
+    // A directory inside ignored build output, such as `dist/media`, is not data.
+    if (FileTree.isDirectory(whole) && GitIgnore.isIgnored(Path.dirname(whole))) return []
+    return GitIgnore.isIgnored(whole) ? [whole] : [first, ...rest.slice(0, 20)].filter(GitIgnore.isIgnored)
+  })
+}
+
+/** Warns about local data in the tree, unless the user has `listed` it. */
+export const describeLocalData = (
+  tree: FileTree.FileTree,
+  cwd: string,
+  listed: ReadonlyArray<string>
+): ReadonlyArray<string> => {
+  const known = new Set(listed)
+  const data = findLocalData(tree.sources.filter((file) => !known.has(file) && !FileTree.isThirdParty(file)), cwd)
+  return data.slice(0, 1).map((first) =>
+    `the deploy includes local data that Git ignores: ${listPaths(data)}. Each instance starts from this copy, and ` +
+    `its changes are lost when it stops. Exclude it with "files": ["!${FileTree.relativeTo(cwd, first)}"] ` +
+    `in function.json, or list it under "files" to silence this warning`
+  )
+}
+
+export const select = async (options: Options): Promise<Selection> => {
+  const { commands, cwd, external, isHandler = false, isProject, listed, tree } = options
+  const dependencies = new Dependencies(tree)
+  const compiler = new Compiler(cwd, { isHandler })
+  const graph = new ModuleGraph({ tree, dependencies, compiler })
+  const notices: Array<string> = []
+  // An app in a workspace may use the files of the other members, such as a front end's build.
+  const roots = isProject ? new Set([isHandler ? cwd : Packages.workspaceOf(cwd) ?? cwd, cwd]) : []
+  const root = [...roots].find((one) => tree.attempt(() => addProject(tree, one)))
+  if (isProject && root === undefined) {
+    if (options.modules.length === 0) addProject(tree, cwd) // throws the error that names the limit
+    notices.push(`${listPaths([cwd])} is too large to deploy whole, so only the files that its code names are deployed`)
+  }
+  for (const file of commands?.files ?? []) tree.add(file)
+  const extra = listed.filter((file) => Entry.sources.includes(Path.extname(file)) && !Packages.isInstalled(file))
+  await addModules(graph, dependencies, { ...options, modules: [...options.modules, ...extra] })
+  notices.push(...describeLocalData(tree, cwd, listed))
+  await addBundled(graph, dependencies, options)
+  for (const name of [...external, ...commands?.packages ?? []]) dependencies.add(Packages.nameOf(name), cwd)
+  const withDevelopment = commands?.developmentTool !== undefined
+  const projects = isProject ? new Set([cwd, ...commands?.projects ?? []]) : []
+  const missing = [...projects].flatMap((project) => dependencies.addDeclared(project, { withDevelopment }))
+  dependencies.commit({ isComplete: commands !== undefined || external.length > 0 })
+  const python = commands === undefined ? [] : VirtualEnv.add(tree, cwd)
+  if (missing.length > 0) {
+    notices.push(
+      `these dependencies are not installed in node_modules and were not deployed: ${listPaths(missing)}. ` +
+        "Run `npm install`; with Yarn, set `nodeLinker: node-modules`"
+    )
+  }
+  if (withDevelopment) {
+    notices.push(
+      `${commands.developmentTool} is a development dependency, so all development dependencies are deployed. ` +
+        `Move it to "dependencies" to deploy fewer files`
+    )
+  }
+  return { compiler, graph, notices, path: [...python, ...commands?.path ?? []] }
+}

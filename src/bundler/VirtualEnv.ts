@@ -1,0 +1,67 @@
+/** Makes a Python virtual environment work on a node.
+ *
+ * A virtual environment refers to the local interpreter and to its own location by absolute paths. The deployed copy
+ * uses relative paths instead, and links itself to a compatible interpreter when it first runs. */
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import * as FileTree from "./FileTree.ts"
+
+export const isVirtualEnv = (path: string): boolean => FileTree.isFile(Path.join(path, "pyvenv.cfg"))
+
+const quote = (text: string): string => `'${text.replaceAll("'", "'\\''")}'`
+
+/** Generates `bin/python`. `suffix` is the file suffix of the compiled extensions, which names their platform. */
+const launcher = (version: string, home: string, suffix: string | undefined): string => {
+  const check = "import importlib.machinery as m, os, sys; " +
+    `assert "%d.%d" % sys.version_info[:2] == "${version}" and "${suffix ?? ".so"}" in m.EXTENSION_SUFFIXES; ` +
+    "print(os.path.realpath(sys.executable))"
+  const problem = `the virtual environment was ignored, because it needs Python ${version}` +
+    `${suffix === undefined ? "" : ` (${suffix.slice(1, -3)})`}, which is not in this node's PATH. ` +
+    "Install that Python on every node, or create the environment with the nodes' Python"
+  return `#!/bin/sh
+bin=$(cd "$(dirname "$0")" && pwd)
+if [ ! -e "$bin/.python" ]; then
+  outside=$(printf '%s\\n' "$PATH" | tr : '\\n' | grep -vxF "$bin" | paste -sd: -)
+  for name in ${quote(Path.join(home, `python${version}`))} python${version} python3; do
+    found=$(PATH=$outside; "$name" -IS -c ${quote(check)} 2>/dev/null) && break
+  done
+  [ -n "$found" ] || { echo ${quote(problem)} >&2; PATH=$outside; exec python3 "$@"; }
+  ln -sf "$found" "$bin/.python"
+fi
+exec "$bin/.python" "$@"
+`
+}
+
+/** Matches both forms in which installers name a script's interpreter. */
+const shebang = /^#!(?:\/bin\/sh\n'''exec' .*python.*\n' '''|.*python.*)\n/
+const relativeShebang = `#!/bin/sh\n'''exec' "$(dirname "$0")/python" "$0" "$@"\n' '''\n`
+
+/** Adds the virtual environment in `project`, if there is one, and returns its directory of programs. */
+export const add = (tree: FileTree.FileTree, project: string): ReadonlyArray<string> => {
+  const root = [".venv", "venv", ...Fs.readdirSync(project).sort()].map((name) => Path.join(project, name))
+    .find((path) => isVirtualEnv(path) && !tree.isExcluded(path))
+  const [packages] = root === undefined ? [] : Fs.globSync("lib/python3.*/site-packages", { cwd: root })
+  if (root === undefined || packages === undefined) return []
+  const [bin, site, config] = [Path.join(root, "bin"), Path.join(root, packages), Path.join(root, "pyvenv.cfg")]
+  const settings = FileTree.read(config).toString()
+  tree.add(config, Buffer.from(settings.replace(/^(?:home|executable|command|base-\S+) *=.*\n?/gm, "")))
+  // An editable install lists the project's directory in a .pth file.
+  for (const file of Fs.globSync("*.pth", { cwd: site }).map((name) => Path.join(site, name))) {
+    const relocate = (path: string): string => FileTree.isInside(project, path) ? Path.relative(site, path) : path
+    tree.add(file, Buffer.from(FileTree.read(file).toString().replace(/^\/.*/gm, relocate)))
+  }
+  const [real, skip] = [Fs.realpathSync(root), (path: string) => Path.basename(path) === "__pycache__"]
+  tree.addAll(Path.join(real, "lib"), { boundary: real, as: Path.join(root, "lib"), skip, skipsBadLinks: true })
+  if (Fs.existsSync(Path.join(root, "lib64"))) tree.links.set(Path.join(root, "lib64"), Path.join(root, "lib"))
+  const suffix = tree.sources.values().map((file) => /\.cpython-[\w-]+\.so$/.exec(file)?.[0]).find(Boolean)
+  const home = /^home *= *(.*)/m.exec(settings)?.[1] ?? ""
+  const python = Buffer.from(launcher(/3\.\d+/.exec(packages)?.[0] ?? "3", home, suffix))
+  for (const path of Fs.readdirSync(bin).map((name) => Path.join(bin, name))) {
+    if (/^python[\d.]*$/.test(Path.basename(path))) tree.add(path, python)
+    else if (FileTree.isFile(path) && Fs.lstatSync(path).isFile()) {
+      const text = FileTree.read(path).toString("latin1")
+      tree.add(path, shebang.test(text) ? Buffer.from(text.replace(shebang, () => relativeShebang), "latin1") : path)
+    }
+  }
+  return [bin]
+}

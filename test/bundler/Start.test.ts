@@ -1,0 +1,162 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Path from "node:path"
+import * as Bundler from "../../src/bundler/Bundler.ts"
+import * as Procfile from "../../src/bundler/Procfile.ts"
+import * as Project from "./Project.ts"
+
+const server = `require("node:http").createServer().listen(process.env.PORT)`
+const handler = "module.exports = () => new Response()"
+
+const starting = (start: string, fields: object = {}, scripts: object = {}) => ({
+  "package.json": JSON.stringify({ scripts: { start, ...scripts }, ...fields })
+})
+
+const bundle = (files: Record<string, string>, options: Bundler.Options = {}) =>
+  Effect.flatMap(
+    Project.of(files),
+    (folder) => Bundler.bundle(folder, { procfile: Procfile.parse(files["Procfile"] ?? "").commands, ...options })
+  )
+
+const startOf = (bundled: Bundler.Bundled) => {
+  const { entry, script } = Project.launchOf(bundled)
+  return [script, entry]
+}
+
+describe("Start", () => {
+  it.live("prefers the Procfile to the start script, and the start script to main", () =>
+    Effect.gen(function*() {
+      const files = { ...starting("node ./bin/www", { main: "index.js" }), "index.js": handler, "bin/www": server }
+      const started = yield* bundle(files)
+      assert.deepStrictEqual([...startOf(started), started.command], ["npm start", "bin/www", "node ./bin/www"])
+      const declared = { ...files, "Procfile": "web: node web.js --fast", "web.js": server }
+      assert.deepStrictEqual(startOf(yield* bundle(declared)), ["node web.js --fast", undefined])
+      assert.strictEqual((yield* bundle(declared, { command: "./run" })).command, "./run")
+    }).pipe(Effect.scoped))
+
+  it.live("offers older nodes no entry file if the script does more than run it", () =>
+    Effect.gen(function*() {
+      for (
+        const manifest of [
+          starting("MODE=live node server.js"),
+          starting("node server.js --region eu"),
+          starting("node --import ./other.js server.js"),
+          starting("node other.js && node server.js"),
+          starting("node server.js", {}, { prestart: "node other.js" })
+        ]
+      ) {
+        const bundled = yield* bundle({ ...manifest, "server.js": server, "other.js": "" })
+        assert.deepStrictEqual(startOf(bundled), ["npm start", undefined], manifest["package.json"])
+        assert.isTrue(Project.launchOf(bundled).readsPort)
+      }
+    }).pipe(Effect.scoped))
+
+  it.live("deploys an env file only if the script or the code names it", () =>
+    Effect.gen(function*() {
+      const files = { "server.js": server, ".env": "", "live.env": "", ...Project.installed("dotenv") }
+      const shipped = (start: string) =>
+        Effect.map(
+          bundle({ ...starting(start), ...files }),
+          (bundled) => Project.pathsOf(bundled).filter((path) => path.endsWith(".env"))
+        )
+      assert.deepStrictEqual(yield* shipped("node server.js"), [])
+      assert.deepStrictEqual(yield* shipped("node --env-file=live.env server.js"), ["live.env"])
+      assert.deepStrictEqual(yield* shipped("node -r dotenv/config server.js"), [".env"])
+    }).pipe(Effect.scoped))
+
+  it.live("keeps a handler in a worker if its start script is a development tool or only loads it", () =>
+    Effect.gen(function*() {
+      for (const start of ["shoal dev .", "npx wrangler dev", "functions-framework --target=a", "node .", "sst dev"]) {
+        assert.strictEqual((yield* bundle({ ...starting(start), "index.js": handler })).runtime, "worker", start)
+      }
+    }).pipe(Effect.scoped))
+
+  it.live("runs the module itself in place of a compiler, a watcher or a build step", () =>
+    Effect.gen(function*() {
+      const devDependencies = { tsx: "1", nodemon: "1", typescript: "1", "@nestjs/cli": "1" }
+      for (
+        const [start, entry] of [
+          ["tsx watch src/main.ts", "src/main.ts"],
+          ["nodemon dist/web.js", "dist/web.js"],
+          ["node --watch dist/web.js", "dist/web.js"],
+          ["node src/main.js", "src/main.ts"],
+          ["nest start", "src/main.ts"],
+          ["pm2 start dist/web.js", "dist/web.js"],
+          ["npm install && tsc && node dist/web", "dist/web.js"]
+        ] as const
+      ) {
+        const files = { "src/main.ts": server, "dist/web.js": server, ...Project.installed("tsx", "tsx") }
+        const bundled = yield* bundle({ ...starting(start, { devDependencies }), ...files })
+        assert.deepStrictEqual(startOf(bundled), [undefined, entry], start)
+        assert.notInclude(Project.pathsOf(bundled).join(), "node_modules")
+        assert.strictEqual(bundled.notices?.length, /pm2|tsc/.test(start) ? 1 : 0, start)
+      }
+    }).pipe(Effect.scoped))
+
+  it.live("deploys development dependencies only if the script runs one, and names one that is missing", () =>
+    Effect.gen(function*() {
+      const files = { "app.js": handler, ...Project.installed("lint") }
+      const tool = Project.installed("fastify-cli", "fastify")
+      const manifest = (field: string) =>
+        starting("fastify start app.js", { devDependencies: { lint: "1" }, [field]: { "fastify-cli": "1" } })
+      const production = yield* bundle({ ...manifest("dependencies"), ...files, ...tool })
+      assert.notInclude(Project.pathsOf(production).join(), "lint")
+      assert.deepStrictEqual(Project.launchOf(production).links, {
+        "node_modules/.bin/fastify": "node_modules/fastify-cli/index.js"
+      })
+      const both = starting("fastify start app.js", { devDependencies: { "fastify-cli": "1", lint: "1" } })
+      const development = yield* bundle({ ...both, ...files, ...tool })
+      assert.includeMembers([...Project.pathsOf(development)], ["node_modules/lint/index.js"])
+      assert.match(development.notices?.join() ?? "", /fastify is a development dependency/)
+      assert.match(
+        (yield* Effect.flip(bundle({ ...both, ...files }))).message,
+        /needs the program fastify to start, but fastify-cli is not installed/
+      )
+    }).pipe(Effect.scoped))
+
+  it.live("names a script or a build that is missing", () =>
+    Effect.gen(function*() {
+      const error = (files: Record<string, string>) => Effect.map(Effect.flip(bundle(files)), ({ message }) => message)
+      assert.match(yield* error(starting("npm run serve")), /has no "serve" script/)
+      assert.match(yield* error(starting("node dist/web.js")), /dist\/web\.js, which does not exist.*build/)
+      assert.match(yield* error({ "Procfile": "web: shop", "go.mod": "module a/shop" }), /go build -o bin\/shop/)
+    }).pipe(Effect.scoped))
+
+  it.live("runs a Go program from bin, and a built copy of a project from its directory", () =>
+    Effect.gen(function*() {
+      const go = yield* bundle({ "Procfile": "web: shop", "go.mod": "module a/shop", "bin/shop": "" })
+      assert.deepInclude(Project.launchOf(go), { script: "shop", path: ["bin"] })
+      const manifest = starting("node bin/server.js")
+      const built = yield* bundle({
+        ...manifest,
+        "bin/server.ts": server,
+        "build/package.json": manifest["package.json"],
+        "build/bin/server.js": server,
+        "build/views/a.edge": ""
+      })
+      assert.deepStrictEqual(Project.pathsOf(built), ["bin/server.js", "package.json", "views/a.edge"])
+    }).pipe(Effect.scoped))
+
+  it.live("packs a project that has only background processes once the user opts in", () =>
+    Effect.gen(function*() {
+      const files = { "Procfile": "worker: node poll.js", "poll.js": "" }
+      assert.match((yield* Effect.flip(bundle(files))).message, /deploy with --procfile/)
+      const bundled = yield* bundle(files, { tasks: ["node poll.js"], hasProcesses: true })
+      assert.deepStrictEqual([bundled.command, ...startOf(bundled)], [null, undefined, undefined])
+      assert.include(Project.pathsOf(bundled), "poll.js")
+    }).pipe(Effect.scoped))
+
+  it.live("deploys a site whose start script only previews it", () =>
+    Effect.gen(function*() {
+      for (
+        const start of ["react-scripts start", "npm-run-all --parallel watch:*", "npm run build && serve -s build"]
+      ) {
+        const bundled = yield* bundle({ ...starting(start, {}, { build: "make" }), "build/index.html": "" })
+        assert.deepStrictEqual(
+          [bundled.runtime, Path.basename(Path.dirname(bundled.entry))],
+          ["static", "build"],
+          start
+        )
+      }
+    }).pipe(Effect.scoped))
+})
