@@ -8,11 +8,23 @@ import type * as AssetIndex from "../functions/AssetIndex.ts"
 /** Reads an asset part and verifies its digest. */
 export type ReadPart<E> = (digest: string) => Effect.Effect<Uint8Array, E>
 
+/** An extracted directory that shares files with the one being extracted. */
+export interface Base {
+  readonly name: string
+  readonly index: AssetIndex.Index
+}
+
 export class AssetCache extends Context.Service<AssetCache, {
   /** The target that native add-ons must be built for, such as `linux-x64-glibc`. */
   readonly platform: string
-  /** Atomically extracts the assets into the directory `name`. */
-  readonly make: <E>(name: string, index: AssetIndex.Index, read: ReadPart<E>) => Effect.Effect<void, E | StoreError>
+  /** Atomically extracts the assets into the directory `name`. Files that are identical in `base` may be hard-linked
+   * instead of written. */
+  readonly make: <E>(
+    name: string,
+    index: AssetIndex.Index,
+    read: ReadPart<E>,
+    base?: Base
+  ) => Effect.Effect<void, E | StoreError>
   /** Checks that no extracted file is missing or modified. */
   readonly isWhole: <E>(name: string, index: AssetIndex.Index, read: ReadPart<E>) => Effect.Effect<boolean, E>
   readonly remove: (name: string) => Effect.Effect<void>

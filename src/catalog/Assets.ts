@@ -1,39 +1,34 @@
 /** Manages the files that are deployed along with a function's code.
  *
- * Assets are uploaded in parts, and each part must be on min(N, 3) disks before the deploy. A node extracts a
- * function's assets when it starts the first instance, and deletes the extracted files once the function is idle.
+ * Assets are uploaded in parts, and each part must be on min(N, 3) disks before the deploy.
  * Invariants: R4. */
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
-import * as Semaphore from "effect/Semaphore"
-import type { ClusterManager } from "../cluster/ClusterManager.ts"
 import type { ClusterView } from "../cluster/state/ClusterView.ts"
+import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as AssetIndex from "../functions/AssetIndex.ts"
-import { monotonicTime } from "../membership/Alarm.ts"
 import * as Member from "../swim/Member.ts"
 import { copies } from "./AntiEntropy.ts"
-import type { AssetCache } from "./AssetCache.ts"
-import type { Bundles } from "./Bundles.ts"
 import * as CatalogPeers from "./CatalogPeers.ts"
 import { Invalid, maxKept, NoCopy, NotDurable } from "./CatalogRpc.ts"
-import * as CatalogState from "./CatalogState.ts"
-import type { RecordStore } from "./RecordStore.ts"
+import {
+  type Dependencies as ExtractionDependencies,
+  expand,
+  ExtractedAssets,
+  platformProblem
+} from "./ExtractedAssets.ts"
+import * as FeatureGate from "./FeatureGate.ts"
 
 /** Timeouts for replicating a batch of parts and a single part. */
 const keepTimeout = "15 seconds"
 const keepOneTimeout = "5 seconds"
 const maxConcurrency = 4
 /** The maximum number of parts that a node stores for unfinished or abandoned deploys. */
-const maxWaiting = 512
-/** How long unused assets stay extracted. */
-const idleMs = 10 * 60_000
+export const maxWaiting = AssetIndex.maxParts + 512
 const sweepMs = 60_000
-/** The maximum total size of the extracted assets on a node. When a node reaches this limit, it deletes all unused
- * asset directories. */
-const maxExtractedBytes = 8 * 1024 * 1024 * 1024
 
 /** Some nodes run 0.1.0, which does not support assets. Nothing was changed. Retry after upgrading those nodes. */
 export class OldNodes extends Schema.TaggedError<OldNodes>()("OldNodes", { nodes: Schema.Array(Schema.String) }) {
@@ -43,11 +38,13 @@ export class OldNodes extends Schema.TaggedError<OldNodes>()("OldNodes", { nodes
   }
 }
 
+type Unsupported = OldNodes | FeatureGate.FeatureUnavailable
+
 export interface Assets {
   /** Returns the parts that still need to be uploaded. */
-  readonly missing: (digests: ReadonlyArray<string>) => Effect.Effect<ReadonlyArray<string>, OldNodes>
+  readonly missing: (digests: ReadonlyArray<string>) => Effect.Effect<ReadonlyArray<string>, Unsupported>
   /** Stores a part on min(N, 3) disks. */
-  readonly receive: (digest: string, bytes: Uint8Array) => Effect.Effect<void, Invalid | NotDurable | OldNodes>
+  readonly receive: (digest: string, bytes: Uint8Array) => Effect.Effect<void, Invalid | NotDurable | Unsupported>
   /** Checks that a bundle's assets can be deployed, and replicates their parts. Returns whether the bundle has
    * assets. */
   readonly admit: (name: string, bundle: Uint8Array) => Effect.Effect<boolean, Invalid | NotDurable>
@@ -62,14 +59,8 @@ export interface Assets {
   readonly run: Effect.Effect<never>
 }
 
-interface Dependencies {
-  readonly cluster: ClusterManager["Service"]
-  readonly peers: CatalogPeers.CatalogPeers["Service"]
-  readonly ledger: RecordStore
-  readonly bundles: Bundles
+interface Dependencies extends ExtractionDependencies {
   readonly digests: Digest.Digest["Service"]
-  /** Required to run functions that have assets. */
-  readonly folders: AssetCache["Service"] | undefined
 }
 
 const oldNodes = (view: ClusterView): ReadonlyArray<string> =>
@@ -77,11 +68,14 @@ const oldNodes = (view: ClusterView): ReadonlyArray<string> =>
     .filter(({ meta, status }) => Member.isActive(status) && meta !== undefined && !meta.files)
     .map(({ id }): string => id).sort()
 
-const checkSupported = ({ peers }: Dependencies): Effect.Effect<void, OldNodes> =>
-  Effect.flatMap(peers.view, (view) => {
-    const nodes = oldNodes(view)
-    return nodes.length === 0 ? Effect.void : Effect.fail(new OldNodes({ nodes }))
-  })
+/** Fails unless every node supports assets, as well as `feature` if it is given. */
+const checkSupported = Effect.fnUntraced(function*({ ledger, peers }: Dependencies, feature?: string) {
+  const view = yield* peers.view
+  const nodes = oldNodes(view)
+  if (nodes.length > 0) return yield* new OldNodes({ nodes })
+  if (feature === undefined) return
+  yield* Effect.fromResult(FeatureGate.check({ view, state: ledger.state }, FeatureLevel.v2, feature))
+})
 
 /** Copies parts to peers, starting with the master and replicas, until enough nodes have stored them. */
 const replicate = Effect.fnUntraced(function*({ peers }: Dependencies, name: string, digests: ReadonlyArray<string>) {
@@ -120,148 +114,33 @@ const countUnreferenced = ({ bundles }: Dependencies): number => {
   return count
 }
 
-const platformProblem = (
-  { folders }: Dependencies,
-  { platforms }: AssetIndex.Index,
-  node: string
-): string | undefined =>
-  platforms === undefined || folders === undefined || platforms.includes(folders.platform)
-    ? undefined
-    : `the function has native add-ons for ${
-      platforms.join(", ") || "conflicting platforms"
-    }, but ${node} runs on ${folders.platform}: ` +
-      "install the function's packages for that platform (npm install --os=OS --cpu=CPU --libc=LIBC), then deploy again"
-
 const admit = Effect.fnUntraced(function*(parts: Dependencies, name: string, bundle: Uint8Array) {
-  const index = AssetIndex.decode(bundle)
-  if (Result.isFailure(index)) return yield* new Invalid({ detail: `invalid assets for ${name}: ${index.failure}` })
-  if (index.success === undefined) return false
-  yield* Effect.mapError(checkSupported(parts), ({ message }) => new Invalid({ detail: message }))
-  const { self } = yield* parts.peers.view
-  const problem = platformProblem(parts, index.success, self)
+  const invalid = (problem: string) => new Invalid({ detail: `invalid assets for ${name}: ${problem}` })
+  const missing = () =>
+    new Invalid({
+      detail: `some assets of ${name} are missing: upload them with PUT /system/files/SHA256, then deploy again`
+    })
+  const stored = yield* Effect.mapError(Effect.fromResult(AssetIndex.decodeStored(bundle)), invalid)
+  if (stored === undefined) return false
+  yield* Effect.mapError(
+    checkSupported(parts, AssetIndex.newFeatureOf(stored)),
+    ({ message }) => new Invalid({ detail: message })
+  )
+  const problem = platformProblem(parts.folders, stored, (yield* parts.peers.view).self)
   if (problem !== undefined) return yield* new Invalid({ detail: problem })
-  const digests = index.success.parts.map(({ digest }) => digest)
-  yield* Effect.forEach(digests, (digest) => parts.bundles.parts.ensure(digest), {
-    concurrency: maxConcurrency,
-    discard: true
-  })
-    .pipe(
-      Effect.mapError(() =>
-        new Invalid({
-          detail: `some assets of ${name} are missing: upload them with PUT /system/files/SHA256, then deploy again`
-        })
-      )
-    )
+  const digests = stored.parts.map(({ digest }) => digest)
+  yield* Effect.mapError(
+    Effect.forEach(digests, (digest) => parts.bundles.parts.ensure(digest), {
+      concurrency: maxConcurrency,
+      discard: true
+    }),
+    missing
+  )
+  const index = yield* Effect.mapError(expand(parts.bundles, stored), missing)
+  if (Result.isFailure(index)) return yield* invalid(index.failure)
   yield* replicate(parts, name, digests)
   return true
 })
-
-/** Tracks the extracted asset directories and when each was last used. */
-class ExtractedAssets {
-  private readonly used = new Map<string, { readonly bytes: number; at: number }>()
-  private readonly lock = Semaphore.makeUnsafe(1)
-  private readonly parts: Dependencies
-
-  constructor(parts: Dependencies) {
-    this.parts = parts
-  }
-
-  private readonly read = Effect.fnUntraced({ self: this }, function*(this: ExtractedAssets, digest: string) {
-    const { bundles } = this.parts
-    yield* bundles.parts.ensure(digest)
-    const bytes = yield* bundles.parts.blobs.read(digest)
-    if (Option.isSome(bytes)) return bytes.value
-    // The read found a corrupt file and set it aside, so fetch the part again.
-    yield* bundles.parts.ensure(digest)
-    const again = yield* bundles.parts.blobs.read(digest)
-    return Option.isSome(again)
-      ? again.value
-      : yield* new NoCopy({ detail: "cannot read part of the function's assets from disk" })
-  })
-
-  readonly open = Effect.fnUntraced({ self: this }, function*(this: ExtractedAssets, bundle: string) {
-    const { bundles, folders, peers } = this.parts
-    const index = yield* bundles.index(bundle)
-    if (index === undefined) return undefined
-    if (folders === undefined) return yield* new NoCopy({ detail: "no asset directory is configured on this node" })
-    const problem = platformProblem(this.parts, index, (yield* peers.view).self)
-    if (problem !== undefined) return yield* new NoCopy({ detail: problem })
-    yield* this.lock.withPermit(Effect.uninterruptible(Effect.gen({ self: this }, function*() {
-      const known = this.used.get(bundle)
-      const now = yield* monotonicTime
-      if (known !== undefined) return void (known.at = now)
-      const bytes = index.files.reduce((sum, { slices }) => sum + slices.reduce((all, [, , size]) => all + size, 0), 0)
-      if (this.bytes + bytes > maxExtractedBytes) yield* this.clear(now)
-      if (this.bytes + bytes > maxExtractedBytes) {
-        return yield* new NoCopy({
-          detail: `the assets of running functions would exceed this node's limit of ${maxExtractedBytes} bytes`
-        })
-      }
-      yield* Effect.catchTag(
-        folders.make(bundle, index, this.read),
-        "StoreError",
-        (error) => new NoCopy({ detail: error.message })
-      )
-      this.used.set(bundle, { bytes, at: now })
-    })))
-    return folders.location(bundle, index.entry)
-  })
-
-  readonly repair = Effect.fnUntraced({ self: this }, function*(this: ExtractedAssets, bundle: string) {
-    const { bundles, folders } = this.parts
-    const index = yield* bundles.index(bundle)
-    if (folders === undefined || index === undefined || !this.used.has(bundle)) return false
-    return yield* this.lock.withPermit(Effect.uninterruptible(Effect.gen({ self: this }, function*() {
-      if (yield* folders.isWhole(bundle, index, this.read)) return false
-      yield* Effect.logWarning("function assets were modified on disk; extracting them again").pipe(
-        Effect.annotateLogs({ folder: folders.location(bundle, "") })
-      )
-      yield* this.remove(bundle)
-      return true
-    })))
-  })
-
-  private get bytes(): number {
-    return [...this.used.values()].reduce((sum, { bytes }) => sum + bytes, 0)
-  }
-
-  private remove(bundle: string): Effect.Effect<void> {
-    this.used.delete(bundle)
-    return this.parts.folders?.remove(bundle) ?? Effect.void
-  }
-
-  /** The bundles that have a running instance on this node. */
-  private readonly running = Effect.gen({ self: this }, function*() {
-    const { cluster, ledger, peers } = this.parts
-    const { bootId } = yield* peers.view
-    const here = new Set(
-      (yield* cluster.routesOf)
-        .filter(({ nodes }) => nodes.some((node) => node.bootId === bootId)).map(({ version }) => version)
-    )
-    const bundles = new Set<string>()
-    for (const records of here.size === 0 ? [] : CatalogState.visibleIn(ledger.state)) {
-      for (const { manifest } of records.flatMap(({ versions }) => versions)) {
-        if (here.has(manifest.version)) bundles.add(manifest.bundle)
-      }
-    }
-    return bundles
-  })
-
-  /** Removes directories that were last used before `since` and have no running instance. */
-  private clear(since: number): Effect.Effect<void> {
-    return Effect.gen({ self: this }, function*() {
-      const idle = [...this.used].filter(([, { at }]) => at < since)
-      if (idle.length === 0) return
-      const running = yield* this.running
-      for (const [bundle] of idle) if (!running.has(bundle)) yield* this.remove(bundle)
-    })
-  }
-
-  readonly sweep: Effect.Effect<void> = Effect.flatMap(
-    monotonicTime,
-    (now) => this.lock.withPermit(this.clear(now - idleMs))
-  )
-}
 
 export const make = (parts: Dependencies): Assets => {
   const { bundles, digests } = parts
@@ -278,7 +157,8 @@ export const make = (parts: Dependencies): Assets => {
     )
   return {
     missing: Effect.fnUntraced(function*(wanted) {
-      yield* checkSupported(parts)
+      // Reject a large deploy before its parts are uploaded.
+      yield* checkSupported(parts, wanted.length > AssetIndex.inline.parts ? AssetIndex.largeFeature : undefined)
       const found = yield* Effect.forEach(
         wanted,
         (digest) => Effect.map(Effect.option(bundles.parts.ensure(digest)), Option.isSome),

@@ -39,8 +39,9 @@ export interface Bundles {
   readonly sweep: (isNeeded: (digest: string) => boolean) => Effect.Effect<void>
   /** Returns the asset parts that local bundles reference. */
   readonly neededParts: () => ReadonlySet<string>
+  readonly hasIndex: (digest: string) => boolean
   /** Returns the bundle's asset index, if it has one. */
-  readonly index: (digest: string) => Effect.Effect<AssetIndex.Index | undefined, NoCopy>
+  readonly index: (digest: string) => Effect.Effect<AssetIndex.Stored | undefined, NoCopy>
   readonly parts: FetchingStore
 }
 
@@ -50,7 +51,7 @@ export const make = Effect.fnUntraced(function*(store: Store["Service"], spare?:
   const digests = yield* Digest.Digest
   const partsByBundle = new Map<string, ReadonlyArray<string>>()
   const learn = (digest: string, bytes: Uint8Array) => {
-    const index = Result.getOrElse(AssetIndex.decode(bytes), () => undefined)
+    const index = Result.getOrElse(AssetIndex.decodeStored(bytes), () => undefined)
     if (index !== undefined) partsByBundle.set(digest, index.parts.map((part) => part.digest))
   }
   const whole = yield* withFetching(new BlobStore({ store, digests, folder: "bundles/", learn, spare }))
@@ -104,9 +105,10 @@ export const make = Effect.fnUntraced(function*(store: Store["Service"], spare?:
       yield* parts.blobs.sweep((digest) => needed.has(digest))
     }),
     neededParts,
+    hasIndex: (digest) => partsByBundle.has(digest),
     index: Effect.fnUntraced(function*(digest) {
       if (!partsByBundle.has(digest)) return undefined
-      return Result.getOrElse(AssetIndex.decode(yield* read(digest)), () => undefined)
+      return Result.getOrElse(AssetIndex.decodeStored(yield* read(digest)), () => undefined)
     }),
     parts
   }

@@ -3,6 +3,7 @@
 import * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import type { Readable } from "node:stream"
+import type { AssetPack } from "../bundler/AssetPack.ts"
 import type * as Bundler from "../bundler/Bundler.ts"
 import type { UpConfig } from "../config/NodeSettings.ts"
 
@@ -35,14 +36,6 @@ export interface Artifact {
   readonly parcel?: AssetPack | undefined
   /** Whether the function requires its assets in order to run. */
   readonly isNeeded?: boolean | undefined
-}
-
-export interface AssetPack {
-  /** The asset index. When a function has assets, the deploy request carries this index instead of the code. */
-  readonly index: Uint8Array
-  readonly parts: ReadonlyMap<string, Uint8Array>
-  readonly files: number
-  readonly bytes: number
 }
 
 /** The bundler's output for one function. */

@@ -7,6 +7,7 @@ import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Schemas from "../admin/Schemas.ts"
+import type { AssetPack } from "../bundler/AssetPack.ts"
 import * as Client from "./Client.ts"
 import * as Inspect from "./commands/Inspect.ts"
 import { CommandError } from "./Failure.ts"
@@ -15,6 +16,9 @@ import { type Artifact, Session } from "./Session.ts"
 
 const uploadConcurrency = 4
 const requestTimeout = "60 seconds"
+const renewInterval = "2 minutes"
+
+type OnProgress = (sent: number, total: number) => void
 
 const Missing = pick(Schemas.Missing, "missing")
 const ErrorResponse = Schema.Struct({ message: Schema.String })
@@ -40,20 +44,48 @@ const send = (server: URL, digest: string, body: Uint8Array) => {
   ).pipe(Effect.retry({ times: 3, while: ({ answer }) => answer?.["reason"] === "not-durable" }))
 }
 
+const missingRequest = (digests: Iterable<string>) => ({
+  method: "POST",
+  path: "/system/files",
+  contentType: "application/json",
+  body: Formatter.formatJson({ digests: [...digests] })
+} as const)
+
+/** Uploads parts, reading each from disk only when its turn comes. */
+const sendAll = Effect.fnUntraced(
+  function*(server: URL, { parts, sizes }: AssetPack, missing: ReadonlySet<string>, onProgress: OnProgress) {
+    const wanted = [...sizes].filter(([digest]) => missing.has(digest))
+    const total = wanted.reduce((sum, [, size]) => sum + size, 0)
+    const stored = new Set([...sizes.keys()].filter((digest) => !missing.has(digest)))
+    // A node deletes parts that no version uses after ten minutes, unless it is asked about them again. If this request
+    // fails and parts are lost, the deploy reports it.
+    const renew = Effect.suspend(() => Client.call(server, missingRequest(stored), requestTimeout))
+    yield* Effect.forkScoped(renew.pipe(Effect.ignore, Effect.delay(renewInterval), Effect.forever))
+    let uploaded = 0
+    onProgress(uploaded, total)
+    yield* Effect.forEach(
+      wanted,
+      Effect.fnUntraced(function*([digest, size]) {
+        const bytes = yield* Effect.try({
+          try: () => parts.get(digest) ?? new Uint8Array(0),
+          catch: (cause) => new CommandError({ message: cause instanceof Error ? cause.message : String(cause) })
+        })
+        yield* send(server, digest, bytes)
+        stored.add(digest)
+        onProgress(uploaded += size, total)
+      }),
+      { concurrency: uploadConcurrency, discard: true }
+    )
+    return uploaded
+  },
+  Effect.scoped
+)
+
 /** Uploads any missing parts. Returns the code to send in the deploy request, and the number of bytes uploaded. */
 export const upload = Effect.fn("Upload.upload")(
-  function*(
-    server: URL,
-    { code, isNeeded, parcel }: Artifact,
-    onProgress: (sent: number, total: number) => void = () => {}
-  ) {
+  function*(server: URL, { code, isNeeded, parcel }: Artifact, onProgress: OnProgress = () => {}) {
     if (parcel === undefined) return { code, uploaded: 0 }
-    const request = {
-      method: "POST",
-      path: "/system/files",
-      contentType: "application/json",
-      body: Formatter.formatJson({ digests: [...parcel.parts.keys()] })
-    } as const
+    const request = missingRequest(parcel.sizes.keys())
     const reply = yield* Client.call(server, request, requestTimeout)
     const refused = findRejection(reply)
     if (refused !== undefined) {
@@ -70,15 +102,6 @@ export const upload = Effect.fn("Upload.upload")(
       Option.getOrUndefined(Client.parseJson(reply.body)),
       "the upload"
     )
-    const wanted = [...parcel.parts].filter(([digest]) => missing.includes(digest))
-    const total = wanted.reduce((sum, [, bytes]) => sum + bytes.length, 0)
-    let uploaded = 0
-    onProgress(uploaded, total)
-    yield* Effect.forEach(
-      wanted,
-      ([digest, bytes]) => Effect.map(send(server, digest, bytes), () => onProgress(uploaded += bytes.length, total)),
-      { concurrency: uploadConcurrency, discard: true }
-    )
-    return { code: parcel.index, uploaded }
+    return { code: parcel.index, uploaded: yield* sendAll(server, parcel, new Set(missing), onProgress) }
   }
 )

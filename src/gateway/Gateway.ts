@@ -75,7 +75,7 @@ export const tuning: Tuning = {
   waitMs: 15,
   leaseMs: 300,
   resolveMs: 3000,
-  bundleMs: 15_000,
+  bundleMs: 120_000,
   adminMs: 30_000,
   skipMs: 1000,
   connectMs: 1000,

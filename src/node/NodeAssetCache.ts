@@ -2,14 +2,20 @@
  *
  * Assets are unpacked into a temporary directory, which is renamed once it is complete. Files are read-only so that an
  * instance cannot accidentally change them for later instances. Files are not synced to disk and may be incomplete
- * after a crash, so the cache is cleared at startup. */
+ * after a crash, so the cache is cleared at startup.
+ *
+ * Files that did not change between two versions are hard links to one inode. Besides saving time and space, this is how
+ * `WorkDirectories` recognizes them. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import { randomUUID } from "node:crypto"
+import * as FsCallbacks from "node:fs"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
-import { AssetCache, type ReadPart } from "../catalog/AssetCache.ts"
+import { promisify } from "node:util"
+import { AssetCache, type Base, type ReadPart } from "../catalog/AssetCache.ts"
 import { StoreError } from "../cluster/Store.ts"
-import type * as AssetIndex from "../functions/AssetIndex.ts"
+import * as AssetIndex from "../functions/AssetIndex.ts"
 import * as NativeTarget from "../os/NativeTarget.ts"
 
 const attempt = <A>(path: string, run: () => Promise<A>): Effect.Effect<A, StoreError> =>
@@ -24,57 +30,141 @@ const attempt = <A>(path: string, run: () => Promise<A>): Effect.Effect<A, Store
       })
   }))
 
+/** Leaves one thread of the default pool free for the catalog's writes. */
+const maxConcurrency = 3
+
+// The callback functions are about twice as fast as `node:fs/promises`, which opens a `FileHandle` for each file.
+const writeFile = promisify(FsCallbacks.writeFile)
+const link = promisify(FsCallbacks.link)
+
+/** Runs `use` on each item with limited concurrency. Settles only once no call is in progress. */
+const inParallel = async <A>(items: Iterable<A>, use: (item: A) => Promise<unknown>): Promise<void> => {
+  const queue = [...items].values()
+  const work = async (): Promise<void> => {
+    for (const item of queue) await use(item)
+  }
+  for (const result of await Promise.allSettled(Array.from({ length: maxConcurrency }, work))) {
+    if (result.status === "rejected") throw result.reason
+  }
+}
+
 const remove = (folder: string): Promise<void> => Fs.rm(folder, { recursive: true, force: true })
 
-/** Calls `use` with the contents of each file. Files stored in the same asset part are adjacent in the index, so each
- * part is read only once. */
-const forEachFile = <E, E2>(
-  index: AssetIndex.Index,
+/** A section of a file, and its offset in that file. */
+interface Piece {
+  readonly file: AssetIndex.File
+  readonly bytes: Uint8Array
+  readonly offset: number
+}
+
+/** Calls `use` with the pieces of `files` that each part holds, so that only one part is in memory at a time. Empty
+ * files have one empty piece. */
+const forEachPart = <E, E2>(
+  { files, parts }: AssetIndex.Index,
   read: ReadPart<E>,
-  use: (file: AssetIndex.File, bytes: ReadonlyArray<Uint8Array>) => Effect.Effect<void, E2>
+  use: (pieces: ReadonlyArray<Piece>) => Effect.Effect<void, E2>
 ): Effect.Effect<void, E | E2> =>
-  Effect.gen(function*() {
-    let last: { readonly at: number; readonly bytes: Uint8Array } | undefined
-    for (const file of index.files) {
-      const pieces: Array<Uint8Array> = []
-      for (const [at, start, length] of file.slices) {
-        if (last?.at !== at) last = { at, bytes: yield* read(index.parts[at]?.digest ?? "") }
-        pieces.push(last.bytes.subarray(start, start + length))
-      }
-      yield* use(file, pieces)
+  Effect.suspend(() => {
+    const slices = files.flatMap((file) => {
+      let end = 0
+      return (file.slices.length === 0 ? [[-1, 0, 0] as const] : file.slices)
+        .map(([part, start, length]) => ({ file, part, start, length, offset: (end += length) - length }))
+    })
+    return Effect.forEach(Map.groupBy(slices, ({ part }) => part), ([part, wanted]) =>
+      Effect.flatMap(
+        part === -1 ? Effect.succeed(new Uint8Array(0)) : read(parts[part]?.digest ?? ""),
+        (bytes) =>
+          use(wanted.map(({ file, length, offset, start }) => ({
+            file,
+            offset,
+            bytes: bytes.subarray(start, start + length)
+          })))
+      ), { discard: true })
+  })
+
+const modeOf = ({ executable }: AssetIndex.File): number => executable === true ? 0o500 : 0o400
+
+/** Files with the same key have the same content and mode. */
+const keyOf = ({ parts }: AssetIndex.Index, file: AssetIndex.File): string =>
+  `${modeOf(file)} ${file.slices.map(([part, start, length]) => `${parts[part]?.digest} ${start} ${length}`).join()}`
+
+const withFile = async <A>(path: string, flags: number, use: (file: Fs.FileHandle) => Promise<A>): Promise<A> => {
+  const file = await Fs.open(path, flags, 0o600)
+  return use(file).finally(() => file.close())
+}
+
+const write = async (path: string, { bytes, file, offset }: Piece): Promise<void> => {
+  if (file.slices.length <= 1) return writeFile(path, bytes, { mode: modeOf(file), flag: "wx" })
+  await withFile(path, Fs.constants.O_WRONLY | Fs.constants.O_CREAT, async (handle) => {
+    for (let at = 0; at < bytes.length;) {
+      at += (await handle.write(bytes, at, bytes.length - at, offset + at)).bytesWritten
     }
   })
+}
+
+const matches = (path: string, { bytes, file, offset }: Piece): Promise<boolean> =>
+  withFile(path, Fs.constants.O_RDONLY, async (handle) => {
+    const { buffer } = await handle.read(Buffer.alloc(bytes.length), 0, bytes.length, offset)
+    return buffer.equals(bytes) && (await handle.stat()).size === AssetIndex.sizeOf(file)
+  }).catch(() => false)
 
 const make = (root: string): AssetCache["Service"] => {
   const location = (name: string, path: string) => Path.join(root, name, ...path.split("/"))
+  const extract = Effect.fnUntraced(
+    function*<E>(name: string, index: AssetIndex.Index, read: ReadPart<E>, base?: Base) {
+      const at = (path: string, folder = name): string => `${root}/${folder}/${path}`
+      const files = new Set(index.files)
+      yield* attempt(name, async () => {
+        const folders = new Set(index.files.map(({ path }) => Path.posix.dirname(path)))
+        await inParallel(folders, (folder) => Fs.mkdir(at(folder), { recursive: true, mode: 0o700 }))
+        if (base === undefined) return
+        const known = new Map(base.index.files.map((file) => [file.path, file]))
+        await inParallel(index.files, async (file) => {
+          const old = known.get(file.path)
+          if (old === undefined || keyOf(base.index, old) !== keyOf(index, file)) return
+          // If the base was removed or the file system has no hard links, the file is written below.
+          await link(at(file.path, base.name), at(file.path)).then(() => files.delete(file), () => false)
+        })
+      })
+      yield* forEachPart(
+        { ...index, files: [...files] },
+        read,
+        (pieces) => attempt(name, () => inParallel(pieces, (piece) => write(at(piece.file.path), piece)))
+      )
+      const split = [...files].filter(({ slices }) => slices.length > 1)
+      yield* attempt(name, () => inParallel(split, (file) => Fs.chmod(at(file.path), modeOf(file))))
+    }
+  )
   return AssetCache.of({
     platform: NativeTarget.own(),
     location,
-    make: Effect.fnUntraced(function*(name, index, read) {
-      const unfinished = Path.join(root, `.${name}`)
-      const folders = new Set<string>()
-      yield* forEachFile(index, read, ({ executable, path }, pieces) =>
-        attempt(path, async () => {
-          const file = Path.join(unfinished, ...path.split("/"))
-          const folder = Path.dirname(file)
-          if (!folders.has(folder)) await Fs.mkdir(folder, { recursive: true, mode: 0o700 })
-          folders.add(folder)
-          await Fs.writeFile(file, pieces, { mode: executable === true ? 0o500 : 0o400 })
-        })).pipe(
-          Effect.andThen(attempt(name, () => Fs.rename(unfinished, Path.join(root, name)))),
-          Effect.tapError(() => Effect.ignore(attempt(name, () => remove(unfinished))))
-        )
-    }),
+    make: (name, index, read, base) =>
+      extract(`.${name}`, index, read, base).pipe(
+        Effect.andThen(attempt(name, () => Fs.rename(Path.join(root, `.${name}`), Path.join(root, name)))),
+        Effect.tapError(() => Effect.ignore(attempt(name, () => remove(Path.join(root, `.${name}`)))))
+      ),
     isWhole: <E>(name: string, index: AssetIndex.Index, read: ReadPart<E>) => {
       let whole = true
-      return forEachFile(index, read, ({ path }, pieces) =>
-        Effect.promise(async () => {
-          const found = await Fs.readFile(location(name, path)).catch(() => undefined)
-          whole = whole && found !== undefined && Buffer.concat(pieces).equals(found)
-        })).pipe(Effect.map(() => whole))
+      return forEachPart(index, read, (pieces) =>
+        Effect.promise(() =>
+          inParallel(pieces, async (piece) => {
+            if (whole && !await matches(location(name, piece.file.path), piece)) whole = false
+          })
+        )).pipe(Effect.map(() => whole))
     },
     remove: (name) => Effect.ignore(attempt(name, () => remove(Path.join(root, name))))
   })
+}
+
+/** Moves the previous process's files aside and deletes them in the background, because deleting large apps would delay
+ * startup by many seconds. */
+const clear = async (root: string): Promise<void> => {
+  const trash = `${root}.old`
+  if (!FsCallbacks.existsSync(root) && !FsCallbacks.existsSync(trash)) return
+  await Fs.mkdir(trash, { recursive: true, mode: 0o700 })
+  await Fs.rename(root, Path.join(trash, randomUUID())).catch(() => remove(root))
+  // Anything that is left behind is deleted at the next start.
+  remove(trash).catch(() => {})
 }
 
 /** The caller must hold the lock on the data directory. */
@@ -83,6 +173,6 @@ export const layer = (options: { readonly dir: string }): Layer.Layer<AssetCache
     AssetCache,
     Effect.suspend(() => {
       const root = Path.resolve(options.dir, "folders")
-      return Effect.as(attempt(root, () => remove(root)), make(root))
+      return Effect.as(attempt(root, () => clear(root)), make(root))
     })
   )

@@ -35,8 +35,8 @@ describe("AssetPack", () => {
       "main.js": Buffer.concat([main.subarray(0, at), Buffer.from("x\n"), main.subarray(at)])
     })
     for (const change of [insert(0), insert(2_345_678), { "lib/0.css": text(0, 500) }]) {
-      const added = [...pack({ ...files, ...change }).parts].filter(([digest]) => !parcel.parts.has(digest))
-      assert.isBelow(added.reduce((sum, [, bytes]) => sum + bytes.length, 0), 600_000, Object.keys(change)[0])
+      const added = [...pack({ ...files, ...change }).sizes].filter(([digest]) => !parcel.sizes.has(digest))
+      assert.isBelow(added.reduce((sum, [, size]) => sum + size, 0), 600_000, Object.keys(change)[0])
     }
   })
 })

@@ -1,6 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { createHash } from "node:crypto"
+import { maxWaiting } from "../../src/catalog/Assets.ts"
 import * as AssetIndex from "../../src/functions/AssetIndex.ts"
 import { CatalogCluster } from "./CatalogCluster.ts"
 
@@ -40,7 +41,37 @@ const upload = (cluster: CatalogCluster, at: string, { parts }: ReturnType<typeo
 const holdersOf = (cluster: CatalogCluster, digest: string): ReadonlyArray<string> =>
   [...cluster.disks].filter(([, files]) => files.has(`files/${digest}`)).map(([id]) => id)
 
+/** Builds a function whose file list is stored in a part. */
+const largeParcelOf = (files: ReadonlyArray<readonly [path: string, size: number]>, data: string) => {
+  const list = AssetIndex.encodeList(files.map(([path, size]) => ({ path, size, executable: false })))
+  const parts = [Buffer.from(list), Buffer.from(data)]
+  const listed = parts.map((bytes) => ({ digest: digestOf(bytes), size: bytes.length }))
+  return {
+    bundle: AssetIndex.encode({ entry: "code.mjs", parts: listed, listParts: 1 }),
+    parts: new Map(parts.map((bytes) => [digestOf(bytes), bytes]))
+  }
+}
+
 describe("Assets", () => {
+  it("replicates and extracts a function whose file list is stored in parts", () => {
+    const cluster = start(20, ["a", "b", "c", "d"])
+    const parcel = largeParcelOf([["code.mjs", 4], ["views/page.html", 3]], "codeweb")
+    cluster.get(upload(cluster, "a", parcel))
+    const { bundle } = cluster.get(cluster.catalog("a").deploy({ name: "large", bundle: parcel.bundle }))
+    for (const digest of parcel.parts.keys()) assert.lengthOf(holdersOf(cluster, digest), 3)
+    assert.strictEqual(cluster.get(cluster.catalog("d").bundlePath(bundle)), `${bundle}/code.mjs`)
+    const page = cluster.folders.get("d")?.get(bundle)?.get("views/page.html")
+    assert.strictEqual(Buffer.from(page ?? "").toString(), "web")
+  })
+
+  it("rejects a stored file list that is invalid", () => {
+    const cluster = start(21, ["a"])
+    const parcel = largeParcelOf([["code.mjs", 4], ["../page.html", 3]], "codeweb")
+    cluster.get(upload(cluster, "a", parcel))
+    const error = cluster.error(cluster.catalog("a").deploy({ name: "large", bundle: parcel.bundle }))
+    assert.match(error.message, /invalid assets for large: .*relative path/)
+  })
+
   it("stores each part on three disks before acknowledging a deploy, and requests only missing parts", () => {
     const cluster = start(1, ["a", "b", "c", "d", "e"])
     const one = parcelOf("one")
@@ -128,12 +159,12 @@ describe("Assets", () => {
   it("limits the number of parts waiting for a deploy", () => {
     const cluster = start(6, ["a"])
     const part = (i: number) => Buffer.from(`part ${i}`)
-    for (let i = 0; i < 512; i++) cluster.get(cluster.catalog("a").receivePart(digestOf(part(i)), part(i)))
+    for (let i = 0; i < maxWaiting; i++) cluster.get(cluster.catalog("a").receivePart(digestOf(part(i)), part(i)))
     assert.match(
-      cluster.error(cluster.catalog("a").receivePart(digestOf(part(512)), part(512))).message,
-      /are waiting to be deployed \(the limit is 512\)/
+      cluster.error(cluster.catalog("a").receivePart(digestOf(part(maxWaiting)), part(maxWaiting))).message,
+      /are waiting to be deployed \(the limit is 2560\)/
     )
     cluster.world.runFor(15 * 60_000)
-    cluster.get(cluster.catalog("a").receivePart(digestOf(part(512)), part(512)))
+    cluster.get(cluster.catalog("a").receivePart(digestOf(part(maxWaiting)), part(maxWaiting)))
   })
 })

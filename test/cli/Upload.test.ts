@@ -2,7 +2,8 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Http from "node:http"
 import type { AddressInfo } from "node:net"
-import { type AssetPack, Session } from "../../src/cli/Session.ts"
+import type { AssetPack } from "../../src/bundler/AssetPack.ts"
+import { Session } from "../../src/cli/Session.ts"
 import * as Upload from "../../src/cli/Upload.ts"
 import * as Sessions from "./fixtures/Sessions.ts"
 
@@ -10,6 +11,8 @@ const code = Buffer.from("code")
 const parcel: AssetPack = {
   index: Buffer.from("index"),
   parts: new Map([["aa", Buffer.from("part a")], ["bb", Buffer.from("part b")]]),
+  sizes: new Map([["aa", 6], ["bb", 6]]),
+  listing: [],
   files: 3,
   bytes: 100
 }

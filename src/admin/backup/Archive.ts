@@ -74,7 +74,7 @@ const fromJson = <A>(
   Effect.mapError(Schema.decodeEffect(schema)(new TextDecoder().decode(bytes)), () => corrupt(`${path} is malformed`))
 
 const partsOf = (bundle: Uint8Array): ReadonlyArray<string> =>
-  Result.getOrUndefined(AssetIndex.decode(bundle))?.parts.map(({ digest }) => digest) ?? []
+  Result.getOrUndefined(AssetIndex.decodeStored(bundle))?.parts.map(({ digest }) => digest) ?? []
 
 export interface Contents<E> {
   readonly createdAt: DateTime.Utc
