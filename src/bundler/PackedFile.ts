@@ -34,7 +34,9 @@ export const make = (input: Input): PackedFile => {
   if ("bytes" in input) return { path, size: input.bytes.length, executable: input.executable, content: input.bytes }
   const { source, stats = attempt(source, () => Fs.statSync(source)) } = input
   const version = versionOf(stats)
-  const stamp = Date.now() - stats.ctimeMs > settleMs ? `${version} ${source}` : undefined
+  const stamp = performance.timeOrigin + performance.now() - stats.ctimeMs > settleMs
+    ? `${version} ${source}`
+    : undefined
   return { path, size: stats.size, executable: (stats.mode & 0o111) !== 0, content: { source, version }, stamp }
 }
 

@@ -8,9 +8,11 @@ import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Schemas from "../admin/Schemas.ts"
 import type { AssetPack } from "../bundler/AssetPack.ts"
+import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as Client from "./Client.ts"
 import * as Inspect from "./commands/Inspect.ts"
 import { CommandError } from "./Failure.ts"
+import * as OldNodes from "./OldNodes.ts"
 import { pick } from "./Responses.ts"
 import { type Artifact, Session } from "./Session.ts"
 
@@ -85,6 +87,7 @@ const sendAll = Effect.fnUntraced(
 export const upload = Effect.fn("Upload.upload")(
   function*(server: URL, { code, isNeeded, parcel }: Artifact, onProgress: OnProgress = () => {}) {
     if (parcel === undefined) return { code, uploaded: 0 }
+    if (parcel.newFeature !== undefined) yield* OldNodes.reject(server, parcel.newFeature, FeatureLevel.v2)
     const request = missingRequest(parcel.sizes.keys())
     const reply = yield* Client.call(server, request, requestTimeout)
     const refused = findRejection(reply)

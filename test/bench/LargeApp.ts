@@ -51,9 +51,12 @@ export const run = async (
       const [folder, text] = [Path.join(cluster.folder, name), `edit ${++edits}`]
       Project.write(folder, { "server.mjs": server(text) })
       const startedAt = performance.now()
-      const { code, stderr, stdout } = await shoal(["deploy", folder, "--idle", "5s", "--server", node.http, "--json"], {
-        env: { XDG_CACHE_HOME: Path.join(cluster.folder, "cache") }
-      })
+      const { code, stderr, stdout } = await shoal(
+        ["deploy", folder, "--idle", "5s", "--server", node.http, "--json"],
+        {
+          env: { XDG_CACHE_HOME: Path.join(cluster.folder, "cache") }
+        }
+      )
       const seconds = (performance.now() - startedAt) / 1000
       if (code !== 0) throw new Error(stderr + stdout)
       const { body } = await node.call(`/function/${name}`)
@@ -75,17 +78,22 @@ export const run = async (
     for (let at = 0; at < runs; at++) {
       await sleep(9000) // The instance stops.
       direct.push(await timed(() => runDirectly(large)))
-      cold.push(await timed(async () => {
-        const { headers } = await node.call("/function/large")
-        if (headers["x-shoal-start"] === "warm") throw new Error("the instance was still running")
-        progress(`started on ${String(headers["x-shoal-node"])}: ${String(headers["server-timing"])}`)
-      }))
+      cold.push(
+        await timed(async () => {
+          const { headers } = await node.call("/function/large")
+          if (headers["x-shoal-start"] === "warm") throw new Error("the instance was still running")
+          progress(`started on ${String(headers["x-shoal-node"])}: ${String(headers["server-timing"])}`)
+        })
+      )
     }
     const status = `/proc/${node.process.pid}/status`
     const peak = Number(/VmHWM:\s*(\d+)/.exec(Fs.readFileSync(status, "utf8"))?.[1]) / 1000
     return [
       row("large-app.first-deploy", "s", [first.seconds]),
-      row("large-app.redeploy", "s", redeploys.map(({ seconds }) => seconds), { name: "small app", p50: small.seconds }),
+      row("large-app.redeploy", "s", redeploys.map(({ seconds }) => seconds), {
+        name: "small app",
+        p50: small.seconds
+      }),
       row("large-app.uploaded", "MB", redeploys.map(({ megabytes }) => megabytes), {
         name: "first deploy",
         p50: first.megabytes

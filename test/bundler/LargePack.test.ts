@@ -91,8 +91,8 @@ describe("a large pack", () => {
       const folder = yield* Project.of({ "main.js": "one", "data.bin": Buffer.alloc(34_000_000, 7) })
       vi.stubEnv("XDG_CACHE_HOME", Path.join(folder, "cache"))
       // Only files that have not changed for a while are cached.
-      vi.setSystemTime(Date.now() + 60_000)
-      yield* Effect.addFinalizer(() => Effect.sync(() => vi.unstubAllEnvs().useRealTimers()))
+      vi.spyOn(performance, "now").mockReturnValue(1e9)
+      yield* Effect.addFinalizer(() => Effect.sync(() => vi.unstubAllEnvs().restoreAllMocks()))
       const main = Path.join(folder, "main.js")
       const inputs = ["main.js", "data.bin"].map((path) => ({ path, source: Path.join(folder, path) }))
       const packFolder = () => AssetPack.pack({ source: folder, entry: "main.js", files: inputs })
