@@ -35,11 +35,16 @@ Type=notify
 NotifyAccess=all
 ExecStart=${
     command.map(quote).join(" ")
-  } up --admin-auth required --config ${configFile} --key-file \${CREDENTIALS_DIRECTORY}/cluster.key --data-dir \${STATE_DIRECTORY}
-# The key file only needs to be readable by root.
+  } up --admin-auth required --config \${CREDENTIALS_DIRECTORY}/node.json --key-file \${CREDENTIALS_DIRECTORY}/cluster.key --data-dir \${STATE_DIRECTORY}
+# Only root needs to read these files. The settings can contain passwords.
+LoadCredential=node.json:${configFile}
 LoadCredential=cluster.key:${keyFile}
 StateDirectory=shoal
 DynamicUser=yes
+# Apps run from the state directory, which systemd 257 and later would mount noexec.
+ExecPaths=-/var/lib/private/shoal
+# Keep the node running if the kernel kills a function that is out of memory.
+OOMPolicy=continue
 Restart=on-failure
 RestartSec=1
 # Do not restart after a configuration error.

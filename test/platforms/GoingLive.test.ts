@@ -21,7 +21,7 @@ describe("the going-live guide", () => {
       certificates: 1,
       statuses: ["200"],
       settings: expect.objectContaining({ rpc: "10.0.0.0/8:7947", "public-tls": ":443", tag: ["zone=a"] }),
-      modes: "600\n644\n",
+      modes: "600\n600\n",
       unitsLeft: "",
       page: { url: "https://shop.example.com/?name=browser", text: "Hello, browser!", protocol: "h2" }
     })

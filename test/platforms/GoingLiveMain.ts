@@ -160,7 +160,7 @@ const observed = {
   members,
   certificates: new Set(keys).size,
   statuses: [...statuses],
-  settings: JSON.parse(await first("cat /etc/shoal/node.json")),
+  settings: JSON.parse(await first("sudo cat /etc/shoal/node.json")),
   modes: await first("stat -c %a /etc/shoal/cluster.key /etc/shoal/node.json"),
   unitsLeft: await first(
     "sudo shoal service uninstall >/dev/null 2>&1; ss -Hltn; find /etc/systemd -name 'shoal*.s*' ! -type d"

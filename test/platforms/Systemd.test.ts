@@ -53,6 +53,7 @@ describe("examples/systemd", () => {
 
     const units = ["shoal.service", "shoal.socket"].map((name) => `/etc/systemd/system/${name}`)
     assert.strictEqual(await systemd.run("systemd-analyze", "verify", ...units), "")
+    await systemd.run("chmod", "600", "/etc/shoal/node.json", "/etc/shoal/cluster.key")
     await systemd.run("systemctl", "start", "shoal")
     assert.strictEqual((await call(`${server}/readyz`)).status, 200)
     assert.include(await property("StatusText"), "a serves")
@@ -93,5 +94,14 @@ describe("examples/systemd", () => {
     await systemd.run("sh", "-c", "echo '{ \"jion\": [] }' >/etc/shoal/node.json")
     await systemd.run("systemctl", "start", "shoal").catch(() => "it fails")
     assert.deepStrictEqual([await property("ActiveState"), await property("ExecMainStatus")], ["failed", "2"])
+
+    // Installing again protects settings that an earlier release left readable.
+    const queue = `postgres://shoal:hunter2@127.0.0.1:${await freePort()}/shoal`
+    const exposed = JSON.stringify({ ...config, http: `127.0.0.1:${port}`, queue })
+    await systemd.run("sh", "-c", `echo '${exposed}' >/etc/shoal/node.json && chmod 644 /etc/shoal/node.json`)
+    assert.include(await systemd.run("shoal", "service", "install"), "change the password")
+    assert.strictEqual(await systemd.run("stat", "-c", "%a", "/etc/shoal/node.json"), "600\n")
+    assert.notInclude(await systemd.run("systemctl", "show", "shoal"), "hunter2")
+    assert.strictEqual((await call(able)).status, 200)
   })
 })

@@ -61,8 +61,7 @@ const change = (path: string, action: () => Promise<void>): Effect.Effect<void, 
     catch: (cause) => new CommandError({ message: `cannot update ${path}: ${SystemError.explainFile(cause, path)}` })
   })
 
-/** Writes a file with explicit permissions. The service runs as a systemd dynamic user, so a strict umask could
- * otherwise leave it unable to read its configuration. */
+/** Writes a file with explicit permissions, regardless of the umask or of the file that it replaces. */
 const write = (path: string, text: string, mode = 0o644): Effect.Effect<void, CommandError> =>
   change(path, () =>
     Fs.promises.mkdir(Path.dirname(path), { recursive: true })
@@ -101,6 +100,16 @@ const explainFailure = Effect.fnUntraced(function*(cause: CommandError) {
   })
 })
 
+/** Warns if the installed settings have a URL with a password that other users could read. */
+const warnIfExposed = Effect.gen(function*() {
+  const mode = Fs.statSync(configFile, { throwIfNoEntry: false })?.mode ?? 0
+  if ((mode & 0o004) === 0 || !/:\/\/[^"/@]*:[^"/@]+@|password=/.test(TextFile.readSync(configFile) ?? "")) return
+  yield* (yield* Session).printError(
+    `warning: every user of this machine could read the password in ${configFile}; only root can from now on, ` +
+      "but you should change the password\n"
+  )
+})
+
 const describe = ({ config }: ServicePlan.Plan): string => {
   const ports = [config.public, config.publicTls].flatMap((address) => address?.port ?? [])
   const server = config.http.port === 8080 && config.http.host === "127.0.0.1"
@@ -134,7 +143,8 @@ export const install = Effect.fn("Service.install")(function*(flags: Omit<UpFlag
     yield* systemctl("stop", ...installed)
   }
   yield* remove(installed.filter((unit) => !plan.units.has(unit)))
-  yield* write(configFile, `${Formatter.formatJson(plan.values, { space: 2 })}\n`)
+  yield* warnIfExposed
+  yield* write(configFile, `${Formatter.formatJson(plan.values, { space: 2 })}\n`, 0o600)
   if (keys.length > 0) yield* write(keyFile, keys.map((key) => `${ClusterKey.format(key)}\n`).join(""), 0o600)
   for (const [unit, text] of plan.units) yield* write(pathOf(unit), text)
   yield* systemctl("enable", ...plan.units.keys())
