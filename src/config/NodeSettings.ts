@@ -113,7 +113,8 @@ export const settings = {
     env: "SHOAL_TRUST_PROXY",
     metavar: "ADDRESS",
     description:
-      "Trust X-Forwarded-For, -Proto and -Host from this proxy: an IP address, a subnet, `loopback` or `none`; repeatable",
+      "Trust forwarding headers from this proxy: an IP address, a subnet, `loopback` or `none`; repeatable. Also " +
+      "list `x-forwarded-host` or `x-forwarded-prefix` to trust that header on the public listeners",
     default: "loopback, except for X-Forwarded-Host",
     repeated: true
   },
@@ -525,10 +526,13 @@ const isNetwork = (text: string): boolean => {
 
 const proxies = (input: Input): Result.Result<ReadonlyArray<string> | undefined, string> => {
   const given = getAll(input, "trustProxy").filter(({ text }) => text !== "")
-  const wrong = given.find(({ text }) => text !== "loopback" && text !== "none" && !isNetwork(text))
+  const keywords = ["loopback", "none", "x-forwarded-host", "x-forwarded-prefix"]
+  const wrong = given.find(({ text }) => !keywords.includes(text) && !isNetwork(text))
   if (wrong !== undefined) {
     return Result.fail(
-      `${wrong.from}: "${wrong.text}" is not an IP address, a subnet (such as 10.0.0.0/8), "loopback" or "none"`
+      `${wrong.from}: "${wrong.text}" is not an IP address, a subnet (such as 10.0.0.0/8) or one of ${
+        keywords.join(", ")
+      }`
     )
   }
   return Result.succeed(given.length === 0 ? undefined : given.map(({ text }) => text))

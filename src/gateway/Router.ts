@@ -271,7 +271,7 @@ export class Router {
       url: exchange.url,
       origin: caller.origin,
       keepPrefix: manifest.options?.keepPrefix === true,
-      proxyPrefix: this.#proxyPrefix(exchange)
+      proxyPrefix: caller.prefix
     }, headers)
     const pool = dispatcher.pool(manifest)
     const { canaries } = dispatcher.forwarder
@@ -324,13 +324,6 @@ export class Router {
       traceparent: typeof traceparent === "string" ? traceparent : undefined
     })
     exchange.error(...error)
-  }
-
-  /** Reads `X-Forwarded-Prefix`. Like `X-Forwarded-Host`, it is accepted only from proxies that the operator has
-   * listed. */
-  #proxyPrefix({ connection, request }: Exchange.Exchange<Exchange.ResponseSink>): string | undefined {
-    const prefix = this.#trust.host ? request.headers["x-forwarded-prefix"] : undefined
-    return typeof prefix === "string" && this.#trust.proxy(connection?.peer ?? "") ? prefix : undefined
   }
 
   /** Builds the headers passed to the function and identifies the caller. */

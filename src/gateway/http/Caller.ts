@@ -9,6 +9,8 @@ export interface Caller {
   readonly origin: string
   /** The caller's IP address. */
   readonly client: string
+  /** The `X-Forwarded-Prefix` header, if it is trusted. */
+  readonly prefix?: string
 }
 
 export interface Trust {
@@ -16,6 +18,8 @@ export interface Trust {
   readonly proxy: (address: string) => boolean
   /** Whether the forwarded host is trusted too. */
   readonly host: boolean
+  /** Whether the forwarded path prefix is trusted too. */
+  readonly prefix: boolean
 }
 
 export interface Request {
@@ -92,8 +96,7 @@ export const parseForwarded = (text: string): Readonly<Record<Field, ReadonlyArr
   return { for: read("for"), proto: read("proto"), host: read("host") }
 }
 
-/** Identifies the caller, or returns undefined if the host is invalid. */
-export const of = (request: Request, trust: Trust): Caller | undefined => {
+const locate = (request: Request, trust: Trust): Caller | undefined => {
   const chain = readForwarding(request)
   if (chain === undefined || !trust.proxy(request.peer)) {
     const origin = originOf(request.scheme ?? "http", request.host)
@@ -114,4 +117,11 @@ export const of = (request: Request, trust: Trust): Caller | undefined => {
   const named = trust.host ? first(chain.host) : undefined
   const origin = (named === undefined ? undefined : originOf(scheme, named)) ?? originOf(scheme, request.host)
   return origin === undefined ? undefined : { origin, client }
+}
+
+/** Identifies the caller, or returns undefined if the host is invalid. */
+export const of = (request: Request, trust: Trust): Caller | undefined => {
+  const caller = locate(request, trust)
+  const prefix = trust.prefix ? request.headers["x-forwarded-prefix"] : undefined
+  return caller && typeof prefix === "string" && trust.proxy(request.peer) ? { ...caller, prefix } : caller
 }

@@ -45,6 +45,20 @@ const listed = (connection: string | undefined): ReadonlySet<string> | undefined
 const isOurs = (lower: string): boolean =>
   lower.charCodeAt(0) === 0x78 && (lower === "x-call-id" || lower.startsWith("x-shoal-"))
 
+/** Matches the headers from which frameworks read the client's address or origin. */
+export const forwarding = /^(?:forwarded$|x-forwarded|(?:x-real|(?:x|true)-client)-ip$)/
+
+const separator = /[^a-z\d-]/
+
+/** Whether a lowercase name is another spelling of a header that the gateway controls, such as `x_shoal_schedule`.
+ * Servers that follow CGI, including WSGI, Rack and PHP, turn dashes and other punctuation into underscores, so an app
+ * could not tell the two apart. */
+export const isAlias = (lower: string): boolean => {
+  if (!separator.test(lower)) return false
+  const name = lower.split(separator).join("-")
+  return isOurs(name) || forwarding.test(name) || hopByHop.has(name) || name === "content-length"
+}
+
 /** Parsed request headers, with lowercase names and repeated values joined. */
 export type Received = Readonly<Record<string, string | ReadonlyArray<string> | undefined>>
 
@@ -62,7 +76,7 @@ export const request = (received: Received, peer: Peer): Array<Pair> => {
   const pairs: Array<Pair> = []
   let callers = false
   for (const name in received) {
-    if (hopByHop.has(name) || name === "expect" || isOurs(name) || own?.has(name) === true) continue
+    if (hopByHop.has(name) || name === "expect" || isOurs(name) || isAlias(name) || own?.has(name) === true) continue
     const value = received[name]
     if (typeof value !== "string") { for (const each of value ?? []) pairs.push([name, each]) }
     else if (name === "x-forwarded-for") {

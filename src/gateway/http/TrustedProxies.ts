@@ -3,7 +3,8 @@ import * as Net from "node:net"
 import { isLoopback } from "../../membership/Loopback.ts"
 import type * as Caller from "./Caller.ts"
 
-/** `loopback`, `none`, an address, or a network such as `10.0.0.0/8`. */
+/** `loopback`, `none`, an address, a network such as `10.0.0.0/8`, or the name of a header to trust on the public
+ * listeners: `x-forwarded-host` or `x-forwarded-prefix`. */
 export type Trusted = ReadonlyArray<string>
 
 /** Size of the result cache. The same proxy addresses recur on every call. */
@@ -11,14 +12,14 @@ const maxKnown = 1000
 
 const familyOf = (address: string): "ipv4" | "ipv6" => address.includes(":") ? "ipv6" : "ipv4"
 
-/** By default, proxies on loopback addresses are trusted, except for their `X-Forwarded-Host` header. Many proxies pass
- * that header through from the client unchecked. */
+/** Returns the trust for the private listener. By default, proxies on loopback addresses are trusted, except for the
+ * forwarded host and prefix. Many proxies pass those headers through from the client unchecked. */
 export const trust = (trusted: Trusted | undefined): Caller.Trust => {
   const list = new Net.BlockList()
   const trustsLoopback = trusted?.includes("loopback") ?? true
   for (const one of trusted ?? []) {
-    if (one === "loopback" || one === "none") continue
     const [address = "", bits] = one.split("/")
+    if (Net.isIP(address) === 0) continue
     if (bits === undefined) list.addAddress(address, familyOf(address))
     else list.addSubnet(address, Number(bits), familyOf(address))
   }
@@ -32,6 +33,16 @@ export const trust = (trusted: Trusted | undefined): Caller.Trust => {
   }
   return {
     proxy: (address) => known.get(address) ?? check(address),
-    host: trusted !== undefined
+    host: trusted !== undefined,
+    prefix: trusted !== undefined
   }
 }
+
+/** Returns the trust for the public listeners. Loopback is not trusted by default, because TCP proxies and tunnels relay
+ * headers unchecked. The host and prefix are trusted only on request, because managed load balancers cannot remove
+ * them from a visitor's request. */
+export const trustPublic = (trusted: Trusted = []): Caller.Trust => ({
+  proxy: trust(trusted).proxy,
+  host: trusted.includes("x-forwarded-host"),
+  prefix: trusted.includes("x-forwarded-prefix")
+})

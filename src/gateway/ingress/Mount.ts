@@ -44,5 +44,5 @@ export const apply = (
   } else if (!keepPrefix && !headers.some((pair) => pair[0] === "x-forwarded-prefix")) {
     set(headers, "x-forwarded-prefix", base)
   }
-  return { url: keepPrefix ? url : match.url, base: base === "" ? undefined : base }
+  return { url: keepPrefix ? match.normalized ?? url : match.url, base: base === "" ? undefined : base }
 }

@@ -2,16 +2,22 @@
  *
  * An exact host takes precedence over a wildcard, and the longest matching path prefix wins. The cost of a lookup does
  * not depend on the number of domains: it takes two map reads for the host and a bounded number of reads for the
- * path. */
+ * path.
+ *
+ * A domain's path is normalized before it is matched. Under `/function/NAME`, only the rest of the path is normalized,
+ * because a proxy that publishes one such prefix must not expose other functions or the node's own routes. */
 import * as DomainPattern from "../../domains/DomainPattern.ts"
 import type { Route } from "../../domains/DomainRecord.ts"
 import * as Target from "../../functions/protocol/Target.ts"
+import * as RequestPath from "./RequestPath.ts"
 
 export interface Match extends Target.Target {
   /** True if a domain matched, rather than `/function/NAME`. */
   readonly isDomain?: true
   /** True for `/async-function/NAME`, which enqueues a job. Never set for a domain match. */
   readonly isAsync?: true
+  /** The whole path and query, if normalizing may have changed them. */
+  readonly normalized?: string
 }
 
 /** `not-found` means that the URL is reserved for functions, but no function serves it. */
@@ -30,7 +36,7 @@ export const hostName = (header: string): string => {
 /** Whether a `Host` header has the form of a domain, as opposed to an IP address or a single-label name. */
 export const mayBeDomain = (header: string): boolean => /\.\d*[^\d.][^.]*$/.test(hostName(header))
 
-const matchPath = (prefixes: Prefixes, url: string): Match | undefined => {
+const matchPath = (prefixes: Prefixes, url: string): Resolution | undefined => {
   let name = prefixes.get("")
   let base = ""
   if (name === undefined || prefixes.size > 1) {
@@ -42,13 +48,21 @@ const matchPath = (prefixes: Prefixes, url: string): Match | undefined => {
   }
   if (name === undefined) return undefined
   const rest = url.slice(base.length)
+  if (base !== "" && RequestPath.mayEscape(rest)) return "not-found"
   return { name, ref: undefined, url: rest.startsWith("/") ? rest : `/${rest}`, base, isDomain: true }
+}
+
+const matchFunction = (url: string): Resolution => {
+  const target = Target.parse(url)
+  if (target === undefined) return "not-found"
+  const rest = RequestPath.normalize(target.url)
+  return rest === target.url ? target : { ...target, url: rest, normalized: target.base + rest }
 }
 
 const matchAsync = (url: string): Resolution | undefined => {
   if (!url.startsWith(Target.asyncPrefix)) return undefined
-  const target = Target.parse(Target.prefix + url.slice(Target.asyncPrefix.length))
-  return target === undefined ? "not-found" : { ...target, isAsync: true }
+  const match = matchFunction(Target.prefix + url.slice(Target.asyncPrefix.length))
+  return match === "not-found" ? match : { ...match, isAsync: true }
 }
 
 export class RouteTable {
@@ -81,7 +95,12 @@ export class RouteTable {
   /** Matches domains only. Returns undefined if no domain uses the host. */
   resolveDomain(host: string, url: string): Resolution | undefined {
     if (this.#hosts.size === 0 || !url.startsWith("/")) return undefined
-    const name = hostName(host)
+    const normalized = RequestPath.normalize(url)
+    const match = this.#matchHost(hostName(host), normalized)
+    return normalized === url || typeof match !== "object" ? match : { ...match, normalized }
+  }
+
+  #matchHost(name: string, url: string): Resolution | undefined {
     const exact = this.#hosts.get(name)
     const match = exact && matchPath(exact, url)
     if (match !== undefined) return match
@@ -93,6 +112,6 @@ export class RouteTable {
   /** Matches domains, then `/function/NAME`. Returns undefined if the request is for the node itself. */
   resolve(host: string, url: string): Resolution | undefined {
     return this.resolveDomain(host, url) ??
-      (url.startsWith(Target.prefix) ? Target.parse(url) ?? "not-found" : matchAsync(url))
+      (url.startsWith(Target.prefix) ? matchFunction(url) : matchAsync(url))
   }
 }

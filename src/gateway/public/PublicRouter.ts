@@ -25,8 +25,9 @@ const challengePrefix = "/.well-known/acme-challenge/"
 /** The paths served on the admin domain. `/metrics` is excluded, because it requires no token. */
 const adminPath = /^\/(?:system\/|(?:ui\/?|healthz|readyz)(?:\?|$))/
 
-/** Headers from which frameworks read the client's address or origin. Some treat underscores as dashes. */
-const forwardingHeader = /^(?:forwarded$|x[-_]forwarded|(?:x[-_]real|(?:x|true)[-_]client)[-_]ip$)/
+/** Whether a header names a host without being `X-Forwarded-Host`, which `Mount` replaces. */
+const namesHost = ([name, value]: Headers.Pair): boolean =>
+  name === "x-forwarded-server" || (name === "forwarded" && /host\s*=/i.test(value))
 
 const hostOf = ({ authority, request }: Exchange<ResponseSink>): string => authority ?? request.headers.host ?? ""
 
@@ -42,8 +43,7 @@ export class PublicRouter implements Ingress {
     this.#options = options
     this.#protocol = protocol
     this.#scheme = protocol === "http" ? "http" : "https"
-    // Loopback is not trusted by default here, because TCP proxies and tunnels relay headers unchecked.
-    this.#trust = TrustedProxies.trust(options.trustProxy ?? [])
+    this.#trust = TrustedProxies.trustPublic(options.trustProxy)
   }
 
   accept(exchange: Exchange<ResponseSink>): void {
@@ -68,8 +68,11 @@ export class PublicRouter implements Ingress {
     const headers = Headers.request(received, { address: peer, trusted })
     for (const pair of headers) if (pair[0] === "host") pair[1] = host
     const caller = Caller.of({ headers: received, host, peer, scheme: this.#scheme }, this.#trust)
-    if (trusted) return { headers, caller }
-    return { caller, headers: [...headers.filter(([name]) => !forwardingHeader.test(name)), ["x-forwarded-for", peer]] }
+    if (trusted) return { caller, headers: this.#trust.host ? headers : headers.filter((pair) => !namesHost(pair)) }
+    return {
+      caller,
+      headers: [...headers.filter(([name]) => !Headers.forwarding.test(name)), ["x-forwarded-for", peer]]
+    }
   }
 
   /** Whether a trusted proxy has terminated TLS for this request. */

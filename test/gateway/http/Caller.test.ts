@@ -4,7 +4,7 @@ import * as Caller from "../../../src/gateway/http/Caller.ts"
 
 const proxies = new Set(["127.0.0.1", "10.0.0.1", "10.0.0.2", "2001:db8::1"])
 const of = (headers: Caller.Request["headers"], peer = "127.0.0.1", host = true) =>
-  Caller.of({ headers, host: "inner:8080", peer }, { proxy: (address) => proxies.has(address), host })
+  Caller.of({ headers, host: "inner:8080", peer }, { proxy: (address) => proxies.has(address), host, prefix: host })
 
 describe("Caller", () => {
   it("defaults to the remote address and the Host header", () => {
