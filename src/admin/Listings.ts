@@ -22,15 +22,30 @@ import { paginate } from "./AdminRouter.ts"
 import { iso } from "./RolloutView.ts"
 import type * as Schemas from "./Schemas.ts"
 
-export const status = Effect.fnUntraced(function*(reigns: ReadonlyArray<Schemas.Reign>, hasReleases: boolean) {
+/** Counts the functions that a token may see, and their running instances. */
+const countOwn = Effect.fnUntraced(function*(names: ReadonlyArray<string>) {
+  const catalog = yield* Catalog
+  const own = (yield* Effect.forEach(new Set(names), catalog.describe)).flatMap(Option.toArray)
+  const versions = new Set<string>(own.flatMap((record) => record.versions.map(({ manifest }) => manifest.version)))
+  const warm = (yield* catalog.warm).filter(({ version }) => versions.has(version))
+  return { functions: own.length, routes: warm.reduce((sum, { nodes }) => sum + nodes.length, 0) }
+})
+
+export const status = Effect.fnUntraced(function*(
+  reigns: ReadonlyArray<Schemas.Reign>,
+  hasReleases: boolean,
+  grant: Grant.Grant | undefined
+) {
   const cluster = yield* ClusterManager
   const catalog = yield* Catalog
   const view = yield* cluster.view
   const { members, reign, replicas, role, self } = view
   const count = (wanted: ClusterView.MemberView["status"]) =>
     members.filter((member) => member.status === wanted).length
-  const releases = [...(yield* activeRollouts)].slice(0, maxRollouts)
-  const replication = yield* catalog.redundancy
+  const releases = [...(yield* activeRollouts)].filter(([name]) => Grant.covers(grant, "functions", name))
+    .slice(0, maxRollouts)
+  // The replication report counts and names the versions of every function.
+  const replication = grant?.functions === undefined ? yield* catalog.redundancy : undefined
   const body: Schemas.Status = {
     self,
     // After the master fails, the view keeps its reign until the next election. Report `master` as null until then.
@@ -38,8 +53,9 @@ export const status = Effect.fnUntraced(function*(reigns: ReadonlyArray<Schemas.
     role,
     replicas,
     members: { alive: count("alive"), suspect: count("suspect"), dead: count("dead"), left: count("left") },
-    functions: yield* catalog.count,
-    routes: yield* catalog.routes,
+    ...(grant?.functions === undefined
+      ? { functions: yield* catalog.count, routes: yield* catalog.routes }
+      : yield* countOwn(grant.functions)),
     ...(replication === undefined ? {} : { replication }),
     rollout: releases.length === 0
       ? null
