@@ -7,11 +7,13 @@ import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Metric from "effect/Metric"
 import * as Random from "effect/Random"
+import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
 import type { ClusterManager } from "../cluster/ClusterManager.ts"
 import type { AnnounceOutcome } from "../cluster/HandoverParts.ts"
+import * as Problems from "../cluster/Problems.ts"
 import * as Reign from "../cluster/state/Reign.ts"
 import type { Run } from "../swim/Member.ts"
 import type * as Aliases from "./Aliases.ts"
@@ -20,8 +22,11 @@ import * as CatalogMetrics from "./CatalogMetrics.ts"
 import * as CatalogPeers from "./CatalogPeers.ts"
 import { maxPushed } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
+import { copies } from "./Durability.ts"
 import * as MasterCatchUp from "./MasterCatchUp.ts"
 import type { RecordStore } from "./RecordStore.ts"
+
+export { copies }
 
 /** Maximum time between sync rounds. Jitter shortens it by up to half. */
 const intervalMs = 2000
@@ -32,10 +37,9 @@ const arrivalPoll = "1 millis"
 const initialSyncRetry = "50 millis"
 /** How long a joining node waits for a peer before it reports ready anyway. */
 const initialSyncTimeout = "10 seconds"
-/** The number of nodes that must store a change on disk before it is acknowledged. In a smaller cluster, every node
- * must store it. */
-export const copies = 3
 const maxConcurrency = 16
+/** The number of consecutive failed sync rounds that is reported as a problem. This takes up to a minute. */
+const maxFailedRounds = 20
 
 export interface AntiEntropy {
   /** Pulls missing records from a member. Returns the number of uncommitted changes that the member has prepared. */
@@ -197,11 +201,18 @@ const collect = Effect.fnUntraced(function*({ bundles, ledger, repair }: Depende
   yield* bundles.sweep((digest) => needed.has(digest) || prepared.has(digest))
 })
 
+const syncProblem = ({ detail, id }: CatalogPeers.Unreachable): Problems.Problem => ({
+  check: "streams",
+  message: `cannot sync the catalog with its peers, so it may miss changes such as revocations (${id}: ${detail})`,
+  remedy: "Allow connections from this node to the --rpc port of the other nodes."
+})
+
 const makeSyncRound = (parts: Dependencies) => {
   const { ledger, peers } = parts
   let other: string | undefined
   /** Set when the last round found nothing new. The next round is then skipped unless a peer reports a difference. */
   let canSkipRound = false
+  let failures = 0
   const compare = Effect.gen(function*() {
     const others = CatalogPeers.others(yield* peers.view)
     const [asked, rests] = [other, canSkipRound]
@@ -210,9 +221,13 @@ const makeSyncRound = (parts: Dependencies) => {
     if (others.length > 0 && (asked !== undefined || !rests)) {
       const before = CatalogState.digest(ledger.state)
       const index = yield* Random.nextIntBetween(0, others.length, { halfOpen: true })
-      const isCompared = yield* Effect.isSuccess(pull(parts, asked ?? others[index] ?? ""))
-      canSkipRound = isCompared && before === CatalogState.digest(ledger.state)
+      const result = yield* Effect.result(pull(parts, asked ?? others[index] ?? ""))
+      canSkipRound = Result.isSuccess(result) && before === CatalogState.digest(ledger.state)
+      if (Result.isSuccess(result)) failures = 0
+      else if (++failures >= maxFailedRounds) yield* Problems.report("catalog/sync", syncProblem(result.failure))
     }
+    if (others.length === 0) failures = 0
+    if (failures === 0) yield* Problems.resolve("catalog/sync")
     yield* forwardPrepared(parts)
   })
   const differs = (id: string): void => {

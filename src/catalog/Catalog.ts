@@ -28,6 +28,7 @@ import { CatalogNode } from "./CatalogNode.ts"
 import * as CatalogPeers from "./CatalogPeers.ts"
 import { Invalid, type NoCopy, NotDurable, type NotErased, NotFound, type Put, type Warm } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
+import * as Durability from "./Durability.ts"
 import * as Erasure from "./Erasure.ts"
 import { check as checkFeature, type FeatureUnavailable } from "./FeatureGate.ts"
 import type * as Kind from "./Kind.ts"
@@ -461,7 +462,7 @@ const erase = Effect.fn("Catalog.erase")(function*(
 
 const make = Effect.gen(function*() {
   const node = yield* CatalogNode
-  const cluster = yield* ClusterManager
+  const cluster = Durability.observe(node, yield* ClusterManager)
   const { bundles, assets, ledger } = node
   const lookups = yield* Cache.makeWith((name: string) => queryPeers(node, name), {
     capacity: 4096,

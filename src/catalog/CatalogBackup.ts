@@ -13,12 +13,12 @@ import { NoMaster } from "../cluster/ClusterError.ts"
 import type { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as Manifest from "../functions/Manifest.ts"
-import { copies } from "./AntiEntropy.ts"
 import type { CatalogNode } from "./CatalogNode.ts"
 import * as CatalogPeers from "./CatalogPeers.ts"
 import { Invalid, NotDurable } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
 import * as Changes from "./Changes.ts"
+import * as Durability from "./Durability.ts"
 import { check as checkFeature, FeatureUnavailable } from "./FeatureGate.ts"
 import * as Snapshot from "./Snapshot.ts"
 
@@ -104,7 +104,7 @@ const distribute = Effect.fnUntraced(function*({ bundles, peers }: Node, digest:
   const view = yield* peers.view
   const others = CatalogPeers.others(view)
   const name = `bundle ${digest.slice(0, 12)}`
-  const needed = Math.min(others.length + 1, copies)
+  let [unwritable, needed] = [0, Durability.needed(others.length, 0)]
   yield* Effect.mapError(
     bundles.ensure(digest, view.self),
     ({ detail }) => new NotDurable({ name, copies: 0, needed, detail: `${view.self}: ${detail}` })
@@ -117,7 +117,10 @@ const distribute = Effect.fnUntraced(function*({ bundles, peers }: Node, digest:
       peers.call({ id, within: timeout }, (client) => client.CatalogAdopt({ digest, holder: view.self }))
     )
     if (Result.isSuccess(result)) made++
-    else failures.push(`${id}: ${result.failure.detail}`)
+    else {
+      failures.push(`${id}: ${result.failure.detail}`)
+      if (Durability.isDiskFailure(result.failure)) needed = Durability.needed(others.length, ++unwritable)
+    }
   }
   if (made < needed) return yield* new NotDurable({ name, copies: made, needed, detail: failures.join("; ") })
 })
@@ -152,7 +155,7 @@ const preview = Effect.fnUntraced(function*(node: Node, cluster: Cluster, option
   const view = yield* peers.view
   yield* Effect.forEach(wanted.filter(bundles.holds), (digest) => Effect.ignore(bundles.ensure(digest, view.self)))
   let missing = wanted.filter((digest) => !bundles.holds(digest))
-  for (const id of CatalogPeers.others(view).slice(0, copies)) {
+  for (const id of CatalogPeers.others(view).slice(0, Durability.copies)) {
     if (missing.length === 0) break
     const digests = missing
     const held = yield* Effect.option(

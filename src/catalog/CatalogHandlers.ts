@@ -51,7 +51,10 @@ const prepare = Effect.fnUntraced(function*(
     return yield* new Malformed({ field: "change" })
   }
   yield* Effect.forEach(change.versions, ({ manifest }) => bundles.ensure(manifest.bundle, holder), { discard: true })
-  const kept = yield* Effect.mapError(ledger.prepare(change), (error) => new NoCopy({ detail: error.message }))
+  const kept = yield* Effect.mapError(
+    ledger.prepare(change),
+    ({ message }) => new NoCopy({ detail: message, disk: true })
+  )
   if (!kept) return yield* new NoCopy({ detail: staleChange })
   yield* Effect.tapError(admit(reign), () => ledger.discard(change))
 })
@@ -145,6 +148,7 @@ const layerOf = Effect.gen(function*() {
     CatalogRestore: ({ epoch, ...options }) =>
       Effect.andThen(checkMaster(cluster, epoch), CatalogBackup.commit(node, options)),
     CatalogPut: ({ epoch, ...put }) => Effect.andThen(checkMaster(cluster, epoch), writer.put(put)),
+    CatalogShortfall: () => Effect.sync(writer.shortfall),
     CatalogPrepare: (message) => provide(prepare(message)),
     CatalogPush: ({ records, reign }) =>
       provide(

@@ -17,7 +17,7 @@ export const unavailable = Metric.gauge("shoal_catalog_unavailable_versions", {
   description: "Retained versions whose code is not on any reachable node"
 })
 
-/** Labeled by `outcome`: `durable` or `not-durable`. */
+/** Labeled by `outcome`: `durable`, `not-durable`, or `fewer-copies` if some disks refused an acknowledged write. */
 export const writes = Metric.counter("shoal_catalog_writes_total", {
   description: "Catalog writes that this node coordinated while it was the master",
   incremental: true

@@ -36,6 +36,10 @@ export class NotDurable extends Schema.TaggedError<NotDurable>()("NotDurable", {
   }
 }
 
+/** A write was acknowledged with only `copies` of the usual `target` copies, because other disks refused it. */
+export const Shortfall = Schema.Struct({ copies: Schema.Int, target: Schema.Int })
+export type Shortfall = typeof Shortfall.Type
+
 /** The request was invalid and nothing was changed. Correct it before retrying. */
 export class Invalid extends Schema.TaggedError<Invalid>()("Invalid", { detail: Schema.String }) {
   override get message(): string {
@@ -146,6 +150,8 @@ export class CatalogRpc extends RpcGroup.make(
     success: CatalogRecord,
     error: Schema.Union([NotMaster, NotDurable, Changed])
   }),
+  /** Asks the master whether its latest write fell short. Since 0.4.0. */
+  Rpc.make("CatalogShortfall", { success: Schema.NullOr(Shortfall) }),
   /** Stores a change and its bundle without making the change visible. Sent by the master. */
   Rpc.make("CatalogPrepare", {
     payload: { reign: Reign.Wire, change: CatalogRecord, holder: Schema.String },

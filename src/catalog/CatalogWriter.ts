@@ -4,7 +4,8 @@
  * nodes store a write, it is marked as aborted so that its prepared copies are never committed. If the master crashes
  * after preparing a write, the next master decides whether to commit it.
  *
- * Invariants: R1, R4 (an acknowledged write is on min(N, 3) disks, including the master's). */
+ * Invariants: R1, R4 (an acknowledged write is on min(N, 3) disks, including the master's, where N excludes nodes
+ * whose disks refused it). */
 import * as Clock from "effect/Clock"
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
@@ -24,13 +25,14 @@ import * as Reign from "../cluster/state/Reign.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import { type MemberId, MemberIdSchema } from "../swim/Member.ts"
 import * as Aliases from "./Aliases.ts"
-import { type AntiEntropy, copies } from "./AntiEntropy.ts"
+import type { AntiEntropy } from "./AntiEntropy.ts"
 import type { Bundles } from "./Bundles.ts"
 import * as CatalogMetrics from "./CatalogMetrics.ts"
 import * as CatalogPeers from "./CatalogPeers.ts"
-import { Changed, Invalid, NotDurable, NotFound, type Put } from "./CatalogRpc.ts"
+import { Changed, Invalid, NotDurable, NotFound, type Put, type Shortfall } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
 import * as Changes from "./Changes.ts"
+import * as Durability from "./Durability.ts"
 import * as FeatureGate from "./FeatureGate.ts"
 import type { RecordStore } from "./RecordStore.ts"
 import * as Stamp from "./Stamp.ts"
@@ -42,8 +44,6 @@ const hedgeMs = 200
 /** How long the master waits for a change to reach all nodes before it responds. This wait usually lets the caller read
  * the change from any node right away. */
 const pushTimeout = "100 millis"
-/** The maximum number of additional peers to try when the first peers are slow or fail. */
-const maxHedges = 6
 export const maxFunctions = 100_000
 
 /** Builds a change from the current record. `nextStamp` returns strictly increasing stamps. */
@@ -72,6 +72,8 @@ export interface CatalogWriter {
   ) => Effect.Effect<void, E | NotMaster | NotDurable | Invalid>
   /** Writes a value and returns its record. */
   readonly put: (put: Put) => Effect.Effect<CatalogState.CatalogRecord, NotMaster | NotDurable | Changed>
+  /** Describes the latest acknowledged write, if it has fewer copies than usual. */
+  readonly shortfall: () => Shortfall | null
   /** Waits for the current write to finish. The caller must already have blocked new writes (H1). */
   readonly idle: Effect.Effect<void>
   /** Waits until no write is queued, running or being pushed. */
@@ -80,7 +82,7 @@ export interface CatalogWriter {
   readonly promote: (change: CatalogState.CatalogRecord) => Effect.Effect<void, NotMaster>
 }
 
-interface Dependencies {
+interface Services {
   readonly cluster: ClusterManager["Service"]
   readonly peers: CatalogPeers.CatalogPeers["Service"]
   readonly ledger: RecordStore
@@ -88,6 +90,10 @@ interface Dependencies {
   readonly sync: AntiEntropy
   readonly digests: Digest.Digest["Service"]
   readonly scope: Scope.Scope
+}
+
+interface Dependencies extends Services {
+  shortfall: Shortfall | null
 }
 
 interface Change {
@@ -118,7 +124,6 @@ const prepareOn = Effect.fnUntraced(function*(parts: Dependencies, change: Chang
     (client) => client.CatalogPrepare({ reign, change: record, holder })
   ).pipe(
     Effect.tapError((error) => error._tag === "LowerReign" ? cluster.learn(error.reign) : Effect.void),
-    Effect.mapError((error) => `${id}: ${detailOf(error)}`),
     Effect.result
   )
 })
@@ -126,13 +131,16 @@ const prepareOn = Effect.fnUntraced(function*(parts: Dependencies, change: Chang
 /** Replicates a change with hedged requests, so that one unresponsive peer cannot make the write time out. The first
  * round of requests goes to one more peer than is needed. Another peer is added whenever a request fails or `hedgeMs`
  * elapses. */
-const replicate = Effect.fnUntraced(function*(parts: Dependencies, change: Change, missing: number) {
+const replicate = Effect.fnUntraced(function*(parts: Dependencies, change: Change, ids: ReadonlyArray<MemberId>) {
   const reasons: Array<string> = []
   const holders: Array<MemberId> = []
-  if (missing === 0) return { holders, reasons }
+  const missing = Durability.needed(ids.length, 0) - 1
+  let unwritable = 0
+  if (missing === 0) return { holders, reasons, unwritable }
   const deadline = deadlineOf(change)
-  const ids = CatalogPeers.others(yield* parts.peers.view).slice(0, missing + maxHedges)
-  const answers = yield* Queue.unbounded<{ readonly id: MemberId; readonly answer: Result.Result<void, string> }>()
+  const answers = yield* Queue.unbounded<
+    { readonly id: MemberId; readonly answer: Effect.Success<ReturnType<typeof prepareOn>> }
+  >()
   const refusals = Semaphore.makeUnsafe(0)
   const silent = new Set<MemberId>()
   const ask = (id: MemberId) =>
@@ -155,7 +163,10 @@ const replicate = Effect.fnUntraced(function*(parts: Dependencies, change: Chang
       const { answer, id } = yield* Queue.take(answers)
       silent.delete(id)
       if (Result.isSuccess(answer)) holders.push(id)
-      else reasons.push(answer.failure)
+      else {
+        reasons.push(`${id}: ${detailOf(answer.failure)}`)
+        if (Durability.isDiskFailure(answer.failure)) unwritable++
+      }
     }
   })
   yield* Effect.raceFirst(Effect.andThen(asking, Effect.never), counting).pipe(
@@ -169,7 +180,7 @@ const replicate = Effect.fnUntraced(function*(parts: Dependencies, change: Chang
         )
     })
   )
-  return { holders, reasons }
+  return { holders, reasons, unwritable }
 })
 
 const detailOf = (error: { readonly _tag: string; readonly detail?: string }): string => {
@@ -204,16 +215,17 @@ const write = Effect.fnUntraced(function*(parts: Dependencies, change: Change) {
   const { cluster, ledger, peers, scope, sync } = parts
   const { record, refusal, reign } = change
   const view = yield* peers.view
-  const needed = Math.min(CatalogPeers.others(view).length + 1, copies)
-  const failure = (made: number, detail: string) => new NotDurable({ name: record.name, copies: made, needed, detail })
+  const others = CatalogPeers.others(view)
   const own = refusal === undefined
     ? Effect.mapError(ledger.prepare(record), ({ message }) => message)
     : Effect.fail(refusal)
-  const [prepared, { holders, reasons }] = yield* Effect.all(
-    [Effect.result(own), replicate(parts, change, needed - 1)],
+  const [prepared, { holders, reasons, unwritable }] = yield* Effect.all(
+    [Effect.result(own), replicate(parts, change, others)],
     { concurrency: "unbounded" }
   )
   const made = holders.length
+  const [needed, target] = [Durability.needed(others.length, unwritable), Durability.needed(others.length, 0)]
+  const failure = (copies: number, detail: string) => new NotDurable({ name: record.name, copies, needed, detail })
   if (Result.isFailure(prepared)) {
     const refused = failure(made, [`${view.self}: ${prepared.failure}`, ...reasons].join("; "))
     const [to] = holders
@@ -231,7 +243,18 @@ const write = Effect.fnUntraced(function*(parts: Dependencies, change: Change) {
   if (!Reign.equals(still, reign)) return yield* new NotMaster({ reign: still })
   // The prepared file already makes the change durable on this node.
   yield* ledger.learn(record)
-  yield* Metric.update(Metric.withAttributes(CatalogMetrics.writes, { outcome: "durable" }), 1)
+  const isShort = made + 1 < target
+  if (isShort && parts.shortfall === null) {
+    yield* Effect.logWarning("acknowledging catalog changes with fewer copies, because some disks are not writable")
+      .pipe(
+        Effect.annotateLogs({ copies: made + 1, target, cause: reasons.join("; ") })
+      )
+  }
+  parts.shortfall = isShort ? { copies: made + 1, target } : null
+  yield* Metric.update(
+    Metric.withAttributes(CatalogMetrics.writes, { outcome: isShort ? "fewer-copies" : "durable" }),
+    1
+  )
   // Push only the change. Nodes that missed earlier changes get them through anti-entropy.
   return yield* Effect.forkIn(sync.spread([record]), scope)
 })
@@ -390,7 +413,7 @@ const makeDiskFailover = ({ cluster, ledger, peers, sync }: Dependencies) => {
       // Push the abort marker first. Otherwise the next master would commit its prepared copy of the change.
       const record = ledger.get(id)
       if (record !== undefined) yield* Effect.timeoutOption(sync.spread([record]), pushTimeout)
-      yield* Effect.ignore(cluster.handover(to))
+      yield* Effect.ignore(cluster.handover(to), { log: "Warn" })
     }
     const still = yield* Effect.result(cluster.mastership)
     return yield* Result.isSuccess(still) ? failure : new NotMaster({ reign: (yield* peers.view).reign })
@@ -402,7 +425,8 @@ const makeDiskFailover = ({ cluster, ledger, peers, sync }: Dependencies) => {
 const is = Schema.is(GivesWay)
 const isGivesWay = <E>(error: E): error is Extract<E, GivesWay> => is(error)
 
-export const make = (parts: Dependencies): CatalogWriter => {
+export const make = (services: Services): CatalogWriter => {
+  const parts: Dependencies = { ...services, shortfall: null }
   const withDiskFailover = makeDiskFailover(parts)
   const lock = Semaphore.makeUnsafe(1)
   const { cluster } = parts
@@ -449,6 +473,7 @@ export const make = (parts: Dependencies): CatalogWriter => {
     commit: (name, build) => withDiskFailover(runWrite(commit(parts, name, build))),
     put: (options) => withDiskFailover(runWrite(put(parts, options))),
     promote: (change) => enqueue(parts.sync.promote(change)),
+    shortfall: () => parts.shortfall,
     idle: lock.withPermit(Effect.void),
     calm: calm.await
   }

@@ -6,10 +6,10 @@
 import * as Arr from "effect/Array"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
-import { copies } from "./AntiEntropy.ts"
 import * as CatalogPeers from "./CatalogPeers.ts"
 import { maxInventory } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
+import { copies } from "./Durability.ts"
 import type { RecordStore } from "./RecordStore.ts"
 
 const requestTimeout = "2 seconds"

@@ -8,12 +8,12 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Result from "effect/Result"
 import { monotonicTime } from "../membership/Alarm.ts"
-import { copies } from "./AntiEntropy.ts"
 import type { Bundles } from "./Bundles.ts"
 import type { Unreachable } from "./CatalogPeers.ts"
 import type { NoCopy } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
 import * as Census from "./Census.ts"
+import { copies, isDiskFailure } from "./Durability.ts"
 import * as LegacyCopy from "./LegacyCopy.ts"
 
 /** The time limit for a handover, even if transfers are still making progress. */
@@ -39,9 +39,6 @@ interface Progress {
   readonly failures: Map<string, NoCopy | Unreachable>
   transfers: number
 }
-
-const isDiskFailure = (error: NoCopy | Unreachable | undefined): boolean =>
-  error?._tag === "NoCopy" && error.disk === true
 
 const isRecipient = ({ state }: Census.Peer): boolean => state === "staying" || state === "legacy"
 

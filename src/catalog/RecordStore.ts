@@ -15,6 +15,7 @@ import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Semaphore from "effect/Semaphore"
+import * as Problems from "../cluster/Problems.ts"
 import { readEach, seal, type Store, type StoreError, unseal } from "../cluster/Store.ts"
 import { CatalogFeed } from "./CatalogFeed.ts"
 import * as CatalogMetrics from "./CatalogMetrics.ts"
@@ -107,6 +108,8 @@ export class RecordStore {
   /** IDs of flushed records whose prepared files may now be obsolete. */
   private readonly unsettled = new Set<string>()
   private readonly refused = new Set<string>()
+  /** IDs of records whose files were set aside, and that have not been restored. */
+  private readonly damaged = new Set<string>()
   private readonly dirty = Latch.makeUnsafe(false)
   private readonly locks = Array.from({ length: CatalogState.buckets }, () => Semaphore.makeUnsafe(1))
   private readonly flushes = Semaphore.makeUnsafe(1)
@@ -130,6 +133,7 @@ export class RecordStore {
       yield* ledger.load(yield* list(directories.records), (record) => CatalogState.apply(ledger.state, record))
       yield* ledger.load(yield* list(directories.prepared), (change, path) => ledger.keep(path, change))
       yield* ledger.settle()
+      yield* ledger.reportDamage()
       yield* Metric.update(CatalogMetrics.functions, ledger.state.visible)
       // Export these gauges from startup, so that alert rules have data before the first replication check.
       yield* Metric.update(CatalogMetrics.underReplicated, 0)
@@ -147,6 +151,8 @@ export class RecordStore {
       if (Result.isFailure(read)) return read.failure
       const record = Option.isNone(read.success) ? undefined : fromFile(read.success.value)
       if (record === undefined || !CatalogState.isValid(record)) {
+        const directory = directories.records.find((prefix) => path.startsWith(prefix))
+        if (directory !== undefined) this.damaged.add(path.slice(directory.length))
         return setAside(
           this.store,
           path,
@@ -218,6 +224,7 @@ export class RecordStore {
     this.dirty.openUnsafe()
     this.feed.touch(change.name)
     return reportConflicts(before, this.get(CatalogState.idOf(change))).pipe(
+      Effect.andThen(this.damaged.delete(CatalogState.idOf(change)) ? this.reportDamage() : Effect.void),
       Effect.andThen(Metric.update(CatalogMetrics.functions, this.state.visible)),
       Effect.as(true)
     )
@@ -225,6 +232,7 @@ export class RecordStore {
 
   /** Marks a record as flushed, unless it changed again during the write. */
   private markFlushed(id: string, record: CatalogState.CatalogRecord | undefined): void {
+    this.refused.delete(id)
     if (this.get(id) !== record) {
       this.unwritten.add(id)
       return
@@ -242,23 +250,29 @@ export class RecordStore {
   }
 
   private reportWriteFailure(id: string, error: StoreError): Effect.Effect<void> {
-    const isNews = this.refused.size === 0
     this.refused.add(id)
-    if (!isNews) return Effect.void
-    return Effect.logError("cannot write the catalog to disk; keeping it in memory and retrying")
-      .pipe(
-        Effect.annotateLogs({ function: id, cause: error.message })
-      )
+    return Problems.report("catalog/disk", {
+      check: "disk",
+      message: `cannot write the catalog to disk, so new changes may have fewer copies: ${error.message}`,
+      remedy: "Free up space or repair the disk. The node keeps the changes in memory and writes them when it can."
+    })
+  }
+
+  /** Reports the records that were set aside, until each has been restored. */
+  private reportDamage(): Effect.Effect<void> {
+    const [first] = this.damaged
+    return first === undefined ? Problems.resolve("catalog/damage") : Problems.report("catalog/damage", {
+      check: "disk",
+      message: `damaged catalog files have not been restored (${this.damaged.size} in all, such as ${fileOf(first)})`,
+      remedy: "Start a node that has a copy, restore a backup, or create them again. The damaged files are in aside/."
+    })
   }
 
   private flushRecord(id: string): Effect.Effect<void> {
     const path = fileOf(id)
     const write = Effect.suspend(() => {
       const record = this.get(id)
-      const done = Effect.sync(() => {
-        this.refused.delete(id)
-        this.markFlushed(id, record)
-      })
+      const done = Effect.sync(() => this.markFlushed(id, record))
       return Effect.andThen(
         record === undefined ? this.store.remove(path) : this.store.replace(path, toFile(record)),
         done
@@ -277,7 +291,10 @@ export class RecordStore {
       Effect.andThen(Effect.suspend(() => {
         const ids = new Set(this.unsettled)
         this.unsettled.clear()
-        return this.settle(ids)
+        return Effect.andThen(
+          this.settle(ids),
+          this.refused.size === 0 ? Problems.resolve("catalog/disk") : Effect.void
+        )
       }))
     )
   }))
@@ -328,7 +345,7 @@ export class RecordStore {
     this.prepared.delete(path)
     return Effect.andThen(
       Metric.update(CatalogMetrics.prepared, this.prepared.size),
-      Effect.ignore(this.store.remove(path))
+      Effect.ignore(this.store.remove(path)) // a leftover file is harmless, and is deleted at the next start
     )
   }
 

@@ -1,10 +1,10 @@
 /** Turns a census into the report that `status`, `doctor`, the dashboard and the metrics show. */
 import * as Arr from "effect/Array"
 import type { ClusterView } from "../cluster/state/ClusterView.ts"
-import { copies } from "./AntiEntropy.ts"
 import * as CatalogPeers from "./CatalogPeers.ts"
 import * as CatalogState from "./CatalogState.ts"
 import type * as Census from "./Census.ts"
+import { copies } from "./Durability.ts"
 
 /** How well the retained versions are replicated. */
 export interface Redundancy {

@@ -11,6 +11,7 @@ import * as Endpoint from "../config/Endpoint.ts"
 import * as HttpBody from "../os/HttpBody.ts"
 import { authenticate } from "./Credentials.ts"
 import { CommandError, UsageError } from "./Failure.ts"
+import { Session } from "./Session.ts"
 
 export const defaultServer = "http://127.0.0.1:8080"
 
@@ -120,6 +121,19 @@ export const read = (
     tooLarge: () => new CommandError({ message: `the response exceeds ${maxBytes} bytes` })
   }).pipe(Effect.map((body) => ({ status: message.statusCode ?? 0, headers: message.headers, body })))
 
+const warned = new WeakSet<Session["Service"]>()
+
+/** Warns once per command if the cluster stored a change with fewer copies than usual. */
+const warnAboutCopies = Effect.fnUntraced(function*({ headers }: BufferedResponse) {
+  const [, copies, target] = /^(\d)\/(\d)$/.exec(String(headers["x-shoal-copies"])) ?? []
+  const session = Option.getOrUndefined(yield* Effect.serviceOption(Session))
+  if (copies === undefined || session === undefined || warned.has(session)) return
+  warned.add(session)
+  yield* session.printError(
+    `shoal: warning: the change is stored on only ${copies} of ${target} disks; run \`shoal doctor\` to find out why\n`
+  )
+})
+
 /** Sends a request and buffers the response, regardless of its status. */
 export const call = (
   server: URL,
@@ -128,6 +142,7 @@ export const call = (
 ): Effect.Effect<BufferedResponse, CommandError> =>
   open(server, request).pipe(
     Effect.flatMap((message) => read(message)),
+    Effect.tap(warnAboutCopies),
     Effect.timeoutOrElse({
       duration: timeout,
       orElse: () =>

@@ -1,4 +1,5 @@
 /** Measures disk space, open files, memory and port reachability for `shoal doctor`. */
+import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import { statfs } from "node:fs/promises"
 import * as Net from "node:net"
@@ -25,6 +26,11 @@ const accepts = ({ host, port }: { readonly host: string; readonly port: number 
     socket.on("connect", end(true)).on("error", end(false)).on("timeout", end(false))
     return Effect.sync(() => socket.destroy())
   })
+
+/** Creates the probes for a data directory. A simulation replaces them, because they use real I/O. */
+export const Probing = Context.Reference<(folder: string) => Probes>("shoal/node/Probing", {
+  defaultValue: () => probes
+})
 
 export const probes = (folder: string): Probes => ({
   accepts,

@@ -49,12 +49,12 @@ const refusalLifetime = "3 minutes"
 
 const problems = {
   waiting: {
-    check: "membership",
+    check: "members",
     message: "has not reached any of its former peers since it started, so missed schedules and old jobs are on hold",
     remedy: "Start the other nodes or repair the network. The node continues alone five minutes after it started."
   },
   isolated: {
-    check: "membership",
+    check: "members",
     message: "has not reached any of its former peers since it started, and is using data that may be out of date",
     remedy: "Start the other nodes or repair the network. If they are gone for good, restart this node.",
     isWarning: true
@@ -62,7 +62,7 @@ const problems = {
 }
 
 const rejection = ({ address, key }: Refusal): Problems.Problem => ({
-  check: "keys",
+  check: "key",
   message: `the peer at ${formatAddress(address)} rejects this node's cluster key ${key}`,
   remedy: "Restart the node with the cluster's current key. Until then, it is not ready and runs no jobs or schedules."
 })

@@ -61,7 +61,7 @@ const follow = Effect.fnUntraced(function*(keyring: Keyring["Service"]) {
   return yield* Effect.forever(Effect.flatMap(Queue.take(pending), (id) =>
     drop(id).pipe(
       Problems.track("keys/drop", ({ message }) => ({
-        check: "keys",
+        check: "key",
         message: `still accepts the removed cluster key ${id}: ${message}`,
         remedy: "Make the node's data directory writable, or stop the node."
       })),

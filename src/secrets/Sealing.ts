@@ -19,6 +19,7 @@ import * as FeatureGate from "../catalog/FeatureGate.ts"
 import * as Kind from "../catalog/Kind.ts"
 import type { NoMaster } from "../cluster/ClusterError.ts"
 import { Keys, KeysUnready } from "../cluster/keys/Keys.ts"
+import * as Problems from "../cluster/Problems.ts"
 import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import { Keyring } from "../membership/Keyring.ts"
@@ -65,6 +66,12 @@ export const kind: Kind.Kind<KeyChain.Links> = Kind.make({
 const unreadable = (sealed: Sealed): Effect.Effect<never, Unreadable> =>
   Effect.fail(new Unreadable({ key: KeyChain.keyIdOf(sealed) }))
 
+const relinkProblem = ({ message }: NotDurable | NoMaster): Problems.Problem => ({
+  check: "secrets",
+  message: `cannot make existing secrets readable with the current cluster key: ${message}`,
+  remedy: "Fix the cause; the node keeps retrying. Keep the old key until then."
+})
+
 const withoutKey = Sealing.of({ seal: () => Effect.fail(new KeyRequired()), open: unreadable, relink: Effect.void })
 
 const make = Effect.fnUntraced(function*({ cipher, ring }: Keyring["Service"]) {
@@ -102,7 +109,7 @@ const make = Effect.fnUntraced(function*({ cipher, ring }: Keyring["Service"]) {
   })
   yield* changed.await.pipe(
     Effect.andThen(changed.close),
-    Effect.andThen(Effect.retry(relink, Schedule.spaced("2 seconds"))),
+    Effect.andThen(Effect.retry(Problems.track("secrets/relink", relinkProblem)(relink), Schedule.spaced("2 seconds"))),
     Effect.forever,
     Effect.forkScoped
   )

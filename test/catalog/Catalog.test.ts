@@ -113,23 +113,6 @@ describe("a deploy", () => {
     for (const id of three) assert.strictEqual(cluster.live(id, "hello"), again)
   })
 
-  it("fails with the cause when disks are full, and the cluster keeps serving", () => {
-    const cluster = started(three)
-    const before = cluster.get(cluster.deploy("a", "hello", "1"))
-    cluster.kill("b")
-    cluster.start("b", full)
-    cluster.tellMembers()
-    cluster.world.runFor(100)
-    cluster.reign(1, "a", { replicas: ["b"] })
-    cluster.world.runFor(3000)
-    const error = cluster.error(cluster.deploy("a", "hello", "2"))
-    assert.strictEqual(error._tag, "NotDurable")
-    assert.include(error._tag === "NotDurable" ? error.detail : "", "no space left")
-    for (const id of three) assert.strictEqual(cluster.live(id, "hello"), before)
-    const manifest = cluster.get(cluster.catalog("b").resolve("hello", undefined))
-    assert.strictEqual(manifest.version, before)
-  })
-
   it("does not wait for hung nodes when others respond", () => {
     const cluster = started(["a", "b", "c", "d", "e", "f"])
     for (const id of ["b", "c", "d"]) cluster.net.vanish(`10.0.0.${id.charCodeAt(0)}`)

@@ -75,7 +75,7 @@ describe("restoring a function", () => {
     assert.isEmpty(Conflicts.of(recordAt(target)))
   })
 
-  it("changes nothing when a disk fills up, and succeeds once there is room", () => {
+  it("succeeds when a disk fills up, and writes to that disk once there is room", () => {
     const { restore } = backedUp(3)
     let isFull = false
     const target = start((cluster) => {
@@ -89,11 +89,11 @@ describe("restoring a function", () => {
     })
     const write = restore(target)
     isFull = true
-    assert.match(target.error(write).message, /b: .*no space left/)
+    assert.strictEqual(target.get(write), "restored")
+    assert.notInclude(target.holders("shop"), "b")
     isFull = false
-    target.world.runFor(10_000)
-    for (const id of ids) assert.isUndefined(target.live(id, "shop"))
-    assert.strictEqual(target.get(restore(target)), "restored")
+    target.world.runFor(20_000)
+    assert.sameMembers([...target.holders("shop")], [...ids])
   })
 
   it("rejects missing code, an edited version and a cluster with old nodes", () => {

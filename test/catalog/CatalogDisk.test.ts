@@ -1,6 +1,8 @@
 /** Catalog behavior when some disks are full. */
 import { assert, describe, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
+import * as Durability from "../../src/catalog/Durability.ts"
 import * as Store from "../../src/cluster/Store.ts"
 import { CatalogCluster } from "./CatalogCluster.ts"
 
@@ -73,6 +75,41 @@ describe("a master whose disk is full", () => {
     cluster.world.runFor(1000)
     const version = cluster.get(cluster.deploy("c", "hello", "1"))
     assert.strictEqual(cluster.live("c", "hello"), version)
+  })
+})
+
+describe("writes while disks are full", () => {
+  const deploy = (cluster: CatalogCluster, at: string, code: string) => {
+    const shortfalls: Array<string> = []
+    const { version } = cluster.get(Effect.provideService(
+      cluster.catalog(at).deploy({ name: "hello", bundle: new TextEncoder().encode(code) }),
+      Durability.OnShortfall,
+      ({ copies, target }) => shortfalls.push(`${copies}/${target}`)
+    ))
+    cluster.world.runFor(3000)
+    for (const id of four) assert.strictEqual(cluster.live(id, "hello"), version)
+    return shortfalls
+  }
+
+  it.each([
+    [["b"], []],
+    [["b", "d"], ["2/3"]],
+    [["b", "c", "d"], ["1/3"]],
+    [["a", "b", "d"], ["1/3"]]
+  ])("succeed without %j, and report %j", (full, expected) => {
+    for (const at of four) {
+      const { cluster, free } = started(full)
+      assert.deepStrictEqual(deploy(cluster, at, "1"), expected)
+      assert.sameMembers([...cluster.holders("hello")], four.filter((id) => !full.includes(id)))
+      free()
+      assert.deepStrictEqual(deploy(cluster, at, "2"), [])
+    }
+  })
+
+  it("still fail if a copy is missing because a node does not respond", () => {
+    const { cluster } = started(["b"])
+    cluster.net.vanish(`10.0.0.${"c".charCodeAt(0)}`)
+    assert.strictEqual(cluster.error(cluster.deploy("a", "hello", "1"))._tag, "NotDurable")
   })
 })
 

@@ -247,6 +247,7 @@ export class ControlChecks implements Watcher {
 const expected = [
   /could not save the current master and epoch to disk/,
   /cannot write the catalog to disk/,
+  /damaged catalog files have not been restored/,
   /ignoring corrupt record of the last known master/
 ]
 
