@@ -58,6 +58,8 @@ export interface Bundled {
   readonly entry: string
   /** The command that starts a process. Null if the function has only background processes. */
   readonly command?: string | null
+  /** Whether only nodes that run start scripts can start the function. */
+  readonly needsScripts?: boolean
   /** The worker bundle. Empty for the other runtimes. */
   readonly code: Uint8Array
   /** The code and its supporting files, packed for upload. Absent if `code` is all there is to upload. */
@@ -80,8 +82,8 @@ export interface Bundled {
 
 const codeName = "shoal-function.mjs"
 const privateDirectory = "relative paths refer to a private copy of the app, which is deleted when the instance " +
-  "stops. Store persistent data in a database or at an absolute path, or pass --runtime worker to use the node's " +
-  "working directory"
+  "stops. Store persistent data in a database or at an absolute path"
+const workerDirectory = ", or pass --runtime worker to use the node's working directory"
 const requested = "that runtime was requested"
 const hasTasks = "it has a release command or background processes"
 
@@ -158,8 +160,8 @@ const packSite = ({ isSpa, output, project }: Frameworks.Site, options: Options)
 type Launcher = ProcessApp.Options["start"]
 
 /** Formats the command that a launch runs. */
-const commandOf = ({ command, entry, script }: Launcher, cwd: string): string | null =>
-  script ?? (typeof command === "object" ? command.map(Scripts.quote).join(" ") : command) ??
+const commandOf = ({ command, entry, label, script }: Launcher, cwd: string): string | null =>
+  label ?? script ?? (typeof command === "object" ? command.map(Scripts.quote).join(" ") : command) ??
     (entry === undefined ? null : `node ${Scripts.quote(FileTree.relativeTo(cwd, entry))}`)
 
 /** Returns the platforms that the native packages among the app's own imports all support. */
@@ -187,7 +189,7 @@ const packApp = async ({ server, start, ...app }: App, options: Options) => {
   const modules = [...app.modules, ...commands?.modules ?? []]
   const isProject = app.isProject || (tasks !== undefined && app.modules.length > 0)
   const selection = await ProjectFiles.select({ ...app, tree, isProject, modules, external, commands, listed })
-  const { compiler, graph: { readsPort, required }, path } = selection
+  const { compiler, graph: { readsPort, required, writesFiles }, path } = selection
   const platforms = bundle === undefined ? platformsOf(required) : checkPlatforms(bundle, start.entry ?? cwd)
   const launcher = {
     ...start,
@@ -196,11 +198,17 @@ const packApp = async ({ server, start, ...app }: App, options: Options) => {
     ...modules.length === 0 ? {} : { readsPort }
   }
   const described = describeTree(tree, ProcessApp.pack({ tree, cwd, compiler, platforms, start: launcher }))
+  const mayBeWorker = bundle !== undefined && options.runtime === undefined
+  const directories = [cwd, ...modules.map((module) => Path.dirname(module))]
+  if ((writesFiles && server === undefined) || (mayBeWorker && Needs.readsMissingFile(bundle, directories))) {
+    described.notices.push(privateDirectory + (mayBeWorker ? workerDirectory : ""))
+  }
   return {
     ...described,
     runtime: "process" as const,
     entry: start.entry ?? modules.at(-1) ?? Path.join(cwd, "package.json"),
     command: commandOf(start, cwd),
+    needsScripts: start.script !== undefined && start.entry === undefined,
     notices: [...described.notices, ...selection.notices],
     inputs: [...described.inputs, ...bundle?.inputs ?? []],
     warnings: bundle?.warnings ?? []
@@ -250,11 +258,11 @@ const addBuild = (tree: FileTree.FileTree, server: Frameworks.Server): { readonl
 }
 
 /** Packs a framework's build. If `script` is set, it starts the build. */
-const packServer = async (server: Frameworks.Server, path: string, options: Options, script?: string) => {
+const packServer = async (server: Frameworks.Server, path: string, options: Options, script?: Launcher) => {
   const { entry, framework, module, output, project } = server
   const hasCommands = script !== undefined || options.tasks !== undefined
   const cwd = hasCommands ? project : server.cwd
-  const start = script === undefined ? { entry } : { script }
+  const start = script ?? { entry }
   const external = [
     ...options.external ?? [],
     ...server.args === undefined ? [] : [Packages.nameAt(Packages.rootOf(entry) ?? "")]
@@ -271,7 +279,7 @@ const packServer = async (server: Frameworks.Server, path: string, options: Opti
   const keepsName = framework !== "Next.js" && (path === entry || (path === output && framework === "SvelteKit"))
   return {
     ...packed,
-    command: script ?? [commandOf({ entry }, cwd), ...server.args ?? []].join(" "),
+    command: script?.label ?? [commandOf({ entry }, cwd), ...server.args ?? []].join(" "),
     reason: `${displayPath(output)} is ${framework.startsWith("A") ? "an" : "a"} ${framework} build`,
     ...(keepsName ? {} : { name: Entry.nameOf(project) }),
     style: "framework" as const,
@@ -306,8 +314,7 @@ const packWorkerFiles = async (entry: string, bundle: WorkerBundle.WorkerBundle,
 const packModule = (
   entry: string,
   bundle: WorkerBundle.WorkerBundle | undefined,
-  options: Options,
-  more?: Launcher
+  options: Options
 ) => {
   const cwd = options.directory ?? Packages.projectOf(Path.dirname(entry))
   const isHandler = bundle !== undefined && Needs.exportsHandler(entry, bundle)
@@ -315,7 +322,7 @@ const packModule = (
     (!isHandler && FileTree.isFile(Path.join(cwd, "package.json")) && ![Os.homedir(), Os.tmpdir()].includes(cwd))
   // A handler that only needs a process for its files behaves as it would in a worker.
   const isImported = isHandler && options.runtime === undefined && !Needs.startsServer(bundle)
-  const start = { entry, ...more, ...isImported ? { imports: true as const } : {} }
+  const start = { entry, ...isImported ? { imports: true as const } : {} }
   return packApp({ cwd, isProject, isHandler, bundle, modules: [entry], start }, options)
 }
 
@@ -357,8 +364,6 @@ const packFunction = async (entry: string, options: Options): Promise<Bundled> =
   if (first !== undefined && options.runtime === undefined) {
     const worksInWorker = needs.every(({ worker }) => worker !== "none")
     const packed = await packModule(entry, bundle, options)
-    const directories = [Path.dirname(entry), options.directory ?? ".", Packages.projectOf(Path.dirname(entry))]
-    if (Needs.usesWorkingDirectory(bundle, directories)) packed.notices.push(privateDirectory)
     return { ...packed, ...common, reason: first.reason, worksInWorker }
   }
   const reason = options.runtime === undefined ? "it is a self-contained handler" : requested
@@ -394,7 +399,7 @@ const isServer = (entry: string): boolean => {
 const packDeclared = async (start: Start.Start, path: string, options: Options): Promise<Bundled | undefined> => {
   const { cwd, entry, script, source, text, yieldsTo } = start
   const declared = { reason: `${source} says how to start it`, style: "server" as const }
-  const command = script === "npm start" ? text : script
+  const launcher = script === undefined ? {} : { script, label: text }
   if (entry !== undefined) {
     const server = Frameworks.serverOf(entry)
     if (server !== undefined) return packServer(server, path, options)
@@ -403,17 +408,19 @@ const packDeclared = async (start: Start.Start, path: string, options: Options):
     const bundle = Compiler.isNeededFor(entry)
       ? await WorkerBundle.make(entry, options).catch(() => undefined)
       : undefined
-    const launcher = script === undefined ? { entry } : { entry, script }
-    const packed = await packApp({ cwd, bundle, isProject: true, modules: [entry], start: launcher }, options)
-    return { ...packed, ...declared, command: command ?? packed.command }
+    const packed = await packApp(
+      { cwd, bundle, isProject: true, modules: [entry], start: { ...launcher, entry } },
+      options
+    )
+    return { ...packed, ...declared }
   }
   if (script === undefined || (yieldsTo === "site" && Frameworks.detect(path)?.kind === "site")) return undefined
   const server = Frameworks.findServer(cwd)
   if (server !== undefined && yieldsTo === "server") return packServer(server, path, options)
   const packed = server === undefined
-    ? await packApp({ cwd, isProject: true, modules: [], start: { script } }, options)
-    : await packServer(server, path, options, script)
-  return { ...packed, ...declared, command: command ?? script }
+    ? await packApp({ cwd, isProject: true, modules: [], start: launcher }, options)
+    : await packServer(server, path, options, launcher)
+  return { ...packed, ...declared }
 }
 
 /** Packs a project that declares no command, or a single file. */

@@ -9,13 +9,7 @@ import * as AssetIndex from "../functions/AssetIndex.ts"
 import * as SystemError from "../os/SystemError.ts"
 import { displayPath, fileError } from "./Diagnostic.ts"
 import * as Packages from "./Packages.ts"
-
-export interface File {
-  /** A slash-separated path relative to the root of the tree. */
-  readonly path: string
-  readonly bytes: Uint8Array
-  readonly executable: boolean
-}
+import type * as PackedFile from "./PackedFile.ts"
 
 export interface Options {
   /** Whether to copy the targets of symlinks. Otherwise, the links themselves are recorded. */
@@ -103,7 +97,7 @@ export class FileTree {
   /** Paths that were left out because they are too large, or because of a symlink that cannot be deployed. */
   readonly unshipped = new Set<string>()
   /** Maps each path to the file to copy there, or to generated content. */
-  readonly #sources = new Map<string, string | Uint8Array>()
+  readonly #sources = new Map<string, { readonly source: string; readonly stats: Fs.Stats } | Uint8Array>()
   readonly #exclusions: ReadonlyArray<(path: string) => boolean>
   readonly #options: Options
   #bytes = 0
@@ -120,7 +114,7 @@ export class FileTree {
 
   /** The local files that the tree copies. */
   get sources(): ReadonlyArray<string> {
-    return [...this.#sources.values()].filter((source) => typeof source === "string")
+    return [...this.#sources.values()].flatMap((content) => "source" in content ? content.source : [])
   }
 
   has(path: string): boolean {
@@ -129,7 +123,8 @@ export class FileTree {
 
   add(path: string, source: string | Uint8Array = path): void {
     if (this.#sources.has(path) || (typeof source === "string" && this.isExcluded(source))) return
-    this.#bytes += typeof source === "string" ? Fs.statSync(source).size : source.length
+    const content = typeof source === "string" ? { source, stats: Fs.statSync(source) } : source
+    this.#bytes += "source" in content ? content.stats.size : content.length
     if (this.#bytes > AssetIndex.maxBytes || this.#sources.size >= AssetIndex.maxFiles) {
       throw fileError(
         path,
@@ -137,7 +132,7 @@ export class FileTree {
           `${AssetIndex.maxFiles} files; exclude files with "files": ["!PATTERN"] in function.json`
       )
     }
-    this.#sources.set(path, source)
+    this.#sources.set(path, content)
   }
 
   /** Adds a file, or adds a directory recursively. */
@@ -178,13 +173,11 @@ export class FileTree {
     return Packages.ancestors(folder).find((root) => paths.every((path) => isInside(root, path))) ?? folder
   }
 
-  /** Reads all files. */
-  list(root: string): ReadonlyArray<File> {
-    return [...this.#sources].map(([path, source]) => ({
-      path: relativeTo(root, path),
-      bytes: typeof source === "string" ? read(source) : source,
-      executable: typeof source === "string" ? (Fs.statSync(source).mode & 0o111) !== 0 : hasShebang(source)
-    }))
+  list(root: string): ReadonlyArray<PackedFile.Input> {
+    return [...this.#sources].map(([local, content]) => {
+      const path = relativeTo(root, local)
+      return "source" in content ? { path, ...content } : { path, bytes: content, executable: hasShebang(content) }
+    })
   }
 
   isExcluded(path: string): boolean {
@@ -239,4 +232,5 @@ const isInPackage = (path: string): boolean =>
   Packages.isInstalled(path) || Fs.existsSync(Path.join(path, "package.json"))
 
 /** Returns a slash-separated relative path. */
-export const relativeTo = (root: string, path: string): string => Path.relative(root, path).replaceAll(Path.sep, "/")
+export const relativeTo = (root: string, path: string): string =>
+  (path.startsWith(root + Path.sep) ? path.slice(root.length + 1) : Path.relative(root, path)).replaceAll(Path.sep, "/")

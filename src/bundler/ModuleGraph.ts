@@ -18,6 +18,7 @@ export interface Options {
 const isCode = (file: string): boolean => /^(?:\.[mc]?[jt]s|\.[jt]sx|)$/.test(Path.extname(file))
 
 const portVariable = /\benv\??\.PORT\b|\bPORT\b[^=;]{0,200}\}\s*=\s*process\.env|["'`]PORT["'`]/
+const relativeWrite = /\b(?:Database(?:Sync)?|(?:write|append)File(?:Sync)?|createWriteStream)\(\s*["'`][\w.]/
 
 export class ModuleGraph {
   /** What each module needs besides its imports. Undefined for a file that is not valid code. */
@@ -26,6 +27,8 @@ export class ModuleGraph {
   readonly required = new Set<string>()
   /** Whether any module refers to the `PORT` variable. */
   readsPort = false
+  /** Whether any module appears to write to a relative path. */
+  writesFiles = false
   readonly #options: Options
 
   constructor(options: Options) {
@@ -46,6 +49,7 @@ export class ModuleGraph {
       const compiled = source.slice(0, 1000).includes("\0") ? undefined : await compiler.compile(file, source)
       this.usage.set(file, compiled && Usage.of(compiled.program))
       this.readsPort ||= portVariable.test(source)
+      this.writesFiles ||= relativeWrite.test(source)
       for (const one of compiled?.imports ?? []) {
         const target = this.#resolve(file, one)
         if (target === undefined) continue

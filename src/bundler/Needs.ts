@@ -59,15 +59,14 @@ const packageNeeds = (module: string, code: string, root: string): ReadonlyArray
   return location === undefined ? [] : [{ reason: `the package ${name} uses ${location}`, worker: "optional-files" }]
 }
 
-const relativeWrite = /\b(?:Database(?:Sync)?|(?:write|append)File(?:Sync)?|createWriteStream)\(\s*["'`][\w.]/
 const relativeRead = /\b(?:readFile(?:Sync)?|createReadStream)\(\s*["']([\w.][^"']*)["']/g
 
 const ownCode = ({ modules }: WorkerBundle): string =>
   [...modules].flatMap(([module, code]) => Packages.isInstalled(module) ? [] : [code]).join("\n")
 
-/** Whether the user's code appears to write to its working directory, or to read a file that is not deployed there. */
-export const usesWorkingDirectory = (bundle: WorkerBundle, directories: ReadonlyArray<string>): boolean =>
-  relativeWrite.test(ownCode(bundle)) ||
+/** Whether the user's code reads a relative path that is in none of `directories`. In a worker, it would find the file
+ * in the node's working directory. */
+export const readsMissingFile = (bundle: WorkerBundle, directories: ReadonlyArray<string>): boolean =>
   ownCode(bundle).matchAll(relativeRead).some(([, path = ""]) =>
     !directories.some((directory) => Fs.existsSync(Path.join(directory, path)))
   )

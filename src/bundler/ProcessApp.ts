@@ -3,7 +3,7 @@ import * as Path from "node:path"
 import * as Launch from "../functions/Launch.ts"
 import * as AssetPack from "./AssetPack.ts"
 import type { Compiler } from "./Compiler.ts"
-import { type File, type FileTree, relativeTo } from "./FileTree.ts"
+import { type FileTree, relativeTo } from "./FileTree.ts"
 
 export interface Options {
   readonly tree: FileTree
@@ -11,6 +11,7 @@ export interface Options {
   /** `entry` and `path` hold local paths. */
   readonly start: Pick<Launch.Launch, "command" | "entry" | "path" | "readsPort" | "script"> & {
     readonly imports?: true
+    readonly label?: string
   }
   readonly compiler?: Pick<Compiler, "modules" | "resolutions"> | undefined
   readonly platforms?: ReadonlyArray<string> | undefined
@@ -18,7 +19,11 @@ export interface Options {
 
 const compiledDirectory = ".shoal-compiled"
 
-const textFile = (path: string, text: string): File => ({ path, bytes: Buffer.from(text), executable: false })
+const textFile = (path: string, text: string): AssetPack.Input => ({
+  path,
+  bytes: Buffer.from(text),
+  executable: false
+})
 
 export const pack = ({ compiler, cwd, platforms, start, tree }: Options): AssetPack.AssetPack => {
   const root = tree.rootWith(cwd)

@@ -1,7 +1,5 @@
 /** Tells the user what a deploy does: the chosen runtime, the dry-run plan, and warnings about likely mistakes. */
 import * as Effect from "effect/Effect"
-import * as Result from "effect/Result"
-import * as AssetIndex from "../functions/AssetIndex.ts"
 import type * as Manifest from "../functions/Manifest.ts"
 import type { Bundle } from "./commands/Deploy.ts"
 import { Session } from "./Session.ts"
@@ -70,11 +68,7 @@ export const plan = (
   { code, command, domains, name, options, parcel, reason, runtime = "worker" }: Bundle,
   settings: Settings
 ) => {
-  const index = parcel && Result.getOrUndefined(AssetIndex.decode(parcel.index))
-  const files = (index?.files ?? []).map(({ path, slices }) => ({
-    path,
-    bytes: slices.reduce((sum, [, , length]) => sum + length, 0)
-  }))
+  const files = parcel?.listing ?? []
   const [bytes, env] = [parcel?.bytes ?? code.length, Object.keys(settings.env).sort()]
   return {
     dryRun: true,

@@ -30,6 +30,9 @@ const maxBytes = 16 * 1024 * 1024
 const maxWarnings = 20
 const assignment = /^\s*(?:export\s+)?([A-Za-z_]\w*)\s*=\s*/
 
+const carriageReturn =
+  "contains \\r, which is a carriage return in double quotes; use single quotes to keep it as written"
+
 const lineEnd = (source: string, from: number): number => {
   const end = source.indexOf("\n", from)
   return end === -1 ? source.length : end
@@ -96,8 +99,9 @@ export const parse = (text: string): Result.Result<Parsed, Diagnostic> => {
     const value = (/["'`]/.test(first) ? quotedValue : bareValue)(source, at + prefix.length)
     if (value === undefined) return Result.fail({ line, message: `the value of ${name} has no closing ${first}` })
     variables.set(name, first === "\"" ? value.text.replaceAll("\\n", "\n").replaceAll("\\r", "\r") : value.text)
-    if (value.warning !== undefined && warnings.length < maxWarnings) {
-      warnings.push({ line, message: `the value of ${name} ${value.warning}` })
+    const warning = value.warning ?? (first === "\"" && /\\r(?!\\n)/.test(value.text) ? carriageReturn : undefined)
+    if (warning !== undefined && warnings.length < maxWarnings) {
+      warnings.push({ line, message: `the value of ${name} ${warning}` })
     }
     line += value.text.split("\n").length - 1
     at = value.end

@@ -318,7 +318,7 @@ export default () => { try { return load.mac() } catch (error) { return error.me
         Fs.truncateSync(Path.join(folder, "data", name), AssetIndex.maxBytes / 2) // A sparse file.
       }
       const { message } = yield* Effect.flip(Bundler.bundle(folder))
-      assert.match(message, /data\/c cannot be included: a function is limited to 256 MiB/)
+      assert.match(message, /data\/c cannot be included: a function is limited to 1024 MiB/)
     }).pipe(Effect.scoped))
 
   it.live("reports symlinks that are broken, circular or point outside the project", () =>

@@ -38,6 +38,12 @@ describe("EnvFile", () => {
     assert.notMatch(JSON.stringify(warnings), /s3|cr3t/)
   })
 
+  it("warns if a Windows path gains a carriage return", () => {
+    const { variables, warnings } = parse(`A="C:\\repo"\nB='C:\\repo'\nC="one\\r\\ntwo"`)
+    assert.deepStrictEqual(variables, { A: "C:\repo", B: "C:\\repo", C: "one\r\ntwo" })
+    assert.deepStrictEqual(warnings.map(({ line, message }) => [line, /single quotes/.test(message)]), [[1, true]])
+  })
+
   it("names the line that is not an assignment", () => {
     assert.deepStrictEqual(["A=1\n\nB: 2\n", "A-B=1", "A=1\nB=\"open\nC=2\n"].map(errorLine), [3, 1, 2])
   })

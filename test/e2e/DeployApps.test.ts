@@ -38,7 +38,7 @@ if (require.main === module) createServer((_, res) => res.end(next())).listen(30
     )
     assert.match(
       stderr,
-      /^counter runs as a process because .*index\.ts starts its own server\nwarning: files written .*\nhint: .*NODE_ENV/
+      /^counter runs as a process because .*index\.ts starts its own server\ncommand: node src\/index\.ts\nwarning: relative paths .*--runtime worker.*\nhint: .*NODE_ENV/
     )
     assert.deepStrictEqual([await get("counter"), await get("counter")], ["41", "42"])
   })

@@ -9,6 +9,7 @@ import { readFile } from "node:fs/promises"
 import { dirname, resolve } from "node:path"
 import { gzipSync } from "node:zlib"
 import * as Schemas from "../../admin/Schemas.ts"
+import * as FeatureLevel from "../../cluster/state/FeatureLevel.ts"
 import * as Manifest from "../../functions/Manifest.ts"
 import * as Options from "../../functions/options/Options.ts"
 import * as Client from "../Client.ts"
@@ -208,6 +209,7 @@ const resolveSettings = ({ bundle: { defaultEnv, runtime, settings }, env, limit
 export const send = Effect.fn("Deploy.send")(function*(server: URL, wanted: DeployRequest) {
   const { fallback, runtime = "worker" } = wanted.bundle
   if (wanted.keepEnv === true) yield* OldNodes.reject(server, "--keep-env")
+  if (wanted.bundle.needsScripts === true) yield* OldNodes.reject(server, "running a start script", FeatureLevel.v2)
   if (runtime === "worker") return yield* post(server, wanted)
   const sending = Effect.andThen(
     OldNodes.reject(server, `running ${wanted.name} as a ${runtime === "static" ? "static site" : runtime}`),

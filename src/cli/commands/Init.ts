@@ -1,8 +1,9 @@
-/** `shoal init`: creates a starter function without overwriting any file. */
+/** `shoal init`: creates a starter function, or the settings for an existing app. It never overwrites a file. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import { mkdir, readdir, writeFile } from "node:fs/promises"
 import { basename, join, resolve } from "node:path"
+import * as Entry from "../../bundler/Entry.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import { defaultServer } from "../Client.ts"
 import { CommandError } from "../Failure.ts"
@@ -19,6 +20,11 @@ const nameOf = (directory: string): string =>
   basename(resolve(directory)).normalize("NFKD").replace(/\p{M}/gu, "").toLowerCase()
     .replace(/[^a-z0-9]+/g, "-").slice(0, 63).replace(/^-|-$/g, "") || "hello"
 
+const appMarkers = /^(?:Procfile|index\.html|go\.mod|(?:app|main|manage)\.py|(?:next|nuxt|vite|astro)\.config\.\w+)$/
+
+const hasEntry = (directory: string): boolean =>
+  (Entry.startScriptOf(directory) ?? Entry.findIn(directory) ?? Entry.findNested(directory)) !== undefined
+
 const quote = (path: string): string => /^[\w./-]+$/.test(path) ? path : `'${path.replaceAll("'", "'\\''")}'`
 
 export const init = Effect.fn("Init.init")(
@@ -26,10 +32,6 @@ export const init = Effect.fn("Init.init")(
     const session = yield* Session
     const directory = flags.directory ?? "."
     const name = nameOf(directory)
-    const contents = {
-      "index.ts": handler,
-      "function.json": `${Formatter.formatJson({ name, main: "index.ts" }, { space: 2 })}\n`
-    }
     const attempt = <A>(run: () => Promise<A>): Effect.Effect<A, CommandError> =>
       Effect.tryPromise({
         try: run,
@@ -39,7 +41,8 @@ export const init = Effect.fn("Init.init")(
           })
       })
     yield* attempt(() => mkdir(directory, { recursive: true }))
-    const existing = (yield* attempt(() => readdir(directory))).find((file) => Object.hasOwn(contents, file))
+    const names = yield* attempt(() => readdir(directory))
+    const existing = names.find((file) => file === "index.ts" || file === "function.json")
     if (existing !== undefined) {
       return yield* new CommandError({
         reason: "exists",
@@ -47,12 +50,16 @@ export const init = Effect.fn("Init.init")(
         remedy: `Choose another directory, or run the existing code with \`shoal dev ${quote(directory)}\`.`
       })
     }
+    // A starter function would be deployed in place of an app that is already there.
+    const hasApp = names.some((file) => appMarkers.test(file)) || (yield* attempt(async () => hasEntry(directory)))
+    const settings = `${Formatter.formatJson(hasApp ? { name } : { name, main: "index.ts" }, { space: 2 })}\n`
+    const contents = { ...hasApp ? {} : { "index.ts": handler }, "function.json": settings }
     for (const [file, text] of Object.entries(contents)) {
       yield* attempt(() => writeFile(join(directory, file), text, { flag: "wx" }))
     }
     const files = Object.keys(contents).map((file) => join(directory, file))
     const steps = [
-      `created ${files.join(" and ")}`,
+      `created ${files.join(" and ")}${hasApp ? " for the existing app" : ""}`,
       `Run the function locally, reloading on every change:\n  shoal dev ${quote(directory)}`,
       `Call it from another terminal:\n  curl ${defaultServer}/function/${name}`,
       `Deploy it to a cluster:\n  shoal deploy ${quote(directory)} --server URL`

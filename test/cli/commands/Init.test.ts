@@ -28,6 +28,21 @@ describe("shoal init", () => {
       assert.strictEqual(yield* Effect.promise(() => response.text()), "Hello, Ada!\n")
     }))
 
+  it.effect.each(
+    [
+      ["server.js", ""],
+      ["package.json", `{ "scripts": { "start": "node dist/web.js" } }`],
+      ["Procfile", "web: gunicorn app:app"]
+    ] as const
+  )("does not hide an app that has a %s", ([file, text]) =>
+    Effect.gen(function*() {
+      const directory = Fs.mkdtempSync(Path.join(root, "app-"))
+      Fs.writeFileSync(Path.join(directory, file), text)
+      assert.include((yield* run(directory)).stdout, "for the existing app")
+      assert.sameMembers(Fs.readdirSync(directory), [file, "function.json"])
+      assert.hasAllKeys(JSON.parse(Fs.readFileSync(Path.join(directory, "function.json"), "utf8")), ["name"])
+    }))
+
   it.effect.each(["index.ts", "function.json"])("changes nothing if %s exists", (file) =>
     Effect.gen(function*() {
       const directory = Fs.mkdtempSync(Path.join(root, "taken-"))

@@ -88,7 +88,7 @@ describe("a function in shoal dev", () => {
         bundle: (path) =>
           Effect.map(FakeBundler.bundle(path), ({ code: index }) => ({
             code,
-            parcel: { index, parts: new Map(), files: 2, bytes: 2, ...{ sizes: new Map(), listing: [] } }
+            parcel: { index, parts: new Map(), files: 2, bytes: 2, sizes: new Map(), listing: [] }
           }))
       })
       yield* save("two")
