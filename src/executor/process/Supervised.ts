@@ -21,6 +21,8 @@ export interface Options {
   readonly isNode?: boolean
   /** Whether to open a pipe at `Control.messageDescriptor`. */
   readonly hasMessagePipe?: boolean
+  /** Whether the program writes directly to this process's standard output and standard error. */
+  readonly inheritsOutput?: boolean
 }
 
 export interface Ending {
@@ -54,10 +56,11 @@ export class Supervised {
 
   constructor(options: Options) {
     const { args: [program = "", ...args], cwd, env, hasMessagePipe, nice } = options
+    const output = options.inheritsOutput === true ? "inherit" : "pipe"
     const child = this.child = spawn(program, args, {
       cwd,
       env,
-      stdio: ["ignore", "pipe", "pipe", hasMessagePipe === true ? "pipe" : "ignore"],
+      stdio: ["ignore", output, output, hasMessagePipe === true ? "pipe" : "ignore"],
       detached: true
     })
     const pid = this.pid = child.pid

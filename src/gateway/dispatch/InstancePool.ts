@@ -9,9 +9,9 @@ import { availableParallelism } from "node:os"
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import { ResponseHeadCache } from "../http/ResponseHeadCache.ts"
-import type { SecretInjector } from "../secrets/SecretInjector.ts"
 import { Balancer, type Options as BalancerOptions } from "./Balancer.ts"
 import type * as DispatchState from "./DispatchState.ts"
+import * as InstanceStart from "./InstanceStart.ts"
 import * as Replacement from "./Replacement.ts"
 import * as ScalingPolicy from "./ScalingPolicy.ts"
 import { Slot } from "./Slot.ts"
@@ -32,9 +32,6 @@ const cores = availableParallelism()
 
 export type Peers = BalancerOptions & Pick<DispatchState.RoutingView, "canary">
 
-/** Lets a deploy read a starting instance's logs and cancel its startup. */
-export type StartHooks = Pick<Executor.StartSpec, "onLog" | "signal">
-
 interface QueuedCall {
   readonly placedAt: number
   /** Set on the call that caused a cold start. */
@@ -44,20 +41,10 @@ interface QueuedCall {
   readonly findSlot?: (() => Slot | undefined) | undefined
 }
 
-export interface Owner<Call> {
-  readonly executor: Executor.Executor
+export interface Owner<Call> extends InstanceStart.Resources {
   /** True if the executor used to work but currently cannot start any function. */
   readonly isExecutorDown: boolean
   readonly now: () => number
-  /** Environment variables added to every function. */
-  readonly env: Readonly<Record<string, string>>
-  readonly secrets?: Pick<SecretInjector, "start"> | undefined
-  readonly bundle: (manifest: Link.Version) => Promise<string>
-  /** Evicts the instance that has been idle the longest. If none is idle and the version has no instance yet
-   * (`isFirst`), a busy instance may be stopped instead. */
-  readonly makeRoom: (isFirst: boolean) => Promise<boolean>
-  /** Resolves to true if the bundle was corrupt and has been restored. */
-  readonly repair: (manifest: Link.Version) => Promise<boolean>
   readonly post: (message: Exclude<Link.ToControl, { readonly id: number }>) => void
   readonly run: (call: Call, slot: Slot) => void
   /** Called when an instance is blocked, so that the calls it has not read yet can be retried. */
@@ -249,7 +236,7 @@ export class InstancePool<Call extends QueuedCall> {
   }
 
   /** Returns a running or starting instance, or starts one if there is none. */
-  async warm(hooks: StartHooks): Promise<Executor.Instance | Executor.StartError> {
+  async warm(hooks: InstanceStart.Hooks): Promise<Executor.Instance | Executor.StartError> {
     const slot = this.slots.find(({ outdated }) => !outdated)
     if (slot !== undefined) return slot.instance
     return this.#starting > 0 && this.#newest !== undefined ? this.#newest : this.#start(hooks)
@@ -274,6 +261,16 @@ export class InstancePool<Call extends QueuedCall> {
       start: async () => this.retired || this.isStandby ? undefined : this.#start(),
       remove: (slot) => this.#remove(slot)
     })
+  }
+
+  /** Replaces one instance once its successor is ready. If the successor fails to start, the instance keeps serving. */
+  async replace(slot: Slot): Promise<Executor.StartError | undefined> {
+    const started = await this.#start()
+    if (Executor.isStartError(started)) return started
+    slot.outdated = true
+    this.#remove(slot)
+    await Replacement.drain(slot, this.manifest.limits.timeoutMs)
+    return undefined
   }
 
   #canStart(): boolean {
@@ -471,57 +468,26 @@ export class InstancePool<Call extends QueuedCall> {
     }
   }
 
-  #start(hooks?: StartHooks, evicts = true): Promise<Executor.Instance | Executor.StartError> {
+  #start(hooks?: InstanceStart.Hooks, evicts = true): Promise<Executor.Instance | Executor.StartError> {
     this.#starting++
     return this.#newest = this.#begin(hooks, evicts)
   }
 
-  async #begin(hooks: StartHooks | undefined, evicts: boolean): Promise<Executor.Instance | Executor.StartError> {
+  async #begin(hooks: InstanceStart.Hooks | undefined, evicts: boolean): Promise<Executor.Instance | Executor.StartError> {
     const { version } = this.manifest
+    const isFirst = (): boolean => this.slots.length === 0
     const renewing = setInterval(() => this.#owner.post({ _tag: "LeaseRenew", version }), renewMs)
     try {
-      const instance = await this.#loadAndStart(hooks, evicts)
+      const instance = await InstanceStart.run(this.#owner, this.manifest, { hooks, evicts, isFirst })
       this.#onStarted(instance)
       return instance
     } catch (cause) {
-      const error = asStartError(cause)
+      const error = InstanceStart.asStartError(cause)
       // A deploy reports the failure to its client, so a lower log level is enough.
       this.#onStartFailed(error, hooks === undefined ? "error" : "info")
       return error
     } finally {
       clearInterval(renewing)
-    }
-  }
-
-  /** Fetches the bundle and starts an instance. Retries once if the bundle was corrupt and could be repaired. */
-  async #loadAndStart(hooks: StartHooks | undefined, evicts: boolean): Promise<Executor.Instance> {
-    const { limits, name, options, version } = this.manifest
-    const env = { ...this.#owner.env, ...this.manifest.env }
-    const bundlePath = await this.#owner.bundle(this.manifest)
-    const spec = { version, name, bundlePath, env, limits, options, isScaleUp: !evicts, ...hooks }
-    const launch = (spec: Executor.StartSpec) => evicts ? this.#startOrEvict(spec) : this.#owner.executor.start(spec)
-    const secrets = options?.secrets && this.#owner.secrets
-    const start = () =>
-      secrets?.start(this.manifest, (values) => launch({ ...spec, env: { ...env, ...values } })) ?? launch(spec)
-    try {
-      return await start()
-    } catch (error) {
-      const blamesFile = Executor.isStartError(error) && fileErrors.has(error.reason)
-      if (!blamesFile || !await this.#owner.repair(this.manifest)) throw error
-      return await start()
-    }
-  }
-
-  /** Starts an instance, evicting an idle one if the node is at capacity. */
-  async #startOrEvict(spec: Executor.StartSpec): Promise<Executor.Instance> {
-    const { executor, makeRoom } = this.#owner
-    while (true) {
-      try {
-        return await executor.start(spec)
-      } catch (error) {
-        // Keep trying, because a concurrent start may take the freed capacity.
-        if (!isCapacity(error) || !executor.isFull || !await makeRoom(this.slots.length === 0)) throw error
-      }
     }
   }
 
@@ -559,7 +525,7 @@ export class InstancePool<Call extends QueuedCall> {
 
   #onStartFailed(error: Executor.StartError, level: "info" | "error"): void {
     this.#starting--
-    if (isCapacity(error)) {
+    if (InstanceStart.isCapacity(error)) {
       this.#fullUntil = this.#owner.now() + minBackoffMs
       this.#owner.onCapacityError(error)
     } else this.#backOff(error, level)
@@ -578,19 +544,3 @@ export class InstancePool<Call extends QueuedCall> {
     this.#owner.log(level, "could not start an instance", { function: name, version, reason, cause: message })
   }
 }
-
-const isCapacity = (error: unknown): error is Executor.StartError =>
-  Executor.isStartError(error) && error.reason === "capacity"
-
-/** Start failures that a corrupt bundle can cause. */
-const fileErrors: ReadonlySet<Executor.StartReason> = new Set([
-  "import-failed",
-  "no-handler",
-  "init-timeout",
-  "crashed"
-])
-
-const asStartError = (error: unknown): Executor.StartError =>
-  Executor.isStartError(error)
-    ? error
-    : new Executor.StartError({ reason: "crashed", message: error instanceof Error ? error.message : String(error) })

@@ -20,7 +20,7 @@ export interface Options {
   readonly remove: (slot: Slot) => void
 }
 
-const drain = async (slot: Slot, timeoutMs: number): Promise<void> => {
+export const drain = async (slot: Slot, timeoutMs: number): Promise<void> => {
   const pause = () => sleep(pollMs, undefined, { ref: false })
   // Calls and connections have their own deadlines.
   while (slot.ended === undefined && slot.inflight + slot.connections > 0) await pause()

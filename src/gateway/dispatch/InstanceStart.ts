@@ -1,0 +1,77 @@
+/** Starts one instance for an `InstancePool`: fetches its bundle and secrets, and makes room for it if necessary. */
+import * as Executor from "../../functions/protocol/Executor.ts"
+import type * as Link from "../../functions/protocol/Link.ts"
+import type { SecretInjector } from "../secrets/SecretInjector.ts"
+
+/** Lets a deploy read a starting instance's logs and cancel its startup. */
+export type Hooks = Pick<Executor.StartSpec, "onLog" | "signal">
+
+export interface Resources {
+  readonly executor: Executor.Executor
+  /** Environment variables added to every function. */
+  readonly env: Readonly<Record<string, string>>
+  readonly secrets?: Pick<SecretInjector, "start"> | undefined
+  readonly bundle: (manifest: Link.Version) => Promise<string>
+  /** Evicts the instance that has been idle the longest. If none is idle and the version has no instance yet
+   * (`isFirst`), a busy instance may be stopped instead. */
+  readonly makeRoom: (isFirst: boolean) => Promise<boolean>
+  /** Resolves to true if the bundle was corrupt and has been restored. */
+  readonly repair: (manifest: Link.Version) => Promise<boolean>
+}
+
+export interface Options {
+  readonly hooks: Hooks | undefined
+  /** Whether to evict another instance if the node is at capacity. */
+  readonly evicts: boolean
+  /** Whether the version has no running instance. */
+  readonly isFirst: () => boolean
+}
+
+export const isCapacity = (error: unknown): error is Executor.StartError =>
+  Executor.isStartError(error) && error.reason === "capacity"
+
+/** Start failures that a corrupt bundle can cause. */
+const fileErrors: ReadonlySet<Executor.StartReason> = new Set([
+  "import-failed",
+  "no-handler",
+  "init-timeout",
+  "crashed"
+])
+
+export const asStartError = (error: unknown): Executor.StartError =>
+  Executor.isStartError(error)
+    ? error
+    : new Executor.StartError({ reason: "crashed", message: error instanceof Error ? error.message : String(error) })
+
+/** Retries once if the bundle was corrupt and could be repaired. */
+export const run = async (
+  resources: Resources,
+  manifest: Link.Version,
+  { evicts, hooks, isFirst }: Options
+): Promise<Executor.Instance> => {
+  const { executor } = resources
+  const { limits, name, options, version } = manifest
+  const env = { ...resources.env, ...manifest.env }
+  const bundlePath = await resources.bundle(manifest)
+  const spec = { version, name, bundlePath, env, limits, options, isScaleUp: !evicts, ...hooks }
+  const launch = async (spec: Executor.StartSpec): Promise<Executor.Instance> => {
+    while (true) {
+      try {
+        return await executor.start(spec)
+      } catch (error) {
+        // Keep trying, because a concurrent start may take the freed capacity.
+        if (!evicts || !isCapacity(error) || !executor.isFull || !await resources.makeRoom(isFirst())) throw error
+      }
+    }
+  }
+  const secrets = options?.secrets && resources.secrets
+  const start = () =>
+    secrets?.start(manifest, (values) => launch({ ...spec, env: { ...env, ...values } })) ?? launch(spec)
+  try {
+    return await start()
+  } catch (error) {
+    const blamesFile = Executor.isStartError(error) && fileErrors.has(error.reason)
+    if (!blamesFile || !await resources.repair(manifest)) throw error
+    return await start()
+  }
+}
