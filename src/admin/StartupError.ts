@@ -75,7 +75,8 @@ export const of = (failure: {
     case "init-timeout":
       return plain(
         `it did not finish loading within ${Math.round(tookMs / 1000)} s`,
-        "Look for a top-level loop or await that never finishes, and defer slow work to the first call."
+        "Look for a top-level loop or await that never finishes, and defer slow work to the first call, " +
+          "or raise --startup-timeout."
       )
     case "out-of-memory":
       return plain(

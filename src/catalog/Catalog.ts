@@ -386,7 +386,11 @@ const resolveOptions = Effect.fnUntraced(function*(node: CatalogNode["Service"],
   const field = Options.toField(given)
   if (field.options === undefined) return field
   const cluster = { view: yield* node.peers.view, state: node.ledger.state }
-  const gate = checkFeature(cluster, FeatureLevel.v1, Options.describe(field.options))
+  const gate = checkFeature(
+    cluster,
+    Options.needsV2(field.options).length > 0 ? FeatureLevel.v2 : FeatureLevel.v1,
+    Options.describe(field.options)
+  )
   return gate._tag === "Failure" ? yield* new Invalid({ detail: gate.failure.message }) : field
 })
 

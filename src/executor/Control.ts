@@ -13,9 +13,6 @@ export const LineBurst = 1000
 export const MaxMessage = 4096
 /** The maximum number of calls and WebSockets on one instance's connection. */
 export const MaxStreams = 65_536
-/** How long a function may take to exit after SIGTERM, in each runtime. */
-export const WorkerGraceMs = 2000
-export const ProcessGraceMs = 5000
 const MaxChildren = 1000
 
 /** Service managers signal every process in a service. Hosts ignore these signals so that the node can drain their
@@ -27,10 +24,14 @@ export const messageDescriptor = 3
 
 /** An app for the supervisor to run. */
 export interface AppSpec {
+  /** The function's name. */
+  readonly name: string
   /** The directory with the app's cached files. */
   readonly source: string
   /** The environment variables that Node.js reads at startup. All other variables arrive later, in the `StartHead`. */
   readonly env: Readonly<Record<string, string>>
+  /** All of the function's variables. A start script needs them before the `StartHead` can arrive. */
+  readonly variables: Readonly<Record<string, string>>
   /** How long the app may take to start listening. */
   readonly listenMs: number
   readonly graceMs: number
@@ -50,7 +51,7 @@ export type ToHost =
   | Spawn
   /** Starts enforcing the memory limit of a worker that has been assigned a function. */
   | { readonly _tag: "Assign"; readonly id: number; readonly memoryMb: number }
-  | { readonly _tag: "Kill"; readonly id: number }
+  | { readonly _tag: "Kill"; readonly id: number; readonly graceMs: number }
 
 export interface Line {
   readonly callId: string | undefined
@@ -63,6 +64,8 @@ export interface Line {
 /** Sent by a host to the node process. */
 export type ToAgent =
   | { readonly _tag: "Ready"; readonly id: number }
+  /** A start script is waiting for `Assign`. It reports `Ready` later, once a process can serve the instance. */
+  | { readonly _tag: "Prepared"; readonly id: number }
   /** An app's process group, which the node kills if the supervisor dies. */
   | { readonly _tag: "Group"; readonly id: number; readonly pid: number }
   /** The host has run out of threads or file descriptors. */
@@ -119,12 +122,22 @@ export const trackChild = (children: Set<number>, child: { readonly pid: number;
 }
 
 /** The startup data passed to `ProcessMain`. */
-export interface ProcessData extends Pick<AppSpec, "listenMs"> {
+export interface ProcessData extends Pick<AppSpec, "listenMs" | "graceMs"> {
   /** The Unix socket to listen on. */
   readonly path: string
   /** The instance's private copy of the app. */
   readonly root: string
   readonly port: number
+  /** When `listenMs` ends, in milliseconds since the Unix epoch. */
+  readonly deadline: number
+}
+
+/** The startup data passed to `PreloadMain`. */
+export interface ScriptData extends ProcessData {
+  /** The Unix socket at which a process claims the instance. Absent once that has happened. */
+  readonly claimPath?: string
+  /** The script's main command. */
+  readonly words: ReadonlyArray<string>
 }
 
 export interface WorkerData {

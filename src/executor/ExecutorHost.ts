@@ -8,6 +8,7 @@ import * as Net from "node:net"
 import * as Path from "node:path"
 import process from "node:process"
 import { fileURLToPath } from "node:url"
+import * as Lifecycle from "../functions/Lifecycle.ts"
 import type * as Executor from "../functions/protocol/Executor.ts"
 import * as Mux from "../functions/protocol/Mux.ts"
 import * as Control from "./Control.ts"
@@ -25,18 +26,18 @@ export interface Options {
   readonly onExit: (reason: Executor.ExitReason) => void
 }
 
-/** If a worker takes longer than `killTimeoutMs` to terminate, its whole host is killed. The process runtime has a
- * longer boot timeout because it must copy the app's files first. */
+/** If a worker outlives its grace period by `killMarginMs`, its whole host is killed. The process runtime has
+ * a longer boot timeout because it must copy the app's files first. */
 const runtimes = {
   worker: {
     main: new URL("./HostMain.ts", import.meta.url),
     bootTimeoutMs: 15_000,
-    killTimeoutMs: Control.WorkerGraceMs + 2000
+    killMarginMs: 2000
   },
   process: {
     main: new URL("./SupervisorMain.ts", import.meta.url),
-    bootTimeoutMs: 60_000,
-    killTimeoutMs: Control.ProcessGraceMs + 10_000
+    bootTimeoutMs: Lifecycle.filesMs,
+    killMarginMs: 10_000
   }
 }
 
@@ -59,14 +60,18 @@ export class ExecutorWorker {
   readonly retired: Promise<Executor.ExitReason>
   /** Set as soon as the worker starts terminating. */
   reason: Executor.ExitReason | undefined
+  /** How long the worker may take to exit once it is killed. */
+  graceMs = 0
   onLoad: ((payload: Uint8Array) => void) | undefined
   readonly #socket: Net.Socket
   readonly #resolve: (reason: Executor.ExitReason) => void
   readonly #retire: (reason: Executor.ExitReason) => void
   #gone = false
   #timer: NodeJS.Timeout | undefined
+  #latePath: string | undefined
 
-  constructor(host: ExecutorHost, id: number, socket: Net.Socket) {
+  constructor(host: ExecutorHost, id: number, socket: Net.Socket, latePath?: string) {
+    this.#latePath = latePath
     this.host = host
     this.id = id
     this.#socket = socket
@@ -96,14 +101,20 @@ export class ExecutorWorker {
     })
   }
 
+  /** Connects a worker that was created before its socket existed, and sends the buffered messages. */
+  connect(): void {
+    if (this.reason === undefined && this.#latePath !== undefined) this.#socket.connect(this.#latePath).uncork()
+    this.#latePath = undefined
+  }
+
   /** Terminates the thread. If an exit reason has already been recorded, `reason` is ignored. */
   kill(reason: Executor.ExitReason): void {
     if (this.#gone) return
     this.reason ??= reason
     clearTimeout(this.#timer)
-    this.host.killWorker(this.id)
+    this.host.killWorker(this.id, this.graceMs)
     this.mux.closeAll(this.reason.kind, this.reason.message)
-    this.#timer = setTimeout(() => this.host.killFor(this), runtimes[this.host.runtime].killTimeoutMs)
+    this.#timer = setTimeout(() => this.host.killFor(this), this.graceMs + runtimes[this.host.runtime].killMarginMs)
   }
 
   /** Terminates the thread once its calls have finished or timed out. */
@@ -224,8 +235,8 @@ export class ExecutorHost {
     this.#send({ _tag: "Assign", id, memoryMb })
   }
 
-  killWorker(id: number): void {
-    this.#send({ _tag: "Kill", id })
+  killWorker(id: number, graceMs = 0): void {
+    this.#send({ _tag: "Kill", id, graceMs })
   }
 
   kill(reason: Executor.ExitReason): void {
@@ -245,7 +256,8 @@ export class ExecutorHost {
     for (const id of this.#booting.keys()) this.#failBoot(id, reason)
     const workers = [...this.#workers.values()]
     for (const worker of workers) worker.kill(reason)
-    const timer = setTimeout(() => this.kill(reason), runtimes[this.runtime].killTimeoutMs)
+    const graceMs = Math.max(0, ...workers.map(({ graceMs }) => graceMs))
+    const timer = setTimeout(() => this.kill(reason), graceMs + runtimes[this.runtime].killMarginMs)
     await Promise.all(workers.map(({ exited }) => exited))
     // The supervisor removes its working directories when it is disconnected.
     if (this.runtime === "process" && this.#child.connected) this.#child.disconnect()
@@ -273,6 +285,11 @@ export class ExecutorHost {
     switch (message._tag) {
       case "Ready":
         return this.#connect(message.id)
+      case "Prepared": {
+        const socket = new Net.Socket()
+        socket.cork()
+        return this.#finishBoot(message.id, socket)
+      }
       case "Group":
         return void this.#groups.set(message.id, message.pid)
       case "Full":
@@ -297,17 +314,22 @@ export class ExecutorHost {
 
   #connect(id: number): void {
     const booting = this.#booting.get(id)
-    if (booting === undefined || booting.socket !== undefined) return
+    if (booting === undefined) return this.#workers.get(id)?.connect()
+    if (booting.socket !== undefined) return
     const socket = Net.connect(booting.path)
     booting.socket = socket
     socket.once("error", (error) => this.#failBoot(id, { kind: "crashed", message: error.message }))
-    socket.once("connect", () => {
-      if (!this.#booting.delete(id)) return
-      clearTimeout(booting.timer)
-      const worker = new ExecutorWorker(this, id, socket)
-      this.#workers.set(id, worker)
-      booting.resolve(worker)
-    })
+    socket.once("connect", () => this.#finishBoot(id, socket))
+  }
+
+  #finishBoot(id: number, socket: Net.Socket): void {
+    const booting = this.#booting.get(id)
+    if (booting === undefined) return
+    this.#booting.delete(id)
+    clearTimeout(booting.timer)
+    const worker = new ExecutorWorker(this, id, socket, booting.socket === undefined ? booting.path : undefined)
+    this.#workers.set(id, worker)
+    booting.resolve(worker)
   }
 
   #failBoot(id: number, reason: Executor.ExitReason): void {

@@ -6,11 +6,14 @@
  * starts, spares, hosts and suspected versions are bounded). */
 import * as Path from "node:path"
 import process from "node:process"
+import { setTimeout as sleep } from "node:timers/promises"
 import * as Launch from "../functions/Launch.ts"
+import * as Lifecycle from "../functions/Lifecycle.ts"
 import * as Executor from "../functions/protocol/Executor.ts"
-import * as Control from "./Control.ts"
+import type * as Control from "./Control.ts"
 import * as ExecutorHost from "./ExecutorHost.ts"
 import { ExecutorInstance } from "./ExecutorInstance.ts"
+import * as HealthCheck from "./HealthCheck.ts"
 import * as HostEnvironment from "./HostEnvironment.ts"
 import * as NodeCheck from "./NodeCheck.ts"
 import { SocketDirectory } from "./SocketDirectory.ts"
@@ -31,8 +34,10 @@ export interface Options {
   readonly initTimeoutMs?: number
   /** How long an app in the process runtime may take to start listening. Default: 14,000. */
   readonly listenMs?: number
-  /** How long an app in the process runtime may take to exit after SIGTERM. Default and maximum: 5,000. */
+  /** How long an app in the process runtime may take to exit after SIGTERM. Default: 5,000. */
   readonly graceMs?: number
+  /** The interval between an instance's health checks. Default: 5,000. */
+  readonly healthMs?: number
   /** The nice value of function threads, from 0 to 19. Default: 10. */
   readonly nice?: number
   /** The parent of the socket directory, which must have a short path. Default: the system's temporary directory. */
@@ -67,6 +72,7 @@ interface Settings {
   readonly initTimeoutMs: number
   readonly listenMs: number
   readonly graceMs: number
+  readonly healthMs: number
   readonly nice: number
   readonly onLog: (log: Executor.Log) => void
 }
@@ -111,9 +117,10 @@ export class ExecutorPool implements Executor.Executor {
       spareMemoryMb: options.spareMemoryMb ?? 128,
       maxInstances: options.maxInstances ?? 64,
       concurrentStarts: options.concurrentStarts ?? 4,
-      initTimeoutMs: options.initTimeoutMs ?? 10_000,
-      listenMs: options.listenMs ?? 14_000,
-      graceMs: options.graceMs ?? Control.ProcessGraceMs,
+      initTimeoutMs: options.initTimeoutMs ?? Lifecycle.defaults.worker.startupMs,
+      listenMs: options.listenMs ?? Lifecycle.defaults.process.startupMs,
+      graceMs: options.graceMs ?? Lifecycle.defaults.process.graceMs,
+      healthMs: options.healthMs ?? HealthCheck.intervalMs,
       nice: options.nice ?? 10,
       onLog: options.onLog ?? (() => {})
     }
@@ -236,23 +243,43 @@ export class ExecutorPool implements Executor.Executor {
     for (const text of warnings) {
       this.#log(worker, { level: "warn", text, at: Date.now(), callId: undefined, dropped: 0 })
     }
+    const { graceMs, startupMs } = this.#timesOf(spec)
+    worker.graceMs = graceMs
     worker.host.assign(worker.id, spec.limits.memoryMb)
     const cancel = (): void => void instance.stop("the instance's startup was canceled")
     spec.signal?.addEventListener("abort", cancel)
     if (spec.signal?.aborted === true) cancel()
     try {
-      const { initTimeoutMs, listenMs, nice } = this.#settings
+      const { healthMs: everyMs, initTimeoutMs, nice } = this.#settings
+      const { health, startupMs: configured } = spec.options ?? {}
+      const deadline = performance.now() + startupMs
       // An app reports its own startup timeout with a more helpful message, so let that timeout fire first. This one is
       // a fallback for apps whose event loop is blocked.
-      const timeoutMs = Math.max(initTimeoutMs, isApp(spec) ? listenMs + 1000 : 0)
+      const timeoutMs = Math.max(configured ?? initTimeoutMs, isApp(spec) ? startupMs + 1500 : 0)
       await instance.init({ began, nice, timeoutMs })
+      if (health !== undefined) {
+        await HealthCheck.admit(instance, health, deadline - performance.now())
+        HealthCheck.watch(instance, health, {
+          everyMs,
+          retire: (message) => worker.retire({ kind: "crashed", message })
+        })
+      }
     } catch (error) {
-      await instance.stop("the instance failed to start")
+      const stopped = instance.stop("the instance failed to start")
+      await Promise.race([stopped, sleep(Lifecycle.failedStopMs, undefined, { ref: false })])
       throw isApp(spec) ? error : await addSyntaxLocation(error, spec)
     } finally {
       spec.signal?.removeEventListener("abort", cancel)
     }
     return instance
+  }
+
+  #timesOf(spec: Executor.StartSpec): { readonly startupMs: number; readonly graceMs: number } {
+    const { graceMs, initTimeoutMs, listenMs } = this.#settings
+    const usual = isApp(spec)
+      ? { startupMs: listenMs, graceMs }
+      : { ...Lifecycle.defaults.worker, startupMs: initTimeoutMs }
+    return { startupMs: spec.options?.startupMs ?? usual.startupMs, graceMs: spec.options?.graceMs ?? usual.graceMs }
   }
 
   async #worker(
@@ -295,9 +322,9 @@ export class ExecutorPool implements Executor.Executor {
     if (this.#supervisor?.alive !== true) {
       this.#supervisor = this.#host({ PATH: process.env["PATH"] ?? "/usr/local/bin:/usr/bin:/bin" }, "process")
     }
-    const { graceMs, listenMs, nice } = this.#settings
-    const app = { source: Path.dirname(spec.bundlePath), env, listenMs, graceMs }
-    return this.#supervisor.spawnWorker(spec.limits.memoryMb, nice, app)
+    const { graceMs, startupMs: listenMs } = this.#timesOf(spec)
+    const app = { name: spec.name, source: Path.dirname(spec.bundlePath), env, variables: spec.env, listenMs, graceMs }
+    return this.#supervisor.spawnWorker(spec.limits.memoryMb, this.#settings.nice, app)
   }
 
   #hostWith(env: Readonly<Record<string, string>>): ExecutorHost.ExecutorHost {

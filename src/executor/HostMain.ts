@@ -150,10 +150,10 @@ const fromWorker = (id: number, value: unknown): void => {
   else send({ ...message, id })
 }
 
-const stop = ({ isGraceful, worker }: Entry): void => {
+const stop = ({ isGraceful, worker }: Entry, graceMs: number): void => {
   if (!isGraceful) return void worker.terminate()
   worker.postMessage("SIGTERM")
-  setTimeout(() => void worker.terminate(), Control.WorkerGraceMs)
+  setTimeout(() => void worker.terminate(), graceMs)
 }
 
 let isWatching = false
@@ -194,7 +194,7 @@ const receive = (message: Control.ToHost): void => {
     }
     case "Kill": {
       const entry = workers.get(message.id)
-      return entry === undefined ? undefined : stop(entry)
+      return entry === undefined ? undefined : stop(entry, message.graceMs)
     }
   }
 }

@@ -4,11 +4,13 @@
  * and non-HTTP servers are not intercepted. In the process runtime, a server that asks for the port assigned to the
  * instance does open that port, but only on the loopback interface. */
 import * as Net from "node:net"
+import process from "node:process"
 
 type Values = ReadonlyArray<unknown>
 
 interface PendingServer {
   readonly server: Net.Server
+  readonly port: number
   /** Performs the real `listen` call. */
   readonly open: () => void
 }
@@ -17,7 +19,17 @@ const pending: Array<PendingServer> = []
 let isIntercepting = false
 let onListen: (() => void) | undefined
 /** The instance's own port, and the HTTP server that listens on it. */
-let assigned: { readonly port: number; readonly onListening: () => void; server?: Net.Server } | undefined
+let assigned: { readonly port: number; readonly followsVariable: boolean; server?: Net.Server } | undefined
+const watchers: Array<() => void> = []
+const listening = Promise.withResolvers<void>()
+
+/** Resolves once an HTTP server listens on the instance's own port. */
+export const opened: Promise<void> = listening.promise
+
+const onOpened = (): void => {
+  listening.resolve()
+  onListen?.()
+}
 
 /** Only HTTP and HTTPS servers have this property. */
 const isHttp = (server: Net.Server): boolean => "requestTimeout" in server
@@ -56,9 +68,14 @@ export const install = (): void => {
   const listen: (this: Net.Server, ...values: Values) => Net.Server = Reflect.get(prototype, "listen")
   const listenOrKeep = function(this: Net.Server, ...values: Values): Net.Server {
     const port = portOf(values)
-    if (port === assigned?.port) {
-      if (isHttp(this)) assigned.server ??= this.once("listening", assigned.onListening)
-      return listen.call(this, port, "127.0.0.1", values.find((value) => typeof value === "function"))
+    const isAlias = assigned?.followsVariable === true && assigned.server === undefined && isHttp(this) &&
+      port !== 0 && port === Number(process.env["PORT"])
+    if (assigned !== undefined && (port === assigned.port || isAlias)) {
+      if (isHttp(this) && assigned.server === undefined) {
+        assigned.server = this.once("listening", onOpened)
+        for (const watcher of watchers) watcher()
+      }
+      return listen.call(this, assigned.port, "127.0.0.1", values.find((value) => typeof value === "function"))
     }
     if (!isIntercepting || port === 0 || !isHttp(this)) return listen.apply(this, [...values])
     const open = (): void => {
@@ -66,9 +83,10 @@ export const install = (): void => {
       this.on("error", (error) => console.error(`the function could not listen on port ${port}: ${error.message}`))
       listen.apply(this, [...values].filter((value) => typeof value !== "function"))
     }
-    pending.push({ server: this, open })
+    pending.push({ server: this, port, open })
     simulateListen(this, port, values)
     onListen?.()
+    for (const watcher of watchers) watcher()
     return this
   }
   Reflect.set(prototype, "listen", listenOrKeep)
@@ -86,15 +104,17 @@ export const wait = (timeoutMs: number): Promise<undefined> =>
 /** Returns the server on the instance's own port, or else the first one that called `listen`. */
 export const first = (): Net.Server | undefined => assigned?.server ?? pending[0]?.server
 
-/** Sets the instance's own port. Resolves once an HTTP server listens on it. */
-export const assign = (port: number): Promise<void> =>
-  new Promise((resolve) => {
-    const onListening = (): void => {
-      resolve()
-      onListen?.()
-    }
-    assigned = { port, onListening }
-  })
+/** Sets the instance's own port. With `followsVariable`, that port also replaces any other value of `PORT`. */
+export const assign = (port: number, { followsVariable }: { readonly followsVariable: boolean }): void => {
+  assigned = { port, followsVariable }
+}
+
+/** Calls `watcher` whenever an HTTP server becomes a candidate for `first`. */
+export const watch = (watcher: () => void): void => void watchers.push(watcher)
+
+/** Lists the ports that servers asked for but did not get. */
+export const fixedPorts = (): ReadonlyArray<number> =>
+  pending.filter(({ server }) => server.listening).map(({ port }) => port)
 
 export const hasAssigned = (): boolean => assigned?.server !== undefined
 

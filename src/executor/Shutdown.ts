@@ -11,7 +11,8 @@ export const onFirstListener = (notify: () => void): void => {
     process.off("newListener", check)
     notify()
   }
-  process.on("newListener", check)
+  if (process.listenerCount("SIGTERM") > 0) notify()
+  else process.on("newListener", check)
 }
 
 /** Runs the `beforeExit` and `exit` listeners of a function that does not handle SIGTERM. */

@@ -22,7 +22,8 @@ const send = (message: Control.ToAgent): void => {
 
 const receive = (message: Control.ToHost): void => {
   if (message._tag === "Kill") return apps.get(message.id)?.stop()
-  if (message._tag !== "Spawn" || message.app === undefined) return
+  if (message._tag === "Assign") return apps.get(message.id)?.assign()
+  if (message.app === undefined) return
   socketDirectory = Path.dirname(message.path)
   const app = new App({ ...message, ...message.app, main, directories, send })
   apps.set(message.id, app)

@@ -12,15 +12,19 @@ export interface Owner {
   readonly failStart: (error: unknown) => boolean
   /** Stops the instance once its calls have finished. */
   readonly retire: (cause: string) => void
+  /** Whether an unhandled rejection outside a call should stop the instance. */
+  readonly isRejectionFatal?: () => boolean
 }
 
 const isOnly = (event: "unhandledRejection" | "uncaughtException"): boolean => process.listenerCount(event) === 1
 
-export const install = ({ failStart, retire }: Owner): void => {
+export const install = ({ failStart, isRejectionFatal, retire }: Owner): void => {
   process.on("unhandledRejection", (error) => {
     if (!isOnly("unhandledRejection") || failStart(error)) return
     console.error(`unhandled promise rejection: ${StackTraces.describe(error)}`)
-    LogCapture.currentCall.getStore()?.onLost?.(error)
+    const call = LogCapture.currentCall.getStore()
+    call?.onLost?.(error)
+    if (call === undefined && isRejectionFatal?.() === true) retire(StackTraces.describe(error))
   })
   process.on("uncaughtException", (error) => {
     if (!isOnly("uncaughtException") || failStart(error)) return

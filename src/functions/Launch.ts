@@ -16,6 +16,9 @@ export interface Launch {
   /** Whether the app's own code refers to the `PORT` variable. If it does, a server on a fixed port is not used until
    * the app has had time to listen on `PORT`. If this is absent, the first server to listen is used, as in 0.3.0. */
   readonly readsPort?: boolean
+  /** Imports `entry` as a worker would, instead of running it as the main module. Its exported handler then takes
+   * precedence over any server. */
+  readonly imports?: true
   /** The command that starts a server listening on `PORT`. A string runs in `sh`. An array runs directly, with `$PORT`
    * and `$HOST` expanded in each argument. */
   readonly command?: string | ReadonlyArray<string>

@@ -199,6 +199,8 @@ export interface Command {
   readonly script: string | undefined
   /** Whether the command reads another command's output through a pipe. */
   readonly isPiped: boolean
+  /** Whether the shell continues without waiting for the command. */
+  readonly isBackground: boolean
 }
 
 export interface Expansion {
@@ -249,14 +251,17 @@ export const expand = (line: string, cwd: string, files: Files): Expansion => {
         continue
       }
       const { variables, words } = splitVariables(pending.splice(0))
+      const isBackground = outer.isBackground || text === "&"
       if (words[0] === "cd") context = { ...context, cwd: join(context.cwd, words[1] ?? "") }
-      else if (words.length > 0) run({ ...context, words, variables: { ...context.variables, ...variables } }, depth)
+      else if (words.length > 0) {
+        run({ ...context, words, isBackground, variables: { ...context.variables, ...variables } }, depth)
+      }
       if (text === "(") subshells.push(context.cwd)
       const cwd = (text === ")" ? subshells.pop() : undefined) ?? context.cwd
       context = { ...context, cwd, isPiped: outer.isPiped || text === "|" }
     }
   }
-  visit(line, { cwd, variables: {}, script: undefined, isPiped: false }, 0)
+  visit(line, { cwd, variables: {}, script: undefined, isPiped: false, isBackground: false }, 0)
   return { commands, errors: [...errors] }
 }
 

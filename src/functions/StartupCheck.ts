@@ -8,6 +8,7 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
+import * as Lifecycle from "./Lifecycle.ts"
 import * as Manifest from "./Manifest.ts"
 import type * as Link from "./protocol/Link.ts"
 
@@ -26,24 +27,23 @@ export class NotStarted extends Schema.TaggedError<NotStarted>()("NotStarted", {
   node: Schema.optional(Schema.String)
 }) {}
 
+type Publish<A, E, R> = (tookMs: number, node?: string, warnings?: ReadonlyArray<string>) => Effect.Effect<A, E, R>
+
 /** Starts the version, then makes it live by calling `publish` with the startup time. If `remote` is given, the check
  * runs on that node. If that node is unavailable, the check runs locally instead. */
 export type Starter = <A, E, R>(
   manifest: Manifest.Manifest,
-  publish: (tookMs: number, node?: string) => Effect.Effect<A, E, R>,
+  publish: Publish<A, E, R>,
   remote?: { readonly node: string; readonly check: Effect.Effect<Link.StartupResult | undefined> }
 ) => Effect.Effect<A, E | NotStarted, R>
 
-/** The time limit for a check. It must exceed the executor's own startup timeout. */
-const timeout = "18 seconds"
-
-const timedOut: Link.StartupResult = {
+const timedOut = (tookMs: number): Link.StartupResult => ({
   _tag: "NotStarted",
   reason: "capacity",
-  message: "timed out after 18 s waiting for an instance to start",
+  message: `timed out after ${tookMs / 1000} s waiting for an instance to start`,
   lines: [],
-  tookMs: 18_000
-}
+  tookMs
+})
 
 export class StartupChecks {
   private readonly port: Link.ControlPort
@@ -86,10 +86,11 @@ export class StartupChecks {
     })
   }
 
-  /** Starts up to `instances` instances of a version and leaves them running. */
-  warm(manifest: Manifest.Manifest, instances: number): Effect.Effect<Link.StartupResult> {
+  /** Starts up to `instances` instances of a version and leaves them running. Set `isPrewarm` if the version has already
+   * passed its check elsewhere. */
+  warm(manifest: Manifest.Manifest, instances: number, isPrewarm = false): Effect.Effect<Link.StartupResult> {
     return this.start(
-      { manifest, instances },
+      { manifest, instances, ...(isPrewarm ? { isPrewarm } : {}) },
       Effect.never,
       (result): Effect.Effect<Link.StartupResult, Link.StartupResult> =>
         result._tag === "Started" ? Effect.succeed(result) : Effect.fail(result)
@@ -97,17 +98,18 @@ export class StartupChecks {
   }
 
   private start<A, E, R>(
-    request: { readonly manifest: Manifest.Manifest; readonly instances?: number },
+    request: { readonly manifest: Manifest.Manifest; readonly instances?: number; readonly isPrewarm?: boolean },
     canceled: Effect.Effect<Link.StartupResult>,
     use: (result: Link.StartupResult) => Effect.Effect<A, E, R>
   ): Effect.Effect<A, E, R> {
     return Effect.suspend(() => {
       const trial = ++this.last
+      const duration = Lifecycle.checkMs(request.manifest.options)
       const outcome = Deferred.makeUnsafe<Link.StartupResult>()
       this.open.set(trial, outcome)
       this.port.post({ _tag: "Try", trial, ...request })
       return Effect.raceFirst(Deferred.await(outcome), canceled).pipe(
-        Effect.timeoutOrElse({ duration: timeout, orElse: () => Effect.succeed(timedOut) }),
+        Effect.timeoutOrElse({ duration, orElse: () => Effect.succeed(timedOut(duration)) }),
         Effect.flatMap(use),
         Effect.onExit((exit) =>
           Effect.sync(() => {
@@ -137,10 +139,10 @@ const isNodeFault = (result: Link.StartupResult): boolean =>
 const conclude = <A, E, R>(
   manifest: Manifest.Manifest,
   result: Link.StartupResult,
-  publish: (tookMs: number, node?: string) => Effect.Effect<A, E, R>,
+  publish: Publish<A, E, R>,
   node?: string
 ): Effect.Effect<A, E | NotStarted, R> => {
-  if (result._tag === "Started") return publish(result.tookMs, node)
+  if (result._tag === "Started") return publish(result.tookMs, node, result.warnings)
   const { lines, message, reason, tookMs } = result
   return Effect.fail(new NotStarted({ manifest, reason, detail: message, lines, tookMs, node }))
 }

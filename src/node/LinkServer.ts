@@ -16,6 +16,7 @@ import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
 import { AdminHandler } from "../admin/AdminHandler.ts"
 import { Catalog } from "../catalog/Catalog.ts"
+import * as CatalogState from "../catalog/CatalogState.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import type { ClusterView } from "../cluster/state/ClusterView.ts"
 import type * as Link from "../functions/protocol/Link.ts"
@@ -23,6 +24,7 @@ import { StartupChecks } from "../functions/StartupCheck.ts"
 import { Jobs } from "../jobs/Jobs.ts"
 import * as LocalGateway from "../placement/LocalGateway.ts"
 import { FigureBook } from "../telemetry/stats/StatsRpc.ts"
+import * as CrashLoops from "./CrashLoops.ts"
 import { ResponseStreams } from "./ResponseStreams.ts"
 
 export const maxRequests = 2048
@@ -70,6 +72,7 @@ interface Services {
   readonly gateway: LocalGateway.Connection
   readonly jobs: Jobs["Service"] | undefined
   readonly trials: StartupChecks
+  readonly recordCrash: CrashLoops.Recorder
   readonly bodies: ResponseStreams
 }
 
@@ -117,7 +120,7 @@ const handleAdmin = (
   )
 
 const handleNotification = (
-  { bodies, catalog, cluster, figures, gateway, trials }: Services,
+  { bodies, catalog, cluster, figures, gateway, recordCrash, trials }: Services,
   notification: Notification
 ): Effect.Effect<void> => {
   switch (notification._tag) {
@@ -127,6 +130,8 @@ const handleNotification = (
       return cluster.deregister(notification.version)
     case "Evicted":
       return Effect.sync(() => gateway.onEvicted(notification))
+    case "Crashed":
+      return recordCrash(notification)
     case "LeaseRenew":
       return cluster.renewLease(notification.version)
     case "LeaseEnd":
@@ -151,14 +156,25 @@ const handleNotification = (
   }
 }
 
-interface Shared extends Omit<Services, "trials" | "bodies"> {
+interface Shared extends Omit<Services, "trials" | "bodies" | "recordCrash"> {
   /** Completes when the node starts leaving. */
   readonly leaving: Effect.Effect<void>
 }
 
 const serve = Effect.fnUntraced(function*(shared: Shared, port: Link.ControlPort) {
   const { catalog, cluster, gateway } = shared
-  const services = { ...shared, trials: new StartupChecks(port), bodies: new ResponseStreams(port, shared.leaving) }
+  const recordCrash = yield* CrashLoops.make((name) =>
+    Effect.map(
+      catalog.describe(name),
+      (record) => Option.isSome(record) ? CatalogState.current(record.value, "live")?.version : undefined
+    )
+  )
+  const services = {
+    ...shared,
+    recordCrash,
+    trials: new StartupChecks(port),
+    bodies: new ResponseStreams(port, shared.leaving)
+  }
   const notifications = yield* Queue.dropping<Notification>(maxNotifications)
   const requests = yield* FiberSet.make<void>()
   const fork = yield* FiberSet.runtime(requests)()

@@ -37,7 +37,8 @@ describe("Scripts.expand", () => {
       cwd: "/app",
       variables: { MODE: "live" },
       script: "serve",
-      isPiped: false
+      isPiped: false,
+      isBackground: false
     })
   })
 

@@ -5,6 +5,7 @@ import type { DeployOption } from "./DeployOption.ts"
 import * as Domains from "./Domains.ts"
 import * as JobsOption from "./JobsOption.ts"
 import * as KeepPrefix from "./KeepPrefix.ts"
+import * as LifecycleOption from "./LifecycleOption.ts"
 import type * as OptionFlags from "./OptionFlags.ts"
 import * as ScheduleOption from "./ScheduleOption.ts"
 import * as Secrets from "./Secrets.ts"
@@ -13,6 +14,7 @@ import * as SessionsOption from "./SessionsOption.ts"
 const all: ReadonlyArray<DeployOption> = [
   Secrets.option,
   SessionsOption.option,
+  LifecycleOption.option,
   JobsOption.option,
   ScheduleOption.option,
   Domains.option,

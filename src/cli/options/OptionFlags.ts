@@ -2,6 +2,7 @@
  * flag declarations and none of the code that interprets them. */
 import { type Flag, texts, toggle } from "../Cli.ts"
 import * as JobFlags from "./JobFlags.ts"
+import * as LifecycleFlags from "./LifecycleFlags.ts"
 import * as ScheduleFlags from "./ScheduleFlags.ts"
 import * as SessionsFlags from "./SessionsFlags.ts"
 
@@ -11,6 +12,7 @@ export const flags = {
     metavar: "NAME",
     description: "Expose a secret as an environment variable; use VARIABLE=@NAME to choose the variable's name"
   }),
+  ...LifecycleFlags.flags,
   ...SessionsFlags.flags,
   ...JobFlags.flags,
   ...ScheduleFlags.flags,

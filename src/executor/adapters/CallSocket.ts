@@ -4,6 +4,7 @@
  * Invariants: F1 (`answered` settles when the response completes or fails). */
 import { Duplex } from "node:stream"
 import { isMainThread } from "node:worker_threads"
+import type * as Executor from "../../functions/protocol/Executor.ts"
 import type { Call } from "../Call.ts"
 import { RequestBody } from "../RequestBody.ts"
 import * as ResponseWriter from "../ResponseWriter.ts"
@@ -38,6 +39,8 @@ export class CallSocket extends Duplex {
   /** The address that the app's server listens on, if the call is for a listening server. */
   localAddress: string | undefined
   localPort: number | undefined
+  /** The port that Shoal assigned to the app's server. No client can reach it. */
+  assignedPort: number | undefined
   readonly #call: Call
   readonly #parser: ResponseParser
   readonly #settle: { readonly resolve: () => void; readonly reject: (error: unknown) => void }
@@ -60,7 +63,7 @@ export class CallSocket extends Duplex {
     this.remoteAddress = client
     this.remoteFamily = client === undefined ? undefined : client.includes(":") ? "IPv6" : "IPv4"
     this.#parser = new ResponseParser(call.head.method, {
-      onHead: (head) => call.stream.head(Buffer.from(JSON.stringify(head))),
+      onHead: (head) => call.stream.head(Buffer.from(JSON.stringify(this.#withPublicLocation(head)))),
       onData: (chunk) => {
         this.#hasCredit = call.stream.write(chunk)
       },
@@ -100,6 +103,17 @@ export class CallSocket extends Duplex {
     this.push(headOf(this.#call, this.#chunked))
     this.#begun = true
     this._read()
+  }
+
+  /** Some frameworks, such as Next.js, build redirects from the address that they listen on. */
+  #withPublicLocation(head: Executor.ReplyHead): Executor.ReplyHead {
+    const { origin } = this.#call.head
+    if (head.status < 300 || head.status > 399 || this.assignedPort === undefined || origin === undefined) return head
+    const own = new RegExp(`^https?://(?:0\\.0\\.0\\.0|127\\.0\\.0\\.1|localhost|\\[::1?\\]):${this.assignedPort}\\b`)
+    const headers = head.headers.map(([name, value]) =>
+      [name, name.toLowerCase() === "location" ? value.replace(own, () => origin) : value] as const
+    )
+    return { ...head, headers }
   }
 
   #upgrade(): boolean {

@@ -2,6 +2,7 @@
  * connection. */
 import * as Http from "node:http"
 import type { Handler } from "../Handler.ts"
+import * as ListenInterceptor from "../ListenInterceptor.ts"
 import * as ResponseWriter from "../ResponseWriter.ts"
 import { CallSocket } from "./CallSocket.ts"
 
@@ -96,10 +97,12 @@ export const find = async (app: unknown): Promise<Handler | undefined> => {
   listenTo(server)
   const address = server.address()
   const local = typeof address === "string" ? null : address
+  const assignedPort = ListenInterceptor.hasAssigned() ? local?.port : undefined
   return async (call) => {
     const socket = new CallSocket(call)
     socket.localAddress = local?.address
     socket.localPort = local?.port
+    socket.assignedPort = assignedPort
     call.awaits = "response.end()"
     call.onLost = (error) => setTimeout(() => socket.hasBegun || socket.fail(error), rejectionGraceMs)
     server.emit("connection", socket)

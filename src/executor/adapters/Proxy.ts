@@ -44,6 +44,10 @@ class Upstream {
     this.#options = options
   }
 
+  get port(): number {
+    return this.#options.port
+  }
+
   takeIdle(): Net.Socket | undefined {
     for (const socket of this.#idle) {
       this.#idle.delete(socket)
@@ -94,6 +98,7 @@ class Exchange {
     this.#upstream = upstream
     this.#call = call
     this.#client = new CallSocket(call)
+    this.#client.assignedPort = upstream.port
     this.#server = idle ?? upstream.connect()
     // A reused connection may turn out to be closed. Only GET and HEAD calls have no body, and those are safe to retry.
     this.#canRetry = idle !== undefined && call.body === undefined

@@ -1,11 +1,15 @@
 /** Supervises one instance in the process runtime, from creating its working directory to removing it.
  *
- * A Node.js app serves the gateway's connection itself (see `ProcessMain`). For an app that runs a custom `command`,
- * the supervisor serves that connection and proxies calls to the app's port. Invariants: F2 (the process group never
- * outlives the instance). */
+ * A Node.js server serves the gateway's connection itself (see `AppServer`). For any other server, the supervisor serves
+ * that connection and proxies calls to the app's port. Invariants: F2 (the process group never outlives the instance). */
+import { once } from "node:events"
+import type * as Net from "node:net"
 import * as Path from "node:path"
 import process from "node:process"
 import { Readable } from "node:stream"
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises"
+import type { Launch } from "../../functions/Launch.ts"
+import * as Lifecycle from "../../functions/Lifecycle.ts"
 import * as Control from "../Control.ts"
 import type { Handler } from "../Handler.ts"
 import type { InstanceServer } from "../InstanceServer.ts"
@@ -14,6 +18,7 @@ import * as CommandLine from "./CommandLine.ts"
 import * as LaunchFile from "./LaunchFile.ts"
 import * as Output from "./Output.ts"
 import * as Ports from "./Ports.ts"
+import * as StartScript from "./StartScript.ts"
 import { type Ending, Supervised } from "./Supervised.ts"
 import * as WorkDirectories from "./WorkDirectories.ts"
 
@@ -28,6 +33,8 @@ type Exit = Pick<Extract<Control.ToAgent, { readonly _tag: "Exit" }>, "kind" | "
 
 /** The delay before making a spare working directory, so that copying does not slow down this instance's startup. */
 const PrepareMs = 3000
+/** The grace period of an app that did not listen in time, and the time allowed for a process's last messages. */
+const BriefMs = 500
 
 export class App {
   /** Resolves once the app's processes and files are gone. */
@@ -35,11 +42,17 @@ export class App {
   readonly #options: Options
   readonly #output: Output.Output
   readonly #exit = Promise.withResolvers<Exit>()
+  readonly #assigned = Promise.withResolvers<void>()
   readonly #stopping = new AbortController()
   #root: string | undefined
   #port = 0
   #group: Supervised | undefined
   #server: InstanceServer | undefined
+  #kind: "entry" | "script" | "command" = "entry"
+  #claims: Net.Server | undefined
+  /** Resolves once the last message from the process that claimed the instance has been read. */
+  #claimClosed: Promise<unknown> | undefined
+  #hasTimedOut = false
   #isReady = false
 
   constructor(options: Options) {
@@ -51,6 +64,11 @@ export class App {
   /** Sends SIGTERM to the process group, then SIGKILL after the grace period. */
   stop(): void {
     this.#end("the app was stopped")
+  }
+
+  /** Called once the node is ready for the app's output. */
+  assign(): void {
+    this.#assigned.resolve()
   }
 
   #end(message: string, kind: Exit["kind"] = "crashed"): void {
@@ -68,27 +86,35 @@ export class App {
     this.#output.writer.reportDropped()
     send({ _tag: "Exit", id, ...exit })
     this.#server?.close()
+    this.#claims?.close()
     Ports.release(this.#port)
     if (this.#root !== undefined) await WorkDirectories.remove(this.#root)
   }
 
   async #start(): Promise<void> {
-    const { directories, env, id, listenMs, main, memoryMb, path, send, source } = this.#options
+    const { directories, env, main, memoryMb, source } = this.#options
     const root = this.#root = await directories.take(source)
-    const port = this.#port = await Ports.reserve()
-    const { command, cwd = "" } = LaunchFile.read(root)
-    const directory = Path.join(root, cwd)
-    if (command === undefined) {
-      const data: Control.ProcessData = { root, path, port, listenMs }
-      return this.#spawn(
-        [process.execPath, ...CommandLine.nodeFlags(memoryMb), main, JSON.stringify(data)],
-        directory,
-        env
-      )
-    }
+    this.#port = await Ports.reserve()
+    const launch = LaunchFile.read(root)
+    const { command, script } = launch
+    const cwd = Path.join(root, launch.cwd ?? "")
+    this.#kind = script !== undefined ? "script" : command !== undefined ? "command" : "entry"
+    if (script !== undefined) return this.#startScript(script, root, cwd)
+    if (command !== undefined) return this.#serve((head) => this.#startCommand(command, { launch, root, cwd }, head))
+    const args = [process.execPath, ...CommandLine.nodeFlags(memoryMb), main, JSON.stringify(this.#processData(root))]
+    this.#spawn({ args, cwd, env })
+  }
+
+  #processData(root: string): Control.ProcessData {
+    const { graceMs, listenMs, path } = this.#options
+    return { root, path, port: this.#port, listenMs, graceMs, deadline: Date.now() + listenMs }
+  }
+
+  async #serve(load: (head: Control.StartHead) => Promise<Handler>): Promise<void> {
+    const { id, path, send } = this.#options
     const { InstanceServer } = await import("../InstanceServer.ts")
     this.#server = new InstanceServer({
-      load: (head) => this.#startCommand(command, directory, head),
+      load,
       hasBackgroundWork: () => false,
       busyMs: () => this.#group?.cpuMs ?? 0,
       onClose: () => this.stop()
@@ -97,40 +123,71 @@ export class App {
     send({ _tag: "Ready", id })
   }
 
-  async #startCommand(command: Command.Command, directory: string, head: Control.StartHead): Promise<Handler> {
-    const { listenMs } = this.#options
-    const port = this.#port
-    const env = { HOST: Ports.loopback, PYTHONUNBUFFERED: "1", ...head.env, PORT: String(port) }
-    this.#spawn(Command.argumentsOf(command, env), directory, env)
-    const timer = setTimeout(() =>
-      this.#end(
-        `the command did not listen on $PORT within ${Math.round(listenMs / 1000)} s. ` +
-          "Make the server listen on the address in the HOST and PORT environment variables"
-      ), listenMs)
-    const Proxy = await import("../adapters/Proxy.ts")
-    const host = await Ports.waitUntilOpen(port, this.#stopping.signal)
-    clearTimeout(timer)
-    if (host === undefined) {
-      await this.done // The exit message reports the cause, after the app's last log lines.
-      throw new Error("the app has exited")
-    }
-    this.#isReady = true
-    if (await Ports.isExposed(port)) this.#output.writer.line("warn", exposed)
-    return Proxy.make({ host, port, onUnresponsive: (cause) => this.#end(cause) })
+  async #startScript(command: string, root: string, cwd: string): Promise<void> {
+    const { env, id, memoryMb, path, send, variables } = this.#options
+    const claimed = new AbortController()
+    const claimPath = path.replace(/s$/, "c")
+    const claims = this.#claims = await StartScript.acceptClaim(claimPath, (socket) => {
+      claimed.abort()
+      this.#claimClosed = once(socket, "close").catch(() => {})
+      Output.readMessages(socket, (message) => this.#receive(message))
+    })
+    send({ _tag: "Prepared", id })
+    await Promise.race([this.#assigned.promise, this.#exit.promise])
+    this.#spawn(StartScript.prepare(
+      { root, cwd, command, memoryMb, env: { ...variables, NODE_OPTIONS: "", ...env } },
+      { ...this.#processData(root), claimPath }
+    ))
+    const host = await this.#awaitPort(AbortSignal.any([claimed.signal, this.#stopping.signal]))
+    await nextTurn() // A Node.js process sends its claim before it opens the port.
+    if (host === undefined || claimed.signal.aborted) return
+    claims.close()
+    await this.#serve(() => this.#proxyTo(host))
   }
 
-  #spawn(args: ReadonlyArray<string>, cwd: string, env: Control.AppSpec["env"]): void {
+  async #startCommand(
+    command: Command.Command,
+    { cwd, launch, root }: { readonly launch: Launch; readonly root: string; readonly cwd: string },
+    head: Control.StartHead
+  ): Promise<Handler> {
+    const defaults = { HOME: CommandLine.homeOr(root), HOST: Ports.loopback, PYTHONUNBUFFERED: "1" }
+    const bins = (launch.path ?? []).map((directory) => Path.join(root, directory))
+    const PATH = [...bins, head.env["PATH"] ?? process.env["PATH"]].join(":")
+    const env = { ...defaults, ...head.env, PATH, PORT: String(this.#port) }
+    this.#spawn({ args: Command.argumentsOf(command, env), cwd, env })
+    const host = await this.#awaitPort(this.#stopping.signal)
+    if (host !== undefined) return this.#proxyTo(host)
+    await this.done // The exit message reports the cause, after the app's last log lines.
+    throw new Error("the app has exited")
+  }
+
+  async #awaitPort(signal: AbortSignal): Promise<string | undefined> {
+    const { listenMs } = this.#options
+    const timer = setTimeout(() => {
+      this.#hasTimedOut = true
+      this.#end(Command.explainTimeout(listenMs))
+    }, listenMs)
+    return Ports.waitUntilOpen(this.#port, signal).finally(() => clearTimeout(timer))
+  }
+
+  async #proxyTo(host: string): Promise<Handler> {
+    this.#isReady = true
+    const Proxy = await import("../adapters/Proxy.ts")
+    if (await Ports.isExposed(this.#port)) this.#output.writer.line("warn", Lifecycle.warningPrefix + exposed)
+    return Proxy.make({ host, port: this.#port, onUnresponsive: (cause) => this.#end(cause) })
+  }
+
+  #spawn({ args, cwd, env }: CommandLine.Prepared): void {
     if (this.#stopping.signal.aborted) return
     const { id, memoryMb, nice, send } = this.#options
-    const isNode = this.#server === undefined
     const group = this.#group = new Supervised({
       args,
       cwd,
       env: { PATH: process.env["PATH"], ...env },
       memoryMb,
       nice,
-      isNode,
-      hasMessagePipe: isNode
+      isNode: this.#kind !== "command",
+      hasMessagePipe: this.#kind === "entry"
     })
     void group.ended.then((ending) => this.#onEnded(ending))
     if (group.pid === undefined) return
@@ -154,16 +211,16 @@ export class App {
     if (kind === "out-of-memory") return this.#end(message, kind)
     if (isOutOfMemory) return this.#end("the JavaScript heap reached its size limit", "out-of-memory")
     if (this.#isReady || kind === "not-started") return this.#end(message)
-    this.#end(`${message}: ${this.#server === undefined ? lastError : Command.explainEarlyExit(code)}`)
+    this.#end(`${message}: ${this.#kind === "entry" ? lastError : Command.explainEarlyExit(code)}`)
   }
 
   async #terminate(): Promise<void> {
-    const { graceMs } = this.#options
-    if (await this.#group?.stop(graceMs) !== "killed") return
-    this.#output.writer.line(
-      "warn",
-      `the app was killed because it was still running ${graceMs / 1000} s after SIGTERM`
-    )
+    const graceMs = this.#hasTimedOut ? BriefMs : this.#options.graceMs
+    if (await this.#group?.stop(graceMs) === "killed" && !this.#hasTimedOut) {
+      const text = `the app was killed because it was still running ${graceMs / 1000} s after SIGTERM`
+      this.#output.writer.line("warn", `${text}; raise --shutdown-grace to give it more time`)
+    }
+    await Promise.race([this.#claimClosed, sleep(BriefMs)])
   }
 }
 

@@ -13,8 +13,15 @@ export const argumentsOf = (
       word.replace(/\$(?:PORT\b|\{PORT\})/g, variables.PORT).replace(/\$(?:HOST\b|\{HOST\})/g, variables.HOST)
     )
 
-const install = "Install it in Shoal's PATH on every node, or fix \"command\" in function.json"
+const install = "Install it in Shoal's PATH on every node, include it in the app's dependencies, or fix the command"
 const rebuild = "Make the file executable (chmod +x), and build it for the node's operating system and CPU"
+
+export const slowStartRemedy =
+  "If the app needs more time, raise --startup-timeout. If it serves no HTTP, deploy it with --no-web."
+
+export const explainTimeout = (listenMs: number): string =>
+  `the command did not listen on $PORT within ${Math.round(listenMs / 1000)} s. ` +
+  `Make the server listen on 127.0.0.1 and the port in the PORT environment variable. ${slowStartRemedy}`
 
 export const explainSpawnError = (program: string, code: string | undefined): string =>
   code === "ENOENT"

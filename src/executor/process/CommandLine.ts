@@ -44,7 +44,7 @@ export const nodeFlags = (memoryMb: number): ReadonlyArray<string> => [
 ]
 
 /** Returns the home directory of the node's user, or `fallback` if that user has none. */
-const homeOr = (fallback: string): string => {
+export const homeOr = (fallback: string): string => {
   try {
     return Fs.realpathSync(Os.homedir())
   } catch {

@@ -32,6 +32,17 @@ export const readMessages = (pipe: Readable, onMessage: (message: unknown) => vo
     }
   })
 
+/** Many programs write their whole log to standard error. A line is an error unless it states another level near its
+ * start, or is an access log entry. */
+const levelOf = (line: string): Control.Line["level"] => {
+  const [, upper, lower] = stated.exec(line.slice(0, 100)) ?? []
+  const level = (upper ?? lower)?.toLowerCase() ?? (/ HTTP\/[\d.]+" [1-4]\d\d\b/.test(line) ? "info" : "error")
+  return level === "debug" || level === "info" ? level : level.startsWith("warn") ? "warn" : "error"
+}
+
+const stated =
+  /\b(DEBUG|INFO|WARN|WARNING|ERROR|CRITICAL|FATAL)\b|(?:\[|\blevel"?[=:] ?"?)(debug|info|warn|warning|error|fatal)\b/
+
 /** Turns standard output and standard error into rate-limited log lines. */
 export class Output {
   readonly writer: LogCapture.Writer
@@ -49,7 +60,7 @@ export class Output {
     readLines(stderr, Control.MaxLine, (line) => {
       this.isOutOfMemory ||= line.includes("JavaScript heap out of memory")
       this.lastError = line.slice(0, Control.MaxMessage) || this.lastError
-      this.writer.line("error", line)
+      this.writer.line(levelOf(line), line)
     })
   }
 }

@@ -31,10 +31,17 @@ const isOpen = async (host: string, port: number): Promise<boolean> => {
   return isConnected
 }
 
-/** Resolves to the loopback address that accepts connections, or to undefined once `signal` is aborted. */
+/** Resolves to the loopback address that accepts connections, if there is one. */
+export const findOpen = async (port: number): Promise<string | undefined> => {
+  for (const host of [loopback, "::1"]) if (await isOpen(host, port)) return host
+  return undefined
+}
+
+/** Repeats `findOpen` until it succeeds. Resolves to undefined once `signal` is aborted. */
 export const waitUntilOpen = async (port: number, signal: AbortSignal): Promise<string | undefined> => {
   for (await sleep(PollMs); !signal.aborted; await sleep(PollMs)) {
-    for (const host of [loopback, "::1"]) if (await isOpen(host, port)) return host
+    const host = await findOpen(port)
+    if (host !== undefined) return host
   }
   return undefined
 }

@@ -5,6 +5,7 @@
 import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
 import { Jobs } from "./Jobs.ts"
+import * as LifecycleOptions from "./LifecycleOptions.ts"
 import * as RuntimeOptions from "./RuntimeOptions.ts"
 import { Schedules } from "./Schedules.ts"
 import { Secrets } from "./Secrets.ts"
@@ -15,6 +16,7 @@ export const Options = Schema.Struct({
   secrets: Schema.optionalKey(Secrets),
   schedules: Schema.optionalKey(Schedules),
   ...Sessions.fields,
+  ...LifecycleOptions.fields,
   jobs: Schema.optionalKey(Jobs),
   /** Whether the function receives the full request path, including the prefix that it is served under. */
   keepPrefix: Schema.optionalKey(Schema.Boolean),
@@ -34,6 +36,12 @@ export const canonical = (value: unknown): unknown => {
 export const toField = (options: Options = {}): { readonly options?: Options } =>
   Object.keys(options).length === 0 ? {} : { options }
 
-/** Formats the option names for the start of an error message, as in `using "domains"`. */
-export const describe = (options: Options): string =>
-  `using ${Object.keys(options).map((name) => `"${name}"`).join(" and ")}`
+/** Lists the options that require `FeatureLevel.v2`. */
+export const needsV2 = (options: Options): ReadonlyArray<string> =>
+  Object.keys(options).filter((name) => name in LifecycleOptions.fields)
+
+/** Formats the names of the newest options for the start of an error message, as in `using "domains"`. */
+export const describe = (options: Options): string => {
+  const newest = needsV2(options)
+  return `using ${(newest.length > 0 ? newest : Object.keys(options)).map((name) => `"${name}"`).join(" and ")}`
+}

@@ -99,7 +99,7 @@ export type Lease = "granted" | "wait" | "none"
 
 /** The result of a startup check. `lines` holds the function's last log lines. */
 export type StartupResult =
-  | { readonly _tag: "Started"; readonly tookMs: number }
+  | { readonly _tag: "Started"; readonly tookMs: number; readonly warnings?: ReadonlyArray<string> }
   | {
     readonly _tag: "NotStarted"
     readonly reason: Executor.StartReason
@@ -152,6 +152,8 @@ export type ToControl =
   | { readonly _tag: "Stopped"; readonly version: string }
   /** The version's last instance on this node was stopped to make room for another function. */
   | { readonly _tag: "Evicted"; readonly name: string; readonly version: string }
+  /** An instance of a deployed version crashed or failed to start. */
+  | { readonly _tag: "Crashed"; readonly name: string; readonly reason: Executor.StartReason }
   /** Extends the start lease. Sent every 100 ms while an instance is starting. */
   | { readonly _tag: "LeaseRenew"; readonly version: string }
   /** Releases the lease after a failed or canceled start. */
@@ -227,7 +229,13 @@ export type ToGateway =
   /** `whole` is false if the response was truncated. */
   | { readonly _tag: "AdminEnd"; readonly id: number; readonly whole: boolean }
   /** Starts a version for a startup check and keeps the instance until `TryEnd`. The response is `Tried`. */
-  | { readonly _tag: "Try"; readonly trial: number; readonly manifest: Version; readonly instances?: number }
+  | {
+    readonly _tag: "Try"
+    readonly trial: number
+    readonly manifest: Version
+    readonly instances?: number
+    readonly isPrewarm?: boolean
+  }
   /** Ends a startup check. The instance stays warm if the version went live. */
   | { readonly _tag: "TryEnd"; readonly trial: number; readonly live: boolean }
   /** Requests the node's load. The response is `Measured`. */

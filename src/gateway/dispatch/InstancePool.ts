@@ -473,7 +473,10 @@ export class InstancePool<Call extends QueuedCall> {
     return this.#newest = this.#begin(hooks, evicts)
   }
 
-  async #begin(hooks: InstanceStart.Hooks | undefined, evicts: boolean): Promise<Executor.Instance | Executor.StartError> {
+  async #begin(
+    hooks: InstanceStart.Hooks | undefined,
+    evicts: boolean
+  ): Promise<Executor.Instance | Executor.StartError> {
     const { version } = this.manifest
     const isFirst = (): boolean => this.slots.length === 0
     const renewing = setInterval(() => this.#owner.post({ _tag: "LeaseRenew", version }), renewMs)
@@ -514,8 +517,17 @@ export class InstancePool<Call extends QueuedCall> {
     if (reason.kind !== "stopped") {
       this.#crashedAt = this.#owner.now()
       this.#owner.log("warn", "instance exited unexpectedly", { ...this.#fields(slot), ...reason })
+      // Some apps deliberately exit after serving a request.
+      const isDeliberate = reason.message.endsWith("exited with code 0") && this.usedAt > slot.startedAt
+      if (!isDeliberate) this.#noteCrash(reason.kind)
     }
     this.#refill()
+  }
+
+  #noteCrash(reason: Executor.StartReason): void {
+    // A deploy reports its own failures.
+    if (this.heldUntil === Infinity || this.retired || this.isReplaced || /^(?:stopped|closed)$/.test(reason)) return
+    this.#owner.post({ _tag: "Crashed", name: this.manifest.name, reason })
   }
 
   /** Starts a replacement if the last instance exited while calls were queued. */
@@ -540,6 +552,7 @@ export class InstancePool<Call extends QueuedCall> {
   #backOff({ message, reason }: Executor.StartError, level: "info" | "error"): void {
     const { name, version } = this.manifest
     this.#failures++
+    this.#noteCrash(reason)
     this.#failedUntil = this.#owner.now() + Math.min(maxBackoffMs, minBackoffMs * 2 ** (this.#failures - 1))
     this.#owner.log(level, "could not start an instance", { function: name, version, reason, cause: message })
   }

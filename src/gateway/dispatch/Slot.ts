@@ -18,6 +18,7 @@ export class Slot {
   readonly instance: Executor.Instance
   /** Identifies the instance in session tags. It is not a secret. */
   readonly tag = Math.floor(Math.random() * 2 ** 48).toString(36)
+  readonly startedAt: number
   inflight = 0
   /** Open WebSockets and long-lived streams, which `inflight` excludes. */
   connections = 0
@@ -35,7 +36,7 @@ export class Slot {
   stuck = false
   /** True if the instance is being drained before it is stopped. */
   surplus = false
-  /** True if the instance is being replaced because one of its secrets changed. */
+  /** True if the instance is being replaced because of a restart or a changed secret. */
   outdated = false
   /** True once the gateway has logged that the instance's event loop is blocked. */
   noted = false
@@ -45,7 +46,7 @@ export class Slot {
 
   constructor(instance: Executor.Instance, now: number) {
     this.instance = instance
-    this.idleSince = this.heardAt = now
+    this.startedAt = this.idleSince = this.heardAt = now
   }
 
   /** Whether the instance is responsive enough to receive calls. */

@@ -1,10 +1,12 @@
 /** The gateway's side of `StartupCheck`: starts a version that is being deployed and reports the result.
  *
  * The instance belongs to the version's normal pool, so it is warm when the version goes live. The check fails if the
- * instance exits right after loading.
+ * instance exits right after loading. A new process version without a health check is watched for a few seconds.
  *
- * Invariants: F2, M5 (concurrent checks are limited so that hanging functions cannot starve cold starts, and each check
- * keeps at most `maxLines` log lines). */
+ * Invariants: F2, M5 (concurrent checks of workers are limited so that hanging functions cannot starve cold starts, and
+ * each check keeps at most `maxLines` log lines). */
+import { setTimeout as sleep } from "node:timers/promises"
+import * as Lifecycle from "../../functions/Lifecycle.ts"
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import type { ControlLink } from "../ControlLink.ts"
@@ -33,6 +35,8 @@ export class StartupProbe {
   readonly #open = new Map<number, string>()
   /** Abort controllers for the instances that are starting, keyed by version. */
   readonly #starts = new Map<string, AbortController>()
+  /** The output of the versions being checked. Concurrent checks of one version share an instance. */
+  readonly #outputs = new Map<string, { readonly lines: Array<string>; readonly warnings: Set<string> }>()
   /** Checks waiting for a permit, in FIFO order. */
   readonly #waiting = new Map<number, (hasTurn: boolean) => void>()
   #running = 0
@@ -41,11 +45,14 @@ export class StartupProbe {
     this.#options = options
   }
 
-  async begin({ instances = 1, manifest, trial }: Of<"Try">): Promise<void> {
+  async begin({ instances = 1, isPrewarm = false, manifest, trial }: Of<"Try">): Promise<void> {
     this.#open.set(trial, manifest.version)
-    if (!await this.#acquire(trial)) return
+    // An app may take minutes to start, and must not hold up other deploys.
+    const isLimited = manifest.options?.runtime === undefined
+    if (isLimited && !await this.#acquire(trial)) return
     const isStatic = manifest.options?.static !== undefined
-    const outcome = await (isStatic ? this.#extract(manifest) : this.#try(manifest)).finally(() => this.#release())
+    const outcome = await (isStatic ? this.#extract(manifest) : this.#try(manifest, isPrewarm))
+      .finally(() => isLimited && this.#release())
     if (outcome._tag === "Started" && instances > 1 && !isStatic) {
       await this.#options.dispatcher.pool(manifest).warmTo(instances)
     }
@@ -59,7 +66,9 @@ export class StartupProbe {
     this.#waiting.get(trial)?.(false)
     this.#waiting.delete(trial)
     const pool = version === undefined ? undefined : dispatcher.pools.get(version)
-    if (version === undefined || pool === undefined || this.#isOpen(version)) return
+    if (version === undefined || this.#isOpen(version)) return
+    this.#outputs.delete(version)
+    if (pool === undefined) return
     pool.heldUntil = live ? dispatcher.now() + graceMs : 0
     if (live) return
     pool.retired = !isKnown(version)
@@ -98,15 +107,21 @@ export class StartupProbe {
     )
   }
 
-  async #try(manifest: Link.Version): Promise<Link.StartupResult> {
-    const { dispatcher } = this.#options
+  async #try(manifest: Link.Version, isPrewarm: boolean): Promise<Link.StartupResult> {
+    const { dispatcher, isKnown } = this.#options
     if (dispatcher.draining) return refused("closed", "the node is shutting down")
     const pool = dispatcher.pool(manifest)
     pool.heldUntil = Infinity
-    const lines: Array<string> = []
-    const onLog = ({ dropped, text }: Executor.Log): void => {
+    const output = this.#outputs.get(manifest.version) ?? { lines: [], warnings: new Set() }
+    if (this.#isOpen(manifest.version)) this.#outputs.set(manifest.version, output)
+    const { lines, warnings } = output
+    const onLog = ({ dropped, level, text }: Executor.Log): void => {
       if (dropped > 0 && text === Executor.loss.text) return
-      lines.push(text.slice(0, maxLine))
+      const line = text.slice(0, maxLine)
+      if (level === "warn" && line.startsWith(Lifecycle.warningPrefix) && warnings.size < maxLines) {
+        warnings.add(line.slice(Lifecycle.warningPrefix.length))
+      }
+      lines.push(line)
       if (lines.length > maxLines) lines.shift()
     }
     const ending = new AbortController()
@@ -124,9 +139,21 @@ export class StartupProbe {
     if (Executor.isStartError(started)) return failed(started.reason, started.message)
     await Promise.race([started.ping(aliveMs), started.exited])
     const ended = await Promise.race([started.exited, Promise.resolve(undefined)])
-    return ended === undefined
-      ? { _tag: "Started", tookMs: Math.round(started.initMs) }
-      : failed(ended.kind, ended.message)
+    if (ended !== undefined) return failed(ended.kind, ended.message)
+    const { health, runtime } = manifest.options ?? {}
+    // An app that exits this soon has usually failed to connect to something.
+    if (runtime !== undefined && health === undefined && !isPrewarm && !isKnown(manifest.version)) {
+      const since = pool.slots.find(({ instance }) => instance === started)?.startedAt ?? dispatcher.now()
+      const remaining = Math.max(0, since + Lifecycle.stableMs - dispatcher.now())
+      const exit = await Promise.race([started.exited, sleep(remaining, undefined, { ref: false })])
+      const seconds = ((dispatcher.now() - since) / 1000).toFixed(1)
+      if (exit !== undefined) return failed(exit.kind, `it failed ${seconds} s after starting: ${exit.message}`)
+    }
+    return {
+      _tag: "Started",
+      tookMs: Math.round(started.initMs),
+      ...(warnings.size > 0 ? { warnings: [...warnings] } : {})
+    }
   }
 }
 

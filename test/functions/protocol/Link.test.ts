@@ -24,6 +24,7 @@ const toControl: { readonly [Tag in Link.ToControl["_tag"]]: Link.ToControl & { 
   Started: { _tag: "Started", version: "v" },
   Stopped: { _tag: "Stopped", version: "v" },
   Evicted: { _tag: "Evicted", name: "hello", version: "v" },
+  Crashed: { _tag: "Crashed", name: "hello", reason: "crashed" },
   LeaseRenew: { _tag: "LeaseRenew", version: "v" },
   LeaseEnd: { _tag: "LeaseEnd", version: "v" },
   Admin: { _tag: "Admin", id: 4, method: "POST", path: "/system/functions", query: "", body, callId: "c" },
