@@ -20,7 +20,7 @@ import * as Output from "./Output.ts"
 import * as Ports from "./Ports.ts"
 import * as StartScript from "./StartScript.ts"
 import { type Ending, Supervised } from "./Supervised.ts"
-import * as WorkDirectories from "./WorkDirectories.ts"
+import type * as WorkDirectories from "./WorkDirectories.ts"
 
 export interface Options extends Control.AppSpec, Omit<Control.Spawn, "app"> {
   /** The path of `ProcessMain`. */
@@ -77,9 +77,9 @@ export class App {
   }
 
   async #run(): Promise<void> {
-    const { directories, id, send, source } = this.#options
+    const { directories, id, name, send, source } = this.#options
     await this.#start().catch((error: Error) => this.#end(`failed to set up the app: ${error.message}`))
-    const prepare = setTimeout(() => directories.prepare(source), PrepareMs)
+    const prepare = setTimeout(() => directories.prepare(source, name), PrepareMs)
     const exit = await this.#exit.promise
     if (!this.#isReady) clearTimeout(prepare)
     await this.#terminate()
@@ -88,12 +88,12 @@ export class App {
     this.#server?.close()
     this.#claims?.close()
     Ports.release(this.#port)
-    if (this.#root !== undefined) await WorkDirectories.remove(this.#root)
+    if (this.#root !== undefined) await directories.release(this.#root)
   }
 
   async #start(): Promise<void> {
-    const { directories, env, main, memoryMb, source } = this.#options
-    const root = this.#root = await directories.take(source)
+    const { directories, env, main, memoryMb, name, source } = this.#options
+    const root = this.#root = await directories.take(source, name)
     this.#port = await Ports.reserve()
     const launch = LaunchFile.read(root)
     const { command, script } = launch

@@ -5,6 +5,7 @@
  *
  * Invariants: F2, M5 (concurrent checks of workers are limited so that hanging functions cannot starve cold starts, and
  * each check keeps at most `maxLines` log lines). */
+import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 import * as Lifecycle from "../../functions/Lifecycle.ts"
 import * as Executor from "../../functions/protocol/Executor.ts"
@@ -19,6 +20,8 @@ const maxLine = 500
 const aliveMs = 500
 /** How long to keep the instance after a deploy, since the catalog update may not have reached this gateway yet. */
 const graceMs = 5000
+/** `shoal dev` reports a crash when it happens, so its reloads need not wait. */
+const stableMs = process.env["SHOAL_DEV"] === "1" ? 0 : Lifecycle.stableMs
 
 type Of<Tag extends Link.ToGateway["_tag"]> = Extract<Link.ToGateway, { readonly _tag: Tag }>
 
@@ -144,7 +147,7 @@ export class StartupProbe {
     // An app that exits this soon has usually failed to connect to something.
     if (runtime !== undefined && health === undefined && !isPrewarm && !isKnown(manifest.version)) {
       const since = pool.slots.find(({ instance }) => instance === started)?.startedAt ?? dispatcher.now()
-      const remaining = Math.max(0, since + Lifecycle.stableMs - dispatcher.now())
+      const remaining = Math.max(0, since + stableMs - dispatcher.now())
       const exit = await Promise.race([started.exited, sleep(remaining, undefined, { ref: false })])
       const seconds = ((dispatcher.now() - since) / 1000).toFixed(1)
       if (exit !== undefined) return failed(exit.kind, `it failed ${seconds} s after starting: ${exit.message}`)
