@@ -34,7 +34,7 @@ import type { Answer, Input, Output } from "./state/ClusterMessage.ts"
 import * as ClusterState from "./state/ClusterState.ts"
 import type { ClusterView } from "./state/ClusterView.ts"
 import * as ElectionState from "./state/ElectionState.ts"
-import type { NodeMeta } from "./state/NodeMeta.ts"
+import * as NodeMeta from "./state/NodeMeta.ts"
 import * as Reign from "./state/Reign.ts"
 import * as Replica from "./state/Replica.ts"
 import type * as Store from "./Store.ts"
@@ -59,6 +59,8 @@ export class ClusterActor extends Context.Service<ClusterActor, {
   readonly replication: Replication.Replication
   /** Returns a fingerprint of each piece of state registered with `takesPart`. */
   readonly marks: Effect.Effect<Readonly<Record<string, string>>>
+  readonly parts: ReadonlyMap<string, HandoverParts.Part>
+  readonly tiers: Tiers
   /** Registers state that the next master must load during a handover. */
   readonly takesPart: (part: HandoverParts.Part) => Effect.Effect<void>
 }>()("shoal/cluster/ClusterActor") {}
@@ -69,10 +71,23 @@ export interface Options {
   readonly joining: boolean
   /** Called with the epoch of each accepted reign, for use in connection handshakes. */
   readonly onEpoch?: ((epoch: number) => void) | undefined
+  /** Default: the tiers of function nodes. */
+  readonly tiers?: Tiers | undefined
 }
 
-/** The gossip item key for the reign. */
+/** Identifies a group of members that elect a master together. */
+export interface Tiers {
+  /** The gossip item key for the reign. */
+  readonly itemKey: string
+  /** Returns undefined for a member that is not in the group. */
+  readonly readMeta: (bytes: Uint8Array) => NodeMeta.NodeMeta | undefined
+  /** How long a master that is shutting down tries to hand over its role. */
+  readonly retireMs: number
+}
+
 export const itemKey = "reign"
+
+const nodeTiers: Tiers = { itemKey, readMeta: NodeMeta.decode, retireMs: 2000 }
 
 const granted: Found = { _tag: "Granted", home: undefined }
 /** A replica may have to ask the home node before it responds, so this timeout is longer than `homeMillis`. */
@@ -85,6 +100,7 @@ type Post = (input: LocalEvent) => Effect.Effect<void>
 interface Shell {
   readonly self: Run
   readonly options: Options
+  readonly tiers: Tiers
   readonly clock: Clock.Clock
   readonly scope: Scope.Scope
   readonly membership: Membership["Service"]
@@ -109,8 +125,10 @@ export const make = Effect.fnUntraced(function*(options: Options) {
   const store = yield* ReignStore.make
   const { bootId, id } = yield* membership.self
   const self: Run = { id, bootId }
+  const { tiers = nodeTiers } = options
   const state = ClusterState.make({
     self,
+    readMeta: tiers.readMeta,
     now: Alarm.monotonicMillis(clock),
     seed: yield* Random.nextIntBetween(0, 0xffffffff),
     joining: options.joining,
@@ -120,6 +138,7 @@ export const make = Effect.fnUntraced(function*(options: Options) {
   const shell: Shell = {
     self,
     options,
+    tiers,
     clock,
     scope,
     membership,
@@ -147,7 +166,7 @@ export const make = Effect.fnUntraced(function*(options: Options) {
   const alarm = Alarm.make({ clock, scope, ring: () => mailbox.ring() })
   const perform = (output: Output) => carryOut({ shell, alarm, calls, replication, post }, output)
   const feed = yield* FiberHandle.make()
-  const follow = FiberHandle.run(feed, feedMembership(membership, post))
+  const follow = FiberHandle.run(feed, feedMembership(shell, post))
   // The message that failed may have been a membership change, so resubscribe to get a fresh snapshot.
   yield* mailbox.inbox.supervise(
     loop(shell, perform),
@@ -169,6 +188,8 @@ export const make = Effect.fnUntraced(function*(options: Options) {
     homeAnswer: yield* Deadline.make<Found>(homeMillis, granted),
     replication,
     marks: Effect.suspend(() => HandoverParts.marks(shell.parts)),
+    parts: shell.parts,
+    tiers,
     takesPart: (part) => Effect.sync(() => void shell.parts.set(part.name, part))
   })
 })
@@ -179,7 +200,7 @@ export const layer = (
   Layer.effect(ClusterActor, PriorityLane.provide(make(options)))
 
 /** Caches parsed addresses by node metadata. */
-const peers = new WeakMap<NodeMeta, Peers.Peer>()
+const peers = new WeakMap<NodeMeta.NodeMeta, Peers.Peer>()
 
 const peerOf = (shell: Shell, run: Run): Peers.Peer | undefined => {
   const node = shell.state.topology.nodes.get(run.id)
@@ -262,6 +283,7 @@ const rebuild = Effect.fnUntraced(function*(shell: Shell, cause: Cause.Cause<nev
   const { election, registrations, succession, topology } = shell.state
   shell.state = ClusterState.make({
     self: shell.self,
+    readMeta: shell.tiers.readMeta,
     now: Alarm.monotonicMillis(shell.clock),
     seed: yield* Random.nextIntBetween(0, 0xffffffff),
     joining: false,
@@ -282,10 +304,7 @@ const receiveItem = (value: Uint8Array, post: Post): Effect.Effect<void> => {
     : post({ _tag: "ReignHeard", reign, from: undefined })
 }
 
-const feedMembership = (
-  membership: Membership["Service"],
-  post: Post
-): Effect.Effect<void> => {
+const feedMembership = ({ membership, tiers }: Shell, post: Post): Effect.Effect<void> => {
   let startedAt: number | undefined
   // Joining a cluster can increase this member's start time without emitting a membership event.
   const own = Effect.flatMap(membership.self, (member) => {
@@ -294,7 +313,7 @@ const feedMembership = (
     return post({ _tag: "MemberChanged", member })
   })
   return Effect.all([
-    Stream.runForEach(membership.changes, (change) => Effect.andThen(takeChange(change, post), own)),
+    Stream.runForEach(membership.changes, (change) => Effect.andThen(takeChange(change, tiers, post), own)),
     membership.ready.pipe(Effect.andThen(own), Effect.andThen(post({ _tag: "Contacted" })))
   ], { concurrency: "unbounded", discard: true }).pipe(
     Effect.tapCause((cause) =>
@@ -307,7 +326,7 @@ const feedMembership = (
   )
 }
 
-const takeChange = (change: Change, post: Post): Effect.Effect<void> => {
+const takeChange = (change: Change, { itemKey }: Tiers, post: Post): Effect.Effect<void> => {
   switch (change._tag) {
     case "Snapshot":
       return Effect.andThen(
@@ -436,7 +455,7 @@ const persist = (
 const propagateReign = (executor: OutputContext, reign: Reign.Reign): Effect.Effect<void> => {
   const { replication, shell } = executor
   shell.options.onEpoch?.(reign.epoch)
-  const gossip = Effect.ignore(shell.membership.setItem(itemKey, Reign.toBytes(reign)))
+  const gossip = Effect.ignore(shell.membership.setItem(shell.tiers.itemKey, Reign.toBytes(reign)))
   return Metric.update(Metrics.reigns, 1).pipe(
     Effect.andThen(Metric.update(Metrics.epoch, reign.epoch)),
     Effect.andThen(Reign.isHeldBy(reign, shell.self) ? Effect.void : replication.resign(reign)),

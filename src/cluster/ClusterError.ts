@@ -61,3 +61,14 @@ export class Busy extends Schema.TaggedError<Busy>()("Busy", {}) {
     return "the cluster manager is at capacity; try again later"
   }
 }
+
+/** An application's state could not be copied from the master. Nothing changed. */
+export class PartUnavailable extends Schema.TaggedError<PartUnavailable>()("PartUnavailable", {
+  detail: Schema.String,
+  /** Whether a retry may succeed. */
+  isTransient: Schema.Boolean
+}) {
+  override get message(): string {
+    return this.detail
+  }
+}

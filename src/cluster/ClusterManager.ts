@@ -196,7 +196,7 @@ export const layer = (
   Membership | Peers.Peers | Store.Store
 > =>
   layerActor.pipe(
-    Layer.provideMerge(Layer.merge(Handover.layer, Roles.layer)),
+    Layer.provideMerge(Layer.merge(Handover.layerActor, Roles.layerActor)),
     Layer.provideMerge(ClusterActor.layer(options))
   )
 
@@ -334,14 +334,15 @@ const handover = (
     })
   )
 
-const retireTimeout = "2 seconds"
-
 const retire = (actor: Actor, { retire }: Handover.Handover["Service"]): Effect.Effect<void> =>
   Effect.andThen(actor.post({ _tag: "Retiring" }), retire).pipe(
     // Shutdown is uninterruptible, so the timeout would have no effect without this.
     Effect.interruptible,
-    Effect.timeoutOption(retireTimeout),
-    Effect.asVoid
+    Effect.timeoutOrElse({
+      duration: actor.tiers.retireMs,
+      orElse: () =>
+        Effect.logWarning("timed out handing over the master role; the remaining members will elect a master")
+    })
   )
 
 const admit = (actor: Actor, reign: Reign.Reign): Effect.Effect<void, LowerReign | Malformed> =>

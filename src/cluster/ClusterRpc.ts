@@ -7,7 +7,7 @@ import * as RpcSchema from "effect/rpc/RpcSchema"
 import * as Schema from "effect/Schema"
 import * as LookupFrames from "../peers/LookupFrames.ts"
 import { MemberIdSchema } from "../swim/Member.ts"
-import { Busy, HandoverRefused, Malformed, NotMaster } from "./ClusterError.ts"
+import { Busy, HandoverRefused, Malformed, NotMaster, PartUnavailable } from "./ClusterError.ts"
 import * as Columns from "./state/Columns.ts"
 import { Message as HandoverMessage } from "./state/HandoverMessage.ts"
 import * as Reign from "./state/Reign.ts"
@@ -126,6 +126,13 @@ export class ClusterRpc extends RpcGroup.make(
     payload: { to: MemberIdSchema },
     success: Schema.Struct({ reign: Reign.Wire, closedMs: Schema.Number }),
     error: Schema.Union([HandoverRefused, NotMaster, Busy])
+  }),
+  /** Returns an application's encoded state, or null if the receiver does not have it or `mark` is current. Since
+   * 0.4.0. */
+  Rpc.make("ClusterPart", {
+    payload: { name: Schema.String, mark: Schema.String },
+    success: Schema.NullOr(Schema.Struct({ mark: Schema.String, bytes: Schema.Uint8Array })),
+    error: PartUnavailable
   }),
   Rpc.make("ClusterEnd", { payload: { version: Schema.String }, error: Busy })
 ) {}

@@ -87,6 +87,7 @@ export const layer = ClusterRpc.toLayer(Effect.gen(function*() {
       yield* actor.tell({ _tag: "HandoverReceived", from, message })
     }),
     ClusterTransfer: ({ to }) => handover.transfer(to),
+    ClusterPart: ({ mark, name }) => actor.parts.get(name)?.read?.(mark) ?? Effect.succeed(null),
     ClusterEnd: Effect.fnUntraced(function*({ version }) {
       const from = yield* identifyCaller(actor)
       if (from !== undefined) yield* actor.tell({ _tag: "LeaseEnded", from, version })

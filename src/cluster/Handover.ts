@@ -26,7 +26,7 @@ export class Handover extends Context.Service<Handover, {
    * `detail` tells the requester why. */
   readonly transfer: (to: MemberId) => Effect.Effect<HandedOver, HandoverRefused | NotMaster | Busy>
   /** Runs on every node at shutdown. A master transfers its role to the highest-ranked node that accepts it. If that
-   * takes more than 2 seconds, the effect is interrupted and the remaining nodes elect a master. */
+   * takes more than 2 seconds (15 with `Roles.layer`), the effect is interrupted and the remaining nodes elect a master. */
   readonly retire: Effect.Effect<void>
 }>()("shoal/cluster/Handover") {}
 
@@ -37,7 +37,7 @@ const Replacement: Context.Reference<Replace> = Context.Reference<Replace>("shoa
   defaultValue: () => (own) => own
 })
 
-/** Customizes handovers. Provide this layer to `Node.layer`. `own` is the default implementation.
+/** Customizes handovers. Provide this layer to `Roles.layer` or `Node.layer`. `own` is the default implementation.
  *
  * ```ts
  * const notify = Handover.replace((own) => ({ ...own, retire: Effect.andThen(tellBalancer, own.retire) }))
@@ -73,7 +73,12 @@ const retire = (actor: Actor): Effect.Effect<void> =>
     )
     for (const { id } of candidates.slice(0, maxSuccessors)) {
       if ((yield* actor.view).role !== "master") return
-      if (Result.isSuccess(yield* Effect.result(transfer(actor, id)))) return
+      const result = yield* Effect.result(transfer(actor, id))
+      if (Result.isSuccess(result)) return
+      yield* Effect.annotateLogs(Effect.logWarning("could not hand over the master role"), {
+        to: id,
+        reason: result.failure.message
+      })
     }
   }).pipe(Effect.ignore)
 
@@ -82,9 +87,8 @@ const make: Effect.Effect<Handover["Service"], never, ClusterActor> = Effect.gen
   return (yield* Replacement)({ transfer: (to) => transfer(actor, to), retire: retire(actor) })
 })
 
-/** The default implementation, including any override from `replace`.
- * @internal */
-export const layer: Layer.Layer<Handover, never, ClusterActor> = Layer.effect(Handover, make)
+/** The default implementation, including any override from `replace`. */
+export const layerActor: Layer.Layer<Handover, never, ClusterActor> = Layer.effect(Handover, make)
 
 /** Returns the service from the context, or creates one if it is missing.
  * @internal */

@@ -6,6 +6,7 @@
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import type { Run } from "../swim/Member.ts"
+import type { PartUnavailable } from "./ClusterError.ts"
 import type { Reign } from "./state/Reign.ts"
 
 /** A member's response to a reign announcement. It includes the member's state fingerprints only if the member
@@ -38,6 +39,10 @@ export interface Part {
     readonly from: Run
     readonly mark: string | undefined
   }) => Effect.Effect<void, { readonly message: string }>
+  /** Returns the encoded state, or null if `known` is its mark. Only for parts that have no RPCs of their own. */
+  readonly read?: (
+    known: string
+  ) => Effect.Effect<{ readonly mark: string; readonly bytes: Uint8Array } | null, PartUnavailable>
 }
 
 type Parts = ReadonlyMap<string, Part>
@@ -96,6 +101,7 @@ export const load = (
     { concurrency: "unbounded", discard: true }
   ).pipe(
     Effect.as(undefined),
+    Effect.catch(({ message }) => Effect.succeed(message.slice(0, 280))),
     Effect.catchCause((cause) =>
       Effect.succeed(Cause.pretty(cause).split("\n", 1)[0]?.slice(0, 200) ?? "loading failed")
     )

@@ -13,7 +13,7 @@ import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import type { Membership } from "../membership/Membership.ts"
+import { Membership, type TooLarge } from "../membership/Membership.ts"
 import * as Drain from "../peers/Drain.ts"
 import { id } from "../swim/Member.ts"
 import type { Campaign } from "./leader/Elections.ts"
@@ -33,7 +33,18 @@ export class Leader extends Context.Service<Leader, {
   /** Takes part in the election `name` until the scope closes. If this member is the leader at that point, it
    * resigns immediately. */
   readonly campaign: (name: string) => Effect.Effect<Campaign, never, Scope.Scope>
+  /** Implements `Leader.observe`. */
+  readonly observe?: (name: string) => Effect.Effect<Campaign, never, Scope.Scope>
+  /** Sets aside the resources that the election `name` needs, if the strategy has a limited supply. */
+  readonly reserve?: (name: string) => Effect.Effect<void, TooLarge>
 }>()("shoal/cluster/Leader") {}
+
+/** Watches the election `name` until the scope closes, without becoming a candidate. `term` is always undefined.
+ *
+ * @example
+ * const { leader } = yield* (yield* Leader.observe("reports")).current */
+export const observe = (name: string): Effect.Effect<Campaign, never, Leader | Scope.Scope> =>
+  Leader.use(({ observe }) => observe?.(name) ?? Effect.die(new Error("this Leader does not implement `observe`")))
 
 /** The term that a leader's work runs in. */
 export interface ActiveTerm extends Term {
@@ -155,9 +166,11 @@ export interface Options {
 export const layer = (options: Options = {}): Layer.Layer<Leader, never, Membership> =>
   Layer.effect(
     Leader,
-    Effect.map(
+    Effect.zipWith(
       Shared.part("gossip", GossipElections.make({ settle: options.settle ?? "1 second" })),
-      ({ campaign }) => Leader.of({ campaign })
+      Membership,
+      ({ campaign, observe }, membership) =>
+        Leader.of({ campaign, observe, reserve: (name) => GossipElections.reserve(membership, name) })
     )
   )
 
@@ -216,18 +229,18 @@ export const layerVoters = ({ lease = "5 seconds", voters }: VoterOptions): Laye
             [Duration.toMillis(lease), ...voters].join("\n"),
             VoterElections.make({ voters: voters.map(id), lease })
           ),
-          ({ campaign }) => Leader.of({ campaign })
+          ({ campaign, observe }) => Leader.of({ campaign, observe })
         )
         : Effect.fail(new InvalidVoters({ problem }))
     })
   )
 
-/** Makes the master the leader of every election, for programs that embed a node. Failover takes less than a second.
+/** Makes the master the leader of every election, for programs that run `Roles.layer` or embed a node. Failover takes less than a second.
  *
  * Call `run` on every node that can become master. The master wins the election even if it has not called `run`, and in
  * that case no node does the work. Fencing tokens are derived from the epoch stored in the data directory. During a
  * partition, each side has its own master. */
 export const layerNode: Layer.Layer<Leader, never, Roles> = Layer.effect(
   Leader,
-  Effect.map(NodeElections.make, ({ campaign }) => Leader.of({ campaign }))
+  Effect.map(NodeElections.make, ({ campaign, observe }) => Leader.of({ campaign, observe }))
 )

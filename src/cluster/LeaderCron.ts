@@ -10,10 +10,13 @@ import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
+import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
+import * as Semaphore from "effect/Semaphore"
 import * as LibraryLog from "../membership/LibraryLog.ts"
 import { Membership, type TooLarge } from "../membership/Membership.ts"
 import * as Leader from "./Leader.ts"
+import * as Timetable from "./Timetable.ts"
 
 /** One run of a job. */
 export interface Run extends Leader.ActiveTerm {
@@ -26,7 +29,7 @@ export interface Run extends Leader.ActiveTerm {
 export interface Options {
   /** The name of the job and of its election, at most 59 bytes long. */
   readonly name: string
-  /** A cron expression in UTC, or a `Cron` with its own time zone. */
+  /** A cron expression in UTC, a macro such as `@daily`, or a `Cron` with its own time zone. */
   readonly cron: string | Cron.Cron
   /** Runs that are overdue by more than this are skipped with a warning. At least 1 second. Default: 1 hour. */
   readonly maxDelay?: Duration.Input | undefined
@@ -36,9 +39,28 @@ export interface Options {
  * clock. */
 const maxSleep = 60_000
 
+/** Jobs that start together take their items one job at a time. Otherwise, each could get only half of what it needs. */
+const locks = new WeakMap<Membership["Service"], Semaphore.Semaphore>()
+
+/** Returns the function that finds the next run. A `Cron` that has its own policy for repeated hours keeps it. */
+const scheduleOf = (given: Options["cron"]): Result.Result<(after: number) => number, Cron.CronParseError> => {
+  if (typeof given === "string") {
+    return Result.match(Timetable.parse({ cron: given }), {
+      onSuccess: (timetable) => Result.succeed((after) => Timetable.next(timetable, after)),
+      onFailure: () => Result.flatMap(Cron.parse(given, "UTC"), scheduleOf)
+    })
+  }
+  if (given.onDstOverlap !== "earlier") return Result.succeed((after) => Cron.next(given, after).getTime())
+  const and = "and" in given && given.and === true // whether both day fields must match
+  const { days, hours, minutes, months, seconds, tz, weekdays } = given
+  const cron = Cron.make({ and, days, hours, minutes, months, seconds, weekdays, tz: DateTime.zoneMakeOffset(0) })
+  const zone = Option.getOrElse(tz, DateTime.zoneMakeLocal)
+  return Result.succeed((after) => Timetable.next({ cron, zone }, after))
+}
+
 /** Runs `job` on the leader at every scheduled time, one run at a time and each in its own scope. A run that fails is
- * logged and not retried. The layer fails with `TooLarge` if the name is too long or all of the cluster's gossip items
- * are in use.
+ * logged and not retried. The layer fails with `TooLarge` if the name is too long or the cluster has no gossip item
+ * left. A job takes one of the 32 items, and a second one with `Leader.layer`.
  *
  * @example
  * LeaderCron.layer({ name: "report", cron: "0 6 * * *" }, ({ scheduledAt }) => sendReport(scheduledAt)) */
@@ -47,13 +69,17 @@ export const layer = <E, R>(
   job: (run: Run) => Effect.Effect<unknown, E, R>
 ): Layer.Layer<never, Cron.CronParseError | TooLarge, Exclude<R, Scope.Scope> | Leader.Leader | Membership> =>
   Layer.unwrap(Effect.gen(function*() {
-    const cron = typeof given === "string" ? yield* Effect.fromResult(Cron.parse(given, "UTC")) : given
-    const { item, setItem } = yield* Membership
+    const next = yield* Effect.fromResult(scheduleOf(given))
+    const { reserve } = yield* Leader.Leader
+    const membership = yield* Membership
+    const { item, setItem } = membership
+    const reserving = locks.get(membership) ?? Semaphore.makeUnsafe(1)
+    locks.set(membership, reserving)
     const level = yield* LibraryLog.Level
     const key = `cron/${name}`
     const limit = Math.max(1000, Duration.toMillis(maxDelay))
     const startedAt = yield* Clock.currentTimeMillis
-    yield* setItem(key, encode(-startedAt))
+    yield* reserving.withPermit(Effect.andThen(setItem(key, encode(-startedAt)), reserve?.(name) ?? Effect.void))
     const recorded = Effect.map(item(key), (bytes) => Option.getOrElse(Option.flatMap(bytes, decode), () => startedAt))
     const runOnce = (run: Run) =>
       Effect.scoped(Effect.suspend(() => job(run))).pipe(
@@ -70,7 +96,7 @@ export const layer = <E, R>(
         yield* term.ensureLeading
         last = Math.max(last, yield* recorded)
         const now = yield* Clock.currentTimeMillis
-        const due = Cron.next(cron, last).getTime()
+        const due = next(last)
         if (due > now) {
           yield* Effect.sleep(Math.min(due - now, maxSleep))
         } else if (due < now - limit) {

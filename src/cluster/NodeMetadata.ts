@@ -1,8 +1,10 @@
 /** Combines a node's metadata with that of the application that embeds it. */
+import * as Effect from "effect/Effect"
 import * as Base64 from "effect/encoding/Base64"
 import * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
 import { Membership } from "../membership/Membership.ts"
+import * as PeerMeta from "../peers/PeerMeta.ts"
 import type { NodeMeta } from "./state/NodeMeta.ts"
 
 const decode = Schema.decodeUnknownExit(Schema.fromJsonString(Schema.Record(Schema.String, Schema.Json)))
@@ -49,4 +51,24 @@ export const protect = (member: Membership["Service"]): Membership["Service"] =>
   Membership.of({
     ...member,
     setMetadata: (meta) => member.updateMetadata((node) => merge(node, meta))
+  })
+
+/** Like `protect`, for a library member. Peers may read its metadata as raw bytes, so the bytes are changed only if the
+ * member has tags, services or a role to lose. Data that is not a JSON object cannot carry tags, and replaces them. */
+export const protectMember = (member: Membership["Service"]): Membership["Service"] =>
+  Membership.of({
+    ...member,
+    setMetadata: (meta) =>
+      Effect.suspend(() => {
+        let hasLostTags = false
+        const update = member.updateMetadata((current) => {
+          const { eligible, serves = {}, tags = {} } = PeerMeta.read(current)
+          if (eligible !== undefined || Object.keys(serves).length > 0) return merge(current, meta)
+          if (Object.keys(tags).length === 0) return meta
+          hasLostTags = fields(meta) === undefined
+          return hasLostTags ? meta : merge(current, meta)
+        })
+        const warn = Effect.logWarning("setMetadata removed this member's tags; pass a JSON object to keep them")
+        return Effect.tap(update, () => hasLostTags ? warn : Effect.void)
+      })
   })

@@ -42,9 +42,8 @@ const equals = (a: ClusterRoles, b: ClusterRoles): boolean =>
   a.role === b.role && a.master === b.master && a.replicas.join("\n") === b.replicas.join("\n") &&
   (a.reign === b.reign || b.reign !== undefined && Reign.equals(a.reign, b.reign))
 
-/** Derives roles from the cluster manager. Provided by `Node.layer`.
- * @internal */
-export const layer: Layer.Layer<Roles, never, ClusterActor> = Layer.effect(
+/** Derives roles from the cluster manager. */
+export const layerActor: Layer.Layer<Roles, never, ClusterActor> = Layer.effect(
   Roles,
   Effect.map(ClusterActor, ({ view, views }) =>
     Roles.of({

@@ -107,13 +107,17 @@ const isGroup = (contract: Contract): contract is RpcGroup.RpcGroup<Rpc.Any> => 
 /** Options for `client`. */
 export interface ClientOptions {
   /** The URL of any node. Defaults to `SHOAL_SERVER`, which is set inside every function. If that variable is unset,
-   * the default is `http://127.0.0.1:8080`. */
+   * the default is the node that the program embeds, or else `http://127.0.0.1:8080`. */
   readonly server?: string | undefined
   /** Customizes the HTTP client, for example to add headers or retries. */
   readonly transformClient?: ((client: HttpClient.HttpClient) => HttpClient.HttpClient) | undefined
 }
 
-const defaultServer = "http://127.0.0.1:8080"
+/** The server that `client` uses if it is given none. `Node.layer` sets it to the node's own address.
+ * @internal */
+export const DefaultServer: Context.Reference<string> = Context.Reference<string>("shoal/functions/DefaultServer", {
+  defaultValue: () => "http://127.0.0.1:8080"
+})
 
 /** Creates a typed client for a deployed function. The name may end in `:alias` or `@version`. Requests use the
  * `HttpClient` in the context, falling back to `fetch`.
@@ -154,7 +158,7 @@ const groupClient = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
 const httpClient = Effect.fnUntraced(function*(name: string, { server, transformClient }: ClientOptions) {
   const given = yield* Effect.serviceOption(HttpClient.HttpClient)
   const plain = Option.isSome(given) ? given.value : yield* Effect.provide(HttpClient.HttpClient, FetchHttpClient.layer)
-  const address = server ?? (yield* Effect.orElseSucceed(Config.NonEmptyString("SHOAL_SERVER"), () => defaultServer))
+  const address = server ?? (yield* Effect.catch(Config.NonEmptyString("SHOAL_SERVER"), () => DefaultServer))
   const client = plain.pipe(
     HttpClient.mapRequest(HttpClientRequest.prependUrl(`${address.replace(/\/$/, "")}/function/${name}`)),
     HttpClient.transformResponse(Effect.flatMap(rejectPlatformError))

@@ -1,6 +1,6 @@
 /** Runs a cluster member on Node.js sockets, adding encryption, tags and a graceful leave to `Membership.layer`.
  *
- * Nothing is stored on disk, and new cluster keys take effect after a restart. Use `Node` for a member that also
+ * The member takes part in key rotation but stores nothing on disk, so update its `keys` before it restarts. Use `Node` for a member that also
  * runs functions. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -9,12 +9,12 @@ import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
 import process from "node:process"
 import * as NodeKeyring from "../cluster/keys/NodeKeyring.ts"
+import * as MemberCore from "../cluster/MemberCore.ts"
 import * as Store from "../cluster/Store.ts"
 import * as Endpoint from "../config/Endpoint.ts"
 import * as Environment from "../config/Environment.ts"
 import type { Key, NodeConfig } from "../config/NodeConfig.ts"
 import * as ProgramSettings from "../config/ProgramSettings.ts"
-import * as QueryChannel from "../events/QueryChannel.ts"
 import * as Handlers from "../hooks/Handlers.ts"
 import * as MembersFile from "../hooks/MembersFile.ts"
 import type * as ClusterKey from "../membership/ClusterKey.ts"
@@ -23,8 +23,8 @@ import * as Discovery from "../membership/Discovery.ts"
 import { Keyring } from "../membership/Keyring.ts"
 import * as Membership from "../membership/Membership.ts"
 import { datagramOnly, formatAddress, Transport, type TransportError } from "../membership/Transport.ts"
-import * as TagOptions from "../peers/TagOptions.ts"
-import { maxMeta } from "../swim/Member.ts"
+import * as PeerNetwork from "../peers/PeerNetwork.ts"
+import type * as TagOptions from "../peers/TagOptions.ts"
 import * as NodeSecurity from "./NodeSecurity.ts"
 import * as NodeTransport from "./NodeTransport.ts"
 
@@ -58,7 +58,7 @@ const make = Effect.fnUntraced(function*(
     Result.mapError(ProgramSettings.secrets(keys), (problem) => new InvalidConfig({ field: "keys", problem }))
   )
   yield* checkRuntime(given.length > 0)
-  const metadata = yield* Effect.fromResult(toMetadata(tags, release))
+  const metadata = yield* Effect.fromResult(MemberCore.toMetadata(tags, release))
   const { keyring, tcp } = yield* security(given)
   const address = yield* Effect.mapError(
     Effect.fromResult(Discovery.parseAddress(bind, { anyPort: true })),
@@ -75,11 +75,8 @@ const make = Effect.fnUntraced(function*(
   const sockets = NodeTransport.make(tcp)
   const transport = Context.make(Transport, options.datagramOnly === true ? datagramOnly(sockets) : sockets)
   const around = keyring === undefined ? transport : Context.add(transport, Keyring, keyring)
-  const layer = Layer.fresh(Membership.layer({ ...options, bind, metadata }))
-  const membership = Context.get(yield* Effect.provideContext(Layer.build(layer), around), Membership.Membership)
-  yield* Effect.addFinalizer(() => membership.leave)
-  yield* QueryChannel.of(membership) // reply even without handlers, so that queries do not time out
-  return Context.add(transport, Membership.Membership, membership)
+  const member = yield* Effect.provideContext(Layer.build(MemberCore.layer({ ...options, bind, metadata })), around)
+  return Context.add(Context.merge(transport, member), PeerNetwork.BindHost, address.host)
 })
 
 /** Rejects cluster keys on Bun and Deno, which do not support them. Without this check, the member would never join,
@@ -95,17 +92,6 @@ const checkRuntime = (hasKeys: boolean): Effect.Effect<void, InvalidConfig> => {
     ? Effect.logWarning("a member on Deno cannot act as a seed or serve calls; run this program on Node.js")
     : Effect.void
 }
-
-const toMetadata = (tags: TagOptions.Given, release: string | undefined): Result.Result<Uint8Array, InvalidConfig> =>
-  Result.mapError(
-    Result.flatMap(TagOptions.texts(tags), (texts) => {
-      const bytes = new TextEncoder().encode(JSON.stringify({ release, tags: texts }))
-      return bytes.length > maxMeta
-        ? Result.fail(TagOptions.tooLarge({ bytes: bytes.length, limit: maxMeta }))
-        : Result.succeed(bytes)
-    }),
-    ({ message }) => new InvalidConfig({ field: "tags", problem: message })
-  )
 
 const security = Effect.fnUntraced(function*(keys: ReadonlyArray<ClusterKey.Secret>) {
   const store = yield* Layer.build(Store.layerMemory)

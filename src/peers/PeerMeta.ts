@@ -9,7 +9,9 @@ const Fields = Schema.Struct({
   rpc: Schema.optionalKey(Schema.String),
   tags: Schema.optionalKey(Texts),
   /** Maps each service name to its schema digest. */
-  serves: Schema.optionalKey(Texts)
+  serves: Schema.optionalKey(Texts),
+  /** Whether the member may become master. Present only if it runs a cluster manager. */
+  eligible: Schema.optional(Schema.Boolean)
 })
 export type PeerMeta = typeof Fields.Type
 

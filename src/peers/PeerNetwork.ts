@@ -54,7 +54,8 @@ const causes = {
   "too-large": "a member's tags and service names must fit in 512 bytes; shorten them",
   twice: "a service with that name is already registered; merge the RPC groups or use another name",
   name: "the name must be 1 to 64 bytes long",
-  bind: "a member has only one RPC listener; pass the same `bind` to every PeerRpc.layer, or set `rpc` on the node"
+  bind:
+    "a member has only one RPC listener; pass the same `bind` and `advertise` to every PeerRpc.layer, or set `rpc` on the node"
 } as const
 
 /** A member that offers a service, with its RPC address and schema digest. */
@@ -161,8 +162,9 @@ const make = Effect.fnUntraced(function*(options: {
   readonly server: PeerServer.PeerServer["Service"]
   /** Nodes already advertise an RPC address, which must be preserved. */
   readonly isNode: boolean
+  readonly advertise?: Address | undefined
 }): Effect.fn.Return<PeerNetwork["Service"], never, Membership | Scope.Scope> {
-  const { connections, isNode, server } = options
+  const { advertise, connections, isNode, server } = options
   const membership = yield* Membership
   const directory = new Directory()
   const callers = new Callers()
@@ -176,7 +178,8 @@ const make = Effect.fnUntraced(function*(options: {
       const change = (meta: Uint8Array) => {
         const known = PeerMeta.read(meta)
         return PeerMeta.write(meta, {
-          rpc: (isNode ? known.rpc : undefined) ?? formatAddress({ host: address.host, port: server.address.port }),
+          rpc: (isNode ? known.rpc : undefined) ??
+            formatAddress({ host: (advertise ?? address).host, port: advertise?.port || server.address.port }),
           ...(service === "" ? { tags: { ...known.tags, ...tags } } : {}),
           serves: Object.fromEntries(served)
         }) ?? meta
@@ -231,17 +234,19 @@ const make = Effect.fnUntraced(function*(options: {
 
 interface Opened {
   readonly network: PeerNetwork["Service"]
-  readonly address: Address
-  /** The original `bind` option. */
-  readonly bind?: string | undefined
+  readonly server: PeerServer.PeerServer["Service"]
+  /** The original options. */
+  readonly given: Listener
 }
+
+type Listener = { bind?: string | undefined; advertise?: string | undefined }
 
 type OpenError = TransportError | Discovery.InvalidAddress
 
 interface Shared {
   readonly opened: RcRef.RcRef<Opened, OpenError>
-  /** The address to bind when the listener is next opened. */
-  readonly next: { bind?: string | undefined }
+  /** The options for the next time that the listener is opened. */
+  readonly next: Listener
 }
 
 /** All layers on a member share one network, because a member advertises a single RPC address. The map is keyed by the
@@ -251,12 +256,12 @@ const networks = new WeakMap<Membership["Service"]["self"], Shared>()
 
 const share = <R>(
   { self }: Membership["Service"],
-  open: (bind: string | undefined) => Effect.Effect<Opened, OpenError, R | Scope.Scope>
+  open: (given: Listener) => Effect.Effect<Opened, OpenError, R | Scope.Scope>
 ): Effect.Effect<Shared, never, R> =>
   Effect.gen(function*() {
     const next: Shared["next"] = {}
-    const forget = Effect.sync(() => next.bind = undefined)
-    const acquire = Effect.andThen(Effect.addFinalizer(() => forget), Effect.suspend(() => open(next.bind)))
+    const forget = Effect.sync(() => next.bind = next.advertise = undefined)
+    const acquire = Effect.andThen(Effect.addFinalizer(() => forget), Effect.suspend(() => open({ ...next })))
     const opened = yield* Scope.provide(RcRef.make({ acquire }), Scope.makeUnsafe())
     const shared = networks.get(self) ?? { opened, next } // a concurrent layer may have created it first
     networks.set(self, shared)
@@ -271,7 +276,7 @@ export const layerNode: Layer.Layer<PeerNetwork, never, Membership | Peers.Peers
     Effect.gen(function*() {
       const server = yield* PeerServer.PeerServer
       const network = yield* make({ connections: yield* Peers.Peers, server, isNode: true })
-      yield* share(yield* Membership, () => Effect.succeed({ network, address: server.address }))
+      yield* share(yield* Membership, () => Effect.succeed({ network, server, given: {} }))
       return network
     })
   )
@@ -282,46 +287,73 @@ export interface Options {
    * 400 bytes. Default: none. */
   readonly tags?: Readonly<Record<string, string>> | undefined
   /** The "host:port" to listen on for RPCs. Set it if your firewall needs a fixed port. Default: a free port on the
-   * member's address. */
+   * host that the member binds. */
   readonly bind?: string | undefined
+  /** The "host:port" at which other members reach the RPC listener, if NAT or a container's port mapping changes it.
+   * Default: the member's advertised host and the listener's port. */
+  readonly advertise?: string | undefined
 }
 
-const open = Effect.fnUntraced(function*(given: string | undefined) {
+/** The host that the member's gossip socket is bound to. Behind NAT, the advertised host is not a local address. */
+export const BindHost: Context.Reference<string | undefined> = Context.Reference<string | undefined>(
+  "shoal/peers/BindHost",
+  { defaultValue: () => undefined }
+)
+
+const parse = (address: string): Effect.Effect<Address, Discovery.InvalidAddress> =>
+  Effect.fromResult(Discovery.parseAddress(address, { anyPort: true }))
+
+const open = Effect.fnUntraced(function*(given: Listener) {
   const { self: whole } = yield* Membership
   const { address, bootId, id } = yield* whole
   const self: Peers.Self = { id, bootId, label: "", epoch: Effect.succeed(0) }
-  const bind = given === undefined
-    ? { host: address.host, port: 0 }
-    : yield* Effect.fromResult(Discovery.parseAddress(given, { anyPort: true }))
+  const bind = given.bind === undefined
+    ? { host: (yield* BindHost) ?? address.host, port: 0 }
+    : yield* parse(given.bind)
+  const advertise = given.advertise === undefined ? undefined : yield* parse(given.advertise)
   const built = yield* Layer.build(Layer.merge(Peers.layer(self), PeerServer.layer({ self, bind })))
   const server = Context.get(built, PeerServer.PeerServer)
-  const network = yield* make({ connections: Context.get(built, Peers.Peers), server, isNode: false })
-  return { network, address: server.address, bind: given }
+  const network = yield* make({ connections: Context.get(built, Peers.Peers), server, isNode: false, advertise })
+  return { network, server, given }
 })
 
-const listensAt = ({ address, bind }: Opened, wanted: string): boolean => {
+const listensAt = ({ given: { bind }, server: { address } }: Opened, wanted: string): boolean => {
   const parsed = Discovery.parseAddress(wanted, { anyPort: true })
   if (bind === wanted || Result.isFailure(parsed)) return bind === wanted
   const { host, port } = parsed.success
   return host === address.host && (port === 0 || port === address.port)
 }
 
+const acquire = Effect.fnUntraced(function*({ advertise, bind, tags }: Options) {
+  const membership = yield* Membership
+  const shared = networks.get(membership.self) ?? (yield* share(membership, open))
+  shared.next.bind ??= bind
+  shared.next.advertise ??= advertise
+  const opened = yield* RcRef.get(shared.opened)
+  if (
+    bind !== undefined && !listensAt(opened, bind) || advertise !== undefined && advertise !== opened.given.advertise
+  ) {
+    return yield* new NotAnnounced({ reason: "bind", service: "" })
+  }
+  if (tags !== undefined) yield* opened.network.announce(tags)
+  return opened
+})
+
+type LayerError = NotAnnounced | TransportError | Discovery.InvalidAddress
+
 /** Opens an RPC listener, which is encrypted if the member has a cluster key. All layers on a member or node share
  * one listener, so it is safe to provide this layer in several places. */
 export const layer = (
   options: Options = {}
 ): Layer.Layer<PeerNetwork, NotAnnounced | TransportError | Discovery.InvalidAddress, Membership | Transport> =>
-  Layer.effect(
-    PeerNetwork,
-    Effect.gen(function*() {
-      const membership = yield* Membership
-      const shared = networks.get(membership.self) ?? (yield* share(membership, open))
-      shared.next.bind ??= options.bind
-      const opened = yield* RcRef.get(shared.opened)
-      if (options.bind !== undefined && !listensAt(opened, options.bind)) {
-        return yield* new NotAnnounced({ reason: "bind", service: "" })
-      }
-      if (options.tags !== undefined) yield* opened.network.announce(options.tags)
-      return opened.network
-    })
-  )
+  Layer.effect(PeerNetwork, Effect.map(acquire(options), ({ network }) => network))
+
+/** Like `layer`, but also provides the listener and the connections, so that a cluster manager can share them. */
+export const layerWithListener = (
+  options: Options
+): Layer.Layer<PeerNetwork | Peers.Peers | PeerServer.PeerServer, LayerError, Membership | Transport> =>
+  Layer.effectContext(Effect.map(acquire(options), ({ network, server }) =>
+    Context.make(PeerNetwork, network).pipe(
+      Context.add(Peers.Peers, network.connections),
+      Context.add(PeerServer.PeerServer, server)
+    )))

@@ -132,6 +132,15 @@ export interface Router<Rpcs extends Rpc.Any> {
   ) => Effect.Effect<ReadonlyArray<Reply<A, E>>, never, R>
 }
 
+/** A `Router` that also exposes which member serves a call. */
+export interface MemberRouter<Rpcs extends Rpc.Any> extends Router<Rpcs> {
+  /** The member that `forKey` currently calls for `key`, or `None` if no member offers the service. It is computed
+   * locally, without a call. */
+  readonly ownerOf: (key: string) => Effect.Effect<Option.Option<Peer>>
+  /** Returns a client that calls only the member `id`. Calls fail with `NoPeer` if it does not offer the service. */
+  readonly forMember: (id: string) => RpcClient.RpcClient<Rpcs, Failure>
+}
+
 /** Creates a router for the members that serve `service`. Two members pick the same owner for a key as long as they see
  * the same set of servers.
  *
@@ -142,11 +151,13 @@ export const router = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
   service: string,
   group: RpcGroup.RpcGroup<Rpcs>,
   options: ClientOptions = {}
-): Effect.fn.Return<Router<Rpcs>, never, PeerNetwork | Rpc.MiddlewareClient<Rpcs> | Scope.Scope> {
+): Effect.fn.Return<MemberRouter<Rpcs>, never, PeerNetwork | Rpc.MiddlewareClient<Rpcs> | Scope.Scope> {
   const { clientFor, servers } = yield* connect(service, group, options)
   const ownerOf = KeyRing.make()
   return {
     forKey: (key) => clientFor(Effect.map(servers, (all) => Arr.fromNullishOr(ownerOf(all, key)))),
+    ownerOf: (key) => Effect.map(servers, (all) => Option.fromUndefinedOr(ownerOf(all, key)?.peer)),
+    forMember: (id) => clientFor(Effect.map(servers, (all) => all.filter(({ peer }) => peer.id === id))),
     all: (call) => {
       const reply = (server: Server) =>
         call(clientFor(Effect.succeed([server])), server.peer).pipe(

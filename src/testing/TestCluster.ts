@@ -4,10 +4,14 @@
  * given seed (M7). A member that waits on real I/O or timers fails with `MemberStalled`. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
+import { ClusterManager } from "../cluster/ClusterManager.ts"
+import * as MemberCore from "../cluster/MemberCore.ts"
+import * as NodeMetadata from "../cluster/NodeMetadata.ts"
 import { Store } from "../cluster/Store.ts"
 import type * as Config from "../membership/Config.ts"
-import * as Membership from "../membership/Membership.ts"
+import type * as TagOptions from "../peers/TagOptions.ts"
 import type { Status } from "../swim/Member.ts"
 import { type Conditions, SimNet } from "./SimNet.ts"
 import {
@@ -32,6 +36,8 @@ interface Common {
   readonly network?: Partial<Conditions> | undefined
   /** Membership settings, or a function that returns them for each member. */
   readonly membership?: Partial<Config.Options> | ((self: Self) => Partial<Config.Options>) | undefined
+  /** Tags for every member, or a function that returns them for each member. Default: none. */
+  readonly tags?: TagOptions.Given | ((self: Self) => TagOptions.Given) | undefined
 }
 
 /** Options for a simulated cluster. */
@@ -88,8 +94,14 @@ export const makeNodes = <R, E, RIn>(
 > =>
   assemble(options, (start) => {
     const node = Layer.provide(TestNode.layer(start.seeds.length > 0), Layer.succeed(Store, start.store))
-    const member = memberOf(options, start, { metadata: TestNode.metadata(start.ip) })
-    return Layer.provideMerge(layerOf(options, start), Layer.provideMerge(node, member))
+    const retire = Layer.effectDiscard(
+      Effect.flatMap(
+        ClusterManager,
+        ({ retire }) => Effect.addFinalizer(() => start.isStopping() ? retire : Effect.void)
+      )
+    )
+    const member = memberOf(options, start, TestNode.metadata(start.ip))
+    return Layer.provideMerge(layerOf(options, start), Layer.provideMerge(Layer.provideMerge(retire, node), member))
   })
 
 const layerOf = <R, E, RIn>({ layer }: Options<R, E, RIn>, { ip, name }: Self): Layer.Layer<R, E, RIn> =>
@@ -98,17 +110,19 @@ const layerOf = <R, E, RIn>({ layer }: Options<R, E, RIn>, { ip, name }: Self): 
 const port = 7946
 
 const memberOf = (
-  { membership }: Common,
-  { ip, name, seeds, transport }: Start,
-  own: Partial<Config.Options> = {}
+  { membership, tags }: Common,
+  { ip, isStopping, name, seeds, transport }: Start,
+  node?: Uint8Array
 ): Layer.Layer<Services> => {
-  const member = Membership.layer({
+  const given = typeof tags === "function" ? tags({ name, ip }) : tags
+  const tagged = given && Result.getOrThrow(MemberCore.toMetadata(given, undefined))
+  const member = MemberCore.layer({
     name,
     bind: `${ip}:${port}`,
     join: seeds.map((seed) => `${seed.ip}:${port}`),
-    ...own,
+    metadata: node && tagged ? NodeMetadata.merge(node, tagged) : node ?? tagged,
     ...(typeof membership === "function" ? membership({ name, ip }) : membership)
-  })
+  }, isStopping)
   return Layer.provideMerge(Layer.orDie(member), transport) // only fails on invalid test settings
 }
 

@@ -5,11 +5,9 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import type * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
-import * as Option from "effect/Option"
 import * as Random from "effect/Random"
 import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
-import { ClusterManager } from "../cluster/ClusterManager.ts"
 import type { Store } from "../cluster/Store.ts"
 import * as Membership from "../membership/Membership.ts"
 import type { Transport } from "../membership/Transport.ts"
@@ -77,7 +75,7 @@ export interface TestMember<R> extends Self {
   readonly kill: Effect.Effect<void>
   /** Kills the process and disconnects its host. Peers receive no errors, so they notice only through timeouts. */
   readonly vanish: Effect.Effect<void>
-  /** Shuts down gracefully, as on SIGTERM: leaves the cluster, then releases the layers. */
+  /** Shuts down gracefully, as on SIGTERM: releases the layers, then leaves the cluster. */
   readonly stop: Effect.Effect<void, MemberStalled | MemberNotRunning>
   /** Suspends the process like SIGSTOP. Timers and messages are held until `resume`. */
   readonly pause: Effect.Effect<void>
@@ -89,6 +87,8 @@ export interface Start extends Self {
   readonly seeds: ReadonlyArray<Self>
   readonly transport: Layer.Layer<Transport>
   readonly store: Store["Service"]
+  /** Whether `stop` was called. At the end of a test, members close without announcing a leave. */
+  readonly isStopping: () => boolean
 }
 
 /** The environment shared by all members. */
@@ -102,13 +102,6 @@ export interface Environment<R, E, Outside> {
 
 const defaultLimit = "1 minute"
 
-/** Leaves the cluster. If this node is the master, it first transfers that role to another node. */
-const leave = Effect.gen(function*() {
-  const manager = yield* Effect.serviceOption(ClusterManager)
-  if (Option.isSome(manager)) yield* manager.value.retire
-  yield* (yield* Membership.Membership).leave
-})
-
 export class Machine<R, E, Outside> implements TestMember<R> {
   readonly name: string
   readonly ip: string
@@ -118,6 +111,7 @@ export class Machine<R, E, Outside> implements TestMember<R> {
   private services: Context.Context<R | Services> | undefined
   private scope = Scope.makeUnsafe()
   private launches = 0
+  private isStopping = false
   private readonly disk: SimDisk
 
   constructor({ ip, name }: Self, stage: Environment<R, E, Outside>) {
@@ -136,11 +130,19 @@ export class Machine<R, E, Outside> implements TestMember<R> {
   start(seeds: ReadonlyArray<Self>, limit: Limit["limit"]): Effect.Effect<void, E | MemberStalled> {
     return Effect.suspend(() => {
       this.end("kill")
+      this.isStopping = false
       this.process = new TestProcess(this.stage.time.world)
       const scope = this.scope = Scope.makeUnsafe()
       const transport = this.stage.net.layer(this.ip)
       const store = this.disk.store(this.process.gate)
-      const layer = this.stage.layer({ name: this.name, ip: this.ip, seeds, transport, store })
+      const layer = this.stage.layer({
+        name: this.name,
+        ip: this.ip,
+        seeds,
+        transport,
+        store,
+        isStopping: () => this.isStopping
+      })
       const building = Layer.buildWithMemoMap(layer, Layer.makeMemoMapUnsafe(), scope).pipe(
         Effect.onError((cause) => Scope.close(scope, Exit.failCause(cause)))
       )
@@ -176,12 +178,14 @@ export class Machine<R, E, Outside> implements TestMember<R> {
 
   readonly vanish = Effect.sync(() => this.end("vanish"))
 
-  readonly stop = this.fork(leave).pipe(
-    Effect.flatMap((leaving) => this.settle("stop", leaving, defaultLimit)),
-    Effect.andThen(Effect.suspend(() => this.close))
+  readonly stop = Effect.andThen(
+    this.fork(Effect.void),
+    Effect.suspend(() => {
+      this.isStopping = true
+      return this.close
+    })
   )
 
-  /** Releases the layers without announcing a leave. */
   readonly close = Effect.suspend(() =>
     this.settle("stop", this.launch(Scope.close(this.scope, Exit.void)), defaultLimit)
   ).pipe(

@@ -55,6 +55,8 @@ export interface Observation {
   readonly wall: number
   /** The number of live members older than this one. */
   readonly older: number
+  /** Set if this member only polls the voters, and never becomes a candidate. */
+  readonly isObserver?: boolean
 }
 
 /** These three constants are fractions of the lease duration. They set how long a leader relies on a lease, how often
@@ -195,12 +197,12 @@ const withdraw = (self: Ballot): LeaseAction => {
   return ask(self, "release", spacing)
 }
 
-const follow = (self: Ballot, { older }: Observation): LeaseAction | undefined => {
+const follow = (self: Ballot, { isObserver = false, older }: Observation): LeaseAction | undefined => {
   const { lease, time } = self
   const oldest = time - lease
   for (const [voter, heard] of self.others) if (heard < oldest) self.others.delete(voter)
   const free = majorityValue(self, ({ freeAt, heard }) => heard < oldest ? Infinity : freeAt)
-  if (free > time || self.others.size > 0) {
+  if (free > time || self.others.size > 0 || isObserver) {
     self.since = Infinity
     self.due = free > time ? free : Infinity
   } else {

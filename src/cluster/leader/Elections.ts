@@ -16,6 +16,8 @@ export interface Campaign {
 
 export interface Election<M> {
   readonly name: string
+  /** Set if this member only watches the election. It may also campaign, through a separate `Election`. */
+  readonly isObserver: boolean
   readonly machine: M
   readonly hub: PubSub.PubSub<void>
   state: Leadership.Leadership
@@ -25,8 +27,13 @@ export interface Election<M> {
 export interface Elections<M> {
   readonly all: ReadonlyMap<string, Election<M>>
   readonly campaign: (name: string) => Effect.Effect<Campaign, never, Scope.Scope>
+  readonly observe: (name: string) => Effect.Effect<Campaign, never, Scope.Scope>
+  /** Waits for `ready`. If that takes long, every election reports it as its vacancy in the meantime. */
+  readonly awaitContact: (ready: Effect.Effect<void>) => Effect.Effect<void>
   readonly publish: (election: Election<M>, state: Leadership.Leadership) => Effect.Effect<void>
 }
+
+const contactTimeout = "5 seconds"
 
 export const make = Effect.fnUntraced(function*<M>(options: {
   readonly open: (name: string) => M
@@ -39,51 +46,67 @@ export const make = Effect.fnUntraced(function*<M>(options: {
   readonly resign: (election: Election<M>) => Effect.Effect<void>
 }): Effect.fn.Return<Elections<M>> {
   const level = yield* LibraryLog.Level
+  let isIsolated = false
   /** Publishes an election's new state. The state is stored synchronously, so that no other fiber can read a stale
    * value. */
-  const publish: Elections<M>["publish"] = (election, state) => {
+  const publish: Elections<M>["publish"] = (election, given) => {
     const { hub, name, state: before } = election
+    const state = isIsolated && given === Leadership.none ? Leadership.isolated(name) : given
     if (Leadership.equals(before, state)) return Effect.void
     election.state = state
     return Effect.andThen(PubSub.publish(hub, undefined), LibraryLog.at(level, log(name, before, state)))
   }
   const all = new Map<string, Election<M>>()
-  const join = Effect.fnUntraced(function*(name: string) {
-    const known = all.get(name)
+  const keyOf = (name: string, isObserver: boolean): string => `${Number(isObserver)}${name}`
+  const join = Effect.fnUntraced(function*(name: string, isObserver: boolean) {
+    const known = all.get(keyOf(name, isObserver))
     if (known !== undefined) {
       known.campaigns++
       return known
     }
     const hub = yield* PubSub.sliding<void>(1)
-    const election = { name, machine: options.open(name), hub, state: Leadership.none, campaigns: 1 }
-    all.set(name, election)
+    const election = { name, isObserver, machine: options.open(name), hub, state: Leadership.none, campaigns: 1 }
+    all.set(keyOf(name, isObserver), election)
+    if (isIsolated) yield* publish(election, Leadership.none)
     yield* options.begin(election)
     return election
   })
   const leave = (election: Election<M>): Effect.Effect<void> =>
     Effect.suspend(() => {
       if (--election.campaigns > 0) return Effect.void
-      all.delete(election.name)
+      all.delete(keyOf(election.name, election.isObserver))
       return Effect.andThen(publish(election, Leadership.none), options.resign(election))
     })
+  const open = (name: string, isObserver: boolean): Effect.Effect<Campaign, never, Scope.Scope> =>
+    Effect.map(Effect.acquireRelease(join(name, isObserver), leave), (election) => {
+      const current = Effect.sync(() => election.state)
+      return {
+        current: Effect.suspend(() =>
+          election.state.term === undefined
+            ? current
+            : Effect.andThen(Effect.uninterruptible(options.refresh(election)), current)
+        ),
+        changes: Stream.unwrap(
+          Effect.map(
+            PubSub.subscribe(election.hub),
+            (news) => Stream.concat(Stream.make(undefined), Stream.fromSubscription(news))
+          )
+        ).pipe(Stream.mapEffect(() => current))
+      }
+    })
+  const isolate = Effect.suspend(() => {
+    isIsolated = true
+    return Effect.forEach([...all.values()], (election) => publish(election, election.state), { discard: true })
+  })
   return {
     all,
     publish,
-    campaign: (name) =>
-      Effect.map(Effect.acquireRelease(join(name), leave), (election) => {
-        const current = Effect.sync(() => election.state)
-        return {
-          current: Effect.suspend(() =>
-            election.state.term === undefined
-              ? current
-              : Effect.andThen(Effect.uninterruptible(options.refresh(election)), current)
-          ),
-          changes: Stream.unwrap(Effect.map(PubSub.subscribe(election.hub), (news) =>
-            Stream.concat(Stream.make(undefined), Stream.fromSubscription(news)))).pipe(Stream.mapEffect(() =>
-              current
-            ))
-        }
-      })
+    campaign: (name) => open(name, false),
+    observe: (name) => open(name, true),
+    awaitContact: (ready) =>
+      Effect.timeoutOrElse(ready, { duration: contactTimeout, orElse: () => Effect.andThen(isolate, ready) }).pipe(
+        Effect.map(() => void (isIsolated = false))
+      )
   }
 })
 

@@ -9,7 +9,7 @@ import * as Option from "effect/Option"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Alarm from "../../membership/Alarm.ts"
-import { Membership, type NameConflict } from "../../membership/Membership.ts"
+import { Membership, type NameConflict, type TooLarge } from "../../membership/Membership.ts"
 import { maxKeyBytes } from "../../swim/Message.ts"
 import * as TextHash from "../../swim/TextHash.ts"
 import * as Candidate from "./Candidate.ts"
@@ -54,6 +54,7 @@ export const make = Effect.fnUntraced(function*(options: {
     }
     const claim = Option.getOrUndefined(Option.map(yield* membership.item(keyOf(name)), Claim.fromBytes))
     const holder = claim === undefined || claim.resigned ? undefined : roster.holder(claim.bootId)
+    if (election.isObserver) return yield* elections.publish(election, { ...Leadership.none, leader: holder })
     const made = Candidate.step(machine, {
       ...times(),
       claim,
@@ -89,7 +90,7 @@ export const make = Effect.fnUntraced(function*(options: {
     (change) => Effect.andThen(Effect.sync(() => roster.apply(change)), all)
   )
   const begin = Effect.andThen(
-    membership.ready,
+    elections.awaitContact(membership.ready),
     Effect.suspend(() => {
       excluded = undefined
       // Restart the settle period, since other claims may still be in transit.
@@ -106,6 +107,10 @@ export const make = Effect.fnUntraced(function*(options: {
   )
   return elections
 })
+
+/** Takes the election's gossip item, with a value that is lower than every claim. */
+export const reserve = ({ setItem }: Membership["Service"], name: string): Effect.Effect<void, TooLarge> =>
+  setItem(keyOf(name), Uint8Array.of(0))
 
 export const nameInUse = ({ address, name }: NameConflict): Leadership.Leadership => ({
   ...Leadership.none,

@@ -21,15 +21,21 @@ export class TooManyElections extends Schema.TaggedError<TooManyElections>()("To
 }
 
 /** A majority of voters is unreachable, so no member on this side of the partition can lead. The election retries
- * automatically. */
+ * automatically. With any election strategy, a member that has not reached the cluster yet also reports this. */
 export class NoMajority extends Schema.TaggedError<NoMajority>()("NoMajority", {
   election: Schema.String,
   needed: Schema.Finite,
   answered: Schema.Array(MemberIdSchema),
   /** The voters that did not respond. `reason` is `silent` if the voter is a live member, and `absent` otherwise. */
-  missing: Schema.Array(Schema.Struct({ voter: MemberIdSchema, reason: Schema.Literals(["absent", "silent"]) }))
+  missing: Schema.Array(Schema.Struct({ voter: MemberIdSchema, reason: Schema.Literals(["absent", "silent"]) })),
+  /** Set if this member is still waiting for its first contact with the cluster. */
+  isJoining: Schema.optionalKey(Schema.Boolean)
 }) {
   override get message(): string {
+    if (this.isJoining === true) {
+      return `cannot elect a leader for "${this.election}": this member has not reached any other member yet; `
+        + "start one of its seeds, or check its `join` addresses, label and key"
+    }
     const all = this.answered.length + this.missing.length
     const missing = this.missing.map(({ reason, voter }) => `"${voter}" (${causes[reason]})`).join(", ")
     return `cannot elect a leader for "${this.election}": ${this.needed} of ${all} voters must respond, but ${this.answered.length} `
@@ -76,6 +82,11 @@ export interface Leadership {
 }
 
 export const none: Leadership = { leader: undefined, term: undefined, vacancy: undefined }
+
+export const isolated = (election: string): Leadership => ({
+  ...none,
+  vacancy: new NoMajority({ election, needed: 1, answered: [], missing: [], isJoining: true })
+})
 
 export const equals = (a: Leadership, b: Leadership): boolean =>
   a.leader === b.leader && a.term?.fence === b.term?.fence && a.vacancy?.message === b.vacancy?.message

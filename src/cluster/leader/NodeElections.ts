@@ -8,8 +8,8 @@ import * as Elections from "./Elections.ts"
 import * as Fence from "./Fence.ts"
 import type { Leadership } from "./Leadership.ts"
 
-const stateOf = ({ reign, role, self }: ClusterRoles): Leadership => {
-  const leads = reign !== undefined && role === "master" && Reign.isHeldBy(reign, self)
+const stateOf = ({ reign, role, self }: ClusterRoles, { isObserver }: Elections.Election<void>): Leadership => {
+  const leads = !isObserver && reign !== undefined && role === "master" && Reign.isHeldBy(reign, self)
   return {
     leader: reign?.id,
     term: leads ? { fence: Fence.ofTerm(reign.epoch, self.bootId) } : undefined,
@@ -22,12 +22,12 @@ export const make: Effect.Effect<Elections.Elections<void>, never, Roles | Scope
     const roles = yield* Roles
     const elections: Elections.Elections<void> = yield* Elections.make<void>({
       open: () => undefined,
-      begin: (election) => Effect.flatMap(roles.current, (now) => elections.publish(election, stateOf(now))),
+      begin: (election) => Effect.flatMap(roles.current, (now) => elections.publish(election, stateOf(now, election))),
       refresh: () => Effect.void,
       resign: () => Effect.void
     })
     const follow = (now: ClusterRoles) =>
-      Effect.forEach([...elections.all.values()], (election) => elections.publish(election, stateOf(now)), {
+      Effect.forEach([...elections.all.values()], (election) => elections.publish(election, stateOf(now, election)), {
         discard: true
       })
     yield* Effect.forkScoped(Stream.runForEach(roles.changes, follow))

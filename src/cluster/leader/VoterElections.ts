@@ -83,7 +83,7 @@ export const make = Effect.fnUntraced(function*(
     if (excluded !== undefined || self.status === "left") {
       return elections.publish(election, excluded ?? Leadership.none)
     }
-    const wish = Ballot.step(machine, { ...times(), older })
+    const wish = Ballot.step(machine, { ...times(), older, isObserver: election.isObserver })
     if (wish !== undefined) requests.push(requestOf(election, wish))
     const leads = machine.state === "leads"
     return elections.publish(election, {
@@ -153,7 +153,7 @@ export const make = Effect.fnUntraced(function*(
       return hurry(({ state }) => gone !== undefined && state.leader === gone)
     }))
   const begin = Effect.andThen(
-    membership.ready,
+    elections.awaitContact(membership.ready),
     Effect.suspend(() => {
       excluded = undefined
       return Effect.forever(Effect.andThen(all, Queue.take(wakes)))

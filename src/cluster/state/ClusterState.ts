@@ -24,6 +24,7 @@ export interface Options {
   readonly self: Run
   readonly now: number
   readonly seed: number
+  readonly readMeta?: Topology.Topology["readMeta"] | undefined
   /** Whether the node was started with `--join`. */
   readonly joining: boolean
   /** The highest epoch saved on disk. This node can claim only higher epochs. */
@@ -62,7 +63,7 @@ export interface ClusterState {
 
 export const make = (options: Options): ClusterState => ({
   self: options.self,
-  topology: Topology.make(),
+  topology: Topology.make(options.readMeta),
   election: ElectionState.make({ ...options, retiring: options.succession?.retiring }),
   replica: Replica.make(),
   registrations: options.registrations === undefined

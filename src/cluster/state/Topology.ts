@@ -11,6 +11,8 @@ export interface Node extends Role.Ranked {
 }
 
 export interface Topology {
+  /** Returns undefined for a membership-only node. */
+  readonly readMeta: typeof NodeMeta.decode
   readonly nodes: Map<MemberId, Node>
   /** Alive and suspect nodes with valid metadata, in rank order. */
   active: ReadonlyArray<Node>
@@ -30,7 +32,8 @@ export interface Topology {
  * dead. */
 const shunFor = 30_000
 
-export const make = (): Topology => ({
+export const make = (readMeta: Topology["readMeta"] = NodeMeta.decode): Topology => ({
+  readMeta,
   nodes: new Map(),
   active: [],
   trusted: [],
@@ -44,9 +47,9 @@ export const make = (): Topology => ({
 
 const isUp = (node: Node): boolean => isActiveStatus(node.member.status)
 
-const toNode = (member: Member, known: Node | undefined): Node => {
+const toNode = ({ readMeta }: Topology, member: Member, known: Node | undefined): Node => {
   const sameRun = known !== undefined && known.bootId === member.bootId
-  const meta = sameRun && sameBytes(known.member.meta, member.meta) ? known.meta : NodeMeta.decode(member.meta)
+  const meta = sameRun && sameBytes(known.member.meta, member.meta) ? known.meta : readMeta(member.meta)
   return {
     id: member.id,
     bootId: member.bootId,
@@ -59,7 +62,7 @@ const toNode = (member: Member, known: Node | undefined): Node => {
 
 /** Updates one member. Call `refresh` afterward. */
 export const update = (self: Topology, member: Member): void => {
-  self.nodes.set(member.id, toNode(member, self.nodes.get(member.id)))
+  self.nodes.set(member.id, toNode(self, member, self.nodes.get(member.id)))
   self.stale = true
 }
 
@@ -75,7 +78,7 @@ export const replace = (self: Topology, members: ReadonlyArray<Member>): void =>
   const known = new Map(self.nodes)
   self.nodes.clear()
   self.stale = true
-  for (const member of members) self.nodes.set(member.id, toNode(member, known.get(member.id)))
+  for (const member of members) self.nodes.set(member.id, toNode(self, member, known.get(member.id)))
 }
 
 /** Recomputes ranks and roles if needed. Returns whether the roles or the result of `lost` changed. */

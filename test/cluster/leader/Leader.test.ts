@@ -152,7 +152,7 @@ describe("Leader.layerNode", () => {
           Effect.sync(() => sim.node(id).up && running.push([sim.world.now, id, fence])),
           Effect.sleep("50 millis")
         ))).pipe(
-          Effect.provide(Layer.provide(Leader.layerNode, Roles.layer)),
+          Effect.provide(Layer.provide(Leader.layerNode, Roles.layerActor)),
           Effect.provideService(ClusterActor, services.actor)
         )
       sim.world.fork(work)

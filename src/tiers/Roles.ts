@@ -1,0 +1,85 @@
+/** Sorts the members of a cluster into tiers: a master, about sqrt(N) replicas, and workers.
+ *
+ * `layer` runs the same cluster manager as a function node, without a gateway, executor or catalog. Members that run it
+ * form their own tiers, even if they share a cluster with function nodes. */
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import { ClusterActor } from "../cluster/ClusterActor.ts"
+import * as ClusterManager from "../cluster/ClusterManager.ts"
+import { ClusterRpc } from "../cluster/ClusterRpc.ts"
+import * as ClusterServer from "../cluster/ClusterServer.ts"
+import * as ControlServer from "../cluster/ControlServer.ts"
+import { Handover } from "../cluster/Handover.ts"
+import * as Shared from "../cluster/leader/Shared.ts"
+import { Roles } from "../cluster/Roles.ts"
+import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
+import * as NodeMeta from "../cluster/state/NodeMeta.ts"
+import * as Store from "../cluster/Store.ts"
+import type { InvalidAddress } from "../membership/Discovery.ts"
+import { Membership } from "../membership/Membership.ts"
+import type { Transport, TransportError } from "../membership/Transport.ts"
+import * as PeerMeta from "../peers/PeerMeta.ts"
+import * as PeerNetwork from "../peers/PeerNetwork.ts"
+
+export { type ClusterRoles, Roles } from "../cluster/Roles.ts"
+
+/** Options for `layerWith`. `bind` and `advertise` configure the RPC listener, which is shared with `PeerRpc`. */
+export interface Options extends PeerNetwork.Options {
+  /** Whether this member may become master. Default: true. */
+  readonly eligible?: boolean | undefined
+}
+
+/** The services that `layer` provides. */
+export type Services = Roles | ClusterManager.ClusterManager | PeerNetwork.PeerNetwork
+
+/** The errors of `layer`: the listener cannot be opened, the member's metadata has no room for its address, or the
+ * `Store` cannot be read. */
+export type LayerError = PeerNetwork.NotAnnounced | TransportError | InvalidAddress | Store.StoreError
+
+/** A master that is shutting down gets this long to hand over its state. It exceeds the timeouts of one attempt. */
+const retireMs = 15_000
+
+/** Reads a tier member's metadata. It lacks the fields of `NodeMeta`, so function nodes never elect such a member. */
+const readMeta = (bytes: Uint8Array): NodeMeta.NodeMeta | undefined => {
+  const { eligible, rpc, tags = {} } = PeerMeta.read(bytes)
+  return rpc === undefined || eligible === undefined || NodeMeta.decode(bytes) !== undefined
+    ? undefined
+    : { http: "", data: "", release: "", rpc, eligible, tags, level: FeatureLevel.v2.level }
+}
+
+const start = Effect.fnUntraced(function*({ eligible = true, ...listener }: Options) {
+  const { updateMetadata } = yield* Membership
+  const store = Option.getOrElse(yield* Effect.serviceOption(Store.Store), () => Store.makeMemory(new Map()))
+  const context = yield* Layer.build(Layer.fresh(
+    ControlServer.layer(ClusterRpc, ClusterServer.layer).pipe(
+      Layer.provideMerge(ClusterManager.layer({ joining: true, tiers: { itemKey: "roles", readMeta, retireMs } })),
+      Layer.provideMerge(PeerNetwork.layerWithListener({ tags: {}, ...listener })),
+      Layer.provide(Layer.succeed(Store.Store, store))
+    )
+  ))
+  const announce = (eligible: boolean | undefined) =>
+    updateMetadata((meta) => PeerMeta.write(meta, { eligible }) ?? meta)
+  yield* Effect.acquireRelease(
+    Effect.mapError(announce(eligible), () => new PeerNetwork.NotAnnounced({ reason: "too-large", service: "" })),
+    () => Effect.andThen(Context.get(context, ClusterManager.ClusterManager).retire, Effect.orDie(announce(undefined)))
+  )
+  return Context.pick(ClusterActor, Handover, Roles, ClusterManager.ClusterManager, PeerNetwork.PeerNetwork)(context)
+})
+
+/** Like `layer`, with options. If a member builds this layer more than once, the first options apply. */
+export const layerWith = (options: Options): Layer.Layer<Services, LayerError, Membership | Transport> =>
+  Layer.effectContext(Effect.gen(function*() {
+    const context = yield* Effect.context<never>()
+    const hasManager = Option.isSome(Context.getOption(context, ClusterActor))
+    return hasManager ? context as Context.Context<Services> : yield* Shared.part("roles", start(options))
+  }))
+
+/** Elects the oldest member as master and assigns the other roles. If the master fails, a replica takes over. Closing
+ * the layer hands the master role to a successor first. On a function node, this provides the node's own roles.
+ *
+ * Epochs are kept in the `Store` in the context, or in memory if there is none.
+ *
+ * @example Layer.provide(Roles.layer, NodeMember.layer({ name: "a" })) */
+export const layer: Layer.Layer<Services, LayerError, Membership | Transport> = layerWith({})
