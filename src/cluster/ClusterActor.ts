@@ -118,7 +118,7 @@ interface Shell {
   masterlessSince: number | undefined
 }
 
-export const make = Effect.fnUntraced(function*(options: Options) {
+const makeShell = Effect.fnUntraced(function*(options: Options) {
   const clock = yield* Clock.Clock
   const scope = yield* Effect.scope
   const membership = yield* Membership
@@ -153,6 +153,12 @@ export const make = Effect.fnUntraced(function*(options: Options) {
     restarts: 0,
     masterlessSince: undefined
   }
+  return shell
+})
+
+export const make = Effect.fnUntraced(function*(options: Options) {
+  const shell = yield* makeShell(options)
+  const { clock, mailbox, scope, self, tiers } = shell
   const post: Post = (input) => mailbox.post(input)
   const directory: PeerCalls.Directory = {
     self,

@@ -7,20 +7,9 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Metric from "effect/Metric"
-import * as Schema from "effect/Schema"
+import type { Problem } from "./state/Problem.ts"
 
-/** An ongoing failure. Its text is sent to other nodes and shown to operators, so it must not contain secrets. */
-export const Problem = Schema.Struct({
-  /** The name of the `shoal doctor` check that the problem belongs to, such as `jobs`. It is also a metric label. */
-  check: Schema.String,
-  /** What failed and why, in lower case. `shoal doctor` adds the node's name. */
-  message: Schema.String,
-  /** What the operator should do, as a full sentence. */
-  remedy: Schema.String,
-  /** Whether `shoal doctor` warns about the problem instead of failing. */
-  isWarning: Schema.optionalKey(Schema.Boolean)
-})
-export type Problem = typeof Problem.Type
+export { Problem } from "./state/Problem.ts"
 
 const maxProblems = 256
 const maxMessageLength = 1000
@@ -28,7 +17,7 @@ const maxMessageLength = 1000
 /** The node's problems by key, with the time at which each was first reported. Without `layer`, every program in the
  * process shares one table. */
 const Table = Context.Reference<Map<string, { readonly problem: Problem; readonly since: number }>>(
-  "shoal/cluster/Problems",
+  "shoal/cluster/Table",
   { defaultValue: () => new Map() }
 )
 

@@ -19,7 +19,7 @@ const start = (name: string, join: ReadonlyArray<string>) =>
 
 const loads = {
   light: Effect.forever(Effect.void),
-  heavy: Effect.forever(Effect.sync(() => 0), { disableYield: true })
+  heavy: Effect.forever(Effect.void, { disableYield: true })
 }
 
 class Control extends Context.Service<Control, Mailbox.Mailbox<Mailbox.Reply<number>>>()("Control") {}
@@ -44,7 +44,10 @@ const measure = Effect.fnUntraced(function*(name: keyof typeof loads) {
   const context = yield* start("a", [])
   const membership = Context.get(context, Membership.Membership)
   const seed = Transport.formatAddress((yield* membership.self).address)
-  const peers = yield* Effect.acquireRelease(Effect.sync(() => fork(import.meta.filename, [seed])), (child) => Effect.sync(() => child.kill("SIGKILL")))
+  const peers = yield* Effect.acquireRelease(
+    Effect.sync(() => fork(import.meta.filename, [seed])),
+    (child) => Effect.sync(() => child.kill("SIGKILL"))
+  )
   yield* Effect.promise(() => once(peers, "message"))
   const { ask } = Context.get(yield* Layer.build(Layer.fresh(control)), Control)
   const { read } = yield* Effect.fromOption(Context.getOption(context, ClusterActor))

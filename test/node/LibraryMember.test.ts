@@ -21,7 +21,8 @@ describe("A library member", () => {
     Effect.gen(function*() {
       const a = yield* start({ name: "a", keys: [oldKey] })
       const b = yield* start({ name: "b", keys: [oldKey, newKey], join: a.join })
-      const send = (name: string, command: KeyQuery.Command) => KeyQuery.remote(b.membership)({ id: Member.id(name) }, command)
+      const send = (name: string, command: KeyQuery.Command) =>
+        KeyQuery.remote(b.membership)({ id: Member.id(name) }, command)
       const [before, after] = (yield* send("b", { _tag: "List" })).map(({ id }) => id)
       yield* send("a", { _tag: "Install", key: newKey })
       for (const name of ["a", "b"]) yield* send(name, { _tag: "Use", id: after ?? "" })

@@ -117,7 +117,9 @@ describe("A member", () => {
         assert.strictEqual(predicted.id, actual)
       }
       assert.strictEqual(
-        new Set(owners.map(([, actual]) => actual)).size,
+        new Set(owners.map(([, actual]) =>
+          actual
+        )).size,
         2
       )
     }))

@@ -1,5 +1,5 @@
 /** The measurements that `Doctor` collects. PURE. */
-import type { Problem } from "../../cluster/Problems.ts"
+import type { Problem } from "../../cluster/state/Problem.ts"
 import type { Status } from "../../swim/Member.ts"
 import type { Replication } from "../Schemas.ts"
 

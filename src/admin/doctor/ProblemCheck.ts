@@ -1,5 +1,5 @@
 /** Turns the ongoing failures that nodes report about themselves into findings. PURE. */
-import type { Problem } from "../../cluster/Problems.ts"
+import type { Problem } from "../../cluster/state/Problem.ts"
 import type * as Schemas from "../Schemas.ts"
 
 /** The most problems that one finding describes. */

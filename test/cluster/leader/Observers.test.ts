@@ -4,7 +4,7 @@ import { TestClock } from "effect/testing"
 import { Leader, Roles } from "../../../src/index.ts"
 import { TestCluster } from "../../../src/testing/index.ts"
 
-const strategies: Record<string, Layer.Layer<Leader.Leader, unknown, TestCluster.Services>> = {
+const strategies: Record<string, Layer.Layer<Leader.Leader, Leader.InvalidVoters, TestCluster.Services>> = {
   gossip: Leader.layer(),
   voters: Leader.layerVoters({ voters: ["a", "b", "c"] })
 }
