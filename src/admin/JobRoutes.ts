@@ -12,7 +12,6 @@ import { type Handlers, type RouteRequest } from "./AdminRouter.ts"
 import * as JobSchemas from "./JobSchemas.ts"
 import * as JobView from "./JobView.ts"
 import * as Pagination from "./Pagination.ts"
-import * as Permissions from "./Permissions.ts"
 
 type Store = JobStore["Service"]
 
@@ -41,12 +40,11 @@ const orUnavailable = Effect.mapError(({ message }: JobStoreError) =>
 const orNoJob = <A>(id: string, lookup: Effect.Effect<Option.Option<A>, JobStoreError>): Effect.Effect<A, AdminError> =>
   Effect.flatMap(orUnavailable(lookup), Option.match({ onSome: Effect.succeed, onNone: () => Effect.fail(noJob(id)) }))
 
-/** Finds the job whose ID is in the request path, and checks that the token may access the job's function. */
+/** Finds the job whose ID is in the request path. Jobs outside the token's grant appear not to exist. */
 const find = Effect.fnUntraced(function*(store: Store, { grant, params }: RouteRequest) {
   const id = params.id.replace(/%3A/gi, ":")
   const job = yield* orNoJob(id, store.get(id))
-  yield* Permissions.require(grant, "functions", [job.queue])
-  return job
+  return Grant.covers(grant, "functions", job.queue) ? job : yield* noJob(id)
 })
 
 const parseFilter = Effect.fnUntraced(function*(query: string): Effect.fn.Return<Job.Filter, AdminError> {
@@ -59,12 +57,17 @@ const parseFilter = Effect.fnUntraced(function*(query: string): Effect.fn.Return
   if (!Schema.is(Schema.Array(Job.State))(states)) {
     return yield* badRequest(`the \`state\` parameter must be one of ${Job.State.literals.join(", ")}`)
   }
+  const held = params.get("held")
+  if (held !== null && held !== "true" && held !== "false") {
+    return yield* badRequest("the `held` parameter must be true or false")
+  }
   const [, createdAt, id] = /^(\d{1,15}(?:\.\d+)?)_(.{1,255})$/.exec(params.get("after") ?? "") ?? []
   if (params.has("after") && id === undefined) return yield* badRequest("the `after` parameter is not a valid cursor")
   return {
     limit,
     queue: params.get("function") ?? undefined,
     states: states.length === 0 ? undefined : states,
+    ...(held !== null && { held: held === "true" }),
     after: id === undefined ? undefined : { createdAt: Number(createdAt), id }
   }
 })

@@ -16,7 +16,9 @@ export const Job = Schema.Struct({
   /** The error from the most recent failed attempt. */
   error: Schema.NullOr(Schema.String),
   /** The node that owns the job. Null for jobs in PostgreSQL. */
-  node: Schema.NullOr(Schema.String)
+  node: Schema.NullOr(Schema.String),
+  /** True if a waiting job does not run until it is released, because it may have finished while its node was away. */
+  held: Schema.optionalKey(Schema.Boolean)
 })
 export type Job = typeof Job.Type
 
@@ -46,6 +48,8 @@ export const Queue = Schema.Struct({
   succeeded: Schema.Finite,
   dead: Schema.Finite,
   cancelled: Schema.Finite,
+  /** Omitted if no jobs are held. */
+  held: Schema.optionalKey(Schema.Finite),
   /** How long ago the most overdue waiting job should have started. */
   lagMs: Schema.Finite
 })
@@ -55,5 +59,7 @@ export const defaultLimit = 50
 
 export const filter = {
   function: Schema.optionalKey(Schema.String),
-  state: Schema.optionalKey(Schema.Array(State))
+  state: Schema.optionalKey(Schema.Array(State)),
+  /** Selects only the held jobs, or only the others. */
+  held: Schema.optionalKey(Schema.Literals(["true", "false"]))
 }

@@ -38,7 +38,8 @@ export const summarize = (job: Job.Job): JobSchemas.Job => ({
   updatedAt: iso(job.updatedAt),
   runAt: job.state === "waiting" ? iso(job.runAt) : null,
   error: job.error ?? null,
-  node: job.node ?? null
+  node: job.node ?? null,
+  ...(job.held === true && { held: true })
 })
 
 const showBody = (base64: string): Pick<JobSchemas.Request, "body" | "bodyEncoding"> =>
@@ -66,8 +67,9 @@ export const detail = (job: StoredJob): JobSchemas.Detail => {
 }
 
 export const queues = (counts: ReadonlyArray<Job.Counts>, now: number): ReadonlyArray<JobSchemas.Queue> =>
-  counts.map(({ nextRunAt = now, queue, ...states }) => ({
+  counts.map(({ held = 0, nextRunAt = now, queue, ...states }) => ({
     function: queue,
     ...states,
+    ...(held > 0 && { held }),
     lagMs: Math.max(0, now - nextRunAt)
   })).sort((a, b) => a.function < b.function ? -1 : 1)

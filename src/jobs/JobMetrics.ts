@@ -10,6 +10,11 @@ export const accepted = Metric.counter("shoal_jobs_accepted_total", {
   incremental: true
 })
 
+export const degraded = Metric.counter("shoal_jobs_underreplicated_total", {
+  description: "Jobs accepted with fewer copies than usual, because a node's disk was full or failing",
+  incremental: true
+})
+
 export const rejected = Metric.counter("shoal_jobs_rejected_total", {
   description: "Jobs rejected by the job store, by reason",
   incremental: true
@@ -47,7 +52,7 @@ export const makeRefresh = (store: JobStore["Service"]): Effect.Effect<void> => 
     // A gauge cannot be removed, so reset the gauges to zero for queues that no longer exist.
     for (const name of new Set([...previous, ...counts.keys()])) {
       const queue = counts.get(name)
-      for (const state of Job.State.literals) {
+      for (const state of [...Job.State.literals, "held" as const]) {
         yield* Metric.update(Metric.withAttributes(stored, { function: name, state }), queue?.[state] ?? 0)
       }
       const lagMs = Math.max(0, now - (queue?.nextRunAt ?? now))

@@ -1,4 +1,6 @@
 /** Decides how many jobs run at once, when a job is retried, and where its result may be sent. PURE. */
+import * as DateTime from "effect/DateTime"
+import * as Option from "effect/Option"
 import type { Manifest } from "../functions/Manifest.ts"
 import type { Outcome } from "../functions/protocol/JobLink.ts"
 
@@ -7,7 +9,7 @@ export const defaults = { attempts: 10, backoffMs: 1000, concurrency: 64 }
 /** The maximum size of a job's request body, and of the response body that a callback receives. */
 export const maxBodyBytes = 1024 * 1024
 export const maxDelayMs = 30 * 86_400_000
-export const maxBackoffMs = 3_600_000
+const maxBackoffMs = 3_600_000
 
 /** The share of a function's capacity that jobs may use by default. The rest is left for synchronous calls. */
 const jobShare = 0.75
@@ -21,6 +23,15 @@ export const concurrency = ({ limits, options }: Settings): number => {
 }
 
 export const attempts = ({ options }: Settings): number => options?.jobs?.attempts ?? defaults.attempts
+
+/** Even a job that allows only one attempt survives the failure of its node, but not if it keeps happening. */
+const minInterruptedAttempts = 3
+
+/** Whether a job must not start again. An attempt that ends with its node has no outcome, so `onFailure` never sees it. */
+export const isExhausted = (settings: Settings, attempt: number): boolean =>
+  attempt > Math.max(attempts(settings), minInterruptedAttempts)
+
+export const exhausted = "the job has no attempts left: its node stopped during the last one, or the limit was lowered"
 
 export interface Attempt {
   /** Starts at 1. */
@@ -40,11 +51,18 @@ export const onFailure = (
   if (attempt >= attempts(settings)) return { _tag: "Dead", message }
   const backoffMs = (settings.options?.jobs?.backoffMs ?? defaults.backoffMs) * 2 ** (attempt - 1)
   const delayMs = Math.max(minDelayMs, Math.min(maxBackoffMs, backoffMs) * (1 + jitter / 2))
-  return { _tag: "Retry", message, delayMs: Math.round(Math.min(delayMs, 1.5 * maxBackoffMs)) }
+  return { _tag: "Retry", message, delayMs: Math.round(Math.min(delayMs, maxDelayMs)) }
 }
 
 /** Whether a response status calls for a retry. */
 export const isTemporary = (status: number): boolean => status >= 500 || status === 408 || status === 429
+
+/** Converts a number of seconds or an HTTP date to a delay. */
+const parseRetryAfter = (text: string, now: number): number => {
+  if (/^\d+$/.test(text)) return Number(text) * 1000
+  const date = /^\w{3}, \d\d \w{3} \d{4} [\d:]{8} GMT$/.test(text) ? DateTime.make(text) : Option.none()
+  return Option.isSome(date) ? DateTime.toEpochMillis(date.value) - now : 0
+}
 
 const done: Outcome = { _tag: "Done" }
 
@@ -52,12 +70,16 @@ const done: Outcome = { _tag: "Done" }
 export const onResponse = (
   settings: Settings,
   attempt: Attempt,
-  { retryAfter, status }: { readonly status: number; readonly retryAfter: string | undefined }
+  { now = 0, retryAfter = "", status }: {
+    readonly status: number
+    readonly retryAfter: string | undefined
+    readonly now?: number
+  }
 ): Outcome => {
   if (status < 300) return done
   const message = `the function responded with status ${status}`
   if (!isTemporary(status)) return { _tag: "Dead", message: `${message}, which is not retried` }
-  return onFailure(settings, attempt, message, /^\d{1,9}$/.test(retryAfter ?? "") ? Number(retryAfter) * 1000 : 0)
+  return onFailure(settings, attempt, message, parseRetryAfter(retryAfter, now))
 }
 
 /** Explains why a function may not send results to a URL, or returns undefined if it may. If an allowed host is listed

@@ -2,7 +2,7 @@
  *
  * Each function has a pool of worker fibers that grows with demand, up to its concurrency limit. An idle fiber waits
  * in `take`, so no polling is needed. */
-import type * as Cause from "effect/Cause"
+import * as Cause from "effect/Cause"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
@@ -12,6 +12,7 @@ import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import { Catalog } from "../catalog/Catalog.ts"
+import { CatalogNode } from "../catalog/CatalogNode.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as PeerAddress from "../cluster/PeerAddress.ts"
 import * as ClusterView from "../cluster/state/ClusterView.ts"
@@ -20,9 +21,12 @@ import * as Peers from "../peers/Peers.ts"
 import * as JobMetrics from "./JobMetrics.ts"
 import { JobPermitRpc, JobPermits, type Limit } from "./JobPermits.ts"
 import * as JobPolicy from "./JobPolicy.ts"
+import * as MissingFunction from "./MissingFunction.ts"
+import * as Stalls from "./Stalls.ts"
 import { AttemptFailed, JobStore, Postponed } from "./store/JobStore.ts"
+import * as TrustGate from "./TrustGate.ts"
 
-export type Services = Catalog | ClusterManager | JobPermits | JobStore | Peers.Peers
+export type Services = Catalog | CatalogNode | ClusterManager | JobPermits | JobStore | Peers.Peers
 
 export type Deliver = (job: JobLink.Job, attempt: number) => Effect.Effect<JobLink.Outcome>
 
@@ -31,8 +35,7 @@ export interface JobRunner {
   readonly watch: (name: string) => Effect.Effect<void>
 }
 
-/** The gateway enforces each function's own attempt limit. The queue's limit is far higher, so that attempts cut short
- * by a node failure do not turn a job into a dead letter. */
+/** The gateway enforces each function's own attempt limit (see `JobPolicy`), so the queue's limit is only a backstop. */
 const maxAttempts = 1000
 /** How long a claimed job waits for a permit. This also limits how long a waiting job can delay the node's shutdown. */
 const permitTimeout = "10 seconds"
@@ -46,7 +49,6 @@ interface Pool {
   limit: number
   workers: number
   running: number
-  isStoreDown: boolean
 }
 
 const labels = { Done: "succeeded", Retry: "retried", Dead: "dead", Shed: "shed" }
@@ -62,6 +64,23 @@ const count = ({ name, uncounted }: Pool): Effect.Effect<void> =>
     )
   )
 
+const noMaster: JobLink.Outcome = {
+  _tag: "Shed",
+  cause: "the node cannot reach the master, which enforces --job-concurrency"
+}
+
+const unknownFunction: JobLink.Outcome = {
+  _tag: "Shed",
+  cause: "the node does not know the function or its version, which may not have been deployed or restored yet",
+  delayMs: 1000
+}
+
+const toProblem = (name: string, cause: string) => ({
+  check: "jobs",
+  message: `the jobs of ${name} are not starting: ${cause}`,
+  remedy: `Fix the cause, and the jobs start by themselves. To drop them, run \`shoal jobs cancel ${name} --all\`.`
+})
+
 /** Creates a function that runs a delivery while holding a permit from the master. If no permit is granted, the job is
  * shed. */
 const makeWithPermit = Effect.gen(function*() {
@@ -73,15 +92,17 @@ const makeWithPermit = Effect.gen(function*() {
     const master = ClusterView.master(view)
     if (master?.id === view.self) return yield* Effect.as(permits.acquire(limit), true)
     const peer = master && PeerAddress.peerOf(master)
-    if (peer === undefined) return false
+    if (peer === undefined) return yield* Effect.fail("no master")
     const client = yield* clients({ ...peer, lane: "permits" })
     return yield* Queue.take(yield* client.JobPermit(limit, { asQueue: true }))
   })
   return (limit: Limit, delivery: Effect.Effect<JobLink.Outcome>): Effect.Effect<JobLink.Outcome> =>
     acquire(limit).pipe(
-      Effect.timeout(permitTimeout),
-      Effect.catchCause(() => Effect.succeed(false)),
-      Effect.flatMap((isGranted) => isGranted ? delivery : Effect.succeed(JobLink.shed)),
+      Effect.timeoutOption(permitTimeout),
+      Effect.matchCauseEffect({
+        onSuccess: ({ _tag }) => _tag === "Some" ? delivery : Effect.succeed(JobLink.shed),
+        onFailure: () => Effect.succeed(noMaster)
+      }),
       Effect.scoped
     )
 })
@@ -95,7 +116,9 @@ const settle = (
   if (outcome._tag === "Done") return Effect.void
   // Pause before releasing the job. Otherwise, this worker would immediately take another job, which would also be
   // shed.
-  if (outcome._tag === "Shed") return Effect.andThen(pause, Effect.fail(new Postponed({ delayMs: 0 })))
+  if (outcome._tag === "Shed") {
+    return Effect.andThen(pause, Effect.fail(new Postponed({ delayMs: outcome.delayMs ?? 0 })))
+  }
   const { message } = outcome
   const log = outcome._tag === "Dead"
     ? Effect.logError("job failed and will not be retried")
@@ -114,21 +137,26 @@ export const make = Effect.fnUntraced(function*(
   const withPermit = yield* makeWithPermit
   const store = yield* JobStore
   const factory = yield* Effect.provideService(PersistedQueue.makeFactory, PersistedQueue.PersistedQueueStore, store)
+  const { ledger } = yield* CatalogNode
+  const stalls = yield* Stalls.make
+  const trusted = yield* TrustGate.make(TrustGate.runsJobs)
   const pools = new Map<string, Pool>()
 
   const run = Effect.fnUntraced(function*(pool: Pool, job: JobLink.Job, attempt: number) {
-    // Deliver the job even if the function is not found. The gateway checks again, and fails the job if the function no
-    // longer exists.
+    // Deliver the job even if the function is not found. The gateway checks again.
     const live = yield* Effect.orElseSucceed(catalog.resolve(pool.name, undefined), () => undefined)
     const limit = pool.limit = live === undefined ? JobPolicy.defaults.concurrency : JobPolicy.concurrency(live)
-    if (pool.running >= limit) return JobLink.shed
+    if (pool.running >= limit || !trusted.isOpen()) return JobLink.shed
     pool.running++
     for (let added = 0; added < 2 && pool.workers < Math.min(limit, 2 * pool.running); added++) yield* addWorker(pool)
     const delivery = deliver(job, attempt)
     const isClusterWide = live?.options?.jobs?.concurrency !== undefined
     const outcome = yield* isClusterWide ? withPermit({ name: pool.name, limit }, delivery) : delivery
     pool.running--
-    return outcome
+    const missing = outcome._tag === "Dead" ? outcome.missing : undefined
+    return missing === undefined || MissingFunction.isRemoved(ledger.get(pool.name), missing)
+      ? outcome
+      : unknownFunction
   })
 
   const work = Effect.fnUntraced(function*(pool: Pool) {
@@ -137,18 +165,24 @@ export const make = Effect.fnUntraced(function*(
     let retryDelay = Duration.zero
     const retrySchedule = Schedule.modifyDelay(Schedule.forever, () => Effect.sync(() => retryDelay))
     const queue = yield* factory.make({ name: pool.name, schema: Schema.String, maxAttempts, retrySchedule })
+    const key = `jobs/stalled/${pool.name}`
+    const onStall = (cause: string): void => stalls.note(key, toProblem(pool.name, cause))
     const runNext = queue.take(Effect.fnUntraced(function*(request, { attempts, id }) {
-      pool.isStoreDown = false
       const job = { id, function: pool.name, request }
       const outcome = yield* run(pool, job, attempts)
+      if (outcome._tag !== "Shed") stalls.clear(key)
+      else if (outcome.cause !== undefined) onStall(outcome.cause)
       if (outcome._tag === "Retry") retryDelay = Duration.millis(outcome.delayMs)
       if (pool.uncounted.push(outcome._tag) === 1) yield* Effect.forkIn(count(pool), scope)
       yield* settle(job, attempts, outcome)
     })).pipe(
       Effect.catchTag(["AttemptFailed", "Postponed"], () => Effect.void),
-      Effect.catchCause((cause) => onStoreFailure(pool, cause))
+      Effect.catchCause((cause) => {
+        onStall(`the job store failed: ${Cause.prettyErrors(cause)[0]?.message}`)
+        return pause
+      })
     )
-    while (pool.workers <= pool.limit) yield* runNext
+    while (pool.workers <= pool.limit) yield* trusted.isOpen() ? runNext : trusted.await
     pool.workers--
   })
 
@@ -161,18 +195,9 @@ export const make = Effect.fnUntraced(function*(
     watch: (name) =>
       Effect.suspend(() => {
         if (pools.has(name)) return Effect.void
-        const pool = { name, uncounted: [], limit: 1, workers: 0, running: 0, isStoreDown: false }
+        const pool = { name, uncounted: [], limit: 1, workers: 0, running: 0 }
         pools.set(name, pool)
         return addWorker(pool)
       })
   }
-})
-
-const onStoreFailure = Effect.fnUntraced(function*(pool: Pool, cause: Cause.Cause<unknown>) {
-  const isFirst = !pool.isStoreDown
-  pool.isStoreDown = true
-  if (isFirst) {
-    yield* Effect.annotateLogs(Effect.logWarning("cannot take jobs; retrying", cause), { function: pool.name })
-  }
-  yield* pause
 })

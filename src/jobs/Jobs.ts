@@ -94,6 +94,7 @@ const make = Effect.fnUntraced(function*(gateway: Gateway): Effect.fn.Return<
     store.enqueue({ name, id, element: request, isCustomId, delay: delayMs > 0 ? Duration.millis(delayMs) : undefined })
       .pipe(
         Effect.tap(({ duplicate }) => duplicate ? Effect.void : Metric.update(JobMetrics.accepted, 1)),
+        Effect.tap(({ shortfall }) => shortfall === undefined ? Effect.void : Metric.update(JobMetrics.degraded, 1)),
         Effect.tapError(({ reason }) => JobMetrics.countRejection(reason))
       )
 
@@ -105,7 +106,7 @@ const make = Effect.fnUntraced(function*(gateway: Gateway): Effect.fn.Return<
         if (item._tag === "Delivered") deliveries.complete(ticket, item.outcome)
         else {
           fork(Effect.match(offer(item.offer), {
-            onSuccess: () => send({ _tag: "Offered", ticket, refusal: undefined }),
+            onSuccess: ({ shortfall }) => send({ _tag: "Offered", ticket, refusal: undefined, shortfall }),
             onFailure: (error) => send({ _tag: "Offered", ticket, refusal: toRefusal(error) })
           }))
         }

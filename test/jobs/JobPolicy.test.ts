@@ -31,6 +31,9 @@ describe("JobPolicy", () => {
     expect([200, 204, 308, 400, 404, 408, 429, 500, 503].map((status) => outcome(status)._tag).join(" "))
       .toBe("Done Done Dead Dead Dead Retry Retry Retry Retry")
     expect(outcome(429, "90")).toMatchObject({ delayMs: 90_000 })
+    expect(outcome(503, "86400")).toMatchObject({ delayMs: 86_400_000 })
+    expect(outcome(503, "9".repeat(400))).toMatchObject({ delayMs: JobPolicy.maxDelayMs })
+    expect(outcome(503, "Fri, 02 Jan 1970 00:00:00 GMT")).toMatchObject({ delayMs: 86_400_000 })
     expect(outcome(429, "soon")).toMatchObject({ delayMs: 1000 })
   })
 

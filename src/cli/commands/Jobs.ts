@@ -1,4 +1,4 @@
-/** `shoal jobs`: counts, lists, shows, retries and cancels background jobs. */
+/** `shoal jobs`: inspects and manages background jobs. */
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
@@ -9,7 +9,7 @@ import { FunctionName } from "../../functions/Manifest.ts"
 import * as Target from "../../functions/protocol/Target.ts"
 import { maxListed, State } from "../../jobs/store/Job.ts"
 import * as Client from "../Client.ts"
-import { UsageError } from "../Failure.ts"
+import { CommandError, UsageError } from "../Failure.ts"
 import * as Report from "../Report.ts"
 import { Session } from "../Session.ts"
 import * as Table from "../Table.ts"
@@ -44,19 +44,22 @@ export const queues = Inspect.makeCommand(
         formatLag(queue.lagMs)
       ]),
       style
-    )
+    ) + (all.some(({ held = 0 }) => held > 0) ? "\nsome jobs are held; run `shoal jobs held` to see them" : "")
 )
 
 interface ListFlags extends Inspect.Flags {
   readonly name: string | undefined
   readonly state: ReadonlyArray<string>
   readonly limit: string | undefined
+  readonly held?: true
 }
+
+const stateOf = ({ held, state }: JobSchemas.Job): string => held === true ? "held" : state
 
 const toRow = (job: JobSchemas.Job): ReadonlyArray<Table.Cell> => [
   job.id,
   job.function,
-  { text: job.state, color: colors[job.state] },
+  { text: stateOf(job), color: colors[job.state] },
   String(job.attempts),
   Report.time(job.createdAt),
   job.state === "succeeded" ? "" : job.error ?? ""
@@ -73,7 +76,9 @@ export const list = Effect.fn("Jobs.list")(function*(flags: ListFlags) {
   }
   const query = new URLSearchParams([["limit", String(limit)], ...flags.state.map((state) => ["state", state])])
   if (flags.name !== undefined) query.set("function", flags.name)
-  yield* Inspect.makeCommand(`${path}?${query.toString()}`, Listing, (jobs, style) => {
+  if (flags.held) query.set("held", "true")
+  yield* Inspect.makeCommand(`${path}?${query.toString()}`, Listing, (all, style) => {
+    const jobs = flags.held ? all.filter(({ held }) => held) : all
     if (jobs.length === 0) return "no matching jobs"
     const head = ["ID", "FUNCTION", "STATE", "ATTEMPTS", "CREATED", "ERROR"]
     const table = Table.render(head, jobs.map(toRow), style, ["CREATED", "ATTEMPTS"])
@@ -99,7 +104,7 @@ const describe = (job: JobSchemas.Detail, style: Table.Style): string => {
   const lines: ReadonlyArray<Line> = [
     ["id", job.id],
     ["function", job.function],
-    ["state", job.state],
+    ["state", stateOf(job)],
     ["attempts", String(job.attempts)],
     ["created", Report.time(job.createdAt)],
     ["updated", Report.time(job.updatedAt)],
@@ -128,22 +133,26 @@ export const show = (flags: Flags) =>
   Effect.flatMap(pathOf(flags.id), (url) => Inspect.makeCommand(url, JobSchemas.Detail, describe)(flags))
 
 const actions = {
-  retry: { done: "requeued", selects: "dead" },
-  cancel: { done: "cancelled", selects: "waiting" }
+  retry: { done: "requeued", selects: "dead", route: "retry", query: "state=dead" },
+  cancel: { done: "cancelled", selects: "waiting", route: "cancel", query: "state=waiting" },
+  release: { done: "released", selects: "held", route: "retry", query: "held=true" },
+  discard: { done: "discarded", selects: "held", route: "cancel", query: "held=true" }
 } as const
 
 type Action = keyof typeof actions
 
 /** Applies the action to all of a function's eligible jobs, and returns how many changed. The list is paged through
  * once, from newest to oldest, so a retried job that fails again is not retried a second time. */
-const changeAll = Effect.fnUntraced(function*(server: URL, action: Action, name: string) {
-  if (!Schema.is(FunctionName)(name)) {
+const changeAll = Effect.fnUntraced(function*(server: URL, action: Action, name: string | undefined) {
+  if (name !== undefined && !Schema.is(FunctionName)(name)) {
     return yield* new UsageError({ message: `--all: "${name}" is not a function name` })
   }
   const session = yield* Session
-  const first = `${path}?function=${name}&state=${actions[action].selects}&limit=${maxListed}`
-  const changeOne = Effect.fnUntraced(function*({ id }: JobSchemas.Job) {
-    const request = { method: "POST", path: `${path}/${id}/${action}` } as const
+  const { query, route, selects } = actions[action]
+  const first = `${path}?${name === undefined ? "" : `function=${name}&`}${query}&limit=${maxListed}`
+  const changeOne = Effect.fnUntraced(function*({ held, id }: JobSchemas.Job) {
+    if (selects === "held" && held !== true) return 0 // Nodes on 0.3.0 ignore the filter.
+    const request = { method: "POST", path: `${path}/${id}/${route}` } as const
     const reply = yield* Client.call(server, request)
     if (reply.status === 409) return 0 // The job's state changed after it was listed.
     return yield* Effect.as(Client.ensureSuccess(server, request, reply), 1)
@@ -162,16 +171,30 @@ const changeAll = Effect.fnUntraced(function*(server: URL, action: Action, name:
   }
 })
 
-export const change = Effect.fn("Jobs.change")(function*(action: Action, flags: Flags & { readonly all: boolean }) {
+export const change = Effect.fn("Jobs.change")(function*(
+  action: Action,
+  flags: Inspect.Flags & { readonly id: string | undefined; readonly all: boolean }
+) {
   const session = yield* Session
   const server = yield* Client.serverUrl(flags.server, session.env)
-  const { done, selects } = actions[action]
+  const { done, route, selects } = actions[action]
   const print = (value: unknown, text: string) =>
     session.print(`${flags.json ? Formatter.formatJson(value, { space: 2 }) : text}\n`)
   if (flags.all) {
     const count = yield* changeAll(server, action, flags.id)
-    return yield* print({ function: flags.id, count }, `${done} ${count} ${selects} ${count === 1 ? "job" : "jobs"}`)
+    return yield* print(
+      { function: flags.id ?? null, count },
+      `${done} ${count} ${selects} ${count === 1 ? "job" : "jobs"}`
+    )
   }
-  const job = yield* Client.json(server, { method: "POST", path: `${yield* pathOf(flags.id)}/${action}` })
+  if (flags.id === undefined) return yield* new UsageError({ message: "pass a job ID, or --all for every held job" })
+  const url = yield* pathOf(flags.id)
+  if (selects === "held") {
+    const found = yield* Inspect.decode(JobSchemas.Job, yield* Client.json(server, { method: "GET", path: url }), url)
+    if (found.held !== true) {
+      return yield* new CommandError({ message: `job ${found.id} is ${found.state}, not held`, reason: "job-state" })
+    }
+  }
+  const job = yield* Client.json(server, { method: "POST", path: `${url}/${route}` })
   yield* print(job, `${done} ${flags.id}`)
 })

@@ -21,6 +21,8 @@ export interface Request {
   readonly versionKey?: string | undefined
   /** The URL that receives the job's result. */
   readonly callback?: string | undefined
+  /** When the version that `ref` resolved to at the time of the request was deployed. */
+  readonly deployedAt?: number | undefined
 }
 
 export const encodeRequest = (request: Request): string => JSON.stringify(request)
@@ -64,13 +66,23 @@ export interface Refusal {
   readonly mayBeStored: boolean
 }
 
+/** A job was accepted with fewer copies than usual, because the disks of the `degraded` nodes cannot store it. */
+export interface Shortfall {
+  readonly copies: number
+  readonly degraded: ReadonlyArray<string>
+}
+
+/** Describes a version that the gateway could not find. */
+export type Missing = Pick<Request, "deployedAt" | "ref">
+
 /** The result of one delivery. */
 export type Outcome =
   | { readonly _tag: "Done" }
-  /** The function had no capacity and did not run, so the attempt does not count. */
-  | { readonly _tag: "Shed" }
+  /** The function did not run, so the attempt does not count. `cause` is set unless the job is just waiting its turn. */
+  | { readonly _tag: "Shed"; readonly cause?: string; readonly delayMs?: number }
   | { readonly _tag: "Retry"; readonly message: string; readonly delayMs: number }
-  | { readonly _tag: "Dead"; readonly message: string }
+  /** If `missing` is set, the job is dead only if the catalog shows that the version was removed. */
+  | { readonly _tag: "Dead"; readonly message: string; readonly missing?: Missing }
 
 export const shed: Outcome = { _tag: "Shed" }
 
@@ -79,7 +91,12 @@ export type ToControl =
   | { readonly _tag: "Delivered"; readonly ticket: number; readonly outcome: Outcome }
 
 export type ToGateway =
-  | { readonly _tag: "Offered"; readonly ticket: number; readonly refusal: Refusal | undefined }
+  | {
+    readonly _tag: "Offered"
+    readonly ticket: number
+    readonly refusal: Refusal | undefined
+    readonly shortfall?: Shortfall | undefined
+  }
   /** `attempt` starts at 1. */
   | { readonly _tag: "Deliver"; readonly ticket: number; readonly job: Job; readonly attempt: number }
 

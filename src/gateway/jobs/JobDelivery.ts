@@ -15,10 +15,11 @@ import * as CallError from "../dispatch/CallError.ts"
 import * as Canaries from "../dispatch/Canaries.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"
 import * as FunctionIndex from "../dispatch/FunctionIndex.ts"
-import type * as Headers from "../http/Headers.ts"
+import * as Headers from "../http/Headers.ts"
 import * as Mount from "../ingress/Mount.ts"
 import * as Callback from "./Callback.ts"
 import { headerOf, JobCall, type Result } from "./JobCall.ts"
+import { Suspects } from "./Suspects.ts"
 
 export interface Options {
   readonly dispatcher: Dispatcher
@@ -42,6 +43,7 @@ const maxWaitMs = 10_000
 const recheckMs = 5
 
 const { shed } = JobLink
+const stalled = (cause: string): JobLink.Outcome => ({ _tag: "Shed", cause })
 const none: ReadonlyArray<string> = []
 
 const hasCapacity = (pool: Pool): boolean =>
@@ -53,11 +55,12 @@ const toOutcome = ({ delivery: { attempt }, manifest }: Resolved, result: Result
   if (result._tag === "Responded") {
     const { status } = result.head
     const retryAfter = status < 400 ? undefined : headerOf(result.head, "retry-after")
-    return JobPolicy.onResponse(manifest, current, { status, retryAfter })
+    return JobPolicy.onResponse(manifest, current, { status, retryAfter, now: Date.now() })
   }
   const { detail, reason } = result
-  if (CallError.kinds[reason].retryable && detail.begun !== true) return shed
-  return JobPolicy.onFailure(manifest, current, CallError.describe(reason, detail) ?? reason)
+  const message = CallError.describe(reason, detail) ?? reason
+  if (CallError.kinds[reason].retryable && detail.begun !== true) return stalled(message)
+  return JobPolicy.onFailure(manifest, current, message)
 }
 
 export class JobDelivery {
@@ -65,6 +68,7 @@ export class JobDelivery {
   readonly #send: (item: JobLink.ToControl) => void
   /** Jobs that are waiting for capacity, by version, oldest first. */
   readonly #waiting = new Map<string, Set<Resolved>>()
+  readonly #suspects = new Suspects()
   #timer: NodeJS.Timeout | undefined
   #isResuming = false
 
@@ -78,19 +82,25 @@ export class JobDelivery {
     const request = JobLink.decodeRequest(delivery.job.request)
     if (request === undefined) return this.#report(delivery, { _tag: "Dead", message: "the stored request is corrupt" })
     const name = delivery.job.function
-    const { ref, versionKey } = request
+    const { deployedAt, ref, versionKey } = request
     const since = this.#options.dispatcher.now()
-    if (explainNotReady() !== undefined) return this.#report(delivery, shed)
+    const notReady = explainNotReady()
+    if (notReady !== undefined) return this.#report(delivery, stalled(notReady))
     const chosen = ref === undefined ? FunctionIndex.choose(directory, name, versionKey) : undefined
     const manifest = chosen?.manifest ?? FunctionIndex.resolve(directory, name, ref)
     if (manifest !== undefined) return this.#admit({ delivery, request, manifest, counted: chosen?.counted, since })
     link.request({ _tag: "Resolve", name, ref }, resolveMs, (answer) => {
-      if (answer?._tag !== "Resolved" || answer.unavailable) return this.#report(delivery, shed)
+      if (answer?._tag !== "Resolved" || answer.unavailable) {
+        return this.#report(
+          delivery,
+          stalled("the node cannot look up the function, because its catalog is not in sync")
+        )
+      }
       if (answer.manifest !== undefined) {
         return this.#admit({ delivery, request, manifest: answer.manifest, counted: undefined, since })
       }
       const message = `the function ${Target.format(name, ref)} no longer exists; deploy it again, then retry the job`
-      this.#report(delivery, { _tag: "Dead", message })
+      this.#report(delivery, { _tag: "Dead", message, missing: { ref, deployedAt } })
     })
   }
 
@@ -105,6 +115,10 @@ export class JobDelivery {
         _tag: "Dead",
         message: `${manifest.name} is now a static site, so it cannot run jobs`
       })
+    }
+    if (JobPolicy.isExhausted(manifest, delivery.attempt)) {
+      const detail = { message: JobPolicy.exhausted, begun: true }
+      return this.#finish(resolved, { _tag: "Failed", reason: "host-crash", detail }, this.#options.dispatcher.now())
     }
     const waiting = this.#waiting.get(manifest.version)
     if (waiting !== undefined) return void waiting.add(resolved)
@@ -130,10 +144,15 @@ export class JobDelivery {
   /** Starts or sheds a job. Returns false if the job has to keep waiting. */
   #tryStart(resolved: Resolved): boolean {
     const { dispatcher } = this.#options
-    const pool = dispatcher.pool(resolved.manifest)
-    if (!dispatcher.draining && !dispatcher.isFull && hasCapacity(pool)) this.#start(resolved, pool)
-    else if (dispatcher.draining || dispatcher.now() - resolved.since > maxWaitMs) this.#report(resolved.delivery, shed)
-    else return false
+    const { delivery, manifest, since } = resolved
+    const pool = dispatcher.pool(manifest)
+    if (dispatcher.draining) this.#report(delivery, shed)
+    else if (dispatcher.isFull || !hasCapacity(pool)) {
+      if (dispatcher.now() - since <= maxWaitMs) return false
+      this.#report(delivery, stalled("the function has no capacity to spare"))
+    } else if (this.#suspects.begin(delivery.job, delivery.attempt >= JobPolicy.attempts(manifest))) {
+      this.#start(resolved, pool)
+    } else this.#report(delivery, { _tag: "Shed", delayMs: 1000 })
     return true
   }
 
@@ -141,7 +160,10 @@ export class JobDelivery {
     const { dispatcher } = this.#options
     const { counted, delivery: { attempt, job }, manifest, request } = resolved
     const { callback, client, origin, ref, url, versionKey } = request
-    const headers = request.headers.map(([name, value]): Headers.Pair => [name, value])
+    // A node on 0.3.0 may have stored a reserved header in another spelling.
+    const headers = request.headers.filter(([name]) => !Headers.isAlias(name.toLowerCase())).map((
+      [name, value]
+    ): Headers.Pair => [name, value])
     headers.push(["x-shoal-attempt", String(attempt)])
     const base = Target.prefix + Target.format(job.function, ref)
     const mounted = Mount.apply({
@@ -192,6 +214,7 @@ export class JobDelivery {
     }
     const outcome = toOutcome(resolved, result)
     const { job } = delivery
+    this.#suspects.end(job, outcome, result._tag === "Failed" ? result.reason : undefined)
     const url = resolved.request.callback
     if (url === undefined || outcome._tag === "Shed" || outcome._tag === "Retry") return this.#report(delivery, outcome)
     // The job stays claimed until its callback is sent, so that a crash cannot lose the callback.

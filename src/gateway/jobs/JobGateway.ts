@@ -20,7 +20,7 @@ export class JobGateway {
 
   receive({ items }: JobLink.Batch<JobLink.ToGateway>): void {
     for (const item of items) {
-      if (item._tag === "Offered") this.intake.answer(item.ticket, item.refusal)
+      if (item._tag === "Offered") this.intake.answer(item.ticket, item.refusal, item.shortfall)
       else this.#delivery.deliver(item)
     }
   }

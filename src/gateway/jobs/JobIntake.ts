@@ -71,6 +71,14 @@ const findProblem = ({ exchange, manifest }: Submission): string | undefined => 
   return callback === undefined ? undefined : JobPolicy.refuseCallback(manifest, callback)
 }
 
+const warn = ({ copies, degraded }: JobLink.Shortfall) => ({
+  copies,
+  warnings: [
+    `the job is stored on only ${copies === 1 ? "1 node" : `${copies} nodes`}, because ${degraded.join(", ")} ` +
+    "cannot store jobs; run `shoal doctor`"
+  ]
+})
+
 export class JobIntake {
   readonly #send: (item: JobLink.ToControl) => void
   /** Ordered by deadline. */
@@ -114,7 +122,7 @@ export class JobIntake {
   }
 
   /** Responds to the client once the store has accepted or refused its job. */
-  answer(ticket: number, refusal: JobLink.Refusal | undefined): void {
+  answer(ticket: number, refusal: JobLink.Refusal | undefined, shortfall?: JobLink.Shortfall): void {
     const pending = this.#remove(ticket)
     if (pending === undefined) return
     const { exchange, id } = pending
@@ -124,7 +132,9 @@ export class JobIntake {
     }
     const { response } = exchange
     if (response.headersSent || response.destroyed) return
-    const body = `{"callId":"${id}"}`
+    const body = shortfall === undefined ?
+      `{"callId":"${id}"}` :
+      Buffer.from(JSON.stringify({ callId: id, ...warn(shortfall) })).toString("latin1")
     const headers = ["Content-Type", "application/json", "Content-Length", String(body.length), "X-Call-Id", id]
     exchange.finishHead(headers)
     response.writeHead(202, headers)
@@ -159,7 +169,8 @@ export class JobIntake {
         origin: caller.origin,
         client: caller.client,
         versionKey: headerOf(exchange, "x-shoal-version-key"),
-        callback: headerOf(exchange, "x-callback-url")
+        callback: headerOf(exchange, "x-callback-url"),
+        deployedAt: manifest.createdAt
       })
     }
     this.#send({ _tag: "Offer", ticket, offer })

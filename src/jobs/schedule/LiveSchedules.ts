@@ -70,5 +70,5 @@ export const toJob = (
     [ScheduledCall.timeHeader, iso(time)]
   ] as const
   const request = { origin: "http://localhost", url: schedule.path, headers, body: Base64.encode(body) }
-  return { id: runId(schedule, time), function: schedule.function, request }
+  return { id: runId(schedule, time), function: schedule.function, request: { ...request, deployedAt: schedule.since } }
 }

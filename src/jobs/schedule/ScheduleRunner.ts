@@ -16,11 +16,15 @@ import { Catalog } from "../../catalog/Catalog.ts"
 import { CatalogNode } from "../../catalog/CatalogNode.ts"
 import * as CatalogState from "../../catalog/CatalogState.ts"
 import { ClusterManager } from "../../cluster/ClusterManager.ts"
+import * as Problems from "../../cluster/Problems.ts"
 import * as Reign from "../../cluster/state/Reign.ts"
+import * as Trust from "../../cluster/Trust.ts"
 import type * as Manifest from "../../functions/Manifest.ts"
 import { Jobs } from "../Jobs.ts"
+import * as Stalls from "../Stalls.ts"
 import * as Job from "../store/Job.ts"
 import { JobStore } from "../store/JobStore.ts"
+import * as TrustGate from "../TrustGate.ts"
 import * as LiveSchedules from "./LiveSchedules.ts"
 import * as ScheduleMetrics from "./ScheduleMetrics.ts"
 import * as ScheduleRecord from "./ScheduleRecord.ts"
@@ -29,7 +33,9 @@ import * as ScheduleState from "./ScheduleState.ts"
 export type Services = Catalog | CatalogNode | ClusterManager | Jobs | JobStore
 
 /** Waking regularly lets the scheduler notice adjustments to the wall clock. */
-const maxSleepMs = 60_000
+const maxSleepMs = 15_000
+/** The time between passes while a record is ahead of the clock. */
+const aheadPollMs = 5000
 const minRetryMs = 250
 const maxRetryMs = 10_000
 
@@ -87,15 +93,30 @@ const report = (
     })
   )
 
+const invalidKey = (name: string): string => `schedules/invalid/${name}`
+
+const stalled = (message: string): Problems.Problem => ({
+  check: "schedules",
+  message,
+  remedy:
+    "Check the other findings and this node's log. Schedules resume by themselves, and apply their `missed` policy."
+})
+
 /** Starts a function's due runs. Returns the time of the next pass, or undefined if the function has no schedules. */
-const reconcile = Effect.fnUntraced(function*(name: Manifest.FunctionName) {
+const reconcile = Effect.fnUntraced(function*(name: Manifest.FunctionName, aheadForMs: number) {
   const { ledger } = yield* CatalogNode
   const jobs = yield* Jobs
   const schedules = LiveSchedules.of(ledger.get(name))
   const stored = ScheduleRecord.read(ledger.state, name) ?? ScheduleRecord.empty(name)
   const now = Math.floor(yield* Clock.currentTimeMillis)
+  const [invalid] = schedules.flatMap(({ timetable }) => Result.isFailure(timetable) ? [timetable.failure] : [])
+  yield* invalid === undefined ? Problems.resolve(invalidKey(name)) : Problems.report(invalidKey(name), {
+    check: "schedules",
+    message: `a schedule of ${name} cannot run: ${invalid}`,
+    remedy: "Deploy the function with a valid schedule, or update Node.js on this node."
+  })
   const busy = yield* findBusy(ScheduleState.runsToCheck(stored, schedules, now))
-  const decided = yield* decide(stored, { schedules, busy, now })
+  const decided = yield* decide(stored, { schedules, busy, now, aheadForMs })
   const record = decided.record === stored ? stored : yield* write(stored, decided.record)
   for (const skip of decided.skipped) yield* report(skip, schedules)
   const runs = schedules.flatMap((schedule) =>
@@ -112,32 +133,47 @@ const reconcile = Effect.fnUntraced(function*(name: Manifest.FunctionName) {
 
 /** Runs a function's schedules until it has none. `changed` opens when the function or its record changes. */
 const follow = Effect.fnUntraced(function*(name: Manifest.FunctionName, changed: Latch.Latch) {
+  const { ledger } = yield* CatalogNode
+  const key = `schedules/stalled/${name}`
   let retryMs = minRetryMs
-  while (true) {
-    changed.closeUnsafe()
-    const pass = yield* Effect.exit(Effect.catchTag(reconcile(name), "Superseded", () => Effect.succeed(0)))
-    if (pass._tag === "Failure") {
+  let aheadForMs = 0
+  let cause = "the catalog or the job queue is not responding"
+  const attempt = Effect.suspend(() => reconcile(name, aheadForMs)).pipe(
+    Effect.catchTag("Superseded", () => Effect.succeed(0)),
+    Effect.sandbox,
+    Effect.tapError(Effect.fnUntraced(function*(failure) {
+      cause = Cause.prettyErrors(failure)[0]?.message ?? cause
       yield* Metric.update(ScheduleMetrics.errors, 1)
       if (retryMs === minRetryMs) {
-        yield* Effect.annotateLogs(Effect.logWarning("cannot start a scheduled run; retrying"), {
-          cause: Cause.prettyErrors(pass.cause)[0]?.message
-        })
+        yield* Effect.annotateLogs(Effect.logWarning("cannot start a scheduled run; retrying"), { cause })
       }
       yield* Effect.sleep(retryMs)
       retryMs = Math.min(2 * retryMs, maxRetryMs)
-      continue
-    }
-    if (pass.value === undefined) return
+    })),
+    Effect.eventually,
+    Stalls.during(key, () => stalled(`the schedules of ${name} are not running: ${cause}`))
+  )
+  yield* Effect.addFinalizer(() => Problems.resolve(invalidKey(name)))
+  while (true) {
+    changed.closeUnsafe()
+    const dueAt = yield* attempt
+    if (dueAt === undefined) return
     retryMs = minRetryMs
-    const sleepMs = Math.min(pass.value - (yield* Clock.currentTimeMillis), maxSleepMs)
-    if (sleepMs > 0) yield* Effect.timeoutOption(changed.await, sleepMs)
+    const now = yield* Clock.currentTimeMillis
+    const record = ScheduleRecord.read(ledger.state, name)
+    const isAhead = record !== undefined && ScheduleState.isAhead(record, now)
+    aheadForMs = isAhead ? aheadForMs + aheadPollMs : 0
+    if (isAhead) yield* Effect.sleep(aheadPollMs)
+    else if (dueAt > now) yield* Effect.timeoutOption(changed.await, Math.min(dueAt - now, maxSleepMs))
   }
-})
+}, Effect.scoped)
 
 /** Starts a `follow` fiber for each function that has a schedule, including functions that get one later. */
 const lead = Effect.fnUntraced(function*(reign: Reign.Reign) {
   const { ledger, sync } = yield* CatalogNode
-  yield* sync.complete(reign)
+  yield* Stalls.during("schedules/sync", () => stalled("schedules are waiting for the new master to sync its catalog"))(
+    sync.complete(reign)
+  )
   const pending = new Set<string>(CatalogState.records(ledger.state).map(({ name }) => name))
   const hasPending = yield* Latch.make(true)
   const touch = (name: string): void => {
@@ -167,12 +203,16 @@ const lead = Effect.fnUntraced(function*(reign: Reign.Reign) {
   }
 }, Effect.scoped)
 
-/** Runs the schedules whenever this node is the master. */
-export const run: Effect.Effect<void, never, Services> = ClusterManager.use(({ views }) =>
-  views.pipe(
-    Stream.map(({ reign, role }) => role === "master" ? reign : undefined),
+/** Runs the schedules whenever this node is the master and can trust its catalog. */
+export const run: Effect.Effect<void, never, Services> = Effect.gen(function*() {
+  const { views } = yield* ClusterManager
+  const { changes } = yield* Trust.Trust
+  yield* Stream.zipLatest(views, changes).pipe(
+    Stream.map(([{ reign, role }, standing]) =>
+      role === "master" && TrustGate.runsSchedules(standing) ? reign : undefined
+    ),
     Stream.changesWith((a, b) => a === undefined || b === undefined ? a === b : Reign.equals(a, b)),
     Stream.switchMap((reign) => reign === undefined ? Stream.empty : Stream.fromEffect(lead(reign))),
     Stream.runDrain
   )
-)
+})

@@ -20,6 +20,8 @@ const maxTimes = 250
 /** If the clock is more than this far behind the record's timestamp, the scheduler assumes that the clock was corrected
  * and moves the cursors back. */
 const maxClockSetbackMs = 3 * 3_600_000
+/** The scheduler makes the same assumption if the clock stays behind by more than this, for at least as long. */
+const maxClockSkewMs = 15_000
 /** How often to check whether a run has finished while another one is waiting. */
 const pollMs = 500
 
@@ -28,6 +30,8 @@ export interface Input {
   /** The keys of the schedules whose last run has not finished. */
   readonly busy: ReadonlySet<string>
   readonly now: number
+  /** How long `isAhead` has been true, measured without the wall clock. */
+  readonly aheadForMs?: number
 }
 
 export interface Skipped extends Omit<Skip, "reason"> {
@@ -104,17 +108,28 @@ const progressOf = (record: ScheduleRecord, { key, since }: LiveSchedule, now: n
   return since > known.through && since <= now ? { ...known, through: since } : known
 }
 
-const followClock = (record: ScheduleRecord, now: number): ScheduleRecord =>
-  record.at - now <= maxClockSetbackMs ? record : {
+/** Whether a record was written at a time that has not come yet, so that its cursors hold back due runs. */
+export const isAhead = (record: ScheduleRecord, now: number): boolean => record.at - now > maxClockSkewMs
+
+/** Moves the cursors back to when the clock was corrected. If a run has already been enqueued for one of the times
+ * that now come again, its job ID keeps it from running twice. */
+const followClock = (record: ScheduleRecord, { aheadForMs = 0, now }: Input): ScheduleRecord => {
+  const isCorrected = record.at - now > maxClockSetbackMs || (isAhead(record, now) && aheadForMs >= maxClockSkewMs)
+  return !isCorrected ? record : {
     ...record,
     generation: record.generation + 1,
     at: now,
-    schedules: record.schedules.map((progress) => ({ ...progress, through: Math.min(progress.through, now) }))
+    schedules: record.schedules.map((progress) => ({
+      ...progress,
+      through: Math.min(progress.through, now - aheadForMs),
+      waiting: progress.waiting.filter((time) => time <= now - aheadForMs)
+    }))
   }
+}
 
 /** Brings a record up to date with the live schedules and the clock. */
 export const step = (stored: ScheduleRecord, input: Input): Step => {
-  const record = followClock(stored, input.now)
+  const record = followClock(stored, input)
   const results = input.schedules.map((schedule) => advance(progressOf(record, schedule, input.now), schedule, input))
   const schedules = results.map(({ progress }) => progress)
   const dropped = record.schedules.filter(({ key }) => !input.schedules.some((schedule) => schedule.key === key))

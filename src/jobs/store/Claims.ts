@@ -23,7 +23,7 @@ export interface Options {
   readonly disk: JobDisk
   readonly roster: Roster
   readonly replicator: Replicator
-  /** Completes once the node may run jobs. */
+  /** Completes whenever the node may run jobs. */
   readonly ready: Effect.Effect<void>
   readonly onWaiting: (queue: string) => void
 }
@@ -48,6 +48,7 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, ready, replic
   const clock = yield* Clock.Clock
   const fork = yield* FiberSet.makeRuntime()
   const queues = new Map<string, Queue>()
+  const claimed = new Set<string>()
   /** Open while no claim is in progress or awaiting its outcome. */
   const idle = Latch.makeUnsafe(true)
   let unsettled = 0
@@ -57,10 +58,21 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, ready, replic
     else idle.closeUnsafe()
   }
 
-  /** Records an outcome in the background, so that it can be written in the same commit as the taker's next claim. */
-  const settle = ({ attempts, generation, id }: Record, outcome: JobRecord.Outcome): void => {
-    const write = disk.run("settle", { id, attempts, generation, outcome, now: clock.currentTimeMillisUnsafe() })
-    fork(Effect.map(Effect.catch(write, () => Effect.retry(write, Schedule.spaced("1 second"))), (record) => {
+  /** Records an outcome in the background, so that it can be written in the same commit as the taker's next claim. If
+   * the disk fails, the other holders receive the outcome at once, and the write is retried until the node leaves. */
+  const settle = (claim: Record, outcome: JobRecord.Outcome): void => {
+    const { attempts, generation, holders, id, state } = claim
+    const now = clock.currentTimeMillisUnsafe()
+    const write = disk.run("settle", { id, attempts, generation, outcome, now })
+    const retry = () => {
+      if (state === "running") replicator.post(JobRecord.settle(JobRecord.withoutElement(claim), now, outcome), holders)
+      return Effect.orElseSucceed(
+        Effect.retry(write, { schedule: Schedule.spaced("1 second"), until: () => roster.leaving }),
+        () => undefined
+      )
+    }
+    fork(Effect.map(Effect.catch(write, retry), (record) => {
+      claimed.delete(id)
       if (record !== undefined) replicator.post(record, record.holders)
       if (record?.state === "waiting") onWaiting(record.queue)
       track(-1)
@@ -88,10 +100,11 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, ready, replic
     return accepted
   })
 
-  /** Claims jobs for the current takers. Returns the time at which the next job is due. */
+  /** Claims jobs for the current takers. Returns the time at which the next job is due. `DiskHealth` reports errors. */
   const claim = Effect.fnUntraced(function*(name: string, { maxAttempts, takers }: Queue) {
     const now = clock.currentTimeMillisUnsafe()
     const { nextRunAt, records } = yield* disk.run("claim", { now, queue: name, limit: takers.size, maxAttempts })
+    for (const { id } of records) claimed.add(id)
     const accepted = yield* fence(records)
     track(records.length)
     for (const record of records) {
@@ -107,8 +120,8 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, ready, replic
   }, Effect.orElseSucceed(() => clock.currentTimeMillisUnsafe() + 1000))
 
   const serve = Effect.fnUntraced(function*(name: string, queue: Queue) {
-    yield* ready
     while (true) {
+      yield* ready
       yield* Effect.yieldNow // lets takers that are about to return join this batch
       if (queue.takers.size === 0 || roster.leaving) break
       queue.wakeUp.closeUnsafe()
@@ -157,5 +170,10 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, ready, replic
     return { id, attempts, element: StoreRules.decode(element) }
   })
 
-  return { take, settled: idle.await, wake: (name: string): void => void queues.get(name)?.wakeUp.openUnsafe() }
+  return {
+    claimed,
+    take,
+    settled: idle.await,
+    wake: (name: string): void => void queues.get(name)?.wakeUp.openUnsafe()
+  }
 })

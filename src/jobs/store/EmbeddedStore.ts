@@ -10,12 +10,15 @@ import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
-import * as Schedule from "effect/Schedule"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import type { ClusterManager } from "../../cluster/ClusterManager.ts"
+import * as Problems from "../../cluster/Problems.ts"
 import type { Peers } from "../../peers/Peers.ts"
+import * as Stalls from "../Stalls.ts"
+import * as TrustGate from "../TrustGate.ts"
 import * as Claims from "./Claims.ts"
+import * as DiskHealth from "./DiskHealth.ts"
 import * as Intake from "./Intake.ts"
 import * as JobDisk from "./JobDisk.ts"
 import * as JobPeers from "./JobPeers.ts"
@@ -53,13 +56,18 @@ const makeQueries = (disk: JobDisk.JobDisk, roster: Roster, repair: Repair.Repai
   const JobCounts = () => Effect.map(Effect.flatMap(stewarded, (groups) => disk.run("counts", groups)), StoreRules.sum)
   const JobList: JobPeers.Handlers["JobList"] = Effect.fnUntraced(function*({ filter }) {
     const limited = { ...filter, limit: StoreRules.limitOf(filter) }
-    return (yield* disk.run("list", { filter: limited, groups: yield* stewarded })).map(JobRecord.toJob)
+    const isWanted = (holders: ReadonlyArray<string>) => filter.held !== !JobRecord.isHeld({ holders })
+    const groups = (yield* stewarded).filter((group) => isWanted(JobRecord.holdersOf(group)))
+    return (yield* disk.run("list", { filter: limited, groups })).map(JobRecord.toJob)
   })
   const change = (action: "retry" | "cancel") =>
     Effect.fnUntraced(function*(id: string) {
       const record = yield* intake.find(id, false)
       return record === undefined ? Option.none() : Option.fromNullOr(yield* intake.change(record, action))
     })
+  /** The peers of a broken node report its jobs. */
+  const own = <A>(query: Effect.Effect<ReadonlyArray<A>, JobStoreError>) =>
+    Effect.suspend(() => roster.condition === "broken" ? Effect.succeed([]) : query)
   const queries: Pick<Service, "cancel" | "counts" | "get" | "list" | "retry"> = {
     retry: change("retry"),
     cancel: change("cancel"),
@@ -70,25 +78,39 @@ const makeQueries = (disk: JobDisk.JobDisk, roster: Roster, repair: Repair.Repai
           element: record.element === undefined ? undefined : StoreRules.decode(record.element)
         }))),
     list: Effect.fnUntraced(function*(filter) {
-      const jobs = [...(yield* intake.askAll((_) => _.JobList({ filter }))).flat(), ...yield* JobList({ filter })]
-      const unique = new Map(jobs.map((job) => [job.id, job]))
+      const jobs = [...(yield* intake.askAll((_) => _.JobList({ filter }))).flat(), ...yield* own(JobList({ filter }))]
+      // Nodes on 0.3.0 ignore `held`.
+      const unique = new Map(jobs.filter(({ held }) => filter.held !== true || held).map((job) => [job.id, job]))
       return [...unique.values()].sort(JobRecord.newestFirst).slice(0, StoreRules.limitOf(filter))
     }),
     counts: Effect.fnUntraced(function*(scope) {
       const others = scope === "node" ? [] : yield* intake.askAll((_) => _.JobCounts({}))
-      return StoreRules.sum([...others.flat(), ...yield* JobCounts()])
+      return StoreRules.sum([...others.flat(), ...yield* own(JobCounts())])
     })
   }
   return { JobCounts, JobList, queries }
 }
 
-/** Retries indefinitely, because the node cannot run its jobs until the disk works. */
+/** If this fails, `DiskHealth` reports the error and recovers the jobs once the disk works. */
 const recover = (disk: JobDisk.JobDisk): Effect.Effect<void> =>
-  Effect.flatMap(Clock.currentTimeMillis, (now) => disk.run("recover", { now })).pipe(
-    Effect.tapError(({ message }) => Effect.annotateLogs(Effect.logError("cannot open the job store"), { message })),
-    Effect.retry(Schedule.spaced("30 seconds")),
-    Effect.ignore
-  )
+  Effect.ignore(Effect.flatMap(Clock.currentTimeMillis, (now) => disk.run("recover", { now, except: [] })))
+
+const reviewMs = 15_000
+
+/** Looks for jobs that are not going to run without help. `DiskHealth` reports errors. */
+const review = Effect.fnUntraced(function*(disk: JobDisk.JobDisk, onWaiting: (queue: string) => void) {
+  const now = yield* Clock.currentTimeMillis
+  for (const queue of yield* disk.run("correct", { now, elapsedMs: reviewMs })) onWaiting(queue)
+  const held = (yield* disk.run("totals", undefined))
+    .reduce((sum, { count, group }) => JobRecord.isHeld({ holders: JobRecord.holdersOf(group) }) ? sum + count : sum, 0)
+  yield* held === 0 ? Problems.resolve("jobs/held") : Problems.report("jobs/held", {
+    check: "jobs",
+    message: `${held} ${held === 1 ? "job is" : "jobs are"} held, because the node was away for so long that other ` +
+      "nodes may have finished or cancelled them",
+    remedy: "Start any nodes that are still down. Then run `shoal jobs held`, and `shoal jobs discard --all` if the " +
+      "cluster kept running in the meantime, or `shoal jobs release --all` if it did not."
+  })
+})
 
 const expire = (disk: JobDisk.JobDisk): Service["cleanup"] =>
   Effect.fnUntraced(function*({ failedTimeToLive, timeToLive }) {
@@ -100,12 +122,18 @@ const expire = (disk: JobDisk.JobDisk): Service["cleanup"] =>
   }, Effect.mapError(StoreRules.toQueueError))
 
 export const make = Effect.fnUntraced(function*(
-  { disk, peers }: Options
+  { disk: rawDisk, peers }: Options
 ): Effect.fn.Return<EmbeddedStore, never, Scope.Scope> {
   const roster = new Roster(peers.self)
   const damaged = Latch.makeUnsafe()
-  const ready = Latch.makeUnsafe()
-  const totals = Effect.andThen(ready.await, Effect.orElseSucceed(disk.run("totals", undefined), () => []))
+  const started = Latch.makeUnsafe()
+  const trusted = yield* TrustGate.make(TrustGate.runsJobs)
+  const onDamage = (): void => void damaged.openUnsafe()
+  const health = yield* DiskHealth.make({ disk: rawDisk, roster, onDamage, isTrusted: () => trusted.isOpen() })
+  const { disk } = health
+  const ready = Effect.all([started.await, trusted.await, health.usable], { discard: true })
+  // If the disk fails, `DiskHealth` announces the queues once it works again.
+  const totals = Effect.andThen(started.await, Effect.orElseSucceed(disk.run("totals", undefined), () => []))
   const { announce, queues } = StoreRules.makeAnnouncer(
     Effect.map(
       totals,
@@ -118,10 +146,10 @@ export const make = Effect.fnUntraced(function*(
     claims.wake(queue)
     announce(queue)
   }
-  const parts = { disk, peers, roster, onWaiting }
-  const replicator = yield* Replicator.make({ ...parts, onDamage: () => damaged.openUnsafe() })
-  const repair = Repair.make({ ...parts, replicator, damaged })
-  const claims = yield* Claims.make({ ...parts, replicator, ready: ready.await })
+  const parts = { disk, health, peers, ready, roster, onWaiting }
+  const replicator = yield* Replicator.make({ ...parts, onDamage })
+  const repair = Repair.make({ ...parts, replicator, damaged, stalls: yield* Stalls.make })
+  const claims = yield* Claims.make({ ...parts, replicator })
   const intake = yield* Intake.make({ ...parts, replicator, repair })
   const { JobCounts, JobList, queries } = makeQueries(disk, roster, repair, intake)
   const cleanup = expire(disk)
@@ -129,7 +157,9 @@ export const make = Effect.fnUntraced(function*(
   const refresh = Effect.map(peers.nodes, (nodes) => roster.update(nodes) && damaged.openUnsafe())
   yield* refresh
   yield* Effect.forkScoped(Stream.runForEach(peers.changes, () => refresh))
-  yield* Effect.forkScoped(Effect.all([recover(disk), repair.rejoin, ready.open, repair.run]))
+  yield* Effect.forkScoped(Effect.all([recover(disk), repair.rejoin, started.open, repair.run]))
+  yield* Effect.forkScoped(health.watch({ greet: replicator.greet, claimed: claims.claimed, onWaiting }))
+  yield* Effect.forkScoped(Effect.forever(Effect.delay(Effect.ignore(review(disk, onWaiting)), reviewMs)))
   yield* Effect.forkScoped(
     Effect.forever(Effect.delay(Effect.ignore(cleanup(StoreRules.retention)), StoreRules.expiryInterval))
   )

@@ -9,13 +9,14 @@ import * as Effect from "effect/Effect"
 import * as FiberSet from "effect/FiberSet"
 import * as Random from "effect/Random"
 import * as Batcher from "./Batcher.ts"
+import type { DiskHealth } from "./DiskHealth.ts"
 import type { JobDisk } from "./JobDisk.ts"
 import type { Handlers } from "./JobPeers.ts"
 import * as JobRecord from "./JobRecord.ts"
-import { JobStoreError, type NewJob, type Service } from "./JobStore.ts"
+import { type Accepted, JobStoreError, type NewJob, type Service } from "./JobStore.ts"
 import type { Repair } from "./Repair.ts"
 import type { Replicator } from "./Replicator.ts"
-import { copies, type Node, type Roster } from "./Roster.ts"
+import { copies, isOver, type Node, type Roster } from "./Roster.ts"
 import * as StoreRules from "./StoreRules.ts"
 
 type Record = JobRecord.JobRecord
@@ -26,6 +27,7 @@ export interface Options {
   readonly roster: Roster
   readonly replicator: Replicator
   readonly repair: Repair
+  readonly health: DiskHealth
   readonly onWaiting: (queue: string) => void
 }
 
@@ -35,7 +37,12 @@ const raceTimeout = "20 seconds"
 
 const unavailable = (message: string) => new JobStoreError({ reason: "Unavailable", message })
 
-export const make = Effect.fnUntraced(function*({ disk, onWaiting, repair, replicator, roster }: Options) {
+/** A held copy counts only if there is no other. */
+const newest = (records: ReadonlyArray<Record | undefined>): Record | undefined =>
+  records.filter((record) => record !== undefined)
+    .sort((a, b) => Number(JobRecord.isHeld(b)) - Number(JobRecord.isHeld(a)) || JobRecord.compare(a, b)).at(-1)
+
+export const make = Effect.fnUntraced(function*({ disk, health, onWaiting, repair, replicator, roster }: Options) {
   const clock = yield* Clock.Clock
   const fork = yield* FiberSet.makeRuntime()
   const { self } = roster
@@ -47,7 +54,9 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, repair, repli
 
   const foreignMark = (id: string): string | undefined => {
     const mark = foreign.get(id)
-    return mark !== undefined && mark.until > clock.currentTimeMillisUnsafe() ? mark.node : undefined
+    return mark !== undefined && !isOver(mark.until, clock.currentTimeMillisUnsafe(), foreignMarkMs)
+      ? mark.node
+      : undefined
   }
 
   /** Stores a peer's mark if this node cannot query that peer. Returns false if a third node has marked the ID. */
@@ -75,7 +84,9 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, repair, repli
     const answers: Array<A> = []
     const ask = (id: string) => Effect.ignore(Effect.map(replicator.call(id, use), (answer) => answers.push(answer)))
     yield* Effect.forEach(asked, ask, { concurrency: 64, discard: true })
-    if (roster.others().length - answers.length < copies) return answers
+    const isBroken = roster.condition === "broken"
+    if (isBroken && answers.length === 0) return yield* health.error()
+    if (roster.others().length - answers.length + Number(isBroken) < copies) return answers
     return yield* unavailable("not enough nodes are responding; run `shoal doctor` and try again")
   })
 
@@ -90,21 +101,18 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, repair, repli
     fork
   })
 
-  const newest = (records: ReadonlyArray<Record | undefined>): Record | undefined =>
-    records.filter((record) => record !== undefined).sort(JobRecord.compare).at(-1)
-
   /** Returns the newest version of a job on any node. */
   const find = Effect.fnUntraced(function*(id: string, withElement: boolean) {
     const answers = yield* askAll((_) => _.JobFind({ ids: [id], withElement }))
-    return newest([yield* disk.run("find", { id, withElement }), ...answers.map(([found]) => found?.record)])
+    const own = roster.condition === "broken" ? undefined : yield* disk.run("find", { id, withElement })
+    return newest([own, ...answers.map(([found]) => found?.record)])
   })
 
   const serveChange: Handlers["JobChange"] = Effect.fnUntraced(function*({ action, id }) {
     const result = yield* disk.run("change", { id, action, now: clock.currentTimeMillisUnsafe() })
     if (result === undefined) return null
     if (result.record.state === "waiting") onWaiting(result.record.queue)
-    yield* repair.secure(id)
-    return { job: JobRecord.toJob(result.record), changed: result.changed }
+    return { job: JobRecord.toJob(result.record), changed: result.changed, copies: yield* repair.secure(id) }
   })
 
   /** Asks a job's steward to apply an action to the job. */
@@ -123,12 +131,28 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, repair, repli
       ? Effect.as(change(record, "none"), { duplicate: true })
       : Effect.succeed({ duplicate: true })
 
+  const accepted = (count: number): Accepted => {
+    const degraded = count < copies ? roster.degraded() : []
+    return degraded.length === 0 ? { duplicate: false } : { duplicate: false, shortfall: { copies: count, degraded } }
+  }
+
+  /** Gives a job that this node cannot store to another node, which then replicates it. */
+  const forward = Effect.fnUntraced(function*(job: Record) {
+    let error = health.error()
+    for (let tries = 0; tries < copies; tries++) {
+      const record = { ...job, holders: roster.choose([], true).filter((node) => node !== self) }
+      if (record.holders.length === 0) break
+      if ((yield* replicator.send(record, record.holders.slice(0, 1))).includes("failed")) {
+        error = unavailable(`${health.error().message}, and node ${record.holders[0]} did not confirm the job`)
+      } else return accepted((yield* change(record, "none"))?.copies ?? record.holders.length)
+    }
+    return yield* error
+  })
+
   const store = Effect.fnUntraced(function*({ delay, id, name }: NewJob, element: string) {
     const now = clock.currentTimeMillisUnsafe()
     const chosen = roster.choose([], true)
     const holders = chosen.length === 0 ? [self] : chosen
-    const full = holders.find((node) => roster.troubleOf(node) === "full")
-    if (full !== undefined) return yield* StoreRules.diskFull(full)
     const runAt = now + (delay === undefined ? 0 : Duration.toMillis(delay))
     const times = { createdAt: now, updatedAt: now, runAt, generation: now }
     const record: Record = {
@@ -142,15 +166,19 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, repair, repli
       revision: 0,
       element
     }
-    const result = yield* disk.run("add", record)
+    const result = yield* Effect.catch(
+      disk.run("add", record),
+      (error) => roster.condition === "broken" ? Effect.succeed("DiskFull" as const) : Effect.fail(error)
+    )
     if (result === "duplicate") return yield* acknowledge(yield* disk.run("find", { id, withElement: false }))
-    if (result !== "added") return yield* result === "DiskFull" ? StoreRules.diskFull(self) : StoreRules.queueFull()
+    if (result === "QueueFull") return yield* StoreRules.queueFull()
+    if (result === "DiskFull") return yield* Effect.andThen(health.refused(false), forward(record))
     if (holders[0] === self) onWaiting(name)
     const deliveries = yield* replicator.send(record, holders)
     // Check the holders again. If the membership changed just now, the resulting repair may have run before this job
     // was stored.
-    if (deliveries.includes("failed") || roster.plan(holders)._tag !== "Sync") yield* repair.secure(id)
-    return { duplicate: false }
+    const isSecure = !deliveries.includes("failed") && roster.plan(holders)._tag === "Sync"
+    return accepted((isSecure ? undefined : yield* repair.secure(id)) ?? holders.length)
   })
 
   /** Returns undefined if another request is accepting the same ID. */
@@ -162,7 +190,7 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, repair, repli
         const isForeign = foreignMark(job.id) !== undefined
         const answers = roster.others().length === 0 ? [] : yield* lookups.submit(job.id)
         const record = newest(answers.map((answer) => answer.record))
-        if (record !== undefined) return yield* acknowledge(record)
+        if (record !== undefined && !JobRecord.isHeld(record)) return yield* acknowledge(record)
         const isContested = isForeign || answers.some((answer) => answer.accepting)
         return isContested ? undefined : yield* store(job, element)
       }),

@@ -21,13 +21,17 @@ export const Job = Schema.Struct({
   /** The error from the most recent failed attempt. */
   error: Schema.optional(Schema.String),
   /** The node that owns the job. Jobs in PostgreSQL have no owner. */
-  node: Schema.optional(Schema.String)
+  node: Schema.optional(Schema.String),
+  /** True if the job is waiting for an operator, because it may have finished while its node was away. */
+  held: Schema.optional(Schema.Boolean)
 })
 export type Job = typeof Job.Type
 
 export const Filter = Schema.Struct({
   queue: Schema.optional(Schema.String),
   states: Schema.optional(Schema.Array(State)),
+  /** Selects only the held jobs, or only the others. */
+  held: Schema.optional(Schema.Boolean),
   idPrefix: Schema.optional(Schema.String),
   /** Continues a listing after this job. */
   after: Schema.optional(Schema.Struct({ createdAt: Schema.Finite, id: Schema.String })),
@@ -46,6 +50,8 @@ export const Counts = Schema.Struct({
   succeeded: Schema.Finite,
   dead: Schema.Finite,
   cancelled: Schema.Finite,
+  /** Held jobs are not counted as waiting. */
+  held: Schema.optional(Schema.Finite),
   /** The earliest `runAt` of the waiting jobs, which is in the future if all of them are delayed. */
   nextRunAt: Schema.optional(Schema.Finite)
 })

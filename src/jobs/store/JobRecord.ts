@@ -4,7 +4,7 @@
  * The database thread loads this module, so it imports only types. */
 import type * as Job from "./Job.ts"
 
-export interface JobRecord extends Omit<Job.Job, "node"> {
+export interface JobRecord extends Omit<Job.Job, "held" | "node"> {
   /** The nodes that store the job. The first is the owner, which runs it. */
   readonly holders: ReadonlyArray<string>
   /** When the job was accepted or last retried manually. */
@@ -33,6 +33,22 @@ export const groupOf = ({ holders }: Pick<JobRecord, "holders">): string => JSON
 
 export const holdersOf = (group: string): ReadonlyArray<string> => JSON.parse(group) as ReadonlyArray<string>
 
+/** A held job's holders start with this marker and the node that holds it, followed by its real holders. No node owns
+ * such a job, so none claims it. To 0.3.0, which has no held jobs, the marker is a node that has failed. */
+const heldMarker = "(held)"
+
+export const isHeld = ({ holders }: Pick<JobRecord, "holders">): boolean => holders[0] === heldMarker
+
+export const hold = (self: JobRecord, node: string): JobRecord => ({
+  ...self,
+  holders: [heldMarker, node, ...self.holders]
+})
+
+export const unhold = (self: JobRecord): JobRecord => isHeld(self) ? { ...self, holders: self.holders.slice(2) } : self
+
+/** The node that owns or holds a job. */
+export const nodeOf = (self: JobRecord): string | undefined => self.holders[isHeld(self) ? 1 : 0]
+
 /** Orders two versions of a job; the greater one wins a merge. A finished version beats an unfinished version
  * regardless of `term`, so a takeover never restarts a job that its previous owner completed. */
 export const compare = (a: JobRecord, b: JobRecord): number =>
@@ -53,9 +69,11 @@ export const needsElement = (stored: JobRecord | undefined, next: JobRecord): bo
 export const withoutElement = (self: JobRecord): JobRecord =>
   self.element === undefined ? self : { ...self, element: undefined }
 
-export const toJob = (
-  { attempts, createdAt, error, holders, id, queue, runAt, state, updatedAt }: JobRecord
-): Job.Job => ({ id, queue, state, attempts, createdAt, updatedAt, runAt, error, node: holders[0] })
+export const toJob = (self: JobRecord): Job.Job => {
+  const { attempts, createdAt, error, id, queue, runAt, state, updatedAt } = self
+  const job = { id, queue, state, attempts, createdAt, updatedAt, runAt, error, node: nodeOf(self) }
+  return isHeld(self) ? { ...job, state: "waiting", held: true } : job
+}
 
 const revise = (self: JobRecord, now: number, change: Partial<JobRecord>): JobRecord => ({
   ...self,
@@ -68,9 +86,14 @@ const revise = (self: JobRecord, now: number, change: Partial<JobRecord>): JobRe
 export const claim = (self: JobRecord, now: number, maxAttempts: number): JobRecord =>
   revise(self, now, self.attempts < maxAttempts ? { state: "running", attempts: self.attempts + 1 } : { state: "dead" })
 
-/** Requeues a job whose node stopped during an attempt. The attempt still counts. */
-export const recover = (self: JobRecord, now: number): JobRecord =>
-  revise(self, now, { state: "waiting", error: "the node stopped during the attempt" })
+/** Requeues a job whose node stopped during an attempt. The attempt still counts. The job may have caused the failure,
+ * so it backs off from its second attempt on. The jitter separates it from the jobs that were running with it. */
+export const recover = (self: JobRecord, now: number): JobRecord => {
+  const jitter = (self.createdAt * 7919 + self.id.charCodeAt(self.id.length - 1) * 104_729) % 1000 / 1000
+  const delayMs = self.attempts < 2 ? 0 : Math.min(1000 * 2 ** (self.attempts - 1), 30_000) * (1 + jitter)
+  const runAt = delayMs === 0 ? Math.min(now, self.runAt) : now + Math.round(delayMs)
+  return revise(self, now, { state: "waiting", error: "the node stopped during the attempt", runAt })
+}
 
 export const settle = (self: JobRecord, now: number, outcome: Outcome): JobRecord => {
   switch (outcome._tag) {
@@ -81,7 +104,7 @@ export const settle = (self: JobRecord, now: number, outcome: Outcome): JobRecor
     case "Failed":
       return revise(self, now, { state: "waiting", error: outcome.error, runAt: now + outcome.delayMs })
     case "Released": {
-      const runAt = outcome.delayMs > 0 ? now + outcome.delayMs : self.runAt
+      const runAt = outcome.delayMs > 0 ? now + outcome.delayMs : Math.min(now, self.runAt)
       return revise(self, now, { state: "waiting", attempts: self.attempts - 1, runAt })
     }
   }
@@ -93,8 +116,9 @@ export const move = (self: JobRecord, now: number, holders: ReadonlyArray<string
   return { ...next, holders, term: self.term + 1, revision: self.revision + 1 }
 }
 
-/** Returns undefined if the job is running or has succeeded. */
+/** Returns undefined if the job is running or has succeeded. A held job is released, and keeps its due time. */
 export const retry = (self: JobRecord, now: number): JobRecord | undefined => {
+  if (isHeld(self)) return revise(unhold(self), now, { state: "waiting" })
   if (self.state === "running" || self.state === "succeeded") return undefined
   if (self.state === "waiting") return revise(self, now, { runAt: Math.min(now, self.runAt) })
   const generation = Math.max(now, self.generation + 1)
@@ -103,4 +127,4 @@ export const retry = (self: JobRecord, now: number): JobRecord | undefined => {
 
 /** Returns undefined if the job has succeeded or is already cancelled. */
 export const cancel = (self: JobRecord, now: number): JobRecord | undefined =>
-  isPending(self) || self.state === "dead" ? revise(self, now, { state: "cancelled" }) : undefined
+  isPending(self) || self.state === "dead" ? revise(unhold(self), now, { state: "cancelled" }) : undefined

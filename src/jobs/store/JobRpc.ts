@@ -6,7 +6,7 @@ import * as Schema from "effect/Schema"
 import * as Job from "./Job.ts"
 import { JobStoreError } from "./JobStore.ts"
 
-const { node: _, ...fields } = Job.Job.fields
+const { held: _, node: __, ...fields } = Job.Job.fields
 
 const JobRecord = Schema.Struct({
   ...fields,
@@ -19,15 +19,21 @@ const JobRecord = Schema.Struct({
 
 const Node = Schema.Struct({ id: Schema.String, bootId: Schema.Finite })
 
+const status = {
+  leaving: Schema.Boolean,
+  condition: Schema.optional(Schema.Literals(["full", "broken"])),
+  rebuilds: Schema.optional(Schema.Finite)
+}
+
 const error = JobStoreError
 
 export class JobRpc extends RpcGroup.make(
-  /** Merges records, and responds once they are durable. The request and the response each state whether their sender
-   * is leaving the cluster. `live` lists the other holders of these records that the sender believes are alive. */
+  /** Merges records, and responds once they are durable. The request and the response each carry their sender's
+   * `Roster.Status`. `live` lists the other holders of these records that the sender believes are alive. */
   Rpc.make("JobMerge", {
-    payload: { from: Node, live: Schema.Array(Node), leaving: Schema.Boolean, records: Schema.Array(JobRecord) },
+    payload: { from: Node, live: Schema.Array(Node), ...status, records: Schema.Array(JobRecord) },
     success: Schema.Struct({
-      leaving: Schema.Boolean,
+      ...status,
       results: Schema.Array(Schema.Union([Schema.Literals(["stored", "missing", "full"]), JobRecord]))
     }),
     error
@@ -42,7 +48,9 @@ export class JobRpc extends RpcGroup.make(
   /** Changes a job, and responds once all its holders have the result. */
   Rpc.make("JobChange", {
     payload: { id: Schema.String, action: Schema.Literals(["retry", "cancel", "none"]) },
-    success: Schema.NullOr(Schema.Struct({ job: Job.Job, changed: Schema.Boolean })),
+    success: Schema.NullOr(
+      Schema.Struct({ job: Job.Job, changed: Schema.Boolean, copies: Schema.optional(Schema.Finite) })
+    ),
     error
   }),
   /** Lists the jobs for which the node is the first live holder. */

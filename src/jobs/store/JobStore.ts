@@ -9,6 +9,7 @@ import type * as Option from "effect/Option"
 import type * as PersistedQueue from "effect/persistence/PersistedQueue"
 import * as Schema from "effect/Schema"
 import type * as Stream from "effect/Stream"
+import type { Shortfall } from "../../functions/protocol/JobLink.ts"
 import type * as Job from "./Job.ts"
 
 /** The store refused or failed a request. After `Unavailable`, the change may still take effect, so a retry is safe
@@ -39,6 +40,12 @@ export interface NewJob {
   readonly delay?: Duration.Duration | undefined
 }
 
+export interface Accepted {
+  /** True if an unexpired job has the same ID, in which case nothing was added. */
+  readonly duplicate: boolean
+  readonly shortfall?: Shortfall
+}
+
 export interface StoredJob extends Job.Job {
   /** Undefined once the job has succeeded. */
   readonly element: unknown
@@ -54,9 +61,8 @@ type Base = PersistedQueue.PersistedQueueStore["Service"]
 
 export interface Service extends Base {
   readonly kind: "embedded" | "postgres"
-  /** Like `offer`, but with typed errors. Succeeds once the job is durable. If an unexpired job has the same ID,
-   * nothing is added and `duplicate` is true. */
-  readonly enqueue: (job: NewJob) => Effect.Effect<{ readonly duplicate: boolean }, JobStoreError>
+  /** Like `offer`, but with typed errors. Succeeds once the job is durable. */
+  readonly enqueue: (job: NewJob) => Effect.Effect<Accepted, JobStoreError>
   /** Emits the names of queues that have unfinished jobs for this node to `take`. Queues with existing jobs come first,
    * and a name is emitted again as new jobs arrive. Subscribing does not start a store that has not been used yet. */
   readonly queues: Stream.Stream<string>
@@ -67,7 +73,7 @@ export interface Service extends Base {
   /** Counts jobs by queue. The `node` scope is meant for metrics. It counts only the jobs that this node is responsible
    * for, so a sum over all nodes counts each job once. */
   readonly counts: (scope: "node" | "cluster") => Effect.Effect<ReadonlyArray<Job.Counts>, JobStoreError>
-  /** Requeues a dead or cancelled job with its attempts reset, or makes a waiting job due now. */
+  /** Requeues a dead or cancelled job with its attempts reset, releases a held job, or makes a waiting job due now. */
   readonly retry: (id: string) => Effect.Effect<Option.Option<Change>, JobStoreError>
   /** Cancels an unfinished job or discards a dead letter. A running attempt is not interrupted, but its result is ignored. */
   readonly cancel: (id: string) => Effect.Effect<Option.Option<Change>, JobStoreError>

@@ -36,7 +36,14 @@ export interface JobTable {
   readonly olderThan: (
     query: { readonly queue: string; readonly state: Job.State; readonly time: number; readonly limit: number }
   ) => Array<Record>
+  /** An owner's waiting jobs that were last updated after `time`, with the shortest delay first. */
+  readonly newerThan: (
+    query: { readonly owner: string; readonly time: number; readonly limit: number }
+  ) => Array<Record>
   readonly totals: () => Iterable<Total>
+  /** When the node was last known to be running, or 0. */
+  readonly seenAt: () => number
+  readonly setSeenAt: (time: number) => void
   /** Whether the disk has room for new jobs. Some space is held in reserve so that existing jobs can finish. */
   readonly hasRoom: () => boolean
 }
@@ -44,6 +51,7 @@ export interface JobTable {
 export const makeMemory = (): JobTable => {
   const records = new Map<string, Record>()
   const elements = new Map<string, string>()
+  let seenAt = 0
   const where = (matches: (record: Record) => boolean) => [...records.values()].filter(matches)
   return {
     get: (id) => records.get(id),
@@ -71,6 +79,11 @@ export const makeMemory = (): JobTable => {
     olderThan: ({ limit, queue, state, time }) =>
       where((one) => one.state === state && one.queue === queue && one.updatedAt <= time)
         .sort((a, b) => a.createdAt - b.createdAt).slice(0, limit),
+    newerThan: ({ limit, owner, time }) =>
+      where((one) => one.state === "waiting" && one.holders[0] === owner && Math.min(one.updatedAt, one.runAt) > time)
+        .sort((a, b) => (a.runAt - a.updatedAt) - (b.runAt - b.updatedAt)).slice(0, limit),
+    seenAt: () => seenAt,
+    setSeenAt: (time) => void (seenAt = time),
     totals: () =>
       [...records.values()].map((one) => ({
         group: JobRecord.groupOf(one),

@@ -32,6 +32,8 @@ export const defaultLimits = { maxPending: 1_000_000, maxSucceeded: 1_000_000 }
 /** The limit on the total length of the elements that one claim returns. */
 const maxClaimedLength = 4 * 1024 * 1024
 const expiryBatch = 1000
+/** A timestamp that is further in the future than this came from a wrong clock. */
+const maxSkewMs = 10_000
 const actions = { retry: JobRecord.retry, cancel: JobRecord.cancel, none: undefined }
 
 export type Operation = keyof Ledger
@@ -48,6 +50,8 @@ export class Ledger {
   /** Caches the jobs that are running on this node, to avoid reading them again when they settle. */
   readonly #running = new Map<string, Record>()
   #pending = 0
+  /** An upper bound on the `updatedAt` of this node's waiting jobs, and the time that has passed since it last rose. */
+  #latest = { at: Infinity, elapsedMs: 0 }
 
   constructor(table: JobTable, options: Options) {
     this.#table = table
@@ -71,6 +75,9 @@ export class Ledger {
     this.#table.put(after)
     if (this.#isRunningHere(after)) this.#running.set(after.id, JobRecord.withoutElement(after))
     else this.#running.delete(after.id)
+    if (after.state === "waiting" && after.holders[0] === this.#options.self && after.updatedAt > this.#latest.at) {
+      this.#latest = { at: after.updatedAt, elapsedMs: 0 }
+    }
     if (before !== undefined) this.#tally(before, -1)
     this.#tally(after, 1)
     return after
@@ -90,28 +97,81 @@ export class Ledger {
     return state === "running" && holders[0] === this.#options.self
   }
 
-  /** Requeues the jobs that were running when this node's last process stopped. */
-  recover({ now }: { readonly now: number }): void {
-    for (const { count, group, queue, state } of this.totals()) {
-      if (state !== "running" || JobRecord.holdersOf(group)[0] !== this.#options.self) continue
-      for (const record of this.#table.select({ groups: [group], queue, state, limit: count })) {
-        this.#put(record, JobRecord.recover(record, now))
+  #jobsOf({ count, group, queue, state }: Total): Array<Record> {
+    return this.#table.select({ groups: [group], queue, state, limit: count })
+  }
+
+  /** Requeues the jobs that are recorded as running on this node, except those that really are. Returns the queues in
+   * which this node has unfinished jobs. */
+  recover({ except, now }: { readonly now: number; readonly except: ReadonlyArray<string> }): Array<string> {
+    const own = this.totals().filter((total) =>
+      JobRecord.isPending(total) && JobRecord.holdersOf(total.group)[0] === this.#options.self
+    )
+    const claimed = new Set(except)
+    for (const record of own.flatMap((total) => total.state === "running" ? this.#jobsOf(total) : [])) {
+      if (!claimed.has(record.id)) this.#put(record, JobRecord.recover(record, now))
+    }
+    return own.map(({ queue }) => queue)
+  }
+
+  /** Records that the node is running at `now`. If it has not been since `staleBefore`, this first holds the unfinished
+   * jobs that it shares with other nodes, because they may have finished and expired there in the meantime. */
+  checkIn(
+    { now, seenAt, staleBefore }: {
+      readonly now: number | undefined
+      readonly seenAt: number
+      readonly staleBefore: number
+    }
+  ): { readonly held: number; readonly hasRoom: boolean } {
+    const lastSeenAt = Math.max(seenAt, this.#table.seenAt())
+    let held = 0
+    for (const total of lastSeenAt < staleBefore ? this.totals() : []) {
+      const holders = JobRecord.holdersOf(total.group)
+      if (!JobRecord.isPending(total) || holders.length === 1 || JobRecord.isHeld({ holders })) continue
+      for (const record of this.#jobsOf(total)) {
+        if (record.updatedAt >= staleBefore || this.#running.has(record.id)) continue
+        const stopped = this.#isRunningHere(record) ? JobRecord.recover(record, record.updatedAt) : record
+        this.#put(record, JobRecord.hold(stopped, this.#options.self))
+        held++
       }
     }
+    this.#table.setSeenAt(now ?? lastSeenAt)
+    return { held, hasRoom: this.#table.hasRoom() }
+  }
+
+  /** Makes jobs due that a wrong clock has postponed. A job's due time is not trusted if the job was last updated in
+   * the future. It is due once its delay has passed, as measured by adding up `elapsedMs`. Returns the jobs' queues. */
+  correct({ elapsedMs, now }: { readonly now: number; readonly elapsedMs: number }): Array<string> {
+    if (this.#latest.at <= now + maxSkewMs) {
+      this.#latest.elapsedMs = 0
+      return []
+    }
+    const postdated = this.#table.newerThan({ owner: this.#options.self, time: now + maxSkewMs, limit: 10_000 })
+    const due = postdated.filter(({ runAt, updatedAt }) => runAt - updatedAt <= this.#latest.elapsedMs)
+    for (const record of due) this.#put(record, JobRecord.retry(record, now) ?? record)
+    const at = Math.max(now, ...postdated.map(({ updatedAt }) => updatedAt))
+    this.#latest = { at, elapsedMs: this.#latest.elapsedMs + elapsedMs }
+    return [...new Set(due.map(({ queue }) => queue))]
   }
 
   add(record: Record): "added" | "duplicate" | "QueueFull" | "DiskFull" {
-    if (this.#table.get(record.id) !== undefined) return "duplicate"
+    const stored = this.#table.get(record.id)
+    if (stored !== undefined && !JobRecord.isHeld(stored)) return "duplicate"
     if (this.#pending >= this.#options.maxPending) return "QueueFull"
     if (!this.#table.hasRoom()) return "DiskFull"
-    this.#put(undefined, record)
+    this.#put(stored, record)
     return "added"
   }
 
   /** Stores each record that is newer than this node's version. Returns `added` instead of `stored` for a new job. */
   merge({ now, records }: { readonly now: number; readonly records: ReadonlyArray<Record> }): Array<Merged | "added"> {
     return records.map((record) => {
-      const stored = this.#table.get(record.id)
+      let stored = this.#table.get(record.id)
+      if (stored !== undefined && JobRecord.isHeld(record)) return "stored"
+      // Nodes do not replicate held jobs, so the sender vouches for this one.
+      if (stored?.createdAt === record.createdAt && JobRecord.isHeld(stored)) {
+        stored = this.#put(stored, JobRecord.unhold(stored))
+      }
       if (stored !== undefined) {
         const order = JobRecord.compare(record, stored)
         if (order === 0) return "stored"
@@ -227,9 +287,10 @@ export class Ledger {
 
   /** Returns one entry for each queue and state in each group. */
   counts(groups: ReadonlyArray<string>): Array<Job.Counts> {
-    return this.totals().filter(({ group }) => groups.includes(group)).map(({ count, queue, state }) => {
+    return this.totals().filter(({ group }) => groups.includes(group)).map(({ count, group, queue, state }) => {
       const [next] = state === "waiting" ? this.#table.waiting({ owner: this.#options.self, queue, limit: 1 }) : []
       const none = { waiting: 0, running: 0, succeeded: 0, dead: 0, cancelled: 0 }
+      if (JobRecord.isHeld({ holders: JobRecord.holdersOf(group) })) return { queue, ...none, held: count }
       return { queue, ...none, [state]: count, nextRunAt: next?.runAt }
     })
   }

@@ -108,6 +108,7 @@ export const make = (sql: SqlClient, lockSeconds: number) => {
       const { after, idPrefix, queue, states } = filter
       const conditions = [
         id !== undefined && sql`id = ${id}`,
+        filter.held === true && sql`FALSE`,
         queue !== undefined && sql`queue_name = ${queue}`,
         states !== undefined && sql`${sql.literal(state)} = ANY(string_to_array(${states.join()}, ','))`,
         idPrefix !== undefined && sql`starts_with(id, ${idPrefix})`,

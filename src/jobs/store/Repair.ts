@@ -6,6 +6,8 @@ import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import type * as Latch from "effect/Latch"
 import * as Semaphore from "effect/Semaphore"
+import type { Stalls } from "../Stalls.ts"
+import * as HeldJobs from "./HeldJobs.ts"
 import type { JobDisk } from "./JobDisk.ts"
 import * as JobRecord from "./JobRecord.ts"
 import { JobStoreError } from "./JobStore.ts"
@@ -20,6 +22,9 @@ export interface Options {
   readonly replicator: Replicator
   /** Opened to request a repair. */
   readonly damaged: Latch.Latch
+  /** Completes whenever the node may change the holders of its jobs. */
+  readonly ready: Effect.Effect<void>
+  readonly stalls: Stalls
   readonly onWaiting: (queue: string) => void
 }
 
@@ -34,7 +39,18 @@ const greetTimeout = "1 second"
 
 const isStored = (delivery: Delivery): boolean => delivery === "stored"
 
-export const make = ({ damaged, disk, onWaiting, replicator, roster }: Options) => {
+const troubled = (roster: Roster): string =>
+  roster.all().filter((id) => roster.troubleOf(id) !== undefined).join(", ") || "other nodes"
+
+const stallKey = "jobs/replication"
+
+const cannotReplicate = (roster: Roster) => ({
+  check: "jobs",
+  message: `some jobs have too few copies, because they cannot be replicated to ${troubled(roster)}`,
+  remedy: "Check the disks of those nodes, and that this node can reach their --rpc addresses."
+})
+
+export const make = ({ damaged, disk, onWaiting, ready, replicator, roster, stalls }: Options) => {
   const { self } = roster
   /** For each group, the peers' sessions at the time of the last sync (see `Roster.sessionsOf`). */
   const synced = new Map<string, string>()
@@ -45,7 +61,12 @@ export const make = ({ damaged, disk, onWaiting, replicator, roster }: Options) 
   const groups = Effect.map(disk.run("totals", undefined), (totals) => new Set(totals.map(({ group }) => group)))
   const otherHolders = Effect.map(
     groups,
-    (all) => new Set([...all].flatMap(JobRecord.holdersOf).filter((id) => id !== self))
+    (all) =>
+      new Set(
+        [...all].map(JobRecord.holdersOf).filter((holders) => !JobRecord.isHeld({ holders })).flat().filter((id) =>
+          id !== self
+        )
+      )
   )
   /** True from the end of a successful sweep until the next one starts. */
   let isSwept = false
@@ -81,8 +102,32 @@ export const make = ({ damaged, disk, onWaiting, replicator, roster }: Options) 
     return confirmed.length === records.length
   })
 
+  /** Asks the other nodes about a group of held jobs, and releases the jobs that they vouch for. */
+  const verify = Effect.fnUntraced(function*(group: string) {
+    for (let after: string | undefined = ""; after !== undefined && roster.others().length > 0;) {
+      const held: ReadonlyArray<Record> = yield* disk.run("page", { group, after, limit: pageSize })
+      const request = { ids: held.map(({ id }) => id), withElement: false }
+      const [answers] = yield* Effect.partition(
+        roster.others().filter((id) => roster.troubleOf(id) !== "silent"),
+        (id) => replicator.call(id, (_) => _.JobFind(request)),
+        { concurrency: 16 }
+      )
+      const released = held.flatMap((own, i) =>
+        HeldJobs.judge([own, ...answers.flatMap((found) => found[i]?.record ?? [])]) ?? []
+      )
+      if (released.length > 0) {
+        yield* replicator.merge(released)
+        synced.clear()
+        damaged.openUnsafe()
+      }
+      after = held.length < pageSize ? undefined : held.at(-1)?.id
+    }
+    return true
+  })
+
   const repairGroup = Effect.fnUntraced(function*(group: string) {
     const holders = JobRecord.holdersOf(group)
+    if (JobRecord.isHeld({ holders })) return yield* verify(group)
     const first = roster.plan(holders)
     const sessions = first._tag === "Sync" ? roster.sessionsOf(first.nodes) : undefined
     if (sessions === "" || (sessions !== undefined && synced.get(group) === sessions)) return true
@@ -112,14 +157,17 @@ export const make = ({ damaged, disk, onWaiting, replicator, roster }: Options) 
     }
   })
 
-  /** Repairs every group once. Returns whether nothing is left to do. */
+  /** Repairs every group once. Returns whether nothing is left to do. `DiskHealth` reports errors. */
   const sweep = Effect.gen(function*() {
-    let isComplete = !roster.expire(yield* Clock.currentTimeMillis)
+    const isCalm = !roster.expire(yield* Clock.currentTimeMillis)
+    let isComplete = true
     const all = yield* groups
     for (const map of [synced, estranged]) for (const group of map.keys()) if (!all.has(group)) map.delete(group)
     for (const group of all) yield* reconcile(group, estranged.get(group) ?? [])
     for (const group of all) if (!(yield* repairGroup(group))) isComplete = false
-    return isComplete
+    if (isComplete) stalls.clear(stallKey)
+    else stalls.note(stallKey, cannotReplicate(roster))
+    return isCalm && isComplete
   }).pipe(lock.withPermits(1), Effect.orElseSucceed(() => false))
 
   /** After a restart, waits briefly for the other holders of this node's jobs to respond. Until they do, this node
@@ -136,6 +184,7 @@ export const make = ({ damaged, disk, onWaiting, replicator, roster }: Options) 
 
   const run = Effect.gen(function*() {
     for (let failures = 0;;) {
+      yield* ready
       damaged.closeUnsafe()
       isSwept = false
       isSwept = yield* sweep
@@ -156,26 +205,26 @@ export const make = ({ damaged, disk, onWaiting, replicator, roster }: Options) 
     return responses.every(Boolean) && isSettled()
   }, Effect.timeoutOrElse({ duration: greetTimeout, orElse: () => Effect.succeed(false) }))
 
-  /** Waits until every holder has stored a job. Holders that do not respond are replaced. */
+  /** Waits until every holder has stored a job. Holders that do not respond are replaced, and those that have no
+   * room for the job are dropped. Returns the number of copies, if the job still needs any. */
   const secure = Effect.fnUntraced(
     function*(id: string) {
-      while (true) {
+      for (let keepsFull = true;; keepsFull = false) {
         const record = yield* disk.run("find", { id, withElement: false })
-        if (record === undefined || record.state === "succeeded") return
-        const plan = roster.plan(record.holders, true)
-        const isStranded = roster.choose(record.holders, true).length === 0
-        const nodes = record.holders
-        if (
-          isStranded ||
-          (yield* apply(plan._tag === "Sync" ? { ...plan, nodes } : plan, JobRecord.groupOf(record), [record]))
-        ) return
+        if (record === undefined || record.state === "succeeded" || JobRecord.isHeld(record)) return undefined
+        const plan = roster.plan(record.holders, true, keepsFull)
+        if (roster.choose(record.holders, true, keepsFull).length === 0) return 1
+        const nodes = plan._tag === "Move" ? plan.holders : record.holders
+        if (yield* apply(plan._tag === "Sync" ? { ...plan, nodes } : plan, JobRecord.groupOf(record), [record])) {
+          return nodes.length
+        }
         yield* Effect.sleep("100 millis")
       }
     },
     Effect.timeoutOrElse({
       duration: secureTimeout,
       orElse: () => {
-        const nodes = roster.others().filter((id) => roster.troubleOf(id) !== undefined).join(", ") || "other nodes"
+        const nodes = troubled(roster)
         const message = `the job could not be replicated to ${nodes}, but may still run; check \`shoal doctor\``
         return new JobStoreError({ reason: "Unavailable", message })
       }
@@ -193,7 +242,7 @@ export const make = ({ damaged, disk, onWaiting, replicator, roster }: Options) 
       yield* sweep
       const [left, now] = [yield* count, yield* Clock.currentTimeMillis]
       if (left < least) [least, progressAt] = [left, now]
-      if (roster.choose([], false).length === 0 || now - progressAt > maxStallMs) return left
+      if (roster.choose([], false).length === 0 || Math.abs(now - progressAt) > maxStallMs) return left
       if (left > 0) yield* Effect.sleep("50 millis")
     }
     return 0

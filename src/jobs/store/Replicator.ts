@@ -8,6 +8,7 @@ import * as Exit from "effect/Exit"
 import * as FiberSet from "effect/FiberSet"
 import * as Semaphore from "effect/Semaphore"
 import * as Batcher from "./Batcher.ts"
+import type { DiskHealth } from "./DiskHealth.ts"
 import type { JobDisk } from "./JobDisk.ts"
 import { type Handlers, type JobPeers, Unreachable } from "./JobPeers.ts"
 import * as JobRecord from "./JobRecord.ts"
@@ -25,6 +26,7 @@ export interface Options {
   readonly onWaiting: (queue: string) => void
   /** Called when some jobs may need new holders or copies. */
   readonly onDamage: () => void
+  readonly health: DiskHealth
 }
 
 /** `stored`: the peer has this version and is not leaving. `superseded`: the peer has a newer version, which this node
@@ -40,7 +42,7 @@ export interface Replicator {
   readonly send: (record: Record, nodes: ReadonlyArray<string>) => Effect.Effect<Array<Delivery>>
   /** Like `send`, but does not wait. */
   readonly post: (record: Record, nodes: ReadonlyArray<string>) => void
-  /** Exchanges leaving status with a peer. Returns whether the peer responded. */
+  /** Exchanges `Roster.Status` with a peer. Returns whether the peer responded. */
   readonly greet: (id: string) => Effect.Effect<boolean>
   /** Merges records into the local disk. */
   readonly merge: (records: ReadonlyArray<Record>) => Effect.Effect<Array<Merged>, JobStoreError>
@@ -52,7 +54,7 @@ const requestTimeout = "5 seconds"
 /** Estimates a record's size. The fixed overhead is deliberately high, to limit a batch to about 500 records. */
 export const sizeOf = ({ element }: Record): number => 4096 + (element?.length ?? 0)
 
-export const make = Effect.fnUntraced(function*({ disk, onDamage, onWaiting, peers, roster }: Options) {
+export const make = Effect.fnUntraced(function*({ disk, health, onDamage, onWaiting, peers, roster }: Options) {
   const clock = yield* Clock.Clock
   const fork = yield* FiberSet.makeRuntime()
   const { self } = roster
@@ -80,11 +82,13 @@ export const make = Effect.fnUntraced(function*({ disk, onDamage, onWaiting, pee
     const node = nodeOf(id)
     const live = [...new Set(records.flatMap(({ holders }) => holders))]
       .filter((holder) => holder !== self && roster.isLive(holder)).map(nodeOf)
-    const { leaving, results } = yield* call(id, (_) => _.JobMerge({ from, live, leaving: roster.leaving, records }))
-    const isFull = results.includes("full")
-    if (isFull) roster.failed(node, "full", clock.currentTimeMillisUnsafe())
-    if (roster.heard(node, leaving) || isFull) onDamage()
-    return results.map((result) => leaving && typeof result === "string" ? "leaving" as const : result)
+    const { results, ...status } = yield* call(id, (_) => _.JobMerge({ from, live, ...roster.status, records }))
+    const now = clock.currentTimeMillisUnsafe()
+    const hasChanged = roster.heard(node, status, now)
+    const isFull = results.includes("full") && status.condition !== "broken"
+    if (isFull) roster.failed(node, "full", now)
+    if (hasChanged || isFull) onDamage()
+    return results.map((result) => status.leaving && typeof result === "string" ? "leaving" as const : result)
   })
 
   const outboxOf = (id: string) => {
@@ -106,6 +110,8 @@ export const make = Effect.fnUntraced(function*({ disk, onDamage, onWaiting, pee
   const merge = Effect.fnUntraced(function*(records: ReadonlyArray<Record>) {
     const merged = yield* disk.run("merge", { now: clock.currentTimeMillisUnsafe(), records })
     const results = merged.map((result) => result === "added" ? "stored" : result)
+    const refused = records.filter((_, i) => results[i] === "full")
+    if (refused.length > 0) yield* health.refused(refused.some(({ holders }) => roster.stewardOf(holders) === self))
     const stored = records.filter((_, i) => results[i] === "stored")
     for (const record of stored) if (record.holders[0] === self && JobRecord.isPending(record)) onWaiting(record.queue)
     for (const record of records.filter((_, i) => merged[i] === "added")) {
@@ -167,10 +173,17 @@ export const make = Effect.fnUntraced(function*({ disk, onDamage, onWaiting, pee
         }
       }),
     greet: (id) => Effect.isSuccess(exchange(id, [])),
-    serve: Effect.fnUntraced(function*({ from, leaving, live, records }) {
-      if (roster.expect([from, ...live], clock.currentTimeMillisUnsafe())) onDamage()
-      if (roster.heard(from, leaving)) onDamage()
-      return { results: records.length === 0 ? [] : yield* merge(records), leaving: roster.leaving }
+    serve: Effect.fnUntraced(function*({ from, live, records, ...status }) {
+      const now = clock.currentTimeMillisUnsafe()
+      if (roster.expect([from, ...live], now)) onDamage()
+      if (roster.heard(from, status, now)) onDamage()
+      const results = records.length === 0 ?
+        [] :
+        yield* Effect.catch(merge(records), (error) =>
+          roster.condition === "broken"
+            ? Effect.succeed(records.map(() => "full" as const))
+            : Effect.fail(error))
+      return { results, ...roster.status }
     })
   }
   return replicator

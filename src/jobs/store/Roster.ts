@@ -9,7 +9,18 @@ export interface Node {
   readonly bootId: number
 }
 
-export type Trouble = "silent" | "full" | "gone"
+/** The state of a degraded node's disk (see `DiskHealth`). */
+export type Condition = "full" | "broken"
+
+export type Trouble = Condition | "silent" | "gone"
+
+/** What a node says about itself in each exchange. Nodes on 0.3.0 send only `leaving`. */
+export interface Status {
+  readonly leaving: boolean
+  readonly condition?: Condition | undefined
+  /** See `JobDisk.rebuilds`. */
+  readonly rebuilds?: number | undefined
+}
 
 /** `Move`: give the jobs new holders. `Sync`: make sure that these nodes have the jobs. `Release`: make sure that the
  * holders have the jobs, then delete this node's copies. */
@@ -20,6 +31,7 @@ export type Plan =
 
 interface Peer extends Node {
   leaving: boolean
+  rebuilds: number
   trouble: { readonly kind: Trouble; readonly until: number } | undefined
   /** Changes whenever the peer may have missed an update. */
   session: number
@@ -28,14 +40,19 @@ interface Peer extends Node {
 export const copies = 3
 
 /** How long a failed request affects the choice of holders, unless a later request succeeds. */
-const troubleMs = { silent: 10_000, full: 5000, gone: 30_000 }
+const troubleMs = { silent: 10_000, full: 15_000, broken: 30_000, gone: 30_000 }
 
 /** How long to wait for gossip to confirm a node that a peer has reported as live. */
 const announcementMs = 5000
 
+/** Whether a period that lasts at most `maxMs` has ended. If its end is further away, the clock was set back. */
+export const isOver = (until: number, now: number, maxMs: number): boolean => until <= now || until > now + maxMs
+
 export class Roster {
   readonly self: string
   leaving = false
+  condition: Condition | undefined
+  rebuilds = 0
   #peers = new Map<string, Peer>()
   #sessions = 0
   /** Nodes that peers have reported as live, and when each report expires. */
@@ -51,7 +68,7 @@ export class Roster {
     this.#peers = new Map(nodes.map(({ bootId, id }) => {
       const known = before.get(id)
       if (known?.bootId === bootId) return [id, known]
-      return [id, { id, bootId, leaving: false, trouble: undefined, session: ++this.#sessions }]
+      return [id, { id, bootId, leaving: false, rebuilds: 0, trouble: undefined, session: ++this.#sessions }]
     }))
     for (const [id, peer] of this.#peers) if (before.get(id) !== peer) this.#expected.delete(id)
     return before.size !== nodes.length || nodes.some(({ id }) => before.get(id) !== this.#peers.get(id))
@@ -67,9 +84,12 @@ export class Roster {
 
   /** Clears expired peer failures and liveness reports. Returns whether any remain. */
   expire(now: number): boolean {
-    for (const [id, until] of this.#expected) if (until <= now) this.#expected.delete(id)
+    for (const [id, until] of this.#expected) if (isOver(until, now, announcementMs)) this.#expected.delete(id)
     const peers = [...this.#peers.values()]
-    for (const peer of peers) if (peer.trouble !== undefined && peer.trouble.until <= now) peer.trouble = undefined
+    for (const peer of peers) {
+      const { trouble } = peer
+      if (trouble !== undefined && isOver(trouble.until, now, troubleMs[trouble.kind])) peer.trouble = undefined
+    }
     return this.#expected.size > 0 || peers.some(({ trouble }) => trouble !== undefined)
   }
 
@@ -90,22 +110,43 @@ export class Roster {
     peer.session = ++this.#sessions
   }
 
-  /** Records a response or a request from a peer. Returns whether this changes the choice of holders. */
-  heard({ bootId, id }: Node, leaving: boolean): boolean {
+  /** Records a response or a request from a peer. Returns whether some jobs may now need new holders or copies. */
+  heard({ bootId, id }: Node, { condition, leaving, rebuilds }: Status, now: number): boolean {
     const peer = this.#peers.get(id)
     if (peer?.bootId !== bootId) return false
-    const changed = peer.leaving !== leaving || peer.trouble?.kind === "gone"
+    const before = peer.trouble?.kind
+    if (condition !== undefined) peer.trouble = { kind: condition, until: now + troubleMs[condition] }
+    else if (rebuilds !== undefined || before !== "full") peer.trouble = undefined
+    const hasMissed = (rebuilds ?? 0) > peer.rebuilds ||
+      (before === "silent" ? undefined : before) !== peer.trouble?.kind
+    const changed = hasMissed || peer.leaving !== leaving
+    if (hasMissed) peer.session = ++this.#sessions
     peer.leaving = leaving
-    if (peer.trouble?.kind !== "full") peer.trouble = undefined
+    peer.rebuilds = Math.max(peer.rebuilds, rebuilds ?? 0)
     return changed
   }
 
+  /** Records the state of this node's disk. Returns whether it changed, in which case every group is synced again. */
+  setCondition(condition: Condition | undefined, rebuilds: number): boolean {
+    if (condition === this.condition && rebuilds === this.rebuilds) return false
+    this.condition = condition
+    this.rebuilds = rebuilds
+    for (const peer of this.#peers.values()) peer.session = ++this.#sessions
+    return true
+  }
+
+  /** A broken node says that it is leaving, so that peers on 0.3.0 avoid it too. */
+  get status(): Status {
+    return { leaving: this.leaving || this.condition === "broken", condition: this.condition, rebuilds: this.rebuilds }
+  }
+
   troubleOf(id: string): Trouble | undefined {
-    return this.#peers.get(id)?.trouble?.kind
+    return id === this.self ? this.condition : this.#peers.get(id)?.trouble?.kind
   }
 
   isLive(id: string): boolean {
-    return id === this.self || (this.#peers.has(id) && this.troubleOf(id) !== "gone")
+    const trouble = this.troubleOf(id)
+    return (id === this.self || this.#peers.has(id)) && trouble !== "gone" && trouble !== "broken"
   }
 
   /** Whether a node is live and not leaving. */
@@ -113,9 +154,19 @@ export class Roster {
     return this.isLive(id) && !(id === this.self ? this.leaving : this.#peers.get(id)?.leaving)
   }
 
+  /** The other members, including those that cannot take part at the moment. */
+  all(): Array<string> {
+    return [...this.#peers.keys()]
+  }
+
   /** The other live nodes. */
   others(): Array<string> {
-    return [...this.#peers.keys()].filter((id) => this.isLive(id))
+    return this.all().filter((id) => this.isLive(id))
+  }
+
+  /** The members whose disks cannot store new jobs, including this node. */
+  degraded(): Array<string> {
+    return [this.self, ...this.all()].filter((id) => this.troubleOf(id) === "full" || this.troubleOf(id) === "broken")
   }
 
   stewardOf(holders: ReadonlyArray<string>): string | undefined {
@@ -129,14 +180,17 @@ export class Roster {
   }
 
   /** Chooses `min(N, 3)` holders, starting with this node and the current holders. If `isUrgent` is set, peers with a
-   * recent failure are replaced as well. Returns no holders if every node is leaving. */
-  choose(current: ReadonlyArray<string>, isUrgent: boolean): ReadonlyArray<string> {
-    const spare = [...this.#peers.values()].filter(({ id }) => !current.includes(id) && this.isStaying(id))
+   * recent failure are replaced as well. A full node is never added, and stays a holder only if `keepsFull` is set.
+   * Returns no holders if every node is leaving or degraded. */
+  choose(current: ReadonlyArray<string>, isUrgent: boolean, keepsFull = true): ReadonlyArray<string> {
+    const canHold = (id: string): boolean =>
+      this.isStaying(id) && (this.troubleOf(id) !== "full" || (current.includes(id) && (keepsFull || id === this.self)))
+    const spare = [...this.#peers.values()].filter(({ id }) => !current.includes(id) && canHold(id))
     const best = (isTroubled: boolean) =>
       Rendezvous.order(this.self, spare.filter(({ trouble }) => (trouble !== undefined) === isTroubled), copies)
         .map(({ id }) => id)
-    const kept = [...new Set([this.self, ...current])].filter((id) => this.isStaying(id))
-    const avoided = isUrgent ? kept.filter((id) => this.troubleOf(id) !== undefined) : []
+    const kept = [...new Set([this.self, ...current])].filter(canHold)
+    const avoided = isUrgent ? kept.filter((id) => id !== this.self && this.troubleOf(id) !== undefined) : []
     const order = [...kept.filter((id) => !avoided.includes(id)), ...best(false), ...avoided, ...best(true)]
     const chosen = order.slice(0, copies)
     return chosen.length === current.length && chosen[0] === current[0] && chosen.every((id) => current.includes(id))
@@ -144,12 +198,12 @@ export class Roster {
       : chosen
   }
 
-  plan(holders: ReadonlyArray<string>, isUrgent = false): Plan {
+  plan(holders: ReadonlyArray<string>, isUrgent = false, keepsFull = true): Plan {
     const steward = this.stewardOf(holders) ?? this.self
     if (steward !== this.self) {
       return holders.includes(this.self) ? { _tag: "Sync", nodes: [steward] } : { _tag: "Release" }
     }
-    const chosen = this.choose(holders, isUrgent)
+    const chosen = this.choose(holders, isUrgent, keepsFull)
     return chosen === holders || chosen.length === 0
       ? { _tag: "Sync", nodes: holders.filter((id) => id !== this.self && this.isLive(id)) }
       : { _tag: "Move", holders: chosen }

@@ -10,6 +10,9 @@ import { JobStoreError, type Service } from "./JobStore.ts"
 /** How long finished jobs and dead letters are kept. */
 export const retention = { timeToLive: Duration.hours(24), failedTimeToLive: Duration.days(7) }
 
+/** After a longer absence, a node's jobs may have finished and expired elsewhere. The margin allows for clock skew. */
+export const maxAbsenceMs = Duration.toMillis(retention.timeToLive) - 3_600_000
+
 export const expiryInterval = "1 minute"
 
 export const encode = (element: unknown): Effect.Effect<string, JobStoreError> => {
@@ -51,6 +54,7 @@ export const sum = (counts: ReadonlyArray<Job.Counts>): Array<Job.Counts> =>
       succeeded: a.succeeded + b.succeeded,
       dead: a.dead + b.dead,
       cancelled: a.cancelled + b.cancelled,
+      ...((a.held ?? b.held) === undefined ? {} : { held: (a.held ?? 0) + (b.held ?? 0) }),
       nextRunAt: (a.nextRunAt ?? Infinity) < (b.nextRunAt ?? Infinity) ? a.nextRunAt : b.nextRunAt
     }))
   ).sort((a, b) => a.queue < b.queue ? -1 : 1)

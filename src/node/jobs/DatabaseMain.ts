@@ -5,7 +5,8 @@ import process from "node:process"
 import type { DatabaseSync } from "node:sqlite"
 import { parentPort, workerData } from "node:worker_threads"
 import * as Ledger from "../../jobs/store/Ledger.ts"
-import type { Reply, Request, Settings } from "./JobDatabase.ts"
+import type { Rebuild, Reply, Request, Settings } from "./JobDatabase.ts"
+import * as Salvage from "./Salvage.ts"
 import * as SqliteTable from "./SqliteTable.ts"
 
 // Node 22 warns that SQLite is experimental.
@@ -14,14 +15,13 @@ const Sqlite = process.getBuiltinModule("node:sqlite")
 
 const { file, self } = workerData as Settings
 const dir = Path.dirname(file)
-const resultCodes = { full: [13], corrupt: [11, 26] }
-
-const hasCode = (cause: unknown, codes: ReadonlyArray<number>): boolean =>
-  cause instanceof Error && codes.includes(Number(Reflect.get(cause, "errcode")) & 0xff)
+const fullCode = 13
+/** Each rebuild keeps a copy of the database, so a disk that keeps damaging files must not cause many. */
+const maxRebuilds = 3
 
 let database: DatabaseSync | undefined
 let opened: { readonly table: SqliteTable.SqliteTable; readonly ledger: Ledger.Ledger } | undefined
-let quarantined: string | undefined
+let rebuilds = 0
 
 const open = () => {
   database = new Sqlite.DatabaseSync(file)
@@ -34,35 +34,48 @@ const close = (): void => {
   database = opened = undefined
 }
 
-/** Opens the database. A corrupt database is moved aside and replaced with an empty one, and its jobs are then restored
- * from the copies on other nodes. */
-const openOrReplace = () => {
+/** Moves a damaged database aside, and replaces it with one that has all the jobs that are still readable. If this fails,
+ * the damaged database stays in place. */
+const rebuild = (): Rebuild => {
+  const [fresh, movedTo] = [`${file}.new`, `${file}.corrupt-${Math.round(Fs.statSync(file).mtimeMs)}`]
+  const discard = () => ["-wal", ""].forEach((suffix) => Fs.rmSync(fresh + suffix, { force: true }))
+  discard()
+  const [from, to] = [new Sqlite.DatabaseSync(file), new Sqlite.DatabaseSync(fresh)]
+  let kept: number
   try {
-    return open()
+    kept = Salvage.copy(from, SqliteTable.make(to, dir))
   } catch (cause) {
-    if (!hasCode(cause, resultCodes.corrupt)) throw cause
-    close()
-    quarantined = `${file}.corrupt-${Math.round(Fs.statSync(file).mtimeMs)}`
-    for (const suffix of ["-wal", ""]) {
-      if (Fs.existsSync(file + suffix)) Fs.renameSync(file + suffix, quarantined + suffix)
-    }
-    return open()
+    discard()
+    throw cause
+  } finally {
+    for (const each of [from, to]) each.close()
   }
+  for (const suffix of ["-wal", ""]) if (Fs.existsSync(file + suffix)) Fs.renameSync(file + suffix, movedTo + suffix)
+  Fs.renameSync(fresh, file)
+  rebuilds++
+  return { kept, movedTo }
 }
 
-const handle = (commands: ReadonlyArray<Ledger.Command>): Reply => {
+const handle = (commands: ReadonlyArray<Ledger.Command>, isDamaged = false): Reply => {
+  let rebuilt: Rebuild | undefined
   try {
-    const { ledger, table } = opened ??= openOrReplace()
+    if (isDamaged) rebuilt = rebuild()
+    const { ledger, table } = opened ??= open()
     // Skip the fsync if the batch only claims or settles jobs. Losing those writes just causes an attempt to repeat.
     const sync = commands.some(([operation]) => operation !== "claim" && operation !== "settle")
     const results = table.transact(() => commands.map((command) => Ledger.execute(ledger, command)), sync)
     if (commands.some(([operation]) => operation === "expire")) shrink(table)
-    return { results, quarantined }
+    return { results, rebuilt }
   } catch (cause) {
     close() // the ledger's totals may include changes that were rolled back
-    return { error: cause instanceof Error ? cause.message : String(cause), isFull: hasCode(cause, resultCodes.full) }
-  } finally {
-    quarantined = undefined
+    if (SqliteTable.isDamage(cause) && !isDamaged && rebuilds < maxRebuilds) return handle(commands, true)
+    // The message of a `SyntaxError` would quote the job's request.
+    const error = cause instanceof SyntaxError
+      ? "the file is damaged"
+      : cause instanceof Error
+      ? cause.message
+      : String(cause)
+    return { error, isFull: SqliteTable.codeOf(cause) === fullCode, rebuilt }
   }
 }
 

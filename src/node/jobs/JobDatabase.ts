@@ -6,6 +6,7 @@ import type * as Scope from "effect/Scope"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { Worker } from "node:worker_threads"
+import * as Problems from "../../cluster/Problems.ts"
 import * as Batcher from "../../jobs/store/Batcher.ts"
 import * as JobDisk from "../../jobs/store/JobDisk.ts"
 import type { JobRecord } from "../../jobs/store/JobRecord.ts"
@@ -23,9 +24,33 @@ export interface Settings {
 
 export type Request = ReadonlyArray<Ledger.Command> | "close"
 
+export interface Rebuild {
+  /** The number of jobs that were still readable. */
+  readonly kept: number
+  /** The new path of the damaged file. */
+  readonly movedTo: string
+}
+
 export type Reply =
-  | { readonly results: ReadonlyArray<unknown>; readonly quarantined: string | undefined }
-  | { readonly error: string; readonly isFull: boolean }
+  & { readonly rebuilt?: Rebuild | undefined }
+  & ({ readonly results: ReadonlyArray<unknown> } | { readonly error: string; readonly isFull: boolean })
+
+const requestTimeout = "30 seconds"
+const closeTimeout = "5 seconds"
+const unresponsive: Reply = { error: "the disk is not responding", isFull: false }
+const damageKey = "jobs/damage"
+
+/** The problem lasts until the damaged file is deleted or the node restarts. */
+const reportDamage = ({ kept, movedTo }: Rebuild, hasPeers: boolean): Effect.Effect<void> =>
+  !Fs.existsSync(movedTo) ? Problems.resolve(damageKey) : Problems.report(damageKey, {
+    check: "jobs",
+    message: `the job database was damaged, and has been rebuilt with the ${kept} jobs that were still readable; ` +
+      (hasPeers
+        ? "any others are restored from the other nodes"
+        : "any others are lost unless another node has a copy"),
+    remedy: `Check the disk, then delete ${movedTo}.`,
+    isWarning: hasPeers
+  })
 
 const main = () => new URL("./DatabaseMain.ts", import.meta.url)
 
@@ -57,43 +82,60 @@ const start = async (settings: Settings) => {
     close: (): Promise<void> => {
       worker.postMessage("close" satisfies Request)
       return exited
-    }
+    },
+    abandon: (): void => worker.unref()
   }
 }
 
 export const make = Effect.fnUntraced(function*(
-  settings: Settings
+  settings: Settings,
+  hasPeers: Effect.Effect<boolean> = Effect.succeed(false)
 ): Effect.fn.Return<JobDisk.JobDisk, never, Scope.Scope> {
   const { file, self } = settings
   let thread: Awaited<ReturnType<typeof start>> | undefined
   let isUsed = Fs.existsSync(file)
-  yield* Effect.addFinalizer(() => Effect.promise(async () => thread?.close()))
+  let isBusy = false
+  const rebuilds: Array<Rebuild> = []
+  yield* Effect.addFinalizer(() =>
+    Effect.timeoutOrElse(Effect.interruptible(Effect.promise(async () => thread?.close())), {
+      duration: closeTimeout,
+      orElse: () => Effect.sync(() => thread?.abandon())
+    })
+  )
 
   const request = async (commands: ReadonlyArray<Ledger.Command>): Promise<Reply> => {
+    if (isBusy) return unresponsive
+    isBusy = true
     try {
       if (thread?.isRunning() !== true) thread = await start(settings)
-      return await thread.request(commands)
+      const reply = await thread.request(commands)
+      if (reply.rebuilt !== undefined) rebuilds.push(reply.rebuilt)
+      return reply
     } catch (cause) {
       return { error: SystemError.explainFile(cause, file), isFull: SystemError.codeOf(cause) === "ENOSPC" }
+    } finally {
+      isBusy = false
     }
   }
 
-  const run = (commands: ReadonlyArray<Ledger.Command>) =>
-    Effect.flatMap(Effect.uninterruptible(Effect.promise(() => request(commands))), (reply) => {
-      if ("error" in reply) {
-        const message = `node ${self} cannot use its job database ${file}: ${reply.error}`
-        return Effect.fail(
-          reply.isFull ? StoreRules.diskFull(self) : new JobStoreError({ reason: "Unavailable", message })
-        )
-      }
-      if (reply.quarantined === undefined) return Effect.succeed(reply.results)
-      const warning = Effect.logWarning("the job database is corrupt; restoring its jobs from other nodes")
-      return Effect.as(Effect.annotateLogs(warning, { movedTo: reply.quarantined }), reply.results)
+  const run = Effect.fnUntraced(function*(commands: ReadonlyArray<Ledger.Command>) {
+    const reply = yield* Effect.timeoutOrElse(Effect.promise(() => request(commands)), {
+      duration: requestTimeout,
+      orElse: () => Effect.succeed(unresponsive)
     })
+    const latest = rebuilds.at(-1)
+    if (latest !== undefined && (latest === reply.rebuilt || commands.some(([operation]) => operation === "correct"))) {
+      yield* reportDamage(latest, yield* hasPeers)
+    }
+    if ("results" in reply) return reply.results
+    const message = `node ${self} cannot use its job database ${file}: ${reply.error}`
+    return yield* reply.isFull ? StoreRules.diskFull(self) : new JobStoreError({ reason: "Unavailable", message })
+  })
 
   const batcher = Batcher.make({ run, sizeOf, overflow: StoreRules.queueFull, fork: yield* FiberSet.makeRuntime() })
   const empty = JobDisk.makeMemory({ self })
   return {
+    rebuilds: () => rebuilds.length,
     run: (operation, input) =>
       Effect.suspend(() => {
         isUsed ||= operation === "add" || operation === "merge"

@@ -52,7 +52,8 @@ export const make = Effect.fnUntraced(function*(
   { file, queue }: { readonly file: string; readonly queue: NodeConfig["queue"] }
 ) {
   const peers = yield* JobPeers.make
-  const embedded = yield* EmbeddedStore.make({ disk: yield* JobDatabase.make({ file, self: peers.self }), peers })
+  const disk = yield* JobDatabase.make({ file, self: peers.self }, Effect.map(peers.nodes, ({ length }) => length > 0))
+  const embedded = yield* EmbeddedStore.make({ disk, peers })
   const isReporter = Effect.map((yield* ClusterManager).view, ({ role }) => role === "master")
   const store = queue === undefined ? embedded.store : yield* Effect.flatMap(
     Effect.promise(() => import("./PostgresJobs.ts")),

@@ -35,6 +35,9 @@ const schema = `
   PRAGMA user_version = ${format};
   COMMIT;`
 
+/** Added after the first format. Earlier releases ignore this table. */
+const presence = "CREATE TABLE IF NOT EXISTS presence (id INTEGER PRIMARY KEY, seen_at INTEGER NOT NULL)"
+
 const columns = "id, queue, state, attempts, created_at, updated_at, run_at, error, holders, generation, term, revision"
 const select = `SELECT ${columns} FROM jobs`
 const written = [...columns.split(", "), "owner"]
@@ -57,6 +60,11 @@ const statements = {
   olderThan: `${select} INDEXED BY jobs_by_state
     WHERE queue = :queue AND state = :state AND created_at <= :time AND updated_at <= :time
     ORDER BY created_at LIMIT :limit`,
+  newerThan: `${select} INDEXED BY jobs_waiting
+    WHERE state = 'waiting' AND owner = :owner AND run_at > :time AND updated_at > :time
+    ORDER BY run_at - updated_at LIMIT :limit`,
+  seenAt: "SELECT seen_at FROM presence",
+  setSeenAt: "REPLACE INTO presence VALUES (1, ?)",
   totals: "SELECT holders, queue, state, count(*) AS count FROM jobs GROUP BY queue, state, holders"
 }
 
@@ -76,6 +84,33 @@ const toRecord = (row: Record<number, SQLOutputValue>): JobRecord.JobRecord => (
   revision: row[11] as number
 })
 
+/** SQLite has no checksums, so parsing is the only way to notice damage inside a large element. */
+const toElement = (row: Record<number, SQLOutputValue> | undefined): string | undefined => {
+  const element = row?.[0] as string | undefined
+  if (element !== undefined) JSON.parse(element)
+  return element
+}
+
+export const codeOf = (cause: unknown): number =>
+  cause instanceof Error ? Number(Reflect.get(cause, "errcode")) & 0xff : 0
+
+/** Whether an error means that the file is damaged: SQLITE_CORRUPT, SQLITE_NOTADB, or stored JSON that is invalid. */
+export const isDamage = (cause: unknown): boolean => cause instanceof SyntaxError || [11, 26].includes(codeOf(cause))
+
+/** Reads single rows without using an index. */
+export const makeRowReader = (database: DatabaseSync) => {
+  const records = database.prepare(`${select} WHERE seq = ?`)
+  const elements = database.prepare("SELECT element FROM elements WHERE seq = ?")
+  for (const statement of [records, elements]) statement.setReturnArrays(true)
+  return {
+    record: (seq: number): JobRecord.JobRecord | undefined => {
+      const row = records.get(seq)
+      return row && toRecord(row)
+    },
+    element: (seq: number): string | undefined => toElement(elements.get(seq))
+  }
+}
+
 export interface SqliteTable extends JobTable {
   /** Runs `body` in one transaction, which is durable once this function returns. If `sync` is false, the transaction
    * survives a process crash but may be lost in a power failure. */
@@ -89,6 +124,7 @@ const migrate = (database: DatabaseSync): void => {
   const found = Number(database.prepare("PRAGMA user_version").get()?.["user_version"])
   if (found > format) throw new Error("it was written by a newer release of Shoal; run that release")
   database.exec(found === 0 ? settings + schema : settings)
+  database.exec(presence)
 }
 
 /** Creates the schema if the database is new. `dir` is the directory that contains the database file. */
@@ -104,7 +140,7 @@ export const make = (database: DatabaseSync, dir: string): SqliteTable => {
       const row = sql("get").get(id)
       return row && toRecord(row)
     },
-    element: (id) => sql("element").get(id)?.[0] as string | undefined,
+    element: (id) => toElement(sql("element").get(id)),
     put: (record) => {
       const { attempts, createdAt, element, error = null, holders: [owner = ""], id, queue, runAt, state } = record
       const version = [JobRecord.groupOf(record), record.generation, record.term, record.revision]
@@ -123,6 +159,9 @@ export const make = (database: DatabaseSync, dir: string): SqliteTable => {
       return sql("select").all({ queue, state, time, id, prefix, groups: JSON.stringify(groups), limit }).map(toRecord)
     },
     olderThan: (query) => sql("olderThan").all(query).map(toRecord),
+    newerThan: (query) => sql("newerThan").all(query).map(toRecord),
+    seenAt: () => Number(sql("seenAt").get()?.[0] ?? 0),
+    setSeenAt: (time) => void sql("setSeenAt").run(time),
     totals: () =>
       sql("totals").all().map((row) => ({
         group: row[0] as string,

@@ -135,6 +135,16 @@ describe("job delivery", () => {
     expect(await deliver(cluster.first, "work")).toEqual({ _tag: "Shed" })
   })
 
+  it("does not start a job whose attempts all ended with its node", async () => {
+    const once = { ...Fakes.manifestOf("once"), options: { jobs: { attempts: 1 } } }
+    await using cluster = await Nodes.start({ handler, functions: [work, once] })
+    const dead = { _tag: "Dead", message: expect.stringContaining("its node stopped") }
+    expect([await deliver(cluster.first, "work", {}, 11), await deliver(cluster.first, "once", {}, 4)])
+      .toEqual([dead, dead])
+    expect(cluster.first.executor.started).toEqual([])
+    expect(await deliver(cluster.first, "once", {}, 3)).toEqual({ _tag: "Done" })
+  })
+
   it("forwards a job with a large body to a warm peer", async () => {
     let received = 0
     await using cluster = await Nodes.start({

@@ -5,9 +5,12 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
+import * as SubscriptionRef from "effect/SubscriptionRef"
 import { Catalog } from "../../../src/catalog/Catalog.ts"
 import { CatalogNode } from "../../../src/catalog/CatalogNode.ts"
 import { ClusterManager } from "../../../src/cluster/ClusterManager.ts"
+import * as Problems from "../../../src/cluster/Problems.ts"
+import * as Trust from "../../../src/cluster/Trust.ts"
 import type { Schedule } from "../../../src/functions/options/Schedules.ts"
 import { Jobs } from "../../../src/jobs/Jobs.ts"
 import * as ScheduleRecord from "../../../src/jobs/schedule/ScheduleRecord.ts"
@@ -56,6 +59,11 @@ const start = () => {
           return Effect.as(queue.reply, { duplicate: false })
         })
     })
+  const clock = { offset: 0 }
+  const real = cluster.get(Clock.Clock)
+  const skewed = () => real.currentTimeMillisUnsafe() + clock.offset
+  const standing = cluster.get(SubscriptionRef.make<Trust.Standing>("current"))
+  const own = cluster.get(Effect.scoped(Layer.build(Problems.layer)))
   const runners = new Map<string, Fiber.Fiber<void>>()
   const startRunner = (id: string) =>
     runners.set(
@@ -63,6 +71,18 @@ const start = () => {
       cluster.fork(Effect.provide(ScheduleRunner.run, [
         store,
         jobs(id),
+        Layer.succeedContext(own),
+        Layer.succeed(Trust.Trust, {
+          standing: SubscriptionRef.get(standing),
+          changes: SubscriptionRef.changes(standing)
+        }),
+        Layer.succeed(
+          Clock.Clock,
+          Object.create(real, {
+            currentTimeMillis: { value: Effect.sync(skewed) },
+            sleep: { value: real.sleep.bind(real) }
+          })
+        ),
         Layer.succeed(Catalog, cluster.catalog(id)),
         Layer.succeed(CatalogNode, cluster.partsOf(id)),
         Layer.succeed(ClusterManager, cluster.manager(id))
@@ -74,8 +94,11 @@ const start = () => {
   ids.forEach(startRunner)
   runUntil(1)
   return {
+    clock,
     cluster,
     origin,
+    problems: () => cluster.get(Effect.provideContext(Problems.list, own)).map(({ message }) => message),
+    setStanding: (next: Trust.Standing) => cluster.get(SubscriptionRef.set(standing, next)),
     queue,
     runUntil,
     startRunner,
@@ -177,14 +200,50 @@ describe("ScheduleRunner", () => {
   })
 
   it("retries while jobs cannot be stored, and counts the runs that it missed meanwhile", () => {
-    const { cluster, deploy, progress, queue, runUntil } = start()
+    const { cluster, deploy, problems, progress, queue, runUntil } = start()
     deploy("v1", { cron: "* * * * *" })
     queue.reply = Effect.fail(new JobStoreError({ reason: "DiskFull", message: "the disk is full" }))
     runUntil(270)
+    expect(problems()).toEqual(["the schedules of report are not running: the disk is full"])
     queue.reply = Effect.void
     runUntil(290)
+    expect(problems()).toEqual([])
     expect([...new Set(queue.requests)]).toEqual(["a@60", "a@240"])
     expect(progress()).toMatchObject([{ runs: 2, skipped: { missed: 2 } }])
-    expect(cluster.logs.filter((line) => line.includes("the disk is full"))).toHaveLength(1)
+    expect(cluster.logs.filter((line) => line.includes("cannot start a scheduled run"))).toHaveLength(1)
+  })
+
+  it("resumes soon after the master's clock was briefly ahead", () => {
+    const { clock, deploy, queue, runUntil } = start()
+    deploy("v1", everyTen)
+    runUntil(11)
+    clock.offset = 7_200_000
+    runUntil(21)
+    clock.offset = 0
+    runUntil(71)
+    expect(queue.requests.slice(0, 2)).toEqual(["a@10", "a@7220"])
+    expect(queue.requests.slice(-3)).toEqual(["a@50", "a@60", "a@70"])
+  })
+
+  it("repeats no run if the master's clock is briefly behind", () => {
+    const { clock, deploy, queue, runUntil } = start()
+    deploy("v1", everyTen)
+    runUntil(19)
+    clock.offset = -7_200_000
+    runUntil(26)
+    clock.offset = 0
+    runUntil(41)
+    expect(queue.requests).toEqual(["a@10", "a@30", "a@40"])
+  })
+
+  it.each(["starting", "waiting", "rejected"] as const)("starts no run while the node is %s", (standing) => {
+    const { deploy, queue, runUntil, setStanding } = start()
+    deploy("v1", everyTen)
+    setStanding(standing)
+    runUntil(35)
+    expect(queue.requests).toEqual([])
+    setStanding("isolated")
+    runUntil(41)
+    expect(queue.requests).toEqual(["a@30", "a@40"])
   })
 })

@@ -96,20 +96,6 @@ describe("EmbeddedStore in a cluster", () => {
     cluster.run("n1", (store) => Effect.andThen(store.cancel("a"), store.enqueue(job("b"))))
   })
 
-  it("does not acknowledge jobs while a holder's disk is full", () => {
-    let isFull = true
-    const cluster = start(3, { wrap: (table, id) => ({ ...table, hasRoom: () => id !== "n2" || !isFull }) })
-    const refusal = (node: string, id: string) =>
-      cluster.run(node, (store) => Effect.flip(store.enqueue(job(id, hour))))
-    assert.strictEqual(refusal("n2", "a").reason, "DiskFull")
-    assert.include(refusal("n1", "b").message, "could not be replicated to n2")
-    assert.include(refusal("n1", "c").message, "the disk on node n2 is full")
-    isFull = false
-    cluster.world.runFor(30_000)
-    cluster.run("n1", (store) => store.enqueue(job("c")))
-    assert.lengthOf(cluster.holdersOf("b"), 3)
-  })
-
   it("expires finished jobs on every holder", () => {
     const cluster = start(3)
     cluster.run("n1", (store) => store.enqueue(job("a")))

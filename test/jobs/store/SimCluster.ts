@@ -1,14 +1,17 @@
 /** Embedded job stores in virtual time, with slow disks and a network that can be partitioned. Each node learns of
  * membership changes after its own random delay, so the nodes often disagree. */
+import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import type * as Fiber from "effect/Fiber"
 import * as Latch from "effect/Latch"
+import * as Layer from "effect/Layer"
 import * as Logger from "effect/Logger"
 import * as Random from "effect/Random"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import * as Problems from "../../../src/cluster/Problems.ts"
 import * as Batcher from "../../../src/jobs/store/Batcher.ts"
 import * as EmbeddedStore from "../../../src/jobs/store/EmbeddedStore.ts"
 import * as JobDisk from "../../../src/jobs/store/JobDisk.ts"
@@ -27,6 +30,7 @@ export interface Node {
   readonly process: TestProcess
   readonly view: Map<string, Node>
   readonly changed: Latch.Latch
+  readonly context: Context.Context<never>
   isMember: boolean
   embedded?: EmbeddedStore.EmbeddedStore
 }
@@ -62,7 +66,7 @@ export class SimCluster {
     return low + this.world.random() * (high - low)
   }
 
-  #fork<A, E>({ process: { context, scheduler } }: Node, effect: Effect.Effect<A, E>): Fiber.Fiber<A, E> {
+  #fork<A, E>({ context, process: { scheduler } }: Node, effect: Effect.Effect<A, E>): Fiber.Fiber<A, E> {
     return Effect.runForkWith(context)(Random.withSeed(effect, this.world.random() * 2 ** 32), { scheduler })
   }
 
@@ -123,6 +127,7 @@ export class SimCluster {
       fork: (effect) => this.#fork(node, effect)
     })
     return {
+      rebuilds: memory.rebuilds,
       run: (operation, input) =>
         commits.submit(memory.run(operation, input)) as Effect.Effect<Ledger.Output<typeof operation>, JobStoreError>
     }
@@ -138,10 +143,13 @@ export class SimCluster {
   }
 
   start(id: string): void {
+    const process = new TestProcess(this.world)
+    const own = Effect.runSync(Effect.scoped(Layer.build(Layer.merge(Layer.fresh(Problems.layer), Logger.layer([])))))
     const node: Node = {
       id,
       bootId: ++this.#boots,
-      process: new TestProcess(this.world),
+      process,
+      context: Context.merge(process.context, own),
       view: new Map(),
       changed: Latch.makeUnsafe(),
       isMember: true
@@ -210,6 +218,10 @@ export class SimCluster {
     const ready = Readiness.awaitCopies(this.#peersOf(node), () => {})
     this.run(id, () => Effect.provideService(ready, Logger.CurrentLoggers, loggers))
     return warnings
+  }
+
+  problemsOf(id: string): ReadonlyArray<string> {
+    return this.run(id, () => Problems.list).map(({ message }) => message)
   }
 
   /** The running nodes that store a job. */

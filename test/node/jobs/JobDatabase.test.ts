@@ -5,6 +5,7 @@ import * as Scope from "effect/Scope"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
+import * as Problems from "../../../src/cluster/Problems.ts"
 import * as EmbeddedStore from "../../../src/jobs/store/EmbeddedStore.ts"
 import * as JobPeers from "../../../src/jobs/store/JobPeers.ts"
 import type { Service } from "../../../src/jobs/store/JobStore.ts"
@@ -67,6 +68,36 @@ describe("the embedded store on SQLite", () => {
       assert.isFalse((yield* withStore(file, (store) => store.enqueue(job("new")))).duplicate)
       assert.lengthOf(Fs.readdirSync(Path.dirname(file)).filter((name) => name.includes("corrupt")), 1)
     }))
+
+  it.live.each([
+    { table: "elements", page: "leaf", dead: true },
+    { table: "jobs", page: "leaf", dead: false },
+    { table: "jobs_waiting", page: "leaf", dead: false }
+  ])("keeps the readable jobs if a $page page of $table is damaged", ({ dead, page, table }) =>
+    Effect.gen(function*() {
+      const file = yield* temporaryFile
+      const add = (store: Service, i: number) => store.enqueue({ ...job(`job-${i}`), element: "x".repeat(500) })
+      const ids = Array.from({ length: 200 }, (_, i) => i)
+      yield* withStore(file, (store) => Effect.forEach(ids, (i) => add(store, i), { concurrency: "unbounded" }))
+      const database = new (process.getBuiltinModule("node:sqlite").DatabaseSync)(file)
+      const pages = database.prepare("SELECT pageno, ncell FROM dbstat WHERE name = ? AND pagetype = ?").all(
+        table,
+        page
+      )
+      database.close()
+      const { ncell, pageno } = pages[pages.length >> 1] ?? {}
+      const offset = (Number(pageno) - 1) * 4096
+      Fs.writeFileSync(file, Fs.readFileSync(file).fill(0, offset, offset + 4096))
+
+      const store = yield* open(file)
+      const intact = table === "jobs_waiting" ? 200 : 200 - Number(ncell)
+      const taken = yield* Effect.replicateEffect(Effect.scoped(take(store)), intact, { concurrency: 16 })
+      assert.strictEqual(new Set(taken.map(({ id }) => id)).size, intact)
+      assert.lengthOf(yield* store.list({ limit: 200, states: ["dead"] }), dead ? 200 - intact : 0)
+      const [problem] = yield* Problems.list
+      assert.include(problem?.message, "the job database was damaged")
+      assert.isNotTrue(problem?.isWarning)
+    }).pipe(Effect.provide(Problems.layer)))
 
   it.live("refuses a database from a newer release, and leaves it in place", () =>
     Effect.gen(function*() {
