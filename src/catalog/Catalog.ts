@@ -33,6 +33,7 @@ import * as Erasure from "./Erasure.ts"
 import { check as checkFeature, type FeatureUnavailable } from "./FeatureGate.ts"
 import type * as Kind from "./Kind.ts"
 import type { Redundancy } from "./Redundancy.ts"
+import * as StartCommand from "./StartCommand.ts"
 
 export type { Options } from "../functions/options/Options.ts"
 export type { Stamp } from "./Aliases.ts"
@@ -57,6 +58,8 @@ export interface Deployment {
 export interface Staged {
   /** The manifest that `publish` will write. */
   readonly manifest: Manifest.Manifest
+  /** Says how the version's command differs from the live version's. */
+  readonly warnings: ReadonlyArray<string>
   /** Replicates the version and moves its alias, completing the deploy. */
   readonly publish: Effect.Effect<Manifest.Manifest, Invalid | NotDurable | NoMaster>
 }
@@ -414,6 +417,7 @@ const stage = Effect.fnUntraced(function*(
     (error) => new NotDurable({ name, copies: 0, needed: 1, detail: `${self}: ${error.message}` })
   )
   const hasAssets = yield* node.assets.admit(name, bundle)
+  const warnings = yield* StartCommand.check(node, name, digest)
   const { alias: moved, ...rest } = input
   const options = {
     draft: { ...rest, bundle: digest, size: bundle.length },
@@ -421,7 +425,8 @@ const stage = Effect.fnUntraced(function*(
     holder: self,
     ...yield* authorField
   }
-  return { manifest: yield* node.writer.manifest(options.draft), publish: publish(node, cluster, options, hasAssets) }
+  const manifest = yield* node.writer.manifest(options.draft)
+  return { manifest, warnings, publish: publish(node, cluster, options, hasAssets) }
 })
 
 const remove = Effect.fnUntraced(function*(
