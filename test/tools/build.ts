@@ -66,9 +66,9 @@ const bundle = async (entries: ReadonlyArray<string>, input: InputOptions, outpu
 const belongsTo = (name: string, id: string): boolean => id === name || id.startsWith(`${name}/`)
 const isPeer = (id: string): boolean => Object.keys(manifest.peerDependencies).some((name) => belongsTo(name, id))
 
-/** Bundles every dependency except the bundler, which is a native binary, and the file tracer, which is large. */
+/** Bundles every dependency except the bundler, which is a native binary. */
 const carried = (folder: string) => ({
-  external: (id: string) => isBuiltin(id) || belongsTo("rolldown", id) || belongsTo("@vercel/nft", id),
+  external: (id: string) => isBuiltin(id) || belongsTo("rolldown", id),
   plugins: [moduleUrls(folder), builtins]
 })
 
