@@ -40,12 +40,25 @@ export const isListener = (source: string, moduleSource: () => string): boolean 
 const eventParameter = /^(?:async\b)?\s*(?:[\w$\s]*\(\s*)?_?(?:event|evt)\b/
 const lambdaResult = /(?:\breturn|=>)\s*\(?\{\s*statusCode\b|\b(?:callback|cb)\(null\b/
 
+const fetchUse = /\b_?(?:event|evt)\.(?:method|url|signal|headers\.(?:get|has)|json|text|formData|arrayBuffer)\b/
+const lambdaUse = /\b(?:httpMethod|requestContext|rawPath|rawQueryString|\w+Parameters)\b|\b(?:callback|cb)\(null\b/
+
 export const takesEvent = (source: string): boolean => eventParameter.test(source)
 
 /** Returns whether a default export is a Lambda handler. A fetch handler may also name its request `event`, so the
- * source must also show that the function returns a Lambda result. */
+ * source must also show that the function returns a Lambda result, and does not treat its event as a `Request`. */
 export const isLambda = (source: string): boolean =>
-  takesEvent(source) && lambdaResult.test(source) && !createsResponse.test(source)
+  takesEvent(source) && lambdaResult.test(source) && !createsResponse.test(source) &&
+  (!fetchUse.test(source) || lambdaUse.test(source))
+
+/** Returns whether a listener defines a helper itself if it is missing, as in `if (!res.json) res.json = own`. */
+export const definesFallback = (source: string, name: string): boolean => {
+  const member = `[\\w$]+\\.${name}\\b`
+  const tested = new RegExp(
+    `(?:!|typeof )${member}(?![.(])|${member}\\s*(?:\\|\\||\\?\\?|[=!]==?\\s*(?:undefined|null|void))`
+  )
+  return tested.test(source) && new RegExp(`${member}\\s*(?:\\|\\||\\?\\?)?=(?!=)`).test(source)
+}
 
 /** Returns which of Vercel's helpers a listener relies on. `body` means that the listener also needs a parsed request
  * body. This is the case if its source mentions `body`, and it neither reads the request stream nor passes the request

@@ -66,7 +66,7 @@ const findWorkspace = (name: string, root: string, files: Files): string | undef
     level = level.flatMap((directory) =>
       files.list(directory).filter((child) => !/^\.|^node_modules$/.test(child)).map((child) => join(directory, child))
     )
-    const found = level.find((directory) => `/${packageIn(directory, files)["name"]}`.endsWith(`/${name}`))
+    const found = level.find((directory) => ["", packageIn(directory, files)["name"]].join("/").endsWith(`/${name}`))
     if (found !== undefined) return found
   }
   return undefined
@@ -75,7 +75,7 @@ const findWorkspace = (name: string, root: string, files: Files): string | undef
 const flatten = (prefix: string, value: unknown): ReadonlyArray<readonly [string, string]> =>
   typeof value === "object" || value === undefined
     ? Object.entries(fieldsOf(value)).flatMap(([key, inner]) => flatten(`${prefix}_${key}`, inner))
-    : [[prefix.replace(/\W/g, "_"), String(value)]]
+    : [[prefix.replace(/\W/g, "_"), typeof value === "string" ? value : JSON.stringify(value)]]
 
 interface Invocation {
   readonly tool: string

@@ -48,8 +48,15 @@ describe("A start script", () => {
     })
     const instance = await start({ env: { SECRET: "s3", MODE: "test" } })
     assert.deepStrictEqual(JSON.parse((await Calls.call(instance, "/", { callId: "c1" })).body), [
-      ...["with s3\n", true, ["--region", "e u"], "live", "yes"],
-      ...["serve", "1.2.3", true, "127.0.0.1"]
+      "with s3\n",
+      true,
+      ["--region", "e u"],
+      "live",
+      "yes",
+      "serve",
+      "1.2.3",
+      true,
+      "127.0.0.1"
     ])
     assert.include(await logs.find("hit"), { callId: "c1", level: "warn" })
   })

@@ -84,7 +84,7 @@ describe("Scripts.expand", () => {
   it("splits and quotes random words as the shell does", () => {
     let seed = 41
     const next = (limit: number) => (seed = seed * 48271 % 2147483647) % limit
-    const alphabet = [..."ab =\"'\\$`;&|()<>#*\n\té"]
+    const alphabet = "ab =\"'\\$`;&|()<>#*\n\té".split("")
     const words = Array.from({ length: 500 }, () => Array.from({ length: next(7) }, () => alphabet[next(21)]).join(""))
     const line = `printf '%s\\0' ${words.map(Scripts.quote).join(" ")}`
     assert.deepStrictEqual(execFileSync("/bin/sh", ["-c", line], { encoding: "utf8" }).split("\0").slice(0, -1), words)

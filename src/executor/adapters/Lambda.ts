@@ -118,9 +118,14 @@ type Callback = (error?: unknown, result?: unknown) => void
 /** A handler that takes a callback often returns something incidental, such as a timer. Its return value is used as the
  * result only if it is clearly a response, or if the handler never uses the callback. */
 const isResult = (handler: Method, returned: unknown): boolean => {
-  if (returned === undefined) return handler.length < 2
-  if (handler.length < 3 || (isObject(returned) && "statusCode" in returned)) return true
+  if (isObject(returned) && "statusCode" in returned) return true
   const source = Function.prototype.toString.call(handler)
+  // Middleware passes on all of its arguments, so its length says nothing about the handler inside it.
+  if (handler.length < 3 && /^[^()]*\([^()]*\.\.\.[\w$]+\s*\)|\barguments\b/.test(source)) {
+    return returned !== undefined && !(isObject(returned) && ("unref" in returned || "emit" in returned))
+  }
+  if (returned === undefined) return handler.length < 2
+  if (handler.length < 3) return true
   const callback = /^[^()]*,\s*([\w$]+)\s*\)/.exec(source.slice(source.indexOf("(") + 1))?.[1]
   return source.split(/[^\w$]+/).filter((word) => word === callback).length === 1
 }

@@ -2,6 +2,7 @@
 import type { IncomingMessage, ServerResponse } from "node:http"
 import * as QueryString from "node:querystring"
 import { buffer } from "node:stream/consumers"
+import * as HandlerSignature from "../HandlerSignature.ts"
 
 type Listener = (request: IncomingMessage, response: ServerResponse) => unknown
 
@@ -31,13 +32,19 @@ const readBody = async (request: IncomingMessage): Promise<unknown> => {
 }
 
 /** If `parsesBody` is true, the wrapper reads the request stream and parses it into `req.body`. */
-export const wrap = (listener: Listener, parsesBody: boolean): Listener => async (request, response) => {
-  const cookies = QueryString.parse((request.headers.cookie ?? "").replaceAll("+", "%2B"), "; ")
-  Object.assign(request, { cookies, query: QueryString.parse(request.url?.replace(/^[^?]*\??/, "") ?? "") })
-  try {
-    if (parsesBody) Object.assign(request, { body: await readBody(request) })
-  } catch {
-    return response.writeHead(400).end("Invalid request body")
+export const wrap = (listener: Listener, parsesBody: boolean): Listener => {
+  const source = Function.prototype.toString.call(listener)
+  const own = ["json", "status", "send", "redirect"].filter((name) => HandlerSignature.definesFallback(source, name))
+  return async (request, response) => {
+    const cookies = QueryString.parse((request.headers.cookie ?? "").replaceAll("+", "%2B"), "; ")
+    Object.assign(request, { cookies, query: QueryString.parse(request.url?.replace(/^[^?]*\??/, "") ?? "") })
+    try {
+      if (parsesBody) Object.assign(request, { body: await readBody(request) })
+    } catch {
+      return response.writeHead(400).end("Invalid request body")
+    }
+    // The function's own helpers take precedence.
+    const helpers = Object.entries(helpersOf(response)).filter(([name]) => !(name in response) && !own.includes(name))
+    return listener(request, Object.assign(response, Object.fromEntries(helpers)))
   }
-  return listener(request, Object.assign(response, helpersOf(response)))
 }

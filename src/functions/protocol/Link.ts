@@ -143,7 +143,7 @@ export type ToControl =
   /** Resolves a function reference. `ref` is an alias, `@` plus a version prefix, or undefined for the live version. */
   | { readonly _tag: "Resolve"; readonly id: number; readonly name: string; readonly ref: string | undefined }
   /** Requests a bundle's local path, fetching it from a peer if necessary. The response is `Bundled`. */
-  | { readonly _tag: "Bundle"; readonly id: number; readonly digest: string }
+  | { readonly _tag: "Bundle"; readonly id: number; readonly digest: string; readonly directory?: string | undefined }
   /** Verifies a bundle after a failed start and refetches it if it is corrupt. The response is `Repaired`. */
   | { readonly _tag: "Repair"; readonly id: number; readonly digest: string }
   /** Records that this node has a running instance of the version, and releases the start lease. */

@@ -218,10 +218,14 @@ export class LocalDispatch implements Owner<Call> {
     this.log("warn", "node is at capacity; refusing new instances", { cause: message, remedy })
   }
 
-  async bundle(manifest: Link.Version): Promise<string> {
+  async bundle(manifest: Link.Version, directory?: string): Promise<string> {
     const { link, bundleMs } = this.#options
     const answer = await new Promise<Link.ToGateway | undefined>((done) =>
-      link.request({ _tag: "Bundle", digest: manifest.bundle }, bundleMs, done)
+      link.request(
+        { _tag: "Bundle", digest: manifest.bundle, ...(directory === undefined ? {} : { directory }) },
+        bundleMs,
+        done
+      )
     )
     if (answer?._tag === "Bundled" && answer.path !== undefined) return answer.path
     throw new TypeError(answer?._tag === "Bundled" ? answer.message : "timed out fetching the function's code")
