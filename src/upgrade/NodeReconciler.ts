@@ -71,6 +71,21 @@ const recordFailure = (store: UpgradeStore, id: string, detail: string): Effect.
     Effect.ignore
   )
 
+/** Keeps a launch from timing out until this node exits, which waits for jobs of up to an hour. */
+const reportDraining = (store: UpgradeStore, id: string): Effect.Effect<never> =>
+  Effect.sleep("30 seconds").pipe(
+    Effect.andThen(Clock.currentTimeMillis),
+    Effect.flatMap((at) => store.update((platform) => NodeTasks.recordDraining(platform, { id, at }))),
+    Effect.catch((error) =>
+      error === "known"
+        ? Effect.void
+        : Effect.annotateLogs(Effect.logWarning("could not record that this node is still draining"), {
+          cause: String(error)
+        })
+    ),
+    Effect.forever
+  )
+
 /** Returns a function that launches a node and monitors it until it is serving or has failed. */
 const makeLauncher = Effect.fnUntraced(function*(store: UpgradeStore) {
   const infrastructure = yield* Infrastructure
@@ -93,7 +108,7 @@ const makeLauncher = Effect.fnUntraced(function*(store: UpgradeStore) {
     if (!isKnown) {
       const installed = yield* fetch(program)
       yield* infrastructure.launch({ id, name, replaces, installed })
-      if (name === own.name) return yield* own.leave
+      if (name === own.name) return yield* Effect.andThen(own.leave, reportDraining(store, id))
     }
     while (!(yield* Effect.orElseSucceed(follow(launch), () => false))) yield* Effect.sleep(pollInterval)
   })

@@ -3,6 +3,8 @@
  * Invariants: P5 (a launched node exits if the record does not list its launch), P6 (a canary cannot be master while a
  * node on the previous version is present). */
 import * as Result from "effect/Result"
+import * as CanaryAnalysis from "../rollout/CanaryAnalysis.ts"
+import * as RolloutState from "../rollout/RolloutState.ts"
 import type { Release } from "./Release.ts"
 import type { Node } from "./Replacement.ts"
 import * as Upgrade from "./Upgrade.ts"
@@ -135,6 +137,12 @@ const launchTasks = (
   ]
 }
 
+/** Whether a launch that was given up on would still be useful. A node that restarts in place runs the new version
+ * however long the restart took. */
+const isLate = (upgrade: Upgrade.Upgrade, { name, replaces, state, version }: Upgrade.Launch): boolean =>
+  state === "failed" && name === replaces && !RolloutState.isOver(upgrade.release) &&
+  version === (Upgrade.targetVersion(upgrade) ?? upgrade.program.version)
+
 /** Returns this node's current tasks. */
 export const of = (platform: UpgradeRecord.UpgradeRecord, own: LocalState, view: Observation): ReadonlyArray<Task> => {
   const why = reasonToLeave(platform, own, view)
@@ -143,7 +151,7 @@ export const of = (platform: UpgradeRecord.UpgradeRecord, own: LocalState, view:
   const launch = launchOf(platform, own)
   const tasks = launchTasks(platform, own, view)
   if (upgrade === undefined || launch === undefined || launch.version !== own.version) return tasks
-  if (launch.state === "asked") return [...tasks, { _tag: "Ready", id: launch.id }]
+  if (launch.state === "asked" || isLate(upgrade, launch)) return [...tasks, { _tag: "Ready", id: launch.id }]
   const isWanted = Upgrade.targetVersion(upgrade) === own.version || isAlone(platform, own, view.at)
   return launch.state === "ready" && isWanted ? [...tasks, { _tag: "Serve", id: launch.id }] : tasks
 }
@@ -157,15 +165,50 @@ export const recordLaunchState = (
 ): Result.Result<UpgradeRecord.UpgradeRecord, "known"> => {
   const { upgrade } = platform
   const launch = upgrade?.launches.find(({ id }) => id === news.id)
-  if (upgrade === undefined || launch === undefined || order.indexOf(news.state) <= order.indexOf(launch.state)) {
-    return Result.fail("known")
-  }
+  if (upgrade === undefined || launch === undefined) return Result.fail("known")
+  const isRevived = news.state === "ready" && isLate(upgrade, launch)
+  if (!isRevived && order.indexOf(news.state) <= order.indexOf(launch.state)) return Result.fail("known")
   const texts = {
     asked: "is starting",
     ready: "is ready",
     serving: launch.name === launch.replaces ? "is serving again" : `is serving at the address of ${launch.replaces}`,
     failed: `failed: ${news.detail}`
   }
-  const next = { ...upgrade, launches: upgrade.launches.map((one) => one === launch ? { ...one, ...news } : one) }
+  const { detail: _, ...rest } = launch
+  const launches = upgrade.launches.map((one) => one === launch ? { ...rest, ...news } : one)
+  const next = { ...upgrade, launches, release: isRevived ? resume(upgrade.release, launch, news.at) : upgrade.release }
   return Result.succeed({ ...platform, upgrade: Upgrade.addStep(next, news.at, `${launch.name} ${texts[news.state]}`) })
+}
+
+/** Moves the deadline back by the time since the launch last changed. */
+const postpone = (
+  release: RolloutState.RolloutState,
+  launch: Upgrade.Launch,
+  at: number
+): RolloutState.RolloutState => ({
+  ...release,
+  until: release.until + Math.max(0, at - launch.at),
+  revision: release.revision + 1
+})
+
+/** Continues an upgrade that was waiting for a late launch. */
+const resume = (release: RolloutState.RolloutState, launch: Upgrade.Launch, at: number): RolloutState.RolloutState =>
+  release.paused === "cannot-roll-back"
+    ? Result.getOrElse(RolloutState.applyCommand(release, { _tag: "resume" }, at, CanaryAnalysis.none), () => release)
+    : postpone(release, launch, at)
+
+/** Records that a node is still finishing its work before it restarts in place. The time spent so far counts toward
+ * neither the launch's timeout nor the upgrade's deadline. */
+export const recordDraining = (
+  platform: UpgradeRecord.UpgradeRecord,
+  { at, id }: Pick<Upgrade.Launch, "id" | "at">
+): Result.Result<UpgradeRecord.UpgradeRecord, "known"> => {
+  const { upgrade } = platform
+  const launch = upgrade?.launches.find((one) => one.id === id && one.state === "asked")
+  if (upgrade === undefined || launch === undefined) return Result.fail("known")
+  const launches = upgrade.launches.map((one) => one === launch ? { ...one, at } : one)
+  return Result.succeed({
+    ...platform,
+    upgrade: { ...upgrade, launches, release: postpone(upgrade.release, launch, at) }
+  })
 }

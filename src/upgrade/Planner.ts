@@ -35,7 +35,8 @@ export type Action =
 
 /** How long a rollback remains possible after the last node is replaced. */
 export const soakMs = 3_600_000
-/** Time allowed to download the release, start a node and join the cluster. */
+/** Time allowed to download the release, start a node and join the cluster. A node that restarts in place
+ * postpones this limit while it finishes its jobs. */
 const launchTimeoutMs = 300_000
 /** A launched node may be missing from the member list just because gossip is slow. The launch is not marked as failed
  * until this long after its last state change. */
@@ -213,6 +214,7 @@ const grow = (view: PlanContext, upgrade: Upgrade.Upgrade): Action => {
   const failed = launches.filter(({ state }) => state === "failed")
   const observed: RolloutState.Observation = { live: from, isApplied: true, canReturn, numbers }
   const back = (reason: "errors" | "deadline", why: string): Action => {
+    if (release.paused === "cannot-roll-back" && !canReturn) return wait
     const action = RolloutState.rollBack(release, reason, observed, at)
     return action._tag === "Write" ? recordTransition(view, upgrade, action.release, why) : wait
   }
