@@ -3,7 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Scope from "effect/Scope"
-import { json } from "../../src/admin/AdminError.ts"
+import { json, unavailable } from "../../src/admin/AdminError.ts"
 import * as AdminRouter from "../../src/admin/AdminRouter.ts"
 import * as MemberRoutes from "../../src/admin/MemberRoutes.ts"
 import * as Member from "../../src/swim/Member.ts"
@@ -42,4 +42,24 @@ it.effect("responds with a retryable 503 when a service shuts down during a requ
     assert.strictEqual(status, 503)
     assert(body instanceof Uint8Array)
     assert.include(JSON.parse(new TextDecoder().decode(body)), { reason: "draining", retryable: true })
+  }))
+
+it.effect("advises a retry after an uncertain write only if repeating it is harmless", () =>
+  Effect.gen(function*() {
+    const uncertain = () => Effect.fail(unavailable("not-durable", "stored on 1 of 3 disks"))
+    const { handle } = yield* AdminRouter.make<never>({}, uncertain)
+    const cases = [
+      ["POST", "/system/functions", true],
+      ["PUT", "/system/secrets/A", true],
+      ["DELETE", "/system/tokens/ci", true],
+      ["POST", "/system/functions/shop/rollback", false],
+      ["POST", "/system/functions/shop/rollout", false],
+      ["POST", "/system/schedules/report/run", false],
+      ["POST", "/system/release", false]
+    ] as const
+    for (const [method, path, retryable] of cases) {
+      const { body } = yield* handle({ method, path, query: "", body: undefined })
+      assert(body instanceof Uint8Array)
+      assert.include(JSON.parse(new TextDecoder().decode(body)), { reason: "not-durable", retryable }, path)
+    }
   }))
