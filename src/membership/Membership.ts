@@ -14,6 +14,7 @@ import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
+import { maxTimeouts } from "../swim/Flush.ts"
 import { maxItems } from "../swim/Items.ts"
 import { copy, maxMeta, type Member, type MemberId, StatusSchema } from "../swim/Member.ts"
 import { maxItemBytes, maxKeyBytes, State } from "../swim/Message.ts"
@@ -117,8 +118,9 @@ export class Membership extends Context.Service<Membership, {
     members: ReadonlyArray<Member>,
     options?: { readonly gossip?: boolean | undefined }
   ) => Effect.Effect<void, InvalidMember | HasLeft>
-  /** Leaves the cluster gracefully and stops the member. Waits up to `leaveTimeout` for three peers to acknowledge.
-   * Safe to call more than once. Rebuild the layer to rejoin. */
+  /** Leaves the cluster gracefully and stops the member. First hands this member's recent broadcasts to its peers, for
+   * up to four times `leaveTimeout`, and then waits for three peers to acknowledge the leave. Logs a warning if either
+   * step is not confirmed. Safe to call more than once. Rebuild the layer to rejoin. */
   readonly leave: Effect.Effect<void>
   /** Marks a failed member as left across the cluster, so that peers stop trying to reach it. The member can still
    * rejoin by contacting a peer. Does nothing if it has already left. */
@@ -190,7 +192,7 @@ const make = Effect.fnUntraced(function*(
   // The core enforces `leaveTimeout` itself. This timeout is only a safety net.
   const goodbye = command({ _tag: "Leave" }).pipe(
     Effect.andThen(Deferred.await(signals.left)),
-    (leaving) => Effect.suspend(() => Effect.timeoutOption(leaving, Swim.params(swim).leaveTimeout + leaveMarginMs)),
+    (leaving) => Effect.suspend(() => Effect.timeoutOption(leaving, maxLeaveMs(Swim.params(swim)))),
     Effect.andThen(stop)
   )
   let left = false
@@ -255,7 +257,7 @@ const make = Effect.fnUntraced(function*(
   })
 })
 
-const leaveMarginMs = 1000
+const maxLeaveMs = ({ leaveTimeout }: Params): number => (maxTimeouts + 1) * leaveTimeout + 1000
 
 const merge = ({ ask, swim }: Shell.Shell): Membership["Service"]["merge"] =>
   Effect.fnUntraced(function*(members, options) {

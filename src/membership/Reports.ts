@@ -64,12 +64,12 @@ export const publish = (changes: Changes, counters: Counters, event: Swim.Event)
   }
 }
 
-/** Logs an event and completes the matching signal, if there is one. */
+/** Logs an event and completes the matching signal, if there is one. `peers` is the number of live peers. */
 export const report = (
   event: Swim.Event,
   signals: Signals,
   reports: SeedReports,
-  now: number
+  { now, peers }: { readonly now: number; readonly peers: number }
 ): Effect.Effect<unknown> => {
   switch (event._tag) {
     case "Joined":
@@ -96,10 +96,7 @@ export const report = (
         Deferred.fail(signals.conflict, event.other)
       )
     case "LeaveDone":
-      return Effect.andThen(
-        Effect.annotateLogs(Effect.logInfo("left the cluster"), { acknowledged: event.acknowledged }),
-        Deferred.succeed(signals.left, undefined)
-      )
+      return Effect.andThen(logLeave(event, peers), Deferred.succeed(signals.left, undefined))
     case "JoinDone":
       return Effect.andThen(
         event.contacted === 0
@@ -122,6 +119,31 @@ export const report = (
       return Effect.void
   }
 }
+
+const flushFailures = {
+  "not-joined": "no seed responded; check the join addresses, or wait for `ready` before publishing",
+  unreachable: "the members did not respond",
+  timeout: "the members were still catching up; raise leaveTimeout"
+}
+
+const logLeave = Effect.fnUntraced(function*(
+  { acknowledged, unconfirmed }: Extract<Swim.Event, { readonly _tag: "LeaveDone" }>,
+  peers: number
+) {
+  if (unconfirmed !== undefined) {
+    const { broadcasts, cause, holders, members } = unconfirmed
+    yield* Effect.annotateLogs(
+      holders === 0
+        ? Effect.logWarning("left before any member confirmed this member's last broadcasts; they may be lost")
+        : Effect.logWarning("left before some members confirmed this member's last broadcasts; peers will resend them"),
+      { broadcasts, cause: flushFailures[cause], members: members.join(",") }
+    )
+  }
+  if (acknowledged === 0 && peers > 0) {
+    yield* Effect.logWarning("no member acknowledged the leave; unreachable members will report this member as failed")
+  }
+  yield* Effect.annotateLogs(Effect.logInfo("left the cluster"), { acknowledged })
+})
 
 /** Logs problems that the cluster tolerates but an operator should fix. */
 const logMisconfiguration = (

@@ -515,8 +515,8 @@ const perform = (loop: Loop, reports: Discovery.SeedReports): Effect.Effect<void
   actor.events = []
   actor.refused = []
   return Effect.gen(function*() {
-    const now = Alarm.monotonicMillis(loop.clock)
-    for (const event of events) yield* Reports.report(event, loop.signals, reports, now)
+    const state = { now: Alarm.monotonicMillis(loop.clock), peers: actor.swim.table.active }
+    for (const event of events) yield* Reports.report(event, loop.signals, reports, state)
     for (const { from, reason } of refused) yield* loop.complain(reason, from)
     yield* alarm.arm(actor.timerAt)
   })

@@ -2,13 +2,20 @@
  * priority is a lane, with its own sequence numbers starting at 0. PURE.
  *
  * Invariants: M5 (size, age and lane count are bounded; the oldest entry is evicted first). */
-import type * as Member from "./Member.ts"
+import * as Age from "./Age.ts"
+import * as Member from "./Member.ts"
 import type * as Message from "./Message.ts"
 
 export interface Lane {
   readonly origin: Member.MemberId
   readonly bootId: number
   readonly lane: number
+  /** The origin's start time, which orders the processes that share its name. */
+  startedAt: number
+  /** Broadcasts that were published before this local time are not delivered. */
+  horizon: number
+  /** Whether this lane has delivered a broadcast, and no later process with the same name has. */
+  isSpeaking: boolean
   /** The next sequence number to deliver. */
   next: number
   /** The value that `next` had before a gap was skipped. If a skipped broadcast turns up before any later broadcast has
@@ -25,6 +32,8 @@ export interface Lane {
   low: number
   /** Broadcasts by sequence number; `undefined` marks a superseded one. */
   readonly entries: Map<number, Message.Broadcast | undefined>
+  /** The local time at which each stored broadcast was published. */
+  readonly publishedAt: Map<number, number>
   /** The latest sequence number for each kind and key. */
   readonly keys: Map<string, number>
   /** When delivery stalled on a gap, or -1. */
@@ -34,6 +43,8 @@ export interface Lane {
   asks: number
   /** When `head` last advanced. */
   newsAt: number
+  /** When the latest broadcast that we have stored was published. */
+  storedAt: number
 }
 
 interface LogEntry {
@@ -45,6 +56,8 @@ interface LogEntry {
 
 export interface Log {
   readonly lanes: Map<string, Lane>
+  /** The lane that delivered most recently, for each origin name and priority. */
+  readonly speakers: Map<string, Lane>
   /** Recently active lanes, oldest first. */
   readonly recent: Array<Lane>
   readonly maxBytes: number
@@ -65,7 +78,7 @@ export const make = (options: {
   readonly maxBytes: number
   readonly maxAge: number
   readonly maxLanes: number
-}): Log => ({ ...options, lanes: new Map(), recent: [], fifo: [], first: 0, bytes: 0, missed: 0 })
+}): Log => ({ ...options, lanes: new Map(), speakers: new Map(), recent: [], fifo: [], first: 0, bytes: 0, missed: 0 })
 
 const laneKey = (origin: string, bootId: number, lane: number): string => `${lane}\u0000${bootId}\u0000${origin}`
 
@@ -88,6 +101,9 @@ export const open = (self: Log, at: LaneId, start = 0): Lane | undefined => {
     origin: at.origin,
     bootId: at.bootId,
     lane: at.lane,
+    startedAt: 0,
+    horizon: -Infinity,
+    isSpeaking: false,
     next: start,
     done: start,
     head: start,
@@ -95,14 +111,27 @@ export const open = (self: Log, at: LaneId, start = 0): Lane | undefined => {
     far: -1,
     low: start,
     entries: new Map(),
+    publishedAt: new Map(),
     keys: new Map(),
     stuckAt: -1,
     askedAt: -1,
     asks: 0,
-    newsAt: -Infinity
+    newsAt: -Infinity,
+    storedAt: -Infinity
   }
   self.lanes.set(key, lane)
   return lane
+}
+
+/** Lets a lane deliver from now on, unless a later process with the same name has already delivered a broadcast. */
+export const trySpeak = (self: Log, lane: Lane): boolean => {
+  const key = laneKey(lane.origin, 0, lane.lane)
+  const speaker = self.speakers.get(key)
+  if (speaker !== undefined && Member.compareRun(speaker, lane) > 0) return false
+  if (speaker !== undefined) speaker.isSpeaking = false
+  self.speakers.set(key, lane)
+  lane.isSpeaking = true
+  return true
 }
 
 /** Advances the lane's head past `seq` and marks the lane as recently active. */
@@ -129,6 +158,8 @@ const keyOf = (message: Message.Broadcast): string => `${message.kind}\u0000${me
  * superseded sequence number, or -1. */
 export const store = (self: Log, lane: Lane, message: Message.Broadcast, now: number): number => {
   lane.seen = Math.max(lane.seen, message.seq + 1)
+  lane.publishedAt.set(message.seq, now - Age.of(message))
+  lane.storedAt = Math.max(lane.storedAt, now - Age.of(message))
   let superseded = -1
   if (message.key !== "") {
     const key = keyOf(message)
@@ -180,6 +211,7 @@ const evict = (self: Log): void => {
   const message = lane.entries.get(seq)
   if (message !== undefined) forgetKey(lane, message)
   lane.entries.delete(seq)
+  lane.publishedAt.delete(seq)
   if (seq >= lane.low) lane.low = seq + 1
   if (self.first < 1024 || self.first * 2 < self.fifo.length) return
   self.fifo = self.fifo.slice(self.first)
@@ -192,6 +224,7 @@ export const reap = (self: Log, now: number, isOver: (lane: Lane) => boolean): v
   for (const [key, lane] of self.lanes) {
     if (lane.entries.size > 0 || now - lane.newsAt < 2 * self.maxAge || !isOver(lane)) continue
     self.lanes.delete(key)
+    if (lane.isSpeaking) self.speakers.delete(laneKey(lane.origin, 0, lane.lane))
     const at = self.recent.indexOf(lane)
     if (at >= 0) self.recent.splice(at, 1)
   }

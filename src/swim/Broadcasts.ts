@@ -4,9 +4,10 @@
  * a lane requests the missing broadcasts with `Want`. Its requests alternate between a random peer and the original
  * sender. A lost broadcast at the end of a lane leaves no gap, so acks and state exchanges also report how far each
  * lane has advanced (its head). Broadcasts can be recovered until they are older than `broadcastAge`. A new member
- * starts at the current head of each lane.
+ * starts at the current head of each lane. The peer that it joins may be behind, so it also checks each broadcast's age.
  *
- * Invariants: M5 (the queue, log and repair responses are bounded). */
+ * Invariants: M5 (the queue, log and repair responses are bounded), M8 (the delivery contract). */
+import * as Age from "./Age.ts"
 import * as Log from "./BroadcastLog.ts"
 import * as Core from "./Core.ts"
 import * as Gossip from "./Gossip.ts"
@@ -17,7 +18,7 @@ import * as Prng from "./Prng.ts"
 import * as Spread from "./Spread.ts"
 
 /** How many sequence numbers one repair request covers. */
-const window = 1024
+export const window = 1024
 /** The largest gap, in sequence numbers, for which retransmission is requested. */
 const maxAhead = 65_536
 /** Maximum datagrams per repair response. */
@@ -29,6 +30,10 @@ const maxConcurrentRepairs = 4
 const headsPerAck = 6
 /** The minimum number of repair requests to send before giving up on a gap and skipping it. */
 const minRepairAttempts = 8
+
+/** How long after its publication a broadcast can still be delivered or reported. Lanes are kept for twice
+ * `broadcastAge`, so a member that has forgotten a lane cannot receive its broadcasts again. */
+const memory = (core: Core.Core): number => 1.5 * core.params.broadcastAge
 
 const queueOf = (core: Core.Core, lane: number): Gossip.Gossip => lane === 0 ? core.broadcasts : core.urgent
 
@@ -51,7 +56,7 @@ export interface PublishOptions {
 /** Delivers a broadcast locally and gossips it. If the broadcast is too large or the queue is full, it is rejected
  * and nothing changes. */
 export const publish = (core: Core.Core, options: PublishOptions): void => {
-  if (core.status === "left") return Core.reject(core, "left")
+  if (core.status === "left" || core.flush !== undefined) return Core.reject(core, "left")
   const { bootId, id: origin } = core.self
   const at = { origin, bootId, lane: options.urgent === true ? 1 : 0 }
   const { key, kind, payload } = options
@@ -90,25 +95,43 @@ const invalidate = (core: Core.Core, kind: string, key: string): void => {
   }
 }
 
-/** Finds or opens a lane, provided that its sender is a known member. If the lane existed before we joined, delivery
- * begins at `start` instead of 0. */
-const laneOf = (core: Core.Core, at: Log.LaneId, start: number): Log.Lane | undefined => {
+/** The start time of a lane's sender, if that process is the current holder of its name. */
+const startOf = ({ table }: Core.Core, at: Log.LaneId): number | undefined => {
+  const row = Members.find(table, at.origin)
+  const origin = row < 0 ? undefined : Members.identity(table, row)
+  return origin?.bootId === at.bootId ? origin.startedAt : undefined
+}
+
+/** Finds or opens a lane, provided that its sender is a known member or that a peer knew it. Until we have a peer's
+ * positions, the lane of an older sender begins at `start` instead of 0. */
+const laneOf = (core: Core.Core, at: Message.Broadcast | Message.Have, start: number): Log.Lane | undefined => {
   const known = Log.find(core.log, at)
   if (known !== undefined) return known
-  const row = Members.find(core.table, at.origin)
-  const origin = row < 0 ? undefined : Members.identity(core.table, row)
-  if (origin?.bootId !== at.bootId) {
+  const startedAt = startOf(core, at) ?? (at._tag === "Have" ? at.startedAt : undefined)
+  if (startedAt === undefined) {
     Core.reject(core, "unknown-origin")
     return undefined
   }
-  const fromStart = core.announced && (core.joined || Member.compareRun(origin, core.self) > 0)
-  const lane = Log.open(core.log, at, fromStart ? 0 : start)
-  if (lane === undefined) Core.reject(core, "too-many-origins")
+  const isNewer = core.announced && Member.compareRun({ startedAt, bootId: at.bootId }, core.self) > 0
+  const lane = Log.open(core.log, at, core.joined || core.synced || isNewer ? 0 : start)
+  if (lane === undefined) {
+    Core.reject(core, "too-many-origins")
+    return undefined
+  }
+  lane.startedAt = startedAt
+  lane.newsAt = core.now
+  lane.horizon = Math.max(core.createdAt, core.now - memory(core))
+  // A member that started without a peer has been ready all along, so it may have been meant to receive these.
+  if (lane.next > 0 && (core.seeds.length === 0 || core.alone)) core.gaps++
   return lane
 }
 
-export const receive = (core: Core.Core, message: Message.Broadcast): void => {
-  if (message.origin === core.self.id) return
+export const receive = (core: Core.Core, received: Message.Broadcast): void => {
+  if (received.origin === core.self.id) return
+  const { now, pause } = core
+  const message = pause !== undefined && now <= pause.readBy
+    ? Age.raise(received, Age.of(received) + now - pause.from)
+    : received
   const { seq } = message
   const lane = laneOf(core, message, seq)
   if (lane === undefined) return
@@ -142,13 +165,27 @@ const resume = (core: Core.Core, lane: Log.Lane): void => {
   lane.head = Math.max(lane.next, lane.seen)
 }
 
+/** Passes a stored broadcast to the application, unless it predates this process or a later process of its sender has
+ * been heard. An age is only an estimate, so withholding a broadcast always counts as a gap. */
+const release = (core: Core.Core, lane: Log.Lane, seq: number): void => {
+  const broadcast = lane.entries.get(seq)
+  if (broadcast === undefined) return
+  if (!lane.isSpeaking) {
+    lane.startedAt = startOf(core, lane) ?? lane.startedAt
+    const isOld = (lane.publishedAt.get(seq) ?? core.now) < lane.horizon
+    if (isOld || !Log.trySpeak(core.log, lane)) {
+      core.gaps++
+      if (!isOld) core.log.missed++
+      return
+    }
+  }
+  Core.notify(core, { _tag: "Delivered", broadcast })
+}
+
 /** Delivers consecutive broadcasts and schedules a repair if a gap remains. */
 const deliver = (core: Core.Core, lane: Log.Lane): void => {
   const before = lane.next
-  while (lane.entries.has(lane.next)) {
-    const broadcast = lane.entries.get(lane.next++)
-    if (broadcast !== undefined) Core.notify(core, { _tag: "Delivered", broadcast })
-  }
+  while (lane.entries.has(lane.next)) release(core, lane, lane.next++)
   if (lane.next > before) lane.done = lane.next
   if (lane.next > before || lane.next >= lane.head) {
     lane.stuckAt = -1
@@ -172,8 +209,7 @@ const skipTo = (core: Core.Core, lane: Log.Lane, to: number): void => {
     if (!lane.entries.has(seq)) missed++
     else {
       lane.done = seq + 1
-      const broadcast = lane.entries.get(seq)
-      if (broadcast !== undefined) Core.notify(core, { _tag: "Delivered", broadcast })
+      release(core, lane, seq)
     }
     // Nothing is stored this far ahead, so stop scanning.
     if (missed > maxAhead) {
@@ -253,14 +289,20 @@ const want = (core: Core.Core, lane: Log.Lane): Message.Want => {
   return { _tag: "Want", from: core.self.id, origin, bootId, lane: number, low: lane.next, have }
 }
 
-const haveOf = (core: Core.Core, lane: Log.Lane): Message.Have => ({
+const positionOf = (core: Core.Core, lane: Log.Lane): Message.Have => ({
   _tag: "Have",
   from: core.self.id,
   origin: lane.origin,
   bootId: lane.bootId,
   lane: lane.lane,
   low: lane.low,
-  head: lane.seen
+  head: lane.seen,
+  ...(isOver(core, lane) && { startedAt: lane.startedAt })
+})
+
+export const haveOf = (core: Core.Core, lane: Log.Lane): Message.Have => ({
+  ...positionOf(core, lane),
+  next: lane.next
 })
 
 /** Retransmits the requested broadcasts. Responds only to active members, at their advertised address. */
@@ -275,19 +317,34 @@ export const onWant = (core: Core.Core, message: Message.Want): void => {
   }
   if (core.answersLeft <= 0) return
   core.answersLeft--
+  const { have, low } = message
+  const answer = retained(core, lane, low, Math.min(lane.head, low + have.length * 8), have)
+  Core.send(core, Members.identity(core.table, row).address, [...answer, haveOf(core, lane)])
+}
+
+/** Returns as many of the broadcasts from `low` up to `until` as fit in one response, except those in the bit set
+ * `have`. */
+export const retained = (
+  core: Core.Core,
+  lane: Log.Lane,
+  low: number,
+  until: number,
+  have?: Uint8Array
+): ReadonlyArray<Message.Message> => {
   const answer: Array<Message.Message> = []
   let bytes = maxResponsePackets * (core.params.datagramBudget - core.overhead)
-  const until = Math.min(lane.head, message.low + message.have.length * 8)
-  for (let seq = message.low; seq < until && bytes > 0; seq++) {
-    const bit = seq - message.low
-    if (((message.have[bit >> 3] ?? 0) & (1 << (bit & 7))) !== 0 || !lane.entries.has(seq)) continue
-    const kept = lane.entries.get(seq) ?? skipFrom(lane, seq, until)
+  for (let seq = low; seq < until && bytes > 0; seq++) {
+    const bit = seq - low
+    if (((have?.[bit >> 3] ?? 0) & (1 << (bit & 7))) !== 0 || !lane.entries.has(seq)) continue
+    const stored = lane.entries.get(seq)
+    const kept = stored === undefined
+      ? skipFrom(lane, seq, until)
+      : Age.raise(stored, core.now - (lane.publishedAt.get(seq) ?? core.now))
     answer.push(kept)
     bytes -= core.sizeOf(kept)
     if (kept._tag === "Skip") seq = kept.until - 1
   }
-  answer.push(haveOf(core, lane))
-  Core.send(core, Members.identity(core.table, row).address, answer)
+  return answer
 }
 
 /** Builds one `Skip` for the consecutive superseded broadcasts starting at `seq`. */
@@ -323,6 +380,10 @@ export const onHave = (core: Core.Core, message: Message.Have): void => {
   deliver(core, lane)
 }
 
+/** Whether to keep reporting a lane if its sender is gone. Only members that received its broadcasts do so, and only for
+ * a while. Otherwise members would keep recreating expired lanes from each other's reports. */
+const isRemembered = (core: Core.Core, lane: Log.Lane): boolean => core.now - lane.storedAt < memory(core)
+
 const nothing: ReadonlyArray<Message.Have> = []
 
 /** Returns `Have` messages for a few recently active lanes, to send along with an ack. */
@@ -333,19 +394,19 @@ export const heads = (core: Core.Core): ReadonlyArray<Message.Have> => {
   const start = recent.length <= headsPerAck ? 0 : Prng.below(core.random, recent.length)
   for (let i = 0; i < Math.min(headsPerAck, recent.length); i++) {
     const lane = recent[(start + i) % recent.length]
-    if (lane !== undefined && core.now - lane.newsAt < core.params.broadcastAge / 2) messages.push(haveOf(core, lane))
+    if (lane === undefined) continue
+    const isNews = core.now - lane.newsAt < core.params.broadcastAge / 2
+    if (isNews || (isRemembered(core, lane) && isOver(core, lane))) messages.push(haveOf(core, lane))
   }
   return messages
 }
 
 /** Lists the head of every lane for a state exchange. A new member starts delivery at these positions, and other
- * members use them to detect missed broadcasts. A departed sender's lanes are listed only until its broadcasts
- * expire. Otherwise members would keep recreating expired lanes from each other's lists. */
+ * members use them to detect missed broadcasts. */
 export const positions = (core: Core.Core): ReadonlyArray<Message.Have> => {
   const messages: Array<Message.Have> = []
   for (const lane of core.log.lanes.values()) {
-    const isRecent = lane.entries.size > 0 && core.now - lane.newsAt < core.params.broadcastAge
-    if (lane.seen > 0 && (isRecent || !isOver(core, lane))) messages.push(haveOf(core, lane))
+    if (lane.seen > 0 && (isRemembered(core, lane) || !isOver(core, lane))) messages.push(positionOf(core, lane))
   }
   return messages
 }

@@ -5,6 +5,7 @@ import * as Awareness from "./Awareness.ts"
 import * as BroadcastLog from "./BroadcastLog.ts"
 import type * as Direct from "./Direct.ts"
 import type * as Flaps from "./Flaps.ts"
+import type * as Flush from "./Flush.ts"
 import * as Gossip from "./Gossip.ts"
 import * as Identities from "./Identities.ts"
 import type * as Member from "./Member.ts"
@@ -36,7 +37,8 @@ export const Kind = {
   extraEnd: 14,
   repair: 15,
   direct: 16,
-  newcomers: 17
+  newcomers: 17,
+  flush: 18
 } as const
 
 /** A probe in flight. */
@@ -128,26 +130,6 @@ export interface Seed {
   until: number
 }
 
-export interface Health {
-  /** Lifeguard's local health score, from 0 (healthy) to `awarenessMax`. Higher scores lengthen probe timeouts. */
-  readonly score: number
-  /** The fraction of this member's recent probes that were lost, from 0 to 1. */
-  readonly probeLoss: number
-  /** The number of unresolved suspicions. */
-  readonly suspicions: number
-  /** The number of membership updates waiting to be gossiped. */
-  readonly updatesQueued: number
-  /** The number of user broadcasts waiting to be gossiped. */
-  readonly broadcastsQueued: number
-  /** The number of broadcasts this member has permanently missed since it started. */
-  readonly broadcastsMissed: number
-  /** The number of alive peers. Like the counts below, it excludes this member. */
-  readonly alive: number
-  readonly suspect: number
-  readonly dead: number
-  readonly left: number
-}
-
 /** The full protocol state, exposed publicly as `Swim.Swim`.
  * @internal */
 export interface Core {
@@ -167,6 +149,10 @@ export interface Core {
   out: Array<Signal.Output>
   /** The deadline last requested with `SetTimer`. */
   wake: number
+  /** When the state machine was created. */
+  readonly createdAt: number
+  /** The latest pause of this process. Datagrams that are read before `readBy` may have been waiting since `from`. */
+  pause: { readonly from: number; readonly readBy: number } | undefined
   // local member
   self: Member.Identity
   incarnation: number
@@ -202,6 +188,8 @@ export interface Core {
   gaps: number
   /** The highest incarnation at which peers declared this member dead, or -1. */
   declaredDead: number
+  /** The most that its age adds to the size of a broadcast, or 0 until the first broadcast is queued. */
+  ageBytes: number
   repairSet: boolean
   answersLeft: number
   answersRefill: number
@@ -218,6 +206,8 @@ export interface Core {
   // joining and recovery
   seeds: ReadonlyArray<Seed>
   joined: boolean
+  /** Whether a peer has sent us its position in every lane. */
+  synced: boolean
   /** False until this member announces itself. Until then, it requests the full state from every seed it contacts. */
   announced: boolean
   /** Whether we started a new cluster because there was no seed left to try. */
@@ -248,6 +238,7 @@ export interface Core {
   changedTo: number
   lastRepair: number
   // leaving
+  flush: Flush.Flush | undefined
   leaving: Leaving | undefined
   // pending response to the current packet
   readonly reply: Array<Message.Message>
@@ -266,6 +257,7 @@ export interface Leaving {
   readonly until: number
   /** The deadline for the final state exchange. */
   readonly exchangeUntil: number
+  readonly unconfirmed?: Signal.Unconfirmed
 }
 
 export const make = (options: {
@@ -301,6 +293,8 @@ export const make = (options: {
     now,
     out: [],
     wake: Infinity,
+    createdAt: now,
+    pause: undefined,
     self: options.self,
     incarnation: 0,
     status: "alive",
@@ -329,6 +323,7 @@ export const make = (options: {
     changedAt: now,
     changedTo: 0,
     lastRepair: now,
+    flush: undefined,
     leaving: undefined,
     reply: []
   }
@@ -350,6 +345,7 @@ const makeMessagingState = (params: Params.Params) => {
     log: BroadcastLog.make({ maxBytes, maxAge, maxLanes: 2 * maxMembers }),
     gaps: 0,
     declaredDead: -1,
+    ageBytes: 0,
     repairSet: false,
     answersLeft: 0,
     answersRefill: -Infinity,
@@ -368,6 +364,7 @@ const makeJoinState = () => ({
   joinTimer: 0,
   seeds: [],
   joined: false,
+  synced: false,
   announced: true,
   alone: false,
   conflicted: false,
@@ -576,16 +573,3 @@ export const mayRespond = (core: Core, to: Member.Address): boolean => {
   core.answered.set(key, core.now)
   return true
 }
-
-export const health = (core: Core): Health => ({
-  score: core.awareness.score,
-  probeLoss: Awareness.loss(core.awareness),
-  suspicions: core.suspicions.size,
-  updatesQueued: Gossip.length(core.updates),
-  broadcastsQueued: broadcastsQueued(core),
-  broadcastsMissed: core.log.missed,
-  alive: core.table.counts[0],
-  suspect: core.table.counts[1],
-  dead: core.table.counts[2],
-  left: core.table.counts[3]
-})

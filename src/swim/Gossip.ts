@@ -3,6 +3,7 @@
  * Messages with the lowest transmit count are sent first. Ties are broken by size (largest first, in 16-byte size
  * classes) and then by age (oldest first). Insertion and removal are O(1). Invariants: M5 (entry count, size and age
  * are bounded). */
+import * as Age from "./Age.ts"
 import type * as Message from "./Message.ts"
 
 const classes = 96
@@ -23,7 +24,8 @@ export interface Gossip {
   readonly byKey: Map<string, number>
   keys: Array<string>
   messages: Array<Message.Message | undefined>
-  /** Four words per entry: previous, next, `size << 16 | transmit count`, and enqueue time in ms modulo 2^32. */
+  /** Four words per entry: previous, next, `size << 16 | transmit count`, and the time in ms modulo 2^32 at which
+   * the message was queued or, for a broadcast, published. */
   links: Uint32Array
   /** The head of the free list. */
   free: number
@@ -182,7 +184,7 @@ export const add = (
   }
   self.messages[entry] = message
   self.links[entry * width + load] = size << 16 | sent
-  self.links[entry * width + since] = now
+  self.links[entry * width + since] = now - Age.of(message)
   self.bytes += size
   link(self, entry)
   return true
@@ -245,11 +247,13 @@ export const fill = (self: Gossip, options: Fill): number => {
         if (cls < 0) break
         continue
       }
-      if (sent >= options.limit || ((now >>> 0) - get(self.links, entry * width + since)) >>> 0 > self.maxAge) {
+      let message = self.messages[entry]
+      const age = ((now >>> 0) - get(self.links, entry * width + since)) >>> 0
+      if (sent >= options.limit || age > self.maxAge) {
         drop(self, entry)
         continue
       }
-      const message = self.messages[entry]
+      if (message?._tag === "Broadcast") message = self.messages[entry] = Age.raise(message, age)
       unlink(self, entry)
       taken.push(entry)
       left -= sizeOf(self, entry)

@@ -1,18 +1,31 @@
-/** Graceful leave: gossips `Left` and sends it directly to a few members until they ack it. The process may exit
- * after `LeaveDone`, or rejoin with `Join`. PURE. */
+/** Graceful leave: flushes this member's broadcasts, then gossips `Left` and sends it directly to a few members until
+ * they ack it. The process may exit after `LeaveDone`, or rejoin with `Join`. PURE. */
 import * as Core from "./Core.ts"
+import * as Flush from "./Flush.ts"
 import type * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
+import * as Recovery from "./Recovery.ts"
 import * as Spread from "./Spread.ts"
 
 const targets: Array<number> = []
 
 export const start = (core: Core.Core): void => {
-  if (core.leaving !== undefined) return
+  if (core.flush !== undefined || core.leaving !== undefined) return
   if (core.status === "left") return Core.notify(core, { _tag: "LeaveDone", acknowledged: 0 })
+  Flush.start(core)
+}
+
+/** Announces the leave once the flush is over. */
+export const checkFlush = (core: Core.Core, flush: Flush.Flush): void => {
+  const outcome = Flush.outcome(core, flush)
+  if (outcome === undefined) return
+  const { leaveTimeout, probeTimeout } = core.params
+  core.flush = undefined
   core.status = "left"
-  const until = core.now + core.params.leaveTimeout
+  // The flush counts toward the timeout.
+  const until = Math.max(flush.startedAt + leaveTimeout, core.now + Math.min(probeTimeout, leaveTimeout))
   core.leaving = {
+    ...outcome,
     acks: new Set(),
     needed: Math.min(core.params.leaveAcks, core.table.active),
     until,
@@ -20,6 +33,7 @@ export const start = (core: Core.Core): void => {
   }
   Spread.update(core, core.self.id, Core.selfLeft(core))
   notifyPeers(core, core.params.tellAll && core.table.active <= Core.smallCluster ? core.table.active : 0)
+  Recovery.syncBeforeLeave(core)
 }
 
 /** Sends `Left` to twice as many members as there are acks outstanding, or to `atLeast` members if that is more. Then
@@ -56,7 +70,8 @@ export const check = (core: Core.Core, leaving: Core.Leaving): void => {
     if (core.now < leaving.exchangeUntil && isExchanging(core)) return
   }
   core.leaving = undefined
-  Core.notify(core, { _tag: "LeaveDone", acknowledged: leaving.acks.size })
+  const { acks, unconfirmed } = leaving
+  Core.notify(core, { _tag: "LeaveDone", acknowledged: acks.size, ...(unconfirmed && { unconfirmed }) })
 }
 
 const isExchanging = (core: Core.Core): boolean => {

@@ -90,7 +90,8 @@ export const Who = Schema.TaggedStruct("Who", {})
 export const Item = Schema.TaggedStruct("Item", { key: Schema.String, value: Schema.Uint8Array })
 
 /** A user message to all members. Each sending process numbers its broadcasts separately for each `lane` (0 for normal,
- * 1 for urgent). */
+ * 1 for urgent). `age` is the time since it was published in milliseconds, summed by the members that held it, so it
+ * does not depend on synchronized clocks. It is absent if it is negligible, and before 0.4.0. */
 export const Broadcast = Schema.TaggedStruct("Broadcast", {
   origin: MemberIdSchema,
   bootId: Whole,
@@ -98,7 +99,8 @@ export const Broadcast = Schema.TaggedStruct("Broadcast", {
   seq: Whole,
   kind: Schema.String,
   key: Schema.String,
-  payload: Schema.Uint8Array
+  payload: Schema.Uint8Array,
+  age: Schema.optionalKey(Whole)
 })
 
 /** Reports that a range of broadcasts in a lane, from `seq` up to but excluding `until`, has been superseded. */
@@ -121,14 +123,17 @@ export const Want = Schema.TaggedStruct("Want", {
 })
 
 /** Reports the sender's position in a lane. `head` is one past the highest sequence number that the sender has
- * received. Broadcasts below `low` may have been discarded. */
+ * received. Broadcasts below `low` may have been discarded. Since 0.4.0, `next` is the first broadcast that the sender
+ * is still waiting for, and `startedAt` is the start time of an origin that is no longer running. */
 export const Have = Schema.TaggedStruct("Have", {
   from: MemberIdSchema,
   origin: MemberIdSchema,
   bootId: Whole,
   lane: Whole,
   low: Whole,
-  head: Whole
+  head: Whole,
+  next: Schema.optionalKey(Whole),
+  startedAt: Schema.optionalKey(Whole)
 })
 
 /** A user message to the process with boot ID `toBoot`. Sequence numbers below `base` will not be retransmitted. */

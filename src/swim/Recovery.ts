@@ -28,6 +28,7 @@ export const join = (core: Core.Core, addresses: ReadonlyArray<Member.Address>, 
   if (seeds === undefined) return Core.reject(core, "too-many-seeds")
   for (const seed of seeds) seed.nextAt = core.now
   core.seeds = seeds
+  core.flush = undefined
   if (core.status === "left") {
     core.status = "alive"
     core.leaving = undefined
@@ -92,7 +93,7 @@ const contact = (core: Core.Core): void => {
   if (core.status === "left") return
   let busy = 0
   for (const seed of core.seeds) if (seed.busy) busy++
-  if (core.alone && busy === 0 && core.table.active > 0) core.announced = true
+  if ((core.alone || core.joined) && busy === 0 && core.table.active > 0) core.announced = true
   let next = Infinity
   for (const [index, seed] of core.seeds.entries()) {
     if (seed.busy) continue
@@ -170,6 +171,19 @@ const firstContact = (core: Core.Core): void => {
   core.joined = true
   Core.notify(core, { _tag: "JoinDone", contacted: core.contacted })
 }
+
+/** Handles the end of a peer's half of an exchange. If the peer contacted us while we were still trying our seeds, that
+ * counts as first contact, because the seeds may stay down. */
+export const onHeard = (core: Core.Core, stream: Core.Stream): void => {
+  if (stream.peer === core.self.id || core.conflicted) return
+  core.synced = true
+  if (stream.purpose === "join" || stream.purpose === "seed" || core.table.active === 0 || !isJoining(core)) return
+  firstContact(core)
+  contact(core)
+}
+
+/** Whether this member is still waiting for its first contact. */
+export const isJoining = (core: Core.Core): boolean => core.seeds.length > 0 && !core.joined && !core.alone
 
 /** Completes a join after the seed's table arrives. Moves our start time past every peer's if necessary, then announces
  * this member. */

@@ -217,8 +217,18 @@ const onNewBootId = (core: Core.Core, row: number, member: Member.Member, source
   Suspicion.end(core, row)
   put(core, member, source.since, row)
   if (Member.isActive(previous.status)) Flaps.recordFailure(core, member.id) // it restarted before the failure was detected
-  if (Member.isActive(member.status)) Core.notify(core, { _tag: "Replaced", member, previous })
+  if (Member.isActive(member.status)) {
+    onMet(core, member)
+    Core.notify(core, { _tag: "Replaced", member, previous })
+  }
   return forward(core, row, source)
+}
+
+/** Reports a gap on meeting a process that has been running alongside this one for a long time. It may have seen
+ * broadcasts that have expired since. */
+const onMet = (core: Core.Core, { startedAt }: Member.Member): void => {
+  const overlap = Math.min(core.now - core.createdAt, core.now + core.wall.offset - startedAt)
+  if (overlap > core.params.broadcastAge && (core.announced || core.alone)) core.gaps++
 }
 
 const forward = (core: Core.Core, row: number, source: Source, sentToAll = false): void => {
@@ -232,6 +242,7 @@ const insert = (core: Core.Core, member: Member.Member, source: Source): void =>
   const row = put(core, member, source.since)
   if (!Member.isActive(member.status)) return
   core.settle = true
+  onMet(core, member)
   Core.notify(core, { _tag: "Joined", member: { ...member, status: "alive" } })
   if (member.status === "suspect") {
     Suspicion.start(core, row, source.accuser ?? core.self.id)

@@ -70,6 +70,19 @@ export type Input =
   | { readonly _tag: "StreamClosed"; readonly now: number; readonly stream: number; readonly error?: string }
   | { readonly _tag: "Command"; readonly now: number; readonly command: Command }
 
+/** The broadcasts that a leaving member could not hand over. */
+export interface Unconfirmed {
+  /** The largest number of broadcasts that any one peer may have missed. */
+  readonly broadcasts: number
+  /** The peers that did not confirm them. */
+  readonly members: ReadonlyArray<Member.MemberId>
+  /** The number of peers that confirmed every broadcast, and can pass them on. */
+  readonly holders: number
+  /** `not-joined`: no seed responded. `unreachable`: the peers did not respond. `timeout`: they were still catching
+   * up. */
+  readonly cause: "not-joined" | "unreachable" | "timeout"
+}
+
 /** A notification for the application. */
 export type Event =
   /** A member joined, or returned after failing or leaving. */
@@ -96,7 +109,8 @@ export type Event =
   | { readonly _tag: "Sent"; readonly token: number; readonly error?: string }
   /** This member lost its name to another live member. */
   | { readonly _tag: "NameConflict"; readonly other: Member.Member }
-  | { readonly _tag: "LeaveDone"; readonly acknowledged: number }
+  /** The leave is complete. `unconfirmed` is present if peers may have missed some of this member's broadcasts. */
+  | { readonly _tag: "LeaveDone"; readonly acknowledged: number; readonly unconfirmed?: Unconfirmed }
   /** The initial join completed. `contacted` is 0 if there was no other member to contact. */
   | { readonly _tag: "JoinDone"; readonly contacted: number }
   /** The local clock (`own`) differs from the newest peer's start time (`cluster`) by more than a day. Both values

@@ -2,6 +2,7 @@
  * between rounds. PURE.
  *
  * Invariants: M5 (eager sends count toward an update's transmit limit). */
+import * as Age from "./Age.ts"
 import * as Awareness from "./Awareness.ts"
 import * as Core from "./Core.ts"
 import * as Gossip from "./Gossip.ts"
@@ -57,14 +58,19 @@ export const userLimit = (core: Core.Core): number => core.params.datagramBudget
 export const isSendable = (core: Core.Core, message: Message.Message): boolean =>
   core.sizeOf(message) <= userLimit(core)
 
+const sizeOfAge = (core: Core.Core, { age: _, ...bare }: Message.Broadcast): number =>
+  core.sizeOf({ ...bare, age: Age.max }) - core.sizeOf(bare) + 2
+
 export const broadcast = (
   core: Core.Core,
   queue: Gossip.Gossip,
   key: string,
   message: Message.Broadcast
 ): void => {
-  const size = core.sizeOf(message)
-  if (!Gossip.add(queue, { key, message, size, limit: userLimit(core), now: core.now })) {
+  // Reserve room for the age, which grows in the queue. The length prefix may grow with it.
+  core.ageBytes ||= sizeOfAge(core, message)
+  const size = core.sizeOf(message) + core.ageBytes
+  if (!Gossip.add(queue, { key, message, size, limit: userLimit(core) + 2 * core.ageBytes, now: core.now })) {
     return Core.reject(core, "oversized-broadcast")
   }
   wakeTick(core)

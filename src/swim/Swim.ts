@@ -3,10 +3,13 @@
  * Pass inputs to `step` and perform the actions that it outputs. Send `Drained` when no more datagrams are waiting, and
  * after each `TimerFired`. An ack may have arrived without being read yet, so the state machine waits up to 250 ms for
  * `Drained` before it suspects a member or declares it dead. Invariants: M1, M2, M3, M5, M6, M7. */
+import * as Awareness from "./Awareness.ts"
 import * as Broadcasts from "./Broadcasts.ts"
 import * as Core from "./Core.ts"
 import * as Direct from "./Direct.ts"
 import * as Flaps from "./Flaps.ts"
+import * as Flush from "./Flush.ts"
+import * as Gossip from "./Gossip.ts"
 import type * as Identities from "./Identities.ts"
 import * as Items from "./Items.ts"
 import * as Leaving from "./Leaving.ts"
@@ -41,7 +44,24 @@ export type Event = Signal.Event
 export type Command = Signal.Command
 
 /** Diagnostics for the local member and its connectivity. */
-export interface Health extends Core.Health {
+export interface Health {
+  /** Lifeguard's local health score, from 0 (healthy) to `awarenessMax`. Higher scores lengthen probe timeouts. */
+  readonly score: number
+  /** The fraction of this member's recent probes that were lost, from 0 to 1. */
+  readonly probeLoss: number
+  /** The number of unresolved suspicions. */
+  readonly suspicions: number
+  /** The number of membership updates waiting to be gossiped. */
+  readonly updatesQueued: number
+  /** The number of user broadcasts waiting to be gossiped. */
+  readonly broadcastsQueued: number
+  /** The number of broadcasts this member has permanently missed since it started. */
+  readonly broadcastsMissed: number
+  /** The number of alive peers. Like the counts below, it excludes this member. */
+  readonly alive: number
+  readonly suspect: number
+  readonly dead: number
+  readonly left: number
   /** Peers that are not responding to direct pings, and how they can still be reached. */
   readonly routes: ReadonlyArray<Routes.Route>
   /** Members that have failed repeatedly and are best avoided for now. */
@@ -116,7 +136,16 @@ export const items = (core: Swim): ReadonlyArray<{ readonly key: string; readonl
 
 /** Returns diagnostics for the local member and its connectivity. */
 export const health = (core: Swim): Health => ({
-  ...Core.health(core),
+  score: core.awareness.score,
+  probeLoss: Awareness.loss(core.awareness),
+  suspicions: core.suspicions.size,
+  updatesQueued: Gossip.length(core.updates),
+  broadcastsQueued: Core.broadcastsQueued(core),
+  broadcastsMissed: core.log.missed,
+  alive: core.table.counts[0],
+  suspect: core.table.counts[1],
+  dead: core.table.counts[2],
+  left: core.table.counts[3],
   routes: Routes.all(core),
   quarantined: Flaps.quarantined(core)
 })
@@ -131,8 +160,9 @@ export const saved = (core: Swim): Array<Message.State> => {
 /** Processes one input and appends the resulting actions to `out`. */
 export const step = (core: Swim, input: Input, out: Array<Output>): void => {
   core.out = out
+  const previous = core.now
   if (input.now > core.now) core.now = input.now
-  shiftWhenLate(core)
+  shiftWhenLate(core, previous)
   switch (input._tag) {
     case "Received": {
       for (const message of input.messages) receive(core, message, input.from)
@@ -140,6 +170,7 @@ export const step = (core: Swim, input: Input, out: Array<Output>): void => {
       break
     }
     case "Drained": {
+      core.pause = undefined
       runTimers(core)
       judge(core)
       break
@@ -172,6 +203,7 @@ export const step = (core: Swim, input: Input, out: Array<Output>): void => {
   }
   if (core.healed !== undefined) Recovery.heal(core)
   if (core.settle) Recovery.settle(core)
+  if (core.flush !== undefined) Leaving.checkFlush(core, core.flush)
   if (core.leaving !== undefined) Leaving.check(core, core.leaving)
   dropStaleTimers(core)
   const first = Timers.first(core.timers)
@@ -197,10 +229,11 @@ const dropStaleTimers = (core: Core.Core): void => {
 
 /** Postpones deadlines if this process was paused, so that it does not blame healthy peers for the delay. Must run
  * before the step sets any timer. */
-const shiftWhenLate = (core: Core.Core): void => {
+const shiftWhenLate = (core: Core.Core, previous: number): void => {
   // `wake` is still the earliest deadline, because no timer has been set since the last step.
   const late = core.now - core.wake
   if (late <= core.params.lateness) return
+  if (late > core.params.probeTimeout) core.pause = { from: previous, readBy: core.now + judgeAfter }
   Timers.shift(core.timers, late)
   Suspicion.shift(core, late)
   Probe.shift(core, late)
@@ -250,6 +283,8 @@ const fire = (core: Core.Core, timer: Timers.Timer): void => {
       return onStreamTimeout(core, timer.a)
     case Kind.leave:
       return Leaving.onTimer(core)
+    case Kind.flush:
+      return Flush.onTimer(core)
     case Kind.reap:
       Broadcasts.reap(core)
       Direct.reap(core)
@@ -340,9 +375,9 @@ const receive = (core: Core.Core, message: Message.Message, from: Member.Address
     case "Skip":
       return Broadcasts.onSkip(core, message)
     case "Want":
-      return Broadcasts.onWant(core, message)
     case "Have":
-      return Broadcasts.onHave(core, message)
+      if (core.flush !== undefined) Flush.onReport(core, core.flush, message)
+      return message._tag === "Want" ? Broadcasts.onWant(core, message) : Broadcasts.onHave(core, message)
     case "Direct":
       return Direct.receive(core, message, from)
     case "DirectAck":
@@ -410,6 +445,7 @@ const onStream = (core: Core.Core, stream: Core.Stream, message: Message.Message
     return Sync.close(core, stream)
   }
   const heard = Sync.receive(core, stream, message)
+  if (heard) Recovery.onHeard(core, stream)
   if (!stream.initiator || stream.reported || !(heard || stream.ourselves || stream.refused !== undefined)) return
   if (heard && stream.purpose === "join" && !stream.sent) Recovery.onJoinPulled(core, stream)
   if (heard && stream.equal) Sync.close(core, stream)
@@ -435,10 +471,8 @@ const command = (core: Core.Core, input: Command): void => {
   switch (input._tag) {
     case "Join":
       return Recovery.join(core, input.seeds, input.limit)
-    case "Leave": {
-      Leaving.start(core)
-      return Recovery.syncBeforeLeave(core)
-    }
+    case "Leave":
+      return Leaving.start(core)
     case "SetMeta": {
       if (input.meta.length > Member.maxMeta) return Core.reject(core, "oversized-metadata")
       core.self = { ...core.self, meta: input.meta.slice() }

@@ -71,13 +71,14 @@ export const isValid = (message: Message.Message): boolean => {
       return isText(message.key, Message.maxKeyBytes) && message.value.length <= Message.maxItemBytes
     case "Broadcast":
       return isLane(message) && isNumber(message.seq) && message.kind.length <= maxText &&
-        message.key.length <= maxText && message.payload.length <= maxPayload
+        message.key.length <= maxText && message.payload.length <= maxPayload && isNumber(message.age ?? 0)
     case "Skip":
       return isLane(message) && isNumber(message.seq) && isNumber(message.until) && message.seq < message.until
     case "Want":
       return isLane(message) && isId(message.from) && isNumber(message.low) && message.have.length <= 128
     case "Have":
-      return isLane(message) && isId(message.from) && isNumber(message.low) && isNumber(message.head)
+      return isLane(message) && isId(message.from) && isNumber(message.low) && isNumber(message.head) &&
+        isNumber(message.next ?? 0) && isWhole(message.startedAt ?? 0, maxStart)
     case "Direct":
       return isId(message.from) && isBoot(message.bootId) && isId(message.to) && isBoot(message.toBoot) &&
         isNumber(message.seq) && isNumber(message.base) && message.base <= message.seq &&

@@ -20,7 +20,15 @@ const p50 = (series: Series.Series, name: string): number =>
   Series.rows(series).find((row) => row.name === name)?.summary.p50.value ?? Number.NaN
 
 /** Expensive scenarios get fewer seeds. `npm run test:sim` runs thousands. */
-const seeds: Record<string, number> = { chaos: 60, slow: 2, flood: 4, "mass-restart": 4, storm: 2, asymmetric: 3 }
+const seeds: Record<string, number> = {
+  chaos: 60,
+  delivery: 60,
+  slow: 2,
+  flood: 4,
+  "mass-restart": 4,
+  storm: 2,
+  asymmetric: 3
+}
 const nodes: Record<string, number> = { flood: 20, "mass-restart": 20, slow: 16, asymmetric: 20, "flip-flop": 20 }
 
 describe("Scenarios", () => {

@@ -43,11 +43,13 @@ if (values.help) {
 }
 
 const sizes = [3, 5, 10, 30]
+const deliverySizes = [3, 4, 5, 8]
 const losses = [0, 0.02, 0.1]
 
 /** Each scenario's seed count relative to `chaos`, with overrides that shorten slow scenarios. */
 const shares: Record<string, { readonly share: number; readonly request?: Partial<Scenarios.Request> }> = {
   chaos: { share: 12 },
+  delivery: { share: 4 },
   flood: { share: 1, request: { nodes: 30 } },
   "mass-restart": { share: 1, request: { nodes: 30 } },
   slow: { share: 1, request: { nodes: 32, duration: 60_000 } },
@@ -59,7 +61,7 @@ const shares: Record<string, { readonly share: number; readonly request?: Partia
 /** Varies cluster size and loss by seed. Every fourth seed uses different protocol settings. */
 const planOf = (scenario: Scenarios.Scenario, seed: number): Plan.Plan => {
   const request = {
-    nodes: sizes[seed % sizes.length],
+    nodes: (scenario.name === "delivery" ? deliverySizes : sizes)[seed % sizes.length],
     seed,
     profile: seed % 7 === 0 ? "local" : seed % 11 === 0 ? "wan" : "lan",
     ...(scenario.name === "chaos" ? {} : { network: { loss: losses[seed % losses.length] ?? 0 } }),

@@ -127,6 +127,47 @@ export const body = (
   return { network: network(random), actions, duration: last, converges: true }
 }
 
+/** Generates bursts of broadcasts, each close to a restart, leave, pause or partition of its sender or other members. */
+export const deliveries = (
+  random: Prng.Prng,
+  nodes: number,
+  count?: number
+): Pick<Plan.Plan, "network" | "actions" | "duration" | "converges" | "delivers"> => {
+  const delay = (most: number): number => Math.floor(Math.exp(between(random, 0, Math.log(most * second))))
+  const sometimes = (chance: number, ...actions: ReadonlyArray<Plan.Action>) =>
+    Prng.float(random) < chance ? actions : []
+  const joins = seeds(Math.min(nodes, whole(random, 1, 3)))
+  const all = Array.from({ length: nodes }, (_, node) => node)
+  const actions: Array<Plan.Action> = [{ _tag: "Rejoin", at: 0, nodes: all, seeds: joins }]
+  let at = second
+  for (let i = count ?? whole(random, 2, 6); i > 0; i--, at += delay(40)) {
+    const node = Prng.below(random, nodes)
+    const size = { bytes: whole(random, 1, 900), count: delay(0.1) }
+    const chosen = [[node], joins, some(random, nodes, nodes)][Prng.below(random, 3)] ?? []
+    const stopAt = at + delay(5)
+    const startAt = stopAt + delay(20)
+    const others = some(random, nodes, 2)
+    const endAt = startAt + delay(200)
+    const restart = (nodes: ReadonlyArray<number>, leaveAt: number, at: number): ReadonlyArray<Plan.Action> => [
+      ...sometimes(0.5, { _tag: "Leave", at: leaveAt, nodes }),
+      { _tag: "Crash", at, nodes },
+      { _tag: "Restart", at, nodes, seeds: joins }
+    ]
+    actions.push(
+      ...sometimes(0.4, { _tag: "Partition", at, groups: [others] }, { _tag: "Heal", at: endAt }),
+      ...sometimes(0.15, { _tag: "Pause", at, nodes: others }, { _tag: "Resume", at: endAt, nodes: others }),
+      { _tag: "Broadcast", at, node, ...size },
+      ...sometimes(0.8, ...restart(chosen, stopAt, startAt)),
+      // Publish again before the sender has had time to rejoin.
+      ...sometimes(0.4, { _tag: "Broadcast", at: startAt, node, ...size }),
+      ...sometimes(0.2, ...restart([node], startAt, startAt + 3 * second))
+    )
+  }
+  const duration = Math.max(...actions.map(({ at }) => at)) + second
+  const network = { ...Plan.calm, loss: maybe(random, 0.5, between(random, 0, 0.15)), duplicate: 0.02, reorder: 0.1 }
+  return { network, actions: [...actions, ...calm(nodes, duration)], duration, converges: true, delivers: true }
+}
+
 /** Repairs any remaining faults and restarts crashed members. */
 const calm = (nodes: number, at: number): ReadonlyArray<Plan.Action> => {
   const all = Array.from({ length: nodes }, (_, node) => node)

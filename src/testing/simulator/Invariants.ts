@@ -1,5 +1,5 @@
 /** Checks invariants M1, M2, M3, M5 and M6 as a simulation runs. M4 and M7 apply to whole runs, so `Trial` and
- * `Experiment` check those. PURE. */
+ * `Experiment` check those. `Delivery` checks M8. PURE. */
 import * as Member from "../../swim/Member.ts"
 import * as Members from "../../swim/Members.ts"
 import type * as Swim from "../../swim/Swim.ts"
@@ -7,7 +7,7 @@ import type * as SimNode from "./SimNode.ts"
 import type { Observer } from "./Simulation.ts"
 
 /** Identifies a membership invariant. */
-export type Id = "M1" | "M2" | "M3" | "M4" | "M5" | "M6" | "M7"
+export type Id = "M1" | "M2" | "M3" | "M4" | "M5" | "M6" | "M7" | "M8"
 
 /** An invariant violation. `at` is in virtual milliseconds. */
 export interface Violation {

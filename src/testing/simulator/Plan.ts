@@ -111,6 +111,8 @@ export const Plan = Schema.Struct({
   untilKnown: Schema.Boolean,
   /** Requires all views to converge after `duration` (M4). */
   converges: Schema.Boolean,
+  /** Checks the delivery contract for broadcasts (M8). Lost broadcasts are detected only if `converges` is set. */
+  delivers: Schema.optionalKey(Schema.Boolean),
   /** Members that the plan deliberately makes faulty. Declaring them dead does not count as a false positive. */
   anomalous: Nodes
 })

@@ -369,6 +369,16 @@ const chaos = define(
   (r) => Chaos.body(r.random, r.nodes, r.count)
 )
 
+const delivery = define(
+  {
+    name: "delivery",
+    summary: "Members publish while others restart, leave or are cut off",
+    nodes: 5,
+    count: "bursts, default 2 to 6"
+  },
+  (r) => Chaos.deliveries(r.random, r.nodes, r.count)
+)
+
 export const all: ReadonlyArray<Scenario> = [
   crash,
   crashes,
@@ -388,6 +398,7 @@ export const all: ReadonlyArray<Scenario> = [
   storm,
   broadcasts,
   clocks,
+  delivery,
   chaos
 ]
 

@@ -26,6 +26,9 @@ const number = (value: number): number =>
     ? 7
     : 8
 
+/** The size of an optional number, including its field header. */
+const optional = (value: number | undefined): number => value === undefined ? 0 : 5 + number(value)
+
 const prefix = (length: number): number => length < 128 ? 1 : length < 16_384 ? 2 : 3
 
 const bytes = (value: { readonly length: number }): number => value.length + prefix(value.length)
@@ -82,7 +85,10 @@ const variable = (message: Message.Message): number => {
       return text(message.id) + number(message.bootId) + number(message.incarnation)
     case "Broadcast":
       return text(message.origin) + number(message.bootId) + number(message.seq) + text(message.kind) +
-        text(message.key) + bytes(message.payload)
+        text(message.key) + bytes(message.payload) + optional(message.age)
+    case "Have":
+      return text(message.from) + text(message.origin) + number(message.bootId) + number(message.low) +
+        number(message.head) + optional(message.next) + optional(message.startedAt)
     default:
       return Number.NaN
   }

@@ -1,9 +1,10 @@
 /** Runs one plan and collects its measurements and invariant violations. PURE.
  *
- * Invariants: M4 (views converge after the last fault), M5 (queues drain). */
+ * Invariants: M4 (views converge after the last fault), M5 (queues drain), M8 (no broadcast is lost silently). */
 import * as Result from "effect/Result"
 import * as Params from "../../swim/Params.ts"
 import type * as Codec from "../../wire/Codec.ts"
+import { Delivery } from "./Delivery.ts"
 import { Invariants, type Violation } from "./Invariants.ts"
 import { Measures, type Point, type Samples } from "./Measures.ts"
 import * as Plan from "./Plan.ts"
@@ -74,6 +75,7 @@ export class Trial {
   /** The deadline for convergence (M4), in virtual milliseconds. */
   readonly bound: number
   private readonly plan: Plan.Plan
+  private readonly delivery: Delivery
   private readonly every: number
   private readonly lastFault: number
   /** When the plan ends and the wait for convergence begins. */
@@ -98,6 +100,8 @@ export class Trial {
     this.drains = options.check ?? true
     this.measures = new Measures(plan)
     this.invariants = new Invariants(params.datagramBudget)
+    this.delivery = new Delivery((what) => this.invariants.violate("M8", what))
+    const checks = plan.delivers === true ? [this.invariants, this.delivery] : [this.invariants]
     this.simulation = new Simulation({
       plan,
       params,
@@ -106,10 +110,11 @@ export class Trial {
       bytes: options.bytes,
       envelope: options.envelope,
       step: options.step,
-      observers: options.check === false ? [this.measures] : [this.invariants, this.measures]
+      observers: options.check === false ? [this.measures] : [...checks, this.measures]
     })
     this.measures.attach(this.simulation)
     this.invariants.attach(this.simulation)
+    this.delivery.attach(this.simulation)
     this.lastFault = Math.max(0, ...plan.actions.map(({ at }) => at))
     this.over = Math.max(plan.duration, this.lastFault)
     // M4 allows time for two attempts to contact failed members and three state exchanges, plus 25% for jitter.
@@ -182,7 +187,8 @@ export class Trial {
     const calm = simulation.isConverged()
     if (!calm) this.convergedSince = -1
     else if (this.convergedSince < 0) this.convergedSince = simulation.now
-    if (calm && (!this.drains || this.queued() === 0)) {
+    const missing = calm ? this.delivery.missing() : undefined
+    if (calm && missing === undefined && (!this.drains || this.queued() === 0)) {
       this.measures.sample("converged", this.convergedSince - this.over)
       return this.end()
     }
@@ -194,10 +200,10 @@ export class Trial {
         "M4",
         `${views} different views remain ${this.seconds()} after the last fault; ${share}% of members agree`
       )
-    } else {this.invariants.violate(
-        "M5",
-        `${this.queued()} messages are still queued ${this.seconds()} after the last fault`
-      )}
+    } else if (missing !== undefined) this.invariants.violate("M8", missing)
+    else {
+      this.invariants.violate("M5", `${this.queued()} messages are still queued ${this.seconds()} after the last fault`)
+    }
     this.end()
   }
 

@@ -14,9 +14,10 @@ const planOf = (name: string, seed: number): Plan.Plan => {
 }
 
 /** Collects the invariants violated across all seeds. */
-const broken = (mutant: Pick<Mutant, "scenario" | "seeds">, step: Mutant["step"] | undefined): Set<string> => {
+const broken = (mutant: Pick<Mutant, "scenario" | "from" | "seeds">, step: Mutant["step"] | undefined): Set<string> => {
   const found = new Set<string>()
-  for (let seed = 1; seed <= mutant.seeds; seed++) {
+  const { from = 1, seeds } = mutant
+  for (let seed = from; seed < from + seeds; seed++) {
     const plan = planOf(mutant.scenario, seed)
     const run = (): Trial.Outcome => Trial.run({ plan, step: step?.(), stopAtViolation: true })
     const outcome = run()

@@ -13,6 +13,8 @@ export interface Mutant {
   readonly how: string
   /** A scenario that exposes the bug. */
   readonly scenario: string
+  /** The first seed. Default: 1. */
+  readonly from?: number
   readonly seeds: number
   /** Called once per run. */
   readonly step: () => Step
@@ -162,6 +164,86 @@ export const mutants: ReadonlyArray<Mutant> = [
           messages: output.messages.flatMap((message) => Array.from({ length: 80 }, () => message))
         }
       }
+    }
+  },
+  {
+    breaks: "M8",
+    how: "leaves without flushing its broadcasts",
+    scenario: "delivery",
+    from: 1,
+    seeds: 1,
+    step: () => (swim, input, out) => {
+      if (input._tag === "Command" && input.command._tag === "Leave" && swim.status === "alive") {
+        swim.flush = { lanes: [], peers: new Map(), startedAt: input.now, progressAt: input.now }
+      }
+      Swim.step(swim, input, out)
+    }
+  },
+  {
+    breaks: "M8",
+    how: "does not report the broadcasts that it could not flush",
+    scenario: "delivery",
+    from: 3,
+    seeds: 1,
+    step: () => (swim, input, out) => {
+      Swim.step(swim, input, out)
+      for (const [i, output] of out.entries()) {
+        if (output._tag !== "Notify" || output.event._tag !== "LeaveDone") continue
+        out[i] = { _tag: "Notify", event: { _tag: "LeaveDone", acknowledged: output.event.acknowledged } }
+      }
+    }
+  },
+  {
+    breaks: "M8",
+    how: "ignores the age of a broadcast",
+    scenario: "delivery",
+    from: 2,
+    seeds: 1,
+    step: hearing((_, message) => message._tag === "Broadcast" ? { ...message, age: 0 } : message)
+  },
+  {
+    breaks: "M8",
+    how: "forgets that it was paused",
+    scenario: "delivery",
+    from: 49,
+    seeds: 1,
+    step: () => (swim, input, out) => {
+      Swim.step(swim, input, out)
+      swim.pause = undefined
+    }
+  },
+  {
+    breaks: "M8",
+    how: "ignores the broadcasts of a sender's previous process",
+    scenario: "delivery",
+    from: 11,
+    seeds: 1,
+    step: hearing((_, message) => {
+      if (message._tag !== "Have") return message
+      const { startedAt: _startedAt, ...position } = message
+      return position
+    })
+  },
+  {
+    breaks: "M8",
+    how: "delivers from a sender's previous process after its current one",
+    scenario: "delivery",
+    from: 3,
+    seeds: 1,
+    step: () => (swim, input, out) => {
+      swim.log.speakers.clear()
+      Swim.step(swim, input, out)
+    }
+  },
+  {
+    breaks: "M8",
+    how: "never reports a gap",
+    scenario: "delivery",
+    from: 8,
+    seeds: 1,
+    step: () => (swim, input, out) => {
+      Swim.step(swim, input, out)
+      swim.gaps = 0
     }
   },
   {
