@@ -9,9 +9,10 @@ import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as FiberSet from "effect/FiberSet"
 import * as Metric from "effect/Metric"
-import * as Queue from "effect/Queue"
 import * as Random from "effect/Random"
 import * as Scope from "effect/Scope"
+import { Inbox } from "../actor/Mailbox.ts"
+import * as PriorityLane from "../actor/PriorityLane.ts"
 import * as Member from "../swim/Member.ts"
 import { maxSeeds } from "../swim/Recovery.ts"
 import * as Swim from "../swim/Swim.ts"
@@ -76,8 +77,9 @@ export const make = Effect.fnUntraced(function*(config: Config) {
   const running = yield* Scope.make()
   yield* Effect.addFinalizer(() => close(running))
   const sockets = yield* open(transport, config).pipe(Scope.provide(running))
-  const mailbox = yield* Queue.bounded<Mail, Cause.Done>(config.mailbox)
-  const post = postTo(mailbox)
+  const mailbox = yield* Inbox.make<Mail>({ capacity: config.mailbox })
+  const signals = yield* Reports.makeSignals
+  const post = postTo(mailbox, signals)
   const counters = new Metrics.Counters()
   const wire = yield* makeWire(config, transport, clock)
   const { complain, compression, forced, packet } = wire
@@ -111,7 +113,6 @@ export const make = Effect.fnUntraced(function*(config: Config) {
       Reports.publish(changes, counters, event)
     }
   })
-  const signals = yield* Reports.makeSignals
   yield* contact(config, { clock, post, signals, self: Swim.self(swim).address })
   const stop = yield* launch({
     actor,
@@ -137,7 +138,7 @@ export const make = Effect.fnUntraced(function*(config: Config) {
     messages,
     traffic,
     post,
-    ask: ask(mailbox, signals),
+    ask: ask(mailbox),
     signals,
     stop,
     statistics: () => ({
@@ -146,12 +147,12 @@ export const make = Effect.fnUntraced(function*(config: Config) {
       socketsReopened: sockets.datagrams.reopened(),
       streamsOpen: streams.open,
       resyncs: changes.resyncs,
-      mailbox: Queue.sizeUnsafe(mailbox)
+      mailbox: mailbox.sizeUnsafe()
     })
   }
   yield* registerMetrics(shell, mailbox, sockets)
   return shell
-})
+}, PriorityLane.provide)
 
 /** Sets up the streams for state exchange. If the transport has no streams, they are emulated over the gossip socket.
  * The returned `pull` reads only gossip datagrams. */
@@ -184,23 +185,23 @@ const makeStreams = Effect.fnUntraced(function*(
 
 const registerMetrics = (
   { counters, swim }: Shell,
-  mailbox: Queue.Queue<Mail, Cause.Done>,
+  mailbox: Inbox<Mail>,
   { datagrams }: Sockets
 ): Effect.Effect<void, never, Scope.Scope> =>
   Metrics.register({
     counters,
     membersByStatus: () => countByStatus(swim),
-    mailbox: () => Queue.sizeUnsafe(mailbox),
+    mailbox: () => mailbox.sizeUnsafe(),
     health: () => Swim.health(swim),
     dropped: datagrams.dropped,
     reopened: datagrams.reopened
   })
 
 /** Posts to the mailbox. After a crash, this dies with the original cause. After a clean stop, it does nothing. */
-const postTo = (mailbox: Queue.Queue<Mail, Cause.Done>): Shell["post"] => (mail) =>
-  Effect.flatMap(
-    Queue.offer(mailbox, mail),
-    (taken) => taken ? Effect.void : Effect.asVoid(Queue.clear(mailbox))
+const postTo = (mailbox: Inbox<Mail>, { left }: Reports.Signals): Shell["post"] => (mail) =>
+  Effect.catch(
+    mailbox.tell(mail),
+    () => Deferred.isDoneUnsafe(left) ? Effect.asVoid(Deferred.await(left)) : Effect.void
   )
 
 /** Starts joining the cluster by contacting seeds and restored members. If there are none, the member is ready
@@ -283,7 +284,7 @@ interface Parts {
   readonly clock: Clock.Clock
   readonly complain: (reason: string, from: Member.Address) => Effect.Effect<void>
   readonly counters: Metrics.Counters
-  readonly mailbox: Queue.Queue<Mail, Cause.Done>
+  readonly mailbox: Inbox<Mail>
   readonly messages: Messages
   readonly post: (mail: Mail) => Effect.Effect<void>
   readonly pull: Transport.Datagrams["pull"]
@@ -297,7 +298,7 @@ interface Parts {
 const launch = Effect.fnUntraced(function*(parts: Parts): Effect.fn.Return<Effect.Effect<void>, never, Scope.Scope> {
   const { changes, clock, mailbox, messages, post, running, signals, sockets, streams } = parts
   const { datagrams, listener } = sockets
-  const alarm = Alarm.make({ clock, scope: running, ring: () => Queue.offerUnsafe(mailbox, { _tag: "Wake" }) })
+  const alarm = Alarm.make({ clock, scope: running, ring: () => mailbox.tellUnsafe({ _tag: "Wake" }) })
   yield* post({ _tag: "Wake" }) // the first turn starts the core
   const loops = yield* FiberSet.make<void, Transport.TransportError>().pipe(Scope.provide(running))
   const sends = yield* FiberSet.make<void, never>().pipe(Scope.provide(running))
@@ -316,10 +317,10 @@ const launch = Effect.fnUntraced(function*(parts: Parts): Effect.fn.Return<Effec
     changes.end(done)
     messages.end(done)
     Deferred.doneUnsafe(signals.ended, Effect.void)
-  })
+  }).pipe(Effect.andThen(mailbox.close))
   yield* Effect.addFinalizer(() => ended)
   return yield* Effect.cached(
-    Queue.end(mailbox).pipe(
+    mailbox.end.pipe(
       Effect.andThen(FiberSet.awaitEmpty(sends)),
       Effect.timeoutOption(flushMs),
       Effect.andThen(close(running)),
@@ -330,19 +331,15 @@ const launch = Effect.fnUntraced(function*(parts: Parts): Effect.fn.Return<Effec
 
 const done = Cause.fail(Cause.Done())
 
-/** Sends a command and waits for the result. A stopped actor never responds, so the wait also ends at shutdown. */
-const ask = (mailbox: Queue.Queue<Mail, Cause.Done>, signals: Reports.Signals): Shell["ask"] => (command) =>
-  Effect.suspend(() => {
-    const answered = Deferred.makeUnsafe<string | undefined>()
-    const answer = (refused: string | undefined) => void Deferred.doneUnsafe(answered, Effect.succeed(refused))
-    return Effect.flatMap(
-      Queue.offer(mailbox, { _tag: "Command", command, answer }),
-      (taken) =>
-        taken
-          ? Effect.raceFirst(Deferred.await(answered), Effect.as(Deferred.await(signals.ended), "stopped"))
-          : Effect.succeed("stopped")
-    )
-  })
+const ask = (mailbox: Inbox<Mail>): Shell["ask"] => (command) =>
+  Effect.orElseSucceed(
+    mailbox.ask<string | undefined>((reply) => ({
+      _tag: "Command",
+      command,
+      answer: (refused) => reply(Effect.succeed(refused))
+    })),
+    () => "stopped"
+  )
 
 /** Closes the sockets and loops. Cleanup that takes longer than `closeMs` continues in the background. */
 const close = (running: Scope.Closeable): Effect.Effect<void> =>
@@ -451,8 +448,6 @@ const sendWith = (datagrams: Transport.Datagrams, { counters, fork }: {
   }
 }
 
-const ended: ReadonlyArray<Mail> = []
-
 type Send = (batch: Arr.NonEmptyReadonlyArray<Transport.Outgoing>) => void
 
 interface Loop extends Parts {
@@ -465,10 +460,8 @@ const runActor = Effect.fnUntraced(function*(loop: Loop): Effect.fn.Return<void>
   const { actor, clock, counters, mailbox } = loop
   const reports = new Discovery.SeedReports()
   const jumps = new ClockJumps()
-  const next = Effect.catchTag(Queue.takeAll(mailbox), "Done", () => Effect.succeed(ended))
-  while (true) {
-    const mails = yield* next
-    if (mails.length === 0) return
+  while (yield* mailbox.wait) {
+    const mails = yield* mailbox.clear
     counters.turns++
     const now = Alarm.monotonicMillis(clock)
     const jumped = jumps.check(now, clock.currentTimeMillisUnsafe())
@@ -490,8 +483,8 @@ const drain = Effect.fnUntraced(function*(loop: Loop, start: number): Effect.fn.
   const { actor, clock, mailbox } = loop
   let now = start
   for (let turn = 0; turn < maxDrainTurns && now - start < maxDrainMs; turn++) {
-    yield* Effect.yieldNow // lets datagrams buffered in the kernel reach the mailbox
-    const mails = yield* Queue.clear(mailbox)
+    yield* PriorityLane.yieldToEventLoop // lets datagrams buffered in the kernel reach the mailbox
+    const mails = yield* mailbox.clear
     now = Alarm.monotonicMillis(clock)
     if (actor.take(mails, now) === 0) break
   }
@@ -537,7 +530,7 @@ const supervise = Effect.fnUntraced(function*(
     changes.end(defect)
     messages.end(defect)
     yield* Deferred.succeed(signals.ended, undefined)
-    Queue.failCauseUnsafe(mailbox, defect)
+    yield* mailbox.close
     yield* Deferred.failCause(signals.conflict, defect)
     yield* close(running)
   })
