@@ -186,6 +186,8 @@ export const introduce = (
   if (Members.incarnation(core.table, row) >= member.incarnation) return
   if (isFuture(core, member.startedAt)) return Core.reject(core, "start-in-the-future", source.from)
   const status = Members.status(core.table, row)
+  // The member may have seen broadcasts that expired while it was out of reach.
+  if (status !== "alive" && Members.age(core.table, row, core.now) > core.params.broadcastAge) core.gaps++
   Suspicion.end(core, row)
   put(core, member, source.since, row)
   if (!Member.isActive(status)) {

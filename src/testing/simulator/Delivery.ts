@@ -37,8 +37,8 @@ interface Published {
 const isRunning = ({ node, swim }: Process): boolean => node.up && node.swim === swim && swim.status === "alive"
 
 /** Whether a process has neither received a broadcast that was meant for it nor reported a gap since. */
-const lacks = (process: Process, { at, receivers }: Published): boolean =>
-  isRunning(process) && process.joinedAt < at && process.gapAt < at && !receivers.has(process)
+const lacks = (member: Process, { at, receivers }: Published): boolean =>
+  isRunning(member) && member.joinedAt < at && member.gapAt < at && !receivers.has(member)
 
 export class Delivery implements Observer {
   private readonly processes = new Map<Swim.Swim | undefined, Process>()
@@ -66,43 +66,43 @@ export class Delivery implements Observer {
   }
 
   readonly onStep = (_: SimNode, swim: Swim.Swim): void => {
-    const process = this.processes.get(swim)
-    if (process === undefined) return
-    if (swim.gaps > process.gaps) process.gapAt = this.world.now
-    process.gaps = swim.gaps
-    if (swim.status === "left") process.peers ??= this.peersOf(process)
+    const member = this.processes.get(swim)
+    if (member === undefined) return
+    if (swim.gaps > member.gaps) member.gapAt = this.world.now
+    member.gaps = swim.gaps
+    if (swim.status === "left") member.peers ??= this.peersOf(member)
     const isWaiting = swim.status === "left" || isJoining(swim)
-    process.joinedAt = isWaiting ? Infinity : Math.min(process.joinedAt, this.world.now)
+    member.joinedAt = isWaiting ? Infinity : Math.min(member.joinedAt, this.world.now)
   }
 
   readonly onEvent = (node: SimNode, event: Swim.Event): void => {
-    const process = this.processes.get(node.swim)
-    if (process === undefined) return
-    if (event._tag === "Delivered") this.onDelivered(process, event.broadcast)
-    if (event._tag !== "LeaveDone" || process.hasLeft) return
-    process.hasLeft = true
-    if (event.unconfirmed === undefined) this.onFlushed(process)
+    const member = this.processes.get(node.swim)
+    if (member === undefined) return
+    if (event._tag === "Delivered") this.onDelivered(member, event.broadcast)
+    if (event._tag !== "LeaveDone" || member.hasLeft) return
+    member.hasLeft = true
+    if (event.unconfirmed === undefined) this.onFlushed(member)
   }
 
   /** Describes a broadcast that a running process still lacks, although a process that has it is running too. */
   missing(): string | undefined {
     for (const event of this.published.values()) {
       if (![...event.receivers].some(isRunning)) continue
-      for (const process of this.processes.values()) {
-        if (lacks(process, event)) return `${process.node.id} neither received ${event.name} nor reported a gap`
+      for (const member of this.processes.values()) {
+        if (lacks(member, event)) return `${member.node.id} neither received ${event.name} nor reported a gap`
       }
     }
     return undefined
   }
 
-  private onDelivered(process: Process, { bootId, lane, origin, seq }: Message.Broadcast): void {
-    const { node, startedAt, swim } = process
+  private onDelivered(member: Process, { bootId, lane, origin, seq }: Message.Broadcast): void {
+    const { node, startedAt, swim } = member
     const name = `broadcast ${lane}.${seq} of ${origin} (boot ID ${bootId})`
     const event = this.published.get(name) ??
-      { name, index: this.published.size, at: this.world.now, sender: process, receivers: new Set() }
+      { name, index: this.published.size, at: this.world.now, sender: member, receivers: new Set() }
     this.published.set(name, event)
-    const latest = process.latest.get(`${lane}${origin}`)
-    if (event.receivers.has(process)) this.violate(`${node.id} received ${name} twice`)
+    const latest = member.latest.get(`${lane}${origin}`)
+    if (event.receivers.has(member)) this.violate(`${node.id} received ${name} twice`)
     else if (latest !== undefined && latest.index > event.index) {
       this.violate(`${node.id} received ${name} after ${latest.name}`)
     }
@@ -111,8 +111,8 @@ export class Delivery implements Observer {
     if (event.at < startedAt - probeTimeout - (this.hasPaused ? probeInterval + probeTimeout : 0)) {
       this.violate(`${node.id} received ${name}, published ${Math.round(startedAt - event.at)} ms before it started`)
     }
-    event.receivers.add(process)
-    process.latest.set(`${lane}${origin}`, event)
+    event.receivers.add(member)
+    member.latest.set(`${lane}${origin}`, event)
   }
 
   private peersOf({ swim }: Process): ReadonlyArray<Process> {
