@@ -6,6 +6,7 @@
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
+import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
@@ -45,9 +46,11 @@ export type Members = Pick<Membership["Service"], "self" | "send" | "messages">
 export const maxResponseBytes = 8192
 /** Responses are split into parts of this many bytes. Encoded as base64, a part still fits in the smallest allowed
  * datagram. */
-const partBytes = 420
+const partBytes = 408
 const maxRunning = 64
 const announceMs = 100
+/** Since 0.4.0, query IDs contain this separator, which tells the recipient that parts may arrive in any order. */
+const separator = ":"
 
 const Requests = Broadcast.define({
   name: "shoal/query",
@@ -56,8 +59,10 @@ const Requests = Broadcast.define({
 
 const Reply = Schema.Struct({
   id: Schema.String,
-  /** The next part of the JSON-encoded response. */
+  /** A part of the JSON-encoded response. */
   part: Schema.optionalKey(Schema.Uint8Array),
+  /** The part's offset in the response. By default, it follows the previous part. */
+  at: Schema.optionalKey(Schema.Natural),
   last: Schema.optionalKey(Schema.Boolean),
   problem: Schema.optionalKey(Schema.Struct({ reason: Reason, message: Schema.String }))
 })
@@ -76,10 +81,19 @@ const timeouts = {
   running: fail("timeout", "the handler timed out")
 }
 
+const isQueueFull = (error: Broadcast.MessageTooLarge | Broadcast.Undelivered | Schema.SchemaError): boolean =>
+  error._tag === "Undelivered" && error.reason === "queue-full"
+
+/** How long a reply waits for room in the queue of messages to its recipient. */
+const retries = Schedule.upTo(Schedule.spaced("50 millis"), { duration: "5 seconds" })
+
 interface Pending {
   readonly member: MemberId
   readonly response: Deferred.Deferred<Schema.Json, Problem>
   readonly bytes: Array<number>
+  received: number
+  /** The size of the response, once its last part has arrived. */
+  size: number | undefined
   stage: keyof typeof timeouts
 }
 
@@ -119,11 +133,17 @@ export class QueryChannel {
 
   ask(member: MemberId, request: Request): Effect.Effect<Schema.Json, Problem> {
     return Effect.flatMap(this.#members.self, ({ bootId }) => {
-      const id = `${bootId.toString(36)}.${++this.#lastId}`
-      const pending: Pending = { member, response: Deferred.makeUnsafe(), bytes: [], stage: "sent" }
+      const id = `${bootId.toString(36)}${separator}${++this.#lastId}`
+      const response = Deferred.makeUnsafe<Schema.Json, Problem>()
+      const pending: Pending = { member, response, bytes: [], received: 0, size: undefined, stage: "sent" }
       this.#pending.set(id, pending)
       return this.#members.send(member, Requests, { ...request, id }).pipe(
-        Effect.catch(({ _tag, message }) => fail(_tag === "MessageTooLarge" ? "too-large" : "unreachable", message)),
+        Effect.catch((error) =>
+          fail(
+            isQueueFull(error) ? "busy" : error._tag === "MessageTooLarge" ? "too-large" : "unreachable",
+            error.message
+          )
+        ),
         Effect.flatMap(() => {
           if (pending.stage === "sent") pending.stage = "delivered"
           return Deferred.await(pending.response)
@@ -139,16 +159,19 @@ export class QueryChannel {
     })
   }
 
-  #receive({ id, last, part, problem }: typeof Reply.Type, origin: MemberId): Effect.Effect<unknown> {
+  #receive({ at, id, last, part, problem }: typeof Reply.Type, origin: MemberId): Effect.Effect<unknown> {
     const pending = this.#pending.get(id)
     if (pending?.member !== origin) return Effect.void
     const { bytes, response } = pending
     pending.stage = "running"
     if (problem !== undefined) return Deferred.fail(response, problem)
     if (part === undefined) return Effect.void
-    if (bytes.length + part.length > maxResponseBytes) return Deferred.complete(response, tooLarge)
-    bytes.push(...part)
-    if (last !== true) return Effect.void
+    const offset = at ?? bytes.length
+    if (offset + part.length > maxResponseBytes) return Deferred.complete(response, tooLarge)
+    for (const [index, byte] of part.entries()) bytes[offset + index] = byte
+    pending.received += part.length
+    if (last === true) pending.size = offset + part.length
+    if (pending.received !== pending.size) return Effect.void
     const decoded = json.decode(Uint8Array.from(bytes))
     return Result.isSuccess(decoded)
       ? Deferred.succeed(response, decoded.success)
@@ -156,12 +179,14 @@ export class QueryChannel {
   }
 
   #respond({ id, ...request }: Request & { readonly id: string }, origin: MemberId): Effect.Effect<unknown> {
-    const reply = (fields: Omit<typeof Reply.Type, "id">) => this.#members.send(origin, Replies, { id, ...fields })
-    const sendParts = Effect.fnUntraced(function*(bytes: Uint8Array) {
-      for (let at = 0; at < bytes.length; at += partBytes) {
-        yield* reply({ part: bytes.subarray(at, at + partBytes), last: at + partBytes >= bytes.length })
-      }
-    })
+    const reply = (fields: Omit<typeof Reply.Type, "id">) =>
+      Effect.retry(this.#members.send(origin, Replies, { id, ...fields }), { while: isQueueFull, schedule: retries })
+    const sendParts = (bytes: Uint8Array) =>
+      Effect.forEach(
+        Array.from({ length: Math.ceil(bytes.length / partBytes) }, (_, index) => index * partBytes),
+        (at) => reply({ at, part: bytes.subarray(at, at + partBytes), last: at + partBytes >= bytes.length }),
+        { concurrency: id.includes(separator) ? "unbounded" : 1, discard: true }
+      )
     const finish = (response: Effect.Effect<Uint8Array, Problem>) =>
       Effect.ignore(Effect.matchEffect(response, { onFailure: (problem) => reply({ problem }), onSuccess: sendParts }))
     const find = (name: string) => [...this.#handlers].findLast((entry) => entry.name === name)

@@ -1,11 +1,13 @@
 /** Reliable, ordered messages to a single member. A message is retransmitted until it is acked. The send fails if the
- * recipient fails, leaves or restarts, or if `broadcastAge` elapses first. The sender is notified of the outcome. PURE.
+ * recipient fails, leaves or restarts, or if `broadcastAge` elapses first. The sender is notified of the outcome.
+ * Retransmissions also travel through another member, in case only the direct link is down. PURE.
  *
  * Invariants: M5 (the number of peers and of in-flight messages per peer are bounded). */
 import * as Core from "./Core.ts"
 import type * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
 import type * as Message from "./Message.ts"
+import * as Runs from "./Runs.ts"
 import * as Spread from "./Spread.ts"
 
 const maxWaiting = 256
@@ -77,7 +79,25 @@ export const send = (core: Core.Core, options: SendOptions): void => {
   core.directNext = Math.max(core.directNext, outbox.next)
   outbox.waiting.set(message.seq, { message, token, since: core.now, sentAt: core.now })
   Core.send(core, Members.identity(core.table, row).address, [message])
+  if (core.routes.get(to)?.relayed === true) sendThroughRelay(core, row, [message])
   scheduleRetransmit(core)
+}
+
+const sendThroughRelay = (core: Core.Core, recipient: number, messages: ReadonlyArray<Message.Direct>): void => {
+  const { routes, table } = core
+  const relays: Array<number> = []
+  const accept = (row: number): boolean =>
+    row !== recipient && Members.status(table, row) === "alive" && !routes.has(Members.identity(table, row).id)
+  Members.sample(table, core.random, { count: Math.min(1, core.params.relays), accept, into: relays })
+  for (const row of relays) {
+    Core.sendOnly(core, Members.identity(table, row).address, messages.map((message) => ({ ...message, relay: true })))
+  }
+}
+
+/** Forwards a message or an acknowledgment from one live member to another. */
+const forward = (core: Core.Core, row: number, message: Message.Direct | Message.DirectAck): void => {
+  if (row < 0 || !Members.isActive(core.table, row) || target(core, message.from) < 0) return
+  Core.sendOnly(core, Members.identity(core.table, row).address, [message])
 }
 
 /** Whether a message to the given member would fit in a datagram, even with the largest possible sequence number. */
@@ -132,39 +152,51 @@ export const onTimer = (core: Core.Core): void => {
       abandon(core, outbox, "member-gone")
       continue
     }
-    retransmit(core, outbox, Members.identity(core.table, row).address)
+    retransmit(core, outbox, row)
     if (outbox.waiting.size > 0) open = true
   }
   if (open) scheduleRetransmit(core)
 }
 
-const retransmit = (core: Core.Core, outbox: Outbox, address: Member.Address): void => {
+const retransmit = (core: Core.Core, outbox: Outbox, row: number): void => {
   for (const [seq, waiting] of outbox.waiting) {
     if (core.now - waiting.since > core.params.broadcastAge) {
       outbox.waiting.delete(seq)
       complete(core, waiting.token, "expired")
     }
   }
-  const again: Array<Message.Message> = []
+  const again: Array<Message.Direct> = []
   const base = lowest(outbox)
   for (const waiting of outbox.waiting.values()) {
     if (core.now - waiting.sentAt < core.params.probeTimeout / 2) continue
     waiting.sentAt = core.now
     again.push(waiting.message.base === base ? waiting.message : { ...waiting.message, base })
   }
-  if (again.length > 0) Core.send(core, address, again)
+  if (again.length === 0) return
+  Core.send(core, Members.identity(core.table, row).address, again)
+  sendThroughRelay(core, row, again)
 }
 
 export const onAck = (core: Core.Core, message: Message.DirectAck): void => {
+  if (message.bootId !== core.self.bootId) {
+    // The recipient of a message that we forwarded acknowledges it to us.
+    if (message.relayed !== true) {
+      forward(core, Runs.find(core.table.identities.runs, message.bootId), { ...message, relayed: true })
+    }
+    return
+  }
   const outbox = core.outboxes.get(message.from)
   const waiting = outbox?.waiting.get(message.seq)
-  if (outbox === undefined || waiting === undefined || message.bootId !== core.self.bootId) return
+  if (outbox === undefined || waiting === undefined) return
   outbox.waiting.delete(message.seq)
   const isUnsupported = waiting.message.kind === compressionProbe && message.compression !== core.compression
   complete(core, waiting.token, isUnsupported ? "oversized" : undefined)
 }
 
 export const receive = (core: Core.Core, message: Message.Direct, from: Member.Address): void => {
+  if (message.relay === true && message.to !== core.self.id) {
+    return forward(core, Members.find(core.table, message.to), { ...message, relay: false })
+  }
   if (message.to !== core.self.id || message.toBoot !== core.self.bootId) {
     return Core.reject(core, "message-for-another", from)
   }

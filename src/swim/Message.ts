@@ -136,7 +136,8 @@ export const Have = Schema.TaggedStruct("Have", {
   startedAt: Schema.optionalKey(Whole)
 })
 
-/** A user message to the process with boot ID `toBoot`. Sequence numbers below `base` will not be retransmitted. */
+/** A user message to the process with boot ID `toBoot`. Sequence numbers below `base` will not be retransmitted.
+ * `relay` asks the receiver to forward the message to its recipient. Releases before 0.4.0 drop it instead. */
 export const Direct = Schema.TaggedStruct("Direct", {
   from: MemberIdSchema,
   bootId: Whole,
@@ -145,15 +146,18 @@ export const Direct = Schema.TaggedStruct("Direct", {
   seq: Whole,
   base: Whole,
   kind: Schema.String,
-  payload: Schema.Uint8Array
+  payload: Schema.Uint8Array,
+  relay: Schema.optionalKey(Schema.Boolean)
 })
 
-/** Acknowledges a `Direct` message. `bootId` identifies the process that sent that message. */
+/** Acknowledges a `Direct` message. `bootId` identifies the process that sent that message. `relayed` is set by
+ * a member that forwards the acknowledgment. */
 export const DirectAck = Schema.TaggedStruct("DirectAck", {
   from: MemberIdSchema,
   bootId: Whole,
   seq: Whole,
-  compression
+  compression,
+  relayed: Schema.optionalKey(Schema.Boolean)
 })
 
 /** Opens a state exchange with a hash of the sender's `count` entries. `join` requests the full state. */

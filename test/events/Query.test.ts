@@ -110,3 +110,48 @@ describe("UserEvent", () => {
       assert.deepStrictEqual((yield* b.run(Fiber.join(reader))).map(({ value }) => value), sent)
     }))
 })
+
+describe("A query under strain", () => {
+  const simulate = Effect.fnUntraced(
+    function*(options: Pick<Parameters<typeof TestCluster.make>[0], "network" | "membership">) {
+      const cluster = yield* TestCluster.make({ ...options, layer: Layer.effectDiscard(handlerOf("any")) })
+      const [a, b] = yield* cluster.startAll(["a", "b", "c", "d"])
+      yield* TestClock.adjust("10 seconds")
+      return { a, b, cluster }
+    }
+  )
+  const toB = { members: ["b"] }
+
+  it.effect("returns a large response in a few round trips on a slow link", () =>
+    Effect.gen(function*() {
+      const { a } = yield* simulate({ network: { latency: [140, 150] }, membership: { profile: "wan" } })
+      const results = yield* a.run(Repeat.ask(4000, { ...toB, timeout: "1 second" }))
+      assert.deepStrictEqual(summarize(results), { b: "é".repeat(4000) })
+    }))
+
+  it.effect("returns many large responses at once, although their parts overflow the send queue", () =>
+    Effect.gen(function*() {
+      const { a } = yield* simulate({ network: { loss: 0.02 } })
+      const all = yield* a.run(Effect.replicateEffect(Repeat.ask(4000, toB), 30, { concurrency: "unbounded" }))
+      assert.deepStrictEqual(all.map(summarize), Array.from({ length: 30 }, () => ({ b: "é".repeat(4000) })))
+    }))
+
+  for (const profile of ["lan", "wan"] as const) {
+    it.effect(`reaches a member through a relay when the direct link is down (${profile})`, () =>
+      Effect.gen(function*() {
+        const { a, b, cluster } = yield* simulate({ membership: { profile } })
+        yield* Effect.andThen(cluster.cut(a, b), cluster.cut(b, a))
+        for (const wait of ["0 seconds", "1 minute"] as const) {
+          yield* TestClock.adjust(wait)
+          assert.deepStrictEqual(summarize(yield* a.run(Repeat.ask(1))), { a: "é", b: "é", c: "é", d: "é" })
+        }
+      }))
+  }
+
+  it.effect("reports a member as busy when too many queries to it are in flight", () =>
+    Effect.gen(function*() {
+      const { a } = yield* simulate({})
+      const all = yield* a.run(Effect.replicateEffect(Repeat.ask(1, toB), 300, { concurrency: "unbounded" }))
+      assert.sameMembers([...new Set(all.map((results) => summarize(results)["b"]))], ["é", "busy"])
+    }))
+})
