@@ -35,7 +35,7 @@ export const named = (name: string): Broadcast.Broadcast<Schema.Json> => ({ ...j
 const undecoded: Broadcast.Broadcast<{ readonly name: string; readonly bytes: Uint8Array }> = {
   ...Broadcast.define({ name: "any", schema: Schema.Any }),
   name: anyName,
-  decode: (bytes, name = "") => Result.succeed({ name, bytes })
+  decode: (bytes, name: string = "") => Result.succeed({ name, bytes })
 }
 
 /** Streams the messages that match `names`. All names share one subscription, so that messages with different names

@@ -65,8 +65,10 @@ export interface Broadcast<A> {
   readonly key: (value: A) => string
   readonly invalidates: (value: A) => ReadonlyArray<string>
   readonly encode: (value: A) => Effect.Effect<Uint8Array, Schema.SchemaError>
-  /** Fails if the payload does not match the schema. `name` is the name of the message type that the sender used. */
-  readonly decode: (payload: Uint8Array, name?: string) => Result.Result<A, Schema.SchemaError>
+  /** Fails if the payload does not match the schema. `name` is the name of the message type that the sender used.
+   * Shoal always passes a string. The type is loose so that `decode` can be passed to functions such as `Array.map`. */
+  // oxlint-disable-next-line typescript/no-explicit-any -- no other type suits both callers and implementations
+  readonly decode: (payload: Uint8Array, name?: any) => Result.Result<A, Schema.SchemaError>
 }
 
 /** A received message. */

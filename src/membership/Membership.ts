@@ -16,7 +16,7 @@ import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
 import { maxTimeouts } from "../swim/Flush.ts"
 import { maxItems } from "../swim/Items.ts"
-import { copy, maxMeta, type Member, type MemberId, StatusSchema } from "../swim/Member.ts"
+import { copy, id, maxMeta, type Member, StatusSchema } from "../swim/Member.ts"
 import { maxItemBytes, maxKeyBytes, State } from "../swim/Message.ts"
 import type { Params } from "../swim/Params.ts"
 import { maxSeeds } from "../swim/Recovery.ts"
@@ -93,10 +93,27 @@ export class TooLarge extends Schema.TaggedError<TooLarge>()("TooLarge", {
   }
 }
 
+/** Members that were added to a service later. Callers can rely on them, but hand-written implementations can omit them.
+ * Each member inherits its `?` from `Optional`, and TypeScript adds no `undefined` to a type that mentions `void`. */
+type Added<T, Optional = Partial<T>> = { [K in keyof Optional]: T[K & keyof T] | (T[K & keyof T] & void) }
+
+interface Merging {
+  /** Merges member states from an outside source, such as a registry. Stale entries are ignored. If an entry says that
+   * a live member is dead, that member is only marked as suspect, so it can still prove that it is alive. Changes are
+   * gossiped unless `gossip` is false. */
+  readonly merge: (
+    members: ReadonlyArray<Member>,
+    options?: { readonly gossip?: boolean | undefined }
+  ) => Effect.Effect<void, InvalidMember | HasLeft>
+}
+
 /** A cluster member. It tracks its peers, detects failures and exchanges small messages.
  *
  * Returned values are safe to mutate. A failed call leaves the member's state unchanged. */
-export class Membership extends Context.Service<Membership, {
+export class Membership extends Context.Service<Membership, Service>()("shoal/membership/Membership") {}
+
+/** The operations of `Membership`. */
+export interface Service extends Added<Merging> {
   /** The name of the cluster. */
   readonly label: string
   /** The local member, as advertised to peers. */
@@ -111,20 +128,13 @@ export class Membership extends Context.Service<Membership, {
   readonly join: (
     seeds: ReadonlyArray<string>
   ) => Effect.Effect<void, Discovery.InvalidAddress | Discovery.TooManySeeds | HasLeft>
-  /** Merges member states from an outside source, such as a registry. Stale entries are ignored. If an entry says that
-   * a live member is dead, that member is only marked as suspect, so it can still prove that it is alive. Changes are
-   * gossiped unless `gossip` is false. */
-  readonly merge: (
-    members: ReadonlyArray<Member>,
-    options?: { readonly gossip?: boolean | undefined }
-  ) => Effect.Effect<void, InvalidMember | HasLeft>
   /** Leaves the cluster gracefully and stops the member. First hands this member's recent broadcasts to its peers, for
    * up to four times `leaveTimeout`, and then waits for three peers to acknowledge the leave. Logs a warning if either
    * step is not confirmed. Safe to call more than once. Rebuild the layer to rejoin. */
   readonly leave: Effect.Effect<void>
   /** Marks a failed member as left across the cluster, so that peers stop trying to reach it. The member can still
    * rejoin by contacting a peer. Does nothing if it has already left. */
-  readonly forget: (name: MemberId) => Effect.Effect<void, NotFailed>
+  forget(this: void, name: string): Effect.Effect<void, NotFailed>
   /** Replaces this member's metadata (at most 512 bytes) and announces it. Has no effect after `leave`. */
   readonly setMetadata: (meta: Uint8Array) => Effect.Effect<void, TooLarge>
   /** Atomically updates this member's metadata. */
@@ -150,11 +160,12 @@ export class Membership extends Context.Service<Membership, {
     audience?: Broadcast.Audience
   ) => Effect.Effect<void, Broadcast.MessageTooLarge | Broadcast.Undelivered | Schema.SchemaError>
   /** Sends a message to one member and waits for its acknowledgment. */
-  readonly send: <A>(
-    member: MemberId,
+  send<A>(
+    this: void,
+    member: string,
     definition: Broadcast.Broadcast<A>,
     value: A
-  ) => Effect.Effect<void, Broadcast.MessageTooLarge | Broadcast.Undelivered | Schema.SchemaError>
+  ): Effect.Effect<void, Broadcast.MessageTooLarge | Broadcast.Undelivered | Schema.SchemaError>
   /** Subscribes to broadcasts and direct messages of one type. Each sender's messages arrive in order, and messages
    * from before the subscription are not replayed. The stream ends when the member stops. */
   readonly messages: <A>(
@@ -175,7 +186,7 @@ export class Membership extends Context.Service<Membership, {
   readonly health: Effect.Effect<Swim.Health>
   /** Counters that have accumulated since the layer was built. */
   readonly statistics: Effect.Effect<Metrics.Statistics>
-}>()("shoal/membership/Membership") {}
+}
 
 const make = Effect.fnUntraced(function*(
   options: Config.Options
@@ -227,7 +238,8 @@ const make = Effect.fnUntraced(function*(
       if (refused === "stopped") return yield* new HasLeft({ name: config.name })
     }),
     leave: Effect.flatMap(Effect.suspend(() => leaving), Fiber.join),
-    forget: Effect.fnUntraced(function*(name: MemberId) {
+    forget: Effect.fnUntraced(function*(given: string) {
+      const name = id(given)
       const status = Swim.member(swim, name)?.status
       const refused = yield* shell.ask({ _tag: "Forget", id: name })
       if (refused !== undefined) return yield* new NotFailed({ name, status })
@@ -259,7 +271,7 @@ const make = Effect.fnUntraced(function*(
 
 const maxLeaveMs = ({ leaveTimeout }: Params): number => (maxTimeouts + 1) * leaveTimeout + 1000
 
-const merge = ({ ask, swim }: Shell.Shell): Membership["Service"]["merge"] =>
+const merge = ({ ask, swim }: Shell.Shell): Merging["merge"] =>
   Effect.fnUntraced(function*(members, options) {
     const isState = Schema.is(State)
     const index = members.findIndex((member) => {
