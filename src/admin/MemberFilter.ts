@@ -17,6 +17,17 @@ export const parseTags = (pairs: ReadonlyArray<string>): Result.Result<Texts, st
   return Result.succeed(Object.fromEntries(tags))
 }
 
+const parameters = ["name", "status", "tag", "limit", "after"]
+
+/** Names the query parameters that a listing ignores. The text is safe to use in a header. */
+export const warning = (names: Iterable<string>): string | undefined => {
+  const unknown = [...new Set(names)].filter((name) => !parameters.includes(name)).slice(0, 5)
+  const quoted = unknown.map((name) => `"${name.slice(0, 64).replace(/[^\w.[\]-]/g, "?")}"`)
+  return unknown.length === 0
+    ? undefined
+    : `ignored unknown query parameters: ${quoted.join(", ")}; the filters are name, status and tag`
+}
+
 export type Filters = Readonly<Record<"name" | "status" | "tag", ReadonlyArray<string>>>
 type Predicate = (member: { readonly id: string; readonly status: string }, tags: Texts) => boolean
 

@@ -52,7 +52,9 @@ export const make = ({ gossip, leave, membership, view }: Options): Handlers => 
       const tags = member.meta?.tags ?? PeerMeta.read(metadata.get(member.id) ?? new Uint8Array()).tags ?? {}
       return matches(member, tags) ? [{ ...toMember(member), tags }] : []
     })
-    return yield* paginate(query, members, ({ id }) => id, (page) => json(200, page))
+    const reply = yield* paginate(query, members, ({ id }) => id, (page) => json(200, page))
+    const warning = MemberFilter.warning(params.keys())
+    return warning === undefined ? reply : { ...reply, headers: { ...reply.headers, "X-Shoal-Warning": warning } }
   }),
   "cluster.forget": membership && Effect.fnUntraced(function*({ body }) {
     const { name } = yield* decodeBody(ForgetBody, body, `{ "name": "n2" }`)

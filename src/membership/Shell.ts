@@ -16,6 +16,7 @@ import * as PriorityLane from "../actor/PriorityLane.ts"
 import * as Member from "../swim/Member.ts"
 import { maxSeeds } from "../swim/Recovery.ts"
 import * as Swim from "../swim/Swim.ts"
+import * as WallClock from "../swim/WallClock.ts"
 import type { Compression } from "../wire/Compression.ts"
 import * as Envelope from "../wire/Envelope.ts"
 import * as Packet from "../wire/Packet.ts"
@@ -244,6 +245,7 @@ const makeWire = Effect.fnUntraced(function*(
   return {
     sealing,
     compression,
+    codec: codec.name,
     forced: transport.datagramOnly === true ? { streamPing: false } : {},
     packet: Sealing.around(Packet.make(codec), sealing),
     framing: Sealing.greeted(StreamFrame.make(codec, compression, config.maxStreamBytes), label),
@@ -465,7 +467,10 @@ const runActor = Effect.fnUntraced(function*(loop: Loop): Effect.fn.Return<void>
     counters.turns++
     const now = Alarm.monotonicMillis(clock)
     const jumped = jumps.check(now, clock.currentTimeMillisUnsafe())
-    if (jumped !== undefined) yield* Reports.logClockJump(jumped)
+    if (jumped !== undefined) {
+      WallClock.onJump(actor.swim.wall, clock.currentTimeMillisUnsafe() - now)
+      yield* Reports.logClockJump(jumped)
+    }
     const { gaps } = actor.swim
     actor.take(mails, now)
     if (actor.fire(now)) {

@@ -61,6 +61,8 @@ export interface Options {
   readonly fork: (effect: Effect.Effect<void>) => unknown
   readonly clock: Clock.Clock
   readonly maxStreams: number
+  /** The name of the codec, for diagnosing a mismatch. */
+  readonly codec?: string | undefined
   readonly maxBytes: number
   readonly timeoutMs: number
   readonly openTimeoutMs: number
@@ -72,6 +74,9 @@ export interface Options {
 
 /** The close code that drops a connection without flushing it. */
 const goingAway = 1001
+/** If a stream opens with an unreadable message and no readable one follows within this many milliseconds, the peer
+ * uses another codec. */
+const foreignMs = 500
 
 export class Streams {
   private readonly connections = new Map<number, Connection>()
@@ -260,10 +265,18 @@ export class Streams {
     remote: Address
   ): Effect.fn.Return<void> {
     const { complain, counters, framing, maxBytes, post } = this.options
-    const decoder = framing.decoder((reason) => counters.reject(reason))
+    let unreadable = 0
+    let readable = 0
+    const decoder = framing.decoder((reason) => {
+      if (reason === "malformed-message") unreadable++
+      counters.reject(reason)
+    })
     let received = 0
     while (true) {
-      const pulled = yield* Effect.exit(pull)
+      const isForeign = () => readable === 0 && unreadable > 0
+      const pulled = yield* Effect.exit(
+        isForeign() ? Effect.timeoutOrElse(pull, { duration: foreignMs, orElse: () => Effect.succeed([]) }) : pull
+      )
       if (Exit.isFailure(pulled)) {
         yield* this.finish(connection, reasonOf(pulled.cause))
         if (connection.outgoing.length === 0 && !connection.writing) return
@@ -278,8 +291,14 @@ export class Streams {
       const [first] = messages
       if (isOpening(first)) connection.compress = first.compression === this.options.compression
       if (messages.length > 0) yield* post({ _tag: "StreamReceived", stream: connection.id, messages })
+      readable += messages.length
+      if (broken !== undefined) counters.reject(broken)
+      else if (isForeign() && (decoder.ended || pulled.value.length === 0)) {
+        // Respond, so that the peer notices the mismatch too.
+        this.send(connection.id, [{ _tag: "Who" }], true)
+        broken = `codec mismatch: this member uses the ${this.options.codec ?? "binary"} codec, and the peer does not`
+      }
       if (broken !== undefined) {
-        counters.reject(broken)
         connection.broken = broken
         yield* complain(broken, remote)
         return this.flush(connection) // send our greeting so the peer can diagnose the mismatch

@@ -40,6 +40,11 @@ export const learn = (self: WallClock, now: number, startedAt: number): boolean 
   return true
 }
 
+/** Follows the wall clock if it has been set forward, so that new members do not appear to start in the future. */
+export const onJump = (self: WallClock, offset: number): void => {
+  self.offset = Math.max(self.offset, offset)
+}
+
 /** Counts a `Who` request. Returns true when repeated requests suggest that our clock is ahead of the cluster's. */
 export const onAsked = (
   self: WallClock,
@@ -51,5 +56,6 @@ export const onAsked = (
     self.askedAt = now
     self.asks = 0
   }
-  return ++self.asks === asksNeeded
+  // Many peers ask at once during a normal join, so count at most one request per second.
+  return now - self.askedAt >= self.asks * 1000 && ++self.asks === asksNeeded
 }
