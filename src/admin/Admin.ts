@@ -38,6 +38,8 @@ export interface Options extends FunctionRoutes.Options, Omit<MemberRoutes.Optio
   readonly sealed?: SealedBackup
   readonly tokens?: Tokens["Service"]
   readonly certificates?: Certificates
+  /** Returns the public URLs of domains. */
+  readonly urls?: (domains: ReadonlyArray<string>) => Effect.Effect<ReadonlyArray<string>>
   readonly doctor?: Effect.Effect<Schemas.Checkup>
   readonly logs?: Logs["Service"]
   readonly upgrades?: Upgrades["Service"] | undefined

@@ -307,6 +307,8 @@ export const Deployed = Struct({
   version: String,
   /** All of the function's domains, if it has any. */
   domains: optionalKey(Array(String)),
+  /** The URL of each domain on the node's public listeners, if it has any. */
+  urls: optionalKey(Array(String)),
   /** The version's schedules, if it has any. `next` lists the next three run times in ISO 8601 format. */
   schedules: optionalKey(Array(Struct({ cron: String, timezone: String, next: Array(String) }))),
   /** The names of all live nodes. */

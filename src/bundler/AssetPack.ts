@@ -27,6 +27,8 @@ export interface AssetPack {
   readonly bytes: number
   /** Names the feature that makes the pack need feature level 2, if there is one. */
   readonly newFeature?: string | undefined
+  /** Names a feature that nodes below feature level 2 ignore, although they can run the pack. */
+  readonly optionalFeature?: string | undefined
 }
 
 /** A small file, or a section of a large one. */

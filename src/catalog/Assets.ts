@@ -11,9 +11,9 @@ import type { ClusterView } from "../cluster/state/ClusterView.ts"
 import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as AssetIndex from "../functions/AssetIndex.ts"
 import * as Member from "../swim/Member.ts"
-import { copies } from "./AntiEntropy.ts"
 import * as CatalogPeers from "./CatalogPeers.ts"
 import { Invalid, maxKept, NoCopy, NotDurable } from "./CatalogRpc.ts"
+import * as Durability from "./Durability.ts"
 import {
   type Dependencies as ExtractionDependencies,
   expand,
@@ -52,6 +52,9 @@ export interface Assets {
   readonly keep: (digests: ReadonlyArray<string>, holder: string) => Effect.Effect<void, NoCopy>
   /** Extracts a bundle's assets and returns the entry point, or undefined if the bundle has no assets. */
   readonly open: (bundle: string) => Effect.Effect<string | undefined, NoCopy>
+  /** Extracts one directory of a bundle's assets, fetching only the parts that it needs, and returns its location. The
+   * directory is not created if it has no files. */
+  readonly openDirectory: (bundle: string, directory: string) => Effect.Effect<string, NoCopy>
   /** Deletes a bundle's extracted assets if they were modified, so that the next cold start extracts them again.
    * Returns true if they were deleted. */
   readonly repair: (bundle: string) => Effect.Effect<boolean, NoCopy>
@@ -81,7 +84,7 @@ const checkSupported = Effect.fnUntraced(function*({ ledger, peers }: Dependenci
 const replicate = Effect.fnUntraced(function*({ peers }: Dependencies, name: string, digests: ReadonlyArray<string>) {
   const view = yield* peers.view
   const others = CatalogPeers.others(view)
-  const needed = Math.min(others.length + 1, copies)
+  let [needed, unwritable] = [Durability.needed(others.length, 0), 0]
   const reasons: Array<string> = []
   const batches = Array.from(
     { length: Math.ceil(digests.length / maxKept) },
@@ -100,7 +103,10 @@ const replicate = Effect.fnUntraced(function*({ peers }: Dependencies, name: str
     next += asked.length
     for (const [i, answer] of (yield* Effect.forEach(asked, ask, { concurrency: "unbounded" })).entries()) {
       if (Result.isSuccess(answer)) made++
-      else reasons.push(`${asked[i]}: ${answer.failure.detail}`)
+      else {
+        reasons.push(`${asked[i]}: ${answer.failure.detail}`)
+        if (Durability.isDiskFailure(answer.failure)) needed = Durability.needed(others.length, ++unwritable)
+      }
     }
   }
   if (made < needed) return yield* new NotDurable({ name, copies: made, needed, detail: reasons.join("; ") })
@@ -176,7 +182,10 @@ export const make = (parts: Dependencies): Assets => {
       const name = `an uploaded asset part (${digest.slice(0, 12)})`
       const failed = (detail: string) => new NotDurable({ name, copies: 0, needed: 1, detail })
       yield* Effect.mapError(checkCapacity([digest]), ({ detail }) => failed(detail))
-      yield* Effect.mapError(blobs.put(digest, bytes), ({ message }) => failed(message))
+      yield* Effect.mapError(
+        blobs.put(digest, bytes),
+        ({ message }) => failed(`${message}; deploy through another node`)
+      )
       yield* replicate(parts, name, [digest])
     }),
     admit: (name, bundle) => admit(parts, name, bundle),
@@ -189,6 +198,7 @@ export const make = (parts: Dependencies): Assets => {
         })
       ),
     open: extracted.open,
+    openDirectory: extracted.openDirectory,
     repair: extracted.repair,
     run: Effect.forever(Effect.andThen(Effect.sleep(sweepMs), extracted.sweep))
   }

@@ -40,7 +40,7 @@ export interface Bundles {
   /** Returns the asset parts that local bundles reference. */
   readonly neededParts: () => ReadonlySet<string>
   readonly hasIndex: (digest: string) => boolean
-  /** Returns the bundle's asset index, if it has one. */
+  /** Returns the bundle's asset index, if it has one. Does not fetch its parts. */
   readonly index: (digest: string) => Effect.Effect<AssetIndex.Stored | undefined, NoCopy>
   readonly parts: FetchingStore
 }
@@ -107,6 +107,7 @@ export const make = Effect.fnUntraced(function*(store: Store["Service"], spare?:
     neededParts,
     hasIndex: (digest) => partsByBundle.has(digest),
     index: Effect.fnUntraced(function*(digest) {
+      yield* whole.ensure(digest)
       if (!partsByBundle.has(digest)) return undefined
       return Result.getOrElse(AssetIndex.decodeStored(yield* read(digest)), () => undefined)
     }),

@@ -30,7 +30,7 @@ import { Invalid, type NoCopy, NotDurable, type NotErased, NotFound, type Put, t
 import * as CatalogState from "./CatalogState.ts"
 import * as Durability from "./Durability.ts"
 import * as Erasure from "./Erasure.ts"
-import { check as checkFeature, type FeatureUnavailable } from "./FeatureGate.ts"
+import { check as checkFeature, type FeatureUnavailable, isOpen } from "./FeatureGate.ts"
 import type * as Kind from "./Kind.ts"
 import type { Redundancy } from "./Redundancy.ts"
 import * as StartCommand from "./StartCommand.ts"
@@ -127,7 +127,7 @@ export class Catalog extends Context.Service<Catalog, {
   /** Resolves `alias`, `:alias` or `@version` (at least six hex digits) to a manifest. Defaults to the live version. */
   readonly resolve: (name: string, reference: string | undefined) => Effect.Effect<Manifest.Manifest, NotFound>
   /** Returns the local path of a bundle's entry point, fetching the bundle if necessary. */
-  readonly bundlePath: (digest: string) => Effect.Effect<string, NoCopy>
+  readonly bundlePath: (digest: string, directory?: string) => Effect.Effect<string, NoCopy>
   /** Verifies a bundle after a failed start and restores corrupt or missing files. Returns whether a repair was
    * needed. */
   readonly repairBundle: (digest: string) => Effect.Effect<boolean, NoCopy>
@@ -386,9 +386,11 @@ const resolveLimits = Effect.fnUntraced(function*(node: CatalogNode["Service"], 
 /** Rejects function options until every node supports them, because older nodes would ignore the options and run the
  * function anyway. */
 const resolveOptions = Effect.fnUntraced(function*(node: CatalogNode["Service"], given: Deployment["options"]) {
-  const field = Options.toField(given)
-  if (field.options === undefined) return field
   const cluster = { view: yield* node.peers.view, state: node.ledger.state }
+  // `hashedAssets` is a default, so it is dropped rather than rejected.
+  const { hashedAssets: _, ...explicit } = given ?? {}
+  const field = Options.toField(isOpen(cluster, FeatureLevel.v2) ? given : explicit)
+  if (field.options === undefined) return field
   const gate = checkFeature(
     cluster,
     Options.needsV2(field.options).length > 0 ? FeatureLevel.v2 : FeatureLevel.v1,
@@ -528,8 +530,8 @@ const make = Effect.gen(function*() {
     warm: queryRoutingTable(node, (client) => Stream.runCollect(client.CatalogWarm()), listLocalWarm(cluster)),
     routes: queryRoutingTable(node, (client) => client.CatalogRoutes(), cluster.routes),
     resolve,
-    bundlePath: (digest) =>
-      bundles.ensure(digest).pipe(
+    bundlePath: (digest, directory) =>
+      directory !== undefined ? assets.openDirectory(digest, directory) : bundles.ensure(digest).pipe(
         Effect.andThen(assets.open(digest)),
         Effect.map((entry) => entry ?? bundles.location(digest))
       ),

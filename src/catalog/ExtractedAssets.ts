@@ -8,6 +8,7 @@ import type { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as AssetIndex from "../functions/AssetIndex.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import { monotonicTime } from "../membership/Alarm.ts"
+import { hash } from "../swim/TextHash.ts"
 import type { AssetCache } from "./AssetCache.ts"
 import type { Bundles } from "./Bundles.ts"
 import type { CatalogPeers } from "./CatalogPeers.ts"
@@ -33,7 +34,17 @@ export interface Dependencies {
   readonly folders: AssetCache["Service"] | undefined
 }
 
+/** A bundle's assets, or one directory of them. */
+interface Selection {
+  readonly bundle: string
+  readonly directory?: string
+}
+
+const nameOf = ({ bundle, directory }: Selection): string =>
+  directory === undefined ? bundle : `${bundle}-${hash(directory)}`
+
 interface Extracted {
+  readonly selection: Selection
   readonly entry: string
   readonly files: number
   readonly bytes: number
@@ -90,37 +101,42 @@ export class ExtractedAssets {
 
   readonly #read = (digest: string): Effect.Effect<Uint8Array, NoCopy> => readPart(this.#parts.bundles, digest)
 
-  #lockOf(bundle: string): Semaphore.Semaphore {
-    return this.#locks[Number.parseInt(bundle.slice(0, 2), 16) % 64] ??= Semaphore.makeUnsafe(1)
+  #lockOf(name: string): Semaphore.Semaphore {
+    return this.#locks[Math.abs(hash(name)) % 64] ??= Semaphore.makeUnsafe(1)
   }
 
-  #lock<A, E>(bundle: string, effect: Effect.Effect<A, E>): Effect.Effect<A, E> {
-    return this.#lockOf(bundle).withPermit(Effect.uninterruptible(effect))
+  #lock<A, E>(name: string, effect: Effect.Effect<A, E>): Effect.Effect<A, E> {
+    return this.#lockOf(name).withPermit(Effect.uninterruptible(effect))
   }
 
-  readonly #index = Effect.fnUntraced({ self: this }, function*(this: ExtractedAssets, bundle: string) {
-    const stored = yield* this.#parts.bundles.index(bundle)
+  readonly #index = Effect.fnUntraced({ self: this }, function*(this: ExtractedAssets, selection: Selection) {
+    const stored = yield* this.#parts.bundles.index(selection.bundle)
     if (stored === undefined) return undefined
     const index = yield* expand(this.#parts.bundles, stored)
-    return Result.isSuccess(index) ? index.success : yield* new NoCopy({ detail: index.failure })
+    if (Result.isFailure(index)) return yield* new NoCopy({ detail: index.failure })
+    if (selection.directory === undefined) return index.success
+    const files = index.success.files.filter(({ path }) => path.startsWith(`${selection.directory}/`))
+    return { entry: selection.directory, parts: stored.parts, files } satisfies AssetIndex.Index
   })
 
   /** Finds the directory that has the most parts in common with `index`. */
   readonly #baseOf = Effect.fnUntraced({ self: this }, function*(this: ExtractedAssets, index: AssetIndex.Index) {
     const wanted = new Set(isWorker(index) ? [] : index.parts.map(({ digest }) => digest))
-    let [name, best] = ["", 0]
-    for (const [each, { shared }] of this.#used) {
+    let base: Selection | undefined
+    let best = 1
+    for (const { selection, shared } of this.#used.values()) {
       const count = shared.filter((digest) => wanted.has(digest)).length
-      if (count > 0 && count >= best) [name, best] = [each, count]
+      if (count >= best) [base, best] = [selection, count]
     }
+    if (base === undefined) return undefined
     // Without a base, every file is written.
-    const found = best === 0 ? undefined : yield* Effect.orElseSucceed(this.#index(name), () => undefined)
-    return found && { name, index: found }
+    const found = yield* Effect.orElseSucceed(this.#index(base), () => undefined)
+    return found && { name: nameOf(base), index: found }
   })
 
-  readonly #extract = Effect.fnUntraced({ self: this }, function*(this: ExtractedAssets, bundle: string) {
+  readonly #extract = Effect.fnUntraced({ self: this }, function*(this: ExtractedAssets, selection: Selection) {
     const { folders, peers } = this.#parts
-    const index = yield* this.#index(bundle)
+    const [name, index] = [nameOf(selection), yield* this.#index(selection)]
     if (index === undefined) return undefined
     if (folders === undefined) return yield* new NoCopy({ detail: "no asset directory is configured on this node" })
     const problem = platformProblem(folders, index, (yield* peers.view).self)
@@ -133,49 +149,63 @@ export class ExtractedAssets {
         detail: `the assets of running functions would exceed this node's limit of ${maxExtractedBytes} bytes`
       })
     }
-    const extracted: Extracted = { entry: index.entry, files: index.files.length, bytes, shared: [], at: undefined }
-    this.#used.set(bundle, extracted)
-    yield* folders.make(bundle, index, this.#read, yield* this.#baseOf(index)).pipe(
+    const { entry, files, parts } = index
+    const extracted: Extracted = { selection, entry, files: files.length, bytes, shared: [], at: undefined }
+    this.#used.set(name, extracted)
+    yield* folders.make(name, index, this.#read, yield* this.#baseOf(index)).pipe(
       Effect.catchTag("StoreError", (error) => new NoCopy({ detail: error.message })),
-      Effect.onError(() => Effect.sync(() => this.#used.delete(bundle)))
+      Effect.onError(() => Effect.sync(() => this.#used.delete(name)))
     )
-    if (!isWorker(index)) extracted.shared = index.parts.map(({ digest }) => digest)
+    const used = new Set(isWorker(index) ? [] : files.flatMap(({ slices }) => slices.map(([part]) => part)))
+    extracted.shared = parts.filter((_, part) => used.has(part)).map(({ digest }) => digest)
     return extracted
   })
 
-  readonly open = (bundle: string): Effect.Effect<string | undefined, NoCopy> =>
-    Effect.suspend(() => {
-      const use = Effect.gen({ self: this }, function*() {
-        const extracted = this.#used.get(bundle) ?? (yield* this.#extract(bundle))
-        if (extracted === undefined) return undefined
-        extracted.at = yield* monotonicTime
-        return this.#parts.folders?.location(bundle, extracted.entry)
-      })
-      const isReady = this.#used.get(bundle)?.at !== undefined || !this.#parts.bundles.hasIndex(bundle)
-      return isReady ? use : this.#lock(bundle, use)
+  #open(selection: Selection): Effect.Effect<string | undefined, NoCopy> {
+    const name = nameOf(selection)
+    const use = Effect.gen({ self: this }, function*() {
+      const extracted = this.#used.get(name) ?? (yield* this.#extract(selection))
+      if (extracted === undefined) return undefined
+      extracted.at = yield* monotonicTime
+      return this.#parts.folders?.location(name, extracted.entry)
     })
+    return Effect.suspend(() => this.#used.get(name)?.at === undefined ? this.#lock(name, use) : use)
+  }
 
-  readonly repair = (bundle: string): Effect.Effect<boolean, NoCopy> =>
-    this.#lock(
-      bundle,
-      Effect.gen({ self: this }, function*() {
-        const { folders } = this.#parts
-        const index = this.#used.has(bundle) ? yield* this.#index(bundle) : undefined
-        if (folders === undefined || index === undefined) return false
-        if (yield* folders.isWhole(bundle, index, this.#read)) return false
-        yield* Effect.logWarning("function assets were modified on disk; extracting them again").pipe(
-          Effect.annotateLogs({ folder: folders.location(bundle, "") })
-        )
-        // Other directories may have links to the modified file.
-        for (const extracted of this.#used.values()) extracted.shared = []
-        yield* this.#remove(bundle)
-        return true
-      })
+  readonly open = (bundle: string): Effect.Effect<string | undefined, NoCopy> =>
+    Effect.suspend(() => this.#parts.bundles.hasIndex(bundle) ? this.#open({ bundle }) : Effect.undefined)
+
+  readonly openDirectory = (bundle: string, directory: string): Effect.Effect<string, NoCopy> =>
+    Effect.filterOrFail(
+      this.#open({ bundle, directory }),
+      (location) => location !== undefined,
+      () => new NoCopy({ detail: "the function has no files" })
     )
 
-  #remove(bundle: string): Effect.Effect<void> {
-    this.#used.delete(bundle)
-    return this.#parts.folders?.remove(bundle) ?? Effect.void
+  readonly #repair = Effect.fnUntraced({ self: this }, function*(this: ExtractedAssets, selection: Selection) {
+    const [{ folders }, name] = [this.#parts, nameOf(selection)]
+    const index = this.#used.has(name) ? yield* this.#index(selection) : undefined
+    if (folders === undefined || index === undefined || (yield* folders.isWhole(name, index, this.#read))) return false
+    yield* Effect.logWarning("function assets were modified on disk; extracting them again").pipe(
+      Effect.annotateLogs({ folder: folders.location(name, "") })
+    )
+    // Other directories may have links to the modified file.
+    for (const extracted of this.#used.values()) extracted.shared = []
+    yield* this.#remove(name)
+    return true
+  })
+
+  readonly repair = (bundle: string): Effect.Effect<boolean, NoCopy> =>
+    Effect.suspend(() =>
+      Effect.forEach(
+        [...this.#used].filter(([, { selection }]) => selection.bundle === bundle),
+        ([name, { selection }]) => this.#lock(name, this.#repair(selection))
+      )
+    ).pipe(Effect.map((results) => results.includes(true)))
+
+  #remove(name: string): Effect.Effect<void> {
+    this.#used.delete(name)
+    return this.#parts.folders?.remove(name) ?? Effect.void
   }
 
   /** Removes directories that were last used before `since` and have no running instance. */

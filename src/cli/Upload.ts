@@ -11,6 +11,7 @@ import type { AssetPack } from "../bundler/AssetPack.ts"
 import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as Client from "./Client.ts"
 import * as Inspect from "./commands/Inspect.ts"
+import * as DeployReport from "./DeployReport.ts"
 import { CommandError } from "./Failure.ts"
 import * as OldNodes from "./OldNodes.ts"
 import { pick } from "./Responses.ts"
@@ -88,6 +89,12 @@ export const upload = Effect.fn("Upload.upload")(
   function*(server: URL, { code, isNeeded, parcel }: Artifact, onProgress: OnProgress = () => {}) {
     if (parcel === undefined) return { code, uploaded: 0 }
     if (parcel.newFeature !== undefined) yield* OldNodes.reject(server, parcel.newFeature, FeatureLevel.v2)
+    if (parcel.optionalFeature !== undefined) {
+      yield* Effect.catch(
+        OldNodes.reject(server, parcel.optionalFeature, FeatureLevel.v2),
+        ({ message }) => DeployReport.warn(message)
+      )
+    }
     const request = missingRequest(parcel.sizes.keys())
     const reply = yield* Client.call(server, request, requestTimeout)
     const refused = findRejection(reply)

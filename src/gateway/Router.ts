@@ -15,12 +15,13 @@ import * as Caller from "./http/Caller.ts"
 import * as Cors from "./http/Cors.ts"
 import type * as Exchange from "./http/Exchange.ts"
 import * as Headers from "./http/Headers.ts"
-import { HttpCall } from "./http/HttpCall.ts"
+import { HttpCall, type Options as CallOptions } from "./http/HttpCall.ts"
 import * as HttpServer from "./http/HttpServer.ts"
 import * as TrustedProxies from "./http/TrustedProxies.ts"
 import { WebSocketCall } from "./http/WebSocketCall.ts"
 import * as Mount from "./ingress/Mount.ts"
 import { type Match, mayBeDomain, RouteTable } from "./ingress/RouteTable.ts"
+import * as StaticRequest from "./ingress/StaticRequest.ts"
 import type { StaticSites } from "./ingress/StaticSites.ts"
 import * as LazyJobs from "./jobs/LazyJobs.ts"
 import type { GatewayMetrics } from "./metrics/GatewayMetrics.ts"
@@ -224,12 +225,17 @@ export class Router {
 
   #serve(exchange: Exchange.Exchange<Exchange.ResponseSink>, routed: Routed): void {
     const { arrivedAt, counted, manifest, target } = routed
-    if (manifest.options?.static === undefined || target.isAsync) return this.#call(exchange, routed)
+    if (target.isAsync || !StaticRequest.mayBeFile(manifest, exchange)) return this.#call(exchange, routed)
     const rollout = counted === undefined ? undefined : this.directory.entries.get(target.name)
     const peer = manifest === rollout?.live ? rollout.next : rollout?.live
+    const base = () => {
+      const proxyPrefix = this.#identifyCaller(exchange).caller?.prefix
+      return Mount.apply({ match: target, url: "", origin: "", keepPrefix: false, proxyPrefix }, []).base ?? ""
+    }
+    const call = (make?: MakeCall) => this.#call(exchange, routed, make)
     this.#sites ??= import("./ingress/StaticSites.ts").then(({ StaticSites }) => new StaticSites(this.#options))
     this.#sites.then(
-      (sites) => sites.serve({ exchange, manifest, peer, url: target.url, counted, arrivedAt }),
+      (sites) => sites.serve({ exchange, manifest, peer, url: target.url, base, counted, arrivedAt, call }),
       () => {
         this.#sites = undefined
         this.#reject(exchange, arrivedAt, "unavailable", { message: "cannot load the static file server" })
@@ -237,7 +243,7 @@ export class Router {
     )
   }
 
-  #call(exchange: Exchange.Exchange<Exchange.ResponseSink>, wanted: Routed): void {
+  #call(exchange: Exchange.Exchange<Exchange.ResponseSink>, wanted: Routed, make: MakeCall = makeCall): void {
     const { dispatcher, self } = this.#options
     const { arrivedAt, counted, manifest, target } = wanted
     const { request, response } = exchange
@@ -250,9 +256,9 @@ export class Router {
     }
     const length = exchange.bodyLength
     if (length !== undefined && length > manifest.limits.bodyBytes) {
-      return this.#reject(exchange, arrivedAt, "body-too-large", {
-        message: `the request body exceeds the limit of ${manifest.limits.bodyBytes} bytes`
-      })
+      dispatcher.rejections.tooLarge(manifest, exchange.callId)
+      const message = `the request body exceeds the limit of ${manifest.limits.bodyBytes} bytes`
+      return this.#reject(exchange, arrivedAt, "body-too-large", { message })
     }
     const { headers, caller } = this.#identifyCaller(exchange)
     if (caller === undefined) {
@@ -275,7 +281,7 @@ export class Router {
     }, headers)
     const pool = dispatcher.pool(manifest)
     const { canaries } = dispatcher.forwarder
-    const call = new (request.upgrade === true ? WebSocketCall : HttpCall)({
+    const call = make({
       info: {
         callId: exchange.callId,
         method: request.method ?? "GET",
@@ -347,6 +353,10 @@ export class Router {
     )
   }
 }
+
+type MakeCall = (options: CallOptions) => HttpCall
+
+const makeCall: MakeCall = (options) => new (options.info.upgrade === true ? WebSocketCall : HttpCall)(options)
 
 const none: ReadonlyArray<string> = []
 

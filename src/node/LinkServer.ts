@@ -94,7 +94,7 @@ const handleLookup = ({ catalog, cluster }: Services, question: LookupRequest): 
         onFailure: ({ unavailable }) => ({ _tag: "Resolved", id, manifest: undefined, unavailable })
       })
     case "Bundle":
-      return Effect.match(catalog.bundlePath(question.digest), {
+      return Effect.match(catalog.bundlePath(question.digest, question.directory), {
         onSuccess: (path) => ({ _tag: "Bundled", id, path, message: "" }),
         onFailure: ({ detail }) => ({ _tag: "Bundled", id, path: undefined, message: detail })
       })

@@ -6,6 +6,7 @@ import type * as Scope from "effect/Scope"
 import * as Admin from "../admin/Admin.ts"
 import { AdminHandler } from "../admin/AdminHandler.ts"
 import * as Doctor from "../admin/doctor/Doctor.ts"
+import * as DomainUrls from "../admin/DomainUrls.ts"
 import * as TypeScript from "../bundler/TypeScript.ts"
 import type { Catalog } from "../catalog/Catalog.ts"
 import * as CertificateBackup from "../certificates/CertificateBackup.ts"
@@ -28,6 +29,7 @@ import * as NodeCipher from "./NodeCipher.ts"
 export interface Options extends Pick<Admin.Options, "leave" | "reigns" | "rollouts" | "upgrades"> {
   readonly dataDir: string
   readonly https?: Certificates.Options
+  readonly listeners?: DomainUrls.Listeners
   readonly requiresToken?: boolean | undefined
 }
 
@@ -46,7 +48,7 @@ export type Services =
   | Secrets.Dependencies
 
 export const make = Effect.fnUntraced(function*(
-  { dataDir, https = {}, requiresToken, ...options }: Options
+  { dataDir, https = {}, listeners = {}, requiresToken, ...options }: Options
 ): Effect.fn.Return<AdminHandler["Service"], never, Services> {
   const [jobs, keys, membership] = [yield* JobStore, yield* Keys, yield* Membership]
   const secrets = Context.get(yield* Layer.build(Layer.fresh(Secrets.layer)), Secrets.Secrets)
@@ -62,6 +64,7 @@ export const make = Effect.fnUntraced(function*(
     secrets,
     tokens,
     certificates,
+    urls: (domains) => Effect.map(certificates.list, (all) => DomainUrls.of(domains, listeners, all)),
     sealed: yield* Effect.provide(
       SealedBackup.make([SealedBackup.secrets, ...CertificateBackup.sections]),
       NodeCipher.layer

@@ -115,7 +115,7 @@ const make = (root: string): AssetCache["Service"] => {
       const at = (path: string, folder = name): string => `${root}/${folder}/${path}`
       const files = new Set(index.files)
       yield* attempt(name, async () => {
-        const folders = new Set(index.files.map(({ path }) => Path.posix.dirname(path)))
+        const folders = new Set([".", ...index.files.map(({ path }) => Path.posix.dirname(path))])
         await inParallel(folders, (folder) => Fs.mkdir(at(folder), { recursive: true, mode: 0o700 }))
         if (base === undefined) return
         const known = new Map(base.index.files.map((file) => [file.path, file]))

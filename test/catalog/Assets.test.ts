@@ -64,6 +64,20 @@ describe("Assets", () => {
     assert.strictEqual(Buffer.from(page ?? "").toString(), "web")
   })
 
+  it("extracts one directory without fetching the other parts", () => {
+    const cluster = start(22, ["a", "b", "c", "d"])
+    const parcel = parcelOf("hello")
+    cluster.get(upload(cluster, "a", parcel))
+    const { bundle } = cluster.get(cluster.catalog("a").deploy({ name: "app", bundle: parcel.bundle }))
+    const [folder = "", directory] = cluster.get(cluster.catalog("d").bundlePath(bundle, "views")).split("/")
+    assert.strictEqual(directory, "views")
+    assert.deepStrictEqual([...cluster.folders.get("d")?.get(folder)?.keys() ?? []], ["views/page.html"])
+    assert.deepStrictEqual([...parcel.parts.keys()].map((part) => holdersOf(cluster, part).includes("d")), [
+      false,
+      true
+    ])
+  })
+
   it("rejects a stored file list that is invalid", () => {
     const cluster = start(21, ["a"])
     const parcel = largeParcelOf([["code.mjs", 4], ["../page.html", 3]], "codeweb")

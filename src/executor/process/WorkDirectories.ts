@@ -29,7 +29,7 @@ interface Spare extends Origin {
   readonly copy: Promise<Copy | undefined>
 }
 
-export const remove = (root: string): Promise<void> =>
+const remove = (root: string): Promise<void> =>
   Fs.promises.rm(Path.dirname(root), { recursive: true, force: true, maxRetries: 2 }).catch(() => {})
 
 /** Makes a copy in a new directory, with the files of `used` if it is given. `used` is always removed. */
@@ -74,7 +74,7 @@ export class WorkDirectories {
   #isClosed = false
 
   /** Returns an unused copy of `source`, which the caller must `release`. */
-  async take(source: string, name: string = source): Promise<string> {
+  async take(source: string, name: string): Promise<string> {
     const spares = this.#sparesOf(name)
     const spare = await this.#claim(spares.find((each) => each.source === source) ?? spares.at(-1))
     const isReady = spare?.source === source && Fs.existsSync(spare.root)
@@ -84,7 +84,7 @@ export class WorkDirectories {
   }
 
   /** Makes a spare copy, which is kept until `source` leaves the cache. */
-  prepare(source: string, name: string = source): void {
+  prepare(source: string, name: string): void {
     const spares = this.#sparesOf(name)
     if (this.#isClosed || spares.some((spare) => spare.source === source)) return
     const running = new Set(this.#taken.values().map((copy) => copy.source))

@@ -21,7 +21,8 @@ export const Options = Schema.Struct({
   /** Whether the function receives the full request path, including the prefix that it is served under. */
   keepPrefix: Schema.optionalKey(Schema.Boolean),
   runtime: Schema.optionalKey(RuntimeOptions.Runtime),
-  static: Schema.optionalKey(RuntimeOptions.Static)
+  static: Schema.optionalKey(RuntimeOptions.Static),
+  ...RuntimeOptions.fileFields
 })
 export type Options = typeof Options.Type
 
@@ -38,7 +39,7 @@ export const toField = (options: Options = {}): { readonly options?: Options } =
 
 /** Lists the options that require `FeatureLevel.v2`. */
 export const needsV2 = (options: Options): ReadonlyArray<string> =>
-  Object.keys(options).filter((name) => name in LifecycleOptions.fields)
+  Object.keys(options).filter((name) => name in LifecycleOptions.fields || name in RuntimeOptions.fileFields)
 
 /** Formats the names of the newest options for the start of an error message, as in `using "domains"`. */
 export const describe = (options: Options): string => {

@@ -40,6 +40,10 @@ export class Body {
     return this.#kept !== undefined
   }
 
+  get hasEnded(): boolean {
+    return this.#ended
+  }
+
   get received(): number {
     return this.#received
   }

@@ -13,7 +13,9 @@ import * as FunctionIndex from "./FunctionIndex.ts"
 import { InFlightCalls } from "./InFlightCalls.ts"
 import { InstancePool } from "./InstancePool.ts"
 import { LocalDispatch, type Options as LocalOptions } from "./LocalDispatch.ts"
+import * as LongStreams from "./LongStreams.ts"
 import { limitOf, OpenConnections } from "./OpenConnections.ts"
+import { RejectionLog } from "./RejectionLog.ts"
 import { type Options as LookupOptions, RouteLookup } from "./RouteLookup.ts"
 import { StickyRouting } from "./StickyRouting.ts"
 
@@ -37,6 +39,7 @@ export class Dispatcher implements CallLifecycle {
   readonly connections: OpenConnections = new OpenConnections(this)
   readonly local: LocalDispatch
   readonly forwarder: Forwarder
+  readonly rejections: RejectionLog
   draining = false
   readonly #sticky: StickyRouting
   readonly #lookup: RouteLookup
@@ -47,6 +50,7 @@ export class Dispatcher implements CallLifecycle {
     this.#options = options
     this.now = options.now
     this.local = new LocalDispatch(options, this)
+    this.rejections = new RejectionLog(options)
     this.forwarder = new Forwarder(options, this)
     this.#sticky = new StickyRouting(options, this)
     this.#lookup = new RouteLookup(options, this)
@@ -140,6 +144,7 @@ export class Dispatcher implements CallLifecycle {
   fail(call: Call, reason: CallError.Reason, detail: CallError.Detail = {}): void {
     if (call.done) return
     call.upstream?.cancel()
+    this.rejections.failed(call, reason)
     const idempotent = call.dispatchState.idempotent
     call.fail(reason, { ...detail, idempotent })
     this.settle(call, reason)
@@ -162,8 +167,7 @@ export class Dispatcher implements CallLifecycle {
     const late = now - this.#sweptAt > lateMs
     this.#sweptAt = now
     this.calls.forEach((call) => {
-      const isLongStream = call.replied && call.pool.manifest.options?.connections?.streams === true
-      if (isLongStream && call.connection === undefined && this.connections.reserve(call)) {
+      if (LongStreams.includes(call, now) && call.connection === undefined && this.connections.reserve(call)) {
         return this.#keepOpen(call, now)
       }
       if (call.deadline > now) return

@@ -8,10 +8,43 @@ import type { Content, Site } from "./SiteFiles.ts"
 
 const encodings = [["br", ".br"], ["zstd", ".zst"], ["gzip", ".gz"]] as const
 
+const office = "application/vnd.openxmlformats-officedocument"
+
 /** `mrmime` omits vendor types. */
-const extraTypes: Readonly<Record<string, string>> = { ".ico": "image/x-icon", ".flac": "audio/flac" }
+const extraTypes: Readonly<Record<string, string>> = {
+  ".7z": "application/x-7z-compressed",
+  ".apk": "application/vnd.android.package-archive",
+  ".avi": "video/x-msvideo",
+  ".bz2": "application/x-bzip2",
+  ".deb": "application/vnd.debian.binary-package",
+  ".dmg": "application/x-apple-diskimage",
+  ".docx": `${office}.wordprocessingml.document`,
+  ".eot": "application/vnd.ms-fontobject",
+  ".flac": "audio/flac",
+  ".ico": "image/x-icon",
+  ".kml": "application/vnd.google-earth.kml+xml",
+  ".m3u": "audio/x-mpegurl",
+  ".m3u8": "application/vnd.apple.mpegurl",
+  ".m4v": "video/x-m4v",
+  ".mkv": "video/x-matroska",
+  ".odp": "application/vnd.oasis.opendocument.presentation",
+  ".ods": "application/vnd.oasis.opendocument.spreadsheet",
+  ".odt": "application/vnd.oasis.opendocument.text",
+  ".pkpass": "application/vnd.apple.pkpass",
+  ".ppt": "application/vnd.ms-powerpoint",
+  ".pptx": `${office}.presentationml.presentation`,
+  ".rar": "application/vnd.rar",
+  ".srt": "application/x-subrip",
+  ".tar": "application/x-tar",
+  ".usdz": "model/vnd.usdz+zip",
+  ".vcf": "text/vcard",
+  ".xls": "application/vnd.ms-excel",
+  ".xlsx": `${office}.spreadsheetml.sheet`,
+  ".xz": "application/x-xz"
+}
 
 const typeOf = (path: string): string => {
+  if (path.endsWith("/apple-app-site-association")) return "application/json"
   const extension = Path.posix.extname(path).toLowerCase()
   const type: unknown = extraTypes[extension] ?? lookup(extension)
   if (typeof type !== "string") return "application/octet-stream"
@@ -20,19 +53,19 @@ const typeOf = (path: string): string => {
 
 /** Selects a file or one of its precompressed variants, and returns the headers that describe the selection. */
 export const select = (
-  site: Site,
+  { files }: Site,
   path: string,
   headers: Http.IncomingHttpHeaders
 ): { readonly location: string; readonly fields: ReadonlyArray<string> } => {
   const fields = ["Content-Type", typeOf(path)]
-  const available = encodings.filter(([, suffix]) => site.has(path + suffix))
+  const available = encodings.filter(([, suffix]) => files.has(path + suffix))
   if (available.length > 0) fields.push("Vary", "Accept-Encoding")
   const accepted = available.length > 0 && headers.range === undefined
     ? new Negotiator({ headers }).encodings(available.map(([name]) => name))
     : []
   const [encoding, suffix = ""] = available.find(([name]) => accepted.includes(name)) ?? []
   if (encoding !== undefined) fields.push("Content-Encoding", encoding)
-  return { location: site.get(path + suffix) ?? "", fields }
+  return { location: files.get(path + suffix) ?? "", fields }
 }
 
 /** The parser's code for a well-formed range that lies outside the file. */

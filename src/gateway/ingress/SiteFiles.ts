@@ -6,6 +6,8 @@ import { createReadStream } from "node:fs"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import type * as Link from "../../functions/protocol/Link.ts"
+import * as SiteIndex from "../../functions/SiteIndex.ts"
+import * as SystemError from "../../os/SystemError.ts"
 
 const maxSites = 256
 const maxCachedBytes = 32 * 1024 * 1024
@@ -24,26 +26,44 @@ export interface Content {
   readonly body: Buffer | undefined
 }
 
-/** Maps URL paths to locations on disk. */
-export type Site = ReadonlyMap<string, string>
+/** A static site, or one directory of an app's files. */
+export interface Origin {
+  readonly manifest: Link.Version
+  readonly directory?: string | undefined
+}
+
+export interface Site extends SiteIndex.Site {
+  readonly origin: Origin
+  /** Maps URL paths to locations on disk. */
+  readonly files: ReadonlyMap<string, string>
+}
 
 export interface Source {
-  /** Extracts a version's files if necessary, and returns the location of its entry file. */
-  bundle(manifest: Link.Version): Promise<string>
+  /** Extracts files if necessary, and returns the location of the directory or of the site's entry file. */
+  bundle(manifest: Link.Version, directory?: string): Promise<string>
   repair(manifest: Link.Version): Promise<boolean>
 }
 
+const keyOf = ({ directory = "", manifest }: Origin): string => manifest.bundle + directory
+
 /** Lists regular files only, so symbolic links are never served. */
-const scan = async (entry: string): Promise<Site> => {
+const scan = async (origin: Origin, path: string): Promise<Site> => {
+  const isSite = origin.directory === undefined
   // Reject ordinary function bundles. They share a directory with other functions' code, which must never be served.
-  if (Path.basename(entry) !== "index.html") throw new TypeError("the entry point of a static site must be index.html")
-  const root = Path.dirname(entry)
-  const site = new Map<string, string>()
-  for (const each of await Fs.readdir(root, { recursive: true, withFileTypes: true })) {
-    const location = Path.join(each.parentPath, each.name)
-    if (each.isFile()) site.set(location.slice(root.length).replaceAll(Path.sep, "/").normalize(), location)
+  if (isSite && !["index.html", SiteIndex.settingsFile].includes(Path.basename(path))) {
+    throw new TypeError("the entry point of a static site must be index.html")
   }
-  return site
+  const root = isSite ? Path.dirname(path) : path
+  const entries = await Fs.readdir(root, { recursive: true, withFileTypes: true })
+    .catch((error: unknown) => !isSite && SystemError.codeOf(error) === "ENOENT" ? [] : Promise.reject(error))
+  const files = new Map<string, string>()
+  for (const each of entries) {
+    const location = Path.join(each.parentPath, each.name)
+    if (each.isFile()) files.set(location.slice(root.length).replaceAll(Path.sep, "/").normalize(), location)
+  }
+  const file = isSite ? files.get(`/${SiteIndex.settingsFile}`) : undefined
+  const settings = file === undefined ? undefined : SiteIndex.parseSettings(JSON.parse(await Fs.readFile(file, "utf8")))
+  return { origin, files, settings }
 }
 
 const load = async (location: string): Promise<Content> => {
@@ -56,7 +76,10 @@ const load = async (location: string): Promise<Content> => {
 
 export class SiteFiles {
   readonly #source: Source
-  readonly #sites = new Map<string, { readonly site: Promise<Site>; renewAt: number }>()
+  readonly #sites = new Map<
+    string,
+    { readonly site: Promise<Site>; renewedAt: number; renewal: Promise<unknown> | undefined }
+  >()
   readonly #contents = new Map<string, Promise<Content>>()
   /** The estimated memory use of each loaded entry of `#contents`, oldest first. */
   readonly #sizes = new Map<string, number>()
@@ -67,29 +90,36 @@ export class SiteFiles {
     this.#source = source
   }
 
-  open(manifest: Link.Version, now: number): Promise<Site> {
-    const known = this.#sites.get(manifest.bundle)
-    if (known !== undefined) {
-      if (now >= known.renewAt) {
-        known.renewAt = now + renewMs
-        // If this fails, the next read from disk reports the problem.
-        this.#source.bundle(manifest).catch(() => {})
-      }
-      return known.site
-    }
+  /** Returns a site's file list. The files may have been removed since; call `keep` before reading one. */
+  open(origin: Origin, now: number): Promise<Site> {
+    const key = keyOf(origin)
+    const known = this.#sites.get(key)
+    if (known !== undefined) return known.site
     const [oldest] = this.#sites.keys()
     if (oldest !== undefined && this.#sites.size >= maxSites) this.#sites.delete(oldest)
-    const site = this.#source.bundle(manifest).then(scan)
-    site.catch(() => this.#sites.delete(manifest.bundle))
-    this.#sites.set(manifest.bundle, { site, renewAt: now + renewMs })
+    const site = this.#source.bundle(origin.manifest, origin.directory).then((path) => scan(origin, path))
+    site.catch(() => this.#sites.delete(key))
+    this.#sites.set(key, { site, renewedAt: now, renewal: undefined })
     return site
+  }
+
+  /** Tells the control plane that a site is in use. Returns a promise to wait for if the site has been idle for so long
+   * that its files may have to be extracted again. */
+  keep({ origin }: Site, now: number): Promise<unknown> | undefined {
+    const known = this.#sites.get(keyOf(origin))
+    if (known === undefined || now - known.renewedAt < renewMs) return known?.renewal
+    // If this fails, the next read from disk reports the problem.
+    const renewal = this.#source.bundle(origin.manifest, origin.directory).catch(() => {})
+    if (now - known.renewedAt > 5 * renewMs) known.renewal = renewal.then(() => known.renewal = undefined)
+    known.renewedAt = now
+    return known.renewal
   }
 
   /** Asks the control plane to verify the files, so that the next `open` extracts them again if any are missing. */
   repair(manifest: Link.Version): Promise<unknown> {
     const repair = this.#repairs.get(manifest.bundle) ?? this.#source.repair(manifest).finally(() => {
       this.#repairs.delete(manifest.bundle)
-      this.#sites.delete(manifest.bundle)
+      for (const key of this.#sites.keys()) if (key.startsWith(manifest.bundle)) this.#sites.delete(key)
     })
     this.#repairs.set(manifest.bundle, repair)
     return repair

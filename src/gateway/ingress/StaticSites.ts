@@ -1,19 +1,28 @@
-/** Serves static sites from the gateway, without an instance. Loaded on first use.
+/** Serves static sites and the static files of apps from the gateway, without an instance. A hashed asset that a version
+ * lacks is taken from the function's other versions, so that a deploy does not break open tabs. Loaded on first use.
  *
  * Invariants: F1, M5 (pending requests and open files are limited, and a client that stops reading is disconnected). */
 import * as Fs from "node:fs/promises"
+import * as HashedAsset from "../../functions/HashedAsset.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
+import * as SiteHeaders from "../../functions/SiteHeaders.ts"
+import * as SiteIndex from "../../functions/SiteIndex.ts"
+import * as SiteRedirects from "../../functions/SiteRedirects.ts"
 import type * as CallError from "../dispatch/CallError.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"
 import type { Exchange, ResponseSink } from "../http/Exchange.ts"
+import type { HttpCall, Options as CallOptions } from "../http/HttpCall.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import * as FileResponse from "./FileResponse.ts"
 import * as FileStream from "./FileStream.ts"
-import { type Content, SiteFiles } from "./SiteFiles.ts"
-import * as SiteIndex from "./SiteIndex.ts"
+import { RecentAssetCall } from "./RecentAssetCall.ts"
+import { type Content, type Origin, type Site, SiteFiles } from "./SiteFiles.ts"
 
 const maxPending = 8192
 const maxStreams = 1024
+/** Matches an escaped letter, digit or one of `-./_~`. An app might not recognize a protected path that has one. */
+const needlessEscape = /%(?:2[d-f]|3\d|[46][1-9a-f]|5[\daf]|7[\dae])/i
+const immutable = "max-age=31536000, immutable"
 
 export interface Options {
   readonly self: string
@@ -28,11 +37,28 @@ export interface Request {
   readonly peer: Link.Version | undefined
   /** The path and query, relative to the site's root. */
   readonly url: string
+  /** Returns the path at which clients see the site's root. */
+  readonly base: () => string
   readonly counted: string | undefined
   readonly arrivedAt: number
+  /** Passes the request to the function. */
+  readonly call: (make?: (options: CallOptions) => HttpCall) => void
 }
 
-type Outcome = "ok" | "aborted" | CallError.Reason
+/** `called` means that the function handles the request. */
+type Outcome = "ok" | "aborted" | "called" | CallError.Reason
+
+/** A file to send. `adjust` applies the site's `_headers`. */
+interface Found {
+  readonly site: Site
+  readonly path: string
+  readonly status?: number
+  readonly cacheControl: string
+  readonly adjust?: (fields: ReadonlyArray<string>, isFile: boolean) => ReadonlyArray<string>
+}
+
+const cacheControlOf = (path: string): string =>
+  HashedAsset.classify(path) === "certain" ? `public, ${immutable}` : "no-cache"
 
 const fail = ({ exchange }: Request, reason: CallError.Reason, message?: string): Outcome => {
   exchange.error(reason, { message })
@@ -50,12 +76,11 @@ export class StaticSites {
     this.#files = new SiteFiles(options.dispatcher.local)
   }
 
-  /** Responds to a request and counts it as a call. Never rejects. */
+  /** Responds to a request and counts it as a call, or passes it to the function. Never rejects. */
   async serve(request: Request): Promise<void> {
-    const outcome = this.#pending++ >= maxPending
-      ? fail(request, "no-capacity")
-      : await this.#respond(request).catch(() => this.#retry(request))
-    this.#pending--
+    const isSite = request.manifest.options?.static !== undefined
+    const outcome = await this.#attempt(request, () => isSite ? this.#serveSite(request) : this.#serveApp(request))
+    if (outcome === "called") return
     const { dispatcher, metrics } = this.#options
     const ms = dispatcher.now() - request.arrivedAt
     const isError = outcome !== "ok" && outcome !== "aborted"
@@ -64,60 +89,164 @@ export class StaticSites {
     if (request.counted !== undefined) metrics.functions.count(request.counted, ms, isError)
   }
 
-  async #retry(request: Request): Promise<Outcome> {
+  /** Runs `respond` again after repairing the files if it fails. `respond` must not reject once it has responded. */
+  async #attempt(request: Request, respond: () => Promise<Outcome>): Promise<Outcome> {
     try {
-      const { manifest, peer } = request
-      await Promise.all([this.#files.repair(manifest), peer && this.#files.repair(peer)])
-      return await this.#respond(request)
+      if (this.#pending++ >= maxPending) return fail(request, "no-capacity")
+      return await respond().catch(() => this.#files.repair(request.manifest).then(respond))
     } catch (error) {
       // System errors are reduced to their code, because their messages contain local paths.
       const cause = error instanceof Error ? "code" in error ? error.code : error.message : error
       return fail(request, "unavailable", `cannot read the site's files: ${String(cause)}`)
+    } finally {
+      this.#pending--
     }
   }
 
-  /** Never rejects after the response has started, so a failed attempt is safe to retry. */
-  async #respond(request: Request): Promise<Outcome> {
+  /** Finds the newest other version that has a file. `originOf` selects the versions to search. */
+  async #findRecent(
+    { arrivedAt, manifest: { bundle, name } }: Request,
+    path: string,
+    originOf: (manifest: Link.Version) => Origin | false | undefined
+  ): Promise<Site | undefined> {
+    const manifests = this.#options.dispatcher.directory.entries.get(name)?.function.manifests ?? []
+    for (const manifest of manifests.toSorted((a, b) => b.createdAt - a.createdAt)) {
+      const origin = manifest.bundle !== bundle && originOf(manifest)
+      // The catalog reports versions whose files are lost. They must not make the live version fail.
+      const site = origin && await this.#files.open(origin, arrivedAt).catch(() => undefined)
+      if (site && site.files.has(path)) return site
+    }
+    return undefined
+  }
+
+  async #serveSite(request: Request): Promise<Outcome> {
     const { arrivedAt, exchange, manifest, peer, url } = request
     const { headers, method } = exchange.request
-    if (method !== "GET" && method !== "HEAD") {
-      return this.#text(request, 405, "Method Not Allowed", ["Allow", "GET, HEAD"])
-    }
     const path = SiteIndex.pathOf(url)
-    let site = await this.#files.open(manifest, arrivedAt)
-    // During a rollout, a page may request a hashed asset that exists only in the other version, so look there too.
-    if (
-      peer?.options?.static !== undefined && path !== undefined && !path.endsWith(".html") && !site.has(path)
-    ) {
-      const other = await this.#files.open(peer, arrivedAt).catch(() => undefined)
-      if (other?.has(path) === true) site = other
+    const live = await this.#files.open({ manifest }, arrivedAt)
+    let site = live
+    if (path !== undefined && !path.endsWith(".html") && !live.files.has(path)) {
+      const isHashed = HashedAsset.classify(path) !== undefined
+      // During a rollout, a page may refer to any file of the other version.
+      site = !isHashed && peer === undefined ?
+        live :
+        await this.#findRecent(
+          request,
+          path,
+          (other) => other.options?.static && (isHashed || other.version === peer?.version) && { manifest: other }
+        ) ?? live
     }
+    const { settings } = live
     const sent = exchange.url.split("?", 1)[0] ?? ""
-    const found = SiteIndex.resolve(site, {
+    const query = exchange.url.slice(sent.length)
+    const found = SiteIndex.resolve({ files: site.files, settings }, {
       path,
       hasSlash: sent.endsWith("/"),
       acceptsHtml: headers.accept?.includes("text/html") === true,
       spa: manifest.options?.static?.spa === true
     })
-    if (found._tag === "NotFound") return this.#text(request, 404, "Not Found", [])
+    const adjust = (fields: ReadonlyArray<string>, isFile = false) =>
+      settings === undefined ? fields : SiteHeaders.apply(settings.headers, { path: path ?? "/", isFile }, fields)
+    const text = (status: number, body: string, ...fields: ReadonlyArray<string>): Outcome => {
+      exchange.answer(
+        status,
+        "text/plain; charset=utf-8",
+        body,
+        adjust([...fields, ...this.#common(request, "no-cache")])
+      )
+      return "ok"
+    }
+    if (found._tag === "Redirect") {
+      const target = found.target.startsWith("/") ? request.base() + found.target : found.target
+      return text(found.status, "Redirecting", "Location", SiteRedirects.withQuery(target, query))
+    }
+    if (method !== "GET" && method !== "HEAD") return text(405, "Method Not Allowed", "Allow", "GET, HEAD")
+    if (found._tag === "NotFound") return text(404, "Not Found")
     if (found._tag === "AddSlash") {
       // A relative redirect works behind any proxy and cannot point to another host.
-      const location = `.${sent.slice(sent.lastIndexOf("/"))}/${exchange.url.slice(sent.length)}`
-      return this.#text(request, 301, "Moved Permanently", ["Location", location])
+      return text(301, "Moved Permanently", "Location", `.${sent.slice(sent.lastIndexOf("/"))}/${query}`)
     }
-    const { fields, location } = FileResponse.select(site, found.path, headers)
-    const content = await this.#files.read(location)
-    const plan = found.status === 200
-      ? FileResponse.plan(content, headers)
-      : { status: found.status, fields: [], start: 0, length: content.size }
-    return this.#send(request, content, { ...plan, fields: [...fields, ...plan.fields] })
+    const isExact = settings !== undefined && found.path === path && found.status === 200
+    return this.#sendFile(request, {
+      ...found,
+      site,
+      adjust,
+      cacheControl: isExact ? cacheControlOf(path) : "no-cache"
+    })
   }
 
-  #commonHeaders({ manifest: { version } }: Request): ReadonlyArray<string> {
+  /** Handles a `GET` or `HEAD` request for an app that has a static directory or hashed assets. */
+  async #serveApp(request: Request): Promise<Outcome> {
+    const { arrivedAt, exchange, manifest, url } = request
+    const { keepPrefix, staticDirectory: directory } = manifest.options ?? {}
+    const path = SiteIndex.pathOf(url)?.replace(
+      /\/$/,
+      exchange.url.split("?", 1)[0]?.endsWith("/") ? "/index.html" : "/"
+    )
+    if (directory !== undefined && path !== undefined) {
+      const live = await this.#files.open({ manifest, directory }, arrivedAt)
+      const site = live.files.has(path) ? live : HashedAsset.classify(path) && await this.#findRecent(
+        request,
+        path,
+        (other) =>
+          other.options?.staticDirectory !== undefined && { manifest: other, directory: other.options.staticDirectory }
+      )
+      if (site !== undefined) return this.#sendFile(request, { site, path, cacheControl: cacheControlOf(path) })
+    }
+    const recent = await this.#findRecentAsset(request, keepPrefix === true ? exchange.url : url)
+    if (exchange.response.destroyed) return "aborted"
+    request.call(
+      recent &&
+        ((options) =>
+          new RecentAssetCall(options, () => void this.#attempt(request, () => this.#sendFile(request, recent))))
+    )
+    return "called"
+  }
+
+  /** Finds a hashed asset that the app lacks in its other versions. */
+  async #findRecentAsset(request: Request, sent: string): Promise<Found | undefined> {
+    const { arrivedAt, manifest } = request
+    const url = needlessEscape.test(sent.split("?", 1)[0] ?? "") ? undefined : SiteIndex.pathOf(sent)
+    const assets = manifest.options?.hashedAssets
+    if (assets === undefined || url?.startsWith(`${assets.path}/`) !== true) return undefined
+    // Some frameworks also copy the user's own files into this directory.
+    if (HashedAsset.classify(url) === undefined) return undefined
+    const path = url.slice(assets.path.length)
+    // The app can serve its own assets even if this node cannot list them.
+    const live = await this.#files.open({ manifest, directory: assets.directory }, arrivedAt).catch(() => undefined)
+    if (live?.files.has(path) !== false) return undefined
+    const site = await this.#findRecent(request, path, (other) => {
+      // A version that was deployed before 0.4.0 does not name its directory, which is probably the same.
+      const { directory, path: prefix } = other.options?.hashedAssets ?? assets
+      return other.options?.runtime === "process" && prefix === assets.path && { manifest: other, directory }
+    })
+    // The app may require authentication, so shared caches must not store the file.
+    return site && { site, path, cacheControl: `private, ${immutable}` }
+  }
+
+  async #sendFile(request: Request, { adjust, cacheControl, path, site, status = 200 }: Found): Promise<Outcome> {
+    const { arrivedAt, exchange: { request: { headers } }, manifest } = request
+    const { fields, location } = FileResponse.select(site, path, headers)
+    await this.#files.keep(site, arrivedAt)
+    try {
+      const content = await this.#files.read(location)
+      const plan = status === 200
+        ? FileResponse.plan(content, headers)
+        : { status, fields: [], start: 0, length: content.size }
+      const isFile = plan.status < 400
+      const all = [...fields, ...plan.fields, ...this.#common(request, isFile ? cacheControl : "no-cache")]
+      return await this.#send(request, content, { ...plan, fields: adjust?.(all, isFile) ?? all })
+    } catch (error) {
+      if (site.origin.manifest.bundle !== manifest.bundle) await this.#files.repair(site.origin.manifest)
+      throw error
+    }
+  }
+
+  #common({ manifest: { version } }: Request, cacheControl: string): ReadonlyArray<string> {
     const { self } = this.#options
     return [
       "Cache-Control",
-      "no-cache",
+      cacheControl,
       "X-Content-Type-Options",
       "nosniff",
       "X-Shoal-Node",
@@ -127,16 +256,10 @@ export class StaticSites {
     ]
   }
 
-  #text(request: Request, status: number, text: string, fields: ReadonlyArray<string>): Outcome {
-    request.exchange.answer(status, "text/plain; charset=utf-8", text, [...fields, ...this.#commonHeaders(request)])
-    return "ok"
-  }
-
   /** Returns false if the exchange has already ended. */
-  #writeHead(request: Request, { fields, length, status }: FileResponse.Plan): boolean {
-    const { exchange } = request
+  #writeHead({ exchange }: Request, { fields, length, status }: FileResponse.Plan): boolean {
     if (exchange.response.destroyed || exchange.response.headersSent) return false
-    const head = [...fields, ...this.#commonHeaders(request), "X-Call-Id", exchange.callId]
+    const head = [...fields, "X-Call-Id", exchange.callId]
     if (status !== 304) head.push("Content-Length", String(length))
     exchange.finishHead(head)
     exchange.response.writeHead(status, head)

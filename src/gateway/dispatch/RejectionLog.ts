@@ -1,0 +1,45 @@
+/** Writes to a function's log when the gateway ends a call because of a limit, which the function cannot report itself. */
+import * as Executor from "../../functions/protocol/Executor.ts"
+import type * as Link from "../../functions/protocol/Link.ts"
+import type { Call } from "./Call.ts"
+import type * as CallError from "./CallError.ts"
+import type { Options } from "./LocalDispatch.ts"
+
+/** Clients can cause these lines at no cost to themselves, so their rate is limited. Metrics count every call. */
+const maxLines = 50
+const windowMs = 10_000
+
+export class RejectionLog {
+  readonly #options: Pick<Options, "log" | "now">
+  #windowEndsAt = -Infinity
+  #lines = 0
+
+  constructor(options: Pick<Options, "log" | "now">) {
+    this.#options = options
+  }
+
+  tooLarge(manifest: Link.Version, callId: string): void {
+    const limit = manifest.limits.bodyBytes
+    this.#write(manifest, callId, `responded with 413: the request body is larger than ${limit} bytes; raise --body`)
+  }
+
+  failed({ body, info, node, pool: { manifest }, replied, slot }: Call, reason: CallError.Reason): void {
+    if (!info.entry || replied) return
+    if (reason === "body-too-large") return this.tooLarge(manifest, info.callId)
+    const isUploading = body?.hasEnded === false
+    // An instance reports the other timeouts.
+    if (reason !== "timeout" || (!isUploading && (slot !== undefined || node !== undefined))) return
+    const cause = isUploading
+      ? `the request body was incomplete after ${manifest.limits.timeoutMs} ms (${body.received} bytes received)`
+      : `no instance was ready within ${manifest.limits.timeoutMs} ms`
+    this.#write(manifest, info.callId, `responded with 504: ${cause}; raise --timeout`)
+  }
+
+  #write({ name, version }: Link.Version, callId: string, cause: string): void {
+    const now = this.#options.now()
+    if (now >= this.#windowEndsAt) [this.#windowEndsAt, this.#lines] = [now + windowMs, 0]
+    if (++this.#lines > maxLines) return
+    const more = this.#lines === maxLines ? " (further rejections are not logged for a few seconds)" : ""
+    this.#options.log("warn", Executor.logged.failure, { function: name, version, callId, cause: cause + more })
+  }
+}

@@ -1,0 +1,58 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as Site from "../../src/bundler/Site.ts"
+import * as Project from "./Project.ts"
+
+const pack = (files: Readonly<Record<string, string | Uint8Array>>) =>
+  Site.pack(
+    "site",
+    Object.entries(files).map(([path, bytes]) => ({ path, bytes: Buffer.from(bytes), executable: false }))
+  )
+
+const withRules = (rules: string | Uint8Array) => pack({ "index.html": "", "docs/index.html": "", _redirects: rules })
+
+describe("packing a site", () => {
+  it("does not publish the rule files", () => {
+    const { notices, parcel } = pack({ "index.html": "", _redirects: "/a /b", _headers: "/*\n X-A: 1" })
+    assert.deepStrictEqual([Object.keys(Project.filesOf({ parcel })), parcel.files, notices], [
+      [".shoal-site.json", "index.html"],
+      1,
+      []
+    ])
+    assert.isUndefined(parcel.newFeature)
+  })
+
+  it("reads UTF-8 and UTF-16 with a BOM, and names an unreadable file", () => {
+    const text = "/a /é\r\n"
+    const { index } = withRules(text).parcel
+    for (const encoding of ["utf8", "utf16le"] as const) {
+      assert.deepStrictEqual(withRules(Buffer.from(`\ufeff${text}`, encoding)).parcel.index, index)
+    }
+    assert.match(withRules(Buffer.from(text, "latin1")).notices.join(), /_redirects is ignored: save it as UTF-8/)
+  })
+
+  it("warns about unsupported lines and missing targets", () => {
+    assert.deepStrictEqual(withRules("\n/api/* https://a.test/:splat 200\n/* /app.html 200").notices, [
+      "site/_redirects:2 is ignored: proxying to another server is not supported",
+      "site/_redirects:3 is ignored: /app.html does not exist"
+    ])
+  })
+
+  it.each([
+    ["/x /y\n/a /b\n/b /a", /line 2: \/a -> \/b -> \/a\./],
+    ["/a /a", /line 1: \/a -> \/a\./],
+    ["/* /en/:splat", /line 1: \/example -> \/en\/example -> \/en\/en\/example/],
+    ["/docs/ /docs 301!", /line 1: \/docs\/ -> \/docs -> \/docs\//]
+  ])("rejects the loop in %j", (rules, message) => {
+    assert.throws(() => withRules(rules), message)
+  })
+
+  it("accepts rules that end at a file", () => {
+    for (const rules of ["/* /", "/docs /docs/ 301!", "/* /docs 302", "/a /a/"]) {
+      assert.isEmpty(withRules(rules).notices, rules)
+    }
+  })
+
+  it("needs feature level 2 for a site without an index.html", () => {
+    assert.match(pack({ "logo.svg": "" }).parcel.newFeature ?? "", /without an index\.html/)
+  })
+})
