@@ -11,6 +11,8 @@ export interface Launch {
   /** A shell command line that runs in `cwd` as npm would run it, such as `npm start`. It takes precedence over `entry`
    * and `command`, which 0.3.0 runs instead. A launch that has neither of those requires `FeatureLevel.v2`. */
   readonly script?: string
+  /** The command as the user wrote it, for messages. */
+  readonly label?: string
   /** Directories to add to the front of `PATH`. */
   readonly path?: ReadonlyArray<string>
   /** Whether the app's own code refers to the `PORT` variable. If it does, a server on a fixed port is not used until
