@@ -11,7 +11,7 @@ import * as Published from "./tools/Published.ts"
 import { type Files, Surface } from "./tools/Surface.ts"
 
 const root = Path.resolve(import.meta.dirname, "..")
-const entries = { shoal: "index.d.ts", "shoal/testing": "testing/index.d.ts" }
+const entries = { shoal: "index.d.ts", "shoal/deploy": "deploy/index.d.ts", "shoal/testing": "testing/index.d.ts" }
 const patience = 600_000
 
 /** Sample user modules, each of which imports only what it needs from the package. */

@@ -2,7 +2,7 @@
  *
  * Messages are handled one at a time, in the order in which they were accepted. A message is never redelivered, and
  * every request ends with its reply or with a `MailboxError`. Invariants: M5. */
-import type * as Cause from "effect/Cause"
+import * as Cause from "effect/Cause"
 import type * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -223,7 +223,8 @@ export class Inbox<M> implements Mailbox<M> {
       return true
     })
     return Effect.as(consume, false).pipe(
-      Effect.catchCause((cause) => restart(this, cause)),
+      // Closing the mailbox interrupts a consumer that is waiting for messages.
+      Effect.catchCause((cause) => this.isClosed && Cause.hasInterruptsOnly(cause) ? Effect.succeed(false) : restart(this, cause)),
       Effect.repeat({ while: (hasFailed) => hasFailed }),
       Effect.forkScoped,
       Effect.asVoid

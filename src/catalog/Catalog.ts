@@ -59,7 +59,7 @@ export interface Staged {
   /** The manifest that `publish` will write. */
   readonly manifest: Manifest.Manifest
   /** Says how the version's command differs from the live version's. */
-  readonly warnings: ReadonlyArray<string>
+  readonly warnings?: ReadonlyArray<string>
   /** Replicates the version and moves its alias, completing the deploy. */
   readonly publish: Effect.Effect<Manifest.Manifest, Invalid | NotDurable | NoMaster>
 }
@@ -67,7 +67,8 @@ export interface Staged {
 /** Deploys, removes and looks up functions from any node in the cluster. */
 export class Catalog extends Context.Service<Catalog, {
   /** Stores a version on min(N, 3) disks and moves its alias. Fails with `Invalid` for bad input, `NotDurable` if
-   * too few disks store it, or `NoMaster` after 10 seconds without a master. Retrying is safe. */
+   * too few disks store it, or `NoMaster` after 10 seconds without a master. Retrying is safe. With `Node.layer`, the
+   * version must start first, and `Invalid` also reports why it did not. */
   readonly deploy: (deployment: Deployment) => Effect.Effect<Manifest.Manifest, Invalid | NotDurable | NoMaster>
   /** Validates and stores a deployment without publishing it, so that the caller can test it first. */
   readonly stage: (deployment: Deployment) => Effect.Effect<Staged, Invalid | NotDurable>

@@ -2,7 +2,7 @@
  *
  * `serve` turns a contract and its handlers into a function, and `client` derives a typed client. Platform errors
  * surface as `HttpClientError`, never as one of the contract's errors. This module is bundled into functions, so it
- * imports nothing else from Shoal. */
+ * imports none of the node. */
 import * as Config from "effect/Config"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -29,6 +29,7 @@ import * as RpcSerialization from "effect/rpc/RpcSerialization"
 import * as RpcServer from "effect/rpc/RpcServer"
 import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
+import { DefaultServer } from "./DefaultServer.ts"
 
 /** Metadata about the current call. Plain fetch handlers receive the same data as their third argument. */
 export class Call extends Context.Service<Call, {
@@ -112,12 +113,6 @@ export interface ClientOptions {
   /** Customizes the HTTP client, for example to add headers or retries. */
   readonly transformClient?: ((client: HttpClient.HttpClient) => HttpClient.HttpClient) | undefined
 }
-
-/** The server that `client` uses if it is given none. `Node.layer` sets it to the node's own address.
- * @internal */
-export const DefaultServer: Context.Reference<string> = Context.Reference<string>("shoal/functions/DefaultServer", {
-  defaultValue: () => "http://127.0.0.1:8080"
-})
 
 /** Creates a typed client for a deployed function. The name may end in `:alias` or `@version`. Requests use the
  * `HttpClient` in the context, falling back to `fetch`.

@@ -77,6 +77,10 @@ export const defaults: Limits = {
   idleMs: 300_000
 }
 
+/** The default memory limit in the process runtime. It is higher than a worker's default because native memory and
+ * child processes also count toward the limit. */
+export const processMemoryMb = 512
+
 /** The limits that a deploy overrides. */
 export const PartialLimits = Schema.Struct({
   timeoutMs: Schema.optionalKey(Limits.fields.timeoutMs),

@@ -119,6 +119,17 @@ describe("Mailbox", () => {
     }))
 })
 
+it.effect("does not report a failure when its owner closes it", () =>
+  Effect.gen(function*() {
+    const inbox = yield* Mailbox.Inbox.make<number>({})
+    let failures = 0
+    yield* inbox.supervise(Effect.asVoid(inbox.wait), () => Effect.sync(() => void failures++))
+    yield* TestClock.adjust(1)
+    yield* inbox.close
+    yield* TestClock.adjust(1)
+    assert.strictEqual(failures, 0)
+  }))
+
 describe("PriorityLane", () => {
   it.live("serves requests without waiting for the host's busy fibers", () =>
     Effect.gen(function*() {

@@ -1,0 +1,42 @@
+/** Adds the startup check to the deploys of a program that embeds a node. */
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Schedule from "effect/Schedule"
+import * as StartupError from "../admin/StartupError.ts"
+import { Catalog, Invalid } from "../catalog/Catalog.ts"
+import * as Manifest from "../functions/Manifest.ts"
+import type { NotStarted } from "../functions/StartupCheck.ts"
+import * as LocalGateway from "../placement/LocalGateway.ts"
+import { Placer } from "../placement/Placer.ts"
+
+const toInvalid = (failure: NotStarted): Invalid => {
+  const { error, remedy, source } = StartupError.of(failure)
+  const where = source === undefined ? "" : ` (${source.file}:${source.line}:${source.column})`
+  const detail = [`${failure.manifest.name} does not start: ${error}${where}`, remedy, ...failure.lines]
+  return new Invalid({ detail: detail.filter((line) => line !== undefined).join("\n") })
+}
+
+export const layer: Layer.Layer<Catalog, never, Catalog | Placer> = Layer.effect(Catalog)(Effect.gen(function*() {
+  const catalog = yield* Catalog
+  const placer = yield* Placer
+  const gateway = yield* LocalGateway.current
+  // The gateway connects just after the node's layers are built.
+  const connected = Effect.suspend(() => Effect.fromNullishOr(gateway.link)).pipe(
+    Effect.retry({ schedule: Schedule.spaced("10 millis"), times: 100 }),
+    Effect.mapError(() => new Invalid({ detail: "cannot check the function, because this node has left the cluster" }))
+  )
+  /** Counts down, because the gateway numbers its own requests upward. */
+  let lastRequest = 0
+  return Catalog.of({
+    ...catalog,
+    deploy: Effect.fn("Catalog.deploy")(function*(deployment) {
+      yield* Effect.annotateCurrentSpan("function", deployment.name)
+      const { manifest, publish } = yield* catalog.stage(deployment)
+      const goesLive = (deployment.alias ?? Manifest.live) === Manifest.live
+      return yield* (yield* connected).checks.runRequest(
+        --lastRequest,
+        (starter) => placer.spread(starter, { node: undefined, goesLive })(manifest, () => publish)
+      )
+    }, Effect.catchTag("NotStarted", (failure) => Effect.fail(toInvalid(failure))))
+  })
+}))

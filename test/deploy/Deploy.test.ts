@@ -1,0 +1,64 @@
+/** Deploys from a program that embeds a node. */
+import { assert, it } from "@effect/vitest"
+import { Effect, Layer, Logger, Schema } from "effect"
+import { Rpc, RpcGroup } from "effect/rpc"
+import * as Fs from "node:fs"
+import { tmpdir } from "node:os"
+import * as Path from "node:path"
+import { Deploy } from "../../src/deploy/index.ts"
+import { Catalog, Functions, Node } from "../../src/index.ts"
+
+const folder = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-deploy-"))
+const any = "127.0.0.1:0"
+const node = Node.layer({ name: "n1", dataDir: Path.join(folder, "data"), bind: any, http: any, lingerMs: 0 })
+
+const write = (name: string, text: string): string => {
+  Fs.mkdirSync(Path.join(folder, "app"), { recursive: true })
+  Fs.writeFileSync(Path.join(folder, "app", name), text)
+  return Path.join(folder, "app", name)
+}
+
+const call = Effect.fnUntraced(function*(name: string) {
+  const { port } = (yield* Node.Node).addresses.http
+  return yield* Effect.promise(async () => (await fetch(`http://127.0.0.1:${port}/function/${name}`)).text())
+})
+
+const Echo = RpcGroup.make(Rpc.make("Echo", { success: Schema.String }))
+const echo = `import { Effect, Schema } from ${
+  JSON.stringify(Path.resolve(import.meta.dirname, "../../node_modules/effect/dist/index.js"))
+}
+import { Rpc, RpcGroup } from ${
+  JSON.stringify(Path.resolve(import.meta.dirname, "../../node_modules/effect/dist/rpc/index.js"))
+}
+import { serve } from ${JSON.stringify(Path.resolve(import.meta.dirname, "../../src/functions/Functions.ts"))}
+const Echo = RpcGroup.make(Rpc.make("Echo", { success: Schema.String }))
+export default serve(Echo, Echo.toLayer({ Echo: () => Effect.succeed("echo") }))`
+
+it.live("deploys only code that starts, from bytes or from a file", () =>
+  Effect.gen(function*() {
+    const { deploy } = yield* Catalog.Catalog
+    const put = (code: string) => deploy({ name: "greet", bundle: new TextEncoder().encode(code) })
+    yield* put(`export default () => new Response("v1")`)
+    for (const code of [`export default () => {`, `import "effect"; export default () => {}`]) {
+      const error = yield* Effect.flip(put(code))
+      assert.deepStrictEqual([error._tag, yield* call("greet")], ["Invalid", "v1"])
+      assert.include(error.message, "greet does not start")
+    }
+
+    const broken = yield* Effect.flip(Deploy.file(write("greet.ts", `export default (: string) => {`)))
+    assert.deepStrictEqual([broken._tag, /greet\.ts:1:/.test(broken.message)], ["NotBundled", true])
+    const throws = yield* Effect.flip(
+      Deploy.file(write("greet.ts", `console.log("hi"); throw new Error("no database"); export default () => {}`))
+    )
+    assert.match(throws.message, /no database[^]*hi/)
+    assert.strictEqual(yield* call("greet"), "v1")
+
+    write("text.txt", "from a file")
+    const reads = `import { readFileSync } from "node:fs"
+      export default (): Response => new Response(readFileSync(new URL("./text.txt", import.meta.url)))`
+    yield* Deploy.file(write("greet.ts", reads))
+    assert.strictEqual(yield* call("greet"), "from a file")
+
+    yield* Deploy.file(write("echo.ts", echo))
+    assert.strictEqual(yield* (yield* Functions.client(Echo, "echo")).Echo(), "echo")
+  }).pipe(Effect.scoped, Effect.provide(Layer.provideMerge(node, Logger.layer([])))))
