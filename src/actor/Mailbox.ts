@@ -224,7 +224,9 @@ export class Inbox<M> implements Mailbox<M> {
     })
     return Effect.as(consume, false).pipe(
       // Closing the mailbox interrupts a consumer that is waiting for messages.
-      Effect.catchCause((cause) => this.isClosed && Cause.hasInterruptsOnly(cause) ? Effect.succeed(false) : restart(this, cause)),
+      Effect.catchCause((cause) =>
+        this.isClosed && Cause.hasInterruptsOnly(cause) ? Effect.succeed(false) : restart(this, cause)
+      ),
       Effect.repeat({ while: (hasFailed) => hasFailed }),
       Effect.forkScoped,
       Effect.asVoid

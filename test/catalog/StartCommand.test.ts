@@ -21,7 +21,7 @@ const deploy = Effect.fnUntraced(function*(cluster: CatalogCluster, launch?: obj
   const files = [{ path: Launch.fileName, bytes: Buffer.from(JSON.stringify(launch ?? {})), executable: false }]
   const { index, parts } = AssetPack.pack({ source: "", entry: Launch.fileName, files })
   for (const digest of parts.keys()) yield* catalog.receivePart(digest, parts.get(digest) ?? Buffer.alloc(0))
-  const { publish, warnings } = yield* catalog.stage(
+  const { publish, warnings = [] } = yield* catalog.stage(
     launch === undefined
       ? { name: "shop", bundle: Buffer.from("export default () => 1") }
       : { name: "shop", bundle: index, options: { runtime: "process" } }
