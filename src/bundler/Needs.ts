@@ -114,6 +114,6 @@ export const of = (
     return [{ reason: `${displayPath(entry)} starts its own server`, worker: "bundle" }, ...needs]
   }
   // Static analysis can miss a server in a dynamically imported module, or a handler exported from CommonJS.
-  if (needs.length > 0 || bundle.exports.includes("default")) return needs
+  if (needs.length > 0 || bundle.exports.some((name) => name === "default" || name === "scheduled")) return needs
   throw fileError(entry, "has no default export: export a function, an app, or an object with a fetch method")
 }

@@ -313,6 +313,7 @@ export default async () => {
       const cases = {
         "plain.js": [`let count; count = 1; ${handler}`, /^worker: it is a self-contained handler/],
         "methods.js": ["export function GET() {}", /^worker/],
+        "cron.js": ["export const scheduled = () => 1", /^worker/],
         "lambda.js": ["export const hello = async (event) => 1", /^worker/],
         "server.js": [`require("http").createServer().listen(3000)`, /^process: .* starts its own server/],
         "sqlite.js": [`require("node:sqlite"); ${handler}`, /^process: .* uses node:sqlite/],

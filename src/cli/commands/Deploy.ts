@@ -10,6 +10,7 @@ import { dirname, resolve } from "node:path"
 import { gzipSync } from "node:zlib"
 import * as Schemas from "../../admin/Schemas.ts"
 import * as FeatureLevel from "../../cluster/state/FeatureLevel.ts"
+import * as Lifecycle from "../../functions/Lifecycle.ts"
 import * as Manifest from "../../functions/Manifest.ts"
 import * as Options from "../../functions/options/Options.ts"
 import * as Client from "../Client.ts"
@@ -196,8 +197,8 @@ export interface DeployRequest {
 }
 
 /** Must exceed the node's own timeouts for the startup check and replication. */
-const requestTimeout = ({ code, parcel }: Bundle) =>
-  parcel === undefined && code.length < 2 ** 20 ? "40 seconds" : "3 minutes"
+const requestTimeout = ({ code, options, parcel }: Bundle): number =>
+  2 * Lifecycle.checkMs(options) + (parcel === undefined && code.length < 2 ** 20 ? 5000 : 120_000)
 
 const resolveSettings = ({ bundle: { defaultEnv, runtime, settings }, env, limits }: DeployRequest) => ({
   env: { ...defaultEnv, ...settings.env, ...env },

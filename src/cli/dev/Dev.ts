@@ -240,6 +240,7 @@ const startNodes = (options: StartOptions) =>
  * settings. The cluster key is passed as a variable to keep it out of process lists. */
 const environment = (env: Readonly<Record<string, string | undefined>>, key: Secret | undefined) => ({
   ...Object.fromEntries(Object.entries(env).filter(([name]) => !name.startsWith("SHOAL_"))),
+  SHOAL_DEV: "1", // A reload does not wait to see whether the new version keeps running.
   ...(key === undefined ? {} : { SHOAL_KEY: format(key) })
 })
 
