@@ -50,6 +50,14 @@ const dependsOn = (project: string, name: string): boolean => {
 const assetsIn = (output: string, client: string, path: string): Pick<Server, "assets"> =>
   has(output, client + path) ? { assets: [Path.join(output, client, path), path] } : {}
 
+/** Locates the hashed assets of the Next.js app in a directory, if there is one. */
+export const nextAssets = (folder: string): Server["assets"] => {
+  const settings = Path.join(folder, ".next/required-server-files.json")
+  if (!isFile(settings)) return undefined
+  const base = /"basePath":\s*"([^"]*)"/.exec(read(settings).toString())?.[1] ?? ""
+  return [Path.join(folder, ".next/static"), `${base}/_next/static`]
+}
+
 const next = (output: string): Server | undefined => {
   const isApp = (folder: string): boolean => has(folder, "server.js", ".next/required-server-files.json")
   const isInProject = Path.basename(Path.dirname(output)) === ".next"
@@ -60,7 +68,8 @@ const next = (output: string): Server | undefined => {
   if (cwd === undefined) return undefined
   const extras = [".next/static", "public"].map((path) => [Path.join(project, path), Path.join(cwd, path)] as const)
     .filter(([from]) => isInProject && isDirectory(from))
-  const [entry, assets] = [Path.join(cwd, "server.js"), [Path.join(cwd, ".next/static"), "/_next/static"] as const]
+  const [entry, path] = [Path.join(cwd, "server.js"), nextAssets(cwd)?.[1] ?? "/_next/static"]
+  const assets = [Path.join(cwd, ".next/static"), path] as const
   return { kind: "server", framework: "Next.js", output, project, cwd, entry, extras, assets }
 }
 
@@ -122,7 +131,7 @@ const splitBuild = (output: string): Server | undefined => {
   if (found === undefined || output === project) return undefined
   const [, framework, module, assets] = found
   const entry = Path.join(output, module)
-  // These two export a handler that renders pages, but serves no files.
+  // TanStack Start exports a handler that renders pages, but serves no files.
   const isBare = framework === "TanStack Start" && has(output, "client")
   return {
     kind: "server",

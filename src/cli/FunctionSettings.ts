@@ -39,8 +39,9 @@ const fields = {
   command: Schema.Union([Schema.NonEmptyString, Schema.NonEmptyArray(Schema.String)]),
   /** Whether a static site serves `index.html` for missing pages. */
   spa: Schema.Boolean,
-  /** Extra assets to deploy, as paths or globs. Assets that the code references are included automatically. A pattern
-   * that starts with `!` excludes files. */
+  /** A directory whose files are served before the function is called. */
+  static: Schema.NonEmptyString,
+  /** Extra files to deploy, as paths or globs. A pattern that starts with `!` excludes files. */
   files: StringOrList
 }
 
@@ -192,6 +193,7 @@ export const read = Effect.fn("FunctionSettings.read")(function*(path: string) {
   const isExclusion = (pattern: string): boolean => pattern.startsWith("!") && !existsSync(join(directory, pattern))
   const files = list(found.files).filter((name) => !isExclusion(name)).map((name) => resolve(directory, name))
   const excluded = list(found.files).filter(isExclusion).map((name) => resolve(directory, name.slice(1)))
+  const staticDirectory = found.static && resolve(directory, found.static)
   const settings: Settings = {
     ...defaults,
     ...(found.name === undefined ? {} : { name: found.name }),
@@ -200,7 +202,7 @@ export const read = Effect.fn("FunctionSettings.read")(function*(path: string) {
     limits: found.limits ?? {},
     external: list(found.external).map((name) => name.trim()),
     files,
-    build: { runtime: found.runtime, command: found.command, directory, excluded, envFiles },
+    build: { runtime: found.runtime, command: found.command, directory, excluded, envFiles, staticDirectory },
     spa: found.spa,
     fields: found,
     inputs: [file, ...envFiles, ...defaults.inputs]

@@ -28,6 +28,7 @@ describe("Frameworks", () => {
       for (const path of [".", ".next/standalone", ".next/standalone/server.js"]) {
         const bundled = yield* Bundler.bundle(Path.join(project, path))
         assert.deepStrictEqual([bundled.runtime, bundled.name], ["process", "shop"])
+        assert.deepStrictEqual(bundled.options, { hashedAssets: { directory: ".next/static", path: "/_next/static" } })
         assert.deepStrictEqual(
           Project.pathsOf(bundled),
           [".next/required-server-files.json", ".next/static/app.js", "public/logo.svg", "server.js"]
@@ -136,6 +137,16 @@ describe("Frameworks", () => {
           assert.deepStrictEqual([Project.launchOf(bundled).entry, bundled.style], [entry, "framework"])
         }
       }
+    }).pipe(Effect.scoped))
+
+  it.live("serves a directory before a handler, but never the project itself", () =>
+    Effect.gen(function*() {
+      const project = yield* shop({ "index.js": "export default () => 1", "public/a.css": "" })
+      const serving = (path: string) => Bundler.bundle(project, { staticDirectory: Path.join(project, path) })
+      const { options, runtime } = yield* serving("public")
+      assert.deepStrictEqual([runtime, options], ["process", { staticDirectory: "public" }])
+      for (const path of [".", ".."]) assert.match((yield* Effect.flip(serving(path))).message, /only public files/)
+      assert.match((yield* Effect.flip(serving("missing"))).message, /does not exist/)
     }).pipe(Effect.scoped))
 
   it.live("rejects a project that has not been built", () =>

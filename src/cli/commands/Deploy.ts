@@ -26,6 +26,7 @@ import * as DeployOptions from "../options/DeployOptions.ts"
 import * as Domains from "../options/Domains.ts"
 import type * as OptionFlags from "../options/OptionFlags.ts"
 import * as ScheduleOption from "../options/ScheduleOption.ts"
+import * as StaticFiles from "../options/StaticFiles.ts"
 import * as Progress from "../Progress.ts"
 import * as Report from "../Report.ts"
 import { pick } from "../Responses.ts"
@@ -66,7 +67,7 @@ export interface Bundle extends Bundled {
 
 /** The response to a deploy request. */
 export const Deployed = Schema.Struct({
-  ...pick(Schemas.Deployed, "name", "version", "started", "domains", "schedules", "warnings").fields,
+  ...pick(Schemas.Deployed, "name", "version", "started", "domains", "urls", "schedules", "warnings").fields,
   /** The rollout started by a canary deploy, or null if the version was already live. */
   rollout: Schema.optional(Schema.NullOr(Rollout.Rollout))
 })
@@ -128,7 +129,7 @@ export const bundle: (
       notices,
       folder: dirname(entry),
       settings,
-      options: { ...options, ...runtimeOptions(sent, spa) },
+      options: { ...options, ...sent.options, ...runtimeOptions(sent, spa) },
       domains: [...flags.domain ?? [], ...Domains.domainsIn(settings.fields)],
       inputs: [...inputs, ...settings.inputs],
       warning,
@@ -228,6 +229,7 @@ export const send = Effect.fn("Deploy.send")(function*(server: URL, wanted: Depl
 })
 
 const post = Effect.fnUntraced(function*(server: URL, wanted: DeployRequest) {
+  const options = yield* StaticFiles.supportedBy(server, wanted.bundle.options)
   const { code, uploaded } = yield* Upload.upload(
     server,
     wanted.bundle,
@@ -244,7 +246,7 @@ const post = Effect.fnUntraced(function*(server: URL, wanted: DeployRequest) {
     ...(Object.keys(env).length === 0 ? {} : { env }),
     ...(Object.keys(limits).length === 0 ? {} : { limits }),
     ...(wanted.bundle.domains.length === 0 ? {} : { domains: wanted.bundle.domains }),
-    ...Options.toField(wanted.bundle.options),
+    ...Options.toField(options),
     ...(wanted.keepEnv === true ? { keepEnv: true } : {}),
     ...(wanted.steps === undefined ? {} : { rollout: wanted.steps })
   })
@@ -392,7 +394,7 @@ const describeRollout = ({ name, rollout, version }: Deployed, style: Table.Styl
 /** Formats a successful deploy, with the function's URL on the last line. */
 const describe = (
   server: URL,
-  { domains = [], name, schedules, started, version }: Deployed,
+  { domains = [], name, schedules, started, urls = [], version }: Deployed,
   { code, parcel }: Bundle,
   uploaded: number
 ): string => {
@@ -400,8 +402,8 @@ const describe = (
     ? `${code.byteLength} bytes`
     : `${DeployReport.countFiles(parcel.files, parcel.bytes)}, ${DeployReport.size(uploaded)} uploaded`
   const where = started === undefined ? "" : `, started on ${started.node} in ${StartupReport.duration(started.tookMs)}`
-  const urls = [...domains.map((domain) => Domains.urlOf(server, domain)), new URL(`/function/${name}`, server).href]
-    .join("\n")
+  const own = urls.length > 0 ? urls : domains.map((domain) => Domains.urlOf(server, domain))
+  const lines = [...own, new URL(`/function/${name}`, server).href].join("\n")
   const runs = ScheduleOption.describe(schedules)
-  return `deployed ${name} (${Report.shortVersion(version)}, ${content})${where}\n${runs}${urls}\n`
+  return `deployed ${name} (${Report.shortVersion(version)}, ${content})${where}\n${runs}${lines}\n`
 }

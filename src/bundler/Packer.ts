@@ -1,0 +1,297 @@
+/** Packs the files of each kind of function, once `Bundler` has chosen how it runs. */
+import * as Fs from "node:fs"
+import * as Os from "node:os"
+import * as Path from "node:path"
+import type { Launch } from "../functions/Launch.ts"
+import * as Scripts from "../functions/Scripts.ts"
+import * as AssetPack from "./AssetPack.ts"
+import type { Bundled, Options } from "./Bundler.ts"
+import { Dependencies } from "./Dependencies.ts"
+import { displayPath, fileError, listPaths } from "./Diagnostic.ts"
+import * as Entry from "./Entry.ts"
+import * as FileTree from "./FileTree.ts"
+import * as Frameworks from "./Frameworks.ts"
+import * as Needs from "./Needs.ts"
+import * as Packages from "./Packages.ts"
+import * as ProcessApp from "./ProcessApp.ts"
+import * as ProjectFiles from "./ProjectFiles.ts"
+import * as Requirements from "./Requirements.ts"
+import * as Site from "./Site.ts"
+import * as VirtualEnv from "./VirtualEnv.ts"
+import * as WorkerBundle from "./WorkerBundle.ts"
+
+export const codeName = "shoal-function.mjs"
+const privateDirectory = "relative paths refer to a private copy of the app, which is deleted when the instance " +
+  "stops. Store persistent data in a database or at an absolute path"
+const workerDirectory = ", or pass --runtime worker to use the node's working directory"
+
+/** Creates a file tree that initially contains the files that the user listed. */
+const makeTree = ({ excluded = [], files = [] }: Options, folder: string, copiesLinks = false): FileTree.FileTree => {
+  const tree = new FileTree.FileTree({ copiesLinks, excluded })
+  const boundary = Packages.projectOf(folder)
+  for (const pattern of files) {
+    const found = Fs.existsSync(pattern) ? [pattern] : Fs.globSync(pattern).map((path) => Path.resolve(path)).sort()
+    if (found.length === 0) throw fileError(pattern, "is listed in the function's files but does not exist")
+    const skip = (path: string): boolean => Path.basename(path) === "node_modules"
+    for (const path of found) tree.addAll(path, { boundary, skip, keepsKeys: true })
+  }
+  return tree
+}
+
+/** Describes the result of packing a tree, and reports the credentials that were left out or included. */
+const describeTree = (tree: FileTree.FileTree, parcel: AssetPack.AssetPack) => {
+  const withheld = [...tree.withheld].filter((path) => !tree.has(path)).sort()
+  const own = tree.sources.filter((file) => !FileTree.isThirdParty(file))
+  const included = own.filter((file) => (FileTree.isCredentials(Path.basename(file)) || FileTree.isPrivateKey(file)))
+    .sort()
+  const notices = [
+    withheld.length > 0 &&
+    `excluded files that may contain credentials: ${listPaths(withheld)}. ` +
+      `Pass variables with --env-file or --secret, or list the files under "files" in function.json`,
+    included.length > 0 &&
+    `the deploy includes files that may contain credentials and will be stored unencrypted: ${listPaths(included)}`,
+    tree.unshipped.size > 0 &&
+    `excluded ${listPaths([...tree.unshipped])}: too large, or a symlink that is broken or points outside the project`
+  ].filter((notice) => notice !== false)
+  const inputs = [...own, ...[...tree.directories].filter((folder) => !FileTree.isThirdParty(folder))]
+  return { code: new Uint8Array(0), parcel, isNeeded: true, inputs, warnings: [], notices }
+}
+
+export const packSite = ({ isSpa, output, project }: Frameworks.Site, options: Options): Bundled => {
+  const { envFiles = [], excluded = [], runtime } = options
+  const tree = new FileTree.FileTree({ copiesLinks: true, excluded: [...excluded, ...envFiles] })
+  // A site that was not built may be mixed with the source of a server, such as one for local development.
+  const servers = output !== project || runtime === "static"
+    ? []
+    : Fs.readdirSync(output).map((name) => Path.join(output, name)).filter(Frameworks.isServerSource)
+  const skip = (path: string): boolean =>
+    /^(?:\.(?!well-known$)|node_modules$|function\.json$)/.test(Path.basename(path)) || servers.includes(path)
+  tree.addAll(output, { boundary: project, skip })
+  const entry = Path.join(output, "index.html")
+  const site = Site.pack(output, tree.list(output))
+  const described = describeTree(tree, site.parcel)
+  described.notices.push(...site.notices)
+  const programs = tree.sources.filter((file) => Path.dirname(file) === output && /\.(?:py|go|rb|php)$/.test(file))
+  if (programs.length > 0) {
+    described.notices.push(
+      `${listPaths(programs)} will be served as static content, not executed. ` +
+        `To run a server instead, set "command" in function.json`
+    )
+  }
+  if (servers.length > 0) {
+    described.notices.push(
+      `${listPaths(servers)} is the source of a server, so it was not published. ` +
+        "To run it, add a start script or a Procfile. To publish it, pass --runtime static"
+    )
+  }
+  return {
+    ...described,
+    runtime: "static",
+    reason: `${displayPath(output)} has an index.html and no server`,
+    name: Entry.nameOf(project),
+    style: isSpa ? "spa" : undefined,
+    entry
+  }
+}
+
+type Launcher = ProcessApp.Options["start"]
+
+/** Formats the command that a launch runs. */
+const commandOf = ({ command, entry, label, script }: Launcher, cwd: string): string | null =>
+  label ?? script ?? (typeof command === "object" ? command.map(Scripts.quote).join(" ") : command) ??
+    (entry === undefined ? null : `node ${Scripts.quote(FileTree.relativeTo(cwd, entry))}`)
+
+/** Returns the platforms that the native packages among the app's own imports all support. */
+const platformsOf = (packages: ReadonlySet<string>): ReadonlyArray<string> | undefined => {
+  const [first, ...rest] = [...packages].map(Packages.platformsOf).filter((platforms) => platforms.length > 0)
+  const shared = first?.filter((platform) => rest.every((others) => others.includes(platform)))
+  return shared?.length === 0 ? undefined : shared
+}
+
+/** Adds the directory of static files, and returns the options that tell the gateway where to find the files that it
+ * serves. Call it once everything else is in the tree, which determines the root. */
+const addServed = (
+  tree: FileTree.FileTree,
+  cwd: string,
+  files: string | undefined,
+  assets?: Frameworks.Server["assets"]
+): NonNullable<Bundled["options"]> => {
+  if (files !== undefined) {
+    const boundary = Packages.workspaceOf(cwd) ?? Packages.findUp(Path.dirname(files), "package.json", ".git") ?? cwd
+    if (!FileTree.isDirectory(files)) throw fileError(files, `is the "static" directory, but does not exist`)
+    if (!FileTree.isInside(boundary, files) || FileTree.isInside(files, cwd)) {
+      throw fileError(files, `cannot be the "static" directory: choose a subdirectory that holds only public files`)
+    }
+    tree.addAll(files, { boundary })
+  }
+  if (files === undefined && assets === undefined) return {}
+  const relative = (path: string): string => FileTree.relativeTo(tree.rootWith(cwd), path)
+  return {
+    ...files === undefined ? {} : { staticDirectory: relative(files) },
+    ...assets === undefined ? {} : { hashedAssets: { directory: relative(assets[0]), path: assets[1] } }
+  }
+}
+
+type App = Pick<ProjectFiles.Options, "bundle" | "cwd" | "isHandler" | "isProject" | "modules"> & {
+  readonly start: Launcher
+  /** A framework's build to include. */
+  readonly server?: Frameworks.Server
+}
+
+/** Selects and packs the files of an app for the process runtime. */
+export const packApp = async ({ server, start, ...app }: App, options: Options) => {
+  const { bundle, cwd } = app
+  const tree = makeTree(options, server?.project ?? cwd)
+  const listed = tree.sources
+  const main = server === undefined ? {} : addBuild(tree, server)
+  const { external = [], tasks } = options
+  const lines = [...start.entry === undefined && start.script !== undefined ? [start.script] : [], ...tasks ?? []]
+  const commands = lines.length === 0 && start.entry !== undefined ? undefined : Requirements.of(lines, cwd)
+  const modules = [...app.modules, ...commands?.modules ?? []]
+  const isProject = app.isProject || (tasks !== undefined && app.modules.length > 0)
+  const selection = await ProjectFiles.select({ ...app, tree, isProject, modules, external, commands, listed })
+  const { compiler, graph: { readsPort, required, writesFiles }, path } = selection
+  const platforms = bundle === undefined ? platformsOf(required) : checkPlatforms(bundle, start.entry ?? cwd)
+  const launcher = {
+    ...start,
+    ...start.entry === undefined ? {} : main,
+    path,
+    ...modules.length === 0 ? {} : { readsPort }
+  }
+  const served = addServed(
+    tree,
+    cwd,
+    options.staticDirectory ?? server?.staticFiles,
+    server?.assets ?? Frameworks.nextAssets(cwd)
+  )
+  const described = describeTree(tree, ProcessApp.pack({ tree, cwd, compiler, platforms, start: launcher }))
+  const mayBeWorker = bundle !== undefined && options.runtime === undefined
+  const directories = [cwd, ...modules.map((module) => Path.dirname(module))]
+  if ((writesFiles && server === undefined) || (mayBeWorker && Needs.readsMissingFile(bundle, directories))) {
+    described.notices.push(privateDirectory + (mayBeWorker ? workerDirectory : ""))
+  }
+  return {
+    ...described,
+    runtime: "process" as const,
+    options: served,
+    entry: start.entry ?? modules.at(-1) ?? Path.join(cwd, "package.json"),
+    command: commandOf(start, cwd),
+    needsScripts: start.script !== undefined && start.entry === undefined,
+    notices: [...described.notices, ...selection.notices],
+    inputs: [...described.inputs, ...bundle?.inputs ?? []],
+    warnings: bundle?.warnings ?? []
+  }
+}
+
+const checkPlatforms = (bundle: WorkerBundle.WorkerBundle, entry: string): ReadonlyArray<string> | undefined => {
+  const platforms = WorkerBundle.platformsOf(bundle)
+  if (platforms?.length !== 0) return platforms
+  throw fileError(entry, "uses native packages built for different platforms: reinstall them for the same OS and CPU")
+}
+
+/** Packs a directory as it is, including every installed package. */
+export const packCommand = (cwd: string, command: NonNullable<Launch["command"]>, options: Options): Bundled => {
+  const tree = makeTree(options, cwd)
+  const skip = (path: string, isFile: boolean): boolean =>
+    /[\\/](?:__pycache__|function\.json)$/.test(path) || (!isFile && VirtualEnv.isVirtualEnv(path))
+  const listed = tree.sources
+  tree.addAll(cwd, { boundary: cwd, skip })
+  const local = ProjectFiles.describeLocalData(tree, cwd, listed)
+  // In a workspace, the packages are outside the directory.
+  const dependencies = new Dependencies(tree)
+  dependencies.addDeclared(cwd)
+  dependencies.commit({ isComplete: true })
+  const start = { command, path: VirtualEnv.add(tree, cwd) }
+  const served = addServed(tree, cwd, options.staticDirectory)
+  const { notices, ...described } = describeTree(tree, ProcessApp.pack({ tree, cwd, start }))
+  return {
+    ...described,
+    options: served,
+    notices: [...notices, ...local],
+    runtime: "process",
+    reason: "it has a command",
+    command: commandOf(start, cwd),
+    entry: Path.join(cwd, "function.json")
+  }
+}
+
+/** Adds a framework's build to the tree, and returns the module that starts it. */
+const addBuild = (tree: FileTree.FileTree, server: Frameworks.Server): { readonly entry: string } => {
+  const { args = [], cwd, entry, extras = [], output, project } = server
+  for (const [from, as] of extras) tree.addAll(from, { boundary: project, as })
+  tree.addAll(output, { boundary: project, skip: (path) => extras.some(([, as]) => as === path) })
+  if (args.length === 0) return { entry }
+  const path = Path.join(cwd, ".shoal-start.mjs")
+  const specifier = JSON.stringify(`./${encodeURI(FileTree.relativeTo(cwd, entry))}`)
+  tree.add(path, Buffer.from(`process.argv.push(...${JSON.stringify(args)})\nawait import(${specifier})\n`))
+  return { entry: path }
+}
+
+/** Packs a framework's build. If `script` is set, it starts the build. */
+export const packServer = async (server: Frameworks.Server, path: string, options: Options, script?: Launcher) => {
+  const { entry, framework, module, output, project } = server
+  const hasCommands = script !== undefined || options.tasks !== undefined
+  const cwd = hasCommands ? project : server.cwd
+  const start = script ?? { entry }
+  const external = [
+    ...options.external ?? [],
+    ...server.args === undefined ? [] : [Packages.nameAt(Packages.rootOf(entry) ?? "")]
+  ]
+  const app = {
+    server,
+    cwd,
+    start,
+    isProject: hasCommands || module !== undefined,
+    modules: module === undefined ? [] : [module]
+  }
+  const packed = await packApp(app, { ...options, external })
+  // Earlier releases derived the function name from these paths. Keep that name for backward compatibility.
+  const keepsName = framework !== "Next.js" && (path === entry || (path === output && framework === "SvelteKit"))
+  return {
+    ...packed,
+    command: script?.label ?? [commandOf({ entry }, cwd), ...server.args ?? []].join(" "),
+    reason: `${displayPath(output)} is ${framework.startsWith("A") ? "an" : "a"} ${framework} build`,
+    ...(keepsName ? {} : { name: Entry.nameOf(project) }),
+    style: "framework" as const,
+    defaultEnv: server.env,
+    entry
+  }
+}
+
+/** Packs a worker's bundle together with the files that it uses. */
+export const packWorkerFiles = async (entry: string, bundle: WorkerBundle.WorkerBundle, options: Options) => {
+  const folder = Path.dirname(entry)
+  const [tree, cwd] = [makeTree(options, folder, true), options.directory ?? Packages.projectOf(folder)]
+  const { external = [] } = options
+  const selection = await ProjectFiles.select({
+    tree,
+    cwd,
+    bundle,
+    external,
+    listed: tree.sources,
+    isProject: false,
+    modules: [entry]
+  })
+  tree.add(Path.join(folder, codeName), (await WorkerBundle.make(entry, { ...options, keepsLocations: true })).code)
+  const root = tree.rootWith(folder)
+  const [main, platforms] = [FileTree.relativeTo(root, Path.join(folder, codeName)), checkPlatforms(bundle, entry)]
+  const parcel = AssetPack.pack({ source: entry, entry: main, files: tree.list(root), platforms })
+  const { inputs, notices } = describeTree(tree, parcel)
+  return { parcel, inputs: [...inputs, ...bundle.inputs], notices: [...notices, ...selection.notices] }
+}
+
+/** Packs a module for the process runtime. A server belongs to its project, but a handler file stands alone. */
+export const packModule = (
+  entry: string,
+  bundle: WorkerBundle.WorkerBundle | undefined,
+  options: Options
+) => {
+  const cwd = options.directory ?? Packages.projectOf(Path.dirname(entry))
+  const isHandler = bundle !== undefined && Needs.exportsHandler(entry, bundle)
+  const isProject = options.directory !== undefined ||
+    (!isHandler && FileTree.isFile(Path.join(cwd, "package.json")) && ![Os.homedir(), Os.tmpdir()].includes(cwd))
+  // A handler that only needs a process for its files behaves as it would in a worker.
+  const isImported = isHandler && options.runtime === undefined && !Needs.startsServer(bundle)
+  const start = { entry, ...isImported ? { imports: true as const } : {} }
+  return packApp({ cwd, isProject, isHandler, bundle, modules: [entry], start }, options)
+}
