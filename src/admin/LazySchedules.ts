@@ -2,7 +2,6 @@
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type { Options } from "../functions/options/Options.ts"
-import type { AdminError } from "./AdminError.ts"
 import type * as ScheduleRoutes from "./ScheduleRoutes.ts"
 
 /** Lets a simulation provide the module up front. Simulations run in virtual time, so they cannot wait for a dynamic
@@ -16,5 +15,5 @@ export const load: Effect.Effect<typeof ScheduleRoutes> = Effect.gen(function*()
 })
 
 /** Like `ScheduleRoutes.prepare`, but skips loading that module if the version has no schedules. */
-export const prepare = (options: Options | undefined): Effect.Effect<ScheduleRoutes.NextRuns, AdminError> =>
+export const prepare = (options: Options | undefined): ReturnType<typeof ScheduleRoutes.prepare> =>
   options?.schedules === undefined ? Effect.succeed(() => ({})) : Effect.flatMap(load, (_) => _.prepare(options))

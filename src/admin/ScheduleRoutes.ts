@@ -6,6 +6,9 @@ import * as Order from "effect/Order"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import { Catalog } from "../catalog/Catalog.ts"
+import * as FeatureCheck from "../catalog/FeatureCheck.ts"
+import type { ClusterManager } from "../cluster/ClusterManager.ts"
+import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as Timetable from "../cluster/Timetable.ts"
 import type { Options } from "../functions/options/Options.ts"
 import { withDefaults } from "../functions/options/Schedules.ts"
@@ -30,19 +33,27 @@ const lookupTimeout = "1 second"
 export type NextRuns = (now: number) => Pick<Schemas.Deployed, "schedules">
 
 /** Validates a deploy's schedules before anything changes. */
-export const prepare = Effect.fnUntraced(function*(options: Options): Effect.fn.Return<NextRuns, AdminError> {
-  if (options.static !== undefined) return yield* badRequest("a static site has no code to run on a schedule")
-  const timetables = yield* Effect.mapError(
-    Effect.fromResult(ScheduleCheck.parseAll(options.schedules ?? [])),
-    badRequest
-  )
-  return (now) => ({
-    schedules: timetables.map(([schedule, timetable]) => {
-      const { cron, timezone } = withDefaults(schedule)
-      return { cron, timezone, next: Timetable.preview(timetable, now) }
+export const prepare = Effect.fnUntraced(
+  function*(options: Options): Effect.fn.Return<NextRuns, AdminError, Catalog | ClusterManager> {
+    if (options.static !== undefined) return yield* badRequest("a static site has no code to run on a schedule")
+    const timetables = yield* Effect.mapError(
+      Effect.fromResult(ScheduleCheck.parseAll(options.schedules ?? [])),
+      badRequest
+    )
+    for (const [{ cron }] of timetables.filter(([{ cron }]) => Timetable.isExtended(cron))) {
+      yield* Effect.mapError(
+        FeatureCheck.ensure(FeatureLevel.v2, `a range that ends on Sunday, as in "${cron}",`),
+        ({ message }) => badRequest(message)
+      )
+    }
+    return (now) => ({
+      schedules: timetables.map(([schedule, timetable]) => {
+        const { cron, timezone } = withDefaults(schedule)
+        return { cron, timezone, next: Timetable.preview(timetable, now) }
+      })
     })
-  })
-})
+  }
+)
 
 const schedulesOf = Effect.fnUntraced(function*(name: string) {
   const catalog = yield* Catalog

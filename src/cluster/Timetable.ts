@@ -36,13 +36,27 @@ const macros: ReadonlyMap<string, string> = new Map([
 
 const fieldNames = ["second", "minute", "hour", "day-of-month", "month", "day-of-week"]
 
+/** Rewrites day-of-week ranges that end on Sunday, such as `sat-sun`, because `Cron` numbers Sunday as 0 there. */
+const normalize = (expression: string): string =>
+  expression.replace(/\S+(?=\s*$)/, (days) => days.replace(/(^|,)(?!sun|0)(\w+)-(?:sun|0)(?=[,/]|$)/gi, "$1$2-7"))
+
+/** Whether releases before 0.4.0 reject an expression that `parse` accepts. */
+export const isExtended = (expression: string): boolean => normalize(expression) !== expression
+
+/** The special values of Quartz and Cloudflare, such as `?`, `L`, `15W`, `6L` and `mon#2`. */
+const special = /[?#]|(^|,)(\d*[LW]|LW|L-\d+|[a-z]{3}L)(,|$)/i
+
 /** Identifies the first invalid field, because errors from `Cron.parse` do not say which field is wrong. */
 const explain = (expression: string): string => {
   const fields = expression.trim().split(/\s+/)
   const problems = fields.length !== 5 && fields.length !== 6 ? [] : fields.flatMap((field, at) => {
     const alone = Cron.parse(fields.map((_, other) => other === at ? field : "*").join(" "))
     const name = fieldNames[at + 6 - fields.length]
-    return Result.isSuccess(alone) ? [] : [`invalid ${name} field "${field}" (${alone.failure.message.toLowerCase()})`]
+    if (Result.isSuccess(alone)) return []
+    const why = special.test(field)
+      ? "L, W, # and ? are not supported; use * for any value"
+      : alone.failure.message.toLowerCase()
+    return [`invalid ${name} field "${field}" (${why})`]
   })
   return problems[0] ??
     "expected five fields (minute, hour, day of month, month, day of week), or six with seconds first, as in \"0 3 * * *\""
@@ -58,8 +72,10 @@ export const parse = (
   if (Option.isNone(zone)) {
     return Result.fail(`unknown time zone "${timezone}": use an IANA name such as Europe/Berlin or America/New_York`)
   }
-  const cron = Cron.parse(macros.get(text) ?? text, utc)
-  if (Result.isFailure(cron)) return Result.fail(`"${text}" is not a valid cron expression: ${explain(text)}`)
+  const cron = Cron.parse(macros.get(text) ?? normalize(text), utc)
+  if (Result.isFailure(cron)) {
+    return Result.fail(`"${text}" is not a valid cron expression: ${explain(normalize(text))}`)
+  }
   return Result.isFailure(Result.try(() => Cron.next(cron.success, Cron.next(cron.success, 0))))
     ? Result.fail(`"${text}" does not match any future date, so it would never run`)
     : Result.succeed({ cron: cron.success, zone: zone.value })

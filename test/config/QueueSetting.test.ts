@@ -15,11 +15,20 @@ describe("QueueSetting", () => {
   it.each([
     "postgres://app:hunter2@db:5432/jobs?sslmode=verify-full",
     "postgresql://app:hunter2%2F%40@[::1]/jobs",
+    "postgresql://app:hunter2@/jobs?host=/run/postgresql",
     "postgres:///jobs?host=/run/postgresql&password=hunter2"
   ])("accepts %s and hides it", (url) => {
     const resolved = Result.getOrThrow(resolve(url))
     assert.strictEqual(resolved.queue && Redacted.value(resolved.queue), url)
     assert.notInclude(JSON.stringify(resolved), "hunter2")
+    assert.match(QueueSetting.labelOf(Redacted.make(url)), /^(db:5432|\[::1\]|\/run\/postgresql)\/jobs$/)
+  })
+
+  it("says that several hosts are not supported", () => {
+    assert.include(
+      Result.getOrThrow(Result.flip(resolve("postgres://app:hunter2@a:5432,b:5432/jobs"))),
+      "several hosts"
+    )
   })
 
   it.each([

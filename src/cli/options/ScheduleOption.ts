@@ -1,4 +1,5 @@
 /** Reads a function's schedules from `--schedule` and `function.json`. */
+import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type * as Schemas from "../../admin/Schemas.ts"
@@ -83,8 +84,16 @@ export const option = DeployOption.make({
 /** Formats an ISO 8601 timestamp as a date and time. The UTC offset is dropped without converting the time. */
 export const localTime = (iso: string): string => iso.slice(0, 19).replace("T", " ")
 
+/** Lists run times. If the expression selects days of the week, the list names them, because cron dialects number them
+ * differently. */
+export const preview = (cron: string, next: ReadonlyArray<string>): string => {
+  const weekdayOf = (iso: string) =>
+    DateTime.formatUtc(DateTime.makeUnsafe(iso.slice(0, 10)), { locale: "en-US", weekday: "short" })
+  const weekdays = /^@| \*$/.test(cron) ? "" : ` (${next.map(weekdayOf).join(", ")})`
+  return next.map(localTime).join(", ") + weekdays
+}
+
 /** Lists the next run times of a deployed version, one line per schedule. */
 export const describe = (schedules: Schemas.Deployed["schedules"] = []): string =>
-  schedules.map(({ cron, next, timezone }) =>
-    `schedule "${cron}" (${timezone}) next runs at ${next.map(localTime).join(", ")}\n`
-  ).join("")
+  schedules.map(({ cron, next, timezone }) => `schedule "${cron}" (${timezone}) next runs at ${preview(cron, next)}\n`)
+    .join("")

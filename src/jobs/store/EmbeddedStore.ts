@@ -95,6 +95,13 @@ const makeQueries = (disk: JobDisk.JobDisk, roster: Roster, repair: Repair.Repai
 const recover = (disk: JobDisk.JobDisk): Effect.Effect<void> =>
   Effect.ignore(Effect.flatMap(Clock.currentTimeMillis, (now) => disk.run("recover", { now, except: [] })))
 
+const draining = (roster: Roster): Problems.Problem => ({
+  check: "jobs",
+  message: "the node is waiting for its running jobs to finish before it stops or restarts, and starts no others",
+  remedy: "Wait for those jobs; `shoal jobs list --state running` lists them.",
+  isWarning: roster.choose([], false).length > 0
+})
+
 const reviewMs = 15_000
 
 /** Looks for jobs that are not going to run without help. `DiskHealth` reports errors. */
@@ -167,7 +174,7 @@ export const make = Effect.fnUntraced(function*(
   const handOver = Effect.gen(function*() {
     roster.leaving = true
     damaged.openUnsafe()
-    yield* claims.settled
+    yield* Stalls.during("jobs/leaving", () => draining(roster))(claims.settled)
     if (roster.others().length === 0) return
     const jobs = yield* repair.evacuate
     if (jobs > 0) {
@@ -192,7 +199,8 @@ export const make = Effect.fnUntraced(function*(
       JobChange,
       JobList,
       JobCounts,
-      JobReplicated: repair.isReplicated
+      JobReplicated: repair.isReplicated,
+      JobIsEmbedded: () => Effect.succeed(true)
     },
     adopt: (records) => Effect.map(replicator.merge(records), (results) => !results.includes("full"))
   }

@@ -7,6 +7,7 @@ import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as FiberSet from "effect/FiberSet"
+import * as Predicate from "effect/Predicate"
 import * as Random from "effect/Random"
 import * as Batcher from "./Batcher.ts"
 import type { DiskHealth } from "./DiskHealth.ts"
@@ -125,10 +126,10 @@ export const make = Effect.fnUntraced(function*({ disk, health, onWaiting, repai
   }
 
   /** Waits until the existing job is fully replicated before acknowledging a duplicate, because the original request
-   * may have failed partway through replication. */
+   * may have failed partway through replication. Returns undefined if the job's steward does not have it. */
   const acknowledge = (record: Record | undefined) =>
     record !== undefined && JobRecord.isPending(record)
-      ? Effect.as(change(record, "none"), { duplicate: true })
+      ? Effect.map(change(record, "none"), (secured) => secured === null ? undefined : { duplicate: true })
       : Effect.succeed({ duplicate: true })
 
   const accepted = (count: number): Accepted => {
@@ -142,9 +143,10 @@ export const make = Effect.fnUntraced(function*({ disk, health, onWaiting, repai
     for (let tries = 0; tries < copies; tries++) {
       const record = { ...job, holders: roster.choose([], true).filter((node) => node !== self) }
       if (record.holders.length === 0) break
-      if ((yield* replicator.send(record, record.holders.slice(0, 1))).includes("failed")) {
-        error = unavailable(`${health.error().message}, and node ${record.holders[0]} did not confirm the job`)
-      } else return accepted((yield* change(record, "none"))?.copies ?? record.holders.length)
+      const deliveries = yield* replicator.send(record, record.holders.slice(0, 1))
+      const secured = deliveries.includes("failed") ? null : yield* change(record, "none")
+      if (secured !== null) return accepted(secured.copies ?? record.holders.length)
+      error = unavailable(`${health.error().message}, and node ${record.holders[0]} did not confirm the job`)
     }
     return yield* error
   })
@@ -217,7 +219,10 @@ export const make = Effect.fnUntraced(function*({ disk, health, onWaiting, repai
       (count) =>
         count > maxInFlight
           ? Effect.fail(StoreRules.queueFull())
-          : Effect.flatMap(StoreRules.encode(job.element), (json) => (job.isCustomId ? deduplicate : store)(job, json)),
+          : Effect.flatMap(StoreRules.encode(job.element), (json) =>
+            job.isCustomId
+              ? deduplicate(job, json)
+              : Effect.filterOrElse(store(job, json), Predicate.isNotUndefined, () => deduplicate(job, json))),
       () => Effect.sync(() => inFlight--)
     )
 

@@ -58,5 +58,7 @@ export class JobRpc extends RpcGroup.make(
   /** Counts the jobs for which the node is the first live holder. */
   Rpc.make("JobCounts", { payload: {}, success: Schema.Array(Job.Counts), error }),
   /** Returns true once the receiver has seen the caller join and all the receiver's jobs are fully replicated. */
-  Rpc.make("JobReplicated", { payload: { from: Node }, success: Schema.Boolean, error })
+  Rpc.make("JobReplicated", { payload: { from: Node }, success: Schema.Boolean, error }),
+  /** Returns whether the node keeps new jobs in its embedded store. Since 0.4.0. */
+  Rpc.make("JobIsEmbedded", { payload: {}, success: Schema.Boolean, error })
 ) {}

@@ -13,6 +13,8 @@ export class JobServer extends Context.Service<JobServer, {
   readonly handlers: Effect.Effect<Handlers>
   /** Whether the store has been loaded. If it has not, the node has no jobs. */
   readonly isInUse: Effect.Effect<boolean>
+  /** Set if the node keeps new jobs in a database. */
+  readonly isExternal?: boolean
 }>()("shoal/jobs/store/JobServer") {}
 
 /** If no `JobServer` is provided, the node reports that it has no jobs to replicate and rejects all other requests. */
@@ -28,6 +30,7 @@ export const layerRpc: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof JobRpc>>> 
           isInUse,
           (yes) => yes ? Effect.flatMap(handlers, (_) => _.JobReplicated(payload)) : Effect.succeed(true)
         ),
+      JobIsEmbedded: () => Effect.succeed(Option.exists(server, ({ isExternal }) => isExternal !== true)),
       JobMerge: (payload) => Effect.flatMap(handlers, (_) => _.JobMerge(payload)),
       JobFind: (payload) => Effect.flatMap(handlers, (_) => _.JobFind(payload)),
       JobChange: (payload) => Effect.flatMap(handlers, (_) => _.JobChange(payload)),

@@ -183,7 +183,9 @@ export class Ledger {
       }
       // A node always stores a claim before sending it. If a record says that the job is running here but this node has
       // not stored that claim, an earlier process made it, so requeue the job.
-      this.#put(stored, this.#isRunningHere(record) ? JobRecord.recover(record, now) : record)
+      const next = this.#isRunningHere(record) ? JobRecord.recover(record, now) : record
+      // A held job can only come from the database of a node that this one has replaced.
+      this.#put(stored, JobRecord.isHeld(next) ? JobRecord.hold(JobRecord.unhold(next), this.#options.self) : next)
       return stored === undefined ? "added" : "stored"
     })
   }

@@ -5,7 +5,6 @@
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
-import * as Predicate from "effect/Predicate"
 import type { SqlClient } from "effect/sql/SqlClient"
 import type * as Job from "./Job.ts"
 import type { Outcome } from "./JobRecord.ts"
@@ -22,22 +21,32 @@ const none = { waiting: 0, running: 0, succeeded: 0, dead: 0, cancelled: 0 }
 
 const millis = (column: string): string => `floor(extract(epoch FROM ${column}) * 1000)::float8`
 
-/** Extracts the SQLSTATE or system code and a message from a driver error. */
-export const explain = (error: unknown): { readonly code: unknown; readonly message: string } => {
-  const code = Predicate.hasProperty(error, "code") ? error.code : undefined
-  return { code, message: error instanceof Error && error.message !== "" ? error.message : String(code ?? error) }
-}
+const indexes = { created: "(created_at)", expiry: "(state, updated_at) WHERE state <> 'pending'" }
 
 /** Adds the indexes for listing and expiring jobs. The advisory lock prevents conflicts when several nodes start at the
- * same time. */
+ * same time. `IF NOT EXISTS` is not used, because it requires owning the table even if the index exists. */
 export const createIndexes = (sql: SqlClient) =>
-  sql.withTransaction(Effect.all([
-    sql`SELECT pg_advisory_xact_lock(hashtext(${table}))`,
-    sql.unsafe(`CREATE INDEX IF NOT EXISTS idx_${table}_created ON ${table} (created_at)`),
-    sql.unsafe(
-      `CREATE INDEX IF NOT EXISTS idx_${table}_expiry ON ${table} (state, updated_at) WHERE state <> 'pending'`
-    )
-  ]))
+  sql.withTransaction(Effect.gen(function*() {
+    yield* sql`SELECT pg_advisory_xact_lock(hashtext(${table}))`
+    for (const [suffix, definition] of Object.entries(indexes)) {
+      const name = `idx_${table}_${suffix}`
+      const missing = yield* sql`SELECT 1 WHERE to_regclass(${name}) IS NULL`
+      if (missing.length > 0) yield* sql.unsafe(`CREATE INDEX ${name} ON ${table} ${definition}`)
+    }
+  }))
+
+const sequence = `${table}_sequence_seq`
+
+/** Before 4.2.1, Effect's migrations leave the sequence that numbers the jobs at 32 bits. */
+export const wideningStatement = `ALTER SEQUENCE ${sequence} AS bigint`
+
+export const widenSequence = (sql: SqlClient) =>
+  sql.withTransaction(Effect.gen(function*() {
+    yield* sql`SELECT pg_advisory_xact_lock(hashtext(${table}))`
+    const narrow = yield* sql`SELECT 1 FROM pg_sequence
+      WHERE seqrelid = to_regclass(${sequence}) AND seqtypid = 'integer'::regtype`
+    if (narrow.length > 0) yield* sql.unsafe(wideningStatement)
+  }))
 
 const makeChanges = (sql: SqlClient, columns: string, state: string) => {
   const jobs = sql(table)
@@ -108,7 +117,6 @@ export const make = (sql: SqlClient, lockSeconds: number) => {
       const { after, idPrefix, queue, states } = filter
       const conditions = [
         id !== undefined && sql`id = ${id}`,
-        filter.held === true && sql`FALSE`,
         queue !== undefined && sql`queue_name = ${queue}`,
         states !== undefined && sql`${sql.literal(state)} = ANY(string_to_array(${states.join()}, ','))`,
         idPrefix !== undefined && sql`starts_with(id, ${idPrefix})`,
@@ -135,15 +143,30 @@ export const make = (sql: SqlClient, lockSeconds: number) => {
           nextRunAt: state === "waiting" ? runAt : undefined
         })))
     ),
-    /** The queues with unfinished jobs, found with one index lookup each. */
-    queues: Effect.map(
-      sql<{ name: string }>`WITH RECURSIVE names (name) AS (
+    /** The queues with unfinished jobs, found with two index lookups each, and the database's time. The empty update
+     * makes the query fail if the table cannot be written. */
+    survey: Effect.map(
+      sql<{ name: string | null; isDue: boolean; now: number }>`WITH RECURSIVE names (name) AS (
           SELECT min(queue_name) FROM ${jobs} WHERE state = 'pending'
           UNION ALL SELECT (SELECT min(queue_name) FROM ${jobs} WHERE state = 'pending' AND queue_name > name)
           FROM names WHERE name IS NOT NULL
-        ) SELECT name FROM names WHERE name IS NOT NULL`,
-      (rows) => rows.map(({ name }) => name)
+        ), probe AS (UPDATE ${jobs} SET attempts = attempts WHERE FALSE)
+        SELECT name, ${sql.literal(millis("NOW()"))} AS now,
+          (SELECT min(visible_at) FROM ${jobs} WHERE state = 'pending' AND queue_name = name)
+            <= NOW() + INTERVAL '1 second' AS "isDue"
+        FROM names`,
+      (rows) => ({
+        now: rows[0]?.now ?? 0,
+        queues: rows.flatMap(({ isDue, name }) => name === null ? [] : { name, isDue })
+      })
     ),
+    /** Restarts the locks and retry delays that began in the future, after the database's clock was set back. Longer
+     * delays are left alone, so that those jobs do not run early if it is the new time that is wrong. */
+    followClock: Effect.all([
+      sql`UPDATE ${jobs} SET acquired_at = NOW() WHERE state = 'pending' AND acquired_at > NOW()`,
+      sql`UPDATE ${jobs} SET visible_at = NOW() + (visible_at - updated_at), updated_at = NOW()
+        WHERE state = 'pending' AND updated_at > NOW() AND visible_at - updated_at <= INTERVAL '90 minutes'`
+    ]),
     hasPending: (count: number) =>
       Effect.map(
         sql`SELECT 1 FROM ${jobs} WHERE state = 'pending' OFFSET ${count - 1} LIMIT 1`,

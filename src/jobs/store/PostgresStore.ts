@@ -2,7 +2,6 @@
  * module implements the rest of `JobStore` on the same table.
  *
  * The store connects in the background, so a node can start and serve calls even while the database is down. */
-import * as Cause from "effect/Cause"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -13,8 +12,11 @@ import * as References from "effect/References"
 import * as Schedule from "effect/Schedule"
 import * as Scope from "effect/Scope"
 import { SqlClient } from "effect/sql/SqlClient"
+import type { SqlError } from "effect/sql/SqlError"
+import * as Problems from "../../cluster/Problems.ts"
 import type { Outcome } from "./JobRecord.ts"
-import { JobStoreError, type Service } from "./JobStore.ts"
+import type { JobStoreError, Service } from "./JobStore.ts"
+import * as PostgresErrors from "./PostgresErrors.ts"
 import * as PostgresQueries from "./PostgresQueries.ts"
 import * as Settlement from "./Settlement.ts"
 import * as StoreRules from "./StoreRules.ts"
@@ -39,18 +41,39 @@ const lockExpiration = "30 seconds"
  * itself. */
 const unlimited = { maxAttempts: 2 ** 31 - 1, retryDelay: () => Effect.succeed(Duration.zero) }
 
-const rootOf = (error: unknown): unknown =>
-  error instanceof Error && error.cause !== undefined ? rootOf(error.cause) : error
+/** Effect polls each queue that has a taker, so takers withdraw once a queue has had no due jobs for this many surveys. */
+const surveysUntilIdle = 3
+/** For how many surveys a failed enqueue is reported, unless a later one succeeds. */
+const surveysPerRefusal = 60
+const maxClockSetbackMs = 10_000
 
-const toStoreError = (label: string, error: unknown): JobStoreError => {
-  const { code, message } = PostgresQueries.explain(rootOf(error))
-  return code === "53100"
-    ? new JobStoreError({ reason: "DiskFull", message: `the disk of PostgreSQL at ${label} is full; free some space` })
-    : new JobStoreError({ reason: "Unavailable", message: `cannot use PostgreSQL at ${label}: ${message}` })
+/** Tracks which queues are worth polling. */
+const makeActivity = () => {
+  const queues = new Map<string, { readonly active: Latch.Latch; readonly idle: Latch.Latch; surveys: number }>()
+  const wake = (name: string) => {
+    const queue = queues.get(name) ?? { active: Latch.makeUnsafe(), idle: Latch.makeUnsafe(), surveys: 0 }
+    queues.set(name, queue)
+    queue.surveys = 0
+    queue.idle.closeUnsafe()
+    queue.active.openUnsafe()
+    return queue
+  }
+  const age = (): void => {
+    for (const queue of queues.values()) {
+      if (++queue.surveys < surveysUntilIdle) continue
+      queue.active.closeUnsafe()
+      queue.idle.openUnsafe()
+    }
+  }
+  return { age, wake, of: (name: string) => queues.get(name) ?? wake(name) }
 }
 
 /** Builds `take` and `handOver`. */
-const makeClaims = (connect: Effect.Effect<Base, JobStoreError>, queries: Queries) => {
+const makeClaims = (
+  connect: Effect.Effect<Base, JobStoreError>,
+  queries: Queries,
+  activity: ReturnType<typeof makeActivity>
+) => {
   const leaving = Latch.makeUnsafe()
   const idle = Latch.makeUnsafe(true)
   let running = 0
@@ -59,17 +82,28 @@ const makeClaims = (connect: Effect.Effect<Base, JobStoreError>, queries: Querie
   const settle = (lock: Scope.Closeable, job: { readonly id: string; readonly attempts: number }, outcome: Outcome) =>
     queries.settle(job, outcome).pipe(
       Effect.retry(Schedule.upTo(Schedule.spaced("1 second"), { duration: lockExpiration })),
-      Effect.ignore,
+      Effect.catch(() =>
+        Effect.annotateLogs(Effect.logWarning("cannot record a job's outcome, so it will run again"), {
+          callId: job.id
+        })
+      ),
       Effect.andThen(Effect.ignoreCause(Scope.close(lock, Exit.interrupt())))
     )
 
   const take: Service["take"] = Effect.fnUntraced(function*(options) {
+    // `monitor` reports the errors.
     const base = yield* Effect.orDie(Effect.retry(connect, Schedule.spaced("1 second")))
-    while (!leaving.isOpen()) {
-      const lock = yield* Scope.make()
-      yield* Effect.addFinalizer(() => Effect.ignoreCause(Scope.close(lock, Exit.interrupt())))
-      const job = yield* Effect.raceFirst(Scope.provide(base.take({ ...options, ...unlimited }), lock), leaving.await)
-      if (job === undefined || leaving.isOpen()) yield* Effect.ignoreCause(Scope.close(lock, Exit.interrupt()))
+    const queue = activity.of(options.name)
+    let lock = Scope.makeUnsafe()
+    const unlock = Effect.suspend(() => Effect.ignoreCause(Scope.close(lock, Exit.interrupt())))
+    yield* Effect.addFinalizer(() => unlock)
+    while (true) {
+      yield* queue.active.await
+      if (leaving.isOpen()) return yield* Effect.never
+      lock = Scope.makeUnsafe()
+      const next = Scope.provide(base.take({ ...options, ...unlimited }), lock)
+      const job = yield* Effect.raceAllFirst([next, leaving.await, queue.idle.await])
+      if (job === undefined || leaving.isOpen()) yield* unlock
       else if (job.attempts > options.maxAttempts) {
         yield* settle(lock, job, { _tag: "Dead", error: "the node stopped during the attempt" })
       } else {
@@ -83,59 +117,88 @@ const makeClaims = (connect: Effect.Effect<Base, JobStoreError>, queries: Querie
         )
       }
     }
-    return yield* Effect.never
   })
   return { take, handOver: Effect.andThen(leaving.open, idle.await) }
 }
 
-/** Returns an effect that creates the table if necessary. */
-const makeConnect = Effect.fnUntraced(function*({ label, pollInterval = "250 millis" }: Options) {
+/** `connect` creates the table if necessary. `run` also notices if the table disappears, as when the database is
+ * recreated. */
+const makeConnection = Effect.fnUntraced(function*({ label, pollInterval = "250 millis" }: Options) {
   const context = yield* Effect.context<SqlClient | Scope.Scope>()
+  const sql = yield* SqlClient
   let base: Base | undefined
-  const create = PersistedQueue.makeStoreSql({
+  let hasTable = false
+  const open = PersistedQueue.makeStoreSql({
     tableName: PostgresQueries.table,
     pollInterval,
     lockRefreshInterval: "10 seconds",
     lockExpiration
+  })
+  const widen = Problems.track("jobs/postgres/sequence", (error: SqlError) => ({
+    check: "jobs",
+    message: `the job table is limited to 2,147,483,647 jobs in total: ${
+      PostgresErrors.toStoreError(label, error).message
+    }`,
+    remedy: `Run \`${PostgresQueries.wideningStatement}\` as the table's owner, then restart the node.`,
+    isWarning: true
+  }))(PostgresQueries.widenSequence(sql))
+  const create = Effect.gen(function*() {
+    // Opening a store runs its migrations.
+    if (base === undefined) base = yield* open
+    else yield* Effect.scoped(open)
+    yield* PostgresQueries.createIndexes(sql)
+    yield* Effect.ignore(widen)
+    hasTable = true
+    return base
   }).pipe(
-    Effect.tap(Effect.flatMap(SqlClient, PostgresQueries.createIndexes)),
     // During an outage, Effect's store would log a warning for each queue twice a second.
     Effect.provideService(References.MinimumLogLevel, "Error"),
     Effect.provideContext(context),
     Effect.catchDefect(Effect.fail),
-    Effect.mapBoth({ onFailure: (error) => toStoreError(label, error), onSuccess: (created) => base = created })
+    Effect.mapError((error) => PostgresErrors.toStoreError(label, error))
   )
   // Cache a failure briefly, so that callers do not each wait for a connection timeout.
   const attempt = yield* Effect.cachedWithTTL(Effect.uninterruptible(create), 500)
-  return { connect: Effect.suspend(() => base === undefined ? attempt : Effect.succeed(base)) }
+  const connect = Effect.suspend(() => base !== undefined && hasTable ? Effect.succeed(base) : attempt)
+  const run = <A, E>(use: (base: Base) => Effect.Effect<A, E>): Effect.Effect<A, JobStoreError> =>
+    Effect.flatMap(connect, (base) =>
+      // Effect reports a failed commit or rollback as a defect.
+      Effect.catchCause(use(base), (cause) => {
+        const failure = Effect.fail(PostgresErrors.toStoreError(label, cause))
+        if (!hasTable || PostgresErrors.codeOf(cause) !== undefinedTable) return failure
+        hasTable = false
+        return Effect.andThen(Effect.logError("the job table has disappeared; creating an empty one"), failure)
+      }))
+  return { connect, run }
 })
 
-/** Runs `check` every second, and logs when it starts or stops failing. */
-const monitor = Effect.fnUntraced(function*(check: Effect.Effect<void, JobStoreError>) {
-  for (let wasUp = true;;) {
-    const error = yield* Effect.match(check, { onFailure: ({ message }) => message, onSuccess: () => undefined })
-    if (wasUp && error !== undefined) {
-      yield* Effect.annotateLogs(Effect.logError("the job queue is unavailable"), { error })
-    }
-    if (!wasUp && error === undefined) yield* Effect.logInfo("the job queue is available again")
-    wasUp = error === undefined
-    yield* Effect.sleep("1 second")
-  }
+const undefinedTable = "42P01"
+
+const toProblem = ({ message }: JobStoreError): Problems.Problem => ({
+  check: "jobs",
+  message,
+  remedy: "Check the --queue URL, the database and the network. The node reconnects by itself."
 })
 
 export const make = Effect.fnUntraced(function*(
   options: Options
 ): Effect.fn.Return<Service, never, SqlClient | Scope.Scope> {
-  const { isReporter, label, maxPending = 10_000_000 } = options
+  const { isReporter, maxPending = 10_000_000 } = options
   const sql = yield* SqlClient
   const queries = PostgresQueries.make(sql, Duration.toSeconds(lockExpiration))
-  const { connect } = yield* makeConnect(options)
-  const run = <A, E>(use: (base: Base) => Effect.Effect<A, E>): Effect.Effect<A, JobStoreError> =>
-    Effect.flatMap(connect, (base) =>
-      // Effect reports a failed commit or rollback as a defect.
-      Effect.catchCause(use(base), (cause) => Effect.fail(toStoreError(label, Cause.squash(cause)))))
-  const due = run(() => queries.queues)
-  const { announce, queues } = StoreRules.makeAnnouncer(Effect.orElseSucceed(due, () => []))
+  const { connect, run } = yield* makeConnection(options)
+  const activity = makeActivity()
+  const survey = run(() => queries.survey)
+  // If the first survey fails, `monitor` announces the queues later.
+  const announcer = StoreRules.makeAnnouncer(
+    Effect.orElseSucceed(Effect.map(survey, ({ queues }) => queues.map(({ name }) => name)), () => [])
+  )
+  const announce = (name: string): void => {
+    activity.wake(name)
+    announcer.announce(name)
+  }
+  let refusal: { readonly error: JobStoreError; surveys: number } | undefined
+  let surveyedAt = 0
   let isFull = false
 
   const enqueue: Service["enqueue"] = Effect.fnUntraced(function*(job) {
@@ -148,7 +211,8 @@ export const make = Effect.fnUntraced(function*(
       return sql.withTransaction(
         Effect.flatMap(queries.lockId(job.id), (exists) => exists ? Effect.succeed(true) : add)
       )
-    })
+    }).pipe(Effect.tapError((error) => Effect.sync(() => refusal = { error, surveys: 0 })))
+    refusal = undefined
     announce(job.name)
     return { duplicate }
   })
@@ -163,8 +227,25 @@ export const make = Effect.fnUntraced(function*(
     Effect.ignore(Effect.map(run(() => queries.hasPending(maxPending)), (result) => isFull = result)),
     "5 seconds"
   )
-  yield* Effect.forkScoped(monitor(Effect.map(due, (names) => names.forEach(announce))))
-  const maintain = Effect.andThen(Effect.ignore(cleanup(StoreRules.retention)), checkSize)
+  const monitor = Effect.gen(function*() {
+    const { now, queues } = yield* Effect.tapError(survey, () => Effect.sync(() => refusal = undefined))
+    if (now < surveyedAt - maxClockSetbackMs) yield* run(() => queries.followClock)
+    surveyedAt = now
+    activity.age()
+    for (const { isDue, name } of queues) if (isDue) announce(name)
+    if (refusal !== undefined && refusal.surveys++ < surveysPerRefusal) return yield* refusal.error
+  }).pipe(Problems.track("jobs/postgres", toProblem), Effect.ignore)
+  yield* Effect.forkScoped(Effect.repeat(monitor, Schedule.spaced("1 second")))
+  const maintain = cleanup(StoreRules.retention).pipe(
+    Problems.track("jobs/postgres/expiry", ({ message }) => ({
+      check: "jobs",
+      message: `finished jobs are not expiring: ${message}`,
+      remedy: "Check that the database user may delete from the job table.",
+      isWarning: true
+    })),
+    Effect.ignore,
+    Effect.andThen(checkSize)
+  )
   yield* Effect.forkScoped(Effect.forever(Effect.delay(maintain, StoreRules.expiryInterval)))
 
   const change = (action: "retry" | "cancel") => (id: string) =>
@@ -177,11 +258,11 @@ export const make = Effect.fnUntraced(function*(
   const counts = run(() => queries.counts)
   return {
     kind: "postgres",
-    ...makeClaims(connect, queries),
+    ...makeClaims(connect, queries, activity),
     enqueue,
     offer: StoreRules.toOffer(enqueue),
     cleanup,
-    queues,
+    queues: announcer.queues,
     get: (id) => run(() => queries.get(id)),
     list: (filter) => run(() => queries.list(filter)),
     counts: (scope) =>

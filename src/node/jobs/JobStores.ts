@@ -5,6 +5,7 @@ import * as Path from "node:path"
 import type { Catalog } from "../../catalog/Catalog.ts"
 import * as FeatureCheck from "../../catalog/FeatureCheck.ts"
 import { ClusterManager } from "../../cluster/ClusterManager.ts"
+import * as Problems from "../../cluster/Problems.ts"
 import * as FeatureLevel from "../../cluster/state/FeatureLevel.ts"
 import type { NodeConfig } from "../../config/NodeConfig.ts"
 import * as EmbeddedStore from "../../jobs/store/EmbeddedStore.ts"
@@ -44,7 +45,11 @@ const adopt = (embedded: EmbeddedStore.EmbeddedStore) => (file: string): Effect.
     Effect.filterOrFail(Boolean, () => new Error("the disk is full")),
     Effect.andThen(Effect.tryPromise(() => Fs.rm(Path.dirname(file), { recursive: true }))),
     Effect.catch(({ message }) =>
-      Effect.annotateLogs(Effect.logWarning("cannot take over the jobs of a replaced node"), { file, message })
+      Problems.report(`jobs/adoption/${file}`, {
+        check: "jobs",
+        message: `cannot take over the jobs of a replaced node: ${message}`,
+        remedy: `Fix the cause, and keep ${file}, which may have the only copy of some jobs.`
+      })
     )
   )
 
@@ -57,7 +62,7 @@ export const make = Effect.fnUntraced(function*(
   const isReporter = Effect.map((yield* ClusterManager).view, ({ role }) => role === "master")
   const store = queue === undefined ? embedded.store : yield* Effect.flatMap(
     Effect.promise(() => import("./PostgresJobs.ts")),
-    ({ make }) => make({ url: queue, embedded: embedded.store, isReporter })
+    ({ make }) => make({ url: queue, embedded: embedded.store, isReporter, peers })
   )
   const gate = FeatureCheck.ensure(FeatureLevel.v1, "queuing a job").pipe(
     Effect.mapError(({ message }) => new JobStoreError({ reason: "FeatureUnavailable", message })),

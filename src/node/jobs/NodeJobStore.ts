@@ -71,7 +71,8 @@ export const layer = (
     }).pipe(
       Context.add(JobServer, {
         handlers: Effect.map(open, ({ handlers }) => handlers),
-        isInUse: Effect.sync(() => isRequested)
+        isInUse: Effect.sync(() => isRequested),
+        isExternal: queue !== undefined
       }),
       Context.add(NodeJobStore, {
         adopt: (other) =>

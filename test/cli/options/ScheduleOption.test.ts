@@ -1,7 +1,7 @@
 import { describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import type * as OptionFlags from "../../../src/cli/options/OptionFlags.ts"
-import { option } from "../../../src/cli/options/ScheduleOption.ts"
+import { option, preview } from "../../../src/cli/options/ScheduleOption.ts"
 
 type File = Parameters<typeof option.resolve>[1]
 
@@ -21,6 +21,12 @@ describe("the schedule option", () => {
       schedules: [{ cron: "@hourly", timezone: "Asia/Tokyo", overlap: "queue", missedWindowMs: 7_200_000 }]
     })
     expect(await resolve({ schedule: [] }, { schedule: [] })).toEqual({})
+  })
+
+  it("names the weekdays of the next runs if the expression selects some", () => {
+    const next = ["2027-01-05T00:10:00+09:00", "2027-01-06T23:10:00-08:00"]
+    expect(preview("10 * * * 2-6", next)).toBe("2027-01-05 00:10:00, 2027-01-06 23:10:00 (Tue, Wed)")
+    expect(preview("10 * * * *", next)).toBe("2027-01-05 00:10:00, 2027-01-06 23:10:00")
   })
 
   it.each<[OptionFlags.Values, File, string]>([

@@ -35,6 +35,14 @@ describe("Timetable", () => {
     }
   })
 
+  it.each([["sat-sun", "0,6"], ["mon,FRI-0", "0,1,5,6"], ["3-sun/2", "0,3,5"], ["sun-sun", "0"], ["0-0", "0"]])(
+    "reads the days of the week %s as %s",
+    (days, expected) => {
+      expect([...parse(`0 9 * * ${days}`).cron.weekdays].join()).toBe(expected)
+      expect(Timetable.isExtended(`0 9 * * ${days}`)).toBe(expected !== "0")
+    }
+  )
+
   it("finds distant times across several clock changes", () => {
     const now = Date.parse("2027-01-01T00:00Z")
     expect(Timetable.preview(parse("0 12 29 2 *", "Europe/Berlin"), now))
@@ -48,6 +56,12 @@ describe("Timetable", () => {
     [{ cron: "0 24 * * *" }, `invalid hour field "24" (expected a value between 0 and 23)`],
     [{ cron: "60 0 3 * * *" }, `invalid second field "60"`],
     [{ cron: "0 3 * * funday" }, `invalid day-of-week field "funday"`],
+    [{ cron: "0 0 L * *" }, "are not supported"],
+    [{ cron: "0 0 15W * *" }, "are not supported"],
+    [{ cron: "0 0 ? * mon" }, "are not supported"],
+    [{ cron: "0 0 * * 6L" }, "are not supported"],
+    [{ cron: "0 0 * * mon#2" }, "are not supported"],
+    [{ cron: "0 0 * * fri-mon" }, "invalid value range"],
     [{ cron: "0 0 30 2 *" }, "would never run"],
     [{ cron: "0 3 * * *", timezone: "Berlin" }, `unknown time zone "Berlin"`]
   ])("rejects %j", (schedule, message) => {

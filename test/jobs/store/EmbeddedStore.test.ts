@@ -105,7 +105,7 @@ describe("EmbeddedStore in a cluster", () => {
     assert.isEmpty(cluster.holdersOf("a"))
   })
 
-  it.each([3, 40, 61])("keeps its guarantees in random scenario %i", (seed) => {
+  it.each([3, 21, 40, 61])("keeps its guarantees in random scenario %i", (seed) => {
     for (const faults of [false, true]) {
       assert.deepStrictEqual(
         Scenario.run({ seed, faults }),

@@ -3,8 +3,10 @@ import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
+import * as Option from "effect/Option"
 import * as Redacted from "effect/Redacted"
 import * as Schedule from "effect/Schedule"
+import * as Problems from "../../../src/cluster/Problems.ts"
 import * as EmbeddedStore from "../../../src/jobs/store/EmbeddedStore.ts"
 import * as JobDisk from "../../../src/jobs/store/JobDisk.ts"
 import * as JobPeers from "../../../src/jobs/store/JobPeers.ts"
@@ -18,14 +20,16 @@ const postgres = new LocalPostgres()
 beforeAll(() => postgres.start())
 afterAll(() => postgres.remove())
 
-const open = Effect.fnUntraced(function*(url = postgres.url, isReporter = true) {
-  const { store: embedded } = yield* EmbeddedStore.make({
-    disk: JobDisk.makeMemory({ self: "n1" }),
-    peers: JobPeers.none("n1")
-  })
-  const options = { url: Redacted.make(url), isReporter: Effect.succeed(isReporter), pollInterval: 10 }
-  return { embedded, store: yield* PostgresJobs.make({ ...options, embedded }) }
-})
+const open = Effect.fnUntraced(
+  function*(url = postgres.url, isReporter = true, peers: JobPeers.JobPeers = JobPeers.none("n1")) {
+    const { store: embedded } = yield* EmbeddedStore.make({
+      disk: JobDisk.makeMemory({ self: "n1" }),
+      peers: JobPeers.none("n1")
+    })
+    const options = { url: Redacted.make(url), isReporter: Effect.succeed(isReporter), pollInterval: 10 }
+    return { embedded, store: yield* PostgresJobs.make({ ...options, embedded, peers }) }
+  }
+)
 
 const execute = (statement: string) =>
   Effect.scoped(
@@ -38,6 +42,13 @@ const execute = (statement: string) =>
 const reset = execute("DROP TABLE IF EXISTS shoal_jobs, shoal_jobs_migrations")
 const openEmpty = Effect.andThen(reset, Effect.suspend(open))
 const takeId = (store: Service) => Effect.scoped(Effect.map(take(store), ({ id }) => id))
+
+/** Waits until the node's problems match. */
+const awaitProblems = (pattern: RegExp) =>
+  Effect.repeat(Effect.map(Problems.list, (all) => all.map(({ message }) => message).join()), {
+    until: (text) => pattern.test(text),
+    schedule: Schedule.spaced(20)
+  })
 
 describe("the PostgreSQL store", () => {
   suite(Effect.map(openEmpty, ({ store }) => store))
@@ -68,6 +79,82 @@ describe("the PostgreSQL store", () => {
       yield* embedded.enqueue({ ...job("old"), delay: Duration.millis(1) })
       assert.deepStrictEqual((yield* reach(store, "old", "waiting")).element, { id: "old" })
       yield* reach(embedded, "old", "succeeded")
+    }))
+
+  it.live("finds and cancels a job that is still in the embedded store", () =>
+    Effect.gen(function*() {
+      const { embedded, store } = yield* openEmpty
+      yield* embedded.enqueue({ ...job("old"), delay: Duration.hours(1) })
+      assert.isTrue(Option.getOrThrow(yield* store.cancel("old")).changed)
+      yield* reach(store, "old", "cancelled")
+    }))
+
+  it.live("reports peers that use the embedded store", () =>
+    Effect.gen(function*() {
+      const { handlers } = yield* EmbeddedStore.make({
+        disk: JobDisk.makeMemory({ self: "n2" }),
+        peers: JobPeers.none("n2")
+      })
+      yield* open(postgres.url, true, {
+        ...JobPeers.none("n1"),
+        nodes: Effect.succeed([{ id: "n2", bootId: 1 }]),
+        call: (_, use) => Effect.orDie(use(handlers))
+      })
+      yield* awaitProblems(/the embedded store is used by n2/)
+    }).pipe(Effect.provide(Problems.layer)))
+
+  it.live("numbers more than 2^31 jobs, also in a table from an earlier release", () =>
+    Effect.gen(function*() {
+      yield* Effect.scoped(Effect.flatMap(openEmpty, ({ store }) => store.enqueue(job("first"))))
+      yield* execute("ALTER SEQUENCE shoal_jobs_sequence_seq AS integer RESTART 2147483647")
+      const { store } = yield* open()
+      for (const id of ["last", "beyond"]) yield* store.enqueue(job(id))
+      assert.deepStrictEqual(yield* Effect.replicateEffect(takeId(store), 3), ["first", "last", "beyond"])
+      yield* reach(store, "beyond", "succeeded")
+    }))
+
+  it.live("works for a role that does not own the table, and reports the loss of its privileges", () =>
+    Effect.gen(function*() {
+      yield* Effect.scoped(Effect.flatMap(openEmpty, ({ store }) => store.enqueue(job("first"))))
+      yield* execute(`CREATE ROLE second LOGIN PASSWORD '${password}'`)
+      for (const kind of ["TABLES", "SEQUENCES"]) yield* execute(`GRANT ALL ON ALL ${kind} IN SCHEMA public TO second`)
+      const { store } = yield* open(postgres.url.replace("shoal:", "second:"))
+      yield* store.enqueue(job("second"))
+      yield* execute("REVOKE INSERT ON shoal_jobs FROM second")
+      const { message } = yield* Effect.flip(store.enqueue(job("third")))
+      assert.match(message, /^cannot use PostgreSQL at \S+: permission denied for table shoal_jobs$/)
+      yield* awaitProblems(/permission denied/)
+    }).pipe(Effect.provide(Problems.layer)))
+
+  it.live("reports a read-only database without waiting for a job, and recreates a missing table", () =>
+    Effect.gen(function*() {
+      const { store } = yield* openEmpty
+      yield* store.enqueue(job("first"))
+      const configure = (change: string) =>
+        Effect.andThen(execute(`ALTER SYSTEM ${change}`), execute("SELECT pg_reload_conf()"))
+      yield* configure("SET default_transaction_read_only = on")
+      yield* Effect.ensuring(awaitProblems(/read-only/), Effect.orDie(configure("RESET ALL")))
+      yield* awaitProblems(/^$/)
+      yield* reset
+      yield* Effect.retry(store.enqueue(job("after")), Schedule.spaced(50))
+      assert.strictEqual(yield* takeId(store), "after")
+    }).pipe(Effect.provide(Problems.layer)))
+
+  it.live("stops polling an idle queue, and notices a job that another node adds", () =>
+    Effect.gen(function*() {
+      const { store } = yield* openEmpty
+      yield* store.enqueue({ ...job("later"), delay: Duration.hours(1) })
+      const taker = yield* Effect.forkChild(takeId(store))
+      // Each poll is an update, so it fires this trigger. The survey's update is told apart by its text.
+      yield* execute("CREATE SEQUENCE polls")
+      yield* execute(`CREATE FUNCTION count_poll() RETURNS trigger LANGUAGE plpgsql
+        AS $$BEGIN IF current_query() LIKE '%SKIP LOCKED%' THEN PERFORM nextval('polls'); END IF; RETURN NULL; END$$`)
+      yield* execute("CREATE TRIGGER count_poll AFTER UPDATE ON shoal_jobs EXECUTE FUNCTION count_poll()")
+      const polls = Effect.map(execute("SELECT last_value FROM polls"), ([row]) => Number(Object.values(row ?? {})[0]))
+      let count = 1
+      for (let before = 0; count === 1 || count !== before; count = yield* Effect.delay(polls, 500)) before = count
+      yield* execute("UPDATE shoal_jobs SET visible_at = NOW()")
+      assert.strictEqual(yield* Fiber.join(taker), "later")
     }))
 
   it.live("reports a wrong password without revealing it", () =>
