@@ -3,6 +3,7 @@ import * as NodeCrypto from "@effect/platform-node/NodeCrypto"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Admin from "../../src/admin/Admin.ts"
 import { AdminHandler, type Request } from "../../src/admin/AdminHandler.ts"
@@ -79,14 +80,14 @@ const whole = (body: Uint8Array | Stream.Stream<Uint8Array>): Effect.Effect<Uint
     ? Effect.succeed(body)
     : Effect.map(Stream.runCollect(body), (parts) => Buffer.concat(parts))
 
-export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"]) => {
+export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"], overrides: Partial<Admin.Options> = {}) => {
   const cluster = new CatalogCluster({ seed: 1, ids, kinds: [DomainRecord.kind, RolloutRecord.kind, TokenRecord.kind] })
   const { upgrades } = MemoryUpgrades.make()
   let left = 0
   cluster.world.runFor(100)
   cluster.reign(4, "a", { replicas: ["b"] })
   cluster.world.runFor(100)
-  const ask = (at: string, method: string, url: string, body?: unknown, grant?: Grant): Asked => {
+  const send = (at: string, method: string, url: string, body?: unknown, grant?: Grant) => {
     const [path = "", query = ""] = url.split("?")
     const admin = Layer.unwrap(
       Effect.zipWith(RolloutController.RolloutController, Tokens.make, (rollouts, tokens) =>
@@ -106,7 +107,8 @@ export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"]) => {
             restore: unsupported
           },
           upgrades,
-          leave: Effect.sync(() => void left++)
+          leave: Effect.sync(() => void left++),
+          ...overrides
         }))
     ).pipe(
       Layer.provide([RolloutController.layer, NodeCipher.layer, NodeCrypto.layerDigest]),
@@ -123,14 +125,14 @@ export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"]) => {
       callId: "call-1",
       grant
     }
-    const reply = cluster.get(Effect.scoped(
-      Effect.gen(function*() {
+    return Effect.scoped(
+      Effect.gen(function*(): Effect.fn.Return<Asked, never, Scope.Scope> {
         const reply = yield* Context.get(yield* Layer.build(admin), AdminHandler).handle(request)
-        return { ...reply, body: yield* whole(reply.body) }
+        const answer = new TextDecoder().decode(yield* whole(reply.body))
+        return { ...reply, body: reply.contentType === "application/json" ? JSON.parse(answer) : answer }
       })
-    ))
-    const answer = new TextDecoder().decode(reply.body)
-    return { ...reply, body: reply.contentType === "application/json" ? JSON.parse(answer) : answer }
+    )
   }
-  return { cluster, ask, left: () => left }
+  const ask = (...request: Parameters<typeof send>): Asked => cluster.get(send(...request))
+  return { cluster, ask, send, left: () => left }
 }

@@ -52,7 +52,7 @@ const toRoute = (method: string, pattern: string) => {
   const pathTo = (names: { readonly function: string; readonly secret: string }): string =>
     pattern.replace(":name", pattern.includes("/secrets/") ? names.secret : names.function)
       .replace(":digest", "a".repeat(64)).replaceAll(/:\w+/g, "x")
-  return { method, scope, limited, pathTo, path: pathTo({ function: "absent", secret: "ABSENT" }) }
+  return { method, pattern, scope, limited, pathTo, path: pathTo({ function: "absent", secret: "ABSENT" }) }
 }
 
 const listRoutes = () => {

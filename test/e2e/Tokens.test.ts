@@ -109,7 +109,7 @@ describe("access tokens", { concurrent: false }, () => {
     })
     const job = `/system/jobs/${(JSON.parse(queued.body) as { readonly callId: string }).callId}`
     for (const [method, path] of [["GET", job], ["POST", `${job}/retry`], ["POST", `${job}/cancel`]] as const) {
-      assert.strictEqual((await ask(tokens.ci, method, path)).status, 403, path)
+      assert.strictEqual((await ask(tokens.ci, method, path)).status, 404, path)
     }
     assert.notInclude((await ask(tokens.ci, "GET", "/system/queues")).body, "bank")
     assert.include((await ask(tokens.read, "GET", "/system/queues")).body, "bank")
