@@ -32,8 +32,17 @@ interface Refusal {
   readonly message?: string
 }
 
+/** Matches the start of a PROXY protocol header, in version 1 or 2. */
+const proxyHeader = /^(?:PROXY |\r\n\r\n.\r\nQUIT\n)/
+
+type ParserError = NodeJS.ErrnoException & { readonly rawPacket?: Buffer }
+
 /** Maps a parser error to an error response. Returns undefined for socket errors. */
-const refusalOf = ({ code = "", message }: NodeJS.ErrnoException): Refusal | undefined => {
+const refusalOf = ({ code = "", message, rawPacket }: ParserError): Refusal | undefined => {
+  if (proxyHeader.test(rawPacket?.toString("latin1", 0, 12) ?? "")) {
+    const remedy = "turn it off in the load balancer, and use X-Forwarded-For with --trust-proxy instead"
+    return { reason: "bad-request", message: `the PROXY protocol is not supported; ${remedy}` }
+  }
   switch (code) {
     case "HPE_HEADER_OVERFLOW":
       return { reason: "headers-too-large", message: `the request headers exceed ${NodeHttp.maxHeaderSize} bytes` }

@@ -139,6 +139,8 @@ export class Exchange<A extends ResponseSink = Response> {
   readonly authority: string | undefined
   /** CORS headers to add to error responses. */
   readable: ReadonlyArray<string> = none
+  /** Changes the response headers just before they are sent. */
+  amendHead: ((headers: Array<string>) => void) | undefined
   readonly connection: ClientConnection | undefined
   readonly #state: State
   readonly #keepAlive: string
@@ -224,6 +226,7 @@ export class Exchange<A extends ResponseSink = Response> {
   /** Adds the connection headers and discards any unread body. Call it once, just before writing the head. */
   finishHead(headers: Array<string>): void {
     const { connection, request, response } = this
+    this.amendHead?.(headers)
     const rest = !request.complete && this.hasBody
     const closes = rest && connection?.leave(response, this.bodyLength) === true
     // Only the last pipelined response may close the connection.

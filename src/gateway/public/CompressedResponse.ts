@@ -38,12 +38,17 @@ const codecs = {
 /** Returns an exchange that compresses its response, or the original if the client does not accept compression. */
 export const wrap = (exchange: AnyExchange, metrics: GatewayMetrics): AnyExchange => {
   const { callId, connection, request } = exchange
-  const encoding = Compression.negotiate(request.headers["accept-encoding"]?.toString())
+  const { headers } = request
+  const { "if-match": ifMatch, "if-none-match": ifNoneMatch } = headers
+  if (ifMatch !== undefined) headers["if-match"] = Compression.untag(ifMatch)
+  if (ifNoneMatch !== undefined) headers["if-none-match"] = Compression.untag(ifNoneMatch)
+  exchange.amendHead = Compression.addVary
+  const encoding = Compression.negotiate(headers["accept-encoding"]?.toString())
   if (encoding === undefined || request.method === "HEAD" || request.upgrade === true) return exchange
   return new Exchange.Exchange<Exchange.ResponseSink>({
     connection: { ...detached, peer: connection?.peer ?? "", ingress: connection?.ingress },
     request,
-    response: new CompressedResponse(exchange, encoding, metrics),
+    response: new CompressedResponse(exchange, { encoding, ifNoneMatch, metrics }),
     callId,
     state: serving,
     keepAlive: ""
@@ -53,6 +58,13 @@ export const wrap = (exchange: AnyExchange, metrics: GatewayMetrics): AnyExchang
 const detached = { last: undefined, broken: false, surplus: false, add() {}, forget() {}, leave: () => false }
 const serving = { draining: false }
 
+interface Options {
+  readonly encoding: Compression.Encoding
+  /** The header as the client sent it. */
+  readonly ifNoneMatch: string | undefined
+  readonly metrics: GatewayMetrics
+}
+
 class CompressedResponse implements Exchange.ResponseSink {
   readonly shouldKeepAlive = false
   readonly chunkedEncoding = false
@@ -60,6 +72,7 @@ class CompressedResponse implements Exchange.ResponseSink {
   behind: undefined
   readonly #client: AnyExchange
   readonly #encoding: Compression.Encoding
+  readonly #ifNoneMatch: string | undefined
   readonly #metrics: GatewayMetrics
   /** The head of a compressed response, held until the body's length is known. */
   #held: { readonly status: number; readonly fields: Array<string> } | undefined
@@ -68,9 +81,10 @@ class CompressedResponse implements Exchange.ResponseSink {
   /** The destination of data written to `#input`: the client's stream, or a compressor in front of it. */
   #output: Writable | undefined
 
-  constructor(client: AnyExchange, encoding: Compression.Encoding, metrics: GatewayMetrics) {
+  constructor(client: AnyExchange, { encoding, ifNoneMatch, metrics }: Options) {
     this.#client = client
     this.#encoding = encoding
+    this.#ifNoneMatch = ifNoneMatch
     this.#metrics = metrics
   }
 
@@ -110,6 +124,9 @@ class CompressedResponse implements Exchange.ResponseSink {
   }
 
   writeHead(status: number, fields: Array<string>): void {
+    if (status === 304 && this.#ifNoneMatch !== undefined) {
+      return this.#sendHead(status, Compression.retag(fields, this.#encoding, this.#ifNoneMatch))
+    }
     if (compressors >= maxCompressors || !Compression.isWorthwhile(status, fields)) {
       return this.#sendHead(status, fields)
     }

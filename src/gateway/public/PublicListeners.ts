@@ -78,7 +78,7 @@ export class PublicListeners implements Listeners.Group {
         ...options,
         certificates,
         // The admin API is built on `node:http`, so the admin domain must use HTTP/1.1.
-        allowsHttp2: (host) => host !== adminDomain,
+        allowsHttp2: (host) => adminDomain === undefined || (host !== adminDomain && host !== ""),
         onHttp1: (socket) => serveHttp1(socket, https),
         onHttp2: (socket) => void new Http2Connection(socket, http2)
       })

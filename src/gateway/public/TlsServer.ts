@@ -3,6 +3,7 @@
  *
  * Invariants: M5 (a handshake has a deadline and counts toward the connection limit). */
 import type * as Net from "node:net"
+import { PassThrough } from "node:stream"
 import * as Tls from "node:tls"
 import type { CertificateStore } from "../certificates/CertificateStore.ts"
 import type { Client, ConnectionLimit } from "../http/ConnectionLimit.ts"
@@ -15,6 +16,7 @@ export interface Options {
   readonly metrics: GatewayMetrics
   /** The time limit for the whole handshake. Unlike an idle timeout, it cannot be extended by trickling bytes. */
   readonly handshakeMs: number
+  /** The host is empty when a TLS 1.2 session is resumed, because OpenSSL does not report it then. */
   readonly allowsHttp2: (host: string) => boolean
   readonly onHttp1: (socket: Tls.TLSSocket) => void
   readonly onHttp2: (socket: Tls.TLSSocket) => void
@@ -27,6 +29,15 @@ const ciphers = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY
 const keyOf = ({ localAddress, remoteAddress, remotePort }: Net.Socket): string =>
   `${remoteAddress} ${remotePort} ${localAddress}`
 
+/** After a HelloRetryRequest, OpenSSL takes the ALPN callback from the certificate's context rather than the server's.
+ * Node.js installs that callback on a context only when it creates a socket from it. */
+const enableAlpn = (secureContext: Tls.SecureContext): void => {
+  if (withAlpn.has(secureContext)) return
+  withAlpn.add(secureContext)
+  new Tls.TLSSocket(new PassThrough(), { isServer: true, secureContext, ALPNCallback: () => undefined }).destroy()
+}
+const withAlpn = new WeakSet<Tls.SecureContext>()
+
 /** Returns a function that accepts TCP connections. */
 export const make = (options: Options): (socket: Net.Socket) => void => {
   const { allowsHttp2, certificates, connectionLimit, handshakeMs, metrics } = options
@@ -38,12 +49,13 @@ export const make = (options: Options): (socket: Net.Socket) => void => {
     SNICallback: (name, done) =>
       void certificates.contextFor(name).then((context) => {
         if (context === undefined) metrics.reject("tls-unknown-name")
+        else enableAlpn(context)
         done(null, context)
       }),
     ALPNCallback: ({ protocols, servername }) =>
       protocols.includes("h2") && allowsHttp2(hostName(servername || ""))
         ? "h2"
-        : ["http/1.1", "http/1.0"].find((protocol) => protocols.includes(protocol))
+        : ["http/1.1", "http/1.0", ...servername ? [] : ["h2"]].find((protocol) => protocols.includes(protocol))
   }, (socket) => {
     handshakes.get(keyOf(socket))?.()
     metrics.tlsHandshakes++

@@ -118,7 +118,11 @@ describe.each(["http", "https", "h2"] as const)("a public listener, over %s", (p
     const headers = { "accept-encoding": `deflate, ${encoding}` }
     for (const _ of ["a new connection", "a reused one"]) {
       const answer = await site.call(protocol, "/text/html", { headers })
-      expect(answer.headers).toMatchObject({ "content-encoding": encoding, etag: "W/\"1\"", vary: "Accept-Encoding" })
+      expect(answer.headers).toMatchObject({
+        "content-encoding": encoding,
+        etag: `"1-shoal-${encoding}"`,
+        vary: "Accept-Encoding"
+      })
       expect(decode(answer.bytes).toString()).toBe(page(bytes))
     }
     expect((await site.call(protocol, "/image/png", { headers })).text).toBe(page(bytes))

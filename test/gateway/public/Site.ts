@@ -114,6 +114,7 @@ export const start = async (
     control,
     port,
     tlsPort,
+    cert,
     sync,
     connect,
     connectHttp2,
