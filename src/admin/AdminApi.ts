@@ -21,6 +21,7 @@ import * as GossipSchemas from "./GossipSchemas.ts"
 import * as JobSchemas from "./JobSchemas.ts"
 import * as ScheduleSchemas from "./ScheduleSchemas.ts"
 import * as Schemas from "./Schemas.ts"
+import * as TaskSchemas from "./TaskSchemas.ts"
 
 export * from "./Schemas.ts"
 
@@ -160,8 +161,9 @@ export class GossipGroup extends HttpApiGroup.make("gossip").add(
 const deploy = {
   payload: Schemas.Deploy,
   success: Schemas.Deployed,
-  error: [...error, StartFailed.pipe(HttpApiSchema.status(422))]
+  error: [...error, StartFailed.pipe(HttpApiSchema.status(422)), refused(422)]
 } as const
+const progress = HttpApiSchema.StreamNdjson({ schema: TaskSchemas.Progress })
 const describe = { params: name, success: Schemas.Described, error }
 
 /** Endpoints for deploying and managing functions. */
@@ -175,6 +177,19 @@ export class FunctionsGroup extends HttpApiGroup.make("functions").add(
   HttpApiEndpoint.post("deploy", "/system/functions", deploy)
     .annotateMerge(summary("Deploy a version after checking that it starts")),
   HttpApiEndpoint.put("update", "/system/functions", deploy).annotateMerge(summary("Deploy a version (same as POST)")),
+  HttpApiEndpoint.post("change", "/system/functions/:name/update", {
+    ...deploy,
+    params: name,
+    payload: TaskSchemas.Update
+  }).annotateMerge(summary("Deploy the live version's code with changed variables or settings")),
+  HttpApiEndpoint.post("restart", "/system/functions/:name/restart", { params: name, success: progress, error })
+    .annotateMerge(summary("Replace a function's instances and background processes on every node")),
+  HttpApiEndpoint.post("run", "/system/functions/:name/run", {
+    params: name,
+    payload: TaskSchemas.Run,
+    success: progress,
+    error
+  }).annotateMerge(summary("Run a command with the live version's files, variables and secrets")),
   HttpApiEndpoint.post("rollback", "/system/functions/:name/rollback", {
     params: name,
     payload: Schemas.Rollback,

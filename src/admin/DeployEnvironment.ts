@@ -1,5 +1,5 @@
-/** Compares a deploy's environment variables with those of the previous version. Variables that the deploy omits are
- * either carried over or reported in a warning. */
+/** Compares a deploy with the previous version. Variables that the deploy omits are either carried over or reported in
+ * a warning, and so is every setting that it removes or resets. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Record from "effect/Record"
@@ -9,16 +9,18 @@ import * as CatalogState from "../catalog/CatalogState.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import { badRequest } from "./AdminError.ts"
 import type * as Schemas from "./Schemas.ts"
+import * as SettingChanges from "./SettingChanges.ts"
 
 type Deploy = typeof Schemas.Deploy.Type
 type Variables = Pick<Deploy, "env" | "options">
 
-const namesOf = ({ env, options }: Variables): ReadonlyArray<string> => Object.keys({ ...env, ...options?.secrets })
+export const namesOf = ({ env, options }: Variables): ReadonlyArray<string> =>
+  Object.keys({ ...env, ...options?.secrets })
 
 /** Carries over the variables and secret references of `previous`, unless `deploy` sets a variable or a secret
- * reference with the same name. */
-const merge = (deploy: Deploy, previous: Variables): Deploy => {
-  const replaced = namesOf(deploy)
+ * reference with the same name, or the name is in `unset`. */
+export const merge = (deploy: Deploy, previous: Variables, unset: ReadonlyArray<string> = []): Deploy => {
+  const replaced = [...namesOf(deploy), ...unset]
   const kept = (values: Readonly<Record<string, string>> = {}) =>
     Record.filter(values, (_, name) => !replaced.includes(name))
   const secrets = { ...kept(previous.options?.secrets), ...deploy.options?.secrets }
@@ -26,24 +28,33 @@ const merge = (deploy: Deploy, previous: Variables): Deploy => {
   return { ...deploy, env, ...(Record.isEmptyRecord(secrets) ? {} : { options: { ...deploy.options, secrets } }) }
 }
 
-/** Returns the deploy as `payload`, with the previous version's variables merged in if `keepEnv` is set. Also returns
- * `lost`, a function that warns about any variables that the new version has dropped. */
+const findPrevious = Effect.fnUntraced(function*({ alias = Manifest.live, service }: Deploy) {
+  const record = Option.getOrUndefined(yield* (yield* Catalog).describe(service))
+  const version = record && CatalogState.current(record, alias)?.version
+  return record?.versions.find(({ manifest }) => manifest.version === version)?.manifest
+})
+
+/** Merges the previous version's variables into the deploy if `keepEnv` is set. */
 export const resolve = Effect.fnUntraced(function*(deploy: Deploy) {
-  const record = Option.getOrUndefined(yield* (yield* Catalog).describe(deploy.service))
-  const version = record && CatalogState.current(record, deploy.alias ?? Manifest.live)?.version
-  const previous: Variables = record?.versions.find(({ manifest }) => manifest.version === version)?.manifest ?? {}
-  const payload = deploy.keepEnv === true ? merge(deploy, previous) : deploy
-  if (!Schema.is(Manifest.Environment)(payload.env ?? {})) {
-    return yield* badRequest(
-      "with --keep-env, the existing and new variables exceed the limit of 64 variables or 16,384 characters"
-    )
-  }
-  const lost = (manifest: Manifest.Manifest): ReadonlyArray<string> => {
-    const names = namesOf(previous).filter((name) => !namesOf(manifest).includes(name)).sort()
-    return names.length === 0 ? [] : [
-      `this deploy removed ${names.join(", ")} from the environment of ${deploy.service}. If that was a mistake, ` +
-      `run \`shoal rollback ${deploy.service}\` and deploy again with --keep-env`
-    ]
-  }
-  return { payload, lost }
+  const payload = deploy.keepEnv === true ? merge(deploy, (yield* findPrevious(deploy)) ?? {}) : deploy
+  if (Schema.is(Manifest.Environment)(payload.env ?? {})) return payload
+  return yield* badRequest("the existing and new variables exceed the limit of 64 variables or 16,384 characters")
+})
+
+/** Warns about the variables and settings that a version drops. Call this just before publishing, so that it also
+ * covers changes that were made while the version was being checked. */
+export const lost = Effect.fnUntraced(function*(deploy: Deploy, manifest: Manifest.Manifest) {
+  const previous = yield* findPrevious(deploy)
+  if (previous === undefined) return []
+  const { name } = manifest
+  const names = namesOf(previous).filter((variable) => !namesOf(manifest).includes(variable)).sort()
+  const settings = SettingChanges.lost(previous, manifest)
+  const undo = `If that was a mistake, run \`shoal rollback ${name}\``
+  return [
+    names.length > 0 &&
+    `this deploy removed ${names.join(", ")} from the environment of ${name}. ${undo} and deploy again with --keep-env`,
+    settings.length > 0 &&
+    `this deploy removed or reset these settings of ${name}: ${settings.join("; ")}. ${undo}. ` +
+      "To change one setting and keep the others, use `shoal update`"
+  ].filter((warning) => warning !== false)
 })

@@ -3,7 +3,7 @@ import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
-import { Catalog } from "../catalog/Catalog.ts"
+import { Catalog, type Stamp } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as Domains from "../domains/Domains.ts"
@@ -28,6 +28,8 @@ import * as RolloutRoutes from "./RolloutRoutes.ts"
 import * as Schemas from "./Schemas.ts"
 import * as SecretRoutes from "./SecretRoutes.ts"
 import * as StartupError from "./StartupError.ts"
+import * as TaskRoutes from "./TaskRoutes.ts"
+import * as UpdateRequest from "./UpdateRequest.ts"
 
 export interface Options {
   /** Strips TypeScript types from a module, or fails with the syntax error. */
@@ -36,6 +38,8 @@ export interface Options {
   readonly placer?: Placer["Service"]
   readonly secrets?: Secrets["Service"]
   readonly figures?: Figures["Service"]
+  /** Returns the public URLs of domains. */
+  readonly urls?: (domains: ReadonlyArray<string>) => Effect.Effect<ReadonlyArray<string>>
 }
 
 const DeployBody = Schema.fromJsonString(Schemas.Deploy)
@@ -65,16 +69,21 @@ const prepareRollout = Effect.fnUntraced(function*(
   }
 })
 
-const deploy = Effect.fnUntraced(function*({ body, grant, starter }: RouteRequest, options: Options) {
+/** Deploys a version. `over` is set for an update, which must not replace any version but the one that it is based
+ * on. */
+const deploy = Effect.fnUntraced(function*(
+  { grant, starter }: RouteRequest,
+  { deploy: requested, over }: { readonly deploy: typeof Schemas.Deploy.Type; readonly over?: Stamp },
+  options: Options
+) {
   const catalog = yield* Catalog
-  const example = `{ "service": "hello", "bundle": "BASE64", "env": {}, "limits": { "timeoutMs": 30000 } }`
-  const requested = yield* decodeBody(DeployBody, body, example)
   yield* Permissions.require(grant, "functions", [requested.service])
-  const { lost, payload } = yield* DeployEnvironment.resolve(requested)
+  const payload = yield* DeployEnvironment.resolve(requested)
   const { env, limits, service, typescript = false } = payload
   const { placer } = options
   yield* Permissions.require(grant, "secrets", Object.values(payload.options?.secrets ?? {}))
   if (options.secrets !== undefined) yield* SecretRoutes.checkDeploy(options.secrets, payload)
+  yield* TaskRoutes.validate(payload)
   const nextRuns = yield* LazySchedules.prepare(payload.options)
   const sent = yield* CompressedBundle.decompress(payload.bundle)
   const bundle = typescript ? yield* stripTypes(sent, options.strip) : sent
@@ -82,43 +91,49 @@ const deploy = Effect.fnUntraced(function*({ body, grant, starter }: RouteReques
   const alias = rollout === undefined ? payload.alias : RolloutRecord.alias
   const domains = yield* DomainRoutes.prepare(service, payload.domains, grant)
   const deployment = { name: service, bundle, env: domains.environment(env), limits, options: payload.options, alias }
-  const { self } = yield* (yield* ClusterManager).view
-  const respond = Effect.fnUntraced(
-    function*(manifest: Manifest.Manifest, more: Pick<Schemas.Deployed, "started">) {
+  const staged = yield* catalog.stage(deployment)
+  const publish = Effect.fnUntraced(
+    function*(more: Pick<Schemas.Deployed, "started">, notes: ReadonlyArray<string> = []) {
+      const lost = over === undefined ? yield* DeployEnvironment.lost(payload, staged.manifest) : []
+      const manifest = yield* over === undefined ? staged.publish : UpdateRequest.publish(staged.manifest, over)
       const { members } = yield* (yield* ClusterManager).view
-      const nodes = members.filter((member) => member.status === "alive").map((member): string => member.id).sort()
-      const begun = rollout === undefined ? {} : yield* rollout.begin(manifest)
+      const begun = rollout && (yield* rollout.begin(manifest))
+      const assigned = yield* domains.commit
+      const urls = "domains" in assigned && options.urls !== undefined ? yield* options.urls(assigned.domains) : []
       const deployed: Schemas.Deployed = {
         name: manifest.name,
         version: manifest.version,
-        nodes,
+        nodes: members.filter((member) => member.status === "alive").map((member): string => member.id).sort(),
         ...more,
         ...begun,
         ...nextRuns(yield* Clock.currentTimeMillis),
-        ...yield* domains.commit
+        ...assigned,
+        ...(urls.length === 0 ? {} : { urls })
       }
       const warnings = [...ProcessVariables.warnings(env ?? {}), ...(placer ? yield* placer.warnings(manifest) : [])]
-      warnings.push(...lost(manifest))
+      warnings.push(...notes, ...lost, ...staged.warnings ?? [])
       if (payload.node !== undefined && payload.node !== more.started?.node) {
         warnings.push(
           `node ${payload.node.slice(0, 100)} is unknown or unavailable, so the startup check ran on another node`
         )
       }
       return yield* json(200, warnings.length === 0 ? deployed : { ...deployed, warnings })
-    }
+    },
+    Effect.uninterruptible
   )
-  if (starter === undefined) return yield* respond(yield* catalog.deploy(deployment), {})
-  const staged = yield* catalog.stage(deployment)
+  if (starter === undefined) return yield* publish({})
+  if (placer !== undefined) yield* TaskRoutes.release(placer, staged.manifest)
+  const { self } = yield* (yield* ClusterManager).view
   const goesLive = (alias ?? Manifest.live) === Manifest.live
   const start = placer?.spread(starter, { node: payload.node, goesLive }) ?? starter
   return yield* start(
     staged.manifest,
-    (tookMs, node = self) =>
-      Effect.flatMap(staged.publish, (manifest) => respond(manifest, { started: { node, tookMs } }))
-  ).pipe(
-    Effect.catchTag("NotStarted", (error) => rejectFailedStart(error, alias ?? Manifest.live))
-  )
-})
+    Effect.fnUntraced(function*(tookMs, node = self, warnings = []) {
+      if (placer && (goesLive || rollout)) yield* TaskRoutes.checkProcesses(placer, staged.manifest)
+      return yield* publish(payload.options?.web === false ? {} : { started: { node, tookMs } }, warnings)
+    })
+  ).pipe(Effect.catchTag("NotStarted", (error) => rejectFailedStart(error, alias ?? Manifest.live)))
+}, Effect.scoped)
 
 const stripTypes = (source: Uint8Array, strip: Options["strip"]): Effect.Effect<Uint8Array, AdminError.AdminError> =>
   strip === undefined
@@ -189,12 +204,20 @@ const remove = Effect.fnUntraced(function*({ body, grant }: RouteRequest) {
 
 export const make = (options: Options): Handlers<Catalog | ClusterManager> => {
   const { figures, placer, rollouts } = options
+  const example = `{ "service": "hello", "bundle": "BASE64", "env": {}, "limits": { "timeoutMs": 30000 } }`
+  const describe = (name: string) => Listings.describe(name, placer)
+  const deployBody = (request: RouteRequest) =>
+    Effect.flatMap(decodeBody(DeployBody, request.body, example), (body) => deploy(request, { deploy: body }, options))
   return {
     "functions.list": (request) => Listings.functions(request, figures),
-    "functions.describe": ({ params }) => Listings.describe(params.name, placer),
-    "functions.describeAsOpenFaas": ({ params }) => Listings.describe(params.name, placer),
-    "functions.deploy": (request) => deploy(request, options),
-    "functions.update": (request) => deploy(request, options),
+    "functions.describe": ({ params }) => describe(params.name),
+    "functions.describeAsOpenFaas": ({ params }) => describe(params.name),
+    "functions.deploy": deployBody,
+    "functions.update": deployBody,
+    "functions.change": (request) =>
+      Effect.flatMap(UpdateRequest.toDeploy(request), (update) => deploy(request, update, options)),
+    "functions.restart": placer && (({ params }) => TaskRoutes.restart(placer, params.name)),
+    "functions.run": placer && ((request) => TaskRoutes.run(placer, request)),
     "functions.remove": remove,
     "functions.missingFiles": ({ body }) => missingParts(body),
     "functions.sendFile": ({ body, params }) => receivePart(params.digest, body),

@@ -3,6 +3,7 @@
 import * as Schema from "effect/Schema"
 import * as AssetIndex from "../functions/AssetIndex.ts"
 import * as Manifest from "../functions/Manifest.ts"
+import { Copy } from "../placement/TaskStatus.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
 import * as Event from "../telemetry/logs/Event.ts"
 import * as Line from "../telemetry/logs/Line.ts"
@@ -145,6 +146,8 @@ export const Described = Struct({
     utilization: Finite,
     queueMs: Finite
   }))),
+  /** The copies of the function's background processes, on the nodes that responded. */
+  processes: optionalKey(Array(Struct({ node: String, ...Copy.fields }))),
   versions: Array(Struct({
     version: String,
     bundle: String,

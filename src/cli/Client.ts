@@ -90,7 +90,7 @@ export const send = (server: URL, request: Request): Effect.Effect<IncomingMessa
       })
   )
 
-const streamBody = (message: IncomingMessage): Stream.Stream<Uint8Array, CommandError> => {
+export const streamBody = (message: IncomingMessage): Stream.Stream<Uint8Array, CommandError> => {
   const chunks: AsyncIterator<Uint8Array> = message[Symbol.asyncIterator]()
   const pull = Effect.tryPromise({
     try: () => chunks.next(),
@@ -158,11 +158,18 @@ export const call = (
 
 /** Returns the parsed body of a 2xx response, or fails with the node's error. */
 export const json = (server: URL, request: Request, timeout?: Duration.Input): Effect.Effect<unknown, CommandError> =>
-  Effect.flatMap(call(server, request, timeout), (reply) => {
-    const value = parseJson(reply.body)
-    if (reply.status >= 200 && reply.status < 300 && Option.isSome(value)) return Effect.succeed(value.value)
-    return Effect.fail(toResponseError(server, request, reply))
-  })
+  Effect.flatMap(call(server, request, timeout), (reply) => toJson(server, request, reply))
+
+/** Like `json`, for a response that has already been read. */
+export const toJson = (
+  server: URL,
+  request: Request,
+  reply: BufferedResponse
+): Effect.Effect<unknown, CommandError> => {
+  const value = parseJson(reply.body)
+  if (reply.status >= 200 && reply.status < 300 && Option.isSome(value)) return Effect.succeed(value.value)
+  return Effect.fail(toResponseError(server, request, reply))
+}
 
 /** Fails with the node's error unless the status is 2xx. */
 export const ensureSuccess = (

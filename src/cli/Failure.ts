@@ -21,13 +21,16 @@ export class CommandError extends Schema.TaggedError<CommandError>()("CommandErr
   /** The node's error response, included in --json output. */
   answer: Schema.optionalKey(Schema.Record(Schema.String, Schema.Unknown)),
   /** Whether the error has already been written to stdout. */
-  printed: Schema.optionalKey(Schema.Boolean)
+  printed: Schema.optionalKey(Schema.Boolean),
+  /** The exit code of a remote command, which the CLI passes on. */
+  exitCode: Schema.optionalKey(Schema.Int)
 }) {}
 
 export const fromSettings = ({ message, reason }: SettingsError): UsageError | CommandError =>
   reason === "usage" ? new UsageError({ message }) : new CommandError({ message })
 
-export const exitCode = (error: UsageError | CommandError): 1 | 2 => error._tag === "UsageError" ? 2 : 1
+export const exitCode = (error: UsageError | CommandError): number =>
+  error._tag === "UsageError" ? 2 : error.exitCode ?? 1
 
 /** Formats an error for stderr, with the remedy on a separate line. */
 export const render = (error: UsageError | CommandError): string => {

@@ -100,7 +100,9 @@ export const run = (options: Options): void => {
     const { code, line } = conclude(exit, state)
     if (line !== "") LaunchInfo.saveExitReason(launch, line)
     Effect.runFork(Effect.gen(function*() {
-      if (line !== "" && options.args.includes("--json")) yield* write(process.stdout, asJson(exit, options.args))
+      const end = options.args.indexOf("--")
+      const isJson = options.args.slice(0, end < 0 ? undefined : end).includes("--json")
+      if (line !== "" && isJson) yield* write(process.stdout, asJson(exit, options.args))
       if (line !== "") yield* write(process.stderr, `${line}\n`)
       return process.exit(code)
     }))
@@ -128,7 +130,7 @@ const findHome = (): string | undefined => {
 export const conclude = (
   exit: Exit.Exit<void, unknown>,
   state: { readonly serving: boolean; readonly signals: number }
-): { readonly code: 0 | 1 | 2; readonly line: string } => {
+): { readonly code: number; readonly line: string } => {
   if (exit._tag === "Success") return { code: 0, line: "" }
   const expected = findExpectedError(exit)
   if (expected !== undefined) return { code: exitCode(expected), line: render(expected) }
@@ -157,7 +159,7 @@ const findExpectedError = (exit: Exit.Exit<void, unknown>): UsageError | Command
 }
 
 /** Commands whose --json output is one event per line. */
-const streams = new Set(["up", "agent", "dev", "logs"])
+const streams = new Set(["up", "agent", "dev", "logs", "run"])
 
 /** Formats a failure for --json, unless the command has already printed it. */
 const asJson = (exit: Exit.Exit<void, unknown>, args: ReadonlyArray<string>): string => {

@@ -99,10 +99,13 @@ export const functions = (list: ReadonlyArray<Function>, style: Table.Style): st
     style
   )
 
-export const Load = pick(Schemas.Described, "name", "version", "warm", "limits", "load")
+export const Load = pick(Schemas.Described, "name", "version", "warm", "limits", "load", "options", "processes")
 
 /** Shows a function's instances and load on each node. */
-export const load = ({ limits, load = [], name, version, warm }: typeof Load.Type, style: Table.Style): string => {
+const instances = (
+  { limits, load = [], name, options, version, warm }: typeof Load.Type,
+  style: Table.Style
+): string => {
   const rows = [
     ...load.map((pool) => [
       pool.node,
@@ -120,10 +123,32 @@ export const load = ({ limits, load = [], name, version, warm }: typeof Load.Typ
     ? `${Table.clean(name)} has no running instances; the next call will start one`
     : Table.render(["NODE", "VERSION", "INSTANCES", "LOAD", "IN FLIGHT", "QUEUED", "QUEUE TIME"], rows, style)
   const running = load.reduce((sum, pool) => pool.version === version ? sum + pool.instances : sum, 0)
-  return running >= (limits.minInstances ?? 0)
+  const required = Math.min(limits.minInstances ?? 0, options?.singleInstance === true ? 1 : Infinity)
+  return running >= required
     ? table
-    : `${table}\n${running} of the required ${limits.minInstances} instances are running; if this persists, check \`shoal logs\``
+    : `${table}\n${running} of the required ${required} instances are running; if this persists, check \`shoal logs\``
 }
+
+/** Shows each copy of a function's background processes, and names the processes that lack copies. */
+const processes = ({ options, processes = [], version }: typeof Load.Type, style: Table.Style): string => {
+  const rows = processes.map((copy) => [
+    copy.process,
+    copy.node,
+    shortVersion(copy.version),
+    copy.state,
+    `${copy.restarts}`,
+    copy.lastExit ?? "-"
+  ]).sort((a, b) => a.join().localeCompare(b.join()))
+  const counts = Object.entries(options?.processes ?? {}).flatMap(([name, { count }]) => {
+    const running = processes.filter((_) => _.process === name && _.version === version && _.state === "running").length
+    return running >= count && count > 0 ? [] : [`${Table.clean(name)}: ${running} of ${count} running`]
+  })
+  const header = ["PROCESS", "NODE", "VERSION", "STATE", "RESTARTS", "LAST EXIT"]
+  return [...(rows.length === 0 ? [] : [Table.render(header, rows, style)]), ...counts].join("\n")
+}
+
+export const load = (value: typeof Load.Type, style: Table.Style): string =>
+  `${value.options?.web === false ? "" : instances(value, style)}\n\n${processes(value, style)}`.trim()
 
 export const shortVersion = (version: string): string => version.slice(0, 12)
 

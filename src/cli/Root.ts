@@ -25,6 +25,7 @@ import { agent, dev, simulate, up } from "./definitions/Nodes.ts"
 import { schedules } from "./definitions/Schedules.ts"
 import { secret } from "./definitions/Secrets.ts"
 import { service } from "./definitions/Service.ts"
+import { restart, run as runTask, update } from "./definitions/Tasks.ts"
 import { context, login, logout, token } from "./definitions/Tokens.ts"
 
 const command = Command.make("shoal").pipe(
@@ -41,6 +42,9 @@ const command = Command.make("shoal").pipe(
     ui,
     doctor,
     deploy,
+    update,
+    restart,
+    runTask,
     domains,
     cert,
     secret,

@@ -182,6 +182,10 @@ export class ExecutorPool implements Executor.Executor {
     }
   }
 
+  async run(spec: Executor.TaskSpec): Promise<Executor.Task> {
+    return (await import("./tasks/Task.ts")).run(spec, { ...this.#settings, ...this.#timesOf(spec) })
+  }
+
   async close(): Promise<void> {
     this.#closed = true
     clearTimeout(this.#timer)

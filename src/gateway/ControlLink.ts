@@ -32,6 +32,7 @@ export interface Receiver {
   readonly draining: () => void
   readonly trial: (message: Link.ToGateway & { readonly _tag: "Try" | "TryEnd" }) => void
   readonly jobs?: (batch: Link.ToGateway & { readonly _tag: "Jobs" }) => void
+  readonly task?: (message: Link.ToGateway & { readonly _tag: "Task" }) => void
 }
 
 export class ControlLink {
@@ -63,6 +64,8 @@ export class ControlLink {
           return receiver.trial(message)
         case "Jobs":
           return receiver.jobs?.(message)
+        case "Task":
+          return receiver.task?.(message)
         case "AdminPart":
           return this.#readers.get(message.id)?.part(message.body)
         case "AdminEnd":

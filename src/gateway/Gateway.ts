@@ -29,6 +29,7 @@ import type * as PublicListeners from "./public/PublicListeners.ts"
 import * as Router from "./Router.ts"
 import type { LogMasks } from "./secrets/LogMasks.ts"
 import { SecretInjector } from "./secrets/SecretInjector.ts"
+import type { TaskRelay } from "./tasks/TaskRelay.ts"
 import * as Unsealer from "./Unsealer.ts"
 
 /** Internal timeouts and limits. See `tuning` for the defaults. */
@@ -294,6 +295,8 @@ const makeReceiver = ({ dispatcher, known, link, peers, prewarm, router }: Parts
   const isKnown = (version: string) => router.directory.versions.has(version)
   const startupProbe = new StartupProbe({ dispatcher, link, isKnown })
   const capacity = new Capacity(dispatcher, router.directory)
+  let tasks: Promise<TaskRelay> | undefined
+  const loadTasks = () => tasks ??= import("./tasks/TaskRelay.ts").then(({ TaskRelay }) => new TaskRelay(dispatcher))
   const updateCanaries = () => {
     peers.pingsIdlePeers = known.canaries?.share === Canaries.whole
     dispatcher.forwarder.updateCanaries(known.canaries, known.members)
@@ -304,6 +307,7 @@ const makeReceiver = ({ dispatcher, known, link, peers, prewarm, router }: Parts
     reserve: (reserved) => capacity.reserve(reserved),
     trial: (message) => message._tag === "Try" ? void startupProbe.begin(message) : startupProbe.end(message),
     jobs: (batch) => router.withJobs((jobs) => jobs.receive(batch)),
+    task: (message) => void loadTasks().then((relay) => relay.receive(message)),
     view: (view) => {
       known.view = true
       known.epoch = view.epoch

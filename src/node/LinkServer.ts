@@ -43,7 +43,7 @@ export class LinkServer extends Context.Service<LinkServer, {
 }>()("shoal/node/LinkServer") {}
 
 type Request = Extract<Link.ToControl, { readonly id: number }>
-type Notification = Exclude<Link.ToControl, Request | { readonly _tag: "Jobs" }>
+type Notification = Exclude<Link.ToControl, Request | { readonly _tag: "Jobs" | "Task" }>
 
 const isRequest = (message: Link.ToControl): message is Request => "id" in message
 
@@ -197,6 +197,7 @@ const serve = Effect.fnUntraced(function*(shared: Shared, port: Link.ControlPort
   })
   port.onMessage((message) => {
     if (message._tag === "Jobs") shared.jobs?.receive(message)
+    else if (message._tag === "Task") gateway.tasks.receive(message)
     else if (!isRequest(message)) {
       if (!Queue.offerUnsafe(notifications, message)) fork(drop(message))
     } else if (open < maxRequests) {
@@ -205,6 +206,7 @@ const serve = Effect.fnUntraced(function*(shared: Shared, port: Link.ControlPort
     } else fork(drop(message))
   })
   gateway.link = { port, checks: services.trials }
+  yield* gateway.tasks.connect(port)
   return yield* Effect.raceAllFirst([
     Stream.runForEach(cluster.views, (view) => Effect.sync(() => port.post(toView(view)))),
     Stream.runForEach(catalog.changes, (change) =>

@@ -8,6 +8,7 @@ import * as Latch from "effect/Latch"
 import * as Manifest from "../functions/Manifest.ts"
 import type * as Link from "../functions/protocol/Link.ts"
 import { type StartupChecks, unavailable } from "../functions/StartupCheck.ts"
+import { LocalTasks } from "./LocalTasks.ts"
 
 const maxEvicted = 64
 
@@ -21,7 +22,13 @@ export class Connection {
    * name. */
   readonly evicted = new Map<string, string>()
   readonly hasEvicted = Latch.makeUnsafe()
+  readonly tasks = new LocalTasks()
+  /** The live versions that have background processes, by function name. */
+  readonly withProcesses = new Map<string, Link.Version>()
+  /** Opens when `withProcesses` changes, but not before the node has synced its catalog. */
+  readonly processesChanged = Latch.makeUnsafe()
   isUpgrading = false
+  #isSynced = false
   #report = Deferred.makeUnsafe<Link.NodeLoad | null>()
 
   /** The node's current load, or null if the node is not accepting new instances. Callers must apply a timeout. */
@@ -43,20 +50,29 @@ export class Connection {
     this.hasEvicted.openUnsafe()
   }
 
-  onCatalog({ canaries, functions, removed }: Link.Functions): void {
+  onCatalog({ canaries, functions, removed, whole }: Link.Functions): void {
     this.isUpgrading = canaries !== undefined
-    for (const name of removed) this.minimums.delete(name)
+    const hadProcesses = this.withProcesses.size > 0
+    for (const name of removed) {
+      this.minimums.delete(name)
+      this.withProcesses.delete(name)
+    }
     for (const { aliases, manifests, name } of functions) {
       const live = manifests.find(({ version }) => version === aliases[Manifest.live])
       if (live?.limits.minInstances === undefined) this.minimums.delete(name)
       else this.minimums.set(name, live)
+      if (live?.options?.processes === undefined) this.withProcesses.delete(name)
+      else this.withProcesses.set(name, live)
     }
+    this.#isSynced ||= whole
+    if (this.#isSynced && (hadProcesses || this.withProcesses.size > 0)) this.processesChanged.openUnsafe()
     if (this.minimums.size > 0) this.hasMinimums.openUnsafe()
     else this.hasMinimums.closeUnsafe()
   }
 
-  start(manifest: Link.Version, instances: number): Effect.Effect<Link.StartupResult> {
-    return this.link?.checks.warm(manifest, instances) ?? Effect.succeed(unavailable("the node is not serving calls"))
+  start(manifest: Link.Version, instances: number, isPrewarm?: boolean): Effect.Effect<Link.StartupResult> {
+    return this.link?.checks.warm(manifest, instances, isPrewarm) ??
+      Effect.succeed(unavailable("the node is not serving calls"))
   }
 
   reserve(reserved: Link.NodeLoad["reserved"]): Effect.Effect<void> {

@@ -1,7 +1,10 @@
 /** Decides which nodes run a function, based on the load that each node reports. PURE.
  *
  * Nodes receive instances in proportion to their headroom: spare CPU or free memory, whichever is scarcer. */
+import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
+import * as Rendezvous from "../cluster/state/Rendezvous.ts"
 import type { NodeLoad, PoolLoad, Version } from "../functions/protocol/Link.ts"
+import { isActive, type Status } from "../swim/Member.ts"
 
 export interface Node extends NodeLoad {
   readonly id: string
@@ -149,4 +152,30 @@ export const reserve = (nodes: ReadonlyArray<Node>, manifests: ReadonlyArray<Ver
     })
   }
   return { nodes: new Map(budgets.map(({ counts, node }) => [node.id, counts])), missing }
+}
+
+interface Member {
+  readonly id: string
+  readonly status: Status
+  readonly meta: { readonly level?: number } | undefined
+}
+
+/** Lists the copies of background processes that this node should run, under keys that are stable across versions.
+ * The copies are spread evenly, and rendezvous hashing keeps most of them in place when a node joins or leaves. */
+export const assign = (
+  { members, self }: { readonly self: string; readonly members: ReadonlyArray<Member> },
+  manifests: ReadonlyArray<Version>
+): ReadonlyMap<string, { readonly manifest: Version; readonly process: string }> => {
+  const nodes = members.filter(({ meta, status }) => isActive(status) && FeatureLevel.supports(meta, FeatureLevel.v2))
+  if (!nodes.some(({ id }) => id === self)) return new Map()
+  return new Map(
+    manifests.flatMap((manifest) =>
+      Object.entries(manifest.options?.processes ?? {}).flatMap(([process, { count }]) => {
+        const key = `${manifest.name} ${process}`
+        const hasExtra = Rendezvous.order(key, nodes, count % nodes.length).some(({ id }) => id === self)
+        const length = Math.floor(count / nodes.length) + Number(hasExtra)
+        return Array.from({ length }, (_, index) => [`${key} ${index}`, { manifest, process }] as const)
+      })
+    )
+  )
 }

@@ -9,6 +9,7 @@ import * as Manifest from "../functions/Manifest.ts"
 import { startReasons } from "../functions/protocol/Executor.ts"
 import { unavailable } from "../functions/StartupCheck.ts"
 import * as LocalGateway from "./LocalGateway.ts"
+import * as TaskStatus from "./TaskStatus.ts"
 
 const Reserved = Schema.Array(Schema.Tuple([Schema.String, Schema.Int]))
 
@@ -37,9 +38,17 @@ export class PlacementRpc extends RpcGroup.make(
   /** Starts a version, which may not be in the catalog yet. `holder` names a node from which the bundle can be
    * fetched. */
   Rpc.make("PlacementStart", {
-    payload: { manifest: Manifest.Manifest, instances: Schema.Int, holder: Schema.String },
+    payload: {
+      manifest: Manifest.Manifest,
+      instances: Schema.Int,
+      holder: Schema.String,
+      isPrewarm: Schema.optionalKey(Schema.Boolean)
+    },
     success: Schema.Union([
-      Schema.TaggedStruct("Started", { tookMs: Schema.Finite }),
+      Schema.TaggedStruct("Started", {
+        tookMs: Schema.Finite,
+        warnings: Schema.optionalKey(Schema.Array(Schema.String))
+      }),
       Schema.TaggedStruct("NotStarted", {
         reason: Schema.Literals(startReasons),
         message: Schema.String,
@@ -49,7 +58,10 @@ export class PlacementRpc extends RpcGroup.make(
     ])
   }),
   /** Sets how many instances of each function the node must keep running, replacing its previous reservations. */
-  Rpc.make("PlacementReserve", { payload: { reserved: Reserved } })
+  Rpc.make("PlacementReserve", { payload: { reserved: Reserved } }),
+  /** Reports a function's tasks on the node. Requires feature level 2, as does `PlacementRestart`. */
+  Rpc.make("PlacementTasks", { payload: { name: Schema.String }, success: TaskStatus.Status }),
+  Rpc.make("PlacementRestart", { payload: { name: Schema.String }, success: TaskStatus.Restarted })
 ) {}
 
 export const layer: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof PlacementRpc>>, never, CatalogNode> = PlacementRpc
@@ -59,11 +71,13 @@ export const layer: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof PlacementRpc>
     return PlacementRpc.of({
       PlacementLoad: () => gateway.load,
       // Fetch the code first, so that a full disk or an unsupported platform is not blamed on the function.
-      PlacementStart: ({ holder, instances, manifest }) =>
+      PlacementStart: ({ holder, instances, isPrewarm, manifest }) =>
         Effect.matchEffect(Effect.andThen(bundles.ensure(manifest.bundle, holder), assets.open(manifest.bundle)), {
-          onSuccess: () => gateway.start(manifest, instances),
+          onSuccess: () => gateway.start(manifest, instances, isPrewarm),
           onFailure: ({ detail }) => Effect.succeed(unavailable(detail))
         }),
-      PlacementReserve: ({ reserved }) => gateway.reserve(reserved)
+      PlacementReserve: ({ reserved }) => gateway.reserve(reserved),
+      PlacementTasks: ({ name }) => Effect.sync(() => gateway.tasks.status(name)),
+      PlacementRestart: ({ name }) => gateway.tasks.restart(name)
     })
   }))

@@ -12,14 +12,17 @@ import * as CatalogState from "../catalog/CatalogState.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as PeerAddress from "../cluster/PeerAddress.ts"
 import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
+import * as Lifecycle from "../functions/Lifecycle.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import type * as Link from "../functions/protocol/Link.ts"
 import type { Starter } from "../functions/StartupCheck.ts"
 import * as Peers from "../peers/Peers.ts"
 import * as Member from "../swim/Member.ts"
 import { Connection, LocalGateway } from "./LocalGateway.ts"
+import type { LocalTasks } from "./LocalTasks.ts"
 import * as Placement from "./Placement.ts"
 import { PlacementRpc } from "./PlacementRpc.ts"
+import type { TaskPeers } from "./TaskPeers.ts"
 
 export interface DeployOptions {
   /** The preferred node for starting the version. If that node is unavailable, another node is chosen. */
@@ -35,12 +38,17 @@ export class Placer extends Context.Service<Placer, {
   readonly spread: (starter: Starter, options: DeployOptions) => Starter
   /** Returns a warning if the cluster lacks the capacity for the version's `minInstances`. */
   readonly warnings: (manifest: Link.Version) => Effect.Effect<ReadonlyArray<string>>
-  /** Stops new instances from being placed on this node, and pre-warms its active functions on other nodes. */
+  /** Stops new instances from being placed on this node, pre-warms its active functions on other nodes, and stops its
+   * background processes. */
   readonly handOver: Effect.Effect<void>
+  readonly tasks: LocalTasks
+  readonly peers: TaskPeers
 }>()("shoal/placement/Placer") {}
 
 const loadMs = 500
-const startMs = 15_000
+const statusMs = 1000
+/** A restart waits for in-flight calls, which may take up to an hour. */
+const restartMs = 2 * Manifest.longestCallMs
 /** The maximum time by which pre-warming may delay a deploy or a node's departure. */
 const prewarmMs = 7000
 const reconcileMs = 2000
@@ -82,7 +90,21 @@ const connect = Effect.gen(function*() {
     )
     return reports.flat()
   })
+  const peers: TaskPeers = {
+    others: (name) =>
+      Effect.flatMap(cluster.view, ({ members }) =>
+        Effect.forEach(
+          members.filter(({ id, meta, status }) =>
+            id !== self && Member.isActive(status) && FeatureLevel.supports(meta, FeatureLevel.v2)
+          ),
+          ({ id }) => Effect.map(call(id, statusMs, (_) => _.PlacementTasks({ name })), (status) => ({ id, status })),
+          { concurrency: "unbounded" }
+        )),
+    restart: (id, name) =>
+      id === self ? gateway.tasks.restart(name) : call(id, restartMs, (client) => client.PlacementRestart({ name }))
+  }
   return {
+    peers,
     self,
     cluster,
     gateway,
@@ -91,10 +113,16 @@ const connect = Effect.gen(function*() {
     pending: new Map<string, number>(),
     load,
     survey,
-    start: (id: string, manifest: Link.Version, instances: number): Effect.Effect<Link.StartupResult | undefined> =>
+    start: (
+      id: string,
+      manifest: Link.Version,
+      instances: number,
+      isPrewarm = true
+    ): Effect.Effect<Link.StartupResult | undefined> =>
       id === self
-        ? gateway.start(manifest, instances)
-        : call(id, startMs, (client) => client.PlacementStart({ manifest, instances, holder: self })),
+        ? gateway.start(manifest, instances, isPrewarm)
+        : call(id, Lifecycle.checkMs(manifest.options) + 2000, (client) =>
+          client.PlacementStart({ manifest, instances, isPrewarm, holder: self })),
     reserve: (id: string, reserved: Link.NodeLoad["reserved"]): Effect.Effect<void> =>
       id === self ? gateway.reserve(reserved) : call(id, loadMs, (client) => client.PlacementReserve({ reserved }))
   }
@@ -128,12 +156,14 @@ const planDeploy = Effect.fnUntraced(function*(parts: Parts, manifest: Link.Vers
 })
 
 const spread = (parts: Parts, starter: Starter, options: DeployOptions): Starter => (manifest, publish) =>
-  Effect.flatMap(planDeploy(parts, manifest, options), ({ id, prewarm }) =>
-    starter(
-      manifest,
-      (tookMs, node) => Effect.andThen(prewarm, () => publish(tookMs, node)),
-      id === parts.self ? undefined : { node: id, check: parts.start(id, manifest, 1) }
-    ).pipe(Effect.ensuring(Effect.sync(() => Placement.increment(parts.pending, id, -1)))))
+  manifest.options?.web === false ?
+    publish(0) :
+    Effect.flatMap(planDeploy(parts, manifest, options), ({ id, prewarm }) =>
+      starter(
+        manifest,
+        (...started) => Effect.andThen(prewarm, () => publish(...started)),
+        id === parts.self ? undefined : { node: id, check: parts.start(id, manifest, 1, false) }
+      ).pipe(Effect.ensuring(Effect.sync(() => Placement.increment(parts.pending, id, -1)))))
 
 const findManifest = ({ catalog }: Parts, name: string, version: string): Effect.Effect<Link.Version | undefined> =>
   Effect.map(
@@ -232,11 +262,19 @@ export const layer: Layer.Layer<Placer | LocalGateway, never, Catalog | ClusterM
     const parts = yield* connect
     yield* Effect.forkScoped(maintainMinimums(parts))
     yield* Effect.forkScoped(relocateEvicted(parts))
+    const { gateway, gateway: { tasks }, peers } = parts
+    yield* gateway.processesChanged.await.pipe(
+      Effect.andThen(Effect.promise(() => import("./Background.ts"))),
+      Effect.flatMap(({ run }) => run({ gateway, peers })),
+      Effect.forkScoped
+    )
     return Placer.of({
+      tasks,
+      peers,
       survey: parts.survey,
       spread: (starter, options) => spread(parts, starter, options),
       warnings: (manifest) => warnings(parts, manifest),
-      handOver: attempt(handOver(parts), prewarmMs)
+      handOver: Effect.andThen(attempt(handOver(parts), prewarmMs), () => tasks.background?.stop ?? Effect.void)
     })
   })
 ).pipe(Layer.provideMerge(Layer.sync(LocalGateway, () => new Connection())))

@@ -115,6 +115,7 @@ export class FakeInstance implements Executor.Instance {
 
 export class FakeExecutor implements Executor.Executor {
   readonly spares = 1
+  readonly run = (): Promise<Executor.Task> => Promise.reject(new Error("the fake executor runs no tasks"))
   isAble = true
   readonly started: Array<FakeInstance> = []
   /** Starts wait for this promise. */
@@ -282,6 +283,7 @@ export class FakeControl {
         leases.delete(message.version)
         return
       case "Evicted":
+      case "Task":
       case "LeaseRenew":
       case "Taken":
       case "Counted":

@@ -8,6 +8,7 @@ import * as Schemas from "../../admin/Schemas.ts"
 import * as Client from "../Client.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as Progress from "../Progress.ts"
+import * as ProgressStream from "../ProgressStream.ts"
 import * as Report from "../Report.ts"
 import { pick } from "../Responses.ts"
 import { Session } from "../Session.ts"
@@ -110,7 +111,11 @@ export const rollback = Effect.fn("Versions.rollback")(function*(flags: Flags & 
   const { to = at } = flags
   const path = `${yield* pathOf(name)}/rollback`
   const body = Formatter.formatJson(to === undefined ? {} : { version: to })
-  const send = Client.json(server, { method: "POST", path, body, contentType: "application/json" }, requestTimeout)
+  const send = ProgressStream.json(
+    server,
+    { method: "POST", path, body, contentType: "application/json" },
+    requestTimeout
+  )
     .pipe(
       Effect.mapError((error) => explainStartupFailure(explainOldNode(error)))
     )

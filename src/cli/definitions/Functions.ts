@@ -9,26 +9,20 @@ export const functions = Command.make(
   (flags) => runClient(flags, () => import("../commands/Inspect.ts"), (_) => _.functions(flags))
 ).pipe(Command.withDescription("List the deployed functions, or show one function's load"))
 
-export const deploy = Command.make("deploy", {
-  paths: Argument.String("path").pipe(
-    Argument.withDescription("A .ts or .js file, a built project or a static site; each path becomes a function"),
-    Argument.atLeast(1)
-  ),
-  name: text({ flag: "name", metavar: "NAME", description: "Function name", default: "the file name" }),
-  runtime: text({
-    flag: "runtime",
-    metavar: "KIND",
-    description: "How to run the function: worker, process or static",
-    default: "detected"
-  }),
-  spa: toggle("spa", "Serve index.html when a static site has no matching page"),
-  dryRun: toggle("dry-run", "Show the runtime and the files to upload without deploying"),
+export const envFlags = {
   env: texts({
     flag: "env",
     metavar: "NAME=VALUE",
     description: "Environment variable for the function; NAME alone copies it from this shell; repeatable"
   }),
-  keepEnv: toggle("keep-env", "Inherit the live version's variables and secrets; new values take precedence"),
+  envFile: texts({
+    flag: "env-file",
+    metavar: "FILE",
+    description: "Env file with one NAME=VALUE per line; repeatable"
+  })
+}
+
+export const limitFlags = {
   timeout: text({
     flag: "timeout",
     metavar: "DURATION",
@@ -70,12 +64,26 @@ export const deploy = Command.make("deploy", {
     metavar: "DURATION",
     description: "Stop an instance after it has been idle this long",
     default: "5m"
+  })
+}
+
+export const deploy = Command.make("deploy", {
+  paths: Argument.String("path").pipe(
+    Argument.withDescription("A .ts or .js file, a built project or a static site; each path becomes a function"),
+    Argument.atLeast(1)
+  ),
+  name: text({ flag: "name", metavar: "NAME", description: "Function name", default: "the file name" }),
+  runtime: text({
+    flag: "runtime",
+    metavar: "KIND",
+    description: "How to run the function: worker, process or static",
+    default: "detected"
   }),
-  envFile: texts({
-    flag: "env-file",
-    metavar: "FILE",
-    description: "Env file with one NAME=VALUE per line; repeatable"
-  }),
+  spa: toggle("spa", "Serve index.html when a static site has no matching page"),
+  dryRun: toggle("dry-run", "Show the runtime and the files to upload without deploying"),
+  ...envFlags,
+  keepEnv: toggle("keep-env", "Inherit the live version's variables and secrets; new values take precedence"),
+  ...limitFlags,
   external: texts({
     flag: "external",
     metavar: "PACKAGE",
@@ -115,7 +123,7 @@ export const deploy = Command.make("deploy", {
   ])
 )
 
-const functionName = Argument.String("name").pipe(Argument.withDescription("Function name"))
+export const functionName = Argument.String("name").pipe(Argument.withDescription("Function name"))
 
 export const versions = Command.make(
   "versions",

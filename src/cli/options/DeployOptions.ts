@@ -10,6 +10,7 @@ import type * as OptionFlags from "./OptionFlags.ts"
 import * as ScheduleOption from "./ScheduleOption.ts"
 import * as Secrets from "./Secrets.ts"
 import * as SessionsOption from "./SessionsOption.ts"
+import * as TasksOption from "./TasksOption.ts"
 
 const all: ReadonlyArray<DeployOption> = [
   Secrets.option,
@@ -17,6 +18,7 @@ const all: ReadonlyArray<DeployOption> = [
   LifecycleOption.option,
   JobsOption.option,
   ScheduleOption.option,
+  TasksOption.option,
   Domains.option,
   KeepPrefix.option
 ]

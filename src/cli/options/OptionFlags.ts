@@ -5,6 +5,7 @@ import * as JobFlags from "./JobFlags.ts"
 import * as LifecycleFlags from "./LifecycleFlags.ts"
 import * as ScheduleFlags from "./ScheduleFlags.ts"
 import * as SessionsFlags from "./SessionsFlags.ts"
+import * as TasksFlags from "./TasksFlags.ts"
 
 export const flags = {
   secret: texts({
@@ -16,6 +17,7 @@ export const flags = {
   ...SessionsFlags.flags,
   ...JobFlags.flags,
   ...ScheduleFlags.flags,
+  ...TasksFlags.flags,
   domain: texts({
     flag: "domain",
     metavar: "HOST",

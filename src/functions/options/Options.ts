@@ -10,6 +10,7 @@ import * as RuntimeOptions from "./RuntimeOptions.ts"
 import { Schedules } from "./Schedules.ts"
 import { Secrets } from "./Secrets.ts"
 import * as Sessions from "./Sessions.ts"
+import * as Tasks from "./Tasks.ts"
 
 /** A version's optional settings. They require Shoal 0.3.0 or later on every node. */
 export const Options = Schema.Struct({
@@ -17,6 +18,7 @@ export const Options = Schema.Struct({
   schedules: Schema.optionalKey(Schedules),
   ...Sessions.fields,
   ...LifecycleOptions.fields,
+  ...Tasks.fields,
   jobs: Schema.optionalKey(Jobs),
   /** Whether the function receives the full request path, including the prefix that it is served under. */
   keepPrefix: Schema.optionalKey(Schema.Boolean),
@@ -39,7 +41,9 @@ export const toField = (options: Options = {}): { readonly options?: Options } =
 
 /** Lists the options that require `FeatureLevel.v2`. */
 export const needsV2 = (options: Options): ReadonlyArray<string> =>
-  Object.keys(options).filter((name) => name in LifecycleOptions.fields || name in RuntimeOptions.fileFields)
+  Object.keys(options).filter((name) =>
+    [LifecycleOptions.fields, RuntimeOptions.fileFields, Tasks.fields].some((fields) => name in fields)
+  )
 
 /** Formats the names of the newest options for the start of an error message, as in `using "domains"`. */
 export const describe = (options: Options): string => {

@@ -6,6 +6,7 @@
  * Invariants: F1 (every call's stream ends, even if its instance or host process dies), F2. */
 import type { Options } from "../options/Options.ts"
 import type * as Mux from "./Mux.ts"
+import type * as TaskLink from "./TaskLink.ts"
 
 /** Why an instance failed to start. `import-failed`: the bundle failed to load. `no-handler`: it exports no handler.
  * `init-timeout`: loading timed out. `capacity`: too many instances are running or starting. `closed`: the executor is
@@ -136,9 +137,25 @@ export interface Instance {
   readonly exited: Promise<ExitReason>
 }
 
+/** A command to run in a private copy of an app's files. */
+export interface TaskSpec extends Omit<StartSpec, "onLog" | "signal" | "isScaleUp">, TaskLink.Invocation {
+  readonly onStarted: () => void
+  /** Receives all of the output. The next chunk of a pipe is read once the promise has resolved. */
+  readonly onOutput: ((output: TaskLink.Output) => Promise<void>) | undefined
+}
+
+export interface Task {
+  /** Resolves once the command's process group is gone and its output has been delivered. */
+  readonly exited: Promise<TaskLink.Exit>
+  /** Sends SIGTERM, then SIGKILL after the grace period. Resolves once the task has exited. */
+  stop(reason: string): Promise<void>
+}
+
 export interface Executor {
   /** Rejects with `StartError`. */
   start(spec: StartSpec): Promise<Instance>
+  /** Starts a task. Tasks do not count as instances. */
+  run(spec: TaskSpec): Promise<Task>
   /** The number of pre-warmed workers that are available for new instances. */
   readonly spares: number
   /** Whether workers can be started. False until the first worker has started, and while workers are repeatedly

@@ -9,6 +9,7 @@ import type { CallHistogram } from "./CallHistogram.ts"
 import type * as Executor from "./Executor.ts"
 import type { Grant } from "./Grant.ts"
 import type * as JobLink from "./JobLink.ts"
+import type * as TaskLink from "./TaskLink.ts"
 
 export type Version = Manifest.Manifest
 
@@ -186,6 +187,7 @@ export type ToControl =
   /** The gateway has stopped accepting calls and finished those in flight. */
   | { readonly _tag: "Drained" }
   | JobLink.Batch<JobLink.ToControl>
+  | TaskLink.Message<TaskLink.Event>
 
 export type ToGateway =
   /** The full member list, sent at startup and after every change. `epoch` is the current master's epoch, or 0 if
@@ -245,6 +247,7 @@ export type ToGateway =
   /** The node is leaving: fail `/readyz`, close connections after their responses, and finish in-flight calls. */
   | { readonly _tag: "Draining" }
   | JobLink.Batch<JobLink.ToGateway>
+  | TaskLink.Message<TaskLink.Request>
 
 /** One end of a link. `post` never blocks or throws, and messages arrive in order. */
 export interface Port<Out, In> {

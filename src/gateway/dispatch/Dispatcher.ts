@@ -80,6 +80,9 @@ export class Dispatcher implements CallLifecycle {
     this.calls.add(call)
     if (call.info.entry) call.pool.balancer.calledAt = call.arrivedAt
     this.#options.tracing?.arrived(call)
+    if (call.pool.manifest.options?.web === false) {
+      return this.fail(call, "not-found", { message: "the function runs only background processes" })
+    }
     if (call.info.upgrade === true) this.#admitWebSocket(call)
     this.step(call, DispatchState.begin(this.draining))
     // Runs last so that it adds no latency to the call.

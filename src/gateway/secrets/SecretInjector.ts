@@ -30,6 +30,7 @@ export class SecretInjector {
   readonly #names = new Map<string, string>()
   /** Encrypted values by secret name. They are decrypted only when needed. */
   readonly #sealed = new Map<string, string>()
+  readonly #watchers = new Set<() => unknown>()
 
   constructor(options: Options) {
     this.#options = options
@@ -41,11 +42,13 @@ export class SecretInjector {
     })
   }
 
-  /** Calls `start` with the version's secrets. Starts over if a value changes before the instance is ready. */
-  async start(
+  /** Calls `start` with the version's secrets. Starts over if a value changes before the instance is ready.
+   * `onChange` is called if a value changes after that. */
+  async start<A extends Executor.Instance | Executor.Task>(
     manifest: Link.Version,
-    start: (secrets: Environment) => Promise<Executor.Instance>
-  ): Promise<Executor.Instance> {
+    start: (secrets: Environment) => Promise<A>,
+    onChange?: () => void
+  ): Promise<A> {
     while (true) {
       const secrets = await this.#resolve(manifest)
       const isCurrent = () => referencesOf(manifest).every(([variable, name]) => this.#read(name) === secrets[variable])
@@ -54,8 +57,15 @@ export class SecretInjector {
       try {
         const instance = await start(secrets)
         void instance.exited.then(release)
-        if (isCurrent()) return instance
-        void instance.stop("a secret changed")
+        if (!isCurrent()) {
+          void instance.stop("a secret changed")
+          continue
+        }
+        if (onChange === undefined) return instance
+        const watcher = () => isCurrent() || onChange()
+        this.#watchers.add(watcher)
+        void instance.exited.then(() => this.#watchers.delete(watcher))
+        return instance
       } catch (error) {
         release()
         if (isCurrent()) throw error
@@ -73,6 +83,7 @@ export class SecretInjector {
     if (sealed === undefined) this.#sealed.delete(name)
     else this.#sealed.set(name, sealed)
     if (before === this.#read(name)) return
+    for (const watcher of this.#watchers) watcher()
     for (const pool of this.#options.pools.values()) {
       if (referencesOf(pool.manifest).some(([, used]) => used === name)) void pool.replaceInstances()
     }

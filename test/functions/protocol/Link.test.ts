@@ -16,6 +16,7 @@ const body = new Uint8Array([1, 2, 3])
 
 /** One sample per message type. The compiler checks that none is missing. */
 const toControl: { readonly [Tag in Link.ToControl["_tag"]]: Link.ToControl & { readonly _tag: Tag } } = {
+  Task: { _tag: "Task", task: 1, body: { _tag: "Output", stream: "stdout", data: new Uint8Array([1]) } },
   Measured: { _tag: "Measured", load: idleLoad },
   Locate: { _tag: "Locate", id: 1, version: "v", lease: true },
   Resolve: { _tag: "Resolve", id: 2, name: "hello", ref: undefined },
@@ -42,6 +43,7 @@ const toControl: { readonly [Tag in Link.ToControl["_tag"]]: Link.ToControl & { 
 }
 const toGateway: { readonly [Tag in Link.ToGateway["_tag"]]: Link.ToGateway & { readonly _tag: Tag } } = {
   Jobs: { _tag: "Jobs", items: [{ _tag: "Offered", ticket: 1, refusal: undefined }] },
+  Task: { _tag: "Task", task: 1, body: { _tag: "Stop" } },
   Measure: { _tag: "Measure" },
   Reserve: { _tag: "Reserve", reserved: [["hello", 1]] },
   View: {

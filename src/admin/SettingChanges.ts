@@ -1,0 +1,77 @@
+/** Compares and edits the limits and options of a version, without knowing the individual settings. PURE. */
+import * as Predicate from "effect/Predicate"
+import * as Manifest from "../functions/Manifest.ts"
+import * as Options from "../functions/options/Options.ts"
+
+type Tree = Readonly<Record<string, unknown>>
+type Settings = Pick<Manifest.Manifest, "limits" | "options">
+
+/** The memory limit that the CLI gives an app by default. */
+const processMemoryMb = 512
+
+export const defaultsOf = ({ options }: Settings): Manifest.Limits =>
+  options?.runtime === "process" ? { ...Manifest.defaults, memoryMb: processMemoryMb } : Manifest.defaults
+
+/** Returns the limits that differ from their defaults, in the form that a deploy would set them. */
+export const explicitLimits = (version: Settings): Tree => {
+  const { maxInstances, ...limits } = version.limits
+  const defaults: Tree = defaultsOf(version)
+  return Object.fromEntries(
+    Object.entries(limits).filter(([name, value]) =>
+      value !== defaults[name] || (name === "instances" && maxInstances !== undefined)
+    )
+  )
+}
+
+/** Returns the options that are settings, as opposed to secret references and properties of the code. */
+export const explicitOptions = ({ options = {} }: Settings): Tree => {
+  const { runtime: _, secrets: __, static: ___, ...settings } = options
+  return settings
+}
+
+const format = (value: unknown): string => JSON.stringify(Options.canonical(value))
+
+const findMissing = (before: unknown, after: unknown, path: string): ReadonlyArray<string> => {
+  if (after === undefined) return [`${path} (was ${format(before)})`]
+  if (Array.isArray(before) && Array.isArray(after)) {
+    const kept = new Set(after.map(format))
+    return before.filter((item) => !kept.has(format(item))).map((item) => `${format(item)} from ${path}`)
+  }
+  if (!Predicate.isObject(before) || !Predicate.isObject(after)) return []
+  return Object.keys(before).flatMap((key) =>
+    findMissing(before[key], Object.hasOwn(after, key) ? after[key] : undefined, path === "" ? key : `${path}.${key}`)
+  )
+}
+
+/** Describes each setting of `before` that `after` removes or resets to its default. */
+export const lost = (before: Settings, after: Settings): ReadonlyArray<string> => {
+  const limits: Tree = after.limits
+  const unchanged = Object.entries(before.limits).filter(([name, value]) => limits[name] === value)
+  const { hashedAssets: _, ...declared } = explicitOptions(before) // The CLI infers this option from the build.
+  return findMissing(
+    { ...explicitLimits(before), ...declared },
+    { ...Object.fromEntries(unchanged), ...explicitLimits(after), ...explicitOptions(after) },
+    ""
+  )
+}
+
+/** Merges objects recursively. Any other value in `changes` replaces the existing one. */
+export const merge = (tree: Tree, changes: Tree): Tree => ({
+  ...tree,
+  ...Object.fromEntries(
+    Object.entries(changes).map(([key, value]) => {
+      const existing = tree[key]
+      return [key, Predicate.isObject(existing) && Predicate.isObject(value) ? merge(existing, value) : value]
+    })
+  )
+})
+
+/** Removes a dotted path, and any object that this leaves empty. Returns undefined if the path does not exist. */
+export const remove = (tree: Tree, path: string): Tree | undefined => {
+  const [key = "", ...rest] = path.split(".")
+  if (!Object.hasOwn(tree, key)) return undefined
+  const { [key]: value, ...others } = tree
+  if (rest.length === 0) return others
+  const inner = Predicate.isObject(value) ? remove(value, rest.join(".")) : undefined
+  return inner && (Object.keys(inner).length === 0 ? others : { ...others, [key]: inner })
+}

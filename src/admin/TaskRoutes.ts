@@ -1,0 +1,152 @@
+/** The admin routes that run a function's commands and restart it, and the steps of a deploy that run commands.
+ *
+ * A command runs on the node that received the request, so it ends with the request or with that node. */
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import { Catalog, type FunctionRecord } from "../catalog/Catalog.ts"
+import * as FeatureCheck from "../catalog/FeatureCheck.ts"
+import { ClusterManager } from "../cluster/ClusterManager.ts"
+import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
+import { stableMs } from "../functions/Lifecycle.ts"
+import type * as Manifest from "../functions/Manifest.ts"
+import * as Tasks from "../functions/options/Tasks.ts"
+import type * as TaskLink from "../functions/protocol/TaskLink.ts"
+import type { Placer } from "../placement/Placer.ts"
+import * as TaskPeers from "../placement/TaskPeers.ts"
+import * as Member from "../swim/Member.ts"
+import { AdminError, badRequest, decodeBody, json, unavailable } from "./AdminError.ts"
+import type { RouteRequest } from "./AdminRouter.ts"
+import * as Permissions from "./Permissions.ts"
+import * as ProgressStream from "./ProgressStream.ts"
+import type * as Schemas from "./Schemas.ts"
+import * as TaskSchemas from "./TaskSchemas.ts"
+import { conflict } from "./UpdateRequest.ts"
+
+type Service = Placer["Service"]
+
+const self = Effect.flatMap(ClusterManager, (cluster) => Effect.map(cluster.view, (view): string => view.self))
+
+const execute = Effect.fnUntraced(function*({ tasks }: Service, manifest: Manifest.Manifest, run: TaskLink.Invocation) {
+  yield* Effect.mapError(
+    (yield* Catalog).bundlePath(manifest.bundle),
+    ({ detail }) => unavailable("unavailable", `this node cannot run ${manifest.name}: ${detail}`)
+  )
+  return yield* tasks.run(
+    { _tag: "Run", manifest, isStreamed: true, ...run },
+    (event) => event._tag === "Output" ? ProgressStream.output(event) : Effect.void
+  )
+})
+
+const failures = {
+  release: { status: 422, component: "executor", reason: "release-failed", retryable: false },
+  process: { status: 422, component: "executor", reason: "process-failed", retryable: false },
+  restart: { status: 422, component: "executor", reason: "restart-failed", retryable: false }
+} as const
+
+const failure = (step: keyof typeof failures, detail: string) => new AdminError({ ...failures[step], detail })
+
+/** Rejects a deploy whose commands could not run. */
+export const validate = Effect.fnUntraced(function*(
+  { domains = [], limits, options = {}, rollout }: typeof Schemas.Deploy.Type
+) {
+  const used = Object.keys(Tasks.fields).find((name) => name in options)
+  if (used === undefined) return
+  if (options.runtime !== "process") return yield* badRequest(`"${used}" requires a deploy with --runtime process`)
+  if (options.web !== false) return
+  if (options.processes === undefined) return yield* badRequest("an app without a web process needs a background one")
+  const needsWeb = { minInstances: limits?.minInstances, schedules: options.schedules, domains: domains[0], rollout }
+  const [conflict] = Object.entries(needsWeb).find(([, value]) => value !== undefined && value !== 0) ?? []
+  if (conflict !== undefined) return yield* badRequest(`an app without a web process cannot use ${conflict}`)
+})
+
+/** Runs a version's release command, if it has one. The release lock is held until the scope closes. */
+export const release = Effect.fnUntraced(function*(placer: Service, manifest: Manifest.Manifest) {
+  const { name, options } = manifest
+  if (options?.release === undefined) return
+  const { command, timeoutMs = Tasks.defaultReleaseTimeoutMs } = options.release
+  const node = yield* self
+  yield* Effect.mapError(
+    TaskPeers.lock({ claims: placer.tasks.claims, peers: placer.peers, self: node }, name),
+    ({ node, reason }) =>
+      reason === "silent"
+        ? unavailable("unavailable", `${node} is not responding, and may be running the release command of ${name}`)
+        : conflict(`another deploy of ${name} is in progress on ${node}; deploy again when it has finished`)
+  )
+  yield* ProgressStream.step(`running the release command of ${name} on ${node}: ${command}`)
+  const { code, kind, message } = yield* execute(placer, manifest, { command, timeoutMs, label: "release" })
+  if (code === 0) return
+  const hint = kind === "timeout" ? " Use --release-timeout to allow more time." : ""
+  return yield* failure("release", `the release command ${message}, so ${name} was not deployed.${hint}`)
+})
+
+/** Checks that each of a version's background processes keeps running for `stableMs`. */
+export const checkProcesses = (placer: Service, manifest: Manifest.Manifest) =>
+  Effect.forEach(
+    Object.entries(manifest.options?.processes ?? {}).filter(([, { count }]) => count > 0),
+    Effect.fnUntraced(function*([label, { command }]) {
+      const seconds = stableMs / 1000
+      yield* ProgressStream.step(`checking that the background process ${label} keeps running for ${seconds} s`)
+      const { kind, message } = yield* execute(placer, manifest, { command, label, timeoutMs: stableMs })
+      if (kind === "timeout") return
+      const detail = `the background process ${label} ${message}, so ${manifest.name} was not deployed`
+      return yield* failure("process", detail)
+    }),
+    { concurrency: "unbounded", discard: true }
+  )
+
+/** Lists the copies of a function's background processes, if any of its versions has them. */
+export const list = Effect.fnUntraced(function*({ peers, tasks }: Service, { name, versions }: FunctionRecord) {
+  if (versions.every(({ manifest }) => manifest.options?.processes === undefined)) return {}
+  const all = [{ id: yield* self, status: tasks.status(name) }, ...yield* peers.others(name)]
+  return { processes: all.flatMap(({ id, status }) => status?.copies.map((copy) => ({ node: id, ...copy })) ?? []) }
+})
+
+const findLive = (name: string, feature: string) =>
+  Effect.flatMap(Catalog, (catalog) =>
+    catalog.refresh.pipe(
+      Effect.andThen(catalog.resolve(name, undefined)),
+      Effect.tap(FeatureCheck.ensure(FeatureLevel.v2, feature))
+    ))
+
+const RunBody = Schema.fromJsonString(TaskSchemas.Run)
+
+export const run = Effect.fnUntraced(function*(placer: Service, { body, grant, params: { name } }: RouteRequest) {
+  const { command } = yield* decodeBody(RunBody, body, `{ "command": "node migrate.js" }`)
+  const manifest = yield* findLive(name, "running a command")
+  // The command can read the version's secrets.
+  yield* Permissions.require(grant, "secrets", Object.values(manifest.options?.secrets ?? {}))
+  if (manifest.options?.runtime !== "process") {
+    return yield* badRequest(`${name} has no directory to run a command in: deploy it with --runtime process`)
+  }
+  const { version } = manifest
+  yield* Effect.annotateLogs(Effect.logInfo("running a one-off command"), {
+    function: name,
+    version,
+    ...(grant && { token: grant.name })
+  })
+  yield* ProgressStream.step(`running on ${yield* self} (${name} ${version.slice(0, 12)})`)
+  const { code, message } = yield* execute(placer, manifest, { command })
+  return yield* json(200, { exitCode: code, message } satisfies typeof TaskSchemas.Ran.Type)
+})
+
+/** Restarts a function on one node after another, and stops at the first failure. */
+export const restart = Effect.fnUntraced(function*({ peers }: Service, name: string) {
+  yield* findLive(name, "restarting a function")
+  const { members } = yield* (yield* ClusterManager).view
+  const nodes: Array<typeof TaskSchemas.Restarted.Type["nodes"][number]> = []
+  const silent: Array<string> = []
+  yield* ProgressStream.step(`restarting ${name}`)
+  for (const { id: node } of members.filter(({ meta, status }) => Member.isActive(status) && meta !== undefined)) {
+    const result = yield* peers.restart(node, name)
+    if (result === undefined) silent.push(node)
+    const { error, instances = 0, processes = 0 } = result ?? {}
+    if (instances + processes > 0) {
+      nodes.push({ node, instances, processes })
+      yield* ProgressStream.step(`${node}: restarted ${instances} instance(s) and ${processes} background process(es)`)
+    }
+    if (error === undefined) continue
+    return yield* failure("restart", `the restart stopped on ${node}: ${error}; see \`shoal logs ${name}\``)
+  }
+  if (silent.length === 0) return yield* json(200, { name, nodes } satisfies typeof TaskSchemas.Restarted.Type)
+  return yield* unavailable("unavailable", `${silent.join(", ")} did not confirm the restart of ${name}`)
+})

@@ -1,0 +1,42 @@
+/** The requests and responses for updating, restarting and running commands of a function. */
+import * as Schema from "effect/Schema"
+import * as Manifest from "../functions/Manifest.ts"
+import * as Tasks from "../functions/options/Tasks.ts"
+import * as DomainSchemas from "./DomainSchemas.ts"
+
+/** Changes to the live version. Objects in `options` are merged, and all other values are replaced. */
+export const Update = Schema.Struct({
+  /** The version to change. The request fails if another version is live. */
+  version: Schema.optionalKey(Manifest.Digest),
+  env: Schema.optionalKey(Manifest.Environment),
+  /** The variables and secret references to remove. */
+  unset: Schema.optionalKey(Schema.Array(Schema.String)),
+  /** The limits and options to reset, such as `memoryMb`, `schedules` or `processes.worker`. */
+  reset: Schema.optionalKey(Schema.Array(Schema.String)),
+  limits: Schema.optionalKey(Manifest.PartialLimits),
+  options: Manifest.Manifest.fields.options,
+  domains: Schema.optionalKey(DomainSchemas.Requested)
+})
+
+export const Run = Schema.Struct({ command: Tasks.Command })
+
+/** One line of a streamed response. `result` is the last line, and carries the response's real status and body. Output
+ * is sent as `base64` if it is not valid UTF-8. */
+export const Progress = Schema.Union([
+  Schema.Struct({ event: Schema.Literal("step"), message: Schema.String }),
+  Schema.Struct({
+    event: Schema.Literal("output"),
+    stream: Schema.Literals(["stdout", "stderr"]),
+    text: Schema.optionalKey(Schema.String),
+    base64: Schema.optionalKey(Schema.String)
+  }),
+  Schema.Struct({ event: Schema.Literal("result"), status: Schema.Int, body: Schema.Json })
+])
+export type Progress = typeof Progress.Type
+
+export const Ran = Schema.Struct({ exitCode: Schema.Int, message: Schema.String })
+
+export const Restarted = Schema.Struct({
+  name: Schema.String,
+  nodes: Schema.Array(Schema.Struct({ node: Schema.String, instances: Schema.Int, processes: Schema.Int }))
+})

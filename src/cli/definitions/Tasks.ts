@@ -1,0 +1,47 @@
+/** Flags and help for the commands that change, restart and run commands of a deployed function. */
+import { Argument, Command, texts } from "../Cli.ts"
+import * as OptionFlags from "../options/OptionFlags.ts"
+import { envFlags, functionName, limitFlags } from "./Functions.ts"
+import { client, runClient } from "./Shared.ts"
+
+const load = () => import("../commands/Tasks.ts")
+
+const { procfile: _, ...optionFlags } = OptionFlags.flags
+
+export const update = Command.make("update", {
+  name: functionName,
+  ...envFlags,
+  unset: texts({ flag: "unset", metavar: "NAME", description: "Variable or secret to remove; repeatable" }),
+  reset: texts({
+    flag: "reset",
+    metavar: "SETTING",
+    description: "Setting to remove or reset, such as schedules, memoryMb or processes.worker; repeatable"
+  }),
+  ...limitFlags,
+  ...optionFlags,
+  ...client
+}, (flags) => runClient(flags, load, (_) => _.update(flags))).pipe(
+  Command.withDescription("Change a function's variables or settings, and keep everything else"),
+  Command.withExamples([
+    { command: "shoal update shop --env LOG_LEVEL=debug" },
+    { command: "shoal update shop --memory 1GiB --scale worker=3" }
+  ])
+)
+
+export const restart = Command.make(
+  "restart",
+  { name: functionName, ...client },
+  (flags) => runClient(flags, load, (_) => _.restart(flags))
+).pipe(Command.withDescription("Replace a function's instances and background processes without losing a call"))
+
+export const run = Command.make("run", {
+  name: functionName,
+  command: Argument.String("command").pipe(
+    Argument.withDescription("After --, a program and its arguments, or one shell command line in quotes"),
+    Argument.atLeast(1)
+  ),
+  ...client
+}, (flags) => runClient(flags, load, (_) => _.run(flags))).pipe(
+  Command.withDescription("Run a command on a node with an app's files, variables and secrets"),
+  Command.withExamples([{ command: "shoal run shop -- npm run seed" }])
+)

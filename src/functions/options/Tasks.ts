@@ -1,0 +1,39 @@
+/** The options for the commands that a version runs besides its web server. PURE. */
+import * as Schema from "effect/Schema"
+
+export const Command = Schema.String.check(
+  Schema.isPattern(/^\s*[^\s\0][^\0]*$/, { message: "expected a shell command" }),
+  Schema.isMaxLength(8192)
+)
+
+export const ReleaseTimeoutMs = Schema.Int.check(
+  Schema.isBetween({ minimum: 1000, maximum: 86_400_000 }, { message: "expected 1 second to 24 hours" })
+)
+export const defaultReleaseTimeoutMs = 600_000
+
+export const Release = Schema.Struct({ command: Command, timeoutMs: Schema.optionalKey(ReleaseTimeoutMs) })
+
+export const Count = Schema.Int.check(
+  Schema.isBetween({ minimum: 0, maximum: 64 }, { message: "expected a count from 0 to 64" })
+)
+
+const isName = (name: string): boolean => /^[A-Za-z\d][\w-]{0,30}$/.test(name) && !["web", "release"].includes(name)
+
+/** Background processes by name. A process without a `command` runs the app's start command. */
+export const Processes = Schema.Record(
+  Schema.String,
+  Schema.Struct({ command: Schema.optionalKey(Command), count: Count })
+).check(Schema.makeFilter((processes: object) => {
+  const names = Object.keys(processes)
+  if (names.length === 0 || names.length > 16) return "expected 1 to 16 processes"
+  return names.every(isName)
+    ? undefined
+    : "expected names of up to 31 letters, digits, hyphens and underscores, other than web and release"
+}))
+
+export const fields = {
+  release: Schema.optionalKey(Release),
+  processes: Schema.optionalKey(Processes),
+  /** Present if the version serves no requests, and runs only its background processes. */
+  web: Schema.optionalKey(Schema.Literal(false))
+}

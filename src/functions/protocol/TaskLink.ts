@@ -1,0 +1,52 @@
+/** The messages with which the control plane runs tasks through its gateway. A task is a command that runs in a
+ * version's directory: a release command, a one-off command or a background process. PURE.
+ *
+ * Every `Run` and `Replace` is answered by exactly one `Ended`. */
+import type { Manifest } from "../Manifest.ts"
+
+export interface Invocation {
+  /** A shell command line. Default: the app's start command. */
+  readonly command: string | undefined
+  /** The task is stopped after running this long. */
+  readonly timeoutMs?: number | undefined
+  /** The prefix of the task's log lines. Without a label, the output is not logged. */
+  readonly label?: string | undefined
+}
+
+export interface Output {
+  readonly stream: "stdout" | "stderr"
+  readonly data: Uint8Array
+}
+
+export interface Exit {
+  /** `exited`: the command ended by itself. `failed`: it could not start, or exceeded its memory limit. */
+  readonly kind: "exited" | "timeout" | "stopped" | "failed"
+  /** The exit code as a shell reports it. It is 0 only if the task succeeded. */
+  readonly code: number
+  /** What happened, such as "exited with code 1". */
+  readonly message: string
+}
+
+export type Request =
+  | { readonly _tag: "Run"; readonly manifest: Manifest; readonly isStreamed: boolean } & Invocation
+  /** Replaces the instances of a function, one at a time. */
+  | { readonly _tag: "Replace"; readonly name: string }
+  /** Acknowledges an `Output`, so that the task can send the next one. */
+  | { readonly _tag: "Read" }
+  | { readonly _tag: "Stop" }
+
+export type Event =
+  /** The command has been spawned, or an instance has been replaced. */
+  | { readonly _tag: "Started" }
+  | { readonly _tag: "Output" } & Output
+  | { readonly _tag: "Ended"; readonly exit: Exit }
+
+export interface Message<Body> {
+  readonly _tag: "Task"
+  readonly task: number
+  readonly body: Body
+}
+
+export const stopped: Exit = { kind: "stopped", code: 1, message: "was stopped" }
+
+export const failed = (message: string): Exit => ({ kind: "failed", code: 1, message })
