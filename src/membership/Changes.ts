@@ -17,7 +17,7 @@ export interface Item {
 }
 
 /** The full membership state. Every reader receives a snapshot first. Another snapshot follows if the reader falls
- * behind, a broadcast is lost, or peers declare this member dead. A snapshot means that you may have missed
+ * behind, a broadcast may have been missed, or peers declare this member dead. A snapshot means that you may have missed
  * messages, so reload any state that you derive from them. */
 export interface Snapshot {
   readonly _tag: "Snapshot"

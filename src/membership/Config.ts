@@ -80,7 +80,7 @@ export interface Options {
   readonly tombstoneRetention?: Duration.Input | undefined
   /** How long to keep trying to reach failed members, capped by `tombstoneRetention`. Default: 24 h. */
   readonly rejoinFor?: Duration.Input | undefined
-  /** How long `leave` waits for acknowledgments. Default: lan 2 s, wan 5 s. */
+  /** How long `leave` waits for acknowledgments, and for progress while it flushes broadcasts. Default: lan 2 s, wan 5 s. */
   readonly leaveTimeout?: Duration.Input | undefined
   /** The timeout for a state exchange. Default: lan 10 s, wan 30 s. */
   readonly streamTimeout?: Duration.Input | undefined

@@ -145,7 +145,7 @@ export interface Service extends Added<Merging> {
   readonly setItem: (key: string, value: Uint8Array) => Effect.Effect<void, TooLarge>
   /** The highest value known for `key`. */
   readonly item: (key: string) => Effect.Effect<Option.Option<Uint8Array>>
-  /** Completes on first contact with a peer. Also completes if there is no peer to contact, because there are no seeds,
+  /** Completes on first contact with a peer, whichever side starts it. Also completes if there is no peer to contact, because there are no seeds,
    * all seeds point to this member, or `rejoinFor` has elapsed for all restored members. */
   readonly ready: Effect.Effect<void>
   /** Fails if this member loses a name conflict, and dies if the membership service crashes. This effect never

@@ -74,7 +74,7 @@ export interface Params {
   readonly lateness: number
   /** The number of acks to wait for when leaving. */
   readonly leaveAcks: number
-  /** How long to wait for acks when leaving, in milliseconds. */
+  /** How long to wait for acks when leaving, and for progress while flushing broadcasts, in milliseconds. */
   readonly leaveTimeout: number
   /** A join or a digest mismatch triggers an extra state exchange. This is the minimum time between such exchanges, in
    * milliseconds. 0 disables them. */
