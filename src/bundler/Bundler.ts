@@ -156,6 +156,10 @@ const packDeclared = async (start: Start.Start, path: string, options: Options):
   const { cwd, entry, script, source, text, yieldsTo } = start
   const declared = { reason: `${source} says how to start it`, style: "server" as const }
   const launcher = script === undefined ? {} : { script, label: text }
+  // A start script that is also a background process is not a server.
+  const isTask = options.procfile?.has("web") !== true &&
+    options.tasks?.some((line) => line === text || /^(?:npm|pnpm|yarn)(?: run)? start$/.test(line)) === true
+  if (isTask && options.hasProcesses === true) return packBackground(path, options)
   if (entry !== undefined) {
     const server = Frameworks.serverOf(entry)
     if (server !== undefined) return Packer.packServer(server, path, options)
@@ -173,6 +177,11 @@ const packDeclared = async (start: Start.Start, path: string, options: Options):
   if (script === undefined || (yieldsTo === "site" && Frameworks.detect(path)?.kind === "site")) return undefined
   const server = Frameworks.findServer(cwd)
   if (server !== undefined && yieldsTo === "server") return Packer.packServer(server, path, options)
+  // `next start` cannot serve a static export.
+  if (
+    yieldsTo === "server" && FileTree.isFile(Path.join(cwd, ".next/export-detail.json")) &&
+    FileTree.isDirectory(Path.join(cwd, "out"))
+  ) return undefined
   const packed = server === undefined
     ? await Packer.packApp({ cwd, isProject: true, modules: [], start: launcher }, options)
     : await Packer.packServer(server, path, options, launcher)
@@ -180,7 +189,7 @@ const packDeclared = async (start: Start.Start, path: string, options: Options):
 }
 
 /** Packs a project that declares no command, or a single file. */
-const packInferred = async (given: string, path: string, options: Options, problem?: string): Promise<Bundled> => {
+const packInferred = async (given: string, path: string, options: Options, start?: Start.Start): Promise<Bundled> => {
   const { hasProcesses = false, procfile = new Map(), runtime } = options
   const build = runtime === "worker" ? undefined : Frameworks.detect(path)
   if (build?.kind === "server") return Packer.packServer(build, path, options)
@@ -191,17 +200,20 @@ const packInferred = async (given: string, path: string, options: Options, probl
   const hasWorkers = procfile.keys().some((type) => type !== "web" && type !== "release")
   // A Procfile with workers but no `web` line declares that there is no server.
   if (hasProcesses && (isEmpty || (hasWorkers && !procfile.has("web") && !hasHandler(path)))) {
-    return {
-      ...await Packer.packApp({ cwd: path, isProject: true, modules: [], start: {} }, options),
-      reason: hasTasks
-    }
+    return packBackground(path, options)
   }
-  const advice = hasWorkers ? "to run the Procfile's background processes, deploy with --procfile" : undefined
-  return packFunction(
-    Fs.realpathSync(Entry.entryOf(given, isEmpty ? problem ?? advice ?? Frameworks.advise(path) : undefined)),
-    options
-  )
+  const advice = hasWorkers
+    ? "to run the Procfile's background processes, deploy with --procfile"
+    : start && (start.notice ?? `${start.source} runs \`${start.text}\`, which is for development. ` +
+        `Build the project, or add a Procfile with a line such as "web: COMMAND"`)
+  const entry = Entry.entryOf(given, isEmpty ? advice ?? Frameworks.advise(path) : undefined)
+  return packFunction(Fs.realpathSync(entry), options)
 }
+
+const packBackground = async (cwd: string, options: Options): Promise<Bundled> => ({
+  ...await Packer.packApp({ cwd, isProject: true, modules: [], start: {} }, options),
+  reason: hasTasks
+})
 
 /** Whether a directory's entry file may serve requests. */
 const hasHandler = (path: string): boolean =>
@@ -243,7 +255,7 @@ const make = async (given: string, settings: Options): Promise<Bundled> => {
   const isDeclared = FileTree.isDirectory(path) && runtime !== "worker"
   const start = isDeclared ? Start.of(path, options.procfile?.get("web")) : undefined
   const bundled = (start && await packDeclared(start, path, options)) ??
-    await packInferred(given, path, options, start?.notice)
+    await packInferred(given, path, options, start)
   return start?.notice === undefined ? bundled : { ...bundled, notices: [start.notice, ...bundled.notices ?? []] }
 }
 

@@ -85,6 +85,12 @@ export const locate = (name: string, from: string): string | undefined => {
   return parent === undefined ? undefined : Path.join(parent, "node_modules", name)
 }
 
+/** Lists the dependencies that a project declares but has not installed. */
+export const missingOf = (project: string): ReadonlyArray<string> => {
+  const { dependencies, devDependencies } = manifestOf(project)
+  return Object.keys({ ...dependencies, ...devDependencies }).filter((name) => locate(name, project) === undefined)
+}
+
 /** Finds platform-specific optional dependencies, which count as part of the package. */
 const platformPackages = (folder: string): ReadonlyArray<string> =>
   Object.keys(manifestOf(folder).optionalDependencies ?? {}).flatMap((name) => {

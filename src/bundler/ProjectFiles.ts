@@ -180,7 +180,9 @@ export const select = async (options: Options): Promise<Selection> => {
   await addBundled(graph, dependencies, options)
   for (const name of [...external, ...commands?.packages ?? []]) dependencies.add(Packages.nameOf(name), cwd)
   const withDevelopment = commands?.developmentTool !== undefined
-  const projects = isProject ? new Set([cwd, ...commands?.projects ?? []]) : []
+  const owners = options.modules.map((module) => Packages.projectOf(Path.dirname(module)))
+    .filter((project) => FileTree.isInside(cwd, project))
+  const projects = isProject ? new Set([cwd, ...owners, ...commands?.projects ?? []]) : []
   const missing = [...projects].flatMap((project) => dependencies.addDeclared(project, { withDevelopment }))
   dependencies.commit({ isComplete: commands !== undefined || external.length > 0 })
   const python = commands === undefined ? [] : VirtualEnv.add(tree, cwd)

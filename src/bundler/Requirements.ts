@@ -75,9 +75,7 @@ const checkProgram = ({ cwd, words: [program = ""] }: Scripts.Command): void => 
     const output = program.includes("/") ? program : `bin/${program}`
     throw fileError(cwd, `has no program ${program}: build it for your nodes with \`go build -o ${output} .\``)
   }
-  const { dependencies, devDependencies } = Packages.manifestOf(cwd)
-  const missing = Object.keys({ ...dependencies, ...devDependencies })
-    .filter((name) => Packages.locate(name, cwd) === undefined)
+  const missing = Packages.missingOf(cwd)
   if (missing.length === 0 || builtins.test(program.replaceAll("-", ""))) return
   const likely = missing.find((name) => name.includes(program)) ?? missing[0]
   throw fileError(
@@ -87,27 +85,30 @@ const checkProgram = ({ cwd, words: [program = ""] }: Scripts.Command): void => 
   )
 }
 
-/** Throws if a line needs a script or a program that the project lacks, unless `isLenient` is set. */
-export const of = (lines: ReadonlyArray<string>, root: string, { isLenient = false } = {}): Requirements => {
+/** Throws if a line needs a script or a program that the project lacks. */
+export const of = (lines: ReadonlyArray<string>, root: string): Requirements => {
   const expandLine = (line: string, cwd: string): Scripts.Expansion => {
     const replaced = expand(line, cwd, (tool) => isProductionProgram(tool, cwd))
     return replaced.errors.length === 0 ? replaced : expand(line, cwd, (tool) => findProgram(tool, cwd) !== undefined)
   }
   const expansions = lines.map((line) => expandLine(line, root))
   const [error] = expansions.flatMap(({ errors }) => errors)
-  if (error !== undefined && !isLenient) throw fileError(root, `cannot be started: ${error}`)
+  if (error !== undefined) throw fileError(root, `cannot be started: ${error}`)
   const direct = expansions.flatMap(({ commands }) => commands)
   const commands = direct.flatMap((command) => [
     command,
     ...filesOf(command).filter((file) => file.endsWith(".sh") || isShellScript(file))
-      .flatMap((file) => expandLine(TextFile.readSync(file) ?? "", command.cwd).commands)
+      .flatMap((file) => expandLine(TextFile.readSync(file) ?? "", command.cwd).commands),
+    // Tools such as npm-run-all and concurrently take the names of other scripts.
+    ...command.words.slice(1).filter(() => /^(?:npm-run-all|run-[sp]|concurrently)$/.test(command.words[0] ?? ""))
+      .flatMap((word) => expandLine(word.replace(/^(?:npm:)?(?=\w\S*$)/, "npm run "), command.cwd).commands)
   ])
   const programs = commands.map(({ cwd, words: [word = ""] }) => {
     const name = word.replace(/^.*node_modules\/\.bin\//, "")
     return { cwd, name, file: name === "node" ? undefined : findProgram(name, cwd) }
   })
   for (const [at, command] of commands.entries()) {
-    if (!isLenient && direct.includes(command) && programs[at]?.file === undefined) checkProgram(command)
+    if (direct.includes(command) && programs[at]?.file === undefined) checkProgram(command)
   }
   const boundary = Packages.workspaceOf(root) ?? Packages.projectOf(root)
   const files = [...new Set(commands.flatMap(filesOf))].filter((file) => isInside(boundary, file))
@@ -131,7 +132,9 @@ export const of = (lines: ReadonlyArray<string>, root: string, { isLenient = fal
     files: [...own, ...dotenv],
     modules: own.filter((file) => !Packages.isInstalled(file) || Packages.isInstalled(root)).filter(isModule),
     packages: [...preloads, ...owners],
-    projects: commands.map(({ cwd }) => cwd).filter((cwd) => isInside(boundary, cwd)),
+    // A tool such as Turborepo may start any member of a workspace.
+    projects: [...commands.map(({ cwd }) => cwd), ...own.length === 0 ? Packages.membersOf(root) : []]
+      .filter((cwd) => isInside(boundary, cwd)),
     // Go's buildpack puts the programs that it builds in `bin`, and adds that to PATH.
     path: [Path.join(root, "bin"), root].filter((folder) => isFile(Path.join(root, "go.mod")) && isLocal(folder)),
     developmentTool: programs.find(({ cwd, file, name }) => file !== undefined && !isProductionProgram(name, cwd))?.name

@@ -27,7 +27,7 @@ export interface Start {
 const developmentTools = new Set(
   ("shoal wrangler miniflare functions-framework vercel vc netlify ntl serverless sls sam func firebase lambda-local " +
     "vite ng react-scripts craco vue-cli-service webpack-dev-server parcel docusaurus gatsby eleventy @11ty/eleventy " +
-    "hugo jekyll expo serve http-server live-server lite-server browser-sync sirv echo exit").split(" ")
+    "hugo jekyll expo serve http-server live-server lite-server browser-sync sirv").split(" ")
 )
 /** Programs that start a framework's build, which Shoal can do with fewer files. */
 const frameworkServers = /^(?:next|nux[ti]|nitro|srvx|(?:react-router|remix)-serve)$/
@@ -35,11 +35,14 @@ const frameworkServers = /^(?:next|nux[ti]|nitro|srvx|(?:react-router|remix)-ser
 const supervisors = /^(?:nest|nodemon|pm2|forever)$/
 const otherRunners = /^(?:bun|deno|pm2-runtime|babel-node|node-dev|supervisor|esno|vite-node|jiti)$/
 /** Node.js flags that make no difference to a deployed app. */
-const idleFlag = /^--(?:watch|inspect|no-warnings|enable-source-maps|experimental-(?:strip|transform)-types)$/
+const idleFlag = / --(?:inspect|no-warnings|enable-source-maps|experimental-(?:strip|transform)-types)(?= )/g
+/** Node.js flags that watch or compile the app. */
+const toolFlag =
+  / (?:--watch|(?:-r|--require|--import|--(?:experimental-)?loader)[ =](?:ts-node|tsx|tsconfig-paths)\S*)(?= )/g
 
-const isDevelopmentTool = ({ words: [program = "", subcommand = ""] }: Scripts.Command): boolean =>
-  developmentTools.has(Path.basename(program)) || developmentTools.has(program) ||
-  (program !== "node" && !program.includes("/") && /^(?:dev|develop|preview)$/.test(subcommand))
+const isDevelopmentTool = ({ script, words: [program = "", subcommand = ""] }: Scripts.Command): boolean =>
+  developmentTools.has(program.replace(/^.*node_modules\/\.bin\//, "")) ||
+  (script !== undefined && !/^node$|\//.test(program) && /^(?:dev|develop|preview)$/.test(subcommand))
 
 /** Whether a command installs packages or builds the project, which happens before a deploy and not on the nodes. */
 const isBuildStep = ({ words }: Scripts.Command): boolean =>
@@ -50,11 +53,9 @@ const isBuildStep = ({ words }: Scripts.Command): boolean =>
 /** Returns the path that the commands pass to Node.js, if they do nothing else. */
 const plainPath = ([only, ...others]: ReadonlyArray<Scripts.Command>, cwd: string): string | undefined => {
   if (only === undefined || others.length > 0 || only.cwd !== cwd) return undefined
-  const [program, file = "-", ...args] = only.words.filter((word, at) =>
-    at === only.words.length - 1 || !idleFlag.test(word)
-  )
-  const isPlain = program === "node" && args.length === 0 && Object.keys(only.variables).length === 0
-  return isPlain && /^[\w.][^$*`]*$/.test(file) ? Path.resolve(cwd, file) : undefined
+  const [, file] = /^node ([\w.][^\s$*`]*)$/.exec(only.words.join(" ").replace(toolFlag, "").replace(idleFlag, "")) ??
+    []
+  return file === undefined || Object.keys(only.variables).length > 0 ? undefined : Path.resolve(cwd, file)
 }
 
 /** Interprets a command that only runs the module at `path`, perhaps through a tool such as `tsx`. */
@@ -88,11 +89,14 @@ export const of = (cwd: string, web: string | undefined): Start | undefined => {
   const written = Requirements.expand(start.script, cwd, () => true)
   const main = Scripts.mainCommand(written)
   if (written.errors.length > 0) return start
-  if (main === undefined || isDevelopmentTool(main)) return declared
+  const isPlaceholder = written.commands.every(({ words }) => /^(?:echo|exit)$/.test(words[0] ?? ""))
+  if (main === undefined || isPlaceholder || isDevelopmentTool(main)) return declared
   const [program = "", subcommand] = main.words
   const { commands } = Requirements.expand(start.script, cwd, () => false)
   const path = plainPath(commands, cwd)
-  if (path !== undefined) return ofModule(start, path, program === "node" && !main.words.includes("--watch"))
+  if (path !== undefined) {
+    return ofModule(start, path, program === "node" && main.words.join(" ").search(toolFlag) === -1)
+  }
   const built = plainPath(commands.filter((command) => !isBuildStep(command)), cwd)
   const output = built === undefined ? undefined : Entry.resolveMain(built)
   if (output !== undefined) {
@@ -108,7 +112,10 @@ export const of = (cwd: string, web: string | undefined): Start | undefined => {
   if (main.script === undefined || program === "node") return start
   const files = Requirements.filesOf(main)
   const isInstalled = Requirements.findProgram(program, cwd) !== undefined
-  if (isAlone && (supervisors.test(program) || (!isInstalled && otherRunners.test(program)))) {
+  // A tool that the project does not declare, such as `docker` or `make`, belongs to the developer's machine.
+  const isGlobal = files.length === 0 && Packages.missingOf(cwd).length === 0 && Entry.findIn(cwd) !== undefined &&
+    !/^(?:ba)?sh$/.test(program) && !isFile(Path.join(cwd, "index.html"))
+  if (isAlone && (supervisors.test(program) || (!isInstalled && (isGlobal || otherRunners.test(program))))) {
     if (program === "nest" && subcommand === "start") return declared
     const entry = files.find((file) => Entry.sources.includes(Path.extname(file)) && !/\.config\.\w+$/.test(file))
     const notice = `${declared.source} uses ${program}, but Shoal runs the app with Node.js instead. ` +

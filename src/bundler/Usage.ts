@@ -118,6 +118,9 @@ export const of = (program: Syntax.Node): Usage => {
       specifiers.add(source)
       if (specifier === undefined) usage.computedImport = buildsPath(source) ? usage.computedImport ?? "path" : "any"
       else if (processModules.test(specifier) && node["importKind"] !== "type") usage.processApi ??= specifier
+      if ((Syntax.text(source["left"]) ?? Syntax.templatePrefix(source)) === "./" && specifier === undefined) {
+        usage.usesOwnDirectory = true
+      }
       if (implied !== undefined) usage.paths.add(implied)
     }
     const parent = around.at(-1)

@@ -40,6 +40,7 @@ describe("Start", () => {
         const manifest of [
           starting("MODE=live node server.js"),
           starting("node server.js --region eu"),
+          starting("node server.js || echo failed"),
           starting("node --import ./other.js server.js"),
           starting("node other.js && node server.js"),
           starting("node server.js", {}, { prestart: "node other.js" })
@@ -66,7 +67,16 @@ describe("Start", () => {
 
   it.live("keeps a handler in a worker if its start script is a development tool or only loads it", () =>
     Effect.gen(function*() {
-      for (const start of ["shoal dev .", "npx wrangler dev", "functions-framework --target=a", "node .", "sst dev"]) {
+      for (
+        const start of [
+          "shoal dev .",
+          "npx wrangler dev",
+          "functions-framework --target=a",
+          "node .",
+          "sst dev",
+          "make run"
+        ]
+      ) {
         assert.strictEqual((yield* bundle({ ...starting(start), "index.js": handler })).runtime, "worker", start)
       }
     }).pipe(Effect.scoped))
@@ -79,6 +89,7 @@ describe("Start", () => {
           ["tsx watch src/main.ts", "src/main.ts"],
           ["nodemon dist/web.js", "dist/web.js"],
           ["node --watch dist/web.js", "dist/web.js"],
+          ["node -r ts-node/register src/main.ts", "src/main.ts"],
           ["node src/main.js", "src/main.ts"],
           ["nest start", "src/main.ts"],
           ["pm2 start dist/web.js", "dist/web.js"],
@@ -144,6 +155,11 @@ describe("Start", () => {
       const bundled = yield* bundle(files, { tasks: ["node poll.js"], hasProcesses: true })
       assert.deepStrictEqual([bundled.command, ...startOf(bundled)], [null, undefined, undefined])
       assert.include(Project.pathsOf(bundled), "poll.js")
+      const same = yield* bundle({ ...files, ...starting("node poll.js") }, {
+        tasks: ["node poll.js"],
+        hasProcesses: true
+      })
+      assert.isNull(same.command)
     }).pipe(Effect.scoped))
 
   it.live("deploys a site whose start script only previews it", () =>

@@ -79,10 +79,6 @@ interface BundleFlags extends OptionFlags.Values {
   readonly spa?: boolean
 }
 
-/** The default memory limit in the process runtime. It is higher than a worker's default because native memory and
- * child processes also count toward the limit. */
-const processMemoryMb = 512
-
 /** Returns the options that select a bundle's runtime. */
 const runtimeOptions = ({ runtime, style }: Bundled, spa = style === "spa"): Options.Options =>
   runtime === "process" ? { runtime } : runtime === "static" ? { static: spa ? { spa } : {} } : {}
@@ -203,7 +199,7 @@ const requestTimeout = ({ code, options, parcel }: Bundle): number =>
 
 const resolveSettings = ({ bundle: { defaultEnv, runtime, settings }, env, limits }: DeployRequest) => ({
   env: { ...defaultEnv, ...settings.env, ...env },
-  limits: { ...(runtime === "process" ? { memoryMb: processMemoryMb } : {}), ...settings.limits, ...limits }
+  limits: { ...(runtime === "process" ? { memoryMb: Manifest.processMemoryMb } : {}), ...settings.limits, ...limits }
 })
 
 /** Deploys a bundle and waits until the version has started and the cluster has acknowledged it. If the cluster does
