@@ -154,7 +154,11 @@ const isServer = (entry: string): boolean => {
 /** Packs a project that declares how it starts. Returns undefined if the command is only for development. */
 const packDeclared = async (start: Start.Start, path: string, options: Options): Promise<Bundled | undefined> => {
   const { cwd, entry, script, source, text, yieldsTo } = start
-  const declared = { reason: `${source} says how to start it`, style: "server" as const }
+  const declared = {
+    reason: `${source} says how to start it`,
+    style: "server" as const,
+    defaultEnv: Frameworks.envOf(cwd)
+  }
   const launcher = script === undefined ? {} : { script, label: text }
   // A start script that is also a background process is not a server.
   const isTask = options.procfile?.has("web") !== true &&
@@ -185,7 +189,7 @@ const packDeclared = async (start: Start.Start, path: string, options: Options):
   const packed = server === undefined
     ? await Packer.packApp({ cwd, isProject: true, modules: [], start: launcher }, options)
     : await Packer.packServer(server, path, options, launcher)
-  return { ...packed, ...declared }
+  return { ...packed, ...declared, defaultEnv: server?.env ?? declared.defaultEnv }
 }
 
 /** Packs a project that declares no command, or a single file. */

@@ -47,6 +47,10 @@ const dependsOn = (project: string, name: string): boolean => {
   return name in { ...dependencies, ...devDependencies }
 }
 
+/** Returns the variables without which a project's framework refuses to start. */
+export const envOf = (project: string): Server["env"] =>
+  dependsOn(project, "@adonisjs/core") ? { HOST: "127.0.0.1" } : undefined
+
 const assetsIn = (output: string, client: string, path: string): Pick<Server, "assets"> =>
   has(output, client + path) ? { assets: [Path.join(output, client, path), path] } : {}
 

@@ -27,7 +27,9 @@ import * as Domains from "../options/Domains.ts"
 import type * as OptionFlags from "../options/OptionFlags.ts"
 import * as ScheduleOption from "../options/ScheduleOption.ts"
 import * as StaticFiles from "../options/StaticFiles.ts"
+import * as TasksOption from "../options/TasksOption.ts"
 import * as Progress from "../Progress.ts"
+import * as ProgressStream from "../ProgressStream.ts"
 import * as Report from "../Report.ts"
 import { pick } from "../Responses.ts"
 import { type Bundled, Session } from "../Session.ts"
@@ -83,6 +85,13 @@ interface BundleFlags extends OptionFlags.Values {
 const runtimeOptions = ({ runtime, style }: Bundled, spa = style === "spa"): Options.Options =>
   runtime === "process" ? { runtime } : runtime === "static" ? { static: spa ? { spa } : {} } : {}
 
+/** Tells the bundler which commands the function runs besides its server. */
+const tasksOf = ({ processes, release }: Options.Options) =>
+  processes === undefined && release === undefined ? {} : {
+    tasks: [release, ...Object.values(processes ?? {})].flatMap((task) => task?.command ?? []),
+    hasProcesses: processes !== undefined
+  }
+
 /** Bundles a file or directory. Compile errors include `file:line:column`. */
 export const bundle: (
   path: string,
@@ -105,6 +114,7 @@ export const bundle: (
         ...settings.build,
         runtime,
         procfile: settings.procfile,
+        ...tasksOf(options),
         external: [...flags.external ?? [], ...settings.external],
         files: settings.files
       }),
@@ -114,6 +124,7 @@ export const bundle: (
     const spa = flags.spa === true || settings.spa
     const notices = [
       ...settings.notices,
+      ...TasksOption.notices(options, settings.procfile),
       ...sent.notices ?? [],
       ...(settings.ignored === undefined ? [] : [DeployPath.formatIgnoredSettings(path, settings.ignored)]),
       ...(spa === true && sent.runtime !== "static" ? [`"spa" has no effect because ${path} is not a static site`] : [])
@@ -125,7 +136,12 @@ export const bundle: (
       notices,
       folder: dirname(entry),
       settings,
-      options: { ...options, ...sent.options, ...runtimeOptions(sent, spa) },
+      options: {
+        ...options,
+        ...sent.options,
+        ...runtimeOptions(sent, spa),
+        ...sent.command === null ? { web: false } : {}
+      },
       domains: [...flags.domain ?? [], ...Domains.domainsIn(settings.fields)],
       inputs: [...inputs, ...settings.inputs],
       warning,
@@ -248,7 +264,7 @@ const post = Effect.fnUntraced(function*(server: URL, wanted: DeployRequest) {
   })
   const request = { method: "POST", path: "/system/functions", body, contentType: "application/json" } as const
   const value = yield* Effect.catchIf(
-    Client.json(server, request, requestTimeout(wanted.bundle)),
+    ProgressStream.json(server, request, requestTimeout(wanted.bundle)),
     ({ answer }) => Option.isSome(StartupReport.decodeFailure(answer)),
     (error) => addSourceExcerpt(error, wanted)
   )
