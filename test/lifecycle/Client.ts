@@ -16,6 +16,9 @@ export type Property =
   | "features"
   | "upgradable"
   | "stops"
+  | "safety"
+  | "progress"
+  | "honesty"
   | "defect"
 
 /** The cluster contradicted the model. */
@@ -27,6 +30,8 @@ export class Violation extends Error {
     this.property = property
   }
 }
+
+type FindProblem<A> = (subject: A) => string | undefined | Promise<string | undefined>
 
 const timeoutMs = 120_000
 const cipher = Effect.runSync(Effect.provide(Effect.service(Cipher), NodeCipher.layer))
@@ -82,18 +87,28 @@ export class Client {
     return (await Promise.all(machines.map((machine) => this.driver.hasBundle(machine, bundle)))).filter(Boolean).length
   }
 
-  /** Polls with backoff until `findProblem` finds none on any of the subjects. */
+  /** Like `poll`, but a problem that remains is a violation. */
   async eventually<A>(
     property: Property,
     subjects: ReadonlyArray<A>,
-    findProblem: (subject: A) => string | undefined | Promise<string | undefined>
+    findProblem: FindProblem<A>,
+    withinMs = timeoutMs
   ): Promise<void> {
-    const deadline = this.driver.now() + timeoutMs
+    const problem = await this.poll(subjects, findProblem, withinMs)
+    if (problem !== undefined) throw new Violation(property, `after ${withinMs / 1000} s, ${problem}`)
+  }
+
+  /** Polls with backoff until `findProblem` finds none on any of the subjects. Returns the last problem on a timeout. */
+  async poll<A>(
+    subjects: ReadonlyArray<A>,
+    findProblem: FindProblem<A>,
+    withinMs: number
+  ): Promise<string | undefined> {
+    const deadline = this.driver.now() + withinMs
     for (let delay = 10;; delay = Math.min(delay * 2, 500)) {
       let problem: string | undefined
       for (const subject of subjects) problem ??= await findProblem(subject)
-      if (problem === undefined) return
-      if (this.driver.now() > deadline) throw new Violation(property, `after ${timeoutMs / 1000} s, ${problem}`)
+      if (problem === undefined || this.driver.now() > deadline) return problem
       await this.driver.sleep(delay)
     }
   }

@@ -1,4 +1,5 @@
 /** The machines that a scenario runs on, simulated or real. A driver offers only what an operator has: power, disks, cables and HTTP. */
+import type { Fault } from "./Faults.ts"
 
 export interface Request {
   readonly method: "GET" | "POST" | "PUT" | "DELETE"
@@ -7,8 +8,8 @@ export interface Request {
   readonly token: string
   /** Overrides the Host header. */
   readonly host?: string | undefined
-  /** The X-Shoal-Delay header of an async call. Only whole days are supported. */
-  readonly delay?: `${number}d` | undefined
+  /** The X-Shoal-Delay header of an async call. */
+  readonly delay?: `${number}${"d" | "s"}` | undefined
 }
 
 export interface Response {
@@ -23,8 +24,42 @@ export interface Image {
   readonly key: string
 }
 
+export type DiskCondition = "healthy" | "nearly-full" | "full" | "read-only"
+
+/** One attempt of a job. */
+export interface Run {
+  readonly id: string
+  /** The function's name. */
+  readonly name: string
+  readonly machine: number
+}
+
+/** The ways in which a machine can go wrong without stopping. */
+export interface Hardware {
+  supports(fault: Fault): boolean
+  /** Changes the key in the machine's start command. */
+  configureKey(machine: number, key: string): void
+  /** Steps wall clocks. `all` includes machines that are added later. */
+  shiftClocks(machines: ReadonlyArray<number> | "all", byMs: number): void
+  setDisk(machine: number, condition: DiskCondition): void
+  /** Corrupts files on a stopped machine. */
+  damage(machine: number, part: "catalog" | "jobs"): void
+  /** Copies a stopped machine's disk. Returns a function that restores the copy. */
+  snapshot(machine: number): () => void
+  /** Drops packets in one direction, until the next call to `isolate`. */
+  cut(from: number, to: number): void
+  /** Cuts exactly these machines off from the database. */
+  blockDatabase(machines: ReadonlyArray<number>): void
+  /** Where functions on real machines record their runs. */
+  readonly runsFile: string
+  /** Every run so far, oldest first. */
+  runs(): ReadonlyArray<Run>
+}
+
 /** Machines are numbered from 1. */
 export interface Driver {
+  /** Real machines have this only in scenarios with faults. */
+  readonly hardware: Hardware | undefined
   /** Gives a new or stopped machine an empty disk. */
   provision(machine: number, image: Image): Promise<void>
   /** Starts the node without waiting for it. */

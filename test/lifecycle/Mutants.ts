@@ -7,12 +7,17 @@ import process from "node:process"
 import * as Summary from "../tools/Summary.ts"
 import type { Property } from "./Client.ts"
 
-export interface Mutant {
-  readonly name: string
+interface Edit {
   readonly file: string
   /** Must occur exactly once in the file. */
   readonly original: string
   readonly replacement: string
+}
+
+export interface Mutant extends Edit {
+  readonly name: string
+  /** A second edit, for a bug that has two fixes. */
+  readonly also?: Edit
   readonly violates: Property
   /** Selects scenarios that pass on the real source and fail on the mutant. */
   readonly args: ReadonlyArray<string>
@@ -28,7 +33,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "if (digests.length === 0) return",
     replacement: "if (digests.length >= 0) return",
     violates: "replicated",
-    args: ["--seeds=100"]
+    args: ["--only=routine", "--seeds=100"]
   },
   {
     name: "ready-without-code",
@@ -36,7 +41,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "yield* parts.repair.fill",
     replacement: "",
     violates: "replicated",
-    args: ["--seeds=100"]
+    args: ["--only=routine", "--seeds=100"]
   },
   {
     name: "rollback-target-forgotten",
@@ -44,7 +49,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "[before?.program, before?.former].find",
     replacement: "[before?.program].find",
     violates: "upgradable",
-    args: ["--seeds=100"]
+    args: ["--only=routine", "--seeds=100"]
   },
   {
     name: "ports-reused-after-reboot",
@@ -60,7 +65,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "over, asOf: RolloutRecord.rankOf(record, release)",
     replacement: "over",
     violates: "converged",
-    args: ["--seeds=100"]
+    args: ["--only=routine", "--seeds=100"]
   },
   {
     name: "higher-epoch-wins",
@@ -68,7 +73,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "= usesClock(",
     replacement: "= false && usesClock(",
     violates: "converged",
-    args: ["--seeds=100"]
+    args: ["--only=routine", "--seeds=100"]
   },
   {
     name: "revocation-lost-in-merge",
@@ -76,7 +81,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "Math.min(a.revokedAt ?? Infinity, b.revokedAt ?? Infinity)",
     replacement: "b.revokedAt ?? Infinity",
     violates: "features",
-    args: ["--seeds=100"]
+    args: ["--only=routine", "--seeds=100"]
   },
   {
     name: "secrets-lost-with-old-key",
@@ -84,15 +89,15 @@ export const all: ReadonlyArray<Mutant> = [
     original: "chain.unlinked(id).length === 0",
     replacement: "chain.unlinked(id).length >= 0",
     violates: "features",
-    args: ["--seeds=100"]
+    args: ["--only=routine", "--seeds=100"]
   },
   {
     name: "jobs-not-repaired",
     file: "src/jobs/store/EmbeddedStore.ts",
-    original: "repair.rejoin, ready.open, repair.run",
-    replacement: "ready.open",
+    original: "repair.rejoin, started.open, repair.run",
+    replacement: "started.open",
     violates: "features",
-    args: ["--seeds=100"]
+    args: ["--only=routine", "--seeds=100"]
   },
   {
     name: "missed-runs-not-counted",
@@ -100,17 +105,119 @@ export const all: ReadonlyArray<Mutant> = [
     original: "totals[reason] += count",
     replacement: "totals[reason] += 0",
     violates: "features",
-    args: ["--seeds=100"]
+    args: ["--only=routine", "--seeds=100"]
+  },
+  {
+    name: "removed-key-stays-in-service",
+    file: "src/node/NodeTrust.ts",
+    original: "refusal === undefined ? state.phase : \"rejected\"",
+    replacement: "state.phase",
+    also: {
+      file: "src/node/NodeTrust.ts",
+      original: "ledger.feed.reject(refusal &&",
+      replacement: "ledger.feed.reject(undefined &&"
+    },
+    violates: "safety",
+    args: ["--only=missed-rotation", "--seeds=20"]
+  },
+  {
+    name: "removed-key-kept",
+    file: "src/secrets/RemovedKeys.ts",
+    original: "yield* Effect.forkScoped(follow(keyring))",
+    replacement: "",
+    violates: "safety",
+    args: ["--only=missed-rotation", "--seeds=20"]
+  },
+  {
+    name: "stale-jobs-run",
+    file: "src/jobs/store/Ledger.ts",
+    original: "lastSeenAt < staleBefore ?",
+    replacement: "false ?",
+    violates: "safety",
+    args: ["--only=absence", "--seeds=20"]
+  },
+  {
+    name: "damaged-jobs-stall",
+    file: "src/jobs/store/DiskHealth.ts",
+    original: "raw.rebuilds() === roster.rebuilds ?",
+    replacement: "true ?",
+    violates: "honesty",
+    args: ["--only=damage", "--seeds=20"]
+  },
+  {
+    name: "schedule-stuck-in-future",
+    file: "src/jobs/schedule/ScheduleState.ts",
+    original: "aheadForMs >= maxClockSkewMs",
+    replacement: "false",
+    violates: "honesty",
+    args: ["--only=clock-jump", "--seeds=20"]
+  },
+  {
+    name: "full-disk-refuses-jobs",
+    file: "src/jobs/store/Roster.ts",
+    original: "this.troubleOf(id) !== \"full\" ||",
+    replacement: "true ||",
+    violates: "progress",
+    args: ["--only=bad-disk", "--seeds=20"]
+  },
+  {
+    name: "full-disk-blocks-writes",
+    file: "src/catalog/Durability.ts",
+    original: "others + 1 - unwritable",
+    replacement: "others + 1",
+    violates: "available",
+    args: ["--only=bad-disk", "--seeds=20"]
+  },
+  {
+    name: "unknown-function-kills-jobs",
+    file: "src/jobs/MissingFunction.ts",
+    original: "if (record === undefined) return false",
+    replacement: "if (record === undefined) return true",
+    violates: "progress",
+    args: ["--only=split-database", "--seeds=20"]
+  },
+  {
+    name: "crashes-not-counted",
+    file: "src/jobs/JobPolicy.ts",
+    original: "attempt > Math.max(attempts(settings), minInterruptedAttempts)",
+    replacement: "false",
+    violates: "safety",
+    args: ["--only=poison-job", "--seeds=20"]
+  },
+  {
+    name: "stale-schedule-catches-up",
+    file: "src/jobs/TrustGate.ts",
+    original: "standing === \"current\" || standing === \"isolated\"",
+    replacement: "standing !== \"rejected\"",
+    violates: "safety",
+    args: ["--only=restart-order", "--seeds=20"]
+  },
+  {
+    name: "long-job-wedges-upgrade",
+    file: "src/upgrade/NodeReconciler.ts",
+    original: "Effect.andThen(own.leave, reportDraining(store, id))",
+    replacement: "own.leave",
+    also: {
+      file: "src/upgrade/NodeTasks.ts",
+      original: "state === \"failed\" && name === replaces",
+      replacement: "false && name === replaces"
+    },
+    violates: "upgradable",
+    args: ["--only=long-job", "--seeds=20"]
   }
 ]
 
-/** Returns the mutated source. Throws if the source has changed so that the mutant no longer applies. */
-export const mutate = ({ file, name, original, replacement }: Mutant): string => {
-  const parts = Fs.readFileSync(Path.join(root, file), "utf8").split(original)
-  if (parts.length !== 2) {
-    throw new Error(`${file} must contain \`${original}\` exactly once: update the mutant ${name}`)
+/** Returns the mutated files. Throws if the source has changed so that the mutant no longer applies. */
+export const mutate = (mutant: Mutant): ReadonlyMap<string, string> => {
+  const files = new Map<string, string>()
+  for (const { file, original, replacement } of mutant.also === undefined ? [mutant] : [mutant, mutant.also]) {
+    const parts = (files.get(file) ?? Fs.readFileSync(Path.join(root, file), "utf8")).split(original)
+    if (parts.length !== 2) {
+      throw new Error(`${file} must contain \`${original}\` exactly once: update the mutant ${mutant.name}`)
+    }
+    files.set(file, parts.join(replacement))
   }
-  return parts.join(replacement)
+  return files
 }
 
 const runIn = (project: string, args: ReadonlyArray<string>) =>
@@ -124,7 +231,7 @@ const isCaught = (mutant: Mutant): boolean => {
   try {
     for (const path of copied) Fs.cpSync(Path.join(root, path), Path.join(copy, path), { recursive: true })
     Fs.symlinkSync(Path.join(root, "node_modules"), Path.join(copy, "node_modules"))
-    Fs.writeFileSync(Path.join(copy, mutant.file), mutate(mutant))
+    for (const [file, source] of mutate(mutant)) Fs.writeFileSync(Path.join(copy, file), source)
     const { stdout } = runIn(copy, mutant.args)
     console.log(/^FAILED[^]*(?=\nReplay these)/m.exec(stdout)?.[0] ?? stdout)
     const [, scenario] = /--scenario '(.*)'/.exec(stdout) ?? []

@@ -5,6 +5,7 @@ import type * as Schemas from "../../src/admin/Schemas.ts"
 import * as Checks from "./Checks.ts"
 import { Client, keyOf, Violation } from "./Client.ts"
 import { type Driver, initialVersion } from "./Driver.ts"
+import { FaultOperator } from "./FaultOperator.ts"
 import type { Change, Feature } from "./Feature.ts"
 import * as Features from "./Features.ts"
 import * as Model from "./Model.ts"
@@ -29,6 +30,7 @@ class Operator {
   readonly #driver: Driver
   readonly #client: Client
   readonly #cluster: Checks.Side = { machines: [], functions: new Map(), log: [] }
+  readonly #faults: FaultOperator | undefined
   #machinesAdded = 0
   #crashes = 0
   #writes = 0
@@ -40,6 +42,17 @@ class Operator {
   constructor(driver: Driver) {
     this.#driver = driver
     this.#client = new Client(driver)
+    this.#faults = driver.hardware && new FaultOperator({
+      client: this.#client,
+      cluster: this.#cluster,
+      start: (machines) => this.#start(machines),
+      powerOff: (machines, crash) => this.#powerOff(machines, crash),
+      write: (write) => this.#write(this.#cluster, write),
+      rotateKey: (force) => this.#rotateKey(force),
+      beginUpgrade: () => this.#beginUpgrade(false),
+      awaitUpgrade: () =>
+        Checks.release(this.#client, this.#cluster, { version: this.#version, attempted: this.#version })
+    }, driver.hardware)
   }
 
   async perform(step: Scenario.Step): Promise<void> {
@@ -65,6 +78,8 @@ class Operator {
   async #dispatch(step: Scenario.Step): Promise<void> {
     const { machines } = this.#cluster
     switch (step.op) {
+      case "fault":
+        return this.#faults?.perform(step)
       case "join":
         return this.#join(Math.min(step.count, Scenario.maxMachines - machines.length))
       case "leave":
@@ -87,7 +102,7 @@ class Operator {
         await this.#awaitReady([machineAt(this.#cluster, this.#releases)])
         return this.#concludeUpgrade("abort")
       case "rotate-key":
-        return this.#rotateKey()
+        return this.#rotateKey(false)
       case "upgrade":
       case "broken-upgrade":
         return this.#upgrade(step.op === "broken-upgrade")
@@ -280,7 +295,7 @@ class Operator {
     }
   }
 
-  async #rotateKey(): Promise<void> {
+  async #rotateKey(force: boolean): Promise<void> {
     const client = this.#client
     const old = client.key
     const next = keyOf(old.generation + 1)
@@ -291,9 +306,9 @@ class Operator {
       }
     }
     await apply("POST", "/system/keys", { key: old.wrap(next.secret), wrappedWith: old.id })
-    await apply("POST", "/system/keys/use", { id: next.id })
+    await apply("POST", "/system/keys/use", { id: next.id, force })
     client.key = next
-    await apply("DELETE", "/system/keys", { id: old.id })
+    await apply("DELETE", "/system/keys", { id: old.id, force })
   }
 
   async #beginUpgrade(isBroken: boolean): Promise<string> {

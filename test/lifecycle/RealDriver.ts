@@ -11,6 +11,7 @@ import * as Package from "../e2e/UpgradePackage.ts"
 import * as Leftovers from "../tools/Leftovers.ts"
 import type { Driver, Image, Request, Response } from "./Driver.ts"
 import * as Namespaces from "./Namespaces.ts"
+import { RealHardware } from "./RealHardware.ts"
 import type { Scenario } from "./Scenario.ts"
 
 const ports = { bind: 7946, rpc: 7947, data: 7948, http: 8080 }
@@ -27,6 +28,7 @@ const install = (version: string): Promise<string> => {
 }
 
 export class RealDriver implements Driver {
+  readonly hardware: RealHardware | undefined
   readonly #root = Fs.mkdtempSync(Path.join(tmpdir(), "c"))
   readonly #releases = Path.join(this.#root, "releases")
   readonly #startedAt = performance.now()
@@ -34,7 +36,14 @@ export class RealDriver implements Driver {
   readonly #infrastructure: Scenario["infrastructure"]
   #cuts: ReadonlyArray<() => void> = []
 
-  constructor({ infrastructure }: Scenario) {
+  constructor({ infrastructure, steps }: Scenario) {
+    this.hardware = !steps.some(({ op }) => op === "fault") ? undefined : new RealHardware({
+      root: this.#root,
+      homeOf: (machine) => this.#homeOf(machine),
+      configureKey: (machine, key) =>
+        this.#machines.set(machine, { entry: this.#machines.get(machine)?.entry ?? "", key }),
+      cut: (from, to) => this.#cuts = [...this.#cuts, Namespaces.cut(from, to)]
+    })
     this.#infrastructure = infrastructure
     Fs.mkdirSync(this.#releases)
   }
@@ -50,8 +59,10 @@ export class RealDriver implements Driver {
 
   async provision(machine: number, { key, version }: Image): Promise<void> {
     Namespaces.attach(machine)
-    Fs.rmSync(this.#homeOf(machine), { recursive: true, force: true })
-    Fs.mkdirSync(this.#homeOf(machine))
+    if (this.hardware === undefined) {
+      Fs.rmSync(this.#homeOf(machine), { recursive: true, force: true })
+      Fs.mkdirSync(this.#homeOf(machine))
+    } else this.hardware.provision(machine)
     this.#machines.set(machine, { entry: await install(version), key })
   }
 
@@ -74,7 +85,14 @@ export class RealDriver implements Driver {
     const log = Fs.openSync(this.#logOf(machine), "a")
     const cache = Path.join(tmpdir(), "compile-cache")
     spawn("ip", [...Namespaces.exec(machine), process.execPath, entry, "up", ...flags], {
-      env: { PATH: process.env["PATH"], HOME: home, TMPDIR: home, NODE_COMPILE_CACHE: cache, SHOAL_KEY: key },
+      env: {
+        PATH: process.env["PATH"],
+        HOME: home,
+        TMPDIR: home,
+        NODE_COMPILE_CACHE: cache,
+        SHOAL_KEY: key,
+        ...this.hardware?.environmentOf(machine)
+      },
       stdio: ["ignore", log, log]
     })
     Fs.closeSync(log)
@@ -143,6 +161,7 @@ export class RealDriver implements Driver {
 
   close(): Promise<void> {
     this.isolate([])
+    this.hardware?.close()
     return Leftovers.sweep(this.#root)
   }
 }

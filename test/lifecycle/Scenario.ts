@@ -2,7 +2,8 @@
  *
  * Steps select machines by index modulo the cluster size, and a step that does not apply is skipped, so every subsequence of a
  * scenario is also a valid scenario. */
-import { mulberry32 } from "../../src/testing/World.ts"
+import { Dice } from "./Dice.ts"
+import type { Fault } from "./Faults.ts"
 import * as Features from "./Features.ts"
 
 /** A change to one function. `promote` sends traffic to a rollout until the cluster promotes it; `cancel` aborts the rollout. */
@@ -31,6 +32,7 @@ export interface Selection {
 
 export type Step =
   | AnyWrite
+  | Fault
   /** `migrate` adds machines, then stops all the old ones at once. */
   | { readonly op: "join" | "migrate"; readonly count: number }
   | Selection & { readonly op: "leave" }
@@ -54,6 +56,8 @@ export interface Scenario {
   readonly seed: number
   readonly size: number
   readonly infrastructure: "processes" | "in-place"
+  /** Set if the nodes keep their jobs in a shared database. */
+  readonly queue?: "database"
   readonly steps: ReadonlyArray<Step>
 }
 
@@ -61,26 +65,6 @@ const functionNames = ["api", "web"] as const
 export const maxMachines = 5
 
 const minSteps = 12
-
-class Dice {
-  readonly #next: () => number
-
-  constructor(seed: number) {
-    this.#next = mulberry32(seed)
-  }
-
-  between(min: number, max: number): number {
-    return min + Math.floor(this.#next() * (max - min + 1))
-  }
-
-  pick<A>(choices: readonly [A, ...ReadonlyArray<A>]): A {
-    return choices[this.between(0, choices.length - 1)] ?? choices[0]
-  }
-
-  repeat<A>(min: number, max: number, make: () => A): ReadonlyArray<A> {
-    return Array.from({ length: this.between(min, max) }, make)
-  }
-}
 
 /** Returns a few related steps. Independent draws would rarely line up a rollout with its promotion, or an upgrade with its abort. */
 const episode = (dice: Dice): ReadonlyArray<Step> => {

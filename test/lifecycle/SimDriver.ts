@@ -6,8 +6,9 @@ import { SimNet } from "../../src/testing/SimNet.ts"
 import { World } from "../../src/testing/World.ts"
 import { ReleaseSource } from "../../src/upgrade/ReleaseSource.ts"
 import { programOf } from "../upgrade/ReleaseCluster.ts"
-import type { Driver } from "./Driver.ts"
+import type { Driver, Hardware } from "./Driver.ts"
 import type { Scenario } from "./Scenario.ts"
+import * as SimJobs from "./SimJobs.ts"
 import { addressesOf, type Environment, SimMachine } from "./SimMachine.ts"
 
 const sourceOf = (versions: ReadonlyArray<string>): ReleaseSource["Service"] => {
@@ -23,14 +24,45 @@ const sourceOf = (versions: ReadonlyArray<string>): ReleaseSource["Service"] => 
   })
 }
 
-export const make = ({ infrastructure, seed }: Scenario): Driver => {
+const hardwareOf = (machines: ReadonlyMap<number, SimMachine>, environment: Environment): Hardware => ({
+  supports: ({ kind }) => kind !== "split-database" || environment.connect !== undefined,
+  configureKey: (machine, key) => machines.get(machine)?.configureKey(key),
+  shiftClocks: (shifted, byMs) => {
+    if (shifted === "all") environment.clockOffset += byMs
+    for (const [machine, { skew }] of machines) if (shifted === "all" || shifted.includes(machine)) skew.offset += byMs
+  },
+  setDisk: (machine, condition) => machines.get(machine)?.setDisk(condition),
+  damage: (machine, part) => machines.get(machine)?.storage.damage(part),
+  snapshot: (machine) => machines.get(machine)?.storage.snapshot() ?? (() => {}),
+  cut: (from, to) => {
+    for (const a of addressesOf(from)) for (const b of addressesOf(to)) environment.net.cut(a, b)
+  },
+  blockDatabase: (blocked) => {
+    for (const [machine, each] of machines) each.reachesDatabase = !blocked.includes(machine)
+  },
+  runsFile: "",
+  runs: () => environment.runs
+})
+
+export const make = ({ infrastructure, queue, seed }: Scenario): Driver => {
   const world = new World({ seed, mostEvents: 100_000 })
   const net = new SimNet(world, { latency: [0.2, 3] })
   const versions: Array<string> = []
   const brokenVersions = new Set<string>()
-  const environment: Environment = { net, infrastructure, brokenVersions, source: sourceOf(versions), log: [] }
+  const environment: Environment = {
+    net,
+    infrastructure,
+    brokenVersions,
+    source: sourceOf(versions),
+    connect: queue && SimJobs.makeDatabase(world),
+    servers: new Map(),
+    clockOffset: 0,
+    log: [],
+    runs: []
+  }
   const machines = new Map<number, SimMachine>()
   return {
+    hardware: hardwareOf(machines, environment),
     provision: async (machine, image) => void machines.set(machine, new SimMachine(machine, image, environment)),
     start: (machine, peers) => machines.get(machine)?.start(peers),
     stop: (machine) => machines.get(machine)?.stop(),

@@ -16,6 +16,7 @@ import * as JobLink from "../../src/functions/protocol/JobLink.ts"
 import type * as Link from "../../src/functions/protocol/Link.ts"
 import { ValueFeed } from "../../src/gateway/ValueFeed.ts"
 import { JobStore } from "../../src/jobs/store/JobStore.ts"
+import { Keyring, type Ring } from "../../src/membership/Keyring.ts"
 import * as RolloutRecord from "../../src/rollout/RolloutRecord.ts"
 import { Sealing } from "../../src/secrets/Sealing.ts"
 import { FigureBook } from "../../src/telemetry/stats/StatsRpc.ts"
@@ -25,10 +26,11 @@ import type { Request, Response } from "./Driver.ts"
 
 const unconfirmed: Response = { status: 503, body: JSON.stringify({ reason: "unavailable", retryable: true }) }
 
-const enqueue = Effect.fnUntraced(function*(name: string, delay: Request["delay"] = "0d") {
+const enqueue = Effect.fnUntraced(function*(name: string, { body = "", delay = "0d" }: Request) {
   const callId = `job-${yield* Random.nextIntBetween(0, 2 ** 40)}`
-  const element = JobLink.encodeRequest({ url: "/", headers: [], body: "" })
-  const job = { name, id: callId, element, isCustomId: false, delay: Duration.days(Number.parseInt(delay)) }
+  const element = JobLink.encodeRequest({ url: "/", headers: [], body: btoa(body) })
+  const seconds = Number.parseInt(delay) * (delay.endsWith("d") ? 86_400 : 1)
+  const job = { name, id: callId, element, isCustomId: false, delay: Duration.seconds(seconds) }
   const isStored = yield* Effect.isSuccess((yield* JobStore).enqueue(job))
   return isStored ? { status: 202, body: JSON.stringify({ callId }) } : unconfirmed
 })
@@ -40,6 +42,7 @@ export class SimGateway {
   #hasCatalog = false
   #hasView = false
   #isDraining = false
+  #rejection: string | undefined
   #calls = 0
 
   readonly port: Link.ControlPort = {
@@ -48,13 +51,14 @@ export class SimGateway {
   }
 
   get isReady(): boolean {
-    return this.#hasCatalog && this.#hasView && !this.#isDraining
+    return this.#hasCatalog && this.#hasView && !this.#isDraining && this.#rejection === undefined
   }
 
   #receive(message: Link.ToGateway): void {
     if (message._tag === "View") this.#hasView = true
     if (message._tag === "Draining") this.#isDraining = true
     if (message._tag !== "Catalog") return
+    this.#rejection = message.rejection
     this.#hasCatalog ||= message.whole
     this.#values.update(message.values)
     for (const { name, split } of message.functions) this.#splits.set(name, split)
@@ -63,9 +67,10 @@ export class SimGateway {
   }
 
   handle(
-    { body, delay, host, method, path, token }: Request
-  ): Effect.Effect<Response, never, AdminHandler | Catalog | FigureBook | JobStore | Sealing | Store> {
-    if (path.startsWith("/async-function/")) return enqueue(path.slice("/async-function/".length), delay)
+    request: Request
+  ): Effect.Effect<Response, never, AdminHandler | Catalog | FigureBook | JobStore | Keyring | Sealing | Store> {
+    const { host, path } = request
+    if (path.startsWith("/async-function/")) return enqueue(path.slice("/async-function/".length), request)
     if (path === "/readyz") return Effect.succeed({ status: this.isReady ? 200 : 503, body: "" })
     if (host !== undefined) {
       const route = this.#values.view<Route>("domain").values().find(({ domain }) => domain === host)
@@ -73,9 +78,16 @@ export class SimGateway {
     }
     const [, name, reference = ""] = /^\/function\/(\w+)(.*)$/.exec(path) ?? []
     if (name !== undefined) return reference === "/env" ? this.#readSecret(name) : this.#call(name, reference)
+    return Effect.flatMap(Keyring, ({ ring }) => this.#admin(request, ring))
+  }
+
+  #admin({ body, method, path, token }: Request, ring: Ring): Effect.Effect<Response, never, AdminHandler> {
+    if (this.#rejection !== undefined) return Effect.succeed({ status: 503, body: this.#rejection })
     const credential = this.#values.view<Credential>("token").get(TokenText.recordNameOf(hash("sha256", token)))
     const grant = credential?.revokedAt === undefined ? credential?.grant : undefined
-    if (TokenText.isToken(token) && grant === undefined) return Effect.succeed({ status: 403, body: "" })
+    if (grant === undefined && !ring.keys().some((key) => Redacted.value(key.token) === token)) {
+      return Effect.succeed({ status: 403, body: "" })
+    }
     const request = { method, path, grant, query: "", callId: "", body: body === undefined ? body : Buffer.from(body) }
     return Effect.map(Effect.flatMap(AdminHandler, ({ handle }) => handle(request)), (reply) => ({
       status: reply.status,

@@ -1,5 +1,6 @@
 /** A simulated machine: its disk, its node process, and the infrastructure that replaces that process during an upgrade. */
 import * as Cause from "effect/Cause"
+import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -9,18 +10,22 @@ import * as Logger from "effect/Logger"
 import * as Metric from "effect/Metric"
 import * as Random from "effect/Random"
 import * as References from "effect/References"
+import type { Probes } from "../../src/admin/doctor/Doctor.ts"
 import * as NodeKeyring from "../../src/cluster/keys/NodeKeyring.ts"
 import { Store } from "../../src/cluster/Store.ts"
-import * as JobTable from "../../src/jobs/store/JobTable.ts"
 import { Transport } from "../../src/membership/Transport.ts"
-import { SimDisk } from "../../src/testing/SimDisk.ts"
+import * as Machine from "../../src/node/Machine.ts"
 import type { SimNet } from "../../src/testing/SimNet.ts"
 import { TestProcess } from "../../src/testing/TestProcess.ts"
+import type { Skew } from "../../src/testing/World.ts"
 import { Infrastructure, InfrastructureError, type Launch } from "../../src/upgrade/Infrastructure.ts"
 import { ReleaseSource } from "../../src/upgrade/ReleaseSource.ts"
-import type { Image, Request, Response } from "./Driver.ts"
+import type { DiskCondition, Image, Request, Response, Run } from "./Driver.ts"
 import type { Scenario } from "./Scenario.ts"
+import type * as SimJobs from "./SimJobs.ts"
 import * as SimNode from "./SimNode.ts"
+import { SimStorage } from "./SimStorage.ts"
+import type * as SimTls from "./SimTls.ts"
 
 /** Everything the machines of one cluster share. */
 export interface Environment {
@@ -28,7 +33,13 @@ export interface Environment {
   readonly infrastructure: Scenario["infrastructure"]
   readonly source: ReleaseSource["Service"]
   readonly brokenVersions: ReadonlySet<string>
+  /** Connects a node to the shared database, if there is one. */
+  readonly connect: ReturnType<typeof SimJobs.makeDatabase> | undefined
+  readonly servers: Map<string, SimTls.Server>
+  /** How far all wall clocks have been advanced. */
+  clockOffset: number
   readonly log: Array<string>
+  readonly runs: Array<Run>
 }
 
 interface Process {
@@ -42,8 +53,7 @@ interface Process {
 interface Slot {
   readonly name: string
   readonly ip: string
-  readonly disk: SimDisk
-  jobs: JobTable.JobTable
+  readonly storage: SimStorage
   process?: Process | undefined
   /** Starts once the slot is free. */
   pending?: Launch | undefined
@@ -53,9 +63,21 @@ const startupMs = 300
 
 export const addressesOf = (machine: number): readonly [string, string] => [`10.0.0.${machine}`, `10.0.1.${machine}`]
 
+const probesOf = (storage: SimStorage): Probes => ({
+  accepts: () => Effect.succeed(true),
+  machine: Effect.sync(() => ({
+    disk: { folder: "data", free: storage.freeBytes },
+    descriptors: { limit: Infinity, open: undefined },
+    memory: 2 ** 32
+  }))
+})
+
 export class SimMachine {
+  readonly skew: Skew
+  reachesDatabase = true
   readonly #environment: Environment
-  readonly #image: Image
+  readonly #machine: number
+  #image: Image
   readonly #slots: readonly [Slot, Slot]
   readonly #launches = new Set<string>()
   /** Receives requests, and starts again after a reboot. */
@@ -66,17 +88,26 @@ export class SimMachine {
     const { world } = environment.net
     // Slow disks stand in for large bundles: they keep the window open in which a copy is incomplete.
     const latency = world.random() < 0.5 ? [0.1, 1] as const : [5, 40] as const
-    const slot = (name: string, ip: string): Slot => ({
-      name,
-      ip,
-      disk: new SimDisk(world, { latency }),
-      jobs: JobTable.makeMemory()
-    })
+    const slot = (name: string, ip: string): Slot => ({ name, ip, storage: new SimStorage(world, latency) })
     const [first, second] = addressesOf(machine)
     this.#slots = [slot(`n${machine}`, first), slot(`n${machine}.b`, second)]
     this.#active = { slot: this.#slots[0], version: image.version }
     this.#environment = environment
     this.#image = image
+    this.#machine = machine
+    this.skew = { rate: 1, offset: environment.clockOffset }
+  }
+
+  get storage(): SimStorage {
+    return this.#active.slot.storage
+  }
+
+  setDisk(condition: DiskCondition): void {
+    for (const { storage } of this.#slots) storage.condition = condition
+  }
+
+  configureKey(key: string): void {
+    this.#image = { ...this.#image, key }
   }
 
   get isRunning(): boolean {
@@ -96,12 +127,12 @@ export class SimMachine {
     for (const slot of this.#slots) {
       slot.pending = undefined
       this.#kill(slot)
-      slot.disk.powerLoss()
+      slot.storage.disk.powerLoss()
     }
   }
 
   hasBundle(digest: string): boolean {
-    return this.#active.slot.disk.paths(`bundles/${digest}`).length > 0
+    return this.storage.disk.paths(`bundles/${digest}`).length > 0
   }
 
   request(request: Request): Fiber.Fiber<Response> | undefined {
@@ -109,8 +140,9 @@ export class SimMachine {
     return process?.handler && this.#fork(process, process.handler(request))
   }
 
-  #fork<A, E>({ runtime: { context, scheduler } }: Process, effect: Effect.Effect<A, E>): Fiber.Fiber<A, E> {
-    return Effect.runForkWith(context)(effect, { scheduler })
+  #fork<A, E>({ runtime: { context, gate, scheduler } }: Process, effect: Effect.Effect<A, E>): Fiber.Fiber<A, E> {
+    const clock = this.#environment.net.world.clock(this.skew, gate)
+    return Effect.runForkWith(Context.add(context, Clock.Clock, clock))(effect, { scheduler })
   }
 
   #terminate(slot: Slot): void {
@@ -122,11 +154,12 @@ export class SimMachine {
     slot.process?.runtime.end()
     slot.process = undefined
     this.#environment.net.kill(slot.ip)
+    this.#environment.servers.delete(slot.ip)
   }
 
   #spawn(slot: Slot, version: string, launch: string | undefined): void {
-    const { log, net, net: { world }, source } = this.#environment
-    const { disk, ip, name } = slot
+    const { connect, log, net, net: { world }, runs, servers, source } = this.#environment
+    const { ip, name, storage } = slot
     const process: Process = { runtime: new TestProcess(world), shutdown: Deferred.makeUnsafe(), launch }
     const record = (text: string) => log.push(`${(world.now / 1000).toFixed(3)} ${name} ${text}`)
     const logger = Logger.make(({ fiber, logLevel, message }) =>
@@ -139,14 +172,19 @@ export class SimMachine {
       version,
       launch,
       image: this.#image,
-      jobs: slot.jobs,
+      tls: { ip, net, servers },
+      jobs: {
+        table: storage.jobs,
+        database: connect?.(() => !this.reachesDatabase),
+        onRun: (job) => runs.push({ id: job.id, name: job.function, machine: this.#machine })
+      },
       seeds: predecessor === slot ? this.#seeds : [predecessor.ip, ...this.#seeds],
       shutdown: process.shutdown,
       onListening: (handler) => void (process.handler = handler),
       onTakeover: () => void (this.#active = { slot, version })
     })
-    const store = disk.store(process.runtime.gate)
-    const inheritKeys = predecessor.disk.store().read(NodeKeyring.path).pipe(
+    const store = storage.store(process.runtime.gate)
+    const inheritKeys = predecessor.storage.disk.store().read(NodeKeyring.path).pipe(
       Effect.flatMap((file) => Effect.fromOption(file)),
       Effect.flatMap((bytes) => store.replace(NodeKeyring.path, bytes))
     )
@@ -155,8 +193,8 @@ export class SimMachine {
       Effect.andThen(node),
       Effect.provideContext(
         Context.make(Store, store).pipe(
-          // Keys seal simulated datagrams, but simulated streams have no TLS.
-          Context.add(Transport, { ...net.transport(ip), secured: true }),
+          Context.add(Transport, net.transport(ip)),
+          Context.add(Machine.Probing, () => probesOf(storage)),
           Context.add(ReleaseSource, source),
           Context.add(Infrastructure, this.#infrastructure(slot)),
           Context.add(Logger.CurrentLoggers, new Set([logger])),
@@ -177,10 +215,7 @@ export class SimMachine {
     const { pending, process } = slot
     if (pending === undefined || process !== undefined) return
     slot.pending = undefined
-    if (slot !== this.#active.slot) {
-      slot.disk.wipe()
-      slot.jobs = JobTable.makeMemory()
-    }
+    if (slot !== this.#active.slot) slot.storage.wipe()
     this.#spawn(slot, pending.installed.program.version, pending.id)
   }
 

@@ -2,6 +2,7 @@
 import { isDeepStrictEqual } from "node:util"
 import * as Summary from "../tools/Summary.ts"
 import type { Driver } from "./Driver.ts"
+import * as Faults from "./Faults.ts"
 import * as Operator from "./Operator.ts"
 import * as Scenario from "./Scenario.ts"
 
@@ -25,9 +26,14 @@ const report = async (scenario: Scenario.Scenario, failure: Operator.Failure, op
   const command = `npm run test:lifecycle -- ${options.real ? "--real " : ""}--verbose`
   if (options.verbose) console.log(failure.logs)
   console.log(`FAILED [${violation.property}] ${describe(scenario)}, step ${failure.steps}: ${violation.message}`)
-  if (isDeepStrictEqual(scenario, Scenario.generate(scenario.seed))) {
-    console.log(`Replay: ${command} --seed ${scenario.seed}`)
-  }
+  const { seed } = scenario
+  const candidates = [
+    ["routine", Scenario.generate(seed)],
+    ["faults", Faults.generate(seed)],
+    ...Faults.kinds.map((kind) => [kind, Faults.generate(seed, kind)] as const)
+  ] as const
+  const [type] = candidates.find(([, candidate]) => isDeepStrictEqual(scenario, candidate)) ?? []
+  if (type !== undefined) console.log(`Replay: ${command} --only ${type} --seed ${seed}`)
   if (options.keepGoing) return
   if (!options.real && !options.verbose) {
     console.log("Shrinking...")

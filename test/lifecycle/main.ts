@@ -5,20 +5,24 @@ import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
 import { parseArgs } from "node:util"
+import * as Faults from "./Faults.ts"
 import * as Mutants from "./Mutants.ts"
 import * as Namespaces from "./Namespaces.ts"
 import * as Scenario from "./Scenario.ts"
 
 const usage = `Usage: npm run test:lifecycle -- [OPTIONS]
 
-Runs seeded sequences of routine operations and checks the cluster against a model.
+Runs seeded sequences of routine operations and partial failures, and checks the cluster against a model.
+Each seed has one scenario of each type.
 
-  --seeds N        run N seeds (default: 15)
+  --seeds N        run N seeds (default: 15 routine scenarios and 10 with faults)
   --seed S         start at seed S; on its own, run only that seed
+  --only TYPE      run only "routine" scenarios, only "faults", or one kind of fault:
+                   ${Faults.kinds.join(", ")}
   --minutes M      keep starting seeds for M minutes
   --scenario JSON  replay the steps that a failure printed
   --real           use real processes (Linux, as root); on its own, run one short fixed scenario
-  --mutant NAME    reintroduce a known bug, or "all" in turn, and expect a failure
+  --mutant NAMES   reintroduce known bugs in turn (a list with commas, or "all") and expect failures
   --keep-going     list every failing seed instead of shrinking the first
   --verbose        print each step, and the nodes' logs instead of shrinking a failure`
 
@@ -36,6 +40,7 @@ const parseFlags = () => {
         seed: text,
         minutes: text,
         scenario: text,
+        only: text,
         mutant: text,
         real: flag,
         "keep-going": flag,
@@ -57,12 +62,22 @@ const [seed, seeds, minutes] = (["seed", "seeds", "minutes"] as const).map((name
   return /^[1-9]\d{0,8}$/.test(text) ? Number(text) : exitWithUsage(`--${name} needs a positive integer, not "${text}"`)
 })
 
+const { only } = flags
+const kind = Faults.kinds.find((each) => each === only)
+if (only !== undefined && only !== "routine" && only !== "faults" && kind === undefined) {
+  exitWithUsage(`--only needs "routine", "faults" or a kind of fault, not "${only}"`)
+}
+
 function* scenarios(): Generator<Scenario.Scenario, void> {
   if (flags.scenario !== undefined) return yield JSON.parse(flags.scenario) as Scenario.Scenario
-  if (flags.real && (seed ?? seeds ?? minutes) === undefined) return yield Scenario.smoke
+  if (flags.real && (seed ?? seeds ?? minutes ?? only) === undefined) return yield Scenario.smoke
   const count = seeds ?? (minutes !== undefined ? Infinity : seed === undefined ? 15 : 1)
   const deadline = performance.now() + (minutes ?? Infinity) * 60_000
-  for (let i = 0; i < count && performance.now() < deadline; i++) yield Scenario.generate((seed ?? 1) + i)
+  for (let i = 0; i < count && performance.now() < deadline; i++) {
+    if (only === undefined || only === "routine") yield Scenario.generate((seed ?? 1) + i)
+    const isExtra = (seed ?? seeds ?? minutes) === undefined && i >= Faults.kinds.length
+    if (only !== "routine" && !isExtra) yield Faults.generate((seed ?? 1) + i, kind)
+  }
 }
 
 const rerunInSandbox = (): boolean => {
@@ -91,7 +106,9 @@ const loadDriver = async () => {
 const main = async (): Promise<boolean> => {
   const { "keep-going": keepGoing, real, sandboxed, verbose } = flags
   if (flags.mutant !== undefined) {
-    const mutants = Mutants.all.filter(({ name }) => flags.mutant === name || flags.mutant === "all")
+    const mutants = Mutants.all.filter(({ name }) =>
+      flags.mutant?.split(",").includes(name) === true || flags.mutant === "all"
+    )
     if (mutants.length === 0) exitWithUsage(`Choose a mutant: all, ${Mutants.all.map(({ name }) => name).join(", ")}`)
     return Mutants.run(mutants)
   }
