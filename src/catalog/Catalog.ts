@@ -13,6 +13,7 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { NoMaster } from "../cluster/ClusterError.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
+import type { ClusterView } from "../cluster/state/ClusterView.ts"
 import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as Options from "../functions/options/Options.ts"
@@ -211,6 +212,13 @@ const resolveLocal = (
 ): Option.Option<Manifest.Manifest> => {
   const record = node.ledger.get(name)
   return record === undefined ? Option.none() : CatalogState.resolve(record, reference)
+}
+
+/** Whether this node last wrote the record, in its current reign as master. It then knows the function's versions even
+ * if it has never reached a peer, as after a restore on the first node of a rebuilt cluster. */
+const isOwnWrite = (record: CatalogState.CatalogRecord | undefined, { reign, self }: ClusterView): boolean => {
+  const stamp = record && CatalogState.stampOf(record)
+  return stamp !== undefined && stamp.master === self && stamp.epoch === reign?.epoch
 }
 
 /** Provides read-your-writes consistency by pulling from the master if its push has not arrived yet. */
@@ -488,7 +496,8 @@ const make = Effect.gen(function*() {
     const answers = yield* Cache.get(lookups, name)
     const found = resolveLocal(node, name, parsed)
     if (Option.isSome(found)) return found.value
-    const unavailable = !node.sync.isCompared() || (answers.asked > 0 && answers.answered === 0)
+    const isSure = node.sync.isCompared() || isOwnWrite(ledger.get(name), yield* node.peers.view)
+    const unavailable = !isSure || (answers.asked > 0 && answers.answered === 0)
     return yield* new NotFound({ name, unavailable })
   })
   return Catalog.of({

@@ -37,6 +37,16 @@ describe("a node that joins", () => {
     assert.deepInclude(cluster.error(cluster.catalog("c").remove("new")), { _tag: "NotFound", unavailable: true })
   })
 
+  it("knows the versions of a function that it wrote itself, even without a peer", () => {
+    const { cluster } = joined()
+    const erased = cluster.catalog("c").resolve("old", "@0123456789ab")
+    cluster.reign(2, "c", { to: ["c"] })
+    cluster.world.runFor(60_000)
+    assert.deepInclude(cluster.error(erased), { unavailable: true })
+    cluster.get(cluster.deploy("c", "old", "3"))
+    assert.deepInclude(cluster.error(erased), { _tag: "NotFound", unavailable: false })
+  })
+
   it("has every missed change by the time it reports ready", () => {
     for (const master of ["a", "c"]) {
       const { cluster, current, isWhole, resolve } = joined()
