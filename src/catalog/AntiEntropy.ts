@@ -26,8 +26,6 @@ import { copies } from "./Durability.ts"
 import * as MasterCatchUp from "./MasterCatchUp.ts"
 import type { RecordStore } from "./RecordStore.ts"
 
-export { copies }
-
 /** Maximum time between sync rounds. Jitter shortens it by up to half. */
 const intervalMs = 2000
 const callTimeout = "1 second"

@@ -2,7 +2,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import { spawnSync } from "node:child_process"
 import * as Fs from "node:fs"
-import { type Answer, LocalCluster, type Node, waitUntil } from "./LocalCluster.ts"
+import { type Answer, ended, LocalCluster, type Node, shoal, waitUntil } from "./LocalCluster.ts"
 
 const possible = spawnSync("unshare", ["--mount", "mount", "-t", "tmpfs", "tmpfs", "/mnt"], { stdio: "ignore" })
   .status === 0
@@ -34,7 +34,7 @@ const fill = (node: Node): () => void => {
 }
 
 describe.skipIf(!possible)("a master whose disk is full", () => {
-  it("hands over, so that deploys keep working through every node", async () => {
+  it("hands over, so that writes keep working, with a warning if they have fewer copies", async () => {
     const cluster = await LocalCluster.start(4, {
       placeOf: (name) => ({
         host: "127.0.0.1",
@@ -55,6 +55,14 @@ describe.skipIf(!possible)("a master whose disk is full", () => {
         for (const name of names) assert.strictEqual((await node.call(`/function/${name}`)).body, name, node.name)
       }
       assert.match(full.stderr, /handing over.*free up space for/)
+      const [contact, , leaver] = cluster.alive.filter((node) => node !== full)
+      leaver?.kill("SIGTERM")
+      await ended(leaver ?? full)
+      const server = ["--server", contact?.http ?? ""]
+      const created = await shoal(["token", "create", "ci", ...server])
+      assert.strictEqual(created.code, 0, created.stderr)
+      assert.include(created.stderr, "stored on only 2 of 3 disks")
+      assert.match((await shoal(["doctor", ...server])).stdout, /n1: cannot write the catalog to disk/)
       free()
       await waitUntil("it has written what it could not", async () => {
         const records = Fs.readdirSync(`/proc/${full.process.pid}/root${full.dataDir}/records`)
