@@ -1,6 +1,7 @@
 /** Relays `/metrics` and authenticated `/system/*` requests to the control plane.
  *
  * Invariants: M5 (body size, upload time, concurrent requests and streaming responses are all bounded). */
+import * as Lifecycle from "../../functions/Lifecycle.ts"
 import type { Grant } from "../../functions/protocol/Grant.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import type { ControlLink } from "../ControlLink.ts"
@@ -18,6 +19,8 @@ export const maxStreams = 128
 /** Timeout for receiving a request body. */
 const bodyMs = 300_000
 const metricsMs = 1000
+/** Writes to these paths copy files or run startup checks, which have their own time limits. */
+const slowPaths = /^\/system\/(?:functions|restore|bundles|files)(?:\/|$)/
 
 export interface Options extends AccessOptions {
   readonly link: ControlLink
@@ -97,7 +100,8 @@ export class AdminRelay {
 
   #ask(exchange: Exchange.Exchange, question: AdminRequest, done: () => void): void {
     const { adminMs, link } = this.#options
-    const id = link.request(question, adminMs, (answer) => {
+    const isSlow = question.method !== "GET" && slowPaths.test(question.path)
+    const id = link.request(question, isSlow ? Lifecycle.maxRequestMs : adminMs, (answer) => {
       if (answer?._tag !== "AdminReply") {
         const idempotent = DispatchState.isIdempotent(question.method)
         return exchange.error("unavailable", {
