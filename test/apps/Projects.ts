@@ -22,7 +22,7 @@ const digestOf = (directory: string): string => {
   return hash.digest("hex")
 }
 
-const npm = (cwd: string, ...args: ReadonlyArray<string>): Promise<unknown> =>
+export const npm = (cwd: string, ...args: ReadonlyArray<string>): Promise<unknown> =>
   promisify(execFile)("npm", args, {
     cwd,
     env: {
