@@ -119,23 +119,22 @@ export class StaticSites {
     return undefined
   }
 
+  /** Finds another version of a site that has a file that `live` lacks. */
+  #siteWith(request: Request, live: Site, path: string | undefined): Promise<Site | undefined> | undefined {
+    if (path === undefined || path.endsWith(".html") || live.files.has(path)) return undefined
+    const isHashed = HashedAsset.classify(path) !== undefined
+    // During a rollout, a page may refer to any file of the other version.
+    const originOf = (manifest: Link.Version) =>
+      manifest.options?.static && (isHashed || manifest.version === request.peer?.version) && { manifest }
+    return this.#findRecent(request, path, originOf)
+  }
+
   async #serveSite(request: Request): Promise<Outcome> {
-    const { arrivedAt, exchange, manifest, peer, url } = request
+    const { arrivedAt, exchange, manifest, url } = request
     const { headers, method } = exchange.request
     const path = SiteIndex.pathOf(url)
     const live = await this.#files.open({ manifest }, arrivedAt)
-    let site = live
-    if (path !== undefined && !path.endsWith(".html") && !live.files.has(path)) {
-      const isHashed = HashedAsset.classify(path) !== undefined
-      // During a rollout, a page may refer to any file of the other version.
-      site = !isHashed && peer === undefined ?
-        live :
-        await this.#findRecent(
-          request,
-          path,
-          (other) => other.options?.static && (isHashed || other.version === peer?.version) && { manifest: other }
-        ) ?? live
-    }
+    const site = await this.#siteWith(request, live, path) ?? live
     const { settings } = live
     const sent = exchange.url.split("?", 1)[0] ?? ""
     const query = exchange.url.slice(sent.length)
@@ -177,35 +176,40 @@ export class StaticSites {
 
   /** Handles a `GET` or `HEAD` request for an app that has a static directory or hashed assets. */
   async #serveApp(request: Request): Promise<Outcome> {
-    const { arrivedAt, exchange, manifest, url } = request
-    const { keepPrefix, staticDirectory: directory } = manifest.options ?? {}
-    const path = SiteIndex.pathOf(url)?.replace(
-      /\/$/,
-      exchange.url.split("?", 1)[0]?.endsWith("/") ? "/index.html" : "/"
-    )
-    if (directory !== undefined && path !== undefined) {
-      const live = await this.#files.open({ manifest, directory }, arrivedAt)
-      const site = live.files.has(path) ? live : HashedAsset.classify(path) && await this.#findRecent(
-        request,
-        path,
-        (other) =>
-          other.options?.staticDirectory !== undefined && { manifest: other, directory: other.options.staticDirectory }
-      )
-      if (site !== undefined) return this.#sendFile(request, { site, path, cacheControl: cacheControlOf(path) })
+    const found = await this.#findStatic(request)
+    if (found !== undefined) return this.#sendFile(request, found)
+    const recent = await this.#findRecentAsset(request)
+    if (request.exchange.response.destroyed) return "aborted"
+    if (recent === undefined) request.call()
+    else {
+      const send = () => void this.#attempt(request, () => this.#sendFile(request, recent))
+      request.call((options) => new RecentAssetCall(options, send))
     }
-    const recent = await this.#findRecentAsset(request, keepPrefix === true ? exchange.url : url)
-    if (exchange.response.destroyed) return "aborted"
-    request.call(
-      recent &&
-        ((options) =>
-          new RecentAssetCall(options, () => void this.#attempt(request, () => this.#sendFile(request, recent))))
-    )
     return "called"
   }
 
+  async #findStatic(request: Request): Promise<Found | undefined> {
+    const { arrivedAt, exchange, manifest, url } = request
+    const [directory, requested] = [manifest.options?.staticDirectory, SiteIndex.pathOf(url)]
+    if (directory === undefined || requested === undefined) return undefined
+    const path = /^[^?]*\/(?:\?|$)/.test(exchange.url) ? `${requested}index.html` : requested
+    // If this node cannot extract the files, only requests that look like a file fail. The app can handle the rest.
+    const live = await this.#files.open({ manifest, directory }, arrivedAt)
+      .catch((error: unknown) => /\.\w+$/.test(requested) ? Promise.reject(error) : undefined)
+    const originOf = (other: Link.Version) => {
+      const directory = other.options?.staticDirectory
+      return directory !== undefined && { manifest: other, directory }
+    }
+    const site = live?.files.has(path) === true
+      ? live
+      : HashedAsset.classify(path) && await this.#findRecent(request, path, originOf)
+    return site && { site, path, cacheControl: cacheControlOf(path) }
+  }
+
   /** Finds a hashed asset that the app lacks in its other versions. */
-  async #findRecentAsset(request: Request, sent: string): Promise<Found | undefined> {
-    const { arrivedAt, manifest } = request
+  async #findRecentAsset(request: Request): Promise<Found | undefined> {
+    const { arrivedAt, exchange, manifest } = request
+    const sent = manifest.options?.keepPrefix === true ? exchange.url : request.url
     const url = needlessEscape.test(sent.split("?", 1)[0] ?? "") ? undefined : SiteIndex.pathOf(sent)
     const assets = manifest.options?.hashedAssets
     if (assets === undefined || url?.startsWith(`${assets.path}/`) !== true) return undefined
