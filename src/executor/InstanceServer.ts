@@ -57,6 +57,10 @@ export class InstanceServer {
     this.#socket?.unref()
   }
 
+  ref(): void {
+    this.#socket?.ref()
+  }
+
   close(): void {
     this.#server.close()
     this.#socket?.destroy()

@@ -3,11 +3,20 @@ import process from "node:process"
 
 const events: ReadonlySet<unknown> = new Set(["SIGTERM", "beforeExit", "exit"])
 
+let isOwn = false
+
+/** Adds a listener of Shoal's own, which `onFirstListener` must not attribute to the function. */
+export const unnoticed = (listen: () => void): void => {
+  isOwn = true
+  listen()
+  isOwn = false
+}
+
 /** Calls `notify` when the function first listens for a shutdown event. Until then, its instance can be stopped
  * immediately. */
 export const onFirstListener = (notify: () => void): void => {
   const check = (event: unknown): void => {
-    if (!events.has(event)) return
+    if (isOwn || !events.has(event)) return
     process.off("newListener", check)
     notify()
   }

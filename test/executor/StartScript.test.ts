@@ -111,10 +111,26 @@ describe("A start script", () => {
     assert.isTrue(Apps.hasExited(Number(stuck.logs.seen[0]?.text)))
   })
 
+  it("fails at once if the app has nothing left to do", async () => {
+    const run = (code: string) => project({ start: "node app.js" }, { "app.js": code }).failure()
+    assert.match(await run("setTimeout(() => { process.exitCode = 7 }, 100)"), /exited with code 7/)
+    assert.match(await run(""), /finished without listening/)
+    assert.strictEqual(await run(`require("crypto").pbkdf2("", "", 3e5, 8, "sha1", () => { ${serve("")} })`), "started")
+  })
+
   it("stops after an early unhandled rejection, as Node.js would", async () => {
     const app = `${serve("")} setTimeout(() => Promise.reject(new Error("bad password")), 500)`
     const { start } = project({ start: "node app.js" }, { "app.js": app })
     assert.match(await start().then(async ({ exited }) => (await exited).message, String), /bad password/)
+  })
+
+  it("is killed when it exceeds its memory limit", async () => {
+    const app = `const kept = []; ${
+      serve("void setInterval(() => kept.length < 60 && kept.push(Buffer.alloc(1e7, 1)), 20)")
+    }`
+    const instance = await project({ start: "node app.js; true" }, { "app.js": app }).start()
+    await get(instance)
+    assert.strictEqual((await instance.exited).kind, "out-of-memory")
   })
 
   it("gets its configured grace period", async () => {

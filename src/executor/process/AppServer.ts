@@ -32,11 +32,23 @@ export interface Options extends Control.ProcessData {
 /** How long a scheduled run waits for the exports of an app that is already listening. */
 const exportsMs = 5000
 
-const load = async (options: Options, head: Control.StartHead): Promise<Handler> => {
+const finishedOf = (server: InstanceServer) => (signal: AbortSignal): Promise<void> =>
+  new Promise((resolve) => {
+    const end = (): void => {
+      process.off("beforeExit", end)
+      server.ref()
+      resolve()
+    }
+    Shutdown.unnoticed(() => process.on("beforeExit", end))
+    signal.addEventListener("abort", end)
+    server.unref()
+  })
+
+const load = async (options: Options, server: InstanceServer, head: Control.StartHead): Promise<Handler> => {
   const about = { ...head, bundlePath: options.entry }
   const running = options.run(head)
   const module = await (options.launch.imports === true ? running : Promise.race([running, ListenInterceptor.opened]))
-  const handler = await ServerChoice.choose({ ...options, module, about })
+  const handler = await ServerChoice.choose({ ...options, module, about, finished: finishedOf(server) })
   // A server can listen before its module has finished loading, and some modules never finish.
   const exports = Promise.race([running, new Promise((resolve) => setTimeout(resolve, exportsMs).unref())])
   return ScheduledHandler.route(exports.then(HandlerDetection.detectScheduled).catch(() => undefined), handler, about)
@@ -46,8 +58,8 @@ const load = async (options: Options, head: Control.StartHead): Promise<Handler>
 export const serve = async (options: Options): Promise<void> => {
   const post = (message: Control.FromWorker): void => options.write(`${JSON.stringify(message)}\n`)
   let loadedAt = Infinity
-  const server = new InstanceServer({
-    load: (head) => load(options, head).finally(() => loadedAt = performance.now()),
+  const server: InstanceServer = new InstanceServer({
+    load: (head) => load(options, server, head).finally(() => loadedAt = performance.now()),
     hasBackgroundWork: Call.hasBackgroundWork,
     // Rendering a page takes several milliseconds. With the default `turnMs`, each batch would hold only one call, and
     // the gateway would be woken after every call.

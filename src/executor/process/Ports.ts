@@ -39,7 +39,8 @@ export const findOpen = async (port: number): Promise<string | undefined> => {
 
 /** Repeats `findOpen` until it succeeds. Resolves to undefined once `signal` is aborted. */
 export const waitUntilOpen = async (port: number, signal: AbortSignal): Promise<string | undefined> => {
-  for (await sleep(PollMs); !signal.aborted; await sleep(PollMs)) {
+  const pause = () => sleep(PollMs, undefined, { ref: false })
+  for (await pause(); !signal.aborted; await pause()) {
     const host = await findOpen(port)
     if (host !== undefined) return host
   }

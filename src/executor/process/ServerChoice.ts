@@ -18,11 +18,15 @@ export interface Options extends Control.ProcessData {
   readonly launch: Launch
   readonly module: unknown
   readonly about: Control.StartHead
+  /** Resolves when the app has no work left, which would make Node.js exit. Stops watching once `signal` is aborted. */
+  readonly finished: (signal: AbortSignal) => Promise<void>
 }
 
 /** How long other candidates wait for an app that reads `PORT` to listen on it. */
 const portWaitMs = 3000
 const pollMs = 10
+
+const isLegacy = ({ readsPort, script }: Launch): boolean => readsPort === undefined && script === undefined
 
 const warn = (text: string): void => console.warn(Lifecycle.warningPrefix + text)
 
@@ -71,14 +75,21 @@ const findHandler = async (options: Options): Promise<Handler> => {
   }
   const found = new AbortController()
   const opened = Ports.waitUntilOpen(port, found.signal)
-  const host = await Promise.race([ListenInterceptor.wait(Math.max(1, deadline - Date.now())), opened])
+  const waits = [ListenInterceptor.wait(Math.max(1, deadline - Date.now())), opened]
+  if (!isLegacy(launch)) waits.push(options.finished(found.signal).then(() => undefined))
+  const host = await Promise.race(waits)
   found.abort()
   const handler = await preferPort(options) ?? await HandlerDetection.detect(undefined, about) ??
     await proxyTo(host, port)
   if (handler !== undefined) return handler
+  // The app has already printed its reason, so let it exit as it would under Node.js.
+  if (Number(process.exitCode ?? 0) !== 0 && Date.now() < deadline) process.exit()
+  const explanation = await HandlerDetection.explain(module)
   throw new HandlerDetection.NoHandler(
-    `it did not listen on process.env.PORT within ${Math.round(listenMs / 1000)} s, and ${await HandlerDetection
-      .explain(module)} ${Command.slowStartRemedy}`
+    Date.now() < deadline - pollMs
+      ? `it finished without listening on process.env.PORT, and ${explanation}`
+      : `it did not listen on process.env.PORT within ${Math.round(listenMs / 1000)} s, and ${explanation} ` +
+        Command.slowStartRemedy
   )
 }
 
@@ -96,9 +107,9 @@ const describeUnused = (): string | undefined => {
 }
 
 export const choose = async (options: Options): Promise<Handler> => {
-  const { about, launch: { imports, readsPort, script } } = options
+  const { about, launch: { imports, script } } = options
   let handler = await findHandler(options)
-  if (imports === true || (readsPort === undefined && script === undefined)) return handler
+  if (imports === true || isLegacy(options.launch)) return handler
   let chosen = ListenInterceptor.hasAssigned() ? ListenInterceptor.first() : undefined
   let warning: string | undefined
   const revisit = async (): Promise<void> => {

@@ -1,4 +1,5 @@
 /** Starts one instance for an `InstancePool`: fetches its bundle and secrets, and makes room for it if necessary. */
+import { setTimeout as sleep } from "node:timers/promises"
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import type { SecretInjector } from "../secrets/SecretInjector.ts"
@@ -38,6 +39,10 @@ const fileErrors: ReadonlySet<Executor.StartReason> = new Set([
   "crashed"
 ])
 
+/** Verifying a large app takes long, so its failure is reported after this time. The repair continues, and benefits the
+ * next start. */
+const appRepairMs = 3000
+
 export const asStartError = (error: unknown): Executor.StartError =>
   Executor.isStartError(error)
     ? error
@@ -71,7 +76,9 @@ export const run = async (
     return await start()
   } catch (error) {
     const blamesFile = Executor.isStartError(error) && fileErrors.has(error.reason)
-    if (!blamesFile || !await resources.repair(manifest)) throw error
+    if (!blamesFile) throw error
+    const timeouts = options?.runtime === undefined ? [] : [sleep(appRepairMs, false, { ref: false })]
+    if (!await Promise.race([resources.repair(manifest), ...timeouts])) throw error
     return await start()
   }
 }

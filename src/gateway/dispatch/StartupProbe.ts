@@ -134,12 +134,15 @@ export class StartupProbe {
     const failed = (reason: Executor.StartReason, message: string): Link.StartupResult => {
       return { ...refused(reason, message), lines, tookMs: Math.round(dispatcher.now() - began) }
     }
+    const wasRunning = pool.slots.some(({ outdated }) => !outdated)
     let started = await pool.warm(hooks)
     // Retry once, because another function may have crashed the host process, or a concurrent deploy of the same
     // version may have canceled the startup.
     if (Executor.isStartError(started) && retryableReasons.has(started.reason)) started = await pool.warm(hooks)
     if (this.#starts.get(manifest.version) === ending) this.#starts.delete(manifest.version)
     if (Executor.isStartError(started)) return failed(started.reason, started.message)
+    // The instance may have been running before this deploy.
+    const tookMs = Math.round(wasRunning ? dispatcher.now() - began : started.initMs)
     await Promise.race([started.ping(aliveMs), started.exited])
     const ended = await Promise.race([started.exited, Promise.resolve(undefined)])
     if (ended !== undefined) return failed(ended.kind, ended.message)
@@ -154,7 +157,7 @@ export class StartupProbe {
     }
     return {
       _tag: "Started",
-      tookMs: Math.round(started.initMs),
+      tookMs,
       ...(warnings.size > 0 ? { warnings: [...warnings] } : {})
     }
   }
