@@ -65,10 +65,8 @@ export class ModuleGraph {
     const target = isBuiltin(value) ? undefined : compiler.link(value, file, node.type === "CallExpression")
     if (target === undefined) return undefined
     const root = Packages.rootOf(target)
-    if (root !== undefined && root !== Packages.rootOf(file)) {
-      dependencies.addFolder(root)
-      if (!isGuarded) this.required.add(root)
-    }
+    if (root !== undefined) dependencies.addFolder(root)
+    if (root !== undefined && !isGuarded) this.required.add(root)
     const written = Path.resolve(Path.dirname(file), value)
     if (!value.startsWith(".")) dependencies.add(Packages.nameOf(value), Path.dirname(file))
     else tree.follow(FileTree.isFile(written) || FileTree.isDirectory(written) ? written : Path.dirname(target))

@@ -16,7 +16,8 @@ export interface Manifest {
   readonly optionalDependencies?: Versions
   readonly peerDependencies?: Versions
   readonly peerDependenciesMeta?: Readonly<Record<string, { readonly optional?: boolean }>>
-  readonly workspaces?: ReadonlyArray<string> | { readonly packages?: ReadonlyArray<string> }
+  /** A list of globs, which Yarn also accepts under `packages`. */
+  readonly workspaces?: ReadonlyArray<string> & { readonly packages?: ReadonlyArray<string> }
   readonly os?: unknown
   readonly cpu?: unknown
 }
@@ -56,14 +57,14 @@ export const projectOf = (folder: string): string => findUp(folder, "package.jso
 
 /** Lists the members of the npm, pnpm or Yarn workspace at `root`. */
 export const membersOf = (root: string): ReadonlyArray<string> => {
-  const { workspaces = [] } = manifestOf(root)
+  const { workspaces } = manifestOf(root)
   const yaml = /^packages:.*(?:\r?\n(?:[ \t#-].*)?)*/m.exec(
     TextFile.readSync(Path.join(root, "pnpm-workspace.yaml")) ?? ""
   )
   const globs = [
-    ...("length" in workspaces ? workspaces : workspaces.packages ?? []),
+    ...[workspaces?.packages ?? workspaces].flat(),
     ...yaml?.[0].replace(/^packages:|#.*|^\s*-/gm, "").match(/[^\s"',[\]]+/g) ?? []
-  ].filter((glob) => !glob.startsWith("!"))
+  ].filter((glob) => typeof glob === "string" && !glob.startsWith("!"))
   const exclude = (path: string): boolean => Path.basename(path) === "node_modules"
   return Fs.globSync(globs.map((glob) => `${glob}/package.json`), { cwd: root, exclude })
     .map((file) => Path.join(root, file, "..")).sort()

@@ -152,12 +152,8 @@ export const packApp = async ({ server, start, ...app }: App, options: Options) 
   const selection = await ProjectFiles.select({ ...app, tree, isProject, modules, external, commands, listed })
   const { compiler, graph: { readsPort, required, writesFiles }, path } = selection
   const platforms = bundle === undefined ? platformsOf(required) : checkPlatforms(bundle, start.entry ?? cwd)
-  const launcher = {
-    ...start,
-    ...start.entry === undefined ? {} : main,
-    path,
-    ...modules.length === 0 ? {} : { readsPort }
-  }
+  const port = server !== undefined ? { readsPort: true } : modules.length === 0 ? {} : { readsPort }
+  const launcher = { ...start, ...start.entry === undefined ? {} : main, path, ...port }
   const served = addServed(
     tree,
     cwd,
@@ -232,19 +228,9 @@ export const packServer = async (server: Frameworks.Server, path: string, option
   const { entry, framework, module, output, project } = server
   const hasCommands = script !== undefined || options.tasks !== undefined
   const cwd = hasCommands ? project : server.cwd
-  const start = script ?? { entry }
-  const external = [
-    ...options.external ?? [],
-    ...server.args === undefined ? [] : [Packages.nameAt(Packages.rootOf(entry) ?? "")]
-  ]
-  const app = {
-    server,
-    cwd,
-    start,
-    isProject: hasCommands || module !== undefined,
-    modules: module === undefined ? [] : [module]
-  }
-  const packed = await packApp(app, { ...options, external })
+  const modules = module === undefined ? [] : [module, entry]
+  const isProject = hasCommands || module !== undefined
+  const packed = await packApp({ server, cwd, isProject, modules, start: script ?? { entry } }, options)
   // Earlier releases derived the function name from these paths. Keep that name for backward compatibility.
   const keepsName = framework !== "Next.js" && (path === entry || (path === output && framework === "SvelteKit"))
   return {

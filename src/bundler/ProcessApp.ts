@@ -9,10 +9,7 @@ export interface Options {
   readonly tree: FileTree
   readonly cwd: string
   /** `entry` and `path` hold local paths. */
-  readonly start: Pick<Launch.Launch, "command" | "entry" | "path" | "readsPort" | "script"> & {
-    readonly imports?: true
-    readonly label?: string
-  }
+  readonly start: Omit<Launch.Launch, "cwd" | "directories" | "links" | "modules" | "resolutions">
   readonly compiler?: Pick<Compiler, "modules" | "resolutions"> | undefined
   readonly platforms?: ReadonlyArray<string> | undefined
 }

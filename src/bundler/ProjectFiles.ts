@@ -45,11 +45,11 @@ export interface Selection {
 }
 
 const caches = new RegExp(
-  "[\\\\/](?:__pycache__|function\\.json|\\.DS_Store|\\.(?:next|yarn)[\\\\/](?:cache|dev)|" +
+  "[\\\\/](?:__pycache__|function\\.json|\\.DS_Store|nohup\\.out|[^\\\\/]+\\.(?:log|swp)|\\.(?:next|yarn)[\\\\/](?:cache|dev)|" +
     "\\.(?:\\w+_cache|(?:parcel-)?cache|angular|idea|nx|pnpm-store|svelte-kit|terraform|tox|turbo|vercel|vscode|wrangler))$"
 )
 
-/** Adds everything under `root` but caches and installed packages. Packages that a build has copied into a hidden
+/** Adds everything under `root` but caches, logs and installed packages. Packages that a build has copied into a hidden
  * output directory, such as `.output`, are part of that build. */
 const addProject = (tree: FileTree.FileTree, root: string): void => {
   const isInstall = (path: string): boolean =>

@@ -22,6 +22,7 @@ describe("Dependencies", () => {
         "server.js": `require("imported"); ${server}`,
         "migrations/1.js": "",
         ".next/cache/large": "",
+        "dev.log": "",
         ...Object.assign({}, ...["a", "b", "driver", "imported", "lint", "typescript"].map((name) => installed(name))),
         "node_modules/a/package.json": JSON.stringify({
           dependencies: { b: "1" },

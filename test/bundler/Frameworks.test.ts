@@ -149,6 +149,26 @@ describe("Frameworks", () => {
       assert.match((yield* Effect.flip(serving("missing"))).message, /does not exist/)
     }).pipe(Effect.scoped))
 
+  it.live("runs a React Router build with its server, even if that is a development dependency", () =>
+    Effect.gen(function*() {
+      const project = yield* shop({
+        "package.json": JSON.stringify({ scripts: { start: "react-router-serve ./build/server/index.js" } }),
+        "build/server/index.js": `import "renderer"\nexport const assetsBuildDirectory = "build/client"`,
+        "build/client/assets/a.js": "",
+        ...Project.installed("renderer"),
+        ...Project.installed("compression"),
+        ...Project.installed("@react-router/serve", "react-router-serve"),
+        "node_modules/@react-router/serve/index.js": `require("./cli.js")`,
+        "node_modules/@react-router/serve/cli.js": `require("compression")`
+      })
+      const bundled = yield* Bundler.bundle(project)
+      assert.deepInclude(Project.launchOf(bundled), { entry: ".shoal-start.mjs", readsPort: true })
+      assert.includeMembers(
+        [...Project.pathsOf(bundled)],
+        ["build/client/assets/a.js", "node_modules/renderer/index.js", "node_modules/compression/index.js"]
+      )
+    }).pipe(Effect.scoped))
+
   it.live("rejects a project that has not been built", () =>
     Effect.gen(function*() {
       for (const name of ["next", "nuxt", "@sveltejs/kit", "@react-router/dev", "vite"]) {
