@@ -1,10 +1,13 @@
-/** Adds the startup check to the deploys of a program that embeds a node. */
+/** Adds the release command and the startup check to the deploys of a program that embeds a node. */
+import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schedule from "effect/Schedule"
 import * as StartupError from "../admin/StartupError.ts"
 import { Catalog, Invalid } from "../catalog/Catalog.ts"
+import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as Manifest from "../functions/Manifest.ts"
+import * as Options from "../functions/options/Options.ts"
 import type { NotStarted } from "../functions/StartupCheck.ts"
 import * as LocalGateway from "../placement/LocalGateway.ts"
 import { Placer } from "../placement/Placer.ts"
@@ -16,27 +19,50 @@ const toInvalid = (failure: NotStarted): Invalid => {
   return new Invalid({ detail: detail.filter((line) => line !== undefined).join("\n") })
 }
 
-export const layer: Layer.Layer<Catalog, never, Catalog | Placer> = Layer.effect(Catalog)(Effect.gen(function*() {
-  const catalog = yield* Catalog
-  const placer = yield* Placer
-  const gateway = yield* LocalGateway.current
-  // The gateway connects just after the node's layers are built.
-  const connected = Effect.suspend(() => Effect.fromNullishOr(gateway.link)).pipe(
-    Effect.retry({ schedule: Schedule.spaced("10 millis"), times: 100 }),
-    Effect.mapError(() => new Invalid({ detail: "cannot check the function, because this node has left the cluster" }))
-  )
-  /** Counts down, because the gateway numbers its own requests upward. */
-  let lastRequest = 0
-  return Catalog.of({
-    ...catalog,
-    deploy: Effect.fn("Catalog.deploy")(function*(deployment) {
-      yield* Effect.annotateCurrentSpan("function", deployment.name)
-      const { manifest, publish } = yield* catalog.stage(deployment)
-      const goesLive = (deployment.alias ?? Manifest.live) === Manifest.live
-      return yield* (yield* connected).checks.runRequest(
-        --lastRequest,
-        (starter) => placer.spread(starter, { node: undefined, goesLive })(manifest, () => publish)
+export const layer: Layer.Layer<Catalog, never, Catalog | ClusterManager | Placer> = Layer.effect(Catalog)(
+  Effect.gen(function*() {
+    const catalog = yield* Catalog
+    const services = Context.add(Context.make(Catalog, catalog), ClusterManager, yield* ClusterManager)
+    const placer = yield* Placer
+    const gateway = yield* LocalGateway.current
+    // The gateway connects just after the node's layers are built.
+    const connected = Effect.suspend(() => Effect.fromNullishOr(gateway.link)).pipe(
+      Effect.retry({ schedule: Schedule.spaced("10 millis"), times: 100 }),
+      Effect.mapError(() =>
+        new Invalid({ detail: "cannot check the function, because this node has left the cluster" })
       )
-    }, Effect.catchTag("NotStarted", (failure) => Effect.fail(toInvalid(failure))))
+    )
+    /** Counts down, because the gateway numbers its own requests upward. */
+    let lastRequest = 0
+    return Catalog.of({
+      ...catalog,
+      deploy: Effect.fn("Catalog.deploy")(
+        function*(deployment) {
+          yield* Effect.annotateCurrentSpan("function", deployment.name)
+          const { manifest, publish } = yield* catalog.stage(deployment)
+          const goesLive = (deployment.alias ?? Manifest.live) === Manifest.live
+          const { checks } = yield* connected
+          // Loaded on demand, like the admin API.
+          const tasks = yield* Effect.promise(() => import("../admin/TaskRoutes.ts"))
+          yield* tasks.validate({
+            service: manifest.name,
+            bundle: deployment.bundle,
+            ...Options.toField(manifest.options)
+          })
+          yield* tasks.release(placer, manifest)
+          const finish = () => Effect.andThen(goesLive ? tasks.checkProcesses(placer, manifest) : Effect.void, publish)
+          return yield* checks.runRequest(
+            --lastRequest,
+            (starter) => placer.spread(starter, { node: undefined, goesLive })(manifest, finish)
+          )
+        },
+        Effect.scoped,
+        Effect.provideContext(services),
+        Effect.catchTags({
+          NotStarted: (failure) => Effect.fail(toInvalid(failure)),
+          Refusal: ({ detail }) => Effect.fail(new Invalid({ detail }))
+        })
+      )
+    })
   })
-}))
+)

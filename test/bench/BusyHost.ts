@@ -54,9 +54,14 @@ const measure = Effect.fnUntraced(function*(name: keyof typeof loads) {
   const waits: Array<number> = []
   const controls: Array<number> = []
   yield* Effect.scoped(Effect.gen(function*() {
-    for (let i = 0; i < fibers; i++) yield* Effect.forkScoped(loads[name])
     yield* sample(read(() => performance.now()), waits)
     yield* sample(ask<number>((reply) => reply), controls)
+    yield* Effect.sleep(0)
+    // Plain loops, because a fiber that started and stopped the others would itself wait for a turn again and again.
+    yield* Effect.acquireRelease(
+      Effect.sync(() => Array.from({ length: fibers }, () => Effect.runFork(loads[name]))),
+      (running) => Effect.sync(() => running.forEach((fiber) => fiber.interruptUnsafe()))
+    )
     yield* Effect.sleep(duration)
   }))
   peers.send("report")

@@ -59,6 +59,13 @@ it.live("deploys only code that starts, from bytes or from a file", () =>
     yield* Deploy.file(write("greet.ts", reads))
     assert.strictEqual(yield* call("greet"), "from a file")
 
+    const options = { runtime: "process", release: { command: "exit 3" } } as const
+    const unreleased = yield* Effect.flip(
+      Deploy.file(write("greet.ts", `export default () => new Response("v3")`), { options })
+    )
+    assert.include(unreleased.message, "the release command")
+    assert.strictEqual(yield* call("greet"), "from a file")
+
     yield* Deploy.file(write("echo.ts", echo))
     assert.strictEqual(yield* (yield* Functions.client(Echo, "echo")).Echo(), "echo")
   }).pipe(Effect.scoped, Effect.provide(Layer.provideMerge(node, Logger.layer([])))))
