@@ -6,6 +6,7 @@ import { NodeHttp } from "../../os/NodeHttp.ts"
 import type { Call } from "../dispatch/Call.ts"
 import * as CallError from "../dispatch/CallError.ts"
 import type { Caller } from "./Caller.ts"
+import * as ErrorPage from "./ErrorPage.ts"
 import type { Pair } from "./Headers.ts"
 
 /** A response that references its call, so that event handlers need no per-request closure. */
@@ -239,7 +240,8 @@ export class Exchange<A extends ResponseSink = Response> {
     const headers = [...extra, ...this.readable, "Cache-Control", "no-store"]
     const after = CallError.retryAfter(reason, detail)
     if (after !== undefined) headers.push("Retry-After", String(after))
-    this.answer(CallError.status(reason), "application/json", CallError.body(reason, this.callId, detail), headers)
+    const { body, type } = ErrorPage.render(this, reason, detail)
+    this.answer(CallError.status(reason), type, body, headers)
   }
 
   answer(

@@ -71,3 +71,13 @@ it.each([
   const socket = Net.connect(site.port, "127.0.0.1").end(`${header}GET / HTTP/1.1\r\nHost: plain.test\r\n\r\n`)
   expect(await text(socket)).toMatch(/^HTTP\/1.1 400 [^]*the PROXY protocol is not supported/)
 })
+
+it.each(["http", "https", "h2"] as const)("sends a browser a platform error as a page over %s", async (protocol) => {
+  await using site = await Site.start(document)
+  const typeFor = async (accept: string) =>
+    (await site.call(protocol, "/", { method: "TRACE", headers: { accept } })).headers["content-type"]
+  expect([await typeFor("text/html,*/*"), await typeFor("*/*")]).toEqual([
+    "text/html; charset=utf-8",
+    "application/json"
+  ])
+})
