@@ -13,7 +13,9 @@ const Certificate = Schema.Struct({
   installedAt: Schema.Finite,
   expiresAt: Schema.Finite,
   /** The ACME directory that issued the certificate. Absent if an operator added it. */
-  directory: Schema.optionalKey(Schema.String)
+  directory: Schema.optionalKey(Schema.String),
+  /** The renewal time that the CA suggested. */
+  renewAt: Schema.optionalKey(Schema.Finite)
 })
 export type Certificate = typeof Certificate.Type
 

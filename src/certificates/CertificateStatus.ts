@@ -39,7 +39,9 @@ const describe = (snapshot: Renewal.Snapshot, host: string, inUse: boolean, cont
   const order: OrderRecord.State = (isAutomatic ? snapshot.orders.get(host) : undefined) ?? {}
   const { failure, owner, requested } = order
   const isManaged = isAutomatic && (context.hasAcme || !OrderRecord.isOver(order))
-  const next = failure?.retryAt ?? (certificate && Renewal.renewsAt(certificate))
+  const next = failure
+    ? Renewal.retriesAt(failure, context.now)
+    : certificate && Renewal.renewsAt(certificate, context.now)
   const listed = {
     host,
     status: certificate ? statusOf(certificate, context) : failure ? "failed" : isManaged ? "pending" : "missing",

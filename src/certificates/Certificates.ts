@@ -107,7 +107,7 @@ const explainNotRenewable = (snapshot: Renewal.Snapshot, host: string, now: numb
   if (!Renewal.isAutomatic(snapshot, host)) {
     return "its certificate was added manually; replace it with `shoal cert add`, or run `shoal cert remove` to use ACME"
   }
-  const until = snapshot.orders.get(host)?.failure?.limitedUntil ?? 0
+  const until = Renewal.limitedUntil(snapshot.orders.get(host)?.failure, now)
   return until > now ? `the CA does not allow another attempt until ${CertificateStatus.iso(until)}` : undefined
 }
 
@@ -124,7 +124,7 @@ const renew = Effect.fn("Certificates.renew")(function*({ acme, adminDomain }: O
   const failure = order?.failure && { ...order.failure, retryAt: now }
   // A conflict means that a node has just started the order.
   yield* Effect.catchTag(
-    Inventory.writeOrder(host, order, { requested: true, placed: order?.placed, failure }),
+    Inventory.writeOrder(host, order, { requested: true, placed: order?.placed, failure }, now),
     "Superseded",
     () => Effect.void
   )

@@ -1,5 +1,4 @@
 /** Reads and writes the certificate records in the catalog. */
-import * as Clock from "effect/Clock"
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -72,8 +71,8 @@ export const updateCertificate = Effect.fnUntraced(
 
 /** Replaces a host's order record. Fails with `Superseded` if the stored record is no longer `seen`. */
 export const writeOrder = Effect.fnUntraced(
-  function*(host: string, seen: OrderRecord.OrderRecord | undefined, state: OrderRecord.State) {
-    const next = { ...state, host, revision: (seen?.revision ?? 0) + 1, updatedAt: yield* Clock.currentTimeMillis }
+  function*(host: string, seen: OrderRecord.OrderRecord | undefined, state: OrderRecord.State, now: number) {
+    const next = { ...state, host, revision: (seen?.revision ?? 0) + 1, updatedAt: now }
     return yield* (yield* Catalog).update(
       OrderRecord.kind,
       yield* recordName(host),

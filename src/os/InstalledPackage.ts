@@ -23,7 +23,7 @@ const resolveFrom = (place: string | undefined, name: string): string | undefine
 
 /** Synchronously loads a CommonJS package. Throws an error with install instructions if it is missing.
  *
- * @example InstalledPackage.load("acme-client") as typeof import("acme-client") */
+ * @example InstalledPackage.load("pg") as typeof import("pg") */
 export const load = (name: string): unknown => {
   for (const place of [import.meta.url, installation, process.argv[1]]) {
     const file = resolveFrom(place, name)

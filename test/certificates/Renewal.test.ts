@@ -13,7 +13,7 @@ const host = "www.shop.test"
 const manual: Certificate = { chain: "", key: "", issuer: "Test", installedAt: 0, expiresAt: 90 * day }
 const automatic: Certificate = { ...manual, directory }
 const failure = { directory, message: "refused", count: 1, retryAt: 70 * day }
-const master: Renewal.Viewpoint = { directory, isMaster: true, peers: new Set(["b"]) }
+const master: Renewal.Viewpoint = { directory, now: failure.retryAt - 1, isMaster: true, peers: new Set(["b"]) }
 
 const snapshot = (certificates: Record<string, Certificate>, order?: OrderRecord.State): Renewal.Snapshot => ({
   wanted: new Set([host, "*.other.test", "app.localhost"]),
@@ -25,12 +25,43 @@ describe("Renewal", () => {
   it.each<[string, Renewal.Snapshot, number]>([
     ["at once without a certificate", snapshot({ "*.test": manual }), 0],
     ["after two thirds of the lifetime", snapshot({ [host]: automatic }), 60 * day],
+    ["when the CA suggests", snapshot({ [host]: { ...automatic, renewAt: 10 * day } }), 10 * day],
+    [
+      "with a quarter of the lifetime left at the latest",
+      snapshot({ [host]: { ...automatic, renewAt: 89 * day } }),
+      67.5 * day
+    ],
     ["on request", snapshot({ [host]: automatic }, { requested: true }), 0],
     ["after the backoff", snapshot({ [host]: automatic }, { failure }), 70 * day],
     ["at once if the owner is gone", snapshot({ [host]: automatic }, { owner: "c" }), 0],
     ["when a live owner has stalled", snapshot({}, { owner: "b" }), day + 2 * Renewal.attemptMs],
     ["never over an operator's wildcard", snapshot({ "*.shop.test": manual }, { requested: true }), Infinity]
   ])("orders %s", (_, state, at) => expect(Renewal.dueAt(state, host, master)).toBe(at))
+
+  it("does not wait for times that a wrong clock stored", () => {
+    const [now, later] = [day / 2, 365 * day]
+    for (
+      const state of [
+        snapshot({ [host]: automatic }, { failure: { ...failure, retryAt: now + hour } }),
+        snapshot({ [host]: automatic }, { failure: { ...failure, count: 99, retryAt: later, limitedUntil: later } }),
+        snapshot({ [host]: automatic }, { owner: "b" }),
+        snapshot({ [host]: { ...automatic, installedAt: 80 * day } })
+      ]
+    ) expect(Renewal.dueAt(state, host, { ...master, now })).toBeLessThanOrEqual(now)
+    expect(Renewal.limitedUntil({ ...failure, limitedUntil: later }, now)).toBe(0)
+  })
+
+  it("waits for every retry time that a correct clock stores", () => {
+    for (const reason of ["rejected", "unavailable"] as const) {
+      for (const retryAfterMs of [undefined, 1, 3 * day, 30 * day]) {
+        let last: OrderRecord.Failure | undefined
+        for (let count = 0; count < 10; count++) {
+          last = Renewal.fail(last, { reason, message: "", retryAfterMs }, { directory, now: Renewal.maxSkewMs })
+          expect(Renewal.dueAt(snapshot({}, { failure: last }), host, { ...master, now: 0 })).toBe(last.retryAt)
+        }
+      }
+    }
+  })
 
   it("never orders for wildcards, local names or hosts without a domain", () => {
     for (const other of ["*.other.test", "a.other.test", "app.localhost", "unknown.test"]) {

@@ -4,6 +4,7 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Redacted from "effect/Redacted"
 import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
 import * as Semaphore from "effect/Semaphore"
 import { Catalog } from "../../catalog/Catalog.ts"
 import { Sealing } from "../../secrets/Sealing.ts"
@@ -30,20 +31,18 @@ const loadKey = Effect.fnUntraced(function*(directory: string) {
 export const make = (settings: AcmeClient.Settings) => {
   const lock = Semaphore.makeUnsafe(1)
   let registered: AcmeClient.Account | undefined
-
-  /** If the key is already registered, the CA returns the existing account and updates the contact address. */
-  const register = Effect.gen(function*() {
-    const key = yield* loadKey(settings.directory)
-    if (registered !== undefined && Redacted.value(registered.key) === Redacted.value(key)) return registered
-    const acme = yield* AcmeClient.make(settings, { key })
-    const request = { termsOfServiceAgreed: true, contact: [`mailto:${settings.email}`] }
-    const url = yield* acme((client) => client.createAccount(request).then(() => client.getAccountUrl()))
-    return registered = { key, url }
-  }).pipe(Effect.scoped, lock.withPermits(1))
-
   return {
-    connect: Effect.flatMap(register, (account) => AcmeClient.make(settings, account)),
-    /** Makes the next `connect` register again, in case the CA no longer recognizes the account. */
+    /** Registers the key, unless this node already has. For a known key, the CA returns the existing account. */
+    register: Effect.fnUntraced(function*(acme: AcmeClient.AcmeClient) {
+      const key = yield* loadKey(settings.directory)
+      if (registered !== undefined && Redacted.value(registered.key) === Redacted.value(key)) return registered
+      const contact = [`mailto:${settings.email}`]
+      const request = { url: acme.directory.newAccount, payload: { termsOfServiceAgreed: true, contact } }
+      const { status, url } = yield* acme.post({ key }, request, Schema.Unknown)
+      if (status === 200) yield* acme.post({ key, url }, { url, payload: { contact } }, Schema.Unknown)
+      return registered = { key, url }
+    }, lock.withPermits(1)),
+    /** Makes the next `register` contact the CA, in case it no longer recognizes the account. */
     reset: Effect.sync(() => {
       registered = undefined
     })

@@ -9,7 +9,7 @@ export class AcmeError extends Schema.TaggedError<AcmeError>()("AcmeError", {
    * usable. */
   reason: Schema.Literals(["rejected", "unavailable"]),
   message: Schema.String,
-  /** The last part of the problem type, such as `rateLimited`. */
+  /** The last part of the problem type, such as `rateLimited`, or the code of a network error. */
   type: Schema.optional(Schema.String),
   retryAfterMs: Schema.optional(Schema.Finite)
 }) {}
@@ -27,11 +27,25 @@ const readProblem = (body: unknown) => {
   return { type: type?.split(":").at(-1), detail: detail === undefined ? undefined : clean(detail) }
 }
 
-const parseRetryAfter = (header: unknown, now: number): number | undefined => {
-  if (typeof header !== "string") return undefined
-  if (/^\d+$/.test(header)) return Math.min(Number(header) * 1000, Number.MAX_SAFE_INTEGER)
-  return Option.getOrUndefined(Option.map(DateTime.make(header), (at) => Math.max(0, DateTime.toEpochMillis(at) - now)))
+/** Parses an HTTP or ISO 8601 date into Unix time in milliseconds. */
+export const parseDate = (text: unknown): number | undefined =>
+  typeof text === "string" ? Option.getOrUndefined(Option.map(DateTime.make(text), DateTime.toEpochMillis)) : undefined
+
+/** Reads `Retry-After`. A date is compared with the CA's own clock if the response includes it. */
+export const retryAfterOf = ({ headers }: Response, now: number): number | undefined => {
+  const header = headers["retry-after"]
+  if (typeof header === "string" && /^\d+$/.test(header)) {
+    return Math.min(Number(header) * 1000, Number.MAX_SAFE_INTEGER)
+  }
+  const at = parseDate(header)
+  return at === undefined ? undefined : Math.max(0, at - (parseDate(headers["date"]) ?? now))
 }
+
+export const isAccountLost = ({ type }: AcmeError): boolean => type === "accountDoesNotExist"
+
+/** Whether this node's clock puts the CA's own TLS certificate outside its validity period. */
+export const isOutOfDate = ({ type }: AcmeError): boolean =>
+  type === "CERT_HAS_EXPIRED" || type === "CERT_NOT_YET_VALID"
 
 export interface Response {
   readonly status: number
@@ -39,9 +53,10 @@ export interface Response {
   readonly data: unknown
 }
 
-export const fromResponse = ({ data, headers, status }: Response, now: number): AcmeError => {
+export const fromResponse = (response: Response, now: number): AcmeError => {
+  const { data, status } = response
   const { detail = `HTTP status ${status}`, type } = readProblem(data)
-  const retryAfterMs = parseRetryAfter(headers["retry-after"], now)
+  const retryAfterMs = retryAfterOf(response, now)
   if (status === 429 || type === "rateLimited") {
     const message = `the CA's rate limit was reached (${detail})`
     return new AcmeError({ reason: "unavailable", message, type, retryAfterMs: retryAfterMs ?? defaultRetryAfterMs })

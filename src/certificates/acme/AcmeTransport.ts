@@ -1,5 +1,4 @@
 /** Sends HTTP requests to an ACME CA, with a timeout and a size limit but without retries. */
-import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
@@ -35,18 +34,16 @@ const decodeJson = Schema.decodeUnknownOption(Schema.fromJsonString(Schema.Unkno
 
 /** Converts a failure that did not come from the CA, such as a network error, to an `AcmeError`. */
 export const unavailable = (directory: string) => (cause: unknown): AcmeError.AcmeError => {
-  if (Schema.is(AcmeError.AcmeError)(cause)) return cause
   const code = SystemError.codeOf(cause) ?? ""
   const detail = AcmeError.clean(cause instanceof Error ? cause.message : String(cause)).split("; ", 1)[0] || code
   const advice = /SELF_SIGNED|UNABLE_TO_(GET_ISSUER|VERIFY)/.test(code)
     ? "; to trust a private CA, pass its root certificate with --acme-ca"
     : ""
   const message = `cannot use the CA at ${directory} (${detail})${advice}`
-  return new AcmeError.AcmeError({ reason: "unavailable", message })
+  return new AcmeError.AcmeError({ reason: "unavailable", message, type: code })
 }
 
-/** Error responses become failures. A `badNonce` response is returned instead, so that the caller can retry with the
- * new nonce that it contains. */
+/** Returns a function that sends a request. It succeeds with any response, including an error. */
 export const make = Effect.fnUntraced(function*({ ca, directory, proxyEnv }: Settings) {
   const toError = unavailable(directory)
   // The agent accepts only URLs with the directory's scheme, so an HTTPS directory cannot send this client to a plain
@@ -59,9 +56,14 @@ export const make = Effect.fnUntraced(function*({ ca, directory, proxyEnv }: Set
   )
   const send = Effect.fnUntraced(function*({ data, method, url }: Request) {
     const response = yield* Effect.callback<IncomingMessage, AcmeError.AcmeError>((resume) => {
-      request(url, { method, headers, agent }, (response) => resume(Effect.succeed(response)))
-        .on("error", (cause) => resume(Effect.fail(toError(cause))))
-        .end(data === undefined ? undefined : Formatter.formatJson(data))
+      const fail = (cause: unknown) => resume(Effect.fail(toError(cause)))
+      try {
+        request(url, { method, headers, agent }, (response) => resume(Effect.succeed(response)))
+          .on("error", fail)
+          .end(data === undefined ? undefined : Formatter.formatJson(data))
+      } catch (cause) {
+        fail(cause) // The CA named an invalid URL.
+      }
     })
     const text = String(
       yield* HttpBody.read(Stream.fromAsyncIterable<Uint8Array, AcmeError.AcmeError>(response, toError), {
@@ -74,8 +76,7 @@ export const make = Effect.fnUntraced(function*({ ca, directory, proxyEnv }: Set
       headers: response.headers,
       data: Option.getOrElse(decodeJson(text), () => text)
     }
-    const error = result.status < 400 ? undefined : AcmeError.fromResponse(result, yield* Clock.currentTimeMillis)
-    return error === undefined || error.type === "badNonce" ? result : yield* error
+    return result
   })
   return (request: Request) =>
     Effect.timeoutOrElse(send(request), { duration: timeout, orElse: () => Effect.fail(toError("timed out")) })

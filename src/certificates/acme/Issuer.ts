@@ -2,27 +2,34 @@
  *
  * A node claims an order with a compare-and-swap, and every later write to the order checks that the claim still
  * holds. Only one node works on a host at a time, except during a partition. */
-import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import * as Redacted from "effect/Redacted"
 import * as Result from "effect/Result"
 import { Sealing } from "../../secrets/Sealing.ts"
 import * as CertificateMetrics from "../CertificateMetrics.ts"
+import type { Certificate } from "../CertificateRecord.ts"
 import { iso } from "../CertificateStatus.ts"
 import * as Inventory from "../Inventory.ts"
 import * as KeyPair from "../KeyPair.ts"
-import type { OrderRecord, Placed } from "../OrderRecord.ts"
+import type { OrderRecord, Placed, State } from "../OrderRecord.ts"
 import * as Renewal from "../Renewal.ts"
 import type { AcmeAccount } from "./AcmeAccount.ts"
+import type { AcmeClient } from "./AcmeClient.ts"
 import * as AcmeError from "./AcmeError.ts"
 import * as AcmeOrder from "./AcmeOrder.ts"
 
 export interface Attempt {
   readonly account: AcmeAccount
+  /** The connection to the CA, or the reason why there is none. */
+  readonly client: Result.Result<AcmeClient, AcmeError.AcmeError>
+  /** The current time, corrected if this node's clock disagrees with the CA's. */
+  readonly now: Effect.Effect<number>
   readonly directory: string
   readonly self: string
   readonly host: string
+  /** The certificate that is being renewed. */
+  readonly current: Certificate | undefined
   /** The order record that the caller read when it decided to start this attempt. */
   readonly seen: OrderRecord | undefined
 }
@@ -36,8 +43,11 @@ const count = (outcome: "issued" | Renewal.Problem["reason"]) =>
   Metric.update(Metric.withAttributes(CertificateMetrics.orders, { outcome }), 1)
 
 const install = Effect.fnUntraced(
-  function*({ directory, host }: Attempt, issued: { readonly chain: string; readonly key: Redacted.Redacted<string> }) {
-    const installedAt = yield* Clock.currentTimeMillis
+  function*(
+    { directory, host, now }: Attempt,
+    issued: { readonly chain: string; readonly key: Redacted.Redacted<string> }
+  ) {
+    const installedAt = yield* now
     const parsed = KeyPair.parse({ chain: issued.chain, key: Redacted.value(issued.key) }, installedAt)
     if (Result.isFailure(parsed) || !parsed.success.hosts.includes(host)) {
       const message = `the CA issued an unusable certificate (${
@@ -47,11 +57,15 @@ const install = Effect.fnUntraced(
     }
     const { chain, expiresAt, issuer } = parsed.success
     const key = yield* (yield* Sealing).seal(issued.key)
-    // An operator may have added a certificate while the order was in progress.
-    yield* Inventory.updateCertificate(host, (current) =>
-      current !== undefined && current.directory === undefined
-        ? current
-        : { chain, key, issuer, installedAt, expiresAt, directory })
+    // An operator may have added a certificate while the order was in progress, or an earlier attempt may have stored
+    // this one.
+    yield* Inventory.updateCertificate(
+      host,
+      (current) =>
+        current !== undefined && (current.directory === undefined || current.chain === chain)
+          ? current
+          : { chain, key, issuer, installedAt, expiresAt, directory }
+    )
     yield* Inventory.follow(host)
     yield* Effect.annotateLogs(Effect.logInfo("obtained a certificate"), { host, issuer, expiresAt: iso(expiresAt) })
   }
@@ -60,35 +74,40 @@ const install = Effect.fnUntraced(
 /** Runs one attempt, and returns a `Problem` if no certificate was obtained. The effect fails only if the order record
  * cannot be written. */
 export const attempt = Effect.fn("Issuer.attempt")(function*(options: Attempt) {
-  const { account, directory, host, seen, self } = options
-  let order = yield* Inventory.writeOrder(host, seen, { ...seen, owner: self })
-  const save = (placed: Placed) =>
-    Effect.map(Inventory.writeOrder(host, order, { ...order, placed }), (written) => order = written)
+  const { account, directory, host, now, seen, self } = options
+  const write = (from: OrderRecord | undefined, state: State) =>
+    Effect.flatMap(now, (time) => Inventory.writeOrder(host, from, state, time))
+  let order = yield* write(seen, { ...seen, owner: self })
+  const save = (placed: Placed) => Effect.map(write(order, { ...order, placed }), (written) => order = written)
+  const current = options.current?.directory === directory ? options.current.chain : undefined
+  const obtain = Effect.gen(function*() {
+    const acme = yield* Effect.fromResult(options.client)
+    const session = { acme, account: yield* account.register(acme) }
+    return yield* AcmeOrder.complete({ ...session, directory, host, current, placed: order.placed, save })
+  }).pipe(Effect.tapErrorTag("AcmeError", () => account.reset))
   yield* Effect.annotateLogs(Effect.logInfo(order.placed ? "resuming a certificate order" : "ordering a certificate"), {
     host,
     directory
   })
-  const result = yield* account.connect.pipe(
-    Effect.flatMap((acme) => AcmeOrder.complete({ acme, directory, host, placed: order.placed, save })),
+  const result = yield* obtain.pipe(
+    Effect.retry({ while: (error) => error._tag === "AcmeError" && AcmeError.isAccountLost(error), times: 1 }),
     Effect.flatMap((issued) => install(options, issued)),
-    Effect.scoped,
     Effect.timeoutOrElse({ duration: Renewal.attemptMs, orElse: () => Effect.fail(timedOut) }),
     Effect.catchDefect((defect) => Effect.fail({ _tag: "Defect", message: AcmeError.clean(String(defect)) } as const)),
     Effect.result
   )
   if (Result.isSuccess(result)) {
     yield* count("issued")
-    yield* Inventory.writeOrder(host, order, {})
+    yield* write(order, {})
     return undefined
   }
   const error = result.failure
   // These errors come from the catalog rather than the CA, so the order can be resumed without a backoff.
   if (error._tag === "Superseded" || error._tag === "NoMaster") return yield* error
-  if (error._tag === "AcmeError" && error.type === "accountDoesNotExist") yield* account.reset
   const problem: Renewal.Problem = error._tag === "AcmeError"
     ? error
     : { reason: "unavailable", message: error.message }
-  const failure = Renewal.fail(order.failure, problem, { directory, now: yield* Clock.currentTimeMillis })
+  const failure = Renewal.fail(order.failure, problem, { directory, now: yield* now })
   yield* count(problem.reason)
   yield* Effect.annotateLogs(Effect.logWarning("could not obtain a certificate"), {
     host,
@@ -96,6 +115,6 @@ export const attempt = Effect.fn("Issuer.attempt")(function*(options: Attempt) {
     retryAt: iso(failure.retryAt)
   })
   const placed = problem.reason === "rejected" ? undefined : order.placed
-  yield* Inventory.writeOrder(host, order, { requested: order.requested, placed, failure })
+  yield* write(order, { requested: order.requested, placed, failure })
   return problem
 })

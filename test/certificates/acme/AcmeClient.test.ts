@@ -8,11 +8,8 @@ import * as TestCertificates from "../TestCertificates.ts"
 
 const { chain, key } = TestCertificates.create(["127.0.0.1"])
 
-const register = (directory: string, ca?: string) =>
-  Effect.runPromise(Effect.scoped(Effect.gen(function*() {
-    const acme = yield* AcmeClient.make({ email: "", directory, ca }, { key: yield* AcmeClient.generateKey })
-    return yield* Effect.flip(acme((client) => client.createAccount()))
-  })))
+const connect = (directory: string, ca?: string) =>
+  Effect.runPromise(Effect.scoped(Effect.flip(AcmeClient.connect({ email: "", directory, ca }))))
 
 it("reports an untrusted, overloaded or stopped CA without retrying", async ({ onTestFinished }) => {
   let requests = 0
@@ -24,15 +21,15 @@ it("reports an untrusted, overloaded or stopped CA without retrying", async ({ o
   await once(server.listen(0, "127.0.0.1"), "listening")
   const directory = `https://127.0.0.1:${(server.address() as AddressInfo).port}/`
 
-  expect((await register(directory)).message).toContain("--acme-ca")
-  expect(await register(directory, chain)).toMatchObject({
+  expect((await connect(directory)).message).toContain("--acme-ca")
+  expect(await connect(directory, chain)).toMatchObject({
     reason: "unavailable",
     message: "the CA is unavailable (down for maintenance)",
     retryAfterMs: 120_000
   })
   expect(requests).toBe(1)
   server.removeAllListeners("connection").on("connection", (socket) => socket.destroy())
-  expect(await register(directory, chain)).toMatchObject({
+  expect(await connect(directory, chain)).toMatchObject({
     reason: "unavailable",
     message: expect.stringContaining(`cannot use the CA at ${directory}`)
   })
