@@ -76,6 +76,21 @@ const installGlobally = async (packed: string): Promise<void> => {
   expectVersion(await place.run("global/bin/shoal", ["--version"]))
 }
 
+const mostPackages = 25
+
+/** Counts everything that a new project gets, including Shoal and its peer dependencies. */
+const countPackages = async (packed: string): Promise<void> => {
+  const project = new Project(Path.join(folder, "fresh"))
+  Fs.mkdirSync(project.folder)
+  Fs.writeFileSync(Path.join(project.folder, "package.json"), "{}")
+  await project.run("npm", ["install", "--prefer-offline", "--no-audit", "--no-fund", packed])
+  const installed = Fs.readFileSync(Path.join(project.folder, "node_modules/.package-lock.json"), "utf8")
+  const names = Object.keys(JSON.parse(installed).packages)
+  if (names.length > mostPackages) {
+    throw new Error(`${names.length} packages are installed, but the limit is ${mostPackages}: ${names.join(", ")}`)
+  }
+}
+
 /** Runs the library tutorial in an empty project. */
 const followPage = async (packed: string): Promise<void> => {
   const project = new Project(Path.join(folder, "embedding"))
@@ -95,6 +110,7 @@ const prepareOldest = async () => {
   await test("the library tutorial produces the documented output in an empty project", () => followPage(packed))
   const project = await test("it installs with the oldest supported Effect and Node.js", () =>
     install("oldest", packed))
+  await test(`a fresh install has at most ${mostPackages} packages`, () => countPackages(packed))
   await test("it installs globally", () => installGlobally(packed))
   if (project !== undefined) await test("programs compile with the oldest Effect", () => compile(project))
   return project

@@ -2,6 +2,7 @@
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as Entries from "./Entries.ts"
+import * as Licenses from "./Licenses.ts"
 
 export interface Manifest {
   readonly [key: string]: unknown
@@ -58,9 +59,10 @@ export const manifestText = (root: string, builtIn: "." | "dist"): string => {
     ...Object.fromEntries(kept.map((key) => [key, manifest[key]])),
     exports: { ...Object.fromEntries(exports), "./package.json": "./package.json" },
     bin: { shoal: builtIn === "." ? `./${outputName(Entries.launcher)}.js` : `./${Entries.launcher}` },
-    files: builtIn === "." ? ["**/*.js", "**/*.d.ts", "CHANGELOG.md"] : [
+    files: builtIn === "." ? ["**/*.js", "**/*.d.ts", "CHANGELOG.md", Licenses.fileName] : [
       `${builtIn}/**/*.js`,
       `${builtIn}/**/*.d.ts`,
+      `${builtIn}/${Licenses.fileName}`,
       Entries.launcher,
       "CHANGELOG.md"
     ]

@@ -15,6 +15,7 @@ import * as DashboardBuild from "../../src/gateway/admin/DashboardBuild.ts"
 import * as Chunks from "./Chunks.ts"
 import * as Declarations from "./Declarations.ts"
 import * as Entries from "./Entries.ts"
+import * as Licenses from "./Licenses.ts"
 import * as Published from "./Published.ts"
 import * as Vendor from "./Vendor.ts"
 
@@ -69,7 +70,7 @@ const isPeer = (id: string): boolean => Object.keys(manifest.peerDependencies).s
 /** Bundles every dependency except the bundler, which is a native binary. */
 const carried = (folder: string) => ({
   external: (id: string) => isBuiltin(id) || belongsTo("rolldown", id),
-  plugins: [moduleUrls(folder), builtins]
+  plugins: [moduleUrls(folder), builtins, Licenses.plugin]
 })
 
 /** Bundled CommonJS dependencies need `require` for built-in modules. Users may in turn bundle the library as
@@ -128,7 +129,7 @@ const programs = async (): Promise<void> => {
   const modules = Entries.library.flatMap((entry) => Published.modules(root, entry).map(([, file]) => file))
   const library = { modules: modules.map(inRoot), parts: inSource(Chunks.parts) }
   const entries = [Entries.command, ...Entries.gateway].map(inRoot)
-  const vendor = Vendor.make({ root, dist, isPeer, entries, plugins: [builtins] })
+  const vendor = Vendor.make({ root, dist, isPeer, entries, plugins: [builtins, Licenses.plugin] })
   // The install suite loads `Peers` to compare wire formats across Effect versions.
   const shared = [...modules, Entries.command, "src/peers/Peers.ts"]
   await bundleWithEffect(shared, { folder: "chunks", startup: Chunks.command, library }, vendor)
@@ -172,6 +173,7 @@ const complete = (): void => {
   const launcher = Path.join(dist, `${Published.outputName(Entries.launcher)}.js`)
   Fs.copyFileSync(Path.join(root, Entries.launcher), launcher)
   Fs.writeFileSync(Path.join(dist, "package.json"), Published.manifestText(root, "."))
+  Fs.writeFileSync(Path.join(dist, Licenses.fileName), Licenses.text())
   for (
     const [name, from] of [["LICENSE", "LICENSE"], ["CHANGELOG.md", "CHANGELOG.md"], [
       "README.md",
