@@ -23,4 +23,8 @@ export const Add = Schema.Struct({
 export const Remove = Schema.Struct({ domain: Schema.String })
 
 /** The canonical form of the domain that was added or removed, and the function that it was assigned to. */
-export const Changed = Schema.Struct({ domain: Schema.String, function: Schema.String })
+export const Changed = Schema.Struct({
+  domain: Schema.String,
+  function: Schema.String,
+  warnings: Schema.optionalKey(Schema.Array(Schema.String))
+})

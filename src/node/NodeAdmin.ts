@@ -13,6 +13,7 @@ import * as CertificateBackup from "../certificates/CertificateBackup.ts"
 import * as Certificates from "../certificates/Certificates.ts"
 import type { ClusterManager } from "../cluster/ClusterManager.ts"
 import { Keys } from "../cluster/keys/Keys.ts"
+import { AdminDomain } from "../domains/AdminDomain.ts"
 import { Jobs } from "../jobs/Jobs.ts"
 import { JobStore } from "../jobs/store/JobStore.ts"
 import { Membership } from "../membership/Membership.ts"
@@ -77,5 +78,8 @@ export const make = Effect.fnUntraced(function*(
     logs: yield* Logs,
     figures: yield* Figures
   })
-  return Context.get(yield* Layer.build(admin), AdminHandler)
+  return Context.get(
+    yield* Layer.build(Layer.provide(admin, Layer.succeed(AdminDomain, https.adminDomain))),
+    AdminHandler
+  )
 })

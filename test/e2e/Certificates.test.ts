@@ -215,6 +215,8 @@ it("switches to another CA, covers the admin domain and renews on schedule", asy
   const node = await start("restored", [...shortLived.args, "--admin-domain", "admin.test"])
   await statusWhen(node, "admin.test", ({ source }) => source === "acme")
   await served("shop.test", await served("shop.test", undefined, { ca: shortLived.root }), { ca: shortLived.root })
+  expect(await run(node, 0, "domains", "add", "admin.test", "site")).toContain("warning: visitors cannot reach site")
+  expect((await node.call("/system/doctor")).body).toContain("visitors cannot reach site at admin.test")
   await run(node, 0, "cert", "remove", "*.apps.test")
   await expect(visit(node, "a.apps.test")).rejects.toThrow(/alert/)
 })

@@ -1,7 +1,8 @@
-/** Reports domains that two functions claimed during a partition, and domains whose function no longer exists. */
+/** Reports domains that two functions claimed during a partition, whose function no longer exists, or that the admin domain hides. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import { Catalog } from "../../catalog/Catalog.ts"
+import * as AdminDomain from "../../domains/AdminDomain.ts"
 import * as Domains from "../../domains/Domains.ts"
 import type * as Schemas from "../Schemas.ts"
 
@@ -15,6 +16,11 @@ export const examine: Effect.Effect<ReadonlyArray<Schemas.Finding>, never, Catal
     if (Option.isNone(yield* catalog.describe(name))) {
       const remedy = `Deploy ${name} again, or run \`shoal domains remove '${domain}'\`.`
       return [{ check, isWell: false, text: `${domain} points to ${name}, which is not deployed`, remedy }]
+    }
+    const [hidden] = yield* AdminDomain.warnings(name, [domain])
+    if (hidden !== undefined) {
+      const remedy = `Run \`shoal domains remove '${domain}'\`, or choose another --admin-domain.`
+      return [{ check, isWell: false, text: hidden, remedy }]
     }
     if (conflicts.length > 0) {
       const text = `${domain} routes to ${name}, but ${conflicts.join(", ")} also claimed it during a partition`
