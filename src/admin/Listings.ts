@@ -21,6 +21,7 @@ import type { Request } from "./AdminHandler.ts"
 import { paginate } from "./AdminRouter.ts"
 import { iso } from "./RolloutView.ts"
 import type * as Schemas from "./Schemas.ts"
+import * as TaskRoutes from "./TaskRoutes.ts"
 
 /** Counts the functions that a token may see, and their running instances. */
 const countOwn = Effect.fnUntraced(function*(names: ReadonlyArray<string>) {
@@ -157,6 +158,7 @@ export const describe = Effect.fnUntraced(function*(name: string, placer: Placer
   const described: Schemas.Described = {
     ...toListed(record, known),
     ...(load && { load }),
+    ...(placer && (yield* TaskRoutes.list(placer, record))),
     versions: record.versions.map(({ manifest }) => ({
       version: manifest.version,
       bundle: manifest.bundle,
