@@ -8,6 +8,7 @@ import { vi } from "vitest"
 import { Keys } from "../../src/cluster/keys/Keys.ts"
 import type { Grant } from "../../src/functions/protocol/Grant.ts"
 import { JobStore } from "../../src/jobs/store/JobStore.ts"
+import { Placer } from "../../src/placement/Placer.ts"
 import type { Secrets } from "../../src/secrets/Secrets.ts"
 import { started } from "./AdminWorld.ts"
 import { routes } from "./RouteScopes.ts"
@@ -86,6 +87,9 @@ const decisions: Readonly<Record<string, ReadonlyArray<Probe>>> = {
     "GET /system/functions/:name/rollout",
     "POST /system/functions/:name/rollout",
     "DELETE /system/functions/:name/versions/:version",
+    "POST /system/functions/:name/update",
+    "POST /system/functions/:name/restart",
+    "POST /system/functions/:name/run",
     "POST /system/schedules/:name/run",
     "GET /system/doctor",
     "POST /system/handover",
@@ -142,7 +146,10 @@ const setUp = async () => {
     })
   ))
   const keys = Effect.runSync(Effect.provide(Keys, Layer.mock(Keys)({})))
-  const { cluster, send } = started(undefined, { secrets, jobs, keys })
+  const placer = Effect.runSync(
+    Effect.provide(Placer, Layer.mock(Placer)({ survey: Effect.succeed([]), warnings: () => Effect.succeed([]) }))
+  )
+  const { cluster, send } = started(undefined, { secrets, jobs, keys, placer })
   /** Lets routes that are loaded on demand finish loading, which takes real time. */
   const ask = async (...request: Parameters<typeof send>) => {
     const fiber = cluster.fork(send(...request))
