@@ -34,4 +34,6 @@ export const explainEarlyExit = (code: number | null): string =>
     ? `a program in the command was not found on this node. ${install}`
     : code === 126
     ? `a program in the command could not be started. ${rebuild}`
-    : "the command must stay in the foreground and listen on $PORT"
+    : code === 0
+    ? "the command must stay in the foreground and listen on $PORT"
+    : "the command failed before it listened on $PORT"
