@@ -3,6 +3,7 @@
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
 import type { IncomingMessage } from "node:http"
 import * as Target from "../../functions/protocol/Target.ts"
 import * as DurationText from "../../os/DurationText.ts"
@@ -23,6 +24,7 @@ export interface InvokeFlags extends Flags {
   readonly idempotencyKey?: string | undefined
 }
 
+const Warned = Schema.Struct({ warnings: Schema.Array(Schema.String) })
 const namePattern = /^[A-Za-z0-9][A-Za-z0-9._-]*(?:[:@][A-Za-z0-9._-]+)?$/
 const methods = ["GET", "POST", "PUT", "DELETE", "PATCH", "HEAD", "OPTIONS"] as const
 
@@ -39,7 +41,10 @@ export const invoke = Effect.fn("Invoke.invoke")(function*(flags: InvokeFlags) {
     return
   }
   if (flags.async === true && status === 202) {
-    yield* Client.read(reply)
+    const { body } = yield* Client.read(reply)
+    for (const { warnings } of Option.toArray(Option.filter(Client.parseJson(body), Schema.is(Warned)))) {
+      for (const warning of warnings) yield* session.printError(`warning: ${warning}\n`)
+    }
     return yield* session.print(`${String(reply.headers["x-call-id"])}\n`)
   }
   // Errors from Shoal itself go to stderr. An error response from the function goes to stdout.

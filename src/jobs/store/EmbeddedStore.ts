@@ -102,12 +102,16 @@ const draining = (roster: Roster): Problems.Problem => ({
   isWarning: roster.choose([], false).length > 0
 })
 
+/** Gives the peers time to vouch for held jobs. */
+const firstReviewMs = 5000
 const reviewMs = 15_000
 
-/** Looks for jobs that are not going to run without help. `DiskHealth` reports errors. */
-const review = Effect.fnUntraced(function*(disk: JobDisk.JobDisk, onWaiting: (queue: string) => void) {
+/** Looks for jobs that are not going to run without help. Returns the time until the next review, which is short while
+ * an operator may be dealing with held jobs. `DiskHealth` reports errors. */
+const review = Effect.fnUntraced(function*(disk: JobDisk.JobDisk, onWaiting: (queue: string) => void, delayMs: number) {
+  yield* Effect.sleep(delayMs)
   const now = yield* Clock.currentTimeMillis
-  for (const queue of yield* disk.run("correct", { now, elapsedMs: reviewMs })) onWaiting(queue)
+  for (const queue of yield* disk.run("correct", { now, elapsedMs: delayMs })) onWaiting(queue)
   const held = (yield* disk.run("totals", undefined))
     .reduce((sum, { count, group }) => JobRecord.isHeld({ holders: JobRecord.holdersOf(group) }) ? sum + count : sum, 0)
   yield* held === 0 ? Problems.resolve("jobs/held") : Problems.report("jobs/held", {
@@ -117,7 +121,8 @@ const review = Effect.fnUntraced(function*(disk: JobDisk.JobDisk, onWaiting: (qu
     remedy: "Start any nodes that are still down. Then run `shoal jobs held`, and `shoal jobs discard --all` if the " +
       "cluster kept running in the meantime, or `shoal jobs release --all` if it did not."
   })
-})
+  return held === 0 ? reviewMs : 2000
+}, Effect.orElseSucceed(() => reviewMs))
 
 const expire = (disk: JobDisk.JobDisk): Service["cleanup"] =>
   Effect.fnUntraced(function*({ failedTimeToLive, timeToLive }) {
@@ -166,7 +171,9 @@ export const make = Effect.fnUntraced(function*(
   yield* Effect.forkScoped(Stream.runForEach(peers.changes, () => refresh))
   yield* Effect.forkScoped(Effect.all([recover(disk), repair.rejoin, started.open, repair.run]))
   yield* Effect.forkScoped(health.watch({ greet: replicator.greet, claimed: claims.claimed, onWaiting }))
-  yield* Effect.forkScoped(Effect.forever(Effect.delay(Effect.ignore(review(disk, onWaiting)), reviewMs)))
+  yield* Effect.forkScoped(Effect.gen(function*() {
+    for (let delayMs = firstReviewMs;;) delayMs = yield* review(disk, onWaiting, delayMs)
+  }))
   yield* Effect.forkScoped(
     Effect.forever(Effect.delay(Effect.ignore(cleanup(StoreRules.retention)), StoreRules.expiryInterval))
   )

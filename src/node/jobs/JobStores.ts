@@ -44,13 +44,12 @@ const adopt = (embedded: EmbeddedStore.EmbeddedStore) => (file: string): Effect.
   copy(file, embedded).pipe(
     Effect.filterOrFail(Boolean, () => new Error("the disk is full")),
     Effect.andThen(Effect.tryPromise(() => Fs.rm(Path.dirname(file), { recursive: true }))),
-    Effect.catch(({ message }) =>
-      Problems.report(`jobs/adoption/${file}`, {
-        check: "jobs",
-        message: `cannot take over the jobs of a replaced node: ${message}`,
-        remedy: `Fix the cause, and keep ${file}, which may have the only copy of some jobs.`
-      })
-    )
+    Problems.track(`jobs/adoption/${file}`, ({ message }) => ({
+      check: "jobs",
+      message: `cannot take over the jobs of a replaced node: ${message}`,
+      remedy: `Fix the cause, and keep ${file}, which may have the only copy of some jobs.`
+    })),
+    Effect.ignore
   )
 
 export const make = Effect.fnUntraced(function*(
