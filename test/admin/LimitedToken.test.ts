@@ -8,7 +8,7 @@ import { vi } from "vitest"
 import { Keys } from "../../src/cluster/keys/Keys.ts"
 import type { Grant } from "../../src/functions/protocol/Grant.ts"
 import { JobStore } from "../../src/jobs/store/JobStore.ts"
-import { Placer } from "../../src/placement/Placer.ts"
+import type { Placer } from "../../src/placement/Placer.ts"
 import type { Secrets } from "../../src/secrets/Secrets.ts"
 import { started } from "./AdminWorld.ts"
 import { routes } from "./RouteScopes.ts"
@@ -146,9 +146,8 @@ const setUp = async () => {
     })
   ))
   const keys = Effect.runSync(Effect.provide(Keys, Layer.mock(Keys)({})))
-  const placer = Effect.runSync(
-    Effect.provide(Placer, Layer.mock(Placer)({ survey: Effect.succeed([]), warnings: () => Effect.succeed([]) }))
-  )
+  const idle: Partial<Placer["Service"]> = { survey: Effect.succeed([]), warnings: () => Effect.succeed([]) }
+  const placer = idle as Placer["Service"]
   const { cluster, send } = started(undefined, { secrets, jobs, keys, placer })
   /** Lets routes that are loaded on demand finish loading, which takes real time. */
   const ask = async (...request: Parameters<typeof send>) => {
