@@ -9,6 +9,7 @@
  * Invariants: M5 (the queue, log and repair responses are bounded), M8 (the delivery contract). */
 import * as Age from "./Age.ts"
 import * as Log from "./BroadcastLog.ts"
+import * as Burst from "./Burst.ts"
 import * as Core from "./Core.ts"
 import * as Gossip from "./Gossip.ts"
 import * as Member from "./Member.ts"
@@ -61,7 +62,9 @@ export const publish = (core: Core.Core, options: PublishOptions): void => {
   const at = { origin, bootId, lane: options.urgent === true ? 1 : 0 }
   const { key, kind, payload } = options
   const seq = Log.find(core.log, at)?.next ?? 0
-  const message: Message.Broadcast = { _tag: "Broadcast", ...at, seq, kind, key, payload }
+  const plain: Message.Broadcast = { _tag: "Broadcast", ...at, seq, kind, key, payload }
+  const marked = Burst.includes(core, plain) ? { ...plain, toAll: true } : plain
+  const message = Spread.isSendable(core, marked) ? marked : plain
   if (!Spread.isSendable(core, message)) return Core.reject(core, "oversized-broadcast")
   const lane = isBusy(core, at.lane, payload.length) ? undefined : Log.open(core.log, at)
   if (lane === undefined) return Core.reject(core, "broadcast-queue-full")
@@ -69,7 +72,9 @@ export const publish = (core: Core.Core, options: PublishOptions): void => {
   Log.store(core.log, lane, message, core.now)
   Log.advanceHead(core.log, lane, message.seq, core.now)
   lane.done = ++lane.next
-  if (core.table.active > 0) Spread.broadcast(core, queueOf(core, at.lane), queueKey(message), message)
+  Burst.count(core)
+  if (message.toAll === true) Burst.add(core, message)
+  else if (core.table.active > 0) Spread.broadcast(core, queueOf(core, at.lane), queueKey(message), message)
   Core.notify(core, { _tag: "Delivered", broadcast: message })
 }
 
@@ -78,7 +83,8 @@ export const publish = (core: Core.Core, options: PublishOptions): void => {
 const isBusy = (core: Core.Core, lane: number, size: number): boolean => {
   const { log } = core
   const queue = queueOf(core, lane)
-  if (core.table.active > 0 && queue.bytes + size > 0.75 * queue.maxBytes) return true
+  const queued = queue.bytes + (lane === 0 ? core.burst.bytes : 0)
+  if (core.table.active > 0 && queued + size > 0.75 * queue.maxBytes) return true
   return log.bytes + size > 0.75 * log.maxBytes && core.table.active > 0 &&
     Log.oldestAge(log, core.now) < 25 * core.params.gossipInterval
 }
@@ -140,7 +146,9 @@ export const receive = (core: Core.Core, received: Message.Broadcast): void => {
   if (seq >= lane.next + maxAhead && !trySkipAhead(core, lane, seq)) return
   Log.advanceHead(core.log, lane, seq, core.now)
   const superseded = Log.store(core.log, lane, message, core.now)
-  if (superseded !== seq) Spread.broadcast(core, queueOf(core, lane.lane), queueKey(message), message)
+  if (superseded !== seq && message.toAll !== true) {
+    Spread.broadcast(core, queueOf(core, lane.lane), queueKey(message), message)
+  }
   deliver(core, lane)
 }
 

@@ -3,6 +3,7 @@
  * Invariants: M6 (every datagram is assembled here), M7 (deterministic). */
 import * as Awareness from "./Awareness.ts"
 import * as BroadcastLog from "./BroadcastLog.ts"
+import type * as Burst from "./Burst.ts"
 import type * as Direct from "./Direct.ts"
 import type * as Flaps from "./Flaps.ts"
 import type * as Flush from "./Flush.ts"
@@ -38,7 +39,8 @@ export const Kind = {
   repair: 15,
   direct: 16,
   newcomers: 17,
-  flush: 18
+  flush: 18,
+  burst: 19
 } as const
 
 /** A probe in flight. */
@@ -184,6 +186,7 @@ export interface Core {
   itemSum: number
   // user messages
   readonly log: BroadcastLog.Log
+  readonly burst: Burst.Burst
   /** How many times this member may have missed messages. Counts lost broadcasts and times it was declared dead. */
   gaps: number
   /** The highest incarnation at which peers declared this member dead, or -1. */
@@ -343,6 +346,7 @@ const makeMessagingState = (params: Params.Params) => {
     broadcasts: Gossip.make({ maxEntries: 1_000_000, maxBytes, maxAge }),
     urgent: Gossip.make({ maxEntries: 65_536, maxBytes: maxBytes / 4, maxAge }),
     log: BroadcastLog.make({ maxBytes, maxAge, maxLanes: 2 * maxMembers }),
+    burst: { queue: [], bytes: 0, count: 0, countedAt: -Infinity, nextAt: -Infinity },
     gaps: 0,
     declaredDead: -1,
     ageBytes: 0,

@@ -91,7 +91,8 @@ export const Item = Schema.TaggedStruct("Item", { key: Schema.String, value: Sch
 
 /** A user message to all members. Each sending process numbers its broadcasts separately for each `lane` (0 for normal,
  * 1 for urgent). `age` is the time since it was published in milliseconds, summed by the members that held it, so it
- * does not depend on synchronized clocks. It is absent if it is negligible, and before 0.4.0. */
+ * does not depend on synchronized clocks. It is absent if it is negligible, and before 0.4.0. `toAll`
+ * means that the origin sends it directly to every member, so it need not be gossiped. */
 export const Broadcast = Schema.TaggedStruct("Broadcast", {
   origin: MemberIdSchema,
   bootId: Whole,
@@ -100,7 +101,8 @@ export const Broadcast = Schema.TaggedStruct("Broadcast", {
   kind: Schema.String,
   key: Schema.String,
   payload: Schema.Uint8Array,
-  age: Schema.optionalKey(Whole)
+  age: Schema.optionalKey(Whole),
+  toAll: Schema.optionalKey(Schema.Boolean)
 })
 
 /** Reports that a range of broadcasts in a lane, from `seq` up to but excluding `until`, has been superseded. */

@@ -5,6 +5,7 @@
  * `Drained` before it suspects a member or declares it dead. Invariants: M1, M2, M3, M5, M6, M7. */
 import * as Awareness from "./Awareness.ts"
 import * as Broadcasts from "./Broadcasts.ts"
+import * as Burst from "./Burst.ts"
 import * as Core from "./Core.ts"
 import * as Direct from "./Direct.ts"
 import * as Flaps from "./Flaps.ts"
@@ -140,7 +141,7 @@ export const health = (core: Swim): Health => ({
   probeLoss: Awareness.loss(core.awareness),
   suspicions: core.suspicions.size,
   updatesQueued: Gossip.length(core.updates),
-  broadcastsQueued: Core.broadcastsQueued(core),
+  broadcastsQueued: Core.broadcastsQueued(core) + core.burst.queue.length,
   broadcastsMissed: core.log.missed,
   alive: core.table.counts[0],
   suspect: core.table.counts[1],
@@ -283,6 +284,8 @@ const fire = (core: Core.Core, timer: Timers.Timer): void => {
       return onStreamTimeout(core, timer.a)
     case Kind.leave:
       return Leaving.onTimer(core)
+    case Kind.burst:
+      return Burst.onTimer(core)
     case Kind.flush:
       return Flush.onTimer(core)
     case Kind.reap:

@@ -181,6 +181,7 @@ export class Invariants implements Observer {
       ["members", table.size, params.maxMembers],
       ["updates", swim.updates.byKey.size, params.maxMembers + 64],
       ["broadcast bytes", swim.broadcasts.bytes, params.broadcastBytes],
+      ["burst bytes", swim.burst.bytes, params.broadcastBytes],
       ["answered peers", swim.answered.size, answered],
       ["items", swim.items.size, items],
       ["lanes", swim.log.lanes.size, swim.log.maxLanes],

@@ -85,7 +85,8 @@ const variable = (message: Message.Message): number => {
       return text(message.id) + number(message.bootId) + number(message.incarnation)
     case "Broadcast":
       return text(message.origin) + number(message.bootId) + number(message.seq) + text(message.kind) +
-        text(message.key) + bytes(message.payload) + optional(message.age)
+        text(message.key) + bytes(message.payload) + optional(message.age) +
+        (message.toAll === undefined ? 0 : Number.NaN)
     case "Have":
       return text(message.from) + text(message.origin) + number(message.bootId) + number(message.low) +
         number(message.head) + optional(message.next) + optional(message.startedAt)
