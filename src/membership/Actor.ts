@@ -19,6 +19,7 @@ export type Mail =
   | {
     readonly _tag: "Command"
     readonly command: Swim.Command
+    readonly veto?: (() => string | undefined) | undefined
     readonly answer?: (refused: string | undefined) => void
   }
   | { readonly _tag: "Wake" }
@@ -80,9 +81,9 @@ export class Actor {
           break
         }
         case "Command": {
-          this.refusal = undefined
+          this.refusal = mail.veto?.()
           const { meta } = Swim.self(this.swim)
-          this.step({ _tag: "Command", now, command: mail.command })
+          if (this.refusal === undefined) this.step({ _tag: "Command", now, command: mail.command })
           const member = Swim.self(this.swim)
           if (!sameBytes(meta, member.meta)) this.publish({ _tag: "Updated", member }) // the core omits local changes
           mail.answer?.(this.refusal)

@@ -1,5 +1,6 @@
 /** Encodes and sends user messages. Broadcasts wait while the core's queue is full. */
 import * as Effect from "effect/Effect"
+import * as Schedule from "effect/Schedule"
 import type * as Schema from "effect/Schema"
 import * as Semaphore from "effect/Semaphore"
 import { compressionProbe, fits } from "../swim/Direct.ts"
@@ -12,11 +13,13 @@ import type { Shell } from "./Shell.ts"
 
 type Failure = MessageTooLarge | Undelivered | Schema.SchemaError
 
-/** The delay before retrying when the queue is full. */
-const retryMs = 20
+const queueFull = "broadcast-queue-full"
+const retries = Schedule.spaced("20 millis")
 /** The maximum number of concurrent broadcasts with a `where` filter. They are sent as direct messages, so without a
  * limit they could overflow the send queue for a recipient. */
 const maxFiltered = 128
+/** The maximum number of broadcasts in the actor's mailbox, which they share with probes. */
+const maxOffers = 64
 
 /** Undefined on success, or the reason for the failure. */
 type Outcome = Effect.Effect<string | undefined>
@@ -51,6 +54,9 @@ export class MessageSender {
   private readonly shell: Shell
   /** Keeps broadcasts in order while they wait for queue space. */
   private readonly turn = Semaphore.makeUnsafe(1)
+  /** The number of broadcasts that are waiting for queue space. */
+  private waiting = 0
+  private readonly offers = Semaphore.makeUnsafe(maxOffers)
   private readonly filtered = Semaphore.makeUnsafe(maxFiltered)
   /** The members that are known to support compression, each with the boot ID of the process that confirmed it. */
   private readonly capable = new Map<MemberId, number>()
@@ -69,19 +75,29 @@ export class MessageSender {
     withPayload(definition, value, (payload) => this.unicast(toMemberId(to), definition, payload))
 
   private gossip<A>(definition: Broadcast<A>, value: A, payload: Uint8Array): Outcome {
-    const { shell, turn } = this
+    const { shell } = this
     const { invalidates, key, name, urgent } = definition
     const command = { _tag: "Broadcast", kind: name, key: key(value), urgent, invalidates: invalidates(value) } as const
-    const send = (payload: Uint8Array) =>
-      turn.withPermits(1)(Effect.gen(function*() {
-        while (true) {
-          const refused = yield* shell.ask({ ...command, payload })
-          if (refused !== "broadcast-queue-full") return refused
-          yield* Effect.sleep(retryMs)
-        }
-      }))
+    const send = (payload: Uint8Array) => this.offer({ ...command, payload })
     if (definition.compress !== true) return send(payload)
     return this.orCompressed(payload, send, () => fanOut(livePeers(shell), ({ id }) => this.negotiate(id)))
+  }
+
+  /** Concurrent broadcasts share a turn of the actor. Once the queue is full, they retry one at a time. */
+  private offer(command: Swim.Command): Outcome {
+    const first = this.shell.ask(command, () => this.waiting > 0 ? queueFull : undefined)
+    return this.offers.withPermit(Effect.flatMap(first, (refused) => {
+      if (refused !== queueFull) return Effect.succeed(refused)
+      const retry = Effect.repeat(this.shell.ask(command), {
+        while: (refused) => refused === queueFull,
+        schedule: retries
+      })
+      return Effect.acquireUseRelease(
+        Effect.sync(() => this.waiting++),
+        () => this.turn.withPermit(retry),
+        () => Effect.sync(() => this.waiting--)
+      )
+    }))
   }
 
   private multicast<A>(definition: Broadcast<A>, payload: Uint8Array, where: (member: Member) => boolean): Outcome {

@@ -53,8 +53,8 @@ export interface Shell {
   readonly traffic: Traffic
   readonly post: (mail: Mail) => Effect.Effect<void>
   /** Runs a command on the core. Returns undefined on success, the reason if the core rejects it, or "stopped" after
-   * shutdown. */
-  readonly ask: (command: Swim.Command) => Effect.Effect<string | undefined>
+   * shutdown. `veto` runs just before the command, and can return a reason to reject it. */
+  readonly ask: (command: Swim.Command, veto?: () => string | undefined) => Effect.Effect<string | undefined>
   readonly signals: Reports.Signals
   /** Flushes queued datagrams and stops all loops. Idempotent. */
   readonly stop: Effect.Effect<void>
@@ -333,11 +333,12 @@ const launch = Effect.fnUntraced(function*(parts: Parts): Effect.fn.Return<Effec
 
 const done = Cause.fail(Cause.Done())
 
-const ask = (mailbox: Inbox<Mail>): Shell["ask"] => (command) =>
+const ask = (mailbox: Inbox<Mail>): Shell["ask"] => (command, veto) =>
   Effect.orElseSucceed(
     mailbox.ask<string | undefined>((reply) => ({
       _tag: "Command",
       command,
+      veto,
       answer: (refused) => reply(Effect.succeed(refused))
     })),
     () => "stopped"

@@ -179,5 +179,8 @@ const shoal = await measure(startShoal)
 console.log("measuring Serf, which takes over a minute")
 const serf = await measure(startSerf)
 console.table({ shoal, serf })
+console.log(
+  `Shoal takes ${(shoal.burstSendMs / serf.burstSendMs).toFixed(1)} times as long as Serf to accept the burst`
+)
 const isFaster = shoal.eventMs / serf.eventMs <= 0.5 && shoal.queryMs / serf.queryMs <= 0.5
 process.exit(isFaster && shoal.burstDelivered === burst ? 0 : 1)
