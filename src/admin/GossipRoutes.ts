@@ -1,4 +1,5 @@
 /** The admin routes for events, queries, tags, joins and membership changes. Nodes and agents both serve them. */
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
@@ -16,6 +17,9 @@ type Member = Membership["Service"]
 
 /** Larger request bodies are rejected, because parsing them would block the thread that runs gossip. */
 export const maxBodyBytes = 64 * 1024
+/** Checked for every event in a batch before any of them is sent. */
+const maxBatchedBytes = 900
+const publishTimeout = Duration.seconds(10)
 /** Tags set through the API have the same limits as tags set with `--tag`. */
 const maxTagBytes = 256
 const tagName = /^[A-Za-z0-9][A-Za-z0-9._/-]{0,62}$/
@@ -30,6 +34,11 @@ const noMatch = (detail: string) =>
 
 const notSent = (detail: string) =>
   new AdminError({ status: 503, component: "cluster", reason: "not-sent", retryable: true, detail })
+
+const partlySent = (cause: string) => {
+  const detail = `${cause}; some of the events may have been sent`
+  return new AdminError({ status: 503, component: "cluster", reason: "not-sent", retryable: false, detail })
+}
 
 const reader = <A, I>(schema: Schema.Codec<A, I>, example: string) => {
   const Body = Schema.fromJsonString(schema)
@@ -70,13 +79,22 @@ const describe = (change: Change): ReadonlyArray<typeof Schemas.Change.Type> =>
   }]
 
 const publish = Effect.fnUntraced(function*(member: Member, request: Request) {
-  const { name, payload = "" } = yield* readEvent(request)
+  const { name, payload, payloads } = yield* readEvent(request)
   if (!Feed.isValidName(name)) return yield* badRequest(Feed.nameRule)
-  yield* member.broadcast(Feed.named(name), payload).pipe(
-    Effect.mapError(({ _tag, message }) => _tag === "MessageTooLarge" ? tooLarge(message) : notSent(message)),
+  if (payload !== undefined && payloads !== undefined) return yield* badRequest("pass either payload or payloads")
+  const index = payloads?.findIndex((one) => utf8.encode(JSON.stringify(one)).length > maxBatchedBytes) ?? -1
+  if (index >= 0) return yield* tooLarge(`payloads[${index}] exceeds ${maxBatchedBytes} bytes as JSON`)
+  const definition = Feed.named(name)
+  const send = (payload: Schema.Json) => member.broadcast(definition, payload)
+  const sending = payloads === undefined
+    ? send(payload === undefined ? "" : payload)
+    : Effect.forEach(payloads, send, { concurrency: 64, discard: true })
+  const fail = payloads === undefined ? notSent : partlySent
+  yield* sending.pipe(
+    Effect.mapError(({ _tag, message }) => _tag === "MessageTooLarge" ? tooLarge(message) : fail(message)),
     Effect.timeoutOrElse({
-      duration: "10 seconds",
-      orElse: () => Effect.fail(notSent("the gossip queue is full; reduce the event rate"))
+      duration: publishTimeout,
+      orElse: () => Effect.fail(fail("the gossip queue is full; reduce the event rate"))
     })
   )
   return yield* json(202, { name })

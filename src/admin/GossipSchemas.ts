@@ -4,15 +4,18 @@ import * as Schema from "effect/Schema"
 const Texts = Schema.Record(Schema.String, Schema.String)
 const Names = Schema.Array(Schema.String)
 
-/** A request to send an event. `payload` defaults to an empty string. */
-export const Publish = Schema.Struct({ name: Schema.String, payload: Schema.optionalKey(Schema.Json) })
+/** `payload` defaults to an empty string. */
+const named = { name: Schema.String, payload: Schema.optionalKey(Schema.Json) }
+
+/** A request to send an event, or one event for each of `payloads`. */
+export const Publish = Schema.Struct({ ...named, payloads: Schema.optionalKey(Schema.Array(Schema.Json)) })
 export const Published = Schema.Struct({ name: Schema.String })
 export const UserEvent = Schema.Struct({ name: Schema.String, origin: Schema.String, payload: Schema.Json })
 
 export const maxTimeoutMs = 300_000
 
 export const Query = Schema.Struct({
-  ...Publish.fields,
+  ...named,
   tags: Schema.optionalKey(Texts),
   members: Schema.optionalKey(Names),
   timeoutMs: Schema.optionalKey(Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: maxTimeoutMs })))

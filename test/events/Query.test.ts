@@ -8,7 +8,9 @@ import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
 import * as Query from "../../src/events/Query.ts"
 import * as UserEvent from "../../src/events/UserEvent.ts"
+import { Membership } from "../../src/membership/Membership.ts"
 import * as TestCluster from "../../src/testing/TestCluster.ts"
+import { Cluster } from "../membership/Cluster.ts"
 
 const Repeat = Query.define({ name: "repeat", payload: Schema.Finite, response: Schema.String })
 const Mismatched = Query.define({ name: "repeat", payload: Schema.String, response: Schema.String })
@@ -16,7 +18,6 @@ const Other = Query.define({ name: "other", payload: Schema.Void, response: Sche
 
 /** A member's name selects its behavior. */
 const handlerOf = (name: string) => {
-  if (name === "old") return Effect.void
   if (name === "idle") return Other.handle(() => Effect.void)
   if (name === "mismatched") return Mismatched.handle(Effect.succeed)
   if (name === "hangs") return Repeat.handle(() => Effect.never)
@@ -55,15 +56,14 @@ describe("Query", () => {
       assert.isBelow((yield* Clock.currentTimeMillis) - before, 200)
     }))
 
-  it.effect("tells a hanging handler from an old or unreachable member", () =>
+  it.effect("tells a hanging handler from an unreachable member", () =>
     Effect.gen(function*() {
-      const [a, gone] = yield* start(["a", "gone", "hangs", "old"])
+      const [a, gone] = yield* start(["a", "gone", "hangs"])
       yield* gone.vanish
       assert.deepStrictEqual(summarize(yield* a.run(Repeat.ask(1))), {
         a: "é",
         gone: "unreachable",
-        hangs: "timeout",
-        old: "unsupported"
+        hangs: "timeout"
       })
     }))
 
@@ -109,6 +109,15 @@ describe("UserEvent", () => {
       yield* a.run(Effect.forEach(sent, Tick.publish))
       assert.deepStrictEqual((yield* b.run(Fiber.join(reader))).map(({ value }) => value), sent)
     }))
+})
+
+it("a member that ignores queries is reported as unsupported", () => {
+  const cluster = new Cluster()
+  const old = cluster.start("old", "10.0.0.1")
+  const a = cluster.start("a", "10.0.0.2", { join: [`${old.ip}:7946`] })
+  cluster.run(a.service.ready)
+  const results = cluster.run(Effect.provideService(Repeat.ask(1, { members: ["old"] }), Membership, a.service))
+  assert.deepStrictEqual(summarize(results), { old: "unsupported" })
 })
 
 describe("A query under strain", () => {

@@ -19,6 +19,8 @@ const handler = "query:ping=echo '<pong>'"
 
 interface Cluster {
   readonly publish: (payload: string) => Promise<unknown>
+  /** Publishes several events in one request. */
+  readonly publishAll?: (payloads: ReadonlyArray<string>) => Promise<unknown>
   /** Resolves when the query ends. */
   readonly query: () => Promise<unknown>
 }
@@ -77,6 +79,7 @@ const startShoal = async (): Promise<Cluster> => {
   await Promise.all(Array.from({ length: size - 1 }, (_, i) => start(i + 1, "--join", gossip)))
   return {
     publish: async (payload) => text(await request(`http://${http}/system/events`, { name: "bench", payload })),
+    publishAll: async (payloads) => text(await request(`http://${http}/system/events`, { name: "bench", payloads })),
     query: async () => {
       const response = await request(`http://${http}/system/queries`, { name: "ping" })
       scan(response)
@@ -139,9 +142,20 @@ const time = async (marker: string, action: () => Promise<unknown>) => {
   return { ended: performance.now() - start, seen: await seen }
 }
 
+/** Publishes `burst` events, `inFlight` at a time, and waits for them to arrive. */
+const sendBurst = async (prefix: string, send: (payloads: ReadonlyArray<string>) => Promise<unknown>) => {
+  const markers = Array.from({ length: burst }, (_, i) => `<${prefix}${i}>`)
+  const began = performance.now()
+  for (let i = 0; i < burst; i += inFlight) await send(markers.slice(i, i + inFlight))
+  const sent = performance.now()
+  const delivered = () => markers.filter((marker) => counts.get(marker) === size).length
+  while (delivered() < burst && performance.now() - sent < 30_000) await sleep(100)
+  return { delivered: delivered(), sendMs: Math.round(sent - began), totalMs: Math.round(performance.now() - began) }
+}
+
 const measure = async (start: () => Promise<Cluster>) => {
   counts.clear()
-  const { publish, query } = await start()
+  const { publish, publishAll, query } = await start()
   for (let i = 0; (await time(`<w${i}>`, () => publish(`<w${i}>`))).seen === Infinity; i++) {
     if (i === 10) throw new Error("the agents did not form a cluster")
   }
@@ -154,20 +168,19 @@ const measure = async (start: () => Promise<Cluster>) => {
   const queries: Array<Awaited<ReturnType<typeof time>>> = []
   for (let i = 0; i < 5; i++) queries.push(await time("<pong>", query))
   console.log(`  events take ${median(events)} ms; sending the burst`)
-  const markers = Array.from({ length: burst }, (_, i) => `<b${i}>`)
-  const began = performance.now()
-  for (let i = 0; i < burst; i += inFlight) await Promise.all(markers.slice(i, i + inFlight).map(publish))
-  const sent = performance.now()
-  const delivered = () => markers.filter((marker) => counts.get(marker) === size).length
-  while (delivered() < burst && performance.now() - sent < 30_000) await sleep(100)
+  const single = await sendBurst("b", (payloads) => Promise.all(payloads.map(publish)))
+  const batched = publishAll && await sendBurst("c", publishAll)
   stop()
   return {
     eventMs: median(events),
     lastResponseMs: median(queries.map(({ seen }) => seen)),
     queryMs: median(queries.map(({ ended, seen }) => Math.max(ended, seen))),
-    burstDelivered: delivered(),
-    burstSendMs: Math.round(sent - began),
-    burstTotalMs: Math.round(performance.now() - began)
+    burstDelivered: single.delivered,
+    burstSendMs: single.sendMs,
+    burstTotalMs: single.totalMs,
+    batchedDelivered: batched?.delivered,
+    batchedSendMs: batched?.sendMs,
+    batchedTotalMs: batched?.totalMs
   }
 }
 
@@ -179,8 +192,9 @@ const shoal = await measure(startShoal)
 console.log("measuring Serf, which takes over a minute")
 const serf = await measure(startSerf)
 console.table({ shoal, serf })
+const ratio = (ms = NaN): string => (ms / serf.burstSendMs).toFixed(1)
 console.log(
-  `Shoal takes ${(shoal.burstSendMs / serf.burstSendMs).toFixed(1)} times as long as Serf to accept the burst`
+  `time to accept the burst, relative to Serf: ${ratio(shoal.burstSendMs)}, or ${ratio(shoal.batchedSendMs)} in batches`
 )
 const isFaster = shoal.eventMs / serf.eventMs <= 0.5 && shoal.queryMs / serf.queryMs <= 0.5
-process.exit(isFaster && shoal.burstDelivered === burst ? 0 : 1)
+process.exit(isFaster && shoal.burstDelivered === burst && shoal.batchedDelivered === burst ? 0 : 1)
