@@ -9,10 +9,12 @@
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import { randomUUID } from "node:crypto"
+import { once } from "node:events"
 import * as FsCallbacks from "node:fs"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import { promisify } from "node:util"
+import { Worker } from "node:worker_threads"
 import { AssetCache, type Base, type ReadPart } from "../catalog/AssetCache.ts"
 import { StoreError } from "../cluster/Store.ts"
 import * as AssetIndex from "../functions/AssetIndex.ts"
@@ -33,9 +35,8 @@ const attempt = <A>(path: string, run: () => Promise<A>): Effect.Effect<A, Store
 /** Leaves one thread of the default pool free for the catalog's writes. */
 const maxConcurrency = 3
 
-// The callback functions are about twice as fast as `node:fs/promises`, which opens a `FileHandle` for each file.
+// The callback function is about twice as fast as `node:fs/promises`, which opens a `FileHandle` for each file.
 const writeFile = promisify(FsCallbacks.writeFile)
-const link = promisify(FsCallbacks.link)
 
 /** Runs `use` on each item with limited concurrency. Settles only once no call is in progress. */
 const inParallel = async <A>(items: Iterable<A>, use: (item: A) => Promise<unknown>): Promise<void> => {
@@ -84,9 +85,50 @@ const forEachPart = <E, E2>(
 
 const modeOf = ({ executable }: AssetIndex.File): number => executable === true ? 0o500 : 0o400
 
-/** Files with the same key have the same content and mode. */
-const keyOf = ({ parts }: AssetIndex.Index, file: AssetIndex.File): string =>
-  `${modeOf(file)} ${file.slices.map(([part, start, length]) => `${parts[part]?.digest} ${start} ${length}`).join()}`
+/** Whether two files consist of the same bytes of the same parts, and have the same mode. */
+const isSame = (
+  [index, file]: readonly [AssetIndex.Index, AssetIndex.File],
+  [otherIndex, other]: readonly [AssetIndex.Index, AssetIndex.File | undefined]
+): boolean =>
+  other?.slices.length === file.slices.length && modeOf(other) === modeOf(file) &&
+  file.slices.every(([part, start, length], at) => {
+    const [otherPart = -1, otherStart, otherLength] = other.slices[at] ?? []
+    return start === otherStart && length === otherLength &&
+      index.parts[part]?.digest === otherIndex.parts[otherPart]?.digest
+  })
+
+interface Layout {
+  readonly from: string
+  readonly to: string
+  readonly folders: ReadonlyArray<string>
+  /** The paths to link. */
+  readonly shared: ReadonlyArray<string>
+}
+
+/** From this many operations, a thread that makes synchronous calls is several times faster than the thread pool. */
+const minThreadOperations = 1000
+
+const layOutScript = `
+const { linkSync, mkdirSync } = process.getBuiltinModule("node:fs")
+const { parentPort, workerData: { folders, from, shared, to } } = process.getBuiltinModule("node:worker_threads")
+for (const folder of folders) mkdirSync(to + folder, { recursive: true, mode: 0o700 })
+parentPort.postMessage(shared.filter((path) => {
+  try { linkSync(from + path, to + path) } catch { return true }
+}))`
+
+/** Creates directories and hard links. Returns the paths that could not be linked, because the base was removed or the
+ * file system has no hard links. */
+const layOut = async (layout: Layout): Promise<ReadonlyArray<string>> => {
+  const { folders, from, shared, to } = layout
+  if (folders.length + shared.length >= minThreadOperations) {
+    const worker = new Worker(layOutScript, { eval: true, execArgv: [], name: "assets", workerData: layout })
+    return (await once(worker, "message"))[0]
+  }
+  const failed: Array<string> = []
+  await inParallel(folders, (folder) => Fs.mkdir(to + folder, { recursive: true, mode: 0o700 }))
+  await inParallel(shared, (path) => Fs.link(from + path, to + path).catch(() => failed.push(path)))
+  return failed
+}
 
 const withFile = async <A>(path: string, flags: number, use: (file: Fs.FileHandle) => Promise<A>): Promise<A> => {
   const file = await Fs.open(path, flags, 0o600)
@@ -112,26 +154,25 @@ const make = (root: string): AssetCache["Service"] => {
   const location = (name: string, path: string) => Path.join(root, name, ...path.split("/"))
   const extract = Effect.fnUntraced(
     function*<E>(name: string, index: AssetIndex.Index, read: ReadPart<E>, base?: Base) {
-      const at = (path: string, folder = name): string => `${root}/${folder}/${path}`
-      const files = new Set(index.files)
-      yield* attempt(name, async () => {
-        const folders = new Set([".", ...index.files.map(({ path }) => Path.posix.dirname(path))])
-        await inParallel(folders, (folder) => Fs.mkdir(at(folder), { recursive: true, mode: 0o700 }))
-        if (base === undefined) return
-        const known = new Map(base.index.files.map((file) => [file.path, file]))
-        await inParallel(index.files, async (file) => {
-          const old = known.get(file.path)
-          if (old === undefined || keyOf(base.index, old) !== keyOf(index, file)) return
-          // If the base was removed or the file system has no hard links, the file is written below.
-          await link(at(file.path, base.name), at(file.path)).then(() => files.delete(file), () => false)
-        })
-      })
+      const at = (path: string): string => `${root}/${name}/${path}`
+      const known = new Map(base?.index.files.map((file) => [file.path, file]))
+      const isShared = (file: AssetIndex.File): boolean =>
+        base !== undefined && isSame([index, file], [base.index, known.get(file.path)])
+      const shared = index.files.filter(isShared).map(({ path }) => path)
+      const layout = {
+        from: `${root}/${base?.name}/`,
+        to: at(""),
+        folders: [...new Set([".", ...index.files.map(({ path }) => Path.posix.dirname(path))])],
+        shared
+      }
+      const linked = new Set(shared).difference(new Set(yield* attempt(name, () => layOut(layout))))
+      const files = index.files.filter(({ path }) => !linked.has(path))
       yield* forEachPart(
-        { ...index, files: [...files] },
+        { ...index, files },
         read,
         (pieces) => attempt(name, () => inParallel(pieces, (piece) => write(at(piece.file.path), piece)))
       )
-      const split = [...files].filter(({ slices }) => slices.length > 1)
+      const split = files.filter(({ slices }) => slices.length > 1)
       yield* attempt(name, () => inParallel(split, (file) => Fs.chmod(at(file.path), modeOf(file))))
     }
   )

@@ -45,6 +45,22 @@ describe("NodeAssetCache", () => {
       }).pipe(Effect.provide(NodeAssetCache.layer({ dir })))
     }).pipe(Effect.scoped))
 
+  for (const count of [3, 1000]) {
+    it.live(`links ${count} unchanged files to another version, and writes those that it lacks`, () =>
+      Effect.gen(function*() {
+        const folders = yield* Effect.provide(AssetCache, NodeAssetCache.layer({ dir: yield* scratch }))
+        const files = Array.from({ length: count }, (_, at) => ({ path: `lib/${at}`, slices: [[0, 0, 5]] as const }))
+        const first = { ...index, files }
+        const second = { ...index, files: files.with(1, { path: "lib/1", slices: [[0, 6, 5]] as never }) }
+        yield* folders.make("x", first, read)
+        Fs.rmSync(folders.location("x", "lib/2"))
+        yield* folders.make("y", second, read, { name: "x", index: first })
+        assert.isTrue(yield* folders.isWhole("y", second, read))
+        const links = ["lib/0", "lib/1", "lib/2"].map((path) => Fs.statSync(folders.location("y", path)).nlink)
+        assert.deepStrictEqual(links, [2, 1, 1])
+      }).pipe(Effect.scoped))
+  }
+
   it.live("cleans up after a failed unpack and after a previous process", () =>
     Effect.gen(function*() {
       const dir = yield* scratch
