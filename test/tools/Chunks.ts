@@ -72,7 +72,9 @@ const assign = (startup: Uses, { modules, parts }: Library, context: Context): R
   // Rolldown cannot drop such a cycle from a user's bundle.
   const loadedLater = [...reached(modules, (id) => [...eager(id), ...lazy(id)])].flatMap(lazy)
   const fine = divide([...new Set([...modules, ...loadedLater])].map((id) => [id]), 0)
-  const coarse = divide([...Object.values(startup), ...Object.values(parts), modules, loadedLater], maxUses)
+  // A lazy module may import the loader of another, so those others must not share that loader's chunk either.
+  const loadedLast = [...reached(loadedLater, eager)].flatMap(lazy)
+  const coarse = divide([...Object.values(startup), ...Object.values(parts), modules, loadedLater, loadedLast], maxUses)
   const atStartup = reached(Object.values(startup).flat(), eager)
   return new Map([...fine, ...[...coarse].filter(([id]) => atStartup.has(id))])
 }
@@ -80,7 +82,7 @@ const assign = (startup: Uses, { modules, parts }: Library, context: Context): R
 /** Modules that no use needs are left to the bundler. */
 export const groups = (startup: Uses, library: Library = { modules: [], parts: {} }): Array<CodeSplittingGroup> => {
   let chunks: ReadonlyMap<string, Chunk> | undefined
-  const coarseUses = Object.keys(startup).length + Object.keys(library.parts).length + 2
+  const coarseUses = Object.keys(startup).length + Object.keys(library.parts).length + 3
   return Array.from({ length: maxUses + coarseUses }, (_, index) => ({
     priority: index + 1,
     debugName: `rank ${index + 1}`,
