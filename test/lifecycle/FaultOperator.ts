@@ -181,6 +181,9 @@ export class FaultOperator {
     await this.#checkRevoked(machines, token)
     await this.#driver.sleep(settleMs)
     this.#workload.checkSafety(since)
+    if (this.#driver.logs().includes("the system clock differs")) {
+      throw new Violation("honesty", "a node warned about its clock, although all clocks agree")
+    }
   }
 
   /** Cancels half of the jobs, and waits for the others. */
@@ -302,6 +305,9 @@ export class FaultOperator {
     await this.#routine.beginUpgrade()
     await this.#driver.sleep(durationMs)
     await this.#routine.awaitUpgrade()
+    const status = await this.#client.read<Schemas.ReleaseStatus>(machine, "/system/release")
+    const failure = status?.release?.steps.find(({ text }) => text.includes("failed"))
+    if (failure !== undefined) throw new Violation("upgradable", `a healthy release was blamed: ${failure.text}`)
     this.#workload.checkSafety(since)
   }
 

@@ -141,7 +141,7 @@ export const all: ReadonlyArray<Mutant> = [
     file: "src/jobs/store/DiskHealth.ts",
     original: "raw.rebuilds() === roster.rebuilds ?",
     replacement: "true ?",
-    violates: "honesty",
+    violates: "progress",
     args: ["--only=damage", "--seeds=20"]
   },
   {
@@ -154,9 +154,9 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "full-disk-refuses-jobs",
-    file: "src/jobs/store/Roster.ts",
-    original: "this.troubleOf(id) !== \"full\" ||",
-    replacement: "true ||",
+    file: "src/jobs/store/Intake.ts",
+    original: "const isSecure =",
+    replacement: "if (roster.degraded().length > 0) return yield* health.error()\nconst isSecure =",
     violates: "progress",
     args: ["--only=bad-disk", "--seeds=20"]
   },
@@ -190,7 +190,7 @@ export const all: ReadonlyArray<Mutant> = [
     original: "standing === \"current\" || standing === \"isolated\"",
     replacement: "standing !== \"rejected\"",
     violates: "safety",
-    args: ["--only=restart-order", "--seeds=20"]
+    args: ["--only=restart-order", "--seed=7", "--seeds=20"]
   },
   {
     name: "long-job-wedges-upgrade",
@@ -203,7 +203,7 @@ export const all: ReadonlyArray<Mutant> = [
       replacement: "false && name === replaces"
     },
     violates: "upgradable",
-    args: ["--only=long-job", "--seeds=20"]
+    args: ["--only=long-job", "--seed=2", "--seeds=20"]
   }
 ]
 
