@@ -256,10 +256,23 @@ export const findSite = (folder: string): Site | undefined => {
   )
 }
 
+/** Suggests how to run a Python app, given the servers in its virtual environment. */
+const suggestCommand = (source: string, folder: string): string => {
+  const [server] = Fs.globSync("{.venv,venv}/bin/{gunicorn,uvicorn}", { cwd: folder }).sort().slice(-1)
+  if (server === undefined || !source.endsWith(".py")) return "COMMAND"
+  const isAsgi = server.endsWith("uvicorn")
+  const [django] = Fs.globSync(isAsgi ? "*/asgi.py" : "*/wsgi.py", { cwd: folder })
+  const module = (django ?? relativeTo(folder, source)).slice(0, -3).replaceAll(/[\\/]/g, ".")
+  const app = `${module}:${django === undefined ? "app" : "application"}`
+  return isAsgi ? `uvicorn ${app} --host $HOST --port $PORT` : `gunicorn ${app} --bind $HOST:$PORT`
+}
+
 /** Suggests what to deploy when a directory has nothing that Shoal recognizes. */
 export const advise = (folder: string): string | undefined => {
   const server = serverSourceIn(folder)
-  if (server !== undefined) return `to run ${displayPath(server)}, add a Procfile with a line such as "web: COMMAND"`
+  if (server !== undefined) {
+    return `to run ${displayPath(server)}, add a Procfile with a line such as "web: ${suggestCommand(server, folder)}"`
+  }
   const exclude = (path: string): boolean => /(?:^|[\\/])(?:node_modules|src|templates|layouts|themes)$/.test(path)
   const [page] = Fs.globSync("{*,*/*,*/*/*}/index.html", { cwd: folder, exclude }).sort((a, b) => a.length - b.length)
   return page && `to publish the static site in it, deploy ${displayPath(Path.join(folder, page, ".."))}. ` +

@@ -44,6 +44,7 @@ export const advise = Effect.fnUntraced(function*(bundle: Bundle, { env, limits 
         "Pass --name, or deploy the project's directory"
     )
   }
+  if (bundle.options.web === false) return
   if (style === "lambda" && limits.concurrency === undefined) {
     yield* warn(
       `${name} is a Lambda handler; unlike on AWS, concurrent calls share module-level state. ` +

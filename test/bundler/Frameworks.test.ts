@@ -95,8 +95,11 @@ describe("Frameworks", () => {
       const page = { "index.html": `<script src="/app.js"></script>` }
       const node = yield* shop({ ...page, "app.js": `require("node:http").createServer().listen(3000)` })
       assert.strictEqual((yield* Bundler.bundle(node)).runtime, "process")
-      const flask = yield* shop({ ...page, "app.py": "from flask import Flask" })
-      assert.match((yield* Effect.flip(Bundler.bundle(flask))).message, /to run .*app\.py, add a Procfile/)
+      const flask = yield* shop({ ...page, "app.py": "from flask import Flask", ".venv/bin/gunicorn": "" })
+      assert.match(
+        (yield* Effect.flip(Bundler.bundle(flask))).message,
+        /to run .*app\.py, add a Procfile .*"web: gunicorn app:app --bind/
+      )
       const site = yield* shop({ ...page, "app.js": "history.listen(draw)", "preview.py": "import http.server" })
       assert.deepStrictEqual(Project.pathsOf(yield* Bundler.bundle(site)), ["app.js", "index.html"])
       assert.include(Project.pathsOf(yield* Bundler.bundle(site, { runtime: "static" })), "preview.py")

@@ -407,7 +407,7 @@ const describeRollout = ({ name, rollout, version }: Deployed, style: Table.Styl
 const describe = (
   server: URL,
   { domains = [], name, schedules, started, urls = [], version }: Deployed,
-  { code, parcel }: Bundle,
+  { code, options, parcel }: Bundle,
   uploaded: number
 ): string => {
   const content = parcel === undefined
@@ -415,7 +415,9 @@ const describe = (
     : `${DeployReport.countFiles(parcel.files, parcel.bytes)}, ${DeployReport.size(uploaded)} uploaded`
   const where = started === undefined ? "" : `, started on ${started.node} in ${StartupReport.duration(started.tookMs)}`
   const own = urls.length > 0 ? urls : domains.map((domain) => Domains.urlOf(server, domain))
-  const lines = [...own, new URL(`/function/${name}`, server).href].join("\n")
+  const lines = options.web === false ? [] : [...own, new URL(`/function/${name}`, server).href]
   const runs = ScheduleOption.describe(schedules)
-  return `deployed ${name} (${Report.shortVersion(version)}, ${content})${where}\n${runs}${lines}\n`
+  return `deployed ${name} (${Report.shortVersion(version)}, ${content})${where}\n${runs}${
+    lines.map((line) => `${line}\n`).join("")
+  }`
 }
