@@ -3,7 +3,7 @@
  * Gossip delivers each broadcast to each member several times, which keeps all of them busy during a burst. Here, each
  * member receives one copy and does not forward it. Lost packets are repaired like any other gap.
  *
- * Invariants: M5 (`Broadcasts` bounds the queue, and each round sends about `eagerBudget` packets). */
+ * Invariants: M5 (`Broadcasts` bounds the queue, and each round sends about twice `eagerBudget` packets). */
 import * as Age from "./Age.ts"
 import * as Core from "./Core.ts"
 import * as Members from "./Members.ts"
@@ -51,7 +51,7 @@ export const add = (core: Core.Core, message: Message.Broadcast): void => {
 export const onTimer = (core: Core.Core): void => {
   const { burst, now, params, table } = core
   const messages: Array<Message.Message> = []
-  const packets = Math.max(1, Math.floor(params.eagerBudget / Math.max(params.gossipFanout, table.active)))
+  const packets = Math.max(1, Math.floor(2 * params.eagerBudget / Math.max(params.gossipFanout, table.active)))
   let room = packets * (params.datagramBudget - core.overhead)
   for (const { at, message } of burst.queue) {
     const size = core.sizeOf(message)

@@ -15,7 +15,10 @@ describe("A burst of broadcasts", () => {
     machine.answers = true
     publish(machine, 3000)
     machine.advance(200)
-    assert.isBelow(machine.outputs.filter(({ _tag }) => _tag === "Send").length, 200)
+    const packets = machine.outputs.filter((output) =>
+      output._tag === "Send" && output.messages.some((message) => "toAll" in message)
+    )
+    assert.isAtMost(packets.length, 4 * 2 * machine.params.eagerBudget)
     machine.advance(5000)
     const sent = Map.groupBy(direct(machine), ({ to }) => to.host)
     const expected = Array.from({ length: 2970 }, (_, i) => 30 + i)
