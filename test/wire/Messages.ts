@@ -86,23 +86,27 @@ export const make = (random: Prng.Prng, runs: ReadonlyArray<Run> = []): Message.
       return { _tag }
     case "Item":
       return { _tag, key: text(30), value: bytes(96) }
-    case "Broadcast":
-      return { _tag, ...lane, seq: number(), kind: text(20), key: text(20), payload: bytes(300) }
+    case "Broadcast": {
+      const optional = whole(2) === 1 && { age: number(), toAll: whole(2) === 1 }
+      return { _tag, ...lane, seq: number(), kind: text(20), key: text(20), payload: bytes(300), ...optional }
+    }
     case "Skip": {
       const first = number()
       return { _tag, ...lane, seq: first, until: first + 1 + whole(100) }
     }
     case "Want":
       return { _tag, ...lane, from, low: number(), have: bytes(128) }
-    case "Have":
-      return { _tag, ...lane, from, low: number(), head: number() }
+    case "Have": {
+      const optional = whole(2) === 1 && { next: number(), startedAt: whole(2 ** 44) }
+      return { _tag, ...lane, from, low: number(), head: number(), ...optional }
+    }
     case "Direct": {
       const base = number()
       const direct = { _tag, from, bootId: fromBoot, to: id, toBoot: bootId, base, seq: base + whole(100) }
-      return { ...direct, kind: text(20), payload: bytes(300) }
+      return { ...direct, kind: text(20), payload: bytes(300), ...(whole(2) === 1 && { relay: true }) }
     }
     case "DirectAck":
-      return { _tag, from, bootId, seq: number() }
+      return { _tag, from, bootId, seq: number(), ...(whole(2) === 1 && { relayed: true }) }
     case "SyncDigest":
       return { _tag, from, bootId, join: whole(2) === 1, count: whole(100_000), hash: whole(2 ** 53) }
     case "SyncBuckets":

@@ -27,11 +27,18 @@ const broken = (mutant: Pick<Mutant, "scenario" | "from" | "seeds">, step: Mutan
   return found
 }
 
+/** Narrows a mutant's seeds to the first one that exposes it. */
+const search = ({ breaks, scenario, seeds, step }: Mutant, from: number) => {
+  const candidates = Array.from({ length: seeds }, (_, i) => ({ scenario, from: from + i, seeds: 1 }))
+  return candidates.find((one) => broken(one, step).has(breaks)) ?? assert.fail(`no seed violates ${breaks}`)
+}
+
 describe("Invariants", () => {
   for (const mutant of mutants) {
     it(`detects an ${mutant.breaks} violation by a member that ${mutant.how}`, () => {
-      assert.deepStrictEqual([...broken(mutant, undefined)], [], "the machine itself holds it in the same runs")
-      assert.include([...broken(mutant, mutant.step)], mutant.breaks)
+      const runs = mutant.from === undefined ? mutant : search(mutant, mutant.from)
+      assert.deepStrictEqual([...broken(runs, undefined)], [], "the machine itself holds it in the same runs")
+      assert.include([...broken(runs, mutant.step)], mutant.breaks)
     })
   }
 

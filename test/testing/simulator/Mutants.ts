@@ -13,7 +13,7 @@ export interface Mutant {
   readonly how: string
   /** A scenario that exposes the bug. */
   readonly scenario: string
-  /** The first seed. Default: 1. */
+  /** For a bug that few schedules expose: the seed at which to start searching for one. */
   readonly from?: number
   readonly seeds: number
   /** Called once per run. */
@@ -171,7 +171,7 @@ export const mutants: ReadonlyArray<Mutant> = [
     how: "leaves without flushing its broadcasts",
     scenario: "delivery",
     from: 1,
-    seeds: 1,
+    seeds: 200,
     step: () => (swim, input, out) => {
       if (input._tag === "Command" && input.command._tag === "Leave" && swim.status === "alive") {
         swim.flush = { lanes: [], peers: new Map(), startedAt: input.now, progressAt: input.now }
@@ -184,7 +184,7 @@ export const mutants: ReadonlyArray<Mutant> = [
     how: "does not report the broadcasts that it could not flush",
     scenario: "delivery",
     from: 3,
-    seeds: 1,
+    seeds: 200,
     step: () => (swim, input, out) => {
       Swim.step(swim, input, out)
       for (const [i, output] of out.entries()) {
@@ -198,7 +198,7 @@ export const mutants: ReadonlyArray<Mutant> = [
     how: "ignores the age of a broadcast",
     scenario: "delivery",
     from: 2,
-    seeds: 1,
+    seeds: 200,
     step: hearing((_, message) => message._tag === "Broadcast" ? { ...message, age: 0 } : message)
   },
   {
@@ -206,7 +206,7 @@ export const mutants: ReadonlyArray<Mutant> = [
     how: "forgets that it was paused",
     scenario: "delivery",
     from: 49,
-    seeds: 1,
+    seeds: 200,
     step: () => (swim, input, out) => {
       Swim.step(swim, input, out)
       swim.pause = undefined
@@ -217,7 +217,7 @@ export const mutants: ReadonlyArray<Mutant> = [
     how: "ignores the broadcasts of a sender's previous process",
     scenario: "delivery",
     from: 11,
-    seeds: 1,
+    seeds: 200,
     step: hearing((_, message) => {
       if (message._tag !== "Have") return message
       const { startedAt: _startedAt, ...position } = message
@@ -229,7 +229,7 @@ export const mutants: ReadonlyArray<Mutant> = [
     how: "delivers from a sender's previous process after its current one",
     scenario: "delivery",
     from: 3,
-    seeds: 1,
+    seeds: 200,
     step: () => (swim, input, out) => {
       swim.log.speakers.clear()
       Swim.step(swim, input, out)
@@ -240,7 +240,7 @@ export const mutants: ReadonlyArray<Mutant> = [
     how: "never reports a gap",
     scenario: "delivery",
     from: 8,
-    seeds: 1,
+    seeds: 200,
     step: () => (swim, input, out) => {
       Swim.step(swim, input, out)
       swim.gaps = 0
