@@ -62,7 +62,7 @@ type Certificate = CertificateRecord.Certificate
 
 export const updateCertificate = Effect.fnUntraced(
   function*(host: string, change: (current: Certificate | undefined) => Certificate | undefined) {
-    yield* (yield* Catalog).update(CertificateRecord.kind, yield* recordName(host), (current) => {
+    return yield* (yield* Catalog).update(CertificateRecord.kind, yield* recordName(host), (current) => {
       const certificate = change(current?.certificate)
       return Result.succeed({ host, ...(certificate && { certificate }) })
     })

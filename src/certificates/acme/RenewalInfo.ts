@@ -19,7 +19,8 @@ const hour = 3_600_000
 const intervals = { minMs: 60_000, defaultMs: 6 * hour, maxMs: 24 * hour, afterErrorMs: hour }
 const problemKey = "certificates/renewal-info"
 
-/** Stores the renewal time that the CA suggests, and returns how long the CA wants to wait before the next check. */
+/** Stores the renewal time that the CA suggests, and returns how long the CA wants to wait before the next check.
+ * Returns undefined if the certificate has been replaced in the meantime. */
 const check = Effect.fnUntraced(function*(acme: AcmeClient.AcmeClient, host: string, certificate: Certificate) {
   const [base, id] = [acme.directory.renewalInfo, X509.identify(certificate.chain)]
   if (base === undefined || id === undefined) return intervals.maxMs
@@ -31,10 +32,11 @@ const check = Effect.fnUntraced(function*(acme: AcmeClient.AcmeClient, host: str
   // The ID serves as the random number, so that every check of the same window picks the same time.
   const renewAt = Math.floor(start + (end - start) * Crypto.hash("sha256", id, "buffer").readUInt32BE() / 2 ** 32)
   if (renewAt !== certificate.renewAt) {
-    yield* Inventory.updateCertificate(
+    const written = yield* Inventory.updateCertificate(
       host,
       (current) => current?.chain === certificate.chain ? { ...current, renewAt } : current
     )
+    if (written.certificate?.chain !== certificate.chain) return undefined
     yield* Effect.annotateLogs(Effect.logInfo("the CA suggested a renewal time"), { host, renewAt: iso(renewAt) })
   }
   return retryAfterMs ?? intervals.defaultMs
@@ -69,6 +71,7 @@ export const make = <R>(directory: string, connect: Effect.Effect<AcmeClient.Acm
           }
         }
       )
+      if (waitMs === undefined) continue
       checks.set(host, { at: now, error, waitMs: Math.min(Math.max(waitMs, intervals.minMs), intervals.maxMs) })
     }
     const [host, failed] = [...checks].find(([, { error }]) => error !== undefined) ?? []
