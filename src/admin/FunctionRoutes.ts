@@ -180,6 +180,8 @@ const rejectFailedStart = Effect.fnUntraced(function*(error: NotStarted, alias: 
   })
 })
 
+const noExecutor = Effect.fail(badRequest("this node does not run functions"))
+
 const PartsBody = Schema.fromJsonString(Schemas.Parts)
 
 /** Lists the asset parts that a client must upload before it deploys. */
@@ -216,8 +218,8 @@ export const make = (options: Options): Handlers<Catalog | ClusterManager> => {
     "functions.update": deployBody,
     "functions.change": (request) =>
       Effect.flatMap(UpdateRequest.toDeploy(request), (update) => deploy(request, update, options)),
-    "functions.restart": placer && (({ params }) => TaskRoutes.restart(placer, params.name)),
-    "functions.run": placer && ((request) => TaskRoutes.run(placer, request)),
+    "functions.restart": ({ params }) => placer ? TaskRoutes.restart(placer, params.name) : noExecutor,
+    "functions.run": (request) => placer ? TaskRoutes.run(placer, request) : noExecutor,
     "functions.remove": remove,
     "functions.missingFiles": ({ body }) => missingParts(body),
     "functions.sendFile": ({ body, params }) => receivePart(params.digest, body),

@@ -6,11 +6,8 @@ import * as Options from "../functions/options/Options.ts"
 type Tree = Readonly<Record<string, unknown>>
 type Settings = Pick<Manifest.Manifest, "limits" | "options">
 
-/** The memory limit that the CLI gives an app by default. */
-const processMemoryMb = 512
-
 export const defaultsOf = ({ options }: Settings): Manifest.Limits =>
-  options?.runtime === "process" ? { ...Manifest.defaults, memoryMb: processMemoryMb } : Manifest.defaults
+  options?.runtime === "process" ? { ...Manifest.defaults, memoryMb: Manifest.processMemoryMb } : Manifest.defaults
 
 /** Returns the limits that differ from their defaults, in the form that a deploy would set them. */
 export const explicitLimits = (version: Settings): Tree => {

@@ -142,7 +142,7 @@ export const restart = Effect.fnUntraced(function*({ peers }: Service, name: str
     const { error, instances = 0, processes = 0 } = result ?? {}
     if (instances + processes > 0) {
       nodes.push({ node, instances, processes })
-      yield* ProgressStream.step(`${node}: restarted ${instances} instance(s) and ${processes} background process(es)`)
+      yield* ProgressStream.step(`${node} is done (instances: ${instances}, background processes: ${processes})`)
     }
     if (error === undefined) continue
     return yield* failure("restart", `the restart stopped on ${node}: ${error}; see \`shoal logs ${name}\``)
