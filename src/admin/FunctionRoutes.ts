@@ -111,7 +111,7 @@ const deploy = Effect.fnUntraced(function*(
         ...(urls.length === 0 ? {} : { urls })
       }
       const warnings = [...ProcessVariables.warnings(env ?? {}), ...(placer ? yield* placer.warnings(manifest) : [])]
-      warnings.push(...notes, ...lost, ...staged.warnings ?? [])
+      warnings.push(...notes, ...lost, ...staged.warnings ?? [], ...domains.warnings)
       if (payload.node !== undefined && payload.node !== more.started?.node) {
         warnings.push(
           `node ${payload.node.slice(0, 100)} is unknown or unavailable, so the startup check ran on another node`

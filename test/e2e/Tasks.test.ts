@@ -102,6 +102,19 @@ describe.runIf(process.platform === "linux")("tasks", () => {
     assert.strictEqual(literal.stdout, "$COLOR; 'a' b|--json|")
   })
 
+  it("runs a command only for a token that may deploy the function with its secrets", async () => {
+    const attempt = async (name: string, grant: object) => {
+      const created = await entry().call("/system/tokens", { method: "POST", body: JSON.stringify({ name, ...grant }) })
+      const headers = { authorization: `Bearer ${JSON.parse(created.body).token}` }
+      return (await entry().call("/system/functions/shop/run", { method: "POST", body: `{"command":":"}`, headers }))
+        .status
+    }
+    assert.strictEqual(await attempt("reader", { scope: "read" }), 403)
+    assert.strictEqual(await attempt("other", { scope: "deploy", functions: ["blog"], secrets: ["PASSWORD"] }), 403)
+    assert.strictEqual(await attempt("blind", { scope: "deploy", functions: ["shop"], secrets: ["OTHER"] }), 403)
+    assert.strictEqual(await attempt("own", { scope: "deploy", functions: ["shop"], secrets: ["PASSWORD"] }), 200)
+  })
+
   it("stops a command when its client goes away", async () => {
     const client = new AbortController()
     const body = JSON.stringify({ command: "node worker.js left & wait" })
