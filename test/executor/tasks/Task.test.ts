@@ -17,7 +17,7 @@ const start = (command: string, pauseMs = 0) => {
   const bundlePath = Path.join(cache, "app", Launch.fileName)
   Fs.mkdirSync(Path.dirname(bundlePath))
   Fs.writeFileSync(bundlePath, "{}")
-  const seen = { text: "" }
+  const seen = { text: "", isStarted: false }
   const task = Task.run({
     name: "shop",
     version: "1",
@@ -25,13 +25,14 @@ const start = (command: string, pauseMs = 0) => {
     command,
     env: {},
     limits: { memoryMb: 16 },
-    onStarted: () => {},
+    onStarted: () => void (seen.isStarted = true),
     onOutput: async ({ data }) => {
       seen.text += Buffer.from(data).toString()
       await sleep(pauseMs)
     }
   }, { graceMs: 200, nice: 0, onLog: () => {} })
-  const firstLine = () => waitUntil("the command prints", async () => seen.text.endsWith("\n") && seen.text.trim())
+  const firstLine = () =>
+    waitUntil("the command prints", async () => seen.isStarted && seen.text.endsWith("\n") && seen.text.trim())
   return { task, seen, cache, firstLine }
 }
 
