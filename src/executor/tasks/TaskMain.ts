@@ -31,7 +31,9 @@ const send = (message: FromSupervisor): Promise<unknown> =>
 
 const toExit = ({ code, kind, message, signal }: Ending, memoryMb: number): TaskLink.Exit => {
   if (kind === "not-started") return TaskLink.failed(`could not start: ${message}`)
-  if (kind === "out-of-memory") return { kind: "failed", code: 137, message: `exceeded its limit of ${memoryMb} MiB` }
+  if (kind === "out-of-memory") {
+    return { kind: "failed", code: 137, message: `exceeded its memory limit of ${memoryMb} MiB` }
+  }
   return signal === null
     ? { kind, code: code ?? 1, message: `exited with code ${code}` }
     : { kind, code: 128 + constants.signals[signal], message: `was killed by ${signal}` }

@@ -16,7 +16,7 @@ const start = (command: string, pauseMs = 0) => {
   const cache = Fs.mkdtempSync(Path.join(folder, "cache-"))
   const bundlePath = Path.join(cache, "app", Launch.fileName)
   Fs.mkdirSync(Path.dirname(bundlePath))
-  Fs.writeFileSync(bundlePath, "{}")
+  Fs.writeFileSync(bundlePath, `{ "script": "true" }`)
   const seen = { text: "", isStarted: false }
   const task = Task.run({
     name: "shop",
@@ -62,6 +62,6 @@ describe.concurrent("Task", () => {
 
   it("enforces the memory limit", async () => {
     const { task } = start(`node -e "globalThis.kept = Buffer.alloc(3e8, 1); setTimeout(() => {}, 60000)"`)
-    assert.deepInclude(await task.exited, { code: 137, message: "exceeded its limit of 16 MiB" })
+    assert.deepInclude(await task.exited, { code: 137, message: "exceeded its memory limit of 16 MiB" })
   })
 })
