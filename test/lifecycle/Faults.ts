@@ -4,7 +4,7 @@ import { Dice } from "./Dice.ts"
 import type { AnyWrite, Scenario, Selection, Step } from "./Scenario.ts"
 
 /** The variants of each kind of fault. */
-export const variants = {
+const variants = {
   /** The selection is stopped while the key is rotated and a token is revoked. */
   "missed-rotation": ["old-key"],
   /** The selection is away for this many hours, while its jobs finish or are cancelled. */

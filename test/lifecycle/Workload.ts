@@ -14,7 +14,7 @@ const schedules = [{ cron: "*/5 * * * * *", overlap: "allow", missed: "all", mis
 /** Records each run, then sleeps for the number of milliseconds in the request body. `SimJobs` does the same. */
 const codeOf = (name: string, runsFile: string): string =>
   `const [fs, os] = ["node:fs", "node:os"].map((name) => process.getBuiltinModule(name))
-export default async (request, { callId }) => {
+export default async (request, env, { callId }) => {
   const machine = Number(os.networkInterfaces().eth0[0].address.split(".")[3])
   const run = { id: callId, name: "${name}", machine }
   fs.appendFileSync("${runsFile}", JSON.stringify(run) + "\\n")
@@ -22,7 +22,7 @@ export default async (request, { callId }) => {
   return new Response()
 }`
 
-export interface NewJob {
+interface NewJob {
   readonly name?: string
   readonly delaySeconds?: number
   readonly durationMs?: number
