@@ -16,7 +16,7 @@ import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
 import { maxTimeouts } from "../swim/Flush.ts"
 import { maxItems } from "../swim/Items.ts"
-import { copy, id, maxMeta, type Member, StatusSchema } from "../swim/Member.ts"
+import { copy, maxMeta, type Member, type MemberId, StatusSchema } from "../swim/Member.ts"
 import { maxItemBytes, maxKeyBytes, State } from "../swim/Message.ts"
 import type { Params } from "../swim/Params.ts"
 import { maxSeeds } from "../swim/Recovery.ts"
@@ -134,7 +134,7 @@ export interface Service extends Added<Merging> {
   readonly leave: Effect.Effect<void>
   /** Marks a failed member as left across the cluster, so that peers stop trying to reach it. The member can still
    * rejoin by contacting a peer. Does nothing if it has already left. */
-  forget(this: void, name: string): Effect.Effect<void, NotFailed>
+  readonly forget: (name: MemberId) => Effect.Effect<void, NotFailed>
   /** Replaces this member's metadata (at most 512 bytes) and announces it. Has no effect after `leave`. */
   readonly setMetadata: (meta: Uint8Array) => Effect.Effect<void, TooLarge>
   /** Atomically updates this member's metadata. */
@@ -160,12 +160,11 @@ export interface Service extends Added<Merging> {
     audience?: Broadcast.Audience
   ) => Effect.Effect<void, Broadcast.MessageTooLarge | Broadcast.Undelivered | Schema.SchemaError>
   /** Sends a message to one member and waits for its acknowledgment. */
-  send<A>(
-    this: void,
-    member: string,
+  readonly send: <A>(
+    member: MemberId,
     definition: Broadcast.Broadcast<A>,
     value: A
-  ): Effect.Effect<void, Broadcast.MessageTooLarge | Broadcast.Undelivered | Schema.SchemaError>
+  ) => Effect.Effect<void, Broadcast.MessageTooLarge | Broadcast.Undelivered | Schema.SchemaError>
   /** Subscribes to broadcasts and direct messages of one type. Each sender's messages arrive in order, and messages
    * from before the subscription are not replayed. The stream ends when the member stops. */
   readonly messages: <A>(
@@ -238,8 +237,7 @@ const make = Effect.fnUntraced(function*(
       if (refused === "stopped") return yield* new HasLeft({ name: config.name })
     }),
     leave: Effect.flatMap(Effect.suspend(() => leaving), Fiber.join),
-    forget: Effect.fnUntraced(function*(given: string) {
-      const name = id(given)
+    forget: Effect.fnUntraced(function*(name: MemberId) {
       const status = Swim.member(swim, name)?.status
       const refused = yield* shell.ask({ _tag: "Forget", id: name })
       if (refused !== undefined) return yield* new NotFailed({ name, status })

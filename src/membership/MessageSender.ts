@@ -4,7 +4,7 @@ import * as Schedule from "effect/Schedule"
 import type * as Schema from "effect/Schema"
 import * as Semaphore from "effect/Semaphore"
 import { compressionProbe, fits } from "../swim/Direct.ts"
-import { copy, id as toMemberId, isActive, type Member, type MemberId } from "../swim/Member.ts"
+import { copy, isActive, type Member, type MemberId } from "../swim/Member.ts"
 import { userLimit } from "../swim/Spread.ts"
 import * as Swim from "../swim/Swim.ts"
 import * as Compression from "../wire/Compression.ts"
@@ -71,8 +71,8 @@ export class MessageSender {
         ? this.gossip(definition, value, payload)
         : this.multicast(definition, payload, audience.where))
 
-  readonly send = <A>(to: string, definition: Broadcast<A>, value: A): Effect.Effect<void, Failure> =>
-    withPayload(definition, value, (payload) => this.unicast(toMemberId(to), definition, payload))
+  readonly send = <A>(to: MemberId, definition: Broadcast<A>, value: A): Effect.Effect<void, Failure> =>
+    withPayload(definition, value, (payload) => this.unicast(to, definition, payload))
 
   private gossip<A>(definition: Broadcast<A>, value: A, payload: Uint8Array): Outcome {
     const { shell } = this

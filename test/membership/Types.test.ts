@@ -8,7 +8,7 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as Broadcast from "../../src/membership/Broadcast.ts"
 import { type HasLeft, type InvalidMember, Membership } from "../../src/membership/Membership.ts"
-import type { MemberId } from "../../src/swim/Member.ts"
+import { id, type MemberId } from "../../src/swim/Member.ts"
 
 const Note = Broadcast.define({ name: "note", schema: Schema.String })
 const unused = Effect.die("unused")
@@ -42,10 +42,10 @@ const handWritten = {
 const fake = Layer.succeed(Membership, handWritten)
 
 describe("The Membership type", () => {
-  it.effect("accepts an implementation without `merge`, and plain strings as member names", () =>
+  it.effect("accepts an implementation without `merge`", () =>
     Effect.gen(function*() {
       const { forget, label, send }: Membership["Service"] = yield* Membership
-      yield* Effect.andThen(send("b", Note, "hello"), forget("b"))
+      yield* Effect.andThen(send(id("b"), Note, "hello"), forget(id("b")))
       assert.strictEqual(label, "fake")
     }).pipe(Effect.provide(fake)))
 
