@@ -88,6 +88,13 @@ const transform = (file: string, source: string): string | undefined => {
 const packageTypeOf = (file: string): unknown =>
   Packages.manifestOf(Packages.findUp(Path.dirname(file), "package.json") ?? Path.dirname(file)).type
 
+/** Whether one of the user's files is CommonJS, although its package.json says that it is an ES module. */
+const isMislabeledCommonJs = (file: string): boolean => {
+  if (!file.endsWith(".js") || Packages.isInstalled(file) || packageTypeOf(file) !== "module") return false
+  const source = FileTree.read(file).toString()
+  return !/^(?:import|export)[\s{*]/m.test(source) && isCommonJs(Syntax.parse(source, file))
+}
+
 /** Lists the export names that an import statement uses, including the members that it reads from a namespace. */
 const importedNames = (program: Syntax.Node, { node }: Syntax.Import): ReadonlyArray<string> =>
   Syntax.nodesOf(node["specifiers"]).flatMap((specifier) => {
@@ -114,10 +121,8 @@ const exportProperties = (names: ReadonlyArray<string>): string =>
 const wrapCommonJs = (importer: string, target: string, names: ReadonlyArray<string>): string | undefined => {
   if (names.length === 0 || /\.(?:m[jt]s|node)$/.test(target) || needsTransform(target)) return undefined
   const source = FileTree.read(target).toString()
-  if (!target.endsWith(".cjs") && /^(?:import|export)[\s{*]/m.test(source)) return undefined
-  if (!target.endsWith(".cjs") && packageTypeOf(target) === "module") {
-    if (Packages.isInstalled(target) || !isCommonJs(Syntax.parse(source, target))) return undefined
-  }
+  const isModule = packageTypeOf(target) === "module" || /^(?:import|export)[\s{*]/m.test(source)
+  if (!target.endsWith(".cjs") && isModule && !isMislabeledCommonJs(target)) return undefined
   const isNodeStyle = /\.m[jt]s$/.test(importer) || packageTypeOf(importer) === "module"
   const isMissing = (name: string): boolean =>
     name === "default"
@@ -174,7 +179,10 @@ export class Compiler {
     const target = (native ?? this.#resolve(path, importer, isRequire))?.replace(/\?[^/]*$/, "")
     if (target === undefined || !FileTree.isFile(target)) return undefined
     const isRedirected = this.resolutions.get(importer)?.has(specifier) === true
-    if (native === undefined && !isRedirected) this.#redirect(importer, specifier, target)
+    // Node.js imports a mislabeled file as CommonJS only if it has not resolved the file itself.
+    if (!isRedirected && (native === undefined || isMislabeledCommonJs(target))) {
+      this.#redirect(importer, specifier, target)
+    }
     return target
   }
 
@@ -191,7 +199,8 @@ export class Compiler {
    * compile, which is normal for an asset that merely has a source file's extension. */
   async compile(
     file: string,
-    source: string
+    source: string,
+    isEntry: boolean
   ): Promise<{ readonly imports: ReadonlyArray<Syntax.Import>; readonly program: Syntax.Node } | undefined> {
     const plain = needsTransform(file) || Decorators.compile(file, source) !== undefined
       ? transform(file, source)
@@ -201,15 +210,16 @@ export class Compiler {
       : AssetLoader.mark(plain, "module.js") ?? plain
     const program = code === undefined ? undefined : Syntax.parse(code, "module.js")
     if (code === undefined || program === undefined) return undefined
-    const isModule = Syntax.isModule(program) || /\.m[jt]s$/.test(file) ||
+    const isModule = Syntax.isModule(program) || (isEntry && isMislabeledCommonJs(file)) || /\.m[jt]s$/.test(file) ||
       (needsTransform(file) && !/\brequire\(|\bexports\b/.test(code))
     const imports = Syntax.imports(program).filter(({ source }) => !isBuiltin(source.value))
     for (const [specifier, uses] of Map.groupBy(imports, ({ source }) => source.value)) {
       await this.#adapt(file, specifier, uses, uses.flatMap((use) => importedNames(program, use)))
     }
     if (isModule) code = defineVariables(code, program, this.#isHandler)
-    const type = file.endsWith(".js") ? packageTypeOf(file) : undefined
-    const isMislabeled = isModule ? type === "commonjs" : type === "module" && isCommonJs(program)
+    const isMislabeled = isModule
+      ? file.endsWith(".js") && packageTypeOf(file) === "commonjs"
+      : isMislabeledCommonJs(file)
     if (code !== source || needsTransform(file) || isMislabeled) {
       this.modules.set(file, { code, format: isModule ? "module" : "commonjs" })
     }

@@ -46,7 +46,9 @@ export class ModuleGraph {
       const scope = Packages.findUp(Path.dirname(file), "package.json")
       if (scope !== undefined) tree.add(Path.join(scope, "package.json"))
       const source = isCode(file) ? FileTree.read(file).toString().replace(/^\ufeff/, "") : "\0"
-      const compiled = source.slice(0, 1000).includes("\0") ? undefined : await compiler.compile(file, source)
+      const compiled = source.slice(0, 1000).includes("\0")
+        ? undefined
+        : await compiler.compile(file, source, this.usage.size === 0)
       this.usage.set(file, compiled && Usage.of(compiled.program))
       this.readsPort ||= portVariable.test(source)
       this.writesFiles ||= relativeWrite.test(source)

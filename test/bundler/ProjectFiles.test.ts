@@ -86,6 +86,18 @@ export default () =>
       )
     }).pipe(Effect.scoped))
 
+  it.live("runs CommonJS files in a package that is marked as ES modules", () =>
+    Effect.gen(function*() {
+      const folder = yield* Project.of({
+        "package.json": `{ "type": "module" }`,
+        "index.js": `module.exports = async () =>
+  [require.main === module, require("./a.js"), (await import("./b.js")).default]`,
+        "a.js": `module.exports = "a"`,
+        "b.js": `module.exports = "b" + require("./a.js")`
+      })
+      assert.deepStrictEqual(yield* Project.run(yield* Bundler.bundle(folder)), [false, "a", "ba"])
+    }).pipe(Effect.scoped))
+
   it.live("shares modules with code that is loaded at runtime, through linked packages", () =>
     Effect.gen(function*() {
       const store = "node_modules/.pnpm/one@1/node_modules/one"
