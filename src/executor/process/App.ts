@@ -96,6 +96,9 @@ export class App {
     const root = this.#root = await directories.take(source, name)
     this.#port = await Ports.reserve()
     const launch = LaunchFile.read(root)
+    if (!launch.entry && !launch.script && !launch.command?.length) {
+      throw new Error("the app has neither an entry file nor a command")
+    }
     const { command, script } = launch
     const cwd = Path.join(root, launch.cwd ?? "")
     this.#kind = script !== undefined ? "script" : command !== undefined ? "command" : "entry"

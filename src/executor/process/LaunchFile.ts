@@ -5,8 +5,7 @@ import * as Launch from "../../functions/Launch.ts"
 
 export const read = (root: string): Launch.Launch => {
   const launch: Launch.Launch = JSON.parse(Fs.readFileSync(Path.join(root, Launch.fileName), "utf8"))
-  const { command = "", cwd = "", directories = [], entry = "", links = {}, script = "" } = launch
-  if (entry + script === "" && command.length === 0) throw new Error("the app has neither an entry file nor a command")
+  const { cwd = "", directories = [], entry = "", links = {} } = launch
   for (const path of [entry, cwd, ...directories, ...launch.path ?? [], ...Object.entries(links).flat()]) {
     if (Path.isAbsolute(path) || path.split("/").includes("..")) {
       throw new Error(`${path} is outside the app's directory`)

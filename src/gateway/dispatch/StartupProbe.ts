@@ -103,7 +103,7 @@ export class StartupProbe {
     const began = now()
     return local.bundle(manifest).then(
       (entry): Link.StartupResult =>
-        entry.endsWith("index.html")
+        /(?:index\.html|\.shoal-site\.json)$/.test(entry)
           ? { _tag: "Started", tookMs: Math.round(now() - began) }
           : refused("no-handler", "the entry point of a static site must be index.html"),
       (error: Error) => refused("capacity", error.message)
