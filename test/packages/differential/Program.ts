@@ -9,8 +9,13 @@ export interface Request {
 
 export interface Program {
   readonly name: string
-  /** The first file is the entry. `FIXED_PORT` in a file is replaced with a free port number. */
+  /** The first file is the entry. `FIXED_PORT` and `SPARE_PORT` in a file are replaced with free port numbers. */
   readonly files: Readonly<Record<string, string>>
+  /** The scripts in package.json. For a server, the default start script runs the entry. */
+  readonly scripts?: Readonly<Record<string, string>>
+  readonly type?: "module"
+  /** Fields of function.json. */
+  readonly settings?: object
   /** Installed packages to copy into the program's `node_modules`, with their dependencies. */
   readonly packages?: ReadonlyArray<string>
   /** Prepares the program's directory, for files that are not text. */
