@@ -24,12 +24,12 @@ const Table = Context.Reference<Map<string, { readonly problem: Problem; readonl
 /** Gives a node its own table. */
 export const layer: Layer.Layer<never> = Layer.sync(Table, () => new Map())
 
-const reported = Metric.counter("shoal_problems_total", {
+export const reported = Metric.counter("shoal_problems_total", {
   description: "Ongoing failures that this node has reported, by check",
   incremental: true
 })
 
-const active = Metric.gauge("shoal_problems", {
+export const active = Metric.gauge("shoal_problems", {
   description: "Ongoing failures that `shoal doctor` reports for this node"
 })
 

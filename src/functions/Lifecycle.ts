@@ -23,9 +23,6 @@ export const warningPrefix = "shoal: "
 export const startupMs = (options: Options = {}): number =>
   options.startupMs ?? defaults[options.runtime ?? "worker"].startupMs
 
-export const graceMs = (options: Options = {}): number =>
-  options.graceMs ?? defaults[options.runtime ?? "worker"].graceMs
-
 /** The time limit for a version's startup check. */
 export const checkMs = (options: Options = {}): number =>
   ((options.runtime ?? options.static) === undefined ? 0 : filesMs + stableMs) + startupMs(options) + failedStopMs +

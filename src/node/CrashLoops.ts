@@ -12,7 +12,7 @@ const windowMs = 300_000
 const pollMs = 1000
 const maxFunctions = 256
 
-const crashes = Metric.counter("shoal_function_crashes_total", {
+export const crashes = Metric.counter("shoal_function_crashes_total", {
   description: "Instances that crashed, failed to start or failed their health checks, by function",
   incremental: true
 })

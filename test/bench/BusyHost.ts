@@ -22,6 +22,8 @@ const loads = {
   heavy: Effect.forever(Effect.void, { disableYield: true })
 }
 
+const startAll = (load: Effect.Effect<never>) => Array.from({ length: fibers }, () => Effect.runFork(load))
+
 class Control extends Context.Service<Control, Mailbox.Mailbox<Mailbox.Reply<number>>>()("Control") {}
 
 const control = Mailbox.layer(
@@ -59,7 +61,7 @@ const measure = Effect.fnUntraced(function*(name: keyof typeof loads) {
     yield* Effect.sleep(0)
     // Plain loops, because a fiber that started and stopped the others would itself wait for a turn again and again.
     yield* Effect.acquireRelease(
-      Effect.sync(() => Array.from({ length: fibers }, () => Effect.runFork(loads[name]))),
+      Effect.sync(() => startAll(loads[name])),
       (running) => Effect.sync(() => running.forEach((fiber) => fiber.interruptUnsafe()))
     )
     yield* Effect.sleep(duration)

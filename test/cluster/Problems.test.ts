@@ -8,7 +8,7 @@ const full = { check: "disk", message: "the disk is full", remedy: "Free up spac
 describe("Problems", () => {
   it.effect("logs a problem once, and lists it until the work succeeds", () => {
     const logged: Array<unknown> = []
-    const attempt = Problems.track("write", () => full)
+    const attempt = Problems.track<string>("write", () => full)
     return Effect.gen(function*() {
       yield* Effect.flip(attempt(Effect.fail("ENOSPC")))
       yield* Effect.flip(attempt(Effect.fail("ENOSPC")))

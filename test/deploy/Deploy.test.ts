@@ -18,9 +18,11 @@ const write = (name: string, text: string): string => {
   return Path.join(folder, "app", name)
 }
 
+const get = async (url: string): Promise<string> => (await fetch(url)).text()
+
 const call = Effect.fnUntraced(function*(name: string) {
   const { port } = (yield* Node.Node).addresses.http
-  return yield* Effect.promise(async () => (await fetch(`http://127.0.0.1:${port}/function/${name}`)).text())
+  return yield* Effect.promise(() => get(`http://127.0.0.1:${port}/function/${name}`))
 })
 
 const Echo = RpcGroup.make(Rpc.make("Echo", { success: Schema.String }))

@@ -283,6 +283,7 @@ export class FakeControl {
         leases.delete(message.version)
         return
       case "Evicted":
+      case "Crashed":
       case "Task":
       case "LeaseRenew":
       case "Taken":
