@@ -85,7 +85,8 @@ const adminDescriptions: Readonly<Record<string, string>> = {
   "secret-in-use": "A live, aliased or canary version uses the secret.",
   "token-exists": "An active access token already has this name.",
   "start-failed": "The version failed its startup check, so nothing was changed.",
-  unavailable: "The node could not confirm whether the function exists.",
+  unavailable:
+    "The job store, a peer or the function's code is unavailable, or the node could not confirm that the function exists.",
   "too-large": "The payload or tags exceed the size limit.",
   "unknown-key": "The key is not in the keyring."
 }
