@@ -30,21 +30,25 @@ const maxConcurrency = 4
 export const maxWaiting = AssetIndex.maxParts + 512
 const sweepMs = 60_000
 
-/** Some nodes run 0.1.0, which does not support assets. Nothing was changed. Retry after upgrading those nodes. */
-export class OldNodes extends Schema.TaggedError<OldNodes>()("OldNodes", { nodes: Schema.Array(Schema.String) }) {
+/** Some nodes run a release that does not support assets, or not this many. Nothing was changed. Retry after upgrading
+ * those nodes. */
+export class OldNodes extends Schema.TaggedError<OldNodes>()("OldNodes", {
+  nodes: Schema.Array(Schema.String),
+  /** Set if the nodes support assets, but lack another feature. */
+  detail: Schema.optionalKey(Schema.String)
+}) {
   override get message(): string {
+    if (this.detail !== undefined) return this.detail
     return `${this.nodes.join(", ")} cannot run functions that have assets: ` +
       "upgrade every node to the same Shoal version, then deploy again"
   }
 }
 
-type Unsupported = OldNodes | FeatureGate.FeatureUnavailable
-
 export interface Assets {
   /** Returns the parts that still need to be uploaded. */
-  readonly missing: (digests: ReadonlyArray<string>) => Effect.Effect<ReadonlyArray<string>, Unsupported>
+  readonly missing: (digests: ReadonlyArray<string>) => Effect.Effect<ReadonlyArray<string>, OldNodes>
   /** Stores a part on min(N, 3) disks. */
-  readonly receive: (digest: string, bytes: Uint8Array) => Effect.Effect<void, Invalid | NotDurable | Unsupported>
+  readonly receive: (digest: string, bytes: Uint8Array) => Effect.Effect<void, Invalid | NotDurable | OldNodes>
   /** Checks that a bundle's assets can be deployed, and replicates their parts. Returns whether the bundle has
    * assets. */
   readonly admit: (name: string, bundle: Uint8Array) => Effect.Effect<boolean, Invalid | NotDurable>
@@ -77,7 +81,8 @@ const checkSupported = Effect.fnUntraced(function*({ ledger, peers }: Dependenci
   const nodes = oldNodes(view)
   if (nodes.length > 0) return yield* new OldNodes({ nodes })
   if (feature === undefined) return
-  yield* Effect.fromResult(FeatureGate.check({ view, state: ledger.state }, FeatureLevel.v2, feature))
+  const gate = FeatureGate.check({ view, state: ledger.state }, FeatureLevel.v2, feature)
+  if (gate._tag === "Failure") return yield* new OldNodes({ nodes: gate.failure.nodes, detail: gate.failure.message })
 })
 
 /** Copies parts to peers, starting with the master and replicas, until enough nodes have stored them. */

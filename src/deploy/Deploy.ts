@@ -29,7 +29,7 @@ const upload = Effect.fnUntraced(function*({ index, parts }: NonNullable<Bundler
     yield* catalog.receivePart(digest, bytes)
   }
   return index
-}, Effect.catchTag(["OldNodes", "FeatureUnavailable"], ({ message }) => Effect.fail(new Invalid({ detail: message }))))
+}, Effect.catchTag("OldNodes", ({ message }) => Effect.fail(new Invalid({ detail: message }))))
 
 /** Bundles a TypeScript or JavaScript file with its imports, checks that it starts, and makes it live. Fails with
  * `Invalid` if it does not start, in which case the previous version keeps serving. The bundler's warnings are logged.

@@ -97,7 +97,8 @@ export class TooLarge extends Schema.TaggedError<TooLarge>()("TooLarge", {
  * Each member inherits its `?` from `Optional`, and TypeScript adds no `undefined` to a type that mentions `void`. */
 type Added<T, Optional = Partial<T>> = { [K in keyof Optional]: T[K & keyof T] | (T[K & keyof T] & void) }
 
-interface Merging {
+/** The part of `Service` that a hand-written implementation can omit. */
+export interface Merging {
   /** Merges member states from an outside source, such as a registry. Stale entries are ignored. If an entry says that
    * a live member is dead, that member is only marked as suspect, so it can still prove that it is alive. Changes are
    * gossiped unless `gossip` is false. */

@@ -41,6 +41,8 @@ export type Input = Signal.Input
 export type Output = Signal.Output
 /** A notification about a member, item or message. */
 export type Event = Signal.Event
+/** The broadcasts that a leaving member could not hand over. */
+export type Unconfirmed = Signal.Unconfirmed
 /** A request from the application, such as joining or broadcasting. */
 export type Command = Signal.Command
 

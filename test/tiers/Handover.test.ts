@@ -96,7 +96,7 @@ describe("Handover.layerState", () => {
           const handover = yield* member("a").fork(Effect.result(transfer("c")))
           yield* TestClock.adjust(delay)
           yield* member("c").kill
-          yield* TestClock.adjust("3 seconds")
+          yield* TestClock.adjust("15 seconds")
           const result = yield* Fiber.join(handover)
           outcomes.add(result._tag === "Success" ? "done" : result.failure._tag)
           const values = yield* Effect.forEach("ab", (name) => member(name).run(Effect.option(get)))

@@ -24,7 +24,8 @@ let phase = "over"
 let names: ReadonlyArray<string> = []
 
 /** A fake node that behaves like an older release for the function `old`. */
-const node = answering(({ body, method, url }) => {
+const node = answering(({ body, method, url: target }) => {
+  const url = target.replace("?stream=true", "") // like a node that does not stream its progress
   if (url === "/system/functions/hello" && method === "GET") return { body: described }
   if (url === "/system/functions/hello/rollout") return { body: { from: green, to: blue, share: 10, phase } }
   if (url === "/system/functions/old/rollback") return { status: 404, body: missing("admin", "nothing at /system") }
