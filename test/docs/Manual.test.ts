@@ -1,6 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import * as DeployOptions from "../../src/cli/options/DeployOptions.ts"
 import { parse } from "../tools/Source.ts"
 import { render } from "./Generated.ts"
 import * as LogMessages from "./LogMessages.ts"
@@ -49,6 +50,21 @@ describe("the manual", () => {
       "#no",
       "src/no"
     ])
+  })
+
+  it("links to every page from its index", () => {
+    const linked = capture(read("docs/README.md"), /\]\(([^)#]+)/g).map((path) => `docs/${path}`)
+    assert.sameMembers(pages.filter((page) => !linked.includes(page)), [
+      "README.md",
+      "docs/README.md",
+      "docs/package.md"
+    ])
+  })
+
+  it("lists every function option under function.json", () => {
+    const section = read("docs/functions/deploying.md").split("\n## function.json\n")[1]?.split("\n## ")[0] ?? ""
+    const listed = capture(section, /^\| (`.*?) \|/gm).flatMap((cell) => capture(cell, /`(\w+)`/g))
+    assert.includeMembers(listed, Object.keys(DeployOptions.fields))
   })
 
   it("describes every source directory", () => {

@@ -10,7 +10,7 @@ import * as Server from "../upgrade/sources/Server.ts"
 import * as Sources from "../upgrade/sources/Sources.ts"
 import * as Built from "./Built.ts"
 
-const page = Fs.readFileSync(Path.join(Built.root, "docs/operations/release-sources.md"), "utf8")
+const page = Fs.readFileSync(Path.join(Built.root, "docs/operations/upgrading.md"), "utf8")
 const commands = [...page.slice(page.indexOf("## Sign releases")).matchAll(/^```sh\n(.*?)^```/gms)].map(([, text]) =>
   text
 )

@@ -17,7 +17,7 @@ describe("a cluster in containers that finds a newer release", () => {
     await using machine = await Machine.start(folder)
     await using podman = await Podman.start(folder)
     const images = await Images.build(podman, machine)
-    await images.push("first", "registry.example/team/shoal:0.2.0")
+    await images.push("first", "registry.example/team/shoal:0.4.0")
 
     const engine = ["--root", Path.join(folder, "engine"), "--runroot", "/run/engine", "--runtime", "runc"]
     const options = [...engine, "--network-config-dir", Path.join(folder, "networks")]
