@@ -44,8 +44,10 @@ export const read = (
   { messages }: Pick<Membership["Service"], "messages">,
   names: ReadonlyArray<string>
 ): Stream.Stream<Entry, Broadcast.SlowReader> =>
-  Stream.flattenIterable(Stream.map(messages(undecoded), ({ direct, origin, value: { bytes, name } }) => {
-    if (!matches(names, { name, direct })) return []
+  Stream.filterMap(messages(undecoded), ({ direct, origin, value: { bytes, name } }) => {
+    if (!matches(names, { name, direct })) return Result.failVoid
     const decoded = json.decode(bytes)
-    return Result.isSuccess(decoded) ? [{ name, origin, payload: decoded.success, direct }] : []
-  }))
+    return Result.isSuccess(decoded)
+      ? Result.succeed({ name, origin, payload: decoded.success, direct })
+      : Result.failVoid
+  })

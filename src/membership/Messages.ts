@@ -93,15 +93,12 @@ export class Messages {
       )
       return Stream.fromQueue(queue)
     })
-    return Stream.unwrap(subscribe).pipe(
-      Stream.map(({ direct, kind, origin, payload }): ReadonlyArray<Broadcast.Message<A>> => {
-        const decoded = definition.decode(Compression.unpack(this.compression, payload), kind)
-        if (Result.isSuccess(decoded)) return [{ value: decoded.success, origin, direct }]
-        this.counters.reject("malformed-user-message")
-        return []
-      }),
-      Stream.flattenIterable
-    )
+    return Stream.filterMap(Stream.unwrap(subscribe), ({ direct, kind, origin, payload }) => {
+      const decoded = definition.decode(Compression.unpack(this.compression, payload), kind)
+      if (Result.isSuccess(decoded)) return Result.succeed({ value: decoded.success, origin, direct })
+      this.counters.reject("malformed-user-message")
+      return Result.failVoid
+    })
   }
 
   private add(kind: string, queue: Reader): void {
