@@ -1,9 +1,10 @@
-/** A fast path for the most common messages: `Alive`, `Ping` and `Ack`. It produces and accepts exactly the same bytes
- * as the schema-based codec. For a message that it cannot handle, it returns `undefined` and the caller falls back to
- * that codec. PURE.
+/** A fast path for the most common messages: `Alive`, `Ping`, `Ack` and `Broadcast`. It produces and accepts exactly the
+ * same bytes as the schema-based codec. For a message that it cannot handle, it returns `undefined` and the caller
+ * falls back to that codec. PURE.
  *
  * Field headers are extracted from sample messages encoded with the schema. If a sample has an unexpected layout,
  * the fast path is disabled for that message type. */
+import type { Mutable } from "effect/Types"
 import * as Member from "../swim/Member.ts"
 import type * as Message from "../swim/Message.ts"
 
@@ -91,6 +92,22 @@ const ackMarks = (encode: Encode) =>
     (mark) => ({ kind: mark(), seq: mark(2 * 1), digest: mark(2 * 2) })
   )
 
+const broadcastMarks = (encode: Encode) => {
+  const text = { origin: Member.id("\u0001"), kind: "\u0002", key: "\u0003", payload: Uint8Array.of(4) }
+  return marksOf(encode({ _tag: "Broadcast", ...text, bootId: 5, lane: 6, seq: 7, age: 8, toAll: true }), (mark) => ({
+    kind: mark(),
+    bootId: mark(2 * 5),
+    age: mark(2 * 8),
+    payload: mark(1, 4),
+    key: mark(1, 3),
+    lane: mark(2 * 6),
+    seq: mark(2 * 7),
+    name: mark(1, 2),
+    origin: mark(1, 1),
+    toAll: mark()
+  }))
+}
+
 type Encode = (message: Message.Message) => Uint8Array
 
 // --- reading
@@ -157,33 +174,33 @@ const text = (bytes: Uint8Array): string => {
   return out
 }
 
+const blob = (bytes: Uint8Array): Uint8Array => {
+  const size = length(bytes)
+  at += size
+  return bytes.slice(at - size, at)
+}
+
+const field = <A>(bytes: Uint8Array, header: FieldHeader, read: (bytes: Uint8Array) => A): A => {
+  expectHeader(bytes, header)
+  return read(bytes)
+}
+
 const isNext = (bytes: Uint8Array, { last, word }: FieldHeader): boolean =>
   wordAt(bytes, at) === word && bytes[at + 4] === last
 
 const readAlive = (bytes: Uint8Array, marks: AliveHeaders): Message.Alive | undefined => {
   expectHeader(bytes, marks.kind)
-  expectHeader(bytes, marks.bootId)
-  const bootId = number(bytes)
-  expectHeader(bytes, marks.address)
-  const size = length(bytes)
+  const bootId = field(bytes, marks.bootId, number)
+  const size = field(bytes, marks.address, length)
   const end = at + size
-  expectHeader(bytes, marks.port)
-  const port = number(bytes)
-  expectHeader(bytes, marks.host)
-  const host = text(bytes)
+  const port = field(bytes, marks.port, number)
+  const host = field(bytes, marks.host, text)
   if (at !== end) return undefined
-  expectHeader(bytes, marks.id)
-  const id = text(bytes)
-  expectHeader(bytes, marks.startedAt)
-  const startedAt = number(bytes)
-  expectHeader(bytes, marks.meta)
-  const held = length(bytes)
-  const from = at
-  at += held
-  expectHeader(bytes, marks.incarnation)
-  const incarnation = number(bytes)
+  const id = field(bytes, marks.id, text)
+  const startedAt = field(bytes, marks.startedAt, number)
+  const meta = field(bytes, marks.meta, blob)
+  const incarnation = field(bytes, marks.incarnation, number)
   if (at !== bytes.length) return undefined
-  const meta = bytes.slice(from, from + held)
   return { _tag: "Alive", id: Member.id(id), bootId, startedAt, address: { host, port }, incarnation, meta }
 }
 
@@ -192,32 +209,49 @@ const readPing = (
   marks: NonNullable<ReturnType<typeof pingMarks>>
 ): Message.Ping | undefined => {
   expectHeader(bytes, marks.kind)
-  expectHeader(bytes, marks.bootId)
-  const bootId = number(bytes)
-  expectHeader(bytes, marks.target)
-  const target = text(bytes)
-  expectHeader(bytes, marks.from)
-  const from = text(bytes)
-  expectHeader(bytes, marks.seq)
-  const seq = number(bytes)
-  expectHeader(bytes, marks.digest)
-  const digest = number(bytes)
+  const bootId = field(bytes, marks.bootId, number)
+  const target = field(bytes, marks.target, text)
+  const from = field(bytes, marks.from, text)
+  const seq = field(bytes, marks.seq, number)
+  const digest = field(bytes, marks.digest, number)
   if (at !== bytes.length) return undefined
   return { _tag: "Ping", seq, target: Member.id(target), from: Member.id(from), bootId, digest }
 }
 
 const readAck = (bytes: Uint8Array, marks: NonNullable<ReturnType<typeof ackMarks>>): Message.Message | undefined => {
   expectHeader(bytes, marks.kind)
-  expectHeader(bytes, marks.seq)
-  const seq = number(bytes)
-  expectHeader(bytes, marks.digest)
-  const digest = number(bytes)
+  const seq = field(bytes, marks.seq, number)
+  const digest = field(bytes, marks.digest, number)
   return at === bytes.length ? { _tag: "Ack", seq, digest } : undefined
+}
+
+const readBroadcast = (
+  bytes: Uint8Array,
+  marks: NonNullable<ReturnType<typeof broadcastMarks>>
+): Message.Broadcast | undefined => {
+  expectHeader(bytes, marks.kind)
+  const bootId = field(bytes, marks.bootId, number)
+  const age = isNext(bytes, marks.age) ? field(bytes, marks.age, number) : undefined
+  const payload = field(bytes, marks.payload, blob)
+  const key = field(bytes, marks.key, text)
+  const lane = field(bytes, marks.lane, number)
+  const seq = field(bytes, marks.seq, number)
+  const kind = field(bytes, marks.name, text)
+  const origin = Member.id(field(bytes, marks.origin, text))
+  const message: Mutable<Message.Broadcast> = { _tag: "Broadcast", origin, bootId, lane, seq, kind, key, payload }
+  if (age !== undefined) message.age = age
+  if (at < bytes.length) message.toAll = field(bytes, marks.toAll, () => true)
+  return at === bytes.length ? message : undefined
 }
 
 /** Creates a decoder that returns `undefined` for messages it cannot handle. */
 export const reader = (encode: Encode): (bytes: Uint8Array) => Message.Message | undefined => {
-  const [alive, ping, ack] = [aliveMarks(encode), pingMarks(encode), ackMarks(encode)]
+  const [alive, ping, ack, broadcast] = [
+    aliveMarks(encode),
+    pingMarks(encode),
+    ackMarks(encode),
+    broadcastMarks(encode)
+  ]
   return (bytes) => {
     at = 0
     const whole = length(bytes)
@@ -225,6 +259,7 @@ export const reader = (encode: Encode): (bytes: Uint8Array) => Message.Message |
     if (bytes[at++] !== layout) return undefined
     if (alive !== undefined && isNext(bytes, alive.kind)) return readAlive(bytes, alive)
     if (ping !== undefined && isNext(bytes, ping.kind)) return readPing(bytes, ping)
+    if (broadcast !== undefined && isNext(bytes, broadcast.kind)) return readBroadcast(bytes, broadcast)
     return ack !== undefined && isNext(bytes, ack.kind) ? readAck(bytes, ack) : undefined
   }
 }

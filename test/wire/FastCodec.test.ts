@@ -36,7 +36,31 @@ const alive = (changes: Partial<Message.Alive> = {}): Message.Alive => ({
   ...changes
 })
 
+const broadcast = (changes: Partial<Message.Broadcast> = {}): Message.Broadcast => ({
+  _tag: "Broadcast",
+  origin: Member.id("a"),
+  bootId: 1,
+  lane: 0,
+  seq: 2,
+  kind: "deploy",
+  key: "",
+  payload: Uint8Array.of(3),
+  ...changes
+})
+
 describe("FastCodec", () => {
+  it("decodes broadcasts with and without their optional fields", () => {
+    for (const optional of [{}, { age: 0 }, { toAll: true }, { age: 2 ** 27 - 1, toAll: true }]) {
+      for (const size of [0, 1, 127, 128, 1300]) {
+        const message = broadcast({ ...optional, seq: size, lane: 1, key: "k", payload: new Uint8Array(size).fill(9) })
+        const bytes = Codec.binary.encode(message)
+        const found = read(bytes)
+        bytes.fill(0) // the socket may reuse its buffer
+        assert.deepStrictEqual(found, message)
+      }
+    }
+  })
+
   it("decodes Alive up to the maximum boot ID and metadata size", () => {
     const numbers = [0, 63, 64, 8191, 8192, 2 ** 27 - 1, 2 ** 27, 2 ** 28, 2 ** 34, 2 ** 41, Member.maxBootId]
     const messages = [
@@ -91,6 +115,8 @@ describe("FastCodec", () => {
       alive({ id: Member.id("größe") }),
       alive({ incarnation: 2 ** 50 }),
       { _tag: "Ack", seq: 2 ** 50, digest: 2 },
+      broadcast({ kind: "größe" }),
+      broadcast({ toAll: false }),
       { _tag: "Nack", seq: 1 },
       { _tag: "Who" }
     ]
@@ -108,7 +134,8 @@ describe("FastCodec", () => {
       const meta = new Uint8Array(Prng.below(random, 6))
       const bootId = Prng.below(random, 2 ** 30)
       const messages = [alive({ bootId, meta }), ping({ bootId }), { _tag: "Ack", seq: bootId, digest: 1 }] as const
-      const whole = Codec.binary.encode(messages[i % 3] ?? alive())
+      const broadcasts = [broadcast({ bootId, payload: meta }), broadcast({ age: bootId, toAll: true })]
+      const whole = Codec.binary.encode([...messages, ...broadcasts][i % 5] ?? alive())
       const bytes = i % 2 === 0 ? Messages.mutate(random, whole) : whole
       bytes[Prng.below(random, bytes.length)] = Prng.below(random, 256)
       const found = read(bytes)
@@ -120,7 +147,7 @@ describe("FastCodec", () => {
   })
 
   it("disables itself if the layout changes", () => {
-    for (const message of [alive(), ping(), { _tag: "Ack", seq: 1, digest: 2 }] as const) {
+    for (const message of [alive(), ping(), broadcast(), { _tag: "Ack", seq: 1, digest: 2 }] as const) {
       assert.isUndefined(FastCodec.reader(Codec.json.encode)(Codec.binary.encode(message)))
       assert.isUndefined(FastCodec.writer(Codec.json.encode)(message))
     }
