@@ -1,6 +1,7 @@
 /** The admin routes for events, queries, tags, joins and membership changes. Nodes and agents both serve them. */
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as Fanout from "../events/Fanout.ts"
@@ -90,13 +91,14 @@ const publish = Effect.fnUntraced(function*(member: Member, request: Request) {
     ? send(payload === undefined ? "" : payload)
     : Effect.forEach(payloads, send, { concurrency: 64, discard: true })
   const fail = payloads === undefined ? notSent : partlySent
-  yield* sending.pipe(
-    Effect.mapError(({ _tag, message }) => _tag === "MessageTooLarge" ? tooLarge(message) : fail(message)),
-    Effect.timeoutOrElse({
-      duration: publishTimeout,
-      orElse: () => Effect.fail(fail("the gossip queue is full; reduce the event rate"))
-    })
-  )
+  const fiber = yield* Effect.forkChild(sending, { startImmediately: true })
+  // Unless the queue is full, the member accepts an event in its next turn, which costs less than setting a timeout.
+  yield* Effect.yieldNow
+  const exit = fiber.pollUnsafe() ?? (yield* Effect.timeoutOrElse(Fiber.await(fiber), {
+    duration: publishTimeout,
+    orElse: () => Effect.andThen(Fiber.interrupt(fiber), fail("the gossip queue is full; reduce the event rate"))
+  }))
+  yield* Effect.mapError(exit, ({ _tag, message }) => _tag === "MessageTooLarge" ? tooLarge(message) : fail(message))
   return yield* json(202, { name })
 })
 

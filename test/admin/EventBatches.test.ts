@@ -1,10 +1,12 @@
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
 import * as AgentAdmin from "../../src/admin/AgentAdmin.ts"
+import * as Feed from "../../src/events/Feed.ts"
 import * as UserEvent from "../../src/events/UserEvent.ts"
 import { Membership } from "../../src/membership/Membership.ts"
 import * as TestCluster from "../../src/testing/TestCluster.ts"
@@ -32,4 +34,28 @@ it.effect("a batch of events arrives in order, and an invalid batch sends nothin
     assert.strictEqual(yield* a.run(post({ payload: null })), 202)
     yield* TestClock.adjust("2 seconds")
     assert.deepStrictEqual(received, [...payloads, null])
+  }))
+
+it.effect("an event that is refused because the queue stays full is never sent", () =>
+  Effect.gen(function*() {
+    const cluster = yield* TestCluster.make({ layer: Layer.empty })
+    const [a] = yield* cluster.startAll(["a"])
+    const real = yield* a.run(Membership)
+    let sent = 0
+    const broadcast = () => Effect.delay(Effect.sync(() => void sent++), "11 seconds")
+    const posting = yield* a.fork(Effect.provideService(post({}), Membership, { ...real, broadcast }))
+    yield* TestClock.adjust("20 seconds")
+    assert.strictEqual(yield* Fiber.join(posting), 503)
+    assert.strictEqual(sent, 0)
+  }))
+
+it.effect("events that arrive together reach a reader as one chunk", () =>
+  Effect.gen(function*() {
+    const cluster = yield* TestCluster.make({ layer: Layer.empty })
+    const [a] = yield* cluster.startAll(["a"])
+    const events = Feed.read(yield* a.run(Membership), ["evict"])
+    const reading = yield* a.fork(Stream.runCollect(Stream.take(Stream.chunks(events), 1)))
+    yield* TestClock.adjust("1 second")
+    yield* a.run(post({ payloads: [1, 2, 3] }))
+    assert.deepStrictEqual((yield* Fiber.join(reading)).flat().map(({ payload }) => payload), [1, 2, 3])
   }))
