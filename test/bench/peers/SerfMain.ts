@@ -59,7 +59,33 @@ const request = (url: string, body?: unknown): Promise<Http.IncomingMessage> =>
     )
   )
 
-const startShoal = async (): Promise<Cluster> => {
+/** Sends a POST request, and resolves once the whole response has arrived. */
+type Post = (body: unknown) => Promise<unknown>
+
+const nodeClient = (url: URL): Post => async (body) => text(await request(url.href, body))
+
+/** Writes to keep-alive sockets, with one request in flight on each. `node:http` costs far more than Serf's client. */
+const socketClient = (url: URL): Post => {
+  const idle: Array<Net.Socket> = []
+  const open = () => Net.connect({ host: url.hostname, port: Number(url.port), noDelay: true }).setEncoding("latin1")
+  return (body) =>
+    new Promise((resolve, reject) => {
+      const socket = idle.pop() ?? open()
+      let response = ""
+      socket.removeAllListeners("data").removeAllListeners("error").on("error", reject).on("data", (chunk: string) => {
+        response += chunk
+        if (!response.endsWith("}")) return
+        if (response.startsWith("HTTP/1.1 202")) resolve(idle.push(socket))
+        else reject(new Error(response))
+      })
+      const json = JSON.stringify(body)
+      socket.write(
+        `POST ${url.pathname} HTTP/1.1\r\nHost: ${url.host}\r\nContent-Length: ${json.length}\r\n\r\n${json}`
+      )
+    })
+}
+
+const startShoal = async (client: (url: URL) => Post): Promise<Cluster> => {
   const entry = fileURLToPath(new URL("../../../src/cli/shoal.js", import.meta.url))
   const start = async (i: number, ...join: ReadonlyArray<string>) => {
     const flags = [
@@ -77,9 +103,10 @@ const startShoal = async (): Promise<Cluster> => {
   }
   const { gossip, http } = await start(0)
   await Promise.all(Array.from({ length: size - 1 }, (_, i) => start(i + 1, "--join", gossip)))
+  const post = client(new URL(`http://${http}/system/events`))
   return {
-    publish: async (payload) => text(await request(`http://${http}/system/events`, { name: "bench", payload })),
-    publishAll: async (payloads) => text(await request(`http://${http}/system/events`, { name: "bench", payloads })),
+    publish: (payload) => post({ name: "bench", payload }),
+    publishAll: (payloads) => post({ name: "bench", payloads }),
     query: async () => {
       const response = await request(`http://${http}/system/queries`, { name: "ping" })
       scan(response)
@@ -187,14 +214,17 @@ const measure = async (start: () => Promise<Cluster>) => {
 if (spawnSync("serf", ["version"]).status !== 0) {
   throw new Error("serf is not on the PATH; on Debian, run `apt install serf`")
 }
-console.log("measuring Shoal")
-const shoal = await measure(startShoal)
+console.log("measuring Shoal with a node:http client")
+const shoal = await measure(() => startShoal(nodeClient))
+console.log("measuring Shoal with a raw socket client, like Serf's")
+const raw = await measure(() => startShoal(socketClient))
 console.log("measuring Serf, which takes over a minute")
 const serf = await measure(startSerf)
-console.table({ shoal, serf })
+console.table({ shoal, "shoal (raw client)": raw, serf })
 const ratio = (ms = NaN): string => (ms / serf.burstSendMs).toFixed(1)
-console.log(
-  `time to accept the burst, relative to Serf: ${ratio(shoal.burstSendMs)}, or ${ratio(shoal.batchedSendMs)} in batches`
-)
+console.log("time to accept the burst, relative to Serf:")
+console.log(`  node:http client: ${ratio(shoal.burstSendMs)}, or ${ratio(shoal.batchedSendMs)} in batches`)
+console.log(`  raw client: ${ratio(raw.burstSendMs)}, or ${ratio(raw.batchedSendMs)} in batches`)
 const isFaster = shoal.eventMs / serf.eventMs <= 0.5 && shoal.queryMs / serf.queryMs <= 0.5
-process.exit(isFaster && shoal.burstDelivered === burst && shoal.batchedDelivered === burst ? 0 : 1)
+const isComplete = [shoal, raw].every((run) => run.burstDelivered === burst && run.batchedDelivered === burst)
+process.exit(isFaster && isComplete ? 0 : 1)
