@@ -1,4 +1,5 @@
-/** Removes the type declarations that no public module refers to.
+/** Removes the type declarations that no public module refers to, and the comments of those that only `@internal`
+ * declarations refer to.
  *
  * References are found by name, so the result may keep too much but never too little. */
 import * as Fs from "node:fs"
@@ -9,6 +10,8 @@ interface Statement {
   /** The source, including its leading comment. */
   readonly text: string
   readonly code: string
+  /** The code without its `@internal` parts. */
+  readonly publicCode: string
   /** The names that it declares or imports. */
   readonly names: ReadonlyArray<string>
   readonly isImport: boolean
@@ -20,20 +23,29 @@ const declared = /^(?:export |declare |abstract )*(?:const|let|class|function|in
 const internalParameter = /,\s*\/\*\* @internal \*\/\s*\w+\?: [\w.]+(?=\))/g
 const privateComment = /\/\*\*(?:(?!\*\/)[^])*\*\/\s*(?=private )/g
 
+const comment = /^\s*\/\*\*[^]*?\*\//gm
+/** An internal member or statement. The compiler indents its continuation lines, except for closing brackets. */
+const internal = /^( *)\/\*\*(?:(?!\*\/)[^])*@internal(?:(?!\*\/)[^])*\*\/\n.*(?:\n\1[ }\])>].*)*/gm
+
 const read = (file: string): ReadonlyArray<Statement> => {
   const source = Fs.readFileSync(file, "utf8").replace(internalParameter, "").replace(privateComment, "")
   const { body } = parseAst(source, { lang: "dts" })
   return body.map((node, index) => {
-    const code = source.slice(node.start, node.end).replace(/^\s*\/\*\*[^]*?\*\//gm, "")
+    const text = source.slice(body[index - 1]?.end ?? 0, node.end)
+    const code = source.slice(node.start, node.end).replace(comment, "")
     const isImport = node.type === "ImportDeclaration"
     const names = isImport ? node.specifiers.map(({ local }) => local.name) : declared.exec(code)?.slice(1) ?? []
-    return { text: source.slice(body[index - 1]?.end ?? 0, node.end), code, names, isImport }
+    return { text, code, publicCode: text.replace(internal, "").replace(comment, "").trim(), names, isImport }
   })
 }
 
-/** Rewrites `files` in place, and deletes those that `entries` do not need. */
-export const prune = (files: ReadonlyArray<string>, entries: ReadonlyArray<string>): void => {
-  const modules = new Map<string, ReadonlyArray<Statement>>()
+/** Keeps one level of indentation, so that a type that is repeated at different depths compresses well. */
+const flatten = (text: string): string => text.replace(/^(?: {4})+/gm, "\t")
+
+type Modules = Map<string, ReadonlyArray<Statement>>
+
+/** Finds the statements that `entries` need, following the references in `part`. Caches the files in `modules`. */
+const needed = (entries: ReadonlyArray<string>, modules: Modules, part: "code" | "publicCode"): Set<Statement> => {
   const kept = new Set<Statement>()
 
   /** Keeps one name of a module, or the whole module without a name. */
@@ -49,7 +61,7 @@ export const prune = (files: ReadonlyArray<string>, entries: ReadonlyArray<strin
     }
   }
 
-  const follow = (file: string, { code, isImport }: Statement, statements: ReadonlyArray<Statement>): void => {
+  const follow = (file: string, { [part]: code, isImport }: Statement, statements: ReadonlyArray<Statement>): void => {
     const keepIn = (path: string | undefined, name?: string) =>
       path?.startsWith(".") === true && keep(Path.resolve(Path.dirname(file), path.replace(/js$/, "d.ts")), name)
     const sourceOf = (text = "") => / from "(.+)";$/.exec(text)?.[1]
@@ -68,9 +80,19 @@ export const prune = (files: ReadonlyArray<string>, entries: ReadonlyArray<strin
   }
 
   for (const entry of entries) keep(entry)
+  return kept
+}
+
+/** Rewrites `files` in place, and deletes those that `entries` do not need. */
+export const prune = (files: ReadonlyArray<string>, entries: ReadonlyArray<string>): void => {
+  const modules: Modules = new Map()
+  const kept = needed(entries, modules, "code")
+  const documented = needed(entries, modules, "publicCode")
+  const print = (statement: Statement): string =>
+    documented.has(statement) ? statement.text : statement.text.replace(comment, "")
   for (const file of files) {
-    const statements = modules.get(file)?.filter((statement) => kept.has(statement))
-    if (statements === undefined) Fs.rmSync(file)
-    else Fs.writeFileSync(file, `${statements.map(({ text }) => text).join("")}\nexport {};\n`)
+    const text = modules.get(file)?.filter((statement) => kept.has(statement)).map(print).join("")
+    if (text === undefined) Fs.rmSync(file)
+    else Fs.writeFileSync(file, `${flatten(text)}\nexport {};\n`)
   }
 }

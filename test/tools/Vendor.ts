@@ -3,7 +3,7 @@
  * The library and the CLI share chunks that import `effect/Effect` and so on. In a user's program, those imports resolve
  * to the installed Effect. The CLI and its threads first load `VendorHook.ts`, which redirects them to `dist/vendor`. */
 import * as Path from "node:path"
-import { build, type OutputChunk, type Plugin } from "rolldown"
+import { build, type OutputChunk, type Plugin, type RenderedChunk } from "rolldown"
 import { parseAst } from "rolldown/parseAst"
 import { Visitor } from "rolldown/utils"
 import * as Chunks from "./Chunks.ts"
@@ -70,6 +70,29 @@ const withoutWizard: Plugin = {
   }
 }
 
+const cryptoModules = new Set(["CryptoError", "Digest", "SecureRandom", "WebCrypto"])
+
+/** Reduces `NodeCrypto.layer` to the services that Shoal uses. The build fails if any code asks for another. */
+const withoutCiphers: Plugin = {
+  name: "without-ciphers",
+  transform: {
+    filter: { id: /platform-node-shared\/dist\/NodeCrypto\.js$/ },
+    handler: (code) =>
+      code.replace(
+        /(^export const layerDigest = [^]*?^\}\);)[^]*/m,
+        "$1\nexport const layer = Layer.mergeAll(layerSecureRandom, layerDigest);"
+      )
+  },
+  renderChunk: (_, { modules }) => {
+    for (const [id, { renderedLength }] of Object.entries(modules)) {
+      const name = /effect\/dist\/crypto\/(\w+)\.js$/.exec(id)?.[1]
+      if (name !== undefined && renderedLength > 0 && !cryptoModules.has(name)) {
+        throw new Error(`the CLI uses effect/crypto/${name}; add it to the vendored NodeCrypto.layer in Vendor.ts`)
+      }
+    }
+  }
+}
+
 /** Each thread loads its own copy of a module, so `Schema` or `Effect` would cost every node time and memory twice. */
 const gatewayPeers = new Set(["effect/Option", "effect/Redacted", "effect/Result"])
 
@@ -93,12 +116,24 @@ const facades = (used: ReadonlyMap<string, ReadonlySet<string>>): Plugin => ({
   }
 })
 
+/** Lists the chunks and external modules that `entries` can load. Only the library loads the others, so they never use
+ * the vendored copy. */
+const loadedBy = (
+  entries: ReadonlyArray<string>,
+  chunks: ReadonlyArray<Omit<RenderedChunk, "type">>
+): ReadonlySet<string> => {
+  const imports = new Map(chunks.map((chunk) => [chunk.fileName, [...chunk.imports, ...chunk.dynamicImports]]))
+  const roots = chunks.filter(({ facadeModuleId }) => entries.includes(facadeModuleId ?? ""))
+  return Chunks.reached(roots.map(({ fileName }) => fileName), (name) => imports.get(name))
+}
+
 export const make = ({ dist, entries, isPeer, plugins, root }: Options): Vendor => {
   const used = new Map<string, Set<string>>()
   const uses: Record<string, ReadonlyArray<string>> = {}
   const record = (startup: Chunks.Uses): Plugin => ({
     name: "vendor",
-    renderChunk: (code, { facadeModuleId }) => {
+    renderChunk: (code, { facadeModuleId, fileName }, _, { chunks }) => {
+      if (!loadedBy(entries, Object.values(chunks)).has(fileName)) return null
       for (const [module, name] of importsOf(code)) {
         if (isPeer(module)) used.set(module, (used.get(module) ?? new Set<string>()).add(name))
       }
@@ -119,7 +154,7 @@ export const make = ({ dist, entries, isPeer, plugins, root }: Options): Vendor 
       }
       const heavy = peersOf(startup["gateway"] ?? []).find((id) => !gatewayPeers.has(id))
       if (heavy !== undefined) throw new Error(`the gateway thread imports ${heavy} at startup; use a dynamic import`)
-      for (const module of chunks.flatMap(({ imports }) => imports.filter(isPeer))) {
+      for (const module of [...loadedBy(entries, chunks)].filter(isPeer)) {
         used.set(module, used.get(module) ?? new Set())
       }
       for (const [use, roots] of Object.entries(startup)) uses[use] = peersOf(roots).map((id) => prefix + id)
@@ -133,12 +168,13 @@ export const make = ({ dist, entries, isPeer, plugins, root }: Options): Vendor 
         hook: Path.join(import.meta.dirname, "VendorHook.ts"),
         ...Object.fromEntries([...used.keys()].toSorted().map((module) => [module, prefix + module]))
       },
-      plugins: [facades(used), withoutWizard, ...plugins],
+      plugins: [facades(used), withoutWizard, withoutCiphers, ...plugins],
       output: {
         dir: Path.join(dist, "vendor"),
         chunkFileNames: "vendor-[hash].js",
         codeSplitting: { groups: Chunks.groups(uses) },
-        minify: true
+        minify: true,
+        comments: { legal: true, annotation: false, jsdoc: false }
       }
     })
   }

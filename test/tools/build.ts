@@ -67,6 +67,9 @@ const bundle = async (entries: ReadonlyArray<string>, input: InputOptions, outpu
 const belongsTo = (name: string, id: string): boolean => id === name || id.startsWith(`${name}/`)
 const isPeer = (id: string): boolean => Object.keys(manifest.peerDependencies).some((name) => belongsTo(name, id))
 
+/** These modules only register their own classes, but their packages do not declare `sideEffects`. */
+const isAsn1 = (id: string): boolean => /[\\/]node_modules[\\/](@peculiar|pvutils|pvtsutils)[\\/]/.test(id)
+
 /** Bundles every dependency except the bundler, which is a native binary. */
 const carried = (folder: string) => ({
   external: (id: string) => isBuiltin(id) || belongsTo("rolldown", id),
@@ -107,7 +110,9 @@ const bundleWithEffect = (
   const { external, plugins } = carried(folder)
   return bundle(entries, {
     external: (id) => external(id) || isPeer(id),
-    treeshake: { moduleSideEffects: (id, isExternal) => isExternal && isPeer(id) ? false : undefined },
+    // Only the ES module builds of dependencies can be tree-shaken.
+    resolve: { mainFields: ["module", "main"] },
+    treeshake: { moduleSideEffects: (id, isExternal) => (isExternal ? isPeer(id) : isAsn1(id)) ? false : undefined },
     plugins: [...plugins, portableRequire, lineBreaks, vendor.record(inSource(startup))]
   }, {
     chunkFileNames: ({ facadeModuleId, moduleIds }) =>
@@ -118,8 +123,8 @@ const bundleWithEffect = (
       compress: { keepNames: { function: true, class: true } },
       mangle: { keepNames: true }
     },
-    // Editors read JSDoc from the declaration files.
-    comments: { jsdoc: false, legal: true, annotation: true }
+    // Editors read JSDoc from the declaration files, and only the library is bundled again.
+    comments: { jsdoc: false, legal: true, annotation: library !== undefined }
   })
 }
 
@@ -223,6 +228,7 @@ for (
 ) {
   await bundle(entries, carried(folder), { chunkFileNames: `${folder}/[name]-[hash].js`, minify: true })
 }
+Chunks.rename(dist)
 await page()
 if (!process.argv.includes("--runs")) declarations()
 complete()
