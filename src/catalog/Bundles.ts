@@ -39,6 +39,8 @@ export interface Bundles {
   readonly sweep: (isNeeded: (digest: string) => boolean) => Effect.Effect<void>
   /** Returns the asset parts that local bundles reference. */
   readonly neededParts: () => ReadonlySet<string>
+  /** Returns the asset parts that a local bundle references. */
+  readonly partsOf: (digest: string) => ReadonlyArray<string>
   readonly hasIndex: (digest: string) => boolean
   /** Returns the bundle's asset index, if it has one. Does not fetch its parts. */
   readonly index: (digest: string) => Effect.Effect<AssetIndex.Stored | undefined, NoCopy>
@@ -105,6 +107,7 @@ export const make = Effect.fnUntraced(function*(store: Store["Service"], spare?:
       yield* parts.blobs.sweep((digest) => needed.has(digest))
     }),
     neededParts,
+    partsOf,
     hasIndex: (digest) => partsByBundle.has(digest),
     index: Effect.fnUntraced(function*(digest) {
       yield* whole.ensure(digest)

@@ -37,9 +37,12 @@ import * as FeatureGate from "./FeatureGate.ts"
 import type { RecordStore } from "./RecordStore.ts"
 import * as Stamp from "./Stamp.ts"
 
-/** The timeout for replicating a change. Peers also download its bundle, so each whole MiB adds 2 seconds. */
-const deadlineOf = ({ bundleBytes = 0 }: Change) =>
-  `${Math.min(2 + 2 * Math.floor(bundleBytes / 2 ** 20), 20)} seconds` as const
+/** The timeout for replicating a change. Peers also download its bundle, so each whole MiB adds 2 seconds. They
+ * may have to hash or download every asset part of its versions, so every 16 parts add another second. */
+const deadlineOf = ({ bundles }: Dependencies, { bundleBytes = 0, record }: Change) => {
+  const parts = new Set(record.versions.flatMap(({ manifest }) => bundles.partsOf(manifest.bundle)))
+  return `${Math.min(2 + 2 * Math.floor(bundleBytes / 2 ** 20) + Math.floor(parts.size / 16), 30)} seconds` as const
+}
 const hedgeMs = 200
 /** How long the master waits for a change to reach all nodes before it responds. This wait usually lets the caller read
  * the change from any node right away. */
@@ -120,7 +123,7 @@ const prepareOn = Effect.fnUntraced(function*(parts: Dependencies, change: Chang
   const { holder, record, reign } = change
   const { cluster, peers } = parts
   return yield* peers.call(
-    { id, within: deadlineOf(change) },
+    { id, within: deadlineOf(parts, change) },
     (client) => client.CatalogPrepare({ reign, change: record, holder })
   ).pipe(
     Effect.tapError((error) => error._tag === "LowerReign" ? cluster.learn(error.reign) : Effect.void),
@@ -137,7 +140,7 @@ const replicate = Effect.fnUntraced(function*(parts: Dependencies, change: Chang
   const missing = Durability.needed(ids.length, 0) - 1
   let unwritable = 0
   if (missing === 0) return { holders, reasons, unwritable }
-  const deadline = deadlineOf(change)
+  const deadline = deadlineOf(parts, change)
   const answers = yield* Queue.unbounded<
     { readonly id: MemberId; readonly answer: Effect.Success<ReturnType<typeof prepareOn>> }
   >()

@@ -2,6 +2,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { createHash } from "node:crypto"
 import { maxWaiting } from "../../src/catalog/Assets.ts"
+import * as Store from "../../src/cluster/Store.ts"
 import * as AssetIndex from "../../src/functions/AssetIndex.ts"
 import { CatalogCluster } from "./CatalogCluster.ts"
 
@@ -62,6 +63,36 @@ describe("Assets", () => {
     assert.strictEqual(cluster.get(cluster.catalog("d").bundlePath(bundle)), `${bundle}/code.mjs`)
     const page = cluster.folders.get("d")?.get(bundle)?.get("views/page.html")
     assert.strictEqual(Buffer.from(page ?? "").toString(), "web")
+  })
+
+  it("gives peers time to verify many parts again after a slow startup check", () => {
+    const cluster = start(23, ["a"])
+    const slowDisk = (files: Map<string, Uint8Array>): Store.Store["Service"] => {
+      const store = Store.makeMemory(files)
+      return { ...store, read: (path) => Effect.delay(store.read(path), path.startsWith("files/") ? 100 : 0) }
+    }
+    for (const id of ["b", "c"]) {
+      cluster.disks.set(id, new Map())
+      cluster.start(id, slowDisk)
+    }
+    cluster.tellMembers()
+    cluster.reign(1, "a", { replicas: ["b", "c"] })
+    cluster.world.runFor(1000)
+    const parts = Array.from({ length: 128 }, (_, at) => Buffer.from(`part ${at}`))
+    const bundle = AssetIndex.encode({
+      entry: "0.mjs",
+      parts: parts.map((bytes) => ({ digest: digestOf(bytes), size: bytes.length })),
+      files: parts.map((bytes, at) => ({ path: `${at}.mjs`, slices: [[at, 0, bytes.length]] }))
+    })
+    cluster.get(upload(cluster, "a", { bundle, parts: new Map(parts.map((bytes) => [digestOf(bytes), bytes])) }))
+    const { manifest, publish } = cluster.get(cluster.catalog("a").stage({ name: "large", bundle }))
+    cluster.world.runFor(90_000)
+    cluster.get(publish)
+    assert.deepStrictEqual(cluster.holders("large", manifest.bundle), ["a", "b", "c"])
+    cluster.world.runFor(90_000)
+    // A small version keeps the large one as its rollback target.
+    const version = cluster.get(cluster.deploy("a", "large", "export default () => 1"))
+    assert.strictEqual(cluster.live("c", "large"), version)
   })
 
   it("extracts one directory without fetching the other parts", () => {
