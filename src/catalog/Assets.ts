@@ -56,6 +56,8 @@ export interface Assets {
   readonly keep: (digests: ReadonlyArray<string>, holder: string) => Effect.Effect<void, NoCopy>
   /** Extracts a bundle's assets and returns the entry point, or undefined if the bundle has no assets. */
   readonly open: (bundle: string) => Effect.Effect<string | undefined, NoCopy>
+  /** Whether this node has extracted a bundle that has many files. */
+  readonly hasLarge: (bundle: string) => boolean
   /** Extracts one directory of a bundle's assets, fetching only the parts that it needs, and returns its location. The
    * directory is not created if it has no files. */
   readonly openDirectory: (bundle: string, directory: string) => Effect.Effect<string, NoCopy>
@@ -203,6 +205,7 @@ export const make = (parts: Dependencies): Assets => {
         })
       ),
     open: extracted.open,
+    hasLarge: extracted.hasLarge,
     openDirectory: extracted.openDirectory,
     repair: extracted.repair,
     run: Effect.forever(Effect.andThen(Effect.sleep(sweepMs), extracted.sweep))

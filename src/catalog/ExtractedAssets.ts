@@ -175,6 +175,8 @@ export class ExtractedAssets {
   readonly open = (bundle: string): Effect.Effect<string | undefined, NoCopy> =>
     Effect.suspend(() => this.#parts.bundles.hasIndex(bundle) ? this.#open({ bundle }) : Effect.undefined)
 
+  readonly hasLarge = (bundle: string): boolean => (this.#used.get(bundle)?.files ?? 0) > manyFiles
+
   readonly openDirectory = (bundle: string, directory: string): Effect.Effect<string, NoCopy> =>
     Effect.filterOrFail(
       this.#open({ bundle, directory }),
@@ -223,7 +225,7 @@ export class ExtractedAssets {
       for (const record of [...CatalogState.visibleIn(ledger.state)].flat()) {
         const live = keepsLive ? CatalogState.targets(record)[Manifest.live] : undefined
         for (const { manifest: { bundle, version } } of record.versions) {
-          const isKept = version === live && (this.#used.get(bundle)?.files ?? 0) > manyFiles
+          const isKept = version === live && this.hasLarge(bundle)
           if (isKept || running.has(version)) idle.delete(bundle)
         }
       }

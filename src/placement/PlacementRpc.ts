@@ -59,6 +59,8 @@ export class PlacementRpc extends RpcGroup.make(
   }),
   /** Sets how many instances of each function the node must keep running, replacing its previous reservations. */
   Rpc.make("PlacementReserve", { payload: { reserved: Reserved } }),
+  /** Whether the node has extracted a bundle that has many files. Requires feature level 2. */
+  Rpc.make("PlacementHasFiles", { payload: { bundle: Schema.String }, success: Schema.Boolean }),
   /** Reports a function's tasks on the node. Requires feature level 2, as does `PlacementRestart`. */
   Rpc.make("PlacementTasks", { payload: { name: Schema.String }, success: TaskStatus.Status }),
   Rpc.make("PlacementRestart", { payload: { name: Schema.String }, success: TaskStatus.Restarted })
@@ -77,6 +79,7 @@ export const layer: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof PlacementRpc>
           onFailure: ({ detail }) => Effect.succeed(unavailable(detail))
         }),
       PlacementReserve: ({ reserved }) => gateway.reserve(reserved),
+      PlacementHasFiles: ({ bundle }) => Effect.sync(() => assets.hasLarge(bundle)),
       PlacementTasks: ({ name }) => Effect.sync(() => gateway.tasks.status(name)),
       PlacementRestart: ({ name }) => gateway.tasks.restart(name)
     })

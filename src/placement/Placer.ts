@@ -8,6 +8,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import { Catalog } from "../catalog/Catalog.ts"
+import { CatalogNode } from "../catalog/CatalogNode.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as PeerAddress from "../cluster/PeerAddress.ts"
@@ -63,6 +64,7 @@ const attempt = <A, E>(request: Effect.Effect<A, E>, withinMs: number): Effect.E
 const connect = Effect.gen(function*() {
   const cluster = yield* ClusterManager
   const gateway = yield* LocalGateway
+  const { assets } = yield* CatalogNode
   const clients = yield* Peers.clientsOf(PlacementRpc)
   const { self } = yield* cluster.view
   type Client = Effect.Success<ReturnType<typeof clients>>
@@ -113,6 +115,10 @@ const connect = Effect.gen(function*() {
     pending: new Map<string, number>(),
     load,
     survey,
+    hasFiles: (id: string, bundle: string): Effect.Effect<boolean> =>
+      id === self
+        ? Effect.sync(() => assets.hasLarge(bundle))
+        : Effect.map(call(id, loadMs, (client) => client.PlacementHasFiles({ bundle })), (has) => has === true),
     start: (
       id: string,
       manifest: Link.Version,
@@ -142,9 +148,14 @@ const planDeploy = Effect.fnUntraced(function*(parts: Parts, manifest: Link.Vers
   // between releases.
   const eligible = nodes.filter(({ id }) => releases.get(id) === releases.get(self))
   const warm = eligible.filter((node) => Placement.poolOf(node, live) !== undefined)
+  // Extracting and copying a large app takes many seconds, unless the node has the files of its previous version.
+  const bundle = record?.versions.find((each) => each.manifest.version === live)?.manifest.bundle
+  const preferred = warm.length > 0 || bundle === undefined || manifest.options === undefined
+    ? warm
+    : yield* Effect.filter(eligible, ({ id }) => parts.hasFiles(id, bundle), { concurrency: "unbounded" })
   const isSingle = Placement.isSingle(manifest)
   const best = nodes.find(({ id }) => id === options.node) ?? nodes.find(({ isOldest }) => isSingle && isOldest) ??
-    Placement.choose(warm.length > 0 ? warm : eligible, manifest, pending, self)
+    Placement.choose(preferred.length > 0 ? preferred : eligible, manifest, pending, self)
   const id = best === undefined || options.node === self ? self : best.id
   Placement.increment(pending, id)
   const prewarm = Effect.forEach(options.goesLive && !isSingle ? nodes : [], (node) => {
@@ -256,25 +267,26 @@ const warnings = Effect.fnUntraced(function*({ gateway, survey }: Parts, manifes
     : [`minInstances is ${minInstances}, but the cluster has room for only ${minInstances - missing}: ${remedy}`]
 })
 
-export const layer: Layer.Layer<Placer | LocalGateway, never, Catalog | ClusterManager | Peers.Peers> = Layer.effect(
-  Placer,
-  Effect.gen(function*() {
-    const parts = yield* connect
-    yield* Effect.forkScoped(maintainMinimums(parts))
-    yield* Effect.forkScoped(relocateEvicted(parts))
-    const { gateway, gateway: { tasks }, peers } = parts
-    yield* gateway.processesChanged.await.pipe(
-      Effect.andThen(Effect.promise(() => import("./Background.ts"))),
-      Effect.flatMap(({ run }) => run({ gateway, peers })),
-      Effect.forkScoped
-    )
-    return Placer.of({
-      tasks,
-      peers,
-      survey: parts.survey,
-      spread: (starter, options) => spread(parts, starter, options),
-      warnings: (manifest) => warnings(parts, manifest),
-      handOver: Effect.andThen(attempt(handOver(parts), prewarmMs), () => tasks.background?.stop ?? Effect.void)
+export const layer: Layer.Layer<Placer | LocalGateway, never, Catalog | CatalogNode | ClusterManager | Peers.Peers> =
+  Layer.effect(
+    Placer,
+    Effect.gen(function*() {
+      const parts = yield* connect
+      yield* Effect.forkScoped(maintainMinimums(parts))
+      yield* Effect.forkScoped(relocateEvicted(parts))
+      const { gateway, gateway: { tasks }, peers } = parts
+      yield* gateway.processesChanged.await.pipe(
+        Effect.andThen(Effect.promise(() => import("./Background.ts"))),
+        Effect.flatMap(({ run }) => run({ gateway, peers })),
+        Effect.forkScoped
+      )
+      return Placer.of({
+        tasks,
+        peers,
+        survey: parts.survey,
+        spread: (starter, options) => spread(parts, starter, options),
+        warnings: (manifest) => warnings(parts, manifest),
+        handOver: Effect.andThen(attempt(handOver(parts), prewarmMs), () => tasks.background?.stop ?? Effect.void)
+      })
     })
-  })
-).pipe(Layer.provideMerge(Layer.sync(LocalGateway, () => new Connection())))
+  ).pipe(Layer.provideMerge(Layer.sync(LocalGateway, () => new Connection())))
