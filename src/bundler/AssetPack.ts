@@ -97,10 +97,10 @@ const split = (chunks: Part, maxBytes: number): ReadonlyArray<Part> => {
   const total = sizeOf(chunks)
   if (total <= maxBytes) return chunks.length === 0 ? [] : [chunks]
   let [best, bestRank, offset] = [chunks.length >> 1, -1, 0]
-  for (const [at, { rank, size }] of chunks.entries()) {
+  chunks.forEach(({ rank, size }, at) => {
     if (rank > bestRank && Math.min(offset, total - offset) >= maxBytes / 3) [best, bestRank] = [at, rank]
     offset += size
-  }
+  })
   return [...split(chunks.slice(0, best), maxBytes), ...split(chunks.slice(best), maxBytes)]
 }
 
