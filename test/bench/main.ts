@@ -17,6 +17,7 @@ interface Benchmark {
 
 const infrastructure = new Set([
   "main",
+  "Builds",
   "Command",
   "Row",
   "Load",

@@ -122,9 +122,9 @@ export const persist = async (call: () => Promise<Answer>): Promise<Answer> => {
 /** Runs the CLI to completion. */
 export const shoal = async (
   args: ReadonlyArray<string>,
-  options: { readonly env?: Record<string, string> } = {}
+  options: { readonly env?: Record<string, string>; readonly entry?: string; readonly timeoutMs?: number } = {}
 ): Promise<Run> => {
-  const entry = await bundled()
+  const entry = options.entry ?? await bundled()
   return new Promise((resolve) => {
     const child = spawn(process.execPath, [entry, ...args], {
       env: { ...process.env, ...options.env },
@@ -134,7 +134,7 @@ export const shoal = async (
     let stderr = ""
     child.stdout.setEncoding("utf8").on("data", (text: string) => (stdout += text))
     child.stderr.setEncoding("utf8").on("data", (text: string) => (stderr += text))
-    const timer = setTimeout(() => child.kill("SIGKILL"), hangTimeoutMs)
+    const timer = setTimeout(() => child.kill("SIGKILL"), options.timeoutMs ?? hangTimeoutMs)
     child.once("close", (code) => {
       clearTimeout(timer)
       resolve({ code, stdout, stderr })
