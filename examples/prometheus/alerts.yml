@@ -74,3 +74,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no usable certificate for {{ $value }} hosts"
           description: Visitors cannot connect over HTTPS. `shoal cert list` shows the cause.
+      - alert: ShoalProblem
+        expr: sum by (instance) (shoal_problems) > 0
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $value }} ongoing failures"
+          description: Run `shoal doctor` to see each cause and its remedy.

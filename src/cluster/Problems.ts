@@ -21,9 +21,6 @@ const Table = Context.Reference<Map<string, { readonly problem: Problem; readonl
   { defaultValue: () => new Map() }
 )
 
-/** Gives a node its own table. */
-export const layer: Layer.Layer<never> = Layer.sync(Table, () => new Map())
-
 export const reported = Metric.counter("shoal_problems_total", {
   description: "Ongoing failures that this node has reported, by check",
   incremental: true
@@ -32,6 +29,9 @@ export const reported = Metric.counter("shoal_problems_total", {
 export const active = Metric.gauge("shoal_problems", {
   description: "Ongoing failures that `shoal doctor` reports for this node"
 })
+
+/** Gives a node its own table. */
+export const layer: Layer.Layer<never> = Layer.effect(Table, Effect.map(Metric.update(active, 0), () => new Map()))
 
 /** Records that a problem has started or still lasts. If the table is full, the problem replaces the oldest one. */
 export const report = Effect.fnUntraced(function*(key: string, details: Problem): Effect.fn.Return<void> {

@@ -20,6 +20,7 @@ const promtool = async (...args: ReadonlyArray<string>) => (await promisify(exec
 
 /** Ten-minute series and the alerts they should trigger. */
 const cases = {
+  [`shoal_problems{instance="a"} 1x10`]: ["ShoalProblem"],
   [`shoal_certificate_hosts{status="expiring"} 1x10`]: ["ShoalCertificateExpiring"],
   [`shoal_certificate_hosts{status="failed"} 1x10`]: ["ShoalCertificateUnusable"],
   [`shoal_catalog_under_replicated_versions{instance="a"} 2x10`]: ["ShoalUnderReplicated"],
