@@ -16,6 +16,7 @@ export const command: Uses = {
   first: ["gateway/GatewayWorker.ts"],
   command: ["cli/Program.ts"],
   client: ["cli/Program.ts", "cli/Root.ts", "cli/Client.ts"],
+  deploy: ["cli/Program.ts", "cli/commands/Deploy.ts", "bundler/Bundler.ts"],
   node: ["cli/Program.ts", "cli/commands/Up.ts", "node/NodeProgram.ts", "node/NodeProcess.ts"],
   prepare: ["cli/Program.ts", "cli/commands/Up.ts", "node/NodeProgram.ts"]
 }
