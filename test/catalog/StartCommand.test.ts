@@ -45,8 +45,11 @@ describe("StartCommand", () => {
     const cluster = start()
     const upgrade = { final: false, release: { from: "0.3.0" } }
     cluster.get(
-      cluster.catalog("a").update(FeatureGate.upgradeKind, Manifest.FunctionName.make("shoal"), () =>
-        Result.succeed({ upgrade }))
+      cluster.catalog("a").update(
+        FeatureGate.upgradeKind,
+        Manifest.FunctionName.make("shoal"),
+        () => Result.succeed({ upgrade })
+      )
     )
     assert.match(cluster.error(deploy(cluster, { script: "npm start" })).message, /start script requires Shoal 0\.4\.0/)
     assert.strictEqual(cluster.get(deploy(cluster, { script: "npm start", entry: "app.js" })), "")

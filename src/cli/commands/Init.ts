@@ -51,7 +51,8 @@ export const init = Effect.fn("Init.init")(
       })
     }
     // A starter function would be deployed in place of an app that is already there.
-    const hasApp = names.some((file) => appMarkers.test(file)) || (yield* attempt(() => Promise.resolve(hasEntry(directory))))
+    const hasApp = names.some((file) => appMarkers.test(file)) ||
+      (yield* attempt(() => Promise.resolve(hasEntry(directory))))
     const settings = `${Formatter.formatJson(hasApp ? { name } : { name, main: "index.ts" }, { space: 2 })}\n`
     const contents = { ...hasApp ? {} : { "index.ts": handler }, "function.json": settings }
     for (const [file, text] of Object.entries(contents)) {
