@@ -192,10 +192,18 @@ const packDeclared = async (start: Start.Start, path: string, options: Options):
   return { ...packed, ...declared, defaultEnv: server?.env ?? declared.defaultEnv }
 }
 
+/** The site that a project's file server publishes, unless the project also has a function. */
+const servedSite = (path: string, start?: Start.Start): Frameworks.Site | undefined => {
+  if (start?.served === undefined || Entry.findIn(path) !== undefined) return undefined
+  const nested = Entry.findNested(path)
+  if (nested !== undefined && Frameworks.isServerSource(nested)) return undefined
+  return Frameworks.siteIn(realPath(start.served), path)
+}
+
 /** Packs a project that declares no command, or a single file. */
 const packInferred = async (given: string, path: string, options: Options, start?: Start.Start): Promise<Bundled> => {
   const { hasProcesses = false, procfile = new Map(), runtime } = options
-  const build = runtime === "worker" ? undefined : Frameworks.detect(path)
+  const build = runtime === "worker" ? undefined : Frameworks.detect(path) ?? servedSite(path, start)
   if (build?.kind === "server") return Packer.packServer(build, path, options)
   if (build !== undefined && runtime === undefined && (options.tasks ?? options.staticDirectory) === undefined) {
     return Packer.packSite(build, options)

@@ -174,7 +174,7 @@ const buildHints: ReadonlyArray<readonly [dependency: string, framework: string,
   ["vite", "Vite", ""]
 ]
 
-const siteIn = (output: string, owner?: string): Site | undefined => {
+export const siteIn = (output: string, owner?: string): Site | undefined => {
   if (!isFile(Path.join(output, "index.html"))) return undefined
   const parent = Packages.findUp(output, "package.json")
   const isBuilt = parent !== undefined && siteOutputs.includes(relativeTo(parent, output))

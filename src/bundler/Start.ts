@@ -20,6 +20,8 @@ export interface Start {
   readonly entry?: string
   /** A kind of build that Shoal should deploy instead, if the project has one. */
   readonly yieldsTo?: "server" | "site"
+  /** The directory that the command serves, if it is a static file server. */
+  readonly served?: string
   readonly notice?: string
 }
 
@@ -27,8 +29,10 @@ export interface Start {
 const developmentTools = new Set(
   ("shoal wrangler miniflare functions-framework vercel vc netlify ntl serverless sls sam func firebase lambda-local " +
     "vite ng react-scripts craco vue-cli-service webpack-dev-server parcel docusaurus gatsby eleventy @11ty/eleventy " +
-    "hugo jekyll expo serve http-server live-server lite-server browser-sync sirv").split(" ")
+    "hugo jekyll expo lite-server browser-sync").split(" ")
 )
+/** Programs that serve the directory named in their arguments. */
+const fileServers = /(?:^|node_modules\/\.bin\/)(?:serve|http-server|live-server|sirv)$/
 /** Programs that start a framework's build, which Shoal can do with fewer files. */
 const frameworkServers = /^(?:next|nux[ti]|nitro|srvx|(?:react-router|remix)-serve)$/
 /** Programs that compile or supervise a module, which Shoal does itself. */
@@ -92,6 +96,11 @@ export const of = (cwd: string, web: string | undefined): Start | undefined => {
   const isPlaceholder = written.commands.every(({ words }) => /^(?:echo|exit)$/.test(words[0] ?? ""))
   if (main === undefined || isPlaceholder || isDevelopmentTool(main)) return declared
   const [program = "", subcommand] = main.words
+  if (fileServers.test(program)) {
+    const served = main.words.slice(1).map((word) => Path.resolve(main.cwd, word))
+      .find((folder) => isFile(Path.join(folder, "index.html")))
+    return served === undefined || served === cwd ? declared : { ...declared, served }
+  }
   const { commands } = Requirements.expand(start.script, cwd, () => false)
   const path = plainPath(commands, cwd)
   if (path !== undefined) {

@@ -34,6 +34,17 @@ describe("Start", () => {
       assert.strictEqual((yield* bundle(declared, { command: "./run" })).command, "./run")
     }).pipe(Effect.scoped))
 
+  it.live("publishes the directory that a file server names, unless the project has a function", () =>
+    Effect.gen(function*() {
+      const site = { ...starting("sirv public --no-clear"), "public/index.html": "<h1>Hi</h1>" }
+      const published = yield* bundle({ ...site, "src/main.js": "export default document.body" })
+      assert.strictEqual(published.runtime, "static")
+      assert.strictEqual(Path.basename(Path.dirname(published.entry)), "public")
+      for (const entry of ["index.js", "src/index.js"]) {
+        assert.strictEqual((yield* bundle({ ...site, [entry]: handler })).runtime, "worker", entry)
+      }
+    }).pipe(Effect.scoped))
+
   it.live("offers older nodes no entry file if the script does more than run it", () =>
     Effect.gen(function*() {
       for (
