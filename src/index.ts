@@ -1,5 +1,6 @@
 /** Shoal's public API: membership, leader election and RPC as Effect services, and the function platform built on
  * them. */
+export * as FairScheduler from "./actor/FairScheduler.ts"
 export * as Mailbox from "./actor/Mailbox.ts"
 export * as AdminApi from "./admin/AdminApi.ts"
 export * as Catalog from "./catalog/Catalog.ts"

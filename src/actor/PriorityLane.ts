@@ -8,6 +8,7 @@ import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Scheduler from "effect/Scheduler"
+import * as FairScheduler from "./FairScheduler.ts"
 
 /** An event loop turn that takes longer than this means that the loop is congested. */
 const congestedMs = 5
@@ -52,11 +53,14 @@ const lane = new Scheduler.MixedScheduler("async", schedule)
 const isDefault = <A>(context: Context.Context<never>, reference: Context.Reference<A>): boolean =>
   Context.get(context, reference) === Context.get(Context.empty(), reference)
 
+const hasKnownScheduler = (context: Context.Context<never>): boolean =>
+  isDefault(context, Scheduler.Scheduler) || Context.get(context, Scheduler.Scheduler) === FairScheduler.scheduler
+
 /** Runs `effect`, and the fibers that it forks, in the lane. A program that brings its own scheduler or clock keeps its
  * scheduler, so tests in virtual time stay deterministic. */
 export const provide = <A, E, R>(effect: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
   Effect.contextWith((context: Context.Context<never>) =>
-    isDefault(context, Scheduler.Scheduler) && isDefault(context, Clock.Clock)
+    hasKnownScheduler(context) && isDefault(context, Clock.Clock)
       ? Effect.provideService(effect, Scheduler.Scheduler, lane)
       : effect
   )

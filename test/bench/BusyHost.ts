@@ -1,14 +1,14 @@
 /** Measures the cluster manager of a master whose host application has 10,000 runnable fibers.
  *
  * Two idle members run in a child process and count their suspicions and master changes. `light` fibers yield after
- * each step, and `heavy` ones run until the scheduler preempts them. The control is the wait for a consumer on the host's
- * own scheduler. */
-import { Context, Effect, Layer, Logger, Stream } from "effect"
+ * each step, and `heavy` ones run until the scheduler preempts them. `fair` runs the heavy ones on `FairScheduler`.
+ * The control is the wait for a consumer on the default scheduler. */
+import { Context, Effect, Layer, Logger, Scheduler, Stream } from "effect"
 import { fork } from "node:child_process"
 import { once } from "node:events"
 import process from "node:process"
 import { ClusterActor } from "../../src/cluster/ClusterActor.ts"
-import { Mailbox, Membership, NodeMember, Roles, Transport } from "../../src/index.ts"
+import { FairScheduler, Mailbox, Membership, NodeMember, Roles, Transport } from "../../src/index.ts"
 import { median, type Row, row } from "./Row.ts"
 
 const fibers = 10_000
@@ -17,9 +17,13 @@ const duration = "20 seconds"
 const start = (name: string, join: ReadonlyArray<string>) =>
   Layer.build(Layer.fresh(Layer.provideMerge(Roles.layer, NodeMember.layer({ name, bind: "127.0.0.1:0", join }))))
 
+// `runFork` starts a fiber at once, so without the first yield, starting all of them would be one synchronous call.
+const heavy = Effect.andThen(Effect.yieldNow, Effect.forever(Effect.void, { disableYield: true }))
+
 const loads = {
   light: Effect.forever(Effect.void),
-  heavy: Effect.forever(Effect.void, { disableYield: true })
+  heavy,
+  fair: Effect.provideService(heavy, Scheduler.Scheduler, FairScheduler.scheduler)
 }
 
 const startAll = (load: Effect.Effect<never>) => Array.from({ length: fibers }, () => Effect.runFork(load))
@@ -79,7 +83,9 @@ const measure = Effect.fnUntraced(function*(name: keyof typeof loads) {
 const quiet = Effect.provide(Logger.layer([]))
 
 export const run = (): Promise<ReadonlyArray<Row>> =>
-  Effect.runPromise(quiet(Effect.map(Effect.all([measure("light"), measure("heavy")]), (rows) => rows.flat())))
+  Effect.runPromise(
+    quiet(Effect.map(Effect.all([measure("light"), measure("heavy"), measure("fair")]), (rows) => rows.flat()))
+  )
 
 if (import.meta.main) {
   await Effect.runPromise(quiet(Effect.scoped(Effect.gen(function*() {
