@@ -252,6 +252,7 @@ export class RecordStore {
   private reportWriteFailure(id: string, error: StoreError): Effect.Effect<void> {
     this.refused.add(id)
     return Problems.report("catalog/disk", {
+      logAs: ["cannot write the catalog to disk; keeping it in memory and retrying"],
       check: "disk",
       message: `cannot write the catalog to disk, so new changes may have fewer copies: ${error.message}`,
       remedy: "Free up space or repair the disk. The node keeps the changes in memory and writes them when it can."

@@ -11,12 +11,19 @@ import type { Problem } from "./state/Problem.ts"
 
 export { Problem } from "./state/Problem.ts"
 
+/** A problem, and the messages to log when it starts and ends if they are not the general ones. */
+export interface Report extends Problem {
+  readonly logAs?: readonly [detected: string, resolved?: string] | undefined
+}
+
 const maxProblems = 256
 const maxMessageLength = 1000
 
 /** The node's problems by key, with the time at which each was first reported. Without `layer`, every program in the
  * process shares one table. */
-const Table = Context.Reference<Map<string, { readonly problem: Problem; readonly since: number }>>(
+const Table = Context.Reference<
+  Map<string, { readonly problem: Problem; readonly since: number; readonly logAs: Report["logAs"] }>
+>(
   "shoal/cluster/Table",
   { defaultValue: () => new Map() }
 )
@@ -34,16 +41,16 @@ export const active = Metric.gauge("shoal_problems", {
 export const layer: Layer.Layer<never> = Layer.effect(Table, Effect.map(Metric.update(active, 0), () => new Map()))
 
 /** Records that a problem has started or still lasts. If the table is full, the problem replaces the oldest one. */
-export const report = Effect.fnUntraced(function*(key: string, details: Problem): Effect.fn.Return<void> {
+export const report = Effect.fnUntraced(function*(key: string, { logAs, ...details }: Report): Effect.fn.Return<void> {
   const table = yield* Table
   const known = table.get(key)
   const problem = { ...details, message: details.message.slice(0, maxMessageLength) }
-  table.set(key, { problem, since: known?.since ?? (yield* Clock.currentTimeMillis) })
+  table.set(key, { problem, logAs, since: known?.since ?? (yield* Clock.currentTimeMillis) })
   if (known !== undefined) return
   if (table.size > maxProblems) table.delete(table.keys().next().value ?? key)
   const { check, isWarning, message, remedy } = problem
   const log = isWarning === true ? Effect.logWarning : Effect.logError
-  yield* Effect.annotateLogs(log("problem detected"), { check, cause: message, remedy })
+  yield* Effect.annotateLogs(log(logAs?.[0] ?? "problem detected"), { check, cause: message, remedy })
   yield* Metric.update(Metric.withAttributes(reported, { check }), 1)
   yield* Metric.update(active, table.size)
 })
@@ -55,7 +62,7 @@ export const resolve = Effect.fnUntraced(function*(key: string): Effect.fn.Retur
   if (known === undefined) return
   table.delete(key)
   const lastedMs = Math.max(0, (yield* Clock.currentTimeMillis) - known.since)
-  yield* Effect.annotateLogs(Effect.logInfo("problem resolved"), {
+  yield* Effect.annotateLogs(Effect.logInfo(known.logAs?.[1] ?? "problem resolved"), {
     check: known.problem.check,
     cause: known.problem.message,
     lastedMs
@@ -65,7 +72,7 @@ export const resolve = Effect.fnUntraced(function*(key: string): Effect.fn.Retur
 
 /** Reports a problem when `effect` fails, and resolves it when `effect` succeeds. */
 export const track =
-  <E>(key: string, describe: (error: E) => Problem) => <A, R>(effect: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
+  <E>(key: string, describe: (error: E) => Report) => <A, R>(effect: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
     Effect.tap(Effect.tapError(effect, (error) => report(key, describe(error))), () => resolve(key))
 
 /** The node's current problems, oldest first. */

@@ -166,19 +166,19 @@ export const make = Effect.fnUntraced(function*(
     const retrySchedule = Schedule.modifyDelay(Schedule.forever, () => Effect.sync(() => retryDelay))
     const queue = yield* factory.make({ name: pool.name, schema: Schema.String, maxAttempts, retrySchedule })
     const key = `jobs/stalled/${pool.name}`
-    const onStall = (cause: string): void => stalls.note(key, toProblem(pool.name, cause))
     const runNext = queue.take(Effect.fnUntraced(function*(request, { attempts, id }) {
       const job = { id, function: pool.name, request }
       const outcome = yield* run(pool, job, attempts)
       if (outcome._tag !== "Shed") stalls.clear(key)
-      else if (outcome.cause !== undefined) onStall(outcome.cause)
+      else if (outcome.cause !== undefined) stalls.note(key, toProblem(pool.name, outcome.cause))
       if (outcome._tag === "Retry") retryDelay = Duration.millis(outcome.delayMs)
       if (pool.uncounted.push(outcome._tag) === 1) yield* Effect.forkIn(count(pool), scope)
       yield* settle(job, attempts, outcome)
     })).pipe(
       Effect.catchTag(["AttemptFailed", "Postponed"], () => Effect.void),
       Effect.catchCause((cause) => {
-        onStall(`the job store failed: ${Cause.prettyErrors(cause)[0]?.message}`)
+        const problem = toProblem(pool.name, `the job store failed: ${Cause.prettyErrors(cause)[0]?.message}`)
+        stalls.note(key, { ...problem, logAs: ["cannot take jobs; retrying"] })
         return pause
       })
     )

@@ -8,13 +8,13 @@ import * as Problems from "../cluster/Problems.ts"
 
 export interface Stalls {
   /** Records a failed attempt. A stall ends by itself if no attempt fails for 30 seconds. */
-  readonly note: (key: string, problem: Problems.Problem) => void
+  readonly note: (key: string, problem: Problems.Report) => void
   /** Records that the work has made progress. */
   readonly clear: (key: string) => void
 }
 
 interface Stall {
-  problem: Problems.Problem
+  problem: Problems.Report
   /** The number of ticks since the last failed attempt. */
   quiet: number
   fiber?: Fiber.Fiber<unknown>
@@ -48,7 +48,7 @@ export const make: Effect.Effect<Stalls, never, Scope.Scope> = Effect.map(FiberS
 
 /** Reports a problem if an effect takes too long, until the effect ends. */
 export const during =
-  (key: string, problem: () => Problems.Problem) => <A, E, R>(effect: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
+  (key: string, problem: () => Problems.Report) => <A, E, R>(effect: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
     Effect.delay(Effect.suspend(() => Problems.report(key, problem())), ticksUntilReport * tickMs).pipe(
       Effect.forkScoped,
       Effect.andThen(effect),

@@ -58,7 +58,12 @@ export const make = Effect.fnUntraced(function*({ disk: raw, isTrusted, onDamage
       else usable.openUnsafe()
       return condition === undefined
         ? Problems.resolve(key)
-        : Problems.report(key, { check: "jobs", message: error.message, remedy: remedies[condition] })
+        : Problems.report(key, {
+          check: "jobs",
+          message: error.message,
+          remedy: remedies[condition],
+          logAs: condition === "broken" ? ["cannot open the job store"] : undefined
+        })
     })
 
   /** Records that the node is running, after holding any jobs that a long absence has put in doubt. */

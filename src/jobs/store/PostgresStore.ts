@@ -174,7 +174,8 @@ const makeConnection = Effect.fnUntraced(function*({ label, pollInterval = "250 
 
 const undefinedTable = "42P01"
 
-const toProblem = ({ message }: JobStoreError): Problems.Problem => ({
+const toProblem = ({ message }: JobStoreError): Problems.Report => ({
+  logAs: ["the job queue is unavailable", "the job queue is available again"],
   check: "jobs",
   message,
   remedy: "Check the --queue URL, the database and the network. The node reconnects by itself."

@@ -43,6 +43,9 @@ const damageKey = "jobs/damage"
 /** The problem lasts until the damaged file is deleted or the node restarts. */
 const reportDamage = ({ kept, movedTo }: Rebuild, hasPeers: boolean): Effect.Effect<void> =>
   !Fs.existsSync(movedTo) ? Problems.resolve(damageKey) : Problems.report(damageKey, {
+    logAs: [
+      hasPeers ? "the job database is corrupt; restoring its jobs from other nodes" : "the job database is corrupt"
+    ],
     check: "jobs",
     message: `the job database was damaged, and has been rebuilt with the ${kept} jobs that were still readable; ` +
       (hasPeers
