@@ -44,7 +44,9 @@ const ruleTests = (rules: string, names: ReadonlyArray<string>) => ({
     alert_rule_test: names.map((alertname) => ({
       alertname,
       eval_time: "10m",
-      exp_alerts: alerts.includes(alertname) ? [{}] : []
+      exp_alerts: alerts.includes(alertname)
+        ? [{ exp_labels: alertname === "ShoalProblem" ? { instance: "a" } : {} }]
+        : []
     }))
   }))
 })
