@@ -18,7 +18,7 @@ type Member = Membership["Service"]
 
 /** Larger request bodies are rejected, because parsing them would block the thread that runs gossip. */
 export const maxBodyBytes = 64 * 1024
-/** Checked for every event in a batch before any of them is sent. */
+/** The whole batch must pass this check before any event is sent. */
 const maxBatchedBytes = 900
 const publishTimeout = Duration.seconds(10)
 /** Tags set through the API have the same limits as tags set with `--tag`. */

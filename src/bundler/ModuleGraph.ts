@@ -21,7 +21,7 @@ const portVariable = /\benv\??\.PORT\b|\bPORT\b[^=;]{0,200}\}\s*=\s*process\.env
 const relativeWrite = /\b(?:Database(?:Sync)?|(?:write|append)File(?:Sync)?|createWriteStream)\(\s*["'`][\w.]/
 
 export class ModuleGraph {
-  /** What each module needs besides its imports. Undefined for a file that is not valid code. */
+  /** Each module's requirements other than imports. Undefined if the file cannot be parsed. */
   readonly usage = new Map<string, Usage.Usage | undefined>()
   /** The directories of the packages that are imported outside a `try` block. */
   readonly required = new Set<string>()

@@ -28,7 +28,7 @@ export interface Options {
   readonly modules: ReadonlyArray<string>
   /** Packages to deploy even if nothing declares or imports them. */
   readonly external: ReadonlyArray<string>
-  /** What the app's shell commands need, if it has any. */
+  /** The requirements of the app's shell commands, if any. */
   readonly commands?: Requirements | undefined
   readonly bundle?: WorkerBundle | undefined
   readonly isHandler?: boolean

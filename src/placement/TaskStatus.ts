@@ -1,4 +1,4 @@
-/** What a node reports about the tasks of a function. PURE. */
+/** The status of a function's tasks, as reported by a node. PURE. */
 import * as Schema from "effect/Schema"
 
 /** One copy of a background process. */

@@ -7,7 +7,7 @@ export const Problem = Schema.Struct({
   check: Schema.String,
   /** What failed and why, in lower case. `shoal doctor` adds the node's name. */
   message: Schema.String,
-  /** What the operator should do, as a full sentence. */
+  /** The suggested fix, written as a full sentence. */
   remedy: Schema.String,
   /** Whether `shoal doctor` warns about the problem instead of failing. */
   isWarning: Schema.optionalKey(Schema.Boolean)

@@ -1,4 +1,4 @@
-/** Formats a platform error as a page for browsers, and as JSON for every other client. PURE. */
+/** Formats a platform error as HTML for browsers and as JSON for other clients. PURE. */
 import * as CallError from "../dispatch/CallError.ts"
 
 interface Request {
