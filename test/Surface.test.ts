@@ -7,7 +7,7 @@ import * as Path from "node:path"
 import process from "node:process"
 import { promisify } from "node:util"
 import { afterAll, beforeAll } from "vitest"
-import * as Published from "./tools/Published.ts"
+import * as Published from "../src/build/Published.ts"
 import { type Files, Surface } from "./tools/Surface.ts"
 
 const root = Path.resolve(import.meta.dirname, "..")
@@ -36,7 +36,7 @@ describe("The package", () => {
 
   beforeAll(async () => {
     const tsc = Path.join(root, "node_modules/typescript/bin/tsc")
-    const sources = Path.join(root, "test/tools/tsconfig.build.json")
+    const sources = Path.join(root, "src/build/tsconfig.build.json")
     await promisify(execFile)(process.execPath, [tsc, "-p", sources, "--outDir", folder])
     const files: Files = new Map(
       Fs.readdirSync(folder, { recursive: true, encoding: "utf8" })

@@ -47,7 +47,8 @@ const examples: ReadonlyArray<Example> = [
       { "src/cli/commands/Simulate.ts": `import * as World from "../../testing/World.ts"` },
       { "src/cli/Run.ts": `const world = () => import("../testing/World.ts")` },
       { "src/node/Node.ts": `import * as Shoal from "../index.ts"` },
-      { "src/node/Node.ts": `import * as Entries from "../../test/tools/Entries.ts"` },
+      { "src/node/Node.ts": `import * as Waiting from "../../test/tools/Waiting.ts"` },
+      { "src/index.ts": `export * as Entries from "./build/Entries.ts"` },
       { "src/node/Node.ts": `import manifest from "../../package.json" with { type: "json" }` },
       { "src/index.ts": `export * as Run from "./cli/Run.ts"` },
       { "src/index.ts": `export * as World from "./testing/World.ts"` }

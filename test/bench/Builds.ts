@@ -11,8 +11,8 @@ const modifiedAt = (path: string): number => Fs.statSync(Path.join(root, path), 
 /** Builds the package unless `dist` is newer than the sources, and returns its CLI. */
 export const current = (): string => {
   const builtAt = modifiedAt("dist/package.json")
-  if (Fs.globSync(["src/**", "test/tools/*", "package*.json"], { cwd: root }).some((at) => modifiedAt(at) > builtAt)) {
-    execFileSync(process.execPath, [Path.join(root, "test/tools/build.ts"), "--runs"], { cwd: root })
+  if (Fs.globSync(["src/**", "package*.json"], { cwd: root }).some((at) => modifiedAt(at) > builtAt)) {
+    execFileSync(process.execPath, [Path.join(root, "src/build/BuildMain.ts"), "--runs"], { cwd: root })
   }
   return Path.join(root, "dist/cli/main.js")
 }

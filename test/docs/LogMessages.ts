@@ -1,6 +1,6 @@
 /** Finds the warnings and errors that are logged with a constant message. */
-import type { Node } from "../tools/Source.ts"
-import { children, constants, nameOf, property } from "./Repository.ts"
+import { children, constants, nameOf, property } from "../../src/build/docs/Repository.ts"
+import type { Node } from "../../src/build/Source.ts"
 
 const isProblem = (level: string): boolean => ["warn", "error", "fatal"].includes(level.toLowerCase())
 

@@ -1,15 +1,15 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import { render } from "../../src/build/docs/Generated.ts"
+import * as Metrics from "../../src/build/docs/Metrics.ts"
+import { children, constants, pages, parseDirectory, read, root } from "../../src/build/docs/Repository.ts"
+import { parse } from "../../src/build/Source.ts"
 import * as DeployOptions from "../../src/cli/options/DeployOptions.ts"
-import { parse } from "../tools/Source.ts"
-import { render } from "./Generated.ts"
 import * as LogMessages from "./LogMessages.ts"
-import * as Metrics from "./Metrics.ts"
-import { children, constants, pages, parseDirectory, read, root } from "./Repository.ts"
 
 const directories = Fs.readdirSync(Path.join(root, "src")).filter((name) => !name.includes("."))
-const source = directories.filter((name) => !["cli", "dashboard", "testing"].includes(name))
+const source = directories.filter((name) => !["build", "cli", "dashboard", "testing"].includes(name))
   .flatMap((name) => parseDirectory(`src/${name}`))
 
 const exists = (path: string): boolean => Fs.existsSync(Path.join(root, path))

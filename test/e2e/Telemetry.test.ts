@@ -1,7 +1,7 @@
 /** Checks the traces and metrics that real nodes send to an OpenTelemetry collector. */
 import { afterEach, assert, describe, it } from "@effect/vitest"
 import * as Http from "node:http"
-import * as Metrics from "../docs/Metrics.ts"
+import * as Metrics from "../../src/build/docs/Metrics.ts"
 import { ended, LocalCluster, type Node, waitUntil } from "./LocalCluster.ts"
 
 interface Attribute {

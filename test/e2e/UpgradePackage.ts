@@ -32,7 +32,7 @@ export const brokenBy = (file: string): Changes => [[
 let built: Promise<string> | undefined
 
 const build = async (): Promise<string> => {
-  await run(process.execPath, [Path.join(root, "test/tools/build.ts"), "--runs"], { cwd: root })
+  await run(process.execPath, [Path.join(root, "src/build/BuildMain.ts"), "--runs"], { cwd: root })
   return Path.join(root, "dist")
 }
 

@@ -45,7 +45,7 @@ const mostBytes = 1024 * 1024
 
 const pack = async (): Promise<string> => {
   const checkout = new Project(root)
-  await checkout.run("node", ["test/tools/build.ts"])
+  await checkout.run("node", ["src/build/BuildMain.ts"])
   const packed = await checkout.run("npm", ["pack", "./dist", "--pack-destination", folder])
   const file = Path.join(folder, packed.trim().split("\n").at(-1) ?? "")
   const { size } = Fs.statSync(file)

@@ -15,6 +15,6 @@ export const reuse = (): void => {
 }
 
 export const build = async (): Promise<void> => {
-  building ??= promisify(execFile)(process.execPath, [Path.join(root, "test/tools/build.ts")], { cwd: root })
+  building ??= promisify(execFile)(process.execPath, [Path.join(root, "src/build/BuildMain.ts")], { cwd: root })
   await building
 }

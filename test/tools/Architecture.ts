@@ -3,8 +3,8 @@
  * Each rule takes a map from repository path to source text, so it can be tested in memory, and returns `path:
  * problem` strings. */
 import * as Path from "node:path"
-import { isEntry } from "./Entries.ts"
-import { isNode, type Node, parse } from "./Source.ts"
+import { isEntry } from "../../src/build/Entries.ts"
+import { isNode, type Node, parse } from "../../src/build/Source.ts"
 
 export type Files = ReadonlyMap<string, string>
 export type Rule = (files: Files) => ReadonlyArray<string>
@@ -12,7 +12,7 @@ export type Rule = (files: Files) => ReadonlyArray<string>
 /** A folder may import itself and the folders before it. */
 const folders = [
   "swim os wire actor membership peers events cluster tiers hooks functions catalog secrets tokens domains certificates",
-  "placement telemetry jobs rollout config upgrade admin dashboard bundler deploy executor gateway testing node cli"
+  "placement telemetry jobs rollout config upgrade admin dashboard bundler deploy executor gateway testing node cli build"
 ].join(" ").split(" ")
 
 /** Keeps code that runs in its own thread or process from loading the control plane. */
@@ -23,7 +23,7 @@ const isIsolatedFrom = (from: string, to: string): boolean =>
 
 /** The folders that may use Node.js APIs. Everything else also runs in the simulator. */
 const platformFolders =
-  "os hooks certificates/acme telemetry/otel config upgrade/sources upgrade/drivers bundler executor gateway node cli"
+  "os hooks certificates/acme telemetry/otel config upgrade/sources upgrade/drivers bundler executor gateway node cli build"
     .split(" ")
 
 const longestFile = 600
@@ -86,6 +86,7 @@ export const direction: Rule = eachImport(({ file, lazy, specifier }) => {
   if (!target.startsWith("src/")) return "src imports only src"
   const to = folderOf(target)
   if (from === to) return undefined
+  if (to === "build") return "the build is not shipped"
   if (to === "testing") {
     return file === "src/cli/commands/Simulate.ts" && lazy
       ? undefined

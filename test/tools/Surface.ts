@@ -2,7 +2,7 @@
  * cannot import. Ignores internal declarations and types from other packages.
  * @internal */
 import * as Path from "node:path"
-import { childrenOf, isNode, type Node, parse } from "./Source.ts"
+import { childrenOf, isNode, type Node, parse } from "../../src/build/Source.ts"
 
 export type Files = ReadonlyMap<string, string>
 

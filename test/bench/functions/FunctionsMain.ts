@@ -126,7 +126,7 @@ const freePort = (): Promise<number> =>
   })
 
 const contestants = (folder: string): ReadonlyArray<Contestant.Contestant> => {
-  if (!values.built) execFileSync(process.execPath, [Path.join(root, "test/tools/build.ts")], { cwd: root })
+  if (!values.built) execFileSync(process.execPath, [Path.join(root, "src/build/BuildMain.ts")], { cwd: root })
   const found: Array<Contestant.Contestant> = [{ name: "node:http", main: undefined }]
   if (Fs.existsSync(release)) {
     execFileSync("tar", ["xzf", release, "-C", folder])

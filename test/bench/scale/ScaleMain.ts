@@ -138,7 +138,9 @@ const benchmarks: Readonly<Record<string, (servers: Servers) => Promise<void>>> 
 
 const wanted = values.only?.split(",") ?? Object.keys(benchmarks)
 if (!wanted.every((name) => name in benchmarks)) throw new Error(`--only accepts ${Object.keys(benchmarks).join(", ")}`)
-if (!values.built) execFileSync(process.execPath, [Path.resolve(import.meta.dirname, "../../tools/build.ts")])
+if (!values.built) {
+  execFileSync(process.execPath, [Path.resolve(import.meta.dirname, "../../../src/build/BuildMain.ts")])
+}
 process.stdout.write(`${machine}\n\n| Benchmark | Result |\n|---|---|\n`)
 for (const name of wanted) {
   using servers = new Servers()

@@ -1,8 +1,8 @@
 /** Builds images of two releases from `examples/container` for a test registry. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import { source } from "../../../src/build/Published.ts"
 import * as Package from "../../e2e/UpgradePackage.ts"
-import { source } from "../../tools/Published.ts"
 import * as Built from "../Built.ts"
 import * as Podman from "../Podman.ts"
 import type { Machine } from "./Machine.ts"

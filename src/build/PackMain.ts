@@ -1,4 +1,4 @@
-/** Prepares a checkout for packing: `node test/tools/pack.ts`. `--undo` restores it.
+/** Prepares a checkout for packing: `node src/build/PackMain.ts`. `--undo` restores it.
  *
  * Builds `dist` and swaps in the published manifest and README. npm runs this around `npm pack` and when installing
  * from a git URL. Both manifests must agree on the fields that npm reads beforehand: name, version, dependencies
@@ -20,10 +20,10 @@ if (process.argv.includes("--undo")) {
   copy(kept, root)
   Fs.rmSync(kept, { recursive: true })
 } else if (Fs.existsSync(kept)) {
-  console.error("An earlier `npm pack` was cut off: run `node test/tools/pack.ts --undo` first.")
+  console.error("An earlier `npm pack` was cut off: run `node src/build/PackMain.ts --undo` first.")
   process.exitCode = 1
 } else {
-  await import("./build.ts")
+  await import("./BuildMain.ts")
   Fs.mkdirSync(kept)
   copy(root, kept)
   Fs.copyFileSync(Path.join(root, "dist/README.md"), Path.join(root, "README.md"))

@@ -2,7 +2,7 @@ import { assert, it, onTestFinished } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
-import * as Declarations from "./Declarations.ts"
+import * as Declarations from "../../src/build/Declarations.ts"
 
 const index = `import type * as Parts from "./Parts.js";
 export interface Service {

@@ -1,5 +1,5 @@
 import { assert, it } from "@effect/vitest"
-import * as Vendor from "./Vendor.ts"
+import * as Vendor from "../../src/build/Vendor.ts"
 
 it.each([
   [`import * as A from "a"; A.map(b.A, { A: A.void })`, ["map", "void"]],

@@ -1,9 +1,9 @@
 /** Reads the manual, and the source facts that are not available as runtime data. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import { isNode, type Node, parse } from "../tools/Source.ts"
+import { isNode, type Node, parse } from "../Source.ts"
 
-export const root: string = Path.resolve(import.meta.dirname, "../..")
+export const root: string = Path.resolve(import.meta.dirname, "../../..")
 
 export const read = (path: string): string => Fs.readFileSync(Path.resolve(root, path), "utf8")
 

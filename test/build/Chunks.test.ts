@@ -2,7 +2,7 @@ import { assert, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
-import * as Chunks from "./Chunks.ts"
+import * as Chunks from "../../src/build/Chunks.ts"
 
 const renamed = (files: Record<string, string>): Record<string, string> => {
   const dist = Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-chunks-"))

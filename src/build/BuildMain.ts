@@ -1,4 +1,4 @@
-/** Builds the package into `dist` and checks it with publint: `node test/tools/build.ts`.
+/** Builds the package into `dist` and checks it with publint: `node src/build/BuildMain.ts`.
  *
  * The library and the CLI share one set of chunks; `Vendor.ts` explains how each finds Effect.
  * The executor and hook entry points are small, self-contained bundles. */
@@ -11,7 +11,7 @@ import { publint } from "publint"
 import { formatMessage } from "publint/utils"
 import { build, type InputOptions, type OutputOptions, type Plugin } from "rolldown"
 import { parseAst } from "rolldown/parseAst"
-import * as DashboardBuild from "../../src/gateway/admin/DashboardBuild.ts"
+import * as DashboardBuild from "../gateway/admin/DashboardBuild.ts"
 import * as Chunks from "./Chunks.ts"
 import * as Declarations from "./Declarations.ts"
 import * as Entries from "./Entries.ts"

@@ -10,5 +10,5 @@ if (process.env._PACOTE_NO_PREPARE_ !== undefined) {
     )
     process.exit(1)
   }
-  await import("./pack.ts")
+  await import("./PackMain.ts")
 }

@@ -1,11 +1,11 @@
 /** Builds the error reference. Statuses and retry rules come from the source, and every reason needs a description here. */
-import * as AdminError from "../../src/admin/AdminError.ts"
-import { NotErased } from "../../src/catalog/CatalogRpc.ts"
-import { HandoverRefused } from "../../src/cluster/ClusterError.ts"
-import * as CallError from "../../src/gateway/dispatch/CallError.ts"
-import { KeyringError } from "../../src/membership/Keyring.ts"
-import { RolloutRefused } from "../../src/rollout/RolloutController.ts"
-import { UpgradeRefused } from "../../src/upgrade/Upgrades.ts"
+import * as AdminError from "../../admin/AdminError.ts"
+import { NotErased } from "../../catalog/CatalogRpc.ts"
+import { HandoverRefused } from "../../cluster/ClusterError.ts"
+import * as CallError from "../../gateway/dispatch/CallError.ts"
+import { KeyringError } from "../../membership/Keyring.ts"
+import { RolloutRefused } from "../../rollout/RolloutController.ts"
+import { UpgradeRefused } from "../../upgrade/Upgrades.ts"
 import { parseDirectory, property } from "./Repository.ts"
 
 type Rows = ReadonlyArray<ReadonlyArray<string>>

@@ -1,8 +1,8 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as Entries from "./Entries.ts"
-import * as Published from "./Published.ts"
+import * as Entries from "../../src/build/Entries.ts"
+import * as Published from "../../src/build/Published.ts"
 
 const root = Path.resolve(import.meta.dirname, "../..")
 

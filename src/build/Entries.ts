@@ -26,5 +26,8 @@ export const jobs = ["src/node/jobs/DatabaseMain.ts"]
 /** The dashboard, built into a single file. */
 export const page = "src/dashboard/DashboardMain.ts"
 
+/** The scripts that build the package and the manual. They are not shipped. */
+const scripts = ["BuildMain", "PackMain", "VendorHook", "docs/GenerateMain"].map((name) => `src/build/${name}.ts`)
+
 export const isEntry = (file: string): boolean =>
-  [...library, command, ...executor, ...gateway, ...handlers, ...jobs, page].includes(file)
+  [...library, command, ...executor, ...gateway, ...handlers, ...jobs, page, ...scripts].includes(file)
