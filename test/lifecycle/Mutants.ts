@@ -114,8 +114,8 @@ export const all: ReadonlyArray<Mutant> = [
     replacement: "state.phase",
     also: {
       file: "src/node/NodeTrust.ts",
-      original: "ledger.feed.reject(refusal &&",
-      replacement: "ledger.feed.reject(undefined &&"
+      original: ".feed.reject(refusal &&",
+      replacement: ".feed.reject(undefined &&"
     },
     violates: "safety",
     args: ["--only=missed-rotation", "--seeds=20"]
