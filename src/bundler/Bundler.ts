@@ -61,9 +61,9 @@ export interface Bundled {
   /** The worker bundle. Empty for the other runtimes. */
   readonly code: Uint8Array
   /** The code and its supporting files, packed for upload. Absent if `code` is all there is to upload. */
-  readonly parcel?: AssetPack.AssetPack
-  /** True if the function requires `parcel`. False if it may work with `code` alone. */
-  readonly isNeeded?: boolean
+  readonly assets?: AssetPack.AssetPack
+  /** True if the function requires `assets`. False if it may work with `code` alone. */
+  readonly needsAssets?: boolean
   /** Whether an app that was assigned to the process runtime would also run in a worker thread. */
   readonly worksInWorker?: boolean
   /** The kind of app, if it affects the defaults or the hints shown to the user. */
@@ -128,18 +128,18 @@ const packFunction = async (entry: string, options: Options): Promise<Bundled> =
   if (needs.every(({ worker }) => worker === "bundle")) {
     const files = [{ path: Packer.codeName, bytes: code, executable: false }]
     return isLarge
-      ? { ...worker, isNeeded: true, parcel: AssetPack.pack({ source: entry, entry: Packer.codeName, files }) }
+      ? { ...worker, needsAssets: true, assets: AssetPack.pack({ source: entry, entry: Packer.codeName, files }) }
       : worker
   }
   const packed = await Packer.packWorkerFiles(entry, bundle, options)
   const problems = needs.filter(({ worker }) => worker === "none")
     .map(({ reason }) => `${reason}, which may not work in the worker runtime`)
-  const isNeeded = isLarge || needs.some(({ worker }) => worker === "files" || worker === "none")
+  const needsAssets = isLarge || needs.some(({ worker }) => worker === "files" || worker === "none")
   return {
     ...worker,
-    parcel: packed.parcel,
+    assets: packed.assets,
     inputs: packed.inputs,
-    isNeeded,
+    needsAssets,
     notices: [...packed.notices, ...problems]
   }
 }

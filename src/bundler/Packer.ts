@@ -39,7 +39,7 @@ const makeTree = ({ excluded = [], files = [] }: Options, folder: string, copies
 }
 
 /** Describes the result of packing a tree, and reports the credentials that were left out or included. */
-const describeTree = (tree: FileTree.FileTree, parcel: AssetPack.AssetPack) => {
+const describeTree = (tree: FileTree.FileTree, assets: AssetPack.AssetPack) => {
   const withheld = [...tree.withheld].filter((path) => !tree.has(path)).sort()
   const own = tree.sources.filter((file) => !FileTree.isThirdParty(file))
   const included = own.filter((file) => (FileTree.isCredentials(Path.basename(file)) || FileTree.isPrivateKey(file)))
@@ -54,7 +54,7 @@ const describeTree = (tree: FileTree.FileTree, parcel: AssetPack.AssetPack) => {
     `excluded ${listPaths([...tree.unshipped])}: too large, or a symlink that is broken or points outside the project`
   ].filter((notice) => notice !== false)
   const inputs = [...own, ...[...tree.directories].filter((folder) => !FileTree.isThirdParty(folder))]
-  return { code: new Uint8Array(0), parcel, isNeeded: true, inputs, warnings: [], notices }
+  return { code: new Uint8Array(0), assets, needsAssets: true, inputs, warnings: [], notices }
 }
 
 export const packSite = ({ isSpa, output, project }: Frameworks.Site, options: Options): Bundled => {
@@ -69,7 +69,7 @@ export const packSite = ({ isSpa, output, project }: Frameworks.Site, options: O
   tree.addAll(output, { boundary: project, skip })
   const entry = Path.join(output, "index.html")
   const site = Site.pack(output, tree.list(output))
-  const described = describeTree(tree, site.parcel)
+  const described = describeTree(tree, site.assets)
   described.notices.push(...site.notices)
   const programs = tree.sources.filter((file) => Path.dirname(file) === output && /\.(?:py|go|rb|php)$/.test(file))
   if (programs.length > 0) {
@@ -261,9 +261,9 @@ export const packWorkerFiles = async (entry: string, bundle: WorkerBundle.Worker
   tree.add(Path.join(folder, codeName), (await WorkerBundle.make(entry, { ...options, keepsLocations: true })).code)
   const root = tree.rootWith(folder)
   const [main, platforms] = [FileTree.relativeTo(root, Path.join(folder, codeName)), checkPlatforms(bundle, entry)]
-  const parcel = AssetPack.pack({ source: entry, entry: main, files: tree.list(root), platforms })
-  const { inputs, notices } = describeTree(tree, parcel)
-  return { parcel, inputs: [...inputs, ...bundle.inputs], notices: [...notices, ...selection.notices] }
+  const assets = AssetPack.pack({ source: entry, entry: main, files: tree.list(root), platforms })
+  const { inputs, notices } = describeTree(tree, assets)
+  return { assets, inputs: [...inputs, ...bundle.inputs], notices: [...notices, ...selection.notices] }
 }
 
 /** Packs a module for the process runtime. A server belongs to its project, but a handler file stands alone. */

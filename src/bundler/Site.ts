@@ -52,7 +52,7 @@ const describe = (file: string, problems: ReadonlyArray<SitePattern.Problem>): R
 export const pack = (
   output: string,
   inputs: ReadonlyArray<AssetPack.Input>
-): { readonly parcel: AssetPack.AssetPack; readonly notices: ReadonlyArray<string> } => {
+): { readonly assets: AssetPack.AssetPack; readonly notices: ReadonlyArray<string> } => {
   const notices: Array<string> = []
   const [redirectsFile, headersFile] = [Path.join(output, "_redirects"), Path.join(output, "_headers")]
   const read = (path: string): string => {
@@ -73,17 +73,17 @@ export const pack = (
     ...describe(redirectsFile, [...settings.problems.redirects, ...checkRedirects({ files, settings }, redirectsFile)]),
     ...describe(headersFile, settings.problems.headers)
   )
-  const parcel = AssetPack.pack({
+  const assets = AssetPack.pack({
     source: output,
     entry: files.has("/index.html") ? "index.html" : SiteIndex.settingsFile,
     files: [...pages, { path: SiteIndex.settingsFile, bytes: Buffer.from(JSON.stringify(texts)), executable: false }]
   })
   const hasRules = settings.redirects.rules.length + settings.headers.rules.length > 0
-  const listing = parcel.listing.filter(({ path }) => path !== SiteIndex.settingsFile)
+  const listing = assets.listing.filter(({ path }) => path !== SiteIndex.settingsFile)
   const bytes = listing.reduce((sum, file) => sum + file.bytes, 0)
   return {
-    parcel: {
-      ...parcel,
+    assets: {
+      ...assets,
       listing,
       files: listing.length,
       bytes,

@@ -66,11 +66,11 @@ export const advise = Effect.fnUntraced(function*(bundle: Bundle, { env, limits 
 
 /** Describes what a deploy would send. It lists the names of variables but not their values. */
 export const plan = (
-  { code, command, domains, name, options, parcel, reason, runtime = "worker" }: Bundle,
+  { code, command, domains, name, options, assets, reason, runtime = "worker" }: Bundle,
   settings: Settings
 ) => {
-  const files = parcel?.listing ?? []
-  const [bytes, env] = [parcel?.bytes ?? code.length, Object.keys(settings.env).sort()]
+  const files = assets?.listing ?? []
+  const [bytes, env] = [assets?.bytes ?? code.length, Object.keys(settings.env).sort()]
   return {
     dryRun: true,
     name,

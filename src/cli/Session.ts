@@ -33,9 +33,9 @@ export interface NodeModule {
 export interface Artifact {
   readonly code: Uint8Array
   /** The function's assets, if any. */
-  readonly parcel?: AssetPack | undefined
+  readonly assets?: AssetPack | undefined
   /** Whether the function requires its assets in order to run. */
-  readonly isNeeded?: boolean | undefined
+  readonly needsAssets?: boolean | undefined
 }
 
 /** The bundler's output for one function. */

@@ -86,23 +86,23 @@ const sendAll = Effect.fnUntraced(
 
 /** Uploads any missing parts. Returns the code to send in the deploy request, and the number of bytes uploaded. */
 export const upload = Effect.fn("Upload.upload")(
-  function*(server: URL, { code, isNeeded, parcel }: Artifact, onProgress: OnProgress = () => {}) {
-    if (parcel === undefined) return { code, uploaded: 0 }
-    if (parcel.newFeature !== undefined) yield* OldNodes.reject(server, parcel.newFeature, FeatureLevel.v2)
-    if (parcel.optionalFeature !== undefined) {
+  function*(server: URL, { code, needsAssets, assets }: Artifact, onProgress: OnProgress = () => {}) {
+    if (assets === undefined) return { code, uploaded: 0 }
+    if (assets.newFeature !== undefined) yield* OldNodes.reject(server, assets.newFeature, FeatureLevel.v2)
+    if (assets.optionalFeature !== undefined) {
       yield* Effect.catch(
-        OldNodes.reject(server, parcel.optionalFeature, FeatureLevel.v2),
+        OldNodes.reject(server, assets.optionalFeature, FeatureLevel.v2),
         ({ message }) => DeployReport.warn(message)
       )
     }
-    const request = missingRequest(parcel.sizes.keys())
+    const request = missingRequest(assets.sizes.keys())
     const reply = yield* Client.call(server, request, requestTimeout)
     const refused = findRejection(reply)
     if (refused !== undefined) {
-      if (isNeeded !== false) return yield* new CommandError({ message: refused, retryable: true })
+      if (needsAssets !== false) return yield* new CommandError({ message: refused, retryable: true })
       const session = yield* Session
       yield* session.printError(
-        `shoal: deployed without ${parcel.files - 1} files that the function's dependencies may need: ${refused}\n`
+        `shoal: deployed without ${assets.files - 1} files that the function's dependencies may need: ${refused}\n`
       )
       return { code, uploaded: 0 }
     }
@@ -112,6 +112,6 @@ export const upload = Effect.fn("Upload.upload")(
       Option.getOrUndefined(Client.parseJson(reply.body)),
       "the upload"
     )
-    return { code: parcel.index, uploaded: yield* sendAll(server, parcel, new Set(missing), onProgress) }
+    return { code: assets.index, uploaded: yield* sendAll(server, assets, new Set(missing), onProgress) }
   }
 )

@@ -80,14 +80,14 @@ const welcome = ["master", "replica", "replica", "worker", "worker", "worker", "
 
 const renderTotals = (cluster: Cluster, rate: number): Element => {
   const errors = cluster.functions.reduce((sum, { calls }) => sum + (calls?.errors ?? 0), 0)
-  const figures = [
+  const stats = [
     [rate < 10 ? rate.toFixed(1) : Text.amount(Math.round(rate)), "calls per second"],
     [Text.amount(errors), errors === 1 ? "error" : "errors"]
   ] as const
   return h(
     "dl",
     { class: "sums" },
-    ...figures.map(([value, name]) => h("div", {}, h("dt", {}, name), h("dd", {}, value)))
+    ...stats.map(([value, name]) => h("div", {}, h("dt", {}, name), h("dd", {}, value)))
   )
 }
 

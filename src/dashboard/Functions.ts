@@ -27,7 +27,7 @@ const renderSparkline = (name: string): Element => {
 const figure = (value: string, name: string, kind?: string): Element =>
   h("span", { class: kind === undefined ? "figure" : `figure ${kind}` }, h("b", {}, value), ` ${name}`)
 
-const figures = ({ calls }: Schemas.Listed): ReadonlyArray<Child> => {
+const stats = ({ calls }: Schemas.Listed): ReadonlyArray<Child> => {
   if (calls === undefined) return []
   const { errors, p50Ms, p99Ms, total } = calls
   return [
@@ -73,7 +73,7 @@ const row = (one: Schemas.Listed, nodes: ReadonlyArray<string>): Element => {
         one.rollout && h("small", {}, ` ${one.rollout.version.slice(0, 12)} has ${Text.share(one.rollout)}`)
       ),
       renderSparkline(one.name),
-      h("span", { class: "figures" }, ...figures(one)),
+      h("span", { class: "stats" }, ...stats(one)),
       renderWarmNodes(one, nodes)
     ),
     isOpen && FunctionPanel.view(one)

@@ -22,7 +22,7 @@ export interface Options extends Omit<Deployment, "name" | "bundle"> {
 const notBundled = (cause: unknown): NotBundled =>
   new NotBundled({ message: cause instanceof Error ? cause.message : String(cause) })
 
-const upload = Effect.fnUntraced(function*({ index, parts }: NonNullable<Bundler.Bundled["parcel"]>) {
+const upload = Effect.fnUntraced(function*({ index, parts }: NonNullable<Bundler.Bundled["assets"]>) {
   const catalog = yield* Catalog
   for (const digest of yield* catalog.missingParts([...parts.keys()])) {
     const bytes = yield* Effect.try({ try: () => parts.get(digest) ?? new Uint8Array(0), catch: notBundled })
@@ -56,7 +56,7 @@ export const file: (
     return yield* (yield* Catalog).deploy({
       ...deployment,
       name: name ?? bundled.name ?? Bundler.nameOf(path),
-      bundle: bundled.parcel === undefined ? bundled.code : yield* upload(bundled.parcel),
+      bundle: bundled.assets === undefined ? bundled.code : yield* upload(bundled.assets),
       env: { ...bundled.defaultEnv, ...deployment.env },
       limits: { ...isProcess && { memoryMb: Manifest.processMemoryMb }, ...deployment.limits },
       options: { ...deployment.options, ...isProcess && { runtime: "process" } }

@@ -21,10 +21,10 @@ describe("AssetPack", () => {
     "zeros": Buffer.alloc(1_500_000),
     ...Object.fromEntries(Array.from({ length: 200 }, (_, at) => [`lib/${at}.js`, text(at, at * 7919 % 20_000)]))
   }
-  const parcel = pack(files)
+  const assets = pack(files)
 
   it("restores every file", () => {
-    const restored = Project.filesOf({ parcel })
+    const restored = Project.filesOf({ assets })
     assert.sameMembers(Object.keys(restored), Object.keys(files))
     for (const [path, bytes] of Object.entries(files)) assert.isTrue(restored[path]?.equals(bytes), path)
   })
@@ -35,7 +35,7 @@ describe("AssetPack", () => {
       "main.js": Buffer.concat([main.subarray(0, at), Buffer.from("x\n"), main.subarray(at)])
     })
     for (const change of [insert(0), insert(2_345_678), { "lib/0.css": text(0, 500) }]) {
-      const added = [...pack({ ...files, ...change }).sizes].filter(([digest]) => !parcel.sizes.has(digest))
+      const added = [...pack({ ...files, ...change }).sizes].filter(([digest]) => !assets.sizes.has(digest))
       assert.isBelow(added.reduce((sum, [, size]) => sum + size, 0), 600_000, Object.keys(change)[0])
     }
   })

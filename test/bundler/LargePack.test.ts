@@ -12,10 +12,10 @@ import * as Project from "./Project.ts"
 const text = (seed: number, bytes: number): Buffer =>
   Buffer.from(createHash("shake128", { outputLength: bytes >> 1 }).update(String(seed)).digest("hex"))
 
-const unpack = (parcel: AssetPack.AssetPack) => {
-  const index = Result.getOrThrow(AssetIndex.decode(parcel.index, parcel.parts.get))
+const unpack = (assets: AssetPack.AssetPack) => {
+  const index = Result.getOrThrow(AssetIndex.decode(assets.index, assets.parts.get))
   const parts = (index?.parts ?? []).map(({ digest }) => {
-    const bytes = parcel.parts.get(digest) ?? new Uint8Array(0)
+    const bytes = assets.parts.get(digest) ?? new Uint8Array(0)
     assert.strictEqual(hash("sha256", bytes), digest)
     return bytes
   })
@@ -42,10 +42,10 @@ describe("a large pack", () => {
   ]
   const pack = (more: ReadonlyArray<AssetPack.Input> = []) =>
     AssetPack.pack({ source: "app", entry: "main.js", files: [...files, ...more] })
-  const parcel = pack()
+  const assets = pack()
 
   it("restores every file", () => {
-    const restored = unpack(parcel)
+    const restored = unpack(assets)
     assert.strictEqual(restored.size, files.length)
     for (const { bytes, executable, path } of files) {
       assert.isTrue(
@@ -56,13 +56,13 @@ describe("a large pack", () => {
   })
 
   it("needs feature level 2 only past the old limits", () => {
-    assert.match(parcel.newFeature ?? "", /more than 10000 files/)
+    assert.match(assets.newFeature ?? "", /more than 10000 files/)
     assert.isUndefined(AssetPack.pack({ source: "app", entry: "main.js", files: files.slice(0, 10_000) }).newFeature)
   })
 
   it("changes little of the data and the file list when a file is added", () => {
     const changed = pack([{ path: "src/a.js", bytes: text(0, 50), executable: false }])
-    const added = [...changed.sizes].filter(([digest]) => !parcel.sizes.has(digest))
+    const added = [...changed.sizes].filter(([digest]) => !assets.sizes.has(digest))
     assert.isBelow(added.reduce((sum, [, size]) => sum + size, changed.index.length), 500_000)
   })
 

@@ -30,8 +30,8 @@ export const of = (files: Record<string, string | Uint8Array>) =>
     (folder) => Effect.sync(() => Fs.rmSync(folder, { recursive: true, force: true }))
   )
 
-export const indexOf = ({ parcel }: Pick<Bundler.Bundled, "parcel">): AssetIndex.Index => {
-  const index = Result.getOrThrow(AssetIndex.decode(parcel?.index ?? new Uint8Array(0)))
+export const indexOf = ({ assets }: Pick<Bundler.Bundled, "assets">): AssetIndex.Index => {
+  const index = Result.getOrThrow(AssetIndex.decode(assets?.index ?? new Uint8Array(0)))
   if (index === undefined) throw new Error("there are no files")
   return index
 }
@@ -40,9 +40,9 @@ export const pathsOf = (bundled: Bundler.Bundled): ReadonlyArray<string> =>
   indexOf(bundled).files.map(({ path }) => path).filter((path) => !path.startsWith(".shoal-"))
 
 /** Returns the content of each packed file. */
-export const filesOf = (bundled: Pick<Bundler.Bundled, "parcel">): Record<string, Buffer> => {
+export const filesOf = (bundled: Pick<Bundler.Bundled, "assets">): Record<string, Buffer> => {
   const { files, parts } = indexOf(bundled)
-  const partOf = (at: number) => bundled.parcel?.parts.get(parts[at]?.digest ?? "") ?? new Uint8Array(0)
+  const partOf = (at: number) => bundled.assets?.parts.get(parts[at]?.digest ?? "") ?? new Uint8Array(0)
   return Object.fromEntries(files.map(({ path, slices }) => [
     path,
     Buffer.concat(slices.map(([at, start, length]) => partOf(at).subarray(start, start + length)))

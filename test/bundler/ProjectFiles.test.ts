@@ -45,7 +45,7 @@ describe("ProjectFiles", () => {
         "package.json"
       ])
       const worker = yield* Bundler.bundle(Path.join(folder, "functions/site.ts"), { runtime: "worker" })
-      assert.isTrue(bundled.worksInWorker && worker.isNeeded)
+      assert.isTrue(bundled.worksInWorker && worker.needsAssets)
       Fs.rmSync(folder, { recursive: true })
       for (const each of [bundled, worker]) {
         assert.deepStrictEqual(yield* Project.run(each), ["page", "home", 2, "footer"])
@@ -174,7 +174,7 @@ export default (name) => fs.readFileSync(path.join(process.cwd(), name + ".js"))
         "node_modules/dep/data.txt": "data"
       })
       const bundled = yield* Bundler.bundle(Path.join(folder, "used.ts"))
-      assert.isUndefined(bundled.parcel)
+      assert.isUndefined(bundled.assets)
     }).pipe(Effect.scoped))
 
   it.live("produces location-independent parts and reuses package parts after an edit", () =>
@@ -192,9 +192,9 @@ export default (name) => fs.readFileSync(path.join(process.cwd(), name + ".js"))
         (page) =>
           Effect.flatMap(Project.of(files(page)), (folder) => Bundler.bundle(Path.join(folder, "functions/site.ts")))
       )
-      const digests = (bundled: Bundler.Bundled | undefined) => [...bundled?.parcel?.parts.keys() ?? []]
+      const digests = (bundled: Bundler.Bundled | undefined) => [...bundled?.assets?.parts.keys() ?? []]
       assert.lengthOf(digests(a), 2)
-      assert.deepStrictEqual(a?.parcel?.index, b?.parcel?.index)
+      assert.deepStrictEqual(a?.assets?.index, b?.assets?.index)
       assert.strictEqual(digests(a)[0], digests(c)[0])
       assert.notStrictEqual(digests(a)[1], digests(c)[1])
     }).pipe(Effect.scoped))
@@ -224,7 +224,7 @@ export const { version } = require("../package.json")
       })
       const bundled = yield* Bundler.bundle(folder)
       const worker = yield* Bundler.bundle(folder, { runtime: "worker" })
-      assert.isFalse(worker.isNeeded, "only packages ask for files")
+      assert.isFalse(worker.needsAssets, "only packages ask for files")
       for (const each of [bundled, worker]) assert.deepStrictEqual(yield* Project.run(each), ["p {}", "2.0.0", true])
     }).pipe(Effect.scoped))
 
@@ -269,7 +269,7 @@ module.exports.data = () => fs.readFileSync(path.join(folder, "a.dat"), "utf8")
       }
       const folder = yield* Project.of(files)
       const bundled = yield* Bundler.bundle(folder)
-      assert.isTrue(bundled.isNeeded)
+      assert.isTrue(bundled.needsAssets)
       assert.deepStrictEqual(Project.indexOf(bundled).platforms, ["darwin-arm64"])
       assert.deepStrictEqual(yield* Project.run(bundled), ["inner addon.node", "outer plain"])
       const both = yield* Bundler.bundle(folder, { external: ["plain"], runtime: "worker" })

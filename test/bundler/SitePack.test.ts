@@ -12,20 +12,20 @@ const withRules = (rules: string | Uint8Array) => pack({ "index.html": "", "docs
 
 describe("packing a site", () => {
   it("does not publish the rule files", () => {
-    const { notices, parcel } = pack({ "index.html": "", _redirects: "/a /b", _headers: "/*\n X-A: 1" })
-    assert.deepStrictEqual([Object.keys(Project.filesOf({ parcel })), parcel.files, notices], [
+    const { notices, assets } = pack({ "index.html": "", _redirects: "/a /b", _headers: "/*\n X-A: 1" })
+    assert.deepStrictEqual([Object.keys(Project.filesOf({ assets })), assets.files, notices], [
       [".shoal-site.json", "index.html"],
       1,
       []
     ])
-    assert.isUndefined(parcel.newFeature)
+    assert.isUndefined(assets.newFeature)
   })
 
   it("reads UTF-8 and UTF-16 with a BOM, and names an unreadable file", () => {
     const text = "/a /é\r\n"
-    const { index } = withRules(text).parcel
+    const { index } = withRules(text).assets
     for (const encoding of ["utf8", "utf16le"] as const) {
-      assert.deepStrictEqual(withRules(Buffer.from(`\ufeff${text}`, encoding)).parcel.index, index)
+      assert.deepStrictEqual(withRules(Buffer.from(`\ufeff${text}`, encoding)).assets.index, index)
     }
     assert.match(withRules(Buffer.from(text, "latin1")).notices.join(), /_redirects is ignored: save it as UTF-8/)
   })
@@ -53,6 +53,6 @@ describe("packing a site", () => {
   })
 
   it("needs feature level 2 for a site without an index.html", () => {
-    assert.match(pack({ "logo.svg": "" }).parcel.newFeature ?? "", /without an index\.html/)
+    assert.match(pack({ "logo.svg": "" }).assets.newFeature ?? "", /without an index\.html/)
   })
 })

@@ -9,7 +9,7 @@ import { CatalogCluster } from "./CatalogCluster.ts"
 const digestOf = (bytes: Uint8Array): string => createHash("sha256").update(bytes).digest("hex")
 
 /** Builds a function whose code and page are in separate parts. */
-const parcelOf = (text: string, more: Partial<AssetIndex.Index> = {}) => {
+const assetsOf = (text: string, more: Partial<AssetIndex.Index> = {}) => {
   const parts = [Buffer.from(`export default () => "${text}"`), Buffer.from(`<p>${text}</p>`)]
   const index: AssetIndex.Index = {
     entry: "code.mjs",
@@ -32,7 +32,7 @@ const start = (seed: number, ids: ReadonlyArray<string>, old: ReadonlyArray<stri
   return cluster
 }
 
-const upload = (cluster: CatalogCluster, at: string, { parts }: ReturnType<typeof parcelOf>) =>
+const upload = (cluster: CatalogCluster, at: string, { parts }: ReturnType<typeof assetsOf>) =>
   Effect.gen(function*() {
     const missing = yield* cluster.catalog(at).missingParts([...parts.keys()])
     for (const digest of missing) yield* cluster.catalog(at).receivePart(digest, parts.get(digest) ?? Buffer.alloc(0))
@@ -43,7 +43,7 @@ const holdersOf = (cluster: CatalogCluster, digest: string): ReadonlyArray<strin
   [...cluster.disks].filter(([, files]) => files.has(`files/${digest}`)).map(([id]) => id)
 
 /** Builds a function whose file list is stored in a part. */
-const largeParcelOf = (files: ReadonlyArray<readonly [path: string, size: number]>, data: string) => {
+const largeAssetsOf = (files: ReadonlyArray<readonly [path: string, size: number]>, data: string) => {
   const list = AssetIndex.encodeList(files.map(([path, size]) => ({ path, size, executable: false })))
   const parts = [Buffer.from(list), Buffer.from(data)]
   const listed = parts.map((bytes) => ({ digest: digestOf(bytes), size: bytes.length }))
@@ -56,10 +56,10 @@ const largeParcelOf = (files: ReadonlyArray<readonly [path: string, size: number
 describe("Assets", () => {
   it("replicates and extracts a function whose file list is stored in parts", () => {
     const cluster = start(20, ["a", "b", "c", "d"])
-    const parcel = largeParcelOf([["code.mjs", 4], ["views/page.html", 3]], "codeweb")
-    cluster.get(upload(cluster, "a", parcel))
-    const { bundle } = cluster.get(cluster.catalog("a").deploy({ name: "large", bundle: parcel.bundle }))
-    for (const digest of parcel.parts.keys()) assert.lengthOf(holdersOf(cluster, digest), 3)
+    const assets = largeAssetsOf([["code.mjs", 4], ["views/page.html", 3]], "codeweb")
+    cluster.get(upload(cluster, "a", assets))
+    const { bundle } = cluster.get(cluster.catalog("a").deploy({ name: "large", bundle: assets.bundle }))
+    for (const digest of assets.parts.keys()) assert.lengthOf(holdersOf(cluster, digest), 3)
     assert.strictEqual(cluster.get(cluster.catalog("d").bundlePath(bundle)), `${bundle}/code.mjs`)
     const page = cluster.folders.get("d")?.get(bundle)?.get("views/page.html")
     assert.strictEqual(Buffer.from(page ?? "").toString(), "web")
@@ -97,13 +97,13 @@ describe("Assets", () => {
 
   it("extracts one directory without fetching the other parts", () => {
     const cluster = start(22, ["a", "b", "c", "d"])
-    const parcel = parcelOf("hello")
-    cluster.get(upload(cluster, "a", parcel))
-    const { bundle } = cluster.get(cluster.catalog("a").deploy({ name: "app", bundle: parcel.bundle }))
+    const assets = assetsOf("hello")
+    cluster.get(upload(cluster, "a", assets))
+    const { bundle } = cluster.get(cluster.catalog("a").deploy({ name: "app", bundle: assets.bundle }))
     const [folder = "", directory] = cluster.get(cluster.catalog("d").bundlePath(bundle, "views")).split("/")
     assert.strictEqual(directory, "views")
     assert.deepStrictEqual([...cluster.folders.get("d")?.get(folder)?.keys() ?? []], ["views/page.html"])
-    assert.deepStrictEqual([...parcel.parts.keys()].map((part) => holdersOf(cluster, part).includes("d")), [
+    assert.deepStrictEqual([...assets.parts.keys()].map((part) => holdersOf(cluster, part).includes("d")), [
       false,
       true
     ])
@@ -111,30 +111,30 @@ describe("Assets", () => {
 
   it("rejects a stored file list that is invalid", () => {
     const cluster = start(21, ["a"])
-    const parcel = largeParcelOf([["code.mjs", 4], ["../page.html", 3]], "codeweb")
-    cluster.get(upload(cluster, "a", parcel))
-    const error = cluster.error(cluster.catalog("a").deploy({ name: "large", bundle: parcel.bundle }))
+    const assets = largeAssetsOf([["code.mjs", 4], ["../page.html", 3]], "codeweb")
+    cluster.get(upload(cluster, "a", assets))
+    const error = cluster.error(cluster.catalog("a").deploy({ name: "large", bundle: assets.bundle }))
     assert.match(error.message, /invalid assets for large: .*relative path/)
   })
 
   it("stores each part on three disks before acknowledging a deploy, and requests only missing parts", () => {
     const cluster = start(1, ["a", "b", "c", "d", "e"])
-    const one = parcelOf("one")
+    const one = assetsOf("one")
     assert.strictEqual(cluster.get(upload(cluster, "e", one)), 2)
     for (const digest of one.parts.keys()) assert.lengthOf(holdersOf(cluster, digest), 3)
     cluster.get(cluster.catalog("e").deploy({ name: "one", bundle: one.bundle }))
     assert.strictEqual(cluster.get(upload(cluster, "d", one)), 0)
     const page = one.parts.keys().toArray()[1] ?? ""
-    const other = parcelOf("two")
+    const other = assetsOf("two")
     const shared = { ...other, parts: new Map([...other.parts, [page, one.parts.get(page) ?? Buffer.alloc(0)]]) }
     assert.strictEqual(cluster.get(upload(cluster, "d", shared)), 2)
   })
 
   it("extracts assets on a new node, and again after they are modified", () => {
     const cluster = start(2, ["a", "b", "c", "d"])
-    const parcel = parcelOf("hello")
-    cluster.get(upload(cluster, "a", parcel))
-    const { bundle } = cluster.get(cluster.catalog("a").deploy({ name: "hello", bundle: parcel.bundle }))
+    const assets = assetsOf("hello")
+    cluster.get(upload(cluster, "a", assets))
+    const { bundle } = cluster.get(cluster.catalog("a").deploy({ name: "hello", bundle: assets.bundle }))
     assert.strictEqual(cluster.get(cluster.catalog("d").bundlePath(bundle)), `${bundle}/code.mjs`)
     const laidOut = cluster.folders.get("d")?.get(bundle)
     assert.strictEqual(Buffer.from(laidOut?.get("views/page.html") ?? []).toString(), "<p>hello</p>")
@@ -150,26 +150,26 @@ describe("Assets", () => {
 
   it("refetches a corrupt part from a peer", () => {
     const cluster = start(3, ["a", "b", "c"])
-    const parcel = parcelOf("hello")
-    cluster.get(upload(cluster, "a", parcel))
-    const { bundle } = cluster.get(cluster.catalog("a").deploy({ name: "hello", bundle: parcel.bundle }))
-    const [digest = ""] = parcel.parts.keys()
+    const assets = assetsOf("hello")
+    cluster.get(upload(cluster, "a", assets))
+    const { bundle } = cluster.get(cluster.catalog("a").deploy({ name: "hello", bundle: assets.bundle }))
+    const [digest = ""] = assets.parts.keys()
     cluster.disks.get("b")?.set(`files/${digest}`, Buffer.from("torn"))
     cluster.world.runFor(120_000) // Wait for the last verification to expire.
     cluster.get(cluster.catalog("b").bundlePath(bundle))
-    assert.deepStrictEqual(cluster.folders.get("b")?.get(bundle)?.get("code.mjs"), parcel.parts.get(digest))
+    assert.deepStrictEqual(cluster.folders.get("b")?.get(bundle)?.get("code.mjs"), assets.parts.get(digest))
     assert.strictEqual(digestOf(cluster.disks.get("b")?.get(`files/${digest}`) ?? Buffer.alloc(0)), digest)
   })
 
   it("deletes unused directories and the parts of removed functions", () => {
     const cluster = start(4, ["a"])
-    const parcel = parcelOf("hello")
-    cluster.get(upload(cluster, "a", parcel))
-    const { bundle, version } = cluster.get(cluster.catalog("a").deploy({ name: "hello", bundle: parcel.bundle }))
+    const assets = assetsOf("hello")
+    cluster.get(upload(cluster, "a", assets))
+    const { bundle, version } = cluster.get(cluster.catalog("a").deploy({ name: "hello", bundle: assets.bundle }))
     cluster.get(cluster.catalog("a").bundlePath(bundle))
     cluster.warm("a", version, ["a"])
     cluster.world.runFor(12 * 60_000)
-    const [digest = ""] = parcel.parts.keys()
+    const [digest = ""] = assets.parts.keys()
     assert.deepStrictEqual(holdersOf(cluster, digest), ["a"])
     assert.isTrue(cluster.folders.get("a")?.has(bundle), "an instance runs")
     cluster.warm("a", version, [])
@@ -182,18 +182,18 @@ describe("Assets", () => {
 
   it("rejects old nodes, missing parts, a platform mismatch and an invalid index", () => {
     const cluster = start(5, ["a", "b", "c"], ["b"])
-    const parcel = parcelOf("hello")
-    assert.match(cluster.error(upload(cluster, "a", parcel)).message, /^b cannot run functions that have assets/)
+    const assets = assetsOf("hello")
+    assert.match(cluster.error(upload(cluster, "a", assets)).message, /^b cannot run functions that have assets/)
     const deploy = (bundle: Uint8Array) => cluster.error(cluster.catalog("a").deploy({ name: "hello", bundle })).message
-    assert.match(deploy(parcel.bundle), /^b cannot run functions that have assets/)
+    assert.match(deploy(assets.bundle), /^b cannot run functions that have assets/)
     cluster.old.clear()
     cluster.tellMembers()
-    assert.match(deploy(parcel.bundle), /some assets of hello are missing/)
+    assert.match(deploy(assets.bundle), /some assets of hello are missing/)
     assert.match(
-      deploy(parcelOf("x", { platforms: ["darwin-arm64"] }).bundle),
+      deploy(assetsOf("x", { platforms: ["darwin-arm64"] }).bundle),
       /add-ons for darwin-arm64, but a runs on test-machine/
     )
-    assert.match(deploy(parcelOf("x", { entry: "none.mjs" }).bundle), /the entry point is missing from the file list/)
+    assert.match(deploy(assetsOf("x", { entry: "none.mjs" }).bundle), /the entry point is missing from the file list/)
     assert.match(
       cluster.error(cluster.catalog("a").receivePart("0".repeat(64), Buffer.from("x"))).message,
       /must be at most \d+ bytes and match the SHA-256/

@@ -8,7 +8,7 @@ import * as Upload from "../../src/cli/Upload.ts"
 import * as Sessions from "./fixtures/Sessions.ts"
 
 const code = Buffer.from("code")
-const parcel: AssetPack = {
+const assets: AssetPack = {
   index: Buffer.from("index"),
   parts: new Map([["aa", Buffer.from("part a")], ["bb", Buffer.from("part b")]]),
   sizes: new Map([["aa", 6], ["bb", 6]]),
@@ -52,9 +52,9 @@ describe("Upload", () => {
     withNode([200, { missing: ["bb"] }], (server, asked) =>
       Effect.gen(function*() {
         const progress: Array<string> = []
-        const result = yield* Upload.upload(server, { code, parcel, isNeeded: true }, (sent, total) =>
+        const result = yield* Upload.upload(server, { code, assets, needsAssets: true }, (sent, total) =>
           progress.push(`${sent}/${total}`))
-        assert.deepStrictEqual(result, { code: parcel.index, uploaded: 6 })
+        assert.deepStrictEqual(result, { code: assets.index, uploaded: 6 })
         assert.deepStrictEqual(progress, ["0/6", "6/6"])
         assert.deepStrictEqual(asked, [
           `POST /system/files {"digests":["aa","bb"]}`,
@@ -72,8 +72,8 @@ describe("Upload", () => {
   it.live("skips optional assets with a warning if the node does not support them", () =>
     Effect.gen(function*() {
       const { printed, session } = Sessions.make()
-      const sent = (answer: readonly [number, unknown], isNeeded: boolean) =>
-        withNode(answer, (server) => Upload.upload(server, { code, parcel, isNeeded })).pipe(
+      const sent = (answer: readonly [number, unknown], needsAssets: boolean) =>
+        withNode(answer, (server) => Upload.upload(server, { code, assets, needsAssets })).pipe(
           Effect.provideService(Session, session)
         )
       assert.strictEqual((yield* sent(old, false)).code, code)

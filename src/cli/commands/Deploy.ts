@@ -210,8 +210,8 @@ export interface DeployRequest {
 }
 
 /** Must exceed the node's own timeouts for the startup check and replication. */
-const requestTimeout = ({ code, options, parcel }: Bundle): number =>
-  2 * Lifecycle.checkMs(options) + (parcel === undefined && code.length < 2 ** 20 ? 5000 : 120_000)
+const requestTimeout = ({ code, options, assets }: Bundle): number =>
+  2 * Lifecycle.checkMs(options) + (assets === undefined && code.length < 2 ** 20 ? 5000 : 120_000)
 
 const resolveSettings = ({ bundle: { defaultEnv, runtime, settings }, env, limits }: DeployRequest) => ({
   env: { ...defaultEnv, ...settings.env, ...env },
@@ -268,7 +268,7 @@ const post = Effect.fnUntraced(function*(server: URL, wanted: DeployRequest) {
     ({ answer }) => Option.isSome(StartupReport.decodeFailure(answer)),
     (error) => addSourceExcerpt(error, wanted)
   )
-  const sent: Bundle = code === wanted.bundle.code ? { ...wanted.bundle, parcel: undefined } : wanted.bundle
+  const sent: Bundle = code === wanted.bundle.code ? { ...wanted.bundle, assets: undefined } : wanted.bundle
   return {
     value,
     sent,
@@ -407,12 +407,12 @@ const describeRollout = ({ name, rollout, version }: Deployed, style: Table.Styl
 const describe = (
   server: URL,
   { domains = [], name, schedules, started, urls = [], version }: Deployed,
-  { code, options, parcel }: Bundle,
+  { code, options, assets }: Bundle,
   uploaded: number
 ): string => {
-  const content = parcel === undefined
+  const content = assets === undefined
     ? `${code.byteLength} bytes`
-    : `${DeployReport.countFiles(parcel.files, parcel.bytes)}, ${DeployReport.size(uploaded)} uploaded`
+    : `${DeployReport.countFiles(assets.files, assets.bytes)}, ${DeployReport.size(uploaded)} uploaded`
   const where = started === undefined ? "" : `, started on ${started.node} in ${StartupReport.duration(started.tookMs)}`
   const own = urls.length > 0 ? urls : domains.map((domain) => Domains.urlOf(server, domain))
   const lines = options.web === false ? [] : [...own, new URL(`/function/${name}`, server).href]

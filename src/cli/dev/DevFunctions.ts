@@ -39,7 +39,7 @@ export const deploy = ({ deploy, show }: Dependencies, bundle: Deploy.Bundle): E
           event: "deployed",
           name,
           version: version.slice(0, 12),
-          bytes: bundle.parcel?.bytes ?? bundle.code.byteLength,
+          bytes: bundle.assets?.bytes ?? bundle.code.byteLength,
           ...(started === undefined ? {} : { node: started.node, tookMs: started.tookMs })
         }),
         true
@@ -57,8 +57,8 @@ const toBrokenEvent = (name: string, error: CommandError): DevView.Event => {
 }
 
 /** Returns bytes that change whenever the function's code, assets or settings change. */
-const contentOf = ({ code, domains, options, parcel, settings: { env, limits } }: Deploy.Bundle): Uint8Array =>
-  Buffer.concat([parcel?.index ?? code, Buffer.from(JSON.stringify([env, limits, options, domains]))])
+const contentOf = ({ code, domains, options, assets, settings: { env, limits } }: Deploy.Bundle): Uint8Array =>
+  Buffer.concat([assets?.index ?? code, Buffer.from(JSON.stringify([env, limits, options, domains]))])
 
 /** Watches and redeploys one function until interrupted. `isLive` says whether the initial deploy succeeded. */
 export const follow = Effect.fnUntraced(

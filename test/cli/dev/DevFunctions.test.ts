@@ -25,8 +25,8 @@ const follow = Effect.fnUntraced(function*(name: string, text: string, bundler: 
   const events = yield* Queue.unbounded<DevView.Event>()
   const around: DevFunctions.Dependencies = {
     show: (event) => event.event === "saved" ? Effect.void : Queue.offer(events, event),
-    deploy: Effect.fnUntraced(function*({ code, parcel }) {
-      const deployed = Buffer.from(parcel?.index ?? code).toString()
+    deploy: Effect.fnUntraced(function*({ code, assets }) {
+      const deployed = Buffer.from(assets?.index ?? code).toString()
       yield* Queue.offer(deploys, deployed)
       if (deployed.startsWith("hangs")) return yield* Effect.never
       if (deployed.startsWith("throws")) return yield* new CommandError({ message: `${name} does not start` })
@@ -88,7 +88,7 @@ describe("a function in shoal dev", () => {
         bundle: (path) =>
           Effect.map(FakeBundler.bundle(path), ({ code: index }) => ({
             code,
-            parcel: { index, parts: new Map(), files: 2, bytes: 2, sizes: new Map(), listing: [] }
+            assets: { index, parts: new Map(), files: 2, bytes: 2, sizes: new Map(), listing: [] }
           }))
       })
       yield* save("two")
