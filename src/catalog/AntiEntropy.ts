@@ -13,6 +13,7 @@ import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
 import type { ClusterManager } from "../cluster/ClusterManager.ts"
 import type { AnnounceOutcome } from "../cluster/HandoverParts.ts"
+import type { Unreachable } from "../cluster/PeerClient.ts"
 import * as Problems from "../cluster/Problems.ts"
 import * as Reign from "../cluster/state/Reign.ts"
 import type { Run } from "../swim/Member.ts"
@@ -41,9 +42,9 @@ const maxFailedRounds = 20
 
 export interface AntiEntropy {
   /** Pulls missing records from a member. Returns the number of uncommitted changes that the member has prepared. */
-  readonly pull: (id: string) => Effect.Effect<number, CatalogPeers.Unreachable>
+  readonly pull: (id: string) => Effect.Effect<number, Unreachable>
   /** Syncs with the outgoing master during a handover. `mark` is that master's catalog digest after its last write. */
-  readonly load: (from: Run, mark: string | undefined) => Effect.Effect<void, CatalogPeers.Unreachable>
+  readonly load: (from: Run, mark: string | undefined) => Effect.Effect<void, Unreachable>
   /** Records a member's response to this node's reign announcement. */
   readonly heard: (from: Run, reign: Reign.Reign, heard: AnnounceOutcome) => Effect.Effect<void>
   /** Waits until this node may write in `reign`. */
@@ -199,7 +200,7 @@ const collect = Effect.fnUntraced(function*({ bundles, ledger, repair }: Depende
   yield* bundles.sweep((digest) => needed.has(digest) || prepared.has(digest))
 })
 
-const syncProblem = ({ detail, id }: CatalogPeers.Unreachable): Problems.Problem => ({
+const syncProblem = ({ detail, id }: Unreachable): Problems.Problem => ({
   check: "streams",
   message: `cannot sync the catalog with its peers, so it may miss changes such as revocations (${id}: ${detail})`,
   remedy: "Allow connections from this node to the --rpc port of the other nodes."

@@ -6,6 +6,7 @@
 import * as Arr from "effect/Array"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
+import type { Unreachable } from "../cluster/PeerClient.ts"
 import * as CatalogPeers from "./CatalogPeers.ts"
 import { maxInventory } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
@@ -44,7 +45,7 @@ const queryPeer = Effect.fnUntraced(function*({ peers }: Parts, id: string, { au
   readonly digests: ReadonlyArray<string>
   readonly whole: string
   readonly audit: boolean
-}): Effect.fn.Return<Peer, CatalogPeers.Unreachable> {
+}): Effect.fn.Return<Peer, Unreachable> {
   const target = { id, within: requestTimeout } as const
   const summary = yield* peers.call(target, (client) => client.CatalogSummary({ audit }))
   const peer = {
@@ -62,9 +63,9 @@ const queryPeer = Effect.fnUntraced(function*({ peers }: Parts, id: string, { au
   return { ...peer, holds: (digest) => held.has(digest) }
 })
 
-const unanswered = (error: CatalogPeers.Unreachable): Peer => ({
+const unanswered = (error: Unreachable): Peer => ({
   id: error.id,
-  state: CatalogPeers.isUnsupported(error) ? "legacy" : "unreachable",
+  state: error.reason === "Unsupported" ? "legacy" : "unreachable",
   hasSameRecords: false,
   holds: () => false
 })

@@ -6,7 +6,7 @@
  * such a change therefore copies the bundle without modifying the catalog. */
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
-import type { Unreachable } from "./CatalogPeers.ts"
+import type { Unreachable } from "../cluster/PeerClient.ts"
 import { NoCopy, staleChange } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
 import type * as Census from "./Census.ts"

@@ -14,10 +14,10 @@ import type * as Scope from "effect/Scope"
 import { Catalog } from "../catalog/Catalog.ts"
 import { CatalogNode } from "../catalog/CatalogNode.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
-import * as PeerAddress from "../cluster/PeerAddress.ts"
+import * as PeerClient from "../cluster/PeerClient.ts"
 import * as ClusterView from "../cluster/state/ClusterView.ts"
 import * as JobLink from "../functions/protocol/JobLink.ts"
-import * as Peers from "../peers/Peers.ts"
+import type * as Peers from "../peers/Peers.ts"
 import * as JobMetrics from "./JobMetrics.ts"
 import { JobPermitRpc, JobPermits, type Limit } from "./JobPermits.ts"
 import * as JobPolicy from "./JobPolicy.ts"
@@ -86,14 +86,13 @@ const toProblem = (name: string, cause: string) => ({
 const makeWithPermit = Effect.gen(function*() {
   const cluster = yield* ClusterManager
   const permits = yield* JobPermits
-  const clients = yield* Peers.clientsOf(JobPermitRpc)
+  const { connect } = yield* PeerClient.make(JobPermitRpc)
   const acquire = Effect.fnUntraced(function*(limit: Limit) {
     const view = yield* cluster.view
     const master = ClusterView.master(view)
     if (master?.id === view.self) return yield* Effect.as(permits.acquire(limit), true)
-    const peer = master && PeerAddress.peerOf(master)
-    if (peer === undefined) return yield* Effect.fail("no master")
-    const client = yield* clients({ ...peer, lane: "permits" })
+    if (master === undefined) return yield* Effect.fail("no master")
+    const client = yield* connect({ member: master, lane: "permits" })
     return yield* Queue.take(yield* client.JobPermit(limit, { asQueue: true }))
   })
   return (limit: Limit, delivery: Effect.Effect<JobLink.Outcome>): Effect.Effect<JobLink.Outcome> =>

@@ -54,7 +54,6 @@ type Verdict =
 
 const isUnavailable = Schema.is(Peers.PeerUnavailable)
 const isBroken = Schema.is(RpcClientError)
-const unknownTag = "Unknown request tag: "
 
 const ended = (error: Failure): Verdict => ({ _tag: "Ended", cause: Cause.fail(error) })
 
@@ -83,14 +82,11 @@ const classify = (
     return ended(new TooLarge({ ...about, what: typeof defect === "string" ? "answer" : "payload", bytes }))
   }
   if (typeof defect !== "string") return { _tag: "Ended", cause }
-  const isUnknown = defect.startsWith(unknownTag)
+  const unknown = Peers.unknownProcedure(cause)
+  const isUnknown = unknown !== undefined
   if (!isUnknown && schema === target.schema) return { _tag: "Ended", cause }
   const reason = isUnknown ? "procedure-unknown" : "payload"
-  const failure = new OtherSchema({
-    ...about,
-    reason,
-    detail: line(isUnknown ? defect.slice(unknownTag.length) : defect)
-  })
+  const failure = new OtherSchema({ ...about, reason, detail: line(unknown ?? defect) })
   // A rejected payload looks the same as a handler that died with a string, so the call may have run.
   return isUnknown || isIdempotent ? { _tag: "Next", reason, failure } : ended(failure)
 }

@@ -3,6 +3,7 @@
  * Connections open on demand and close when idle. They never reconnect automatically, because callers use disconnects
  * to detect crashes. If a connection drops and the next attempt is refused, the caller concludes that the peer has
  * crashed. */
+import * as Cause from "effect/Cause"
 import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
 import * as Duration from "effect/Duration"
@@ -345,6 +346,15 @@ export const traced: Effect.Effect<boolean> = Effect.map(Tracer.Tracer, (tracer)
 
 /** A typed RPC client bound to one connection. */
 export type Client<Rpcs extends Rpc.Any> = RpcClient.RpcClient<Rpcs, RpcClientError.RpcClientError>
+
+/** Effect's RPC server reports an unknown procedure only as a defect that starts with this text. */
+const unknownTag = "Unknown request tag: "
+
+/** Returns the procedure's name if a call failed because the peer does not have it, as happens with older releases. */
+export const unknownProcedure = (cause: Cause.Cause<unknown>): string | undefined => {
+  const defect = cause.reasons.find(Cause.isDieReason)?.defect
+  return typeof defect === "string" && defect.startsWith(unknownTag) ? defect.slice(unknownTag.length) : undefined
+}
 
 interface CachedClient {
   /** The tracing flag and middleware that the client was built with. */

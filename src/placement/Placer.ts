@@ -11,13 +11,13 @@ import { Catalog } from "../catalog/Catalog.ts"
 import { CatalogNode } from "../catalog/CatalogNode.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
-import * as PeerAddress from "../cluster/PeerAddress.ts"
+import * as PeerClient from "../cluster/PeerClient.ts"
 import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as Lifecycle from "../functions/Lifecycle.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import type * as Link from "../functions/protocol/Link.ts"
 import type { Starter } from "../functions/StartupCheck.ts"
-import * as Peers from "../peers/Peers.ts"
+import type * as Peers from "../peers/Peers.ts"
 import * as Member from "../swim/Member.ts"
 import { Connection, LocalGateway } from "./LocalGateway.ts"
 import type { LocalTasks } from "./LocalTasks.ts"
@@ -65,16 +65,11 @@ const connect = Effect.gen(function*() {
   const cluster = yield* ClusterManager
   const gateway = yield* LocalGateway
   const { assets } = yield* CatalogNode
-  const clients = yield* Peers.clientsOf(PlacementRpc)
+  const remote = yield* PeerClient.make(PlacementRpc)
   const { self } = yield* cluster.view
-  type Client = Effect.Success<ReturnType<typeof clients>>
-  const call = <A, E>(id: string, withinMs: number, request: (client: Client) => Effect.Effect<A, E>) =>
-    Effect.flatMap(cluster.view, ({ members }): Effect.Effect<A | undefined> => {
-      const member = members.find((each) => each.id === id)
-      const peer = member && PeerAddress.peerOf(member)
-      if (peer === undefined) return Effect.undefined
-      return attempt(Effect.scoped(Effect.flatMap(clients(peer), request)), withinMs)
-    })
+  type Client = Effect.Success<ReturnType<typeof remote.connect>>
+  const call = <A, E>(id: string, within: number, request: (client: Client) => Effect.Effect<A, E>) =>
+    Effect.orElseSucceed(remote.call({ id, within }, request), () => undefined)
   const load = (id: string): Effect.Effect<Link.NodeLoad | null | undefined> =>
     id === self ? attempt(gateway.load, loadMs) : call(id, loadMs, (client) => client.PlacementLoad())
   const survey: Effect.Effect<ReadonlyArray<Placement.Node>> = Effect.gen(function*() {

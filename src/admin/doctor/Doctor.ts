@@ -1,6 +1,5 @@
 /** Collects measurements for `shoal doctor`. `Findings` evaluates them. Probes run concurrently and time out within
  * seconds. */
-import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -10,7 +9,7 @@ import { Catalog } from "../../catalog/Catalog.ts"
 import type { Certificates } from "../../certificates/Certificates.ts"
 import { ClusterManager } from "../../cluster/ClusterManager.ts"
 import type { Keys } from "../../cluster/keys/Keys.ts"
-import * as PeerAddress from "../../cluster/PeerAddress.ts"
+import * as PeerClient from "../../cluster/PeerClient.ts"
 import * as Problems from "../../cluster/Problems.ts"
 import * as ClusterView from "../../cluster/state/ClusterView.ts"
 import type { JobStore } from "../../jobs/store/JobStore.ts"
@@ -18,7 +17,6 @@ import * as Broadcast from "../../membership/Broadcast.ts"
 import * as Discovery from "../../membership/Discovery.ts"
 import type { Membership } from "../../membership/Membership.ts"
 import { formatAddress } from "../../membership/Transport.ts"
-import * as Peers from "../../peers/Peers.ts"
 import type { Secrets } from "../../secrets/Secrets.ts"
 import { type Address, isActive } from "../../swim/Member.ts"
 import type { Tokens } from "../../tokens/Tokens.ts"
@@ -62,12 +60,20 @@ const probe = Broadcast.define({ name: "shoal/probe", schema: Schema.String })
 /** Bytes reserved in a probe datagram for everything other than the payload. */
 const overheadBytes = 256
 
+const readClock = Effect.fnUntraced(function*<E>(read: () => Effect.Effect<number, E>) {
+  yield* read() // Connect first, so that connection setup is not measured.
+  const before = yield* Clock.currentTimeMillis
+  const theirs = yield* read()
+  const after = yield* Clock.currentTimeMillis
+  return { ahead: theirs - (before + after) / 2, within: (after - before) / 2 }
+})
+
 export const make = Effect.fnUntraced(
   function*({ certificates, jobs, keys, membership, probes, secrets, requiresToken, tokens }: Options) {
     const cluster = yield* ClusterManager
     const conflicts = Effect.flatMap((yield* Catalog).list, ConflictCheck.examine)
     const domains = Effect.provideService(DomainCheck.examine, Catalog, yield* Catalog)
-    const clients = yield* Peers.clientsOf(ClockRpc)
+    const { call } = yield* PeerClient.make(ClockRpc)
     const measure = yield* PeerProbe.make
     const { inspect } = yield* Catalog
 
@@ -86,33 +92,15 @@ export const make = Effect.fnUntraced(
     const probeDatagram = (member: ClusterView.MemberView, size: number): Effect.Effect<boolean> =>
       Effect.map(Effect.timeoutOption(sendProbe(member, size), probeTimeout), Option.getOrElse(() => false))
 
-    const readClock = Effect.fnUntraced(function*(member: ClusterView.MemberView) {
-      const peer = PeerAddress.peerOf(member)
-      if (peer === undefined) return yield* Effect.fail("no known address")
-      const client = yield* clients(peer)
-      yield* client.ClockRead() // Connect first, so that connection setup is not measured.
-      const before = yield* Clock.currentTimeMillis
-      const theirs = yield* client.ClockRead()
-      const after = yield* Clock.currentTimeMillis
-      return { ahead: theirs - (before + after) / 2, within: (after - before) / 2 }
-    }, Effect.scoped)
-
     const probeControl = (member: ClusterView.MemberView): Effect.Effect<Pick<Facts.Peer, "silent" | "clock">> =>
-      readClock(member).pipe(
-        Effect.timeoutOrElse({ duration: probeTimeout, orElse: () => Effect.fail("timed out") }),
-        Effect.match({
-          onSuccess: (clock) => ({ clock, silent: undefined }),
-          onFailure: (error) => toUnreachable(error)
-        }),
+      Effect.match(call({ member, within: probeTimeout }, (client) => readClock(() => client.ClockRead())), {
+        onSuccess: (clock) => ({ clock, silent: undefined }),
         // An older node rejects this RPC as unknown, which still shows that the node is reachable.
-        Effect.catchCause((cause) =>
-          Effect.succeed(
-            Cause.pretty(cause).includes("Unknown request tag")
-              ? { clock: undefined, silent: undefined }
-              : toUnreachable("")
-          )
-        )
-      )
+        onFailure: (error) => ({
+          clock: undefined,
+          silent: error.reason === "Unsupported" ? undefined : PeerClient.summarize(error)
+        })
+      })
 
     const findClosedPorts = Effect.fnUntraced(function*(member: ClusterView.MemberView) {
       const data = Discovery.parseAddress(member.meta?.data ?? "")
@@ -202,12 +190,3 @@ export const make = Effect.fnUntraced(
     return { checkup }
   }
 )
-
-const toUnreachable = (error: unknown): Pick<Facts.Peer, "silent" | "clock"> => ({
-  clock: undefined,
-  silent: typeof error === "string" && error !== ""
-    ? error
-    : Schema.is(Peers.PeerUnavailable)(error)
-    ? error.detail
-    : "no response"
-})

@@ -1,12 +1,12 @@
 /** Checks that full-size packets reach another node, and reads that node's free disk space and ongoing
  * failures. */
-import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
-import * as Exit from "effect/Exit"
-import * as PeerAddress from "../../cluster/PeerAddress.ts"
+import * as Result from "effect/Result"
+import type { ClusterManager } from "../../cluster/ClusterManager.ts"
+import * as PeerClient from "../../cluster/PeerClient.ts"
 import type { Problem } from "../../cluster/Problems.ts"
 import type { MemberView } from "../../cluster/state/ClusterView.ts"
-import * as Peers from "../../peers/Peers.ts"
+import type * as Peers from "../../peers/Peers.ts"
 import type * as Facts from "./Facts.ts"
 import { echoBytes, ProbeRpc } from "./ProbeRpc.ts"
 
@@ -15,8 +15,8 @@ const timeout = "3 seconds"
 type Measured = Pick<Facts.Peer, "dropsFullPackets" | "freeDisk" | "problems">
 
 /** An older node rejects a newer RPC as unknown, which still shows that the whole request arrived. */
-const hasFailed = (exit: Exit.Exit<unknown, unknown>): boolean =>
-  Exit.isFailure(exit) && !Cause.pretty(exit.cause).includes("Unknown request tag")
+const hasFailed = (result: Result.Result<unknown, PeerClient.Unreachable>): boolean =>
+  Result.isFailure(result) && result.failure.reason !== "Unsupported" && result.failure.reason !== "NoAddress"
 
 const unreadable: Problem = {
   check: "streams",
@@ -24,24 +24,23 @@ const unreadable: Problem = {
   remedy: "Run `shoal doctor` on that node."
 }
 
-export const make: Effect.Effect<(member: MemberView) => Effect.Effect<Measured>, never, Peers.Peers> = Effect.map(
-  Peers.clientsOf(ProbeRpc),
-  (clients) =>
+type Probe = (member: MemberView) => Effect.Effect<Measured>
+
+export const make: Effect.Effect<Probe, never, ClusterManager | Peers.Peers> = Effect.map(
+  PeerClient.make(ProbeRpc),
+  ({ call }) =>
     Effect.fnUntraced(function*(member) {
-      const peer = PeerAddress.peerOf(member)
-      if (peer === undefined) return {}
-      const attempt = <A, E, R>(request: Effect.Effect<A, E, R>) =>
-        request.pipe(Effect.scoped, Effect.timeout(timeout), Effect.exit)
+      const target = { member, within: timeout } as const
       const padding = "x".repeat(echoBytes)
       const [disk, problems, echo] = yield* Effect.all([
-        attempt(Effect.flatMap(clients(peer), (client) => client.ProbeDisk())),
-        attempt(Effect.flatMap(clients(peer), (client) => client.ProbeProblems())),
+        call(target, (client) => client.ProbeDisk()),
+        call(target, (client) => client.ProbeProblems()),
         // Use a separate connection. If the echo's packets were dropped, they would stall heartbeats on a shared one.
-        attempt(Effect.flatMap(clients({ ...peer, lane: "probe" }), (client) => client.ProbeEcho({ padding })))
-      ], { concurrency: 3 })
+        call({ ...target, lane: "probe" }, (client) => client.ProbeEcho({ padding }))
+      ], { concurrency: 3, mode: "result" })
       return {
-        freeDisk: Exit.isSuccess(disk) ? disk.value ?? undefined : undefined,
-        problems: Exit.isSuccess(problems) ? problems.value : hasFailed(problems) ? [unreadable] : [],
+        freeDisk: Result.getOrUndefined(disk) ?? undefined,
+        problems: Result.getOrElse(problems, () => hasFailed(problems) ? [unreadable] : []),
         dropsFullPackets: hasFailed(echo)
       }
     })

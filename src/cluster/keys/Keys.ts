@@ -4,7 +4,6 @@
  * Unless `force` is set, a key is activated only if all members have it, and removed only if no member encrypts with
  * it. Both steps are also refused while any member is marked as failed, because that member could rejoin with its old
  * keys. Members that have left cause only a warning, because most of them never return. */
-import * as Cause from "effect/Cause"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -15,10 +14,10 @@ import * as Schema from "effect/Schema"
 import * as ClusterKey from "../../membership/ClusterKey.ts"
 import { type KeyInfo, Keyring, KeyringError } from "../../membership/Keyring.ts"
 import { Membership } from "../../membership/Membership.ts"
-import * as Peers from "../../peers/Peers.ts"
+import type * as Peers from "../../peers/Peers.ts"
 import { isActive } from "../../swim/Member.ts"
 import { ClusterManager } from "../ClusterManager.ts"
-import * as PeerAddress from "../PeerAddress.ts"
+import * as PeerClient from "../PeerClient.ts"
 import type * as ClusterView from "../state/ClusterView.ts"
 import * as KeyQuery from "./KeyQuery.ts"
 import * as KeyRpc from "./KeyRpc.ts"
@@ -95,11 +94,9 @@ const warnAboutDeparted = (step: Step, members: ReadonlyArray<ClusterView.Member
   return [`${names} left the cluster and missed this change; a member that returns must be started with the new key`]
 }
 
-const failureOf = (cause: Cause.Cause<unknown>): string => {
-  const error = Option.getOrUndefined(Cause.findErrorOption(cause))
-  if (Schema.is(KeyringError)(error)) return error.message
-  if (Schema.is(Peers.PeerUnavailable)(error)) return error.detail
-  return Cause.hasInterruptsOnly(cause) ? "the connection was closed" : "no response"
+const failureOf = (error: KeyringError | PeerClient.Unreachable): string => {
+  if (error._tag !== "Unreachable") return error.message
+  return error.reason === "Interrupted" ? "the connection was closed" : PeerClient.summarize(error)
 }
 
 export const make = ({ keyring, remote, view }: {
@@ -154,21 +151,16 @@ export const make = ({ keyring, remote, view }: {
 /** Sends commands to other nodes over RPC, which every release supports. Agents receive their commands over gossip. */
 const makeForNode = Effect.gen(function*() {
   const { view } = yield* ClusterManager
-  const clients = yield* Peers.clientsOf(KeyRpc.KeyRpc)
+  const { call } = yield* PeerClient.make(KeyRpc.KeyRpc)
   const membership = yield* Effect.serviceOption(Membership)
-  const remote: KeyQuery.Remote<ClusterView.MemberView> = (member, command) => {
-    const peer = PeerAddress.peerOf(member)
-    if (peer === undefined) {
-      return Option.isSome(membership)
-        ? KeyQuery.remote(membership.value)(member, command)
-        : Effect.fail("no known address")
-    }
-    return Effect.flatMap(clients(peer), (client) => send(client, command)).pipe(
-      Effect.scoped,
-      Effect.catchCause((cause) => Effect.fail(failureOf(cause))),
-      Effect.timeoutOrElse({ duration: callTimeout, orElse: () => Effect.fail("timed out") })
+  const remote: KeyQuery.Remote<ClusterView.MemberView> = (member, command) =>
+    Effect.catch(
+      call({ member, within: callTimeout }, (client) => send(client, command)),
+      (error) =>
+        error.reason === "NoAddress" && Option.isSome(membership)
+          ? KeyQuery.remote(membership.value)(member, command)
+          : Effect.fail(failureOf(error))
     )
-  }
   return make({ view, remote, keyring: Option.getOrUndefined(yield* Effect.serviceOption(Keyring)) })
 })
 

@@ -6,9 +6,9 @@ import type * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { ClusterManager } from "../../cluster/ClusterManager.ts"
-import * as PeerAddress from "../../cluster/PeerAddress.ts"
+import * as PeerClient from "../../cluster/PeerClient.ts"
 import * as FeatureLevel from "../../cluster/state/FeatureLevel.ts"
-import * as Peers from "../../peers/Peers.ts"
+import type * as Peers from "../../peers/Peers.ts"
 import * as Member from "../../swim/Member.ts"
 import { JobRpc } from "./JobRpc.ts"
 import type { JobStoreError } from "./JobStore.ts"
@@ -46,21 +46,13 @@ export const none = (self: string): JobPeers => ({
 
 export const make: Effect.Effect<JobPeers, never, ClusterManager | Peers.Peers> = Effect.gen(function*() {
   const cluster = yield* ClusterManager
-  const clients = yield* Peers.clientsOf(JobRpc)
+  const client = yield* PeerClient.make(JobRpc)
   const { bootId, self } = yield* cluster.view
   const call: JobPeers["call"] = (id, use) =>
-    Effect.gen(function*() {
-      const member = (yield* cluster.view).members.find((one) => one.id === id)
-      const peer = member && PeerAddress.peerOf(member)
-      if (peer === undefined) return yield* new Unreachable({ isGone: false })
+    Effect.mapError(
       // A separate connection keeps large jobs from delaying the control plane.
-      return yield* use<unknown>(yield* clients({ ...peer, lane: "jobs" }))
-    }).pipe(
-      Effect.scoped,
-      Effect.catchDefect(Effect.fail),
-      Effect.mapError((error) =>
-        new Unreachable({ isGone: Predicate.hasProperty(error, "reason") && error.reason === "Refused" })
-      )
+      client.call({ id, lane: "jobs" }, use<unknown>),
+      (error) => new Unreachable({ isGone: Predicate.hasProperty(error, "reason") && error.reason === "Refused" })
     )
   return {
     self,

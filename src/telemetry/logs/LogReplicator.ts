@@ -6,11 +6,10 @@ import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { ClusterManager } from "../../cluster/ClusterManager.ts"
-import * as PeerAddress from "../../cluster/PeerAddress.ts"
+import * as PeerClient from "../../cluster/PeerClient.ts"
 import type * as ClusterView from "../../cluster/state/ClusterView.ts"
 import * as Rendezvous from "../../cluster/state/Rendezvous.ts"
 import * as Store from "../../cluster/Store.ts"
-import * as Peers from "../../peers/Peers.ts"
 import * as Journal from "./Journal.ts"
 import * as Line from "./Line.ts"
 import { LogRpc } from "./LogRpc.ts"
@@ -47,7 +46,7 @@ export const make = Effect.gen(function*() {
   const cluster = yield* ClusterManager
   const logStore = yield* LogStore
   const store = yield* Store.Store
-  const clients = yield* Peers.clientsOf(LogRpc)
+  const { call } = yield* PeerClient.make(LogRpc)
   const former = yield* load(store)
   for (const lines of Map.groupBy(former, ({ node, run }) => `${node}/${run}`).values()) logStore.keep(lines)
   /** Each peer's cursor, or Infinity if the peer does not support log replication. */
@@ -56,15 +55,14 @@ export const make = Effect.gen(function*() {
   /** The cursor that all replicas have reached. */
   let kept = 0
 
-  const send = Effect.fnUntraced(function*({ bootId, id, meta }: ClusterView.MemberView) {
-    const key = `${id}/${bootId}`
+  const send = Effect.fnUntraced(function*(member: ClusterView.MemberView) {
+    const key = `${member.id}/${member.bootId}`
     const { lines, next } = logStore.since(sent.get(key) ?? 0, limits)
-    const peer = PeerAddress.peerOf({ id, bootId, meta })
-    if (lines.length === 0 || peer === undefined) return
-    const client = yield* clients(peer)
-    yield* Effect.catchDefect(client.LogKeep({ lines }), () => Effect.sync(() => sent.set(key, Infinity)))
-    sent.set(key, Math.max(next, sent.get(key) ?? 0))
-  }, (sending) => Effect.ignoreCause(Effect.timeoutOption(Effect.scoped(sending), sendTimeout)))
+    if (lines.length === 0) return
+    const result = yield* Effect.result(call({ member, within: sendTimeout }, (client) => client.LogKeep({ lines })))
+    if (result._tag === "Success") sent.set(key, Math.max(next, sent.get(key) ?? 0))
+    else if (result.failure.reason === "Unsupported" || result.failure.reason === "Defect") sent.set(key, Infinity)
+  })
 
   const sendAll = Effect.fnUntraced(function*({ members, self }: ClusterView.ClusterView) {
     const runs = new Set(members.map(({ bootId, id }) => `${id}/${bootId}`))

@@ -3,7 +3,7 @@ import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import type * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Stream from "effect/Stream"
-import * as PeerAddress from "../../cluster/PeerAddress.ts"
+import * as PeerClient from "../../cluster/PeerClient.ts"
 import type * as ClusterView from "../../cluster/state/ClusterView.ts"
 import * as Peers from "../../peers/Peers.ts"
 import { isActive } from "../../swim/Member.ts"
@@ -23,21 +23,19 @@ export interface Source {
 }
 
 const reasonOf = (cause: Cause.Cause<unknown>): string => {
-  const text = Cause.pretty(cause)
-  if (text.includes("Unknown request tag")) return "runs an older release that does not store logs"
-  return text.includes("Crowded") ? "has too many clients following its logs" : Event.silent
+  if (Peers.unknownProcedure(cause) !== undefined) return "runs an older release that does not store logs"
+  return Cause.pretty(cause).includes("Crowded") ? "has too many clients following its logs" : Event.silent
 }
 
 /** Creates a function that lists the log sources in a cluster view. */
 export const make = Effect.gen(function*() {
   const logStore = yield* LogStore
-  const clients = yield* Peers.clientsOf(LogRpc)
+  const { connect } = yield* PeerClient.make(LogRpc)
   const remote = <A, E>(member: ClusterView.MemberView, use: (client: Client) => Stream.Stream<A, E>) =>
-    Stream.unwrap(Effect.gen(function*() {
-      const peer = PeerAddress.peerOf(member)
-      if (peer === undefined) return yield* Effect.fail("has no known address")
-      return use(yield* clients(peer))
-    })).pipe(Stream.catchCause((cause) => Stream.fail(reasonOf(cause))))
+    Stream.catchCause(
+      Stream.unwrap(Effect.map(connect({ member }), use)),
+      (cause) => Stream.fail(reasonOf(cause))
+    )
 
   return ({ members, self }: ClusterView.ClusterView): ReadonlyArray<Source> =>
     members.filter((member) => member.meta !== undefined && isActive(member.status)).map((member) => ({

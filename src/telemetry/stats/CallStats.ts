@@ -8,10 +8,10 @@ import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as Semaphore from "effect/Semaphore"
 import { ClusterManager } from "../../cluster/ClusterManager.ts"
-import * as PeerAddress from "../../cluster/PeerAddress.ts"
+import * as PeerClient from "../../cluster/PeerClient.ts"
 import type * as ClusterView from "../../cluster/state/ClusterView.ts"
 import * as CallHistogram from "../../functions/protocol/CallHistogram.ts"
-import * as Peers from "../../peers/Peers.ts"
+import type * as Peers from "../../peers/Peers.ts"
 import { FigureBook, maxNames, StatsRpc } from "./StatsRpc.ts"
 
 export class Figures extends Context.Service<Figures, {
@@ -32,26 +32,22 @@ interface PeerStats {
 const make = Effect.gen(function*() {
   const cluster = yield* ClusterManager
   const local = yield* FigureBook
-  const clients = yield* Peers.clientsOf(StatsRpc)
+  const { call } = yield* PeerClient.make(StatsRpc)
   const scope = yield* Effect.scope
   const cache = new Map<string, PeerStats>()
   const wanted = new Set<string>()
   const turn = yield* Semaphore.make(1)
 
-  const fetchStats = Effect.fnUntraced(
-    function*({ bootId, id, meta }: ClusterView.MemberView, names: ReadonlyArray<string>) {
-      const peer = PeerAddress.peerOf({ id, bootId, meta })
-      if (peer === undefined) return
-      const tallies = yield* (yield* clients(peer)).CallFigures({ names })
-      const before = cache.get(id)
-      const known = before?.run === bootId && before.tallies.size < CallHistogram.maxFunctions
-        ? before.tallies
-        : new Map()
-      for (const tally of tallies) known.set(tally.name, tally)
-      cache.set(id, { run: bootId, tallies: known })
-    },
-    (asking) => Effect.ignoreCause(Effect.timeoutOption(Effect.scoped(asking), requestTimeout))
-  )
+  const fetchStats = Effect.fnUntraced(function*(member: ClusterView.MemberView, names: ReadonlyArray<string>) {
+    const { bootId, id } = member
+    const tallies = yield* call({ member, within: requestTimeout }, (client) => client.CallFigures({ names }))
+    const before = cache.get(id)
+    const known = before?.run === bootId && before.tallies.size < CallHistogram.maxFunctions
+      ? before.tallies
+      : new Map()
+    for (const tally of tallies) known.set(tally.name, tally)
+    cache.set(id, { run: bootId, tallies: known })
+  }, (request) => Effect.ignore(request))
 
   const refresh = Effect.suspend(() => {
     const names = [...wanted].slice(0, maxNames)

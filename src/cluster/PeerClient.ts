@@ -1,0 +1,105 @@
+/** Calls an RPC on another node: finds the member, connects, applies a timeout and classifies the failure.
+ *
+ * The cluster actor's own messages use `PeerCalls` instead, which caches connections for the lookup path. */
+import * as Cause from "effect/Cause"
+import type * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import type * as Rpc from "effect/rpc/Rpc"
+import { RpcClientError } from "effect/rpc/RpcClientError"
+import type * as RpcGroup from "effect/rpc/RpcGroup"
+import * as Schema from "effect/Schema"
+import type * as Scope from "effect/Scope"
+import * as Peers from "../peers/Peers.ts"
+import { ClusterManager } from "./ClusterManager.ts"
+import * as PeerAddress from "./PeerAddress.ts"
+import type { MemberView } from "./state/ClusterView.ts"
+
+/** A call ended without a result. After `Timeout`, `Closed`, `Interrupted` or `Defect`, the peer may have processed the
+ * request, so only idempotent requests are safe to retry. `Refused` means that the peer's process has exited, and
+ * `Unsupported` that its release does not have this RPC. */
+export class Unreachable extends Schema.TaggedError<Unreachable>()("Unreachable", {
+  id: Schema.String,
+  reason: Schema.Literals([
+    "NoAddress",
+    "Refused",
+    "Dial",
+    "Unsupported",
+    "Timeout",
+    "Closed",
+    "Interrupted",
+    "Defect"
+  ]),
+  detail: Schema.String
+}) {}
+
+/** Describes a failure in a few words, for reports that list many nodes. */
+export const summarize = ({ detail, reason }: Unreachable): string => {
+  if (reason === "NoAddress") return "no known address"
+  if (reason === "Timeout") return "timed out"
+  return reason === "Refused" || reason === "Dial" ? detail : "no response"
+}
+
+/** A member to look up in the current view, or one specific process. */
+export type Target = ({ readonly id: string } | { readonly member: MemberView }) & Pick<Peers.Peer, "lane">
+
+const idOf = (target: Target): string => "id" in target ? target.id : target.member.id
+
+export interface PeerClient<Rpcs extends Rpc.Any> {
+  /** Runs `use` with a client for the target. Typed errors pass through, and other failures become `Unreachable`.
+   * The timeout, `within`, includes connecting. */
+  readonly call: <A, E>(
+    target: Target & { readonly within?: Duration.Input },
+    use: (client: Peers.Client<Rpcs>) => Effect.Effect<A, E>
+  ) => Effect.Effect<A, Exclude<E, RpcClientError> | Unreachable>
+  /** Returns a client that stays connected until the scope closes, for streaming RPCs. */
+  readonly connect: (target: Target) => Effect.Effect<Peers.Client<Rpcs>, Unreachable, Scope.Scope>
+}
+
+const isTransport = Schema.is(RpcClientError)
+const isTyped = <E>(error: E): error is Exclude<E, RpcClientError> => !isTransport(error)
+
+const classify = <E>(id: string, cause: Cause.Cause<E>): Exclude<E, RpcClientError> | Unreachable => {
+  const error = Cause.findErrorOption(cause)
+  if (Option.isSome(error)) {
+    if (isTyped(error.value)) return error.value
+    return new Unreachable({ id, reason: "Closed", detail: "the connection was closed" })
+  }
+  const isUnsupported = Peers.unknownProcedure(cause) !== undefined
+  const reason = isUnsupported ? "Unsupported" : Cause.hasInterruptsOnly(cause) ? "Interrupted" : "Defect"
+  return new Unreachable({ id, reason, detail: Cause.pretty(cause).slice(0, 200) })
+}
+
+/** Creates a client for an RPC group. Members that `include` rejects are treated as having no address. */
+export const make = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
+  group: RpcGroup.RpcGroup<Rpcs>,
+  include: (member: MemberView) => boolean = () => true
+) {
+  const { view } = yield* ClusterManager
+  const clients = yield* Peers.clientsOf(group)
+  const connect: PeerClient<Rpcs>["connect"] = Effect.fnUntraced(function*(target) {
+    const id = idOf(target)
+    const found = "member" in target
+      ? target.member
+      : (yield* view).members.find((each) => each.id === id && include(each))
+    const peer = found && PeerAddress.peerOf(found)
+    if (peer === undefined) {
+      const detail = "the node is not a cluster member, or has no RPC address"
+      return yield* new Unreachable({ id, reason: "NoAddress", detail })
+    }
+    return yield* Effect.mapError(
+      clients({ ...peer, lane: target.lane }),
+      ({ detail, reason }) => new Unreachable({ id, reason: reason === "Refused" ? reason : "Dial", detail })
+    )
+  })
+  const call: PeerClient<Rpcs>["call"] = (target, use) => {
+    const [id, { within }] = [idOf(target), target]
+    const request = Effect.scoped(Effect.flatMap(connect(target), use))
+    const orElse = () => new Unreachable({ id, reason: "Timeout", detail: "the request timed out" })
+    return Effect.catchCause(
+      within === undefined ? request : Effect.timeoutOrElse(request, { duration: within, orElse }),
+      (cause) => Effect.fail(classify(id, cause))
+    )
+  }
+  return { call, connect } satisfies PeerClient<Rpcs>
+})
