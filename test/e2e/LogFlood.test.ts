@@ -23,9 +23,10 @@ export default async (request) => {
   return new Response("")
 }`
 
-/** Logs a line every 10 ms. */
+/** Logs ten numbered lines, one every 10 ms. */
 const steady = `export default async (request) => {
-  for (let at = 0; at < Number(new URL(request.url).searchParams.get("lines")); at++) {
+  const from = Number(new URL(request.url).searchParams.get("from"))
+  for (let at = from; at < from + 10; at++) {
     console.log(at)
     await new Promise((resolve) => setTimeout(resolve, 10))
   }
@@ -131,16 +132,16 @@ describe.runIf(process.platform === "linux")("the log under load", () => {
     const [first, second] = cluster.alive
     if (first === undefined || second === undefined) throw new Error("a cluster of two")
     assert.strictEqual(await deploy(first, "steady", steady), 200)
-    let isDone = false
-    const call = first.call("/function/steady?lines=300").then(() => (isDone = true))
     const readers: Array<ReturnType<typeof follow>> = []
-    while (!isDone && readers.length < 60) {
-      readers.push(follow(readers.length % 2 === 0 ? first : second, "function=steady"))
-      await sleep(50)
+    ends.push(() => readers.forEach(({ end }) => end()))
+    for (let round = 0; round < 30; round++) {
+      const call = first.call(`/function/steady?from=${round * 10}`)
+      await sleep(round * 3)
+      const reader = follow(round % 2 === 0 ? first : second, "function=steady")
+      readers.push(reader)
+      assert.strictEqual(await waitUntil("the reader has a response", () => reader.seen.status || false), 200)
+      assert.strictEqual((await call).status, 200)
     }
-    ends.push(...readers.map(({ end }) => end))
-    await call
-    assert.isAbove(readers.length, 10)
     const all = Array.from({ length: 300 }, (_, at) => String(at))
     for (const { seen } of readers) {
       await waitUntil("a reader has the last line", () => seen.texts.includes("299"))
