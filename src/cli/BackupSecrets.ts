@@ -4,8 +4,7 @@ import * as Effect from "effect/Effect"
 import { randomBytes, scryptSync } from "node:crypto"
 import { createReadStream } from "node:fs"
 import { type PassphraseKey, type Restore, Restored, type Saved } from "../secrets/SecretSchemas.ts"
-import type * as Client from "./Client.ts"
-import * as Inspect from "./commands/Inspect.ts"
+import type * as AdminClient from "./AdminClient.ts"
 import { CommandError } from "./Failure.ts"
 import * as PlainHttp from "./PlainHttp.ts"
 import * as SecretInput from "./SecretInput.ts"
@@ -57,22 +56,14 @@ export const restore = Effect.fnUntraced(
     readonly server: URL
     readonly dryRun: boolean
     readonly passphraseFile?: string | undefined
-    readonly send: (server: URL, request: Client.Request) => Effect.Effect<unknown, CommandError>
+    readonly send: (request: Restore) => AdminClient.Result<"POST /system/restore/secrets">
   }) {
     const salt = secrets.find(({ passphrase }) => passphrase !== undefined)?.passphrase?.salt
     const key = passphraseFile === undefined || salt === undefined
       ? {}
       : { passphrase: yield* deriveKey(server, passphraseFile, salt) }
     const post = (request: Restore) =>
-      send(server, {
-        method: "POST",
-        path: "/system/restore/secrets",
-        contentType: "application/json",
-        body: JSON.stringify(request)
-      }).pipe(
-        Effect.mapError(suggestSkipping),
-        Effect.flatMap((response) => Inspect.decode(Restored, response, "the restore"))
-      )
+      Effect.flatMap(Effect.mapError(send(request), suggestSkipping), ({ read }) => read(Restored, "the restore"))
     const preview = yield* Effect.forEach(secrets, (saved) => post({ saved, ...key, dryRun: true }))
     return dryRun ? preview : yield* Effect.forEach(secrets, (saved) => post({ saved, ...key }))
   }

@@ -157,10 +157,6 @@ export const call = (
   )
 
 /** Returns the parsed body of a 2xx response, or fails with the node's error. */
-export const json = (server: URL, request: Request, timeout?: Duration.Input): Effect.Effect<unknown, CommandError> =>
-  Effect.flatMap(call(server, request, timeout), (reply) => toJson(server, request, reply))
-
-/** Like `json`, for a response that has already been read. */
 export const toJson = (
   server: URL,
   request: Request,

@@ -6,6 +6,7 @@
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type { IncomingMessage } from "node:http"
+import * as AdminRequest from "../admin/AdminRequest.ts"
 import type { CommandError } from "./Failure.ts"
 
 export interface Supplied {
@@ -28,7 +29,7 @@ interface Request {
 }
 
 /** A request with no side effects. It is sent only because the node's 403 response gives the path of the token file. */
-const probe = { method: "GET", path: "/system/token" } as const
+const probe = { ...AdminRequest.make("POST /system/token", {}), method: "GET" } as const
 
 const newNonce = (): string => Buffer.from(crypto.getRandomValues(new Uint8Array(16))).toString("hex")
 

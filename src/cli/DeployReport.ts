@@ -1,9 +1,18 @@
 /** Tells the user what a deploy does: the chosen runtime, the dry-run plan, and warnings about likely mistakes. */
 import * as Effect from "effect/Effect"
 import type * as Manifest from "../functions/Manifest.ts"
-import type { Bundle } from "./commands/Deploy.ts"
-import { Session } from "./Session.ts"
+import type { Options } from "../functions/options/Options.ts"
+import { type Bundled, Session } from "./Session.ts"
 import * as Table from "./Table.ts"
+
+/** The function that a report describes. */
+export interface Subject extends Bundled {
+  readonly name: string
+  /** Whether the name was derived from the path. */
+  readonly hasDefaultName?: boolean
+  readonly options: Options
+  readonly domains: ReadonlyArray<string>
+}
 
 interface Settings {
   readonly env: Readonly<Record<string, string>>
@@ -17,7 +26,7 @@ export const countFiles = (files: number, bytes: number): string =>
   `${files} file${files === 1 ? "" : "s"} totaling ${size(bytes)}`
 
 /** Formats the line that says how a function will run, and why. */
-export const runtime = (name: string, { command, options, reason, runtime }: Bundle): string => {
+export const runtime = (name: string, { command, options, reason, runtime }: Subject): string => {
   const kind = runtime !== "static" ? runtime : options.static?.spa === true ? "static single-page app" : "static site"
   const lines = [
     `${name} runs as a ${kind} because ${reason}`,
@@ -36,7 +45,7 @@ export const warn = Effect.fnUntraced(function*(text: string) {
 const genericNames = ["src", "dist", "build", "lib"]
 
 /** Warns about settings that often have unintended effects. */
-export const advise = Effect.fnUntraced(function*(bundle: Bundle, { env, limits }: Settings) {
+export const advise = Effect.fnUntraced(function*(bundle: Subject, { env, limits }: Settings) {
   const { domains, hasDefaultName, name, style } = bundle
   if (hasDefaultName === true && genericNames.includes(name)) {
     yield* warn(
@@ -66,7 +75,7 @@ export const advise = Effect.fnUntraced(function*(bundle: Bundle, { env, limits 
 
 /** Describes what a deploy would send. It lists the names of variables but not their values. */
 export const plan = (
-  { code, command, domains, name, options, assets, reason, runtime = "worker" }: Bundle,
+  { assets, code, command, domains, name, options, reason, runtime = "worker" }: Subject,
   settings: Settings
 ) => {
   const files = assets?.listing ?? []

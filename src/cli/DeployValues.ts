@@ -35,6 +35,9 @@ export const parseEnv = (
   return Effect.succeed(env)
 }
 
+/** Returns undefined for an empty list or record, which leaves it out of a request. */
+export const nonEmpty = <A extends object>(value: A): A | undefined => Object.keys(value).length > 0 ? value : undefined
+
 /** Converts a size such as `1GB` to MiB. Memory units are always binary, as in Docker. */
 const toMebibytes = (text: string): string => {
   const [, amount, unit] = /^(\d+(?:\.\d+)?) ?([MG])(?:i?B|i)?$/i.exec(text) ?? []

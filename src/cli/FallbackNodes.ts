@@ -1,8 +1,9 @@
 /** Finds a node to fail over to when a long-running command loses its connection. */
 import * as Effect from "effect/Effect"
-import * as Option from "effect/Option"
+import type * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Schemas from "../admin/Schemas.ts"
+import * as AdminClient from "./AdminClient.ts"
 import * as Client from "./Client.ts"
 import { pick } from "./Responses.ts"
 
@@ -14,8 +15,7 @@ const Addresses = Schema.Array(Schema.Struct({
 /** Lists the URLs of the other live nodes known to `server`. */
 export const discover = (server: URL) =>
   Effect.gen(function*() {
-    const value = yield* Client.json(server, { method: "GET", path: "/system/members" }, "2 seconds")
-    const members = Option.getOrElse(Schema.decodeUnknownOption(Addresses)(value), (): typeof Addresses.Type => [])
+    const members = yield* AdminClient.call(server, "GET /system/members", { reads: Addresses, timeout: "2 seconds" })
     return members.flatMap(({ metadata, status }) => {
       const address = `${server.protocol}//${metadata?.http ?? ""}`
       return status === "alive" && metadata !== null && URL.canParse(address) ? [new URL(address)] : []

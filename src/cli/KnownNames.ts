@@ -2,10 +2,9 @@
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Schemas from "../admin/Schemas.ts"
-import * as Client from "./Client.ts"
+import * as AdminClient from "./AdminClient.ts"
 import { CommandError } from "./Failure.ts"
 import { pick } from "./Responses.ts"
-import { Session } from "./Session.ts"
 
 const maxNames = 10
 
@@ -24,13 +23,9 @@ export const explain = <E>(error: E, flags: { readonly server: string | undefine
   Effect.gen(function*() {
     if (!isFailure(error) || error.answer?.["reason"] !== "not-found") return error
     if (!components.has(error.answer["component"])) return error
-    const { env } = yield* Session
-    const names = yield* Client.serverUrl(flags.server, env).pipe(
-      Effect.flatMap((server) =>
-        Client.json(server, { method: "GET", path: `/system/functions?limit=${maxNames + 1}` }, "2 seconds")
-      ),
-      Effect.flatMap(Schema.decodeUnknownEffect(Names)),
-      Effect.option
+    const options = { query: { limit: maxNames + 1 }, reads: Names, timeout: "2 seconds" } as const
+    const names = yield* Effect.option(
+      Effect.flatMap(AdminClient.server(flags), (server) => AdminClient.call(server, "GET /system/functions", options))
     )
     if (names._tag === "None") return error
     const { answer, message, printed = false } = error

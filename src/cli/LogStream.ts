@@ -5,18 +5,22 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
+import * as AdminRequest from "../admin/AdminRequest.ts"
+import type * as Endpoints from "../admin/Endpoints.ts"
 import * as Event from "../telemetry/logs/Event.ts"
 import * as Since from "../telemetry/logs/Since.ts"
 import * as Client from "./Client.ts"
 import { CommandError } from "./Failure.ts"
 import * as FallbackNodes from "./FallbackNodes.ts"
 
+const route = "GET /system/logs"
+
 export interface Options {
   /** The node to connect to first. */
   readonly server: URL
-  /** Query parameters for `/system/logs`. With `follow`, the stream stays open. */
-  readonly query: Readonly<Record<string, string>>
-  readonly onEvent: (event: Event.Event, json: string) => Effect.Effect<void, CommandError>
+  /** The log filters. With `follow`, the stream stays open. */
+  readonly query: AdminRequest.Query<typeof route>
+  readonly onEvent: (event: Endpoints.Line<typeof route>, json: string) => Effect.Effect<void, CommandError>
   /** How long a connection may be idle before the node is considered gone. Defaults to 40 seconds. */
   readonly silence?: Duration.Input | undefined
   /** Called before reconnecting, with the node that will be used. */
@@ -63,15 +67,15 @@ const makeWatchdog = (server: URL, silence: Duration.Input) => {
 /** Streams logs from a single node until the response ends. */
 const readFromNode = (
   server: URL,
-  { path, silence, use }: {
-    readonly path: string
+  { query, silence, use }: {
+    readonly query: Options["query"]
     /** The idle timeout, which is only set in follow mode. */
     readonly silence: Duration.Input | undefined
     readonly use: (json: string) => Effect.Effect<void, CommandError>
   }
 ) =>
   Effect.gen(function*() {
-    const request = { method: "GET", path } as const
+    const request = AdminRequest.make(route, { query })
     const message = yield* Client.open(server, request)
     if (message.statusCode !== 200) return yield* Client.ensureSuccess(server, request, yield* Client.read(message))
     const split = makeLineSplitter()
@@ -99,27 +103,22 @@ const makeCursor = ({ onEvent, query }: Options) => {
     }
     return onEvent(event, json)
   }
-  const path = () => {
-    const { tail, ...filters } = query
-    const wanted = last !== undefined
-      ? { ...filters, since: Since.format(last - overlapMs) }
-      : { ...filters, ...(tail === undefined ? {} : { tail }) }
-    return `/system/logs?${new URLSearchParams(wanted).toString()}`
-  }
-  return { use, path }
+  const remaining = (): Options["query"] =>
+    last === undefined ? query : { ...query, tail: undefined, since: Since.format(last - overlapMs) }
+  return { use, remaining }
 }
 
 export const read = (options: Options): Effect.Effect<void, CommandError> =>
   Effect.gen(function*() {
     const { onMove, query, silence = defaultIdleTimeout } = options
-    const { path, use } = makeCursor(options)
-    if (query["follow"] === undefined) {
-      return yield* readFromNode(options.server, { path: path(), silence: undefined, use })
+    const { remaining, use } = makeCursor(options)
+    if (query.follow !== true) {
+      return yield* readFromNode(options.server, { query: remaining(), silence: undefined, use })
     }
     let server = options.server
     while (true) {
       const known = yield* FallbackNodes.discover(server)
-      const ended = yield* Effect.result(readFromNode(server, { path: path(), silence, use }))
+      const ended = yield* Effect.result(readFromNode(server, { query: remaining(), silence, use }))
       if (Result.isFailure(ended) && isFinal(ended.failure)) return yield* ended.failure
       yield* Effect.sleep(reconnectDelay)
       const next = yield* FallbackNodes.findReady([...known, server])

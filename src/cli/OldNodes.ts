@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
-import * as Client from "./Client.ts"
+import * as AdminClient from "./AdminClient.ts"
 import { CommandError } from "./Failure.ts"
 
 /** Nodes running 0.1.0 do not report `release`. */
@@ -14,8 +14,8 @@ const requirement = ({ since }: FeatureLevel.FeatureLevel): string => `requires 
 
 /** Fails if a live node is too old for `feature`. If the members cannot be listed, the check is left to the server. */
 export const reject = Effect.fnUntraced(function*(server: URL, feature: string, needed = FeatureLevel.v1) {
-  const members = yield* Effect.orElseSucceed(Client.json(server, { method: "GET", path: "/system/members" }), () => [])
-  const old = (Schema.is(Members)(members) ? members : [])
+  const members = AdminClient.call(server, "GET /system/members", { reads: Members })
+  const old = (yield* Effect.orElseSucceed(members, () => []))
     .filter(({ release = "0.1.0", status }) =>
       // A custom release name says nothing about the version of Shoal.
       status === "alive" && /^0\.[1-9]\./.test(release ?? "") && FeatureLevel.predates(release ?? "", needed)

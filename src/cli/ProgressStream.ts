@@ -5,7 +5,9 @@ import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
+import type * as AdminRequest from "../admin/AdminRequest.ts"
 import { Progress } from "../admin/TaskSchemas.ts"
+import * as AdminClient from "./AdminClient.ts"
 import * as Client from "./Client.ts"
 import { CommandError } from "./Failure.ts"
 import * as LogText from "./LogText.ts"
@@ -34,18 +36,18 @@ const lost = ({ origin }: URL): CommandError =>
     remedy: "`shoal versions NAME` shows which version is live. Use another node with --server URL."
   })
 
-/** Like `Client.json`, but `silence` limits only the time between two messages from the node. */
-export const json = Effect.fnUntraced(function*(
+/** Like `AdminClient.send`, but `silence` limits only the time between two messages from the node. */
+export const send = Effect.fnUntraced(function*<R extends AdminRequest.Route>(
   server: URL,
-  request: Client.Request,
+  request: AdminRequest.AdminRequest<R>,
   silence: Duration.Input = "40 seconds",
   onEvent: Printer = print
-): Effect.fn.Return<unknown, CommandError, Session> {
+) {
   const timeout = { duration: silence, orElse: () => Effect.fail(lost(server)) }
   const opening = Client.open(server, { ...request, path: `${request.path}?stream=true` })
   const message = yield* Effect.timeoutOrElse(opening, timeout)
   if (message.headers["content-type"] !== "application/x-ndjson") {
-    return yield* Client.toJson(server, request, yield* Effect.timeoutOrElse(Client.read(message), timeout))
+    return yield* AdminClient.parse(server, request, yield* Effect.timeoutOrElse(Client.read(message), timeout))
   }
   const result = yield* Client.streamBody(message).pipe(
     Stream.timeout(silence),
@@ -59,5 +61,5 @@ export const json = Effect.fnUntraced(function*(
   )
   if (Option.isNone(result)) return yield* lost(server)
   const body = new TextEncoder().encode(Formatter.formatJson(result.value.body))
-  return yield* Client.toJson(server, request, { status: result.value.status, headers: message.headers, body })
+  return yield* AdminClient.parse(server, request, { status: result.value.status, headers: message.headers, body })
 })

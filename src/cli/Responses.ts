@@ -9,3 +9,18 @@ export const pick = <Fields extends Schema.Struct.Fields, Key extends keyof Fiel
   schema: { readonly fields: Fields },
   ...keys: ReadonlyArray<Key>
 ): Schema.Struct<Pick<Fields, Key>> => Schema.Struct(Struct.pick(schema.fields, keys) as Pick<Fields, Key>)
+
+/** A schema that accepts every `Body` and names no field, however deeply nested, that `Body` lacks. */
+export type Reads<Body, A, I> =
+  & Schema.Codec<A, I>
+  & ([Body] extends [I] ? unknown : { readonly mustAccept: Body })
+  & ([Undeclared<I, Body>] extends [never] ? unknown : { readonly undeclaredField: Undeclared<I, Body> })
+
+/** Finds misspelled optional fields, which assignability alone would allow. */
+type Undeclared<I, Body> = Schema.Json extends I ? never
+  : I extends ReadonlyArray<infer Item> ? Undeclared<Item, Extract<Body, ReadonlyArray<unknown>>[number]>
+  : I extends object ?
+    { [K in keyof I]-?: [Get<Body, K>] extends [never] ? K : Undeclared<I[K], Get<Body, K>> }[keyof I]
+  : never
+
+type Get<Body, K> = Body extends object ? K extends keyof Body ? Body[K] : never : never

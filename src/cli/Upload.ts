@@ -3,14 +3,13 @@
  * Nodes running 0.1.0 do not support assets. If the function requires its assets, a deploy to such a node fails.
  * Otherwise, the function is deployed without them, and a warning is printed. */
 import * as Effect from "effect/Effect"
-import * as Formatter from "effect/Formatter"
-import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
+import * as AdminRequest from "../admin/AdminRequest.ts"
 import * as Schemas from "../admin/Schemas.ts"
 import type { AssetPack } from "../bundler/AssetPack.ts"
 import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
+import * as AdminClient from "./AdminClient.ts"
 import * as Client from "./Client.ts"
-import * as Inspect from "./commands/Inspect.ts"
 import * as DeployReport from "./DeployReport.ts"
 import { CommandError } from "./Failure.ts"
 import * as OldNodes from "./OldNodes.ts"
@@ -39,20 +38,12 @@ const findRejection = (reply: Client.BufferedResponse): string | undefined => {
 
 /** Uploads one part, and retries if the cluster was too busy to replicate it in time. Uploads are idempotent, so
  * retrying is safe. */
-const send = (server: URL, digest: string, body: Uint8Array) => {
-  const request = { method: "PUT", path: `/system/files/${digest}`, body } as const
-  return Effect.flatMap(
-    Client.call(server, request, requestTimeout),
-    (reply) => Client.ensureSuccess(server, request, reply)
-  ).pipe(Effect.retry({ times: 3, while: ({ answer }) => answer?.["reason"] === "not-durable" }))
-}
+const send = (server: URL, digest: string, payload: Uint8Array) =>
+  AdminClient.perform(server, "PUT /system/files/:digest", { params: { digest }, payload, timeout: requestTimeout })
+    .pipe(Effect.retry({ times: 3, while: ({ answer }) => answer?.["reason"] === "not-durable" }))
 
-const missingRequest = (digests: Iterable<string>) => ({
-  method: "POST",
-  path: "/system/files",
-  contentType: "application/json",
-  body: Formatter.formatJson({ digests: [...digests] })
-} as const)
+const missingRequest = (digests: Iterable<string>) =>
+  AdminRequest.make("POST /system/files", { payload: { digests: [...digests] } })
 
 /** Uploads parts, reading each from disk only when its turn comes. */
 const sendAll = Effect.fnUntraced(
@@ -86,7 +77,7 @@ const sendAll = Effect.fnUntraced(
 
 /** Uploads any missing parts. Returns the code to send in the deploy request, and the number of bytes uploaded. */
 export const upload = Effect.fn("Upload.upload")(
-  function*(server: URL, { code, needsAssets, assets }: Artifact, onProgress: OnProgress = () => {}) {
+  function*(server: URL, { assets, code, needsAssets }: Artifact, onProgress: OnProgress = () => {}) {
     if (assets === undefined) return { code, uploaded: 0 }
     if (assets.newFeature !== undefined) yield* OldNodes.reject(server, assets.newFeature, FeatureLevel.v2)
     if (assets.optionalFeature !== undefined) {
@@ -106,12 +97,7 @@ export const upload = Effect.fn("Upload.upload")(
       )
       return { code, uploaded: 0 }
     }
-    yield* Client.ensureSuccess(server, request, reply)
-    const { missing } = yield* Inspect.decode(
-      Missing,
-      Option.getOrUndefined(Client.parseJson(reply.body)),
-      "the upload"
-    )
+    const { missing } = yield* (yield* AdminClient.parse(server, request, reply)).read(Missing, "the upload")
     return { code: assets.index, uploaded: yield* sendAll(server, assets, new Set(missing), onProgress) }
   }
 )

@@ -19,7 +19,9 @@ interface CallResult {
 /** Maximum number of response characters to display. */
 const maxText = 200_000
 
-let method = "GET"
+const methods = ["GET", "POST", "PUT", "PATCH", "DELETE"] as const
+
+let method: typeof methods[number] = "GET"
 let result: CallResult | undefined
 let problem: string | undefined
 let activeCall: AbortController | undefined
@@ -70,10 +72,9 @@ const call = async (name: string, form: HTMLFormElement): Promise<void> => {
   // Percent-encode any characters that are not valid in a URL.
   const path = new URL(`function/${name}${field("path").replace(/^(?![/?])/, "/")}`, "http://node/")
   try {
-    const response = await Client.open("system/call", {
-      method: "POST",
+    const response = await Client.open("POST /system/call", {
       signal: own.signal,
-      body: {
+      payload: {
         method,
         path: path.pathname + path.search,
         headers: body === "" ? {} : { "content-type": isJson(body) ? "application/json" : "text/plain; charset=utf-8" },
@@ -150,12 +151,12 @@ export const view = ({ name }: Schemas.Listed): Element =>
           "aria-label": "Method",
           on: {
             change: ({ target }: { readonly target: HTMLSelectElement }) => {
-              method = target.value
+              method = methods.find((each) => each === target.value) ?? "GET"
               changed()
             }
           }
         },
-        ...["GET", "POST", "PUT", "PATCH", "DELETE"].map((name) => h("option", { selected: name === method }, name))
+        ...methods.map((name) => h("option", { selected: name === method }, name))
       ),
       h(
         "label",

@@ -1,5 +1,7 @@
 /** The dashboard's admin API client. The token stays in memory and is sent only to the node that served the page.
  * Requests omit cookies and the referrer, and never follow redirects. */
+import * as AdminRequest from "../admin/AdminRequest.ts"
+import type * as Endpoints from "../admin/Endpoints.ts"
 
 /** A failed request. `status` is 0 if the node did not respond. */
 export class RequestError extends Error {
@@ -42,21 +44,20 @@ const toRequestError = async (response: Response): Promise<RequestError> => {
   )
 }
 
-export interface Options {
-  readonly method?: string
-  readonly body?: unknown
-  readonly signal?: AbortSignal
-}
+export type Options<R extends AdminRequest.Route> = AdminRequest.Input<R> & { readonly signal?: AbortSignal }
 
 /** Returns a 2xx response without reading its body. Throws `RequestError` otherwise. */
-export const open = async (path: string, { body, method = "GET", signal }: Options = {}): Promise<Response> => {
-  const response = await fetch(path, {
+export const open = async <R extends AdminRequest.Route>(route: R, options: Options<R>): Promise<Response> => {
+  const { body = null, contentType, method, path } = AdminRequest.make(route, options)
+  const { signal } = options
+  // The URL is relative, so that the dashboard also works behind a proxy that adds a path prefix.
+  const response = await fetch(path.slice(1), {
     method,
     headers: {
       authorization: `Bearer ${token}`,
-      ...(body === undefined ? {} : { "content-type": "application/json" })
+      ...(contentType === undefined ? {} : { "content-type": contentType })
     },
-    body: body === undefined ? null : JSON.stringify(body),
+    body: body as string | Uint8Array<ArrayBuffer> | null,
     cache: "no-store",
     credentials: "omit",
     redirect: "error",
@@ -73,14 +74,16 @@ export const open = async (path: string, { body, method = "GET", signal }: Optio
 const timeoutMs = 10_000
 
 /** Fetches a JSON response and its pagination cursor. */
-export const fetchJson = async <A>(
-  path: string,
-  options: Options = {}
-): Promise<{ readonly value: A; readonly next: string | null }> => {
-  const response = await open(path, { signal: AbortSignal.timeout(timeoutMs), ...options }).catch((error: unknown) => {
-    throw error instanceof RequestError ? error : new RequestError(0, "The node is not responding.")
-  })
-  return { value: await response.json() as A, next: response.headers.get("x-shoal-next") }
+export const fetchJson = async <R extends AdminRequest.Route>(
+  route: R,
+  options: Options<R>
+): Promise<{ readonly value: Endpoints.Result<R>; readonly next: string | null }> => {
+  const response = await open<R>(route, { signal: AbortSignal.timeout(timeoutMs), ...options }).catch(
+    (error: unknown) => {
+      throw error instanceof RequestError ? error : new RequestError(0, "The node is not responding.")
+    }
+  )
+  return { value: await response.json() as Endpoints.Result<R>, next: response.headers.get("x-shoal-next") }
 }
 
 export const base64 = (bytes: Uint8Array): string => {

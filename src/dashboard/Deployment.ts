@@ -28,10 +28,9 @@ const send = async (file: string, code: Uint8Array): Promise<void> => {
   if (code.length > maxBytes) return void bad(`${file} is larger than ${Text.size(maxBytes)}`)
   const id = Toasts.show({ kind: "busy", title: `Starting ${service} …`, lines: [] })
   try {
-    await Client.fetchJson("system/functions", {
-      method: "POST",
+    await Client.fetchJson("POST /system/functions", {
       signal: AbortSignal.timeout(timeoutMs),
-      body: { service, bundle: Client.base64(code), ...(/\.[cm]?ts$/.test(file) ? { typescript: true } : {}) }
+      payload: { service, bundle: Client.base64(code), typescript: /\.[cm]?ts$/.test(file) || undefined }
     })
     Toasts.show({ kind: "good", title: `${service} is live`, lines: [] }, id)
     setTimeout(() => Toasts.dismiss(id), 6000)

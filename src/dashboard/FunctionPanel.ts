@@ -32,11 +32,14 @@ export const toggle = (name: string): void => {
 }
 
 const rollBack = async (name: string, version: string): Promise<void> => {
-  const path = `system/functions/${name}/rollback`
   const short = version.slice(0, 12)
   const id = Toasts.show({ kind: "busy", title: `Starting ${short} …`, lines: [] })
   try {
-    await Client.fetchJson(path, { method: "POST", body: { version }, signal: AbortSignal.timeout(timeoutMs) })
+    await Client.fetchJson("POST /system/functions/:name/rollback", {
+      params: { name },
+      payload: { version },
+      signal: AbortSignal.timeout(timeoutMs)
+    })
     Toasts.show({ kind: "good", title: `Rolled ${name} back to ${short}`, lines: [] }, id)
     setTimeout(() => Toasts.dismiss(id), 6000)
   } catch (error) {
@@ -50,9 +53,9 @@ const timeoutMs = 60_000
 
 const sendAction = async (name: string, action: "promote" | "abort"): Promise<void> => {
   try {
-    await Client.fetchJson(`system/functions/${name}/rollout`, {
-      method: "POST",
-      body: { action },
+    await Client.fetchJson("POST /system/functions/:name/rollout", {
+      params: { name },
+      payload: { action },
       signal: AbortSignal.timeout(timeoutMs)
     })
   } catch (error) {

@@ -22,10 +22,11 @@ let isPolling = false
 
 const load = async (): Promise<void> => {
   const { filter } = state
-  state.schedules = (await Client.fetchJson<typeof state.schedules>(`system/schedules?limit=${maxRows}`)).value
-  state.queues = (await Client.fetchJson<typeof state.queues>("system/queues")).value
-  const path = `system/jobs?limit=10${filter === undefined ? "" : `&state=${filter}`}`
-  state.jobs = state.queues.length === 0 ? [] : (await Client.fetchJson<typeof state.jobs>(path)).value
+  state.schedules = (await Client.fetchJson("GET /system/schedules", { query: { limit: maxRows } })).value
+  state.queues = (await Client.fetchJson("GET /system/queues", {})).value
+  state.jobs = state.queues.length === 0
+    ? []
+    : (await Client.fetchJson("GET /system/jobs", { query: { limit: 10, state: filter && [filter] } })).value
   if (state.filter !== filter) await load()
 }
 

@@ -1,4 +1,5 @@
 /** The panel for schedules, job counts and recent jobs. It is hidden until the cluster has a schedule or a job. */
+import type { Route } from "../admin/AdminRequest.ts"
 import type { Job, Queue } from "../admin/JobSchemas.ts"
 import type { Schedule } from "../admin/ScheduleSchemas.ts"
 import * as Client from "./Client.ts"
@@ -9,15 +10,15 @@ import * as Toasts from "./Toasts.ts"
 
 const colors: Partial<Record<Job["state"], string>> = { succeeded: "good", dead: "bad" }
 
-const post = async (path: string, body?: object): Promise<void> => {
-  await Client.fetchJson(path, { method: "POST", body }).catch((error: unknown) =>
+const post = async <R extends Route>(route: R, options: Client.Options<R>): Promise<void> => {
+  await Client.fetchJson(route, options).catch((error: unknown) =>
     Toasts.show({ kind: "bad", title: Client.messageOf(error), lines: [] })
   )
   await refresh()
 }
 
-const action = (label: string, path: string, body?: object): Element =>
-  h("button", { type: "button", class: "link", on: { click: () => void post(path, body) } }, label)
+const action = <R extends Route>(label: string, route: R, options: Client.Options<R>): Element =>
+  h("button", { type: "button", class: "link", on: { click: () => void post(route, options) } }, label)
 
 /** Renders a table, or nothing if there are no rows. The first cell of each row is its heading. */
 const table = (
@@ -61,7 +62,7 @@ const scheduleRow = ({ cron, error, function: name, id, last, next: [next], runs
       skipped.missed > 0 && h("small", { class: "trouble" }, `${Text.amount(skipped.missed)} missed`),
       skipped.overlap > 0 && h("small", { class: "trouble" }, `${Text.amount(skipped.overlap)} skipped for overlap`)
     ],
-    [action("Run now", `system/schedules/${name}/run`, { schedule: id })]
+    [action("Run now", "POST /system/schedules/:name/run", { params: { name }, payload: { schedule: id } })]
   ] as const
 
 const queueRow = ({ dead, function: name, lagMs, running, succeeded, waiting }: Queue) =>
@@ -74,9 +75,8 @@ const queueRow = ({ dead, function: name, lagMs, running, succeeded, waiting }: 
     [h("span", { class: dead > 0 ? "bad" : undefined }, Text.amount(dead))]
   ] as const
 
-const jobRow = ({ attempts, createdAt, error, function: name, id, state }: Job) => {
-  const path = `system/jobs/${encodeURIComponent(id)}`
-  return [
+const jobRow = ({ attempts, createdAt, error, function: name, id, state }: Job) =>
+  [
     id,
     [
       name,
@@ -87,11 +87,10 @@ const jobRow = ({ attempts, createdAt, error, function: name, id, state }: Job) 
     [String(attempts)],
     [
       state === "dead" || state === "cancelled"
-        ? action("Retry", `${path}/retry`)
-        : state !== "succeeded" && action("Cancel", `${path}/cancel`)
+        ? action("Retry", "POST /system/jobs/:id/retry", { params: { id } })
+        : state !== "succeeded" && action("Cancel", "POST /system/jobs/:id/cancel", { params: { id } })
     ]
   ] as const
-}
 
 const tab = (filter: Job["state"] | undefined): Element =>
   h("button", {

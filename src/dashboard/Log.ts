@@ -1,20 +1,13 @@
 /** Streams a function's logs while the page is visible, and catches up when it becomes visible again.
  *
  * Invariants: M5 (at most `maxLines` lines are kept). */
+import type * as Endpoints from "../admin/Endpoints.ts"
 import * as Client from "./Client.ts"
 import { type Element, h } from "./Dom.ts"
 import { changed } from "./State.ts"
 import * as Text from "./Text.ts"
 
-interface Line {
-  readonly event: string
-  readonly at: string
-  readonly node: string
-  readonly level?: string
-  readonly text?: string
-  readonly lines?: number
-  readonly problem?: string
-}
+type Line = Endpoints.Line<"GET /system/logs">
 
 const maxLines = 500
 const retryMs = 3000
@@ -32,8 +25,10 @@ const appendLines = (text: string): void => {
 }
 
 const read = async (own: AbortController): Promise<void> => {
-  const query = new URLSearchParams({ function: name ?? "", follow: "true", tail: String(maxLines) })
-  const response = await Client.open(`system/logs?${query.toString()}`, { signal: own.signal })
+  const response = await Client.open("GET /system/logs", {
+    query: { function: name ?? "", follow: true, tail: maxLines },
+    signal: own.signal
+  })
   lines = []
   problem = undefined
   changed()
@@ -82,16 +77,16 @@ export const stop = (): void => {
 export const start = (): void =>
   document.addEventListener("visibilitychange", () => document.hidden ? pause() : reading === undefined && begin())
 
-const renderLine = ({ at, event, level, lines, node, problem, text }: Line): Element =>
+const renderLine = (line: Line): Element =>
   h(
     "li",
-    { class: event === "line" ? level : "note" },
-    h("time", { datetime: at, title: `${at} on ${node}` }, new Date(at).toTimeString().slice(0, 8)),
-    event === "line"
-      ? Text.sanitize(text ?? "")
-      : event === "lost"
-      ? `${lines} log lines dropped`
-      : `${node}: ${problem}`
+    { class: line.event === "line" ? line.level : "note" },
+    h("time", { datetime: line.at, title: `${line.at} on ${line.node}` }, new Date(line.at).toTimeString().slice(0, 8)),
+    line.event === "line"
+      ? Text.sanitize(line.text)
+      : line.event === "lost"
+      ? `${line.lines} log lines dropped`
+      : `${line.node}: ${line.problem}`
   )
 
 export const view = (): Element =>

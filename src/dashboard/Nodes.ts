@@ -12,7 +12,7 @@ const order = (a: Schemas.Member, b: Schemas.Member): number => a.id.localeCompa
 
 const forget = async (name: string): Promise<void> => {
   try {
-    await Client.fetchJson("system/forget", { method: "POST", body: { name } })
+    await Client.fetchJson("POST /system/forget", { payload: { name } })
   } catch (error) {
     Toasts.show({ kind: "bad", title: Client.messageOf(error), lines: [] })
   }

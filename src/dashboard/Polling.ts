@@ -1,5 +1,4 @@
 /** Polls the node every two seconds while the page is visible, backing off after failures. */
-import type * as Schemas from "../admin/Schemas.ts"
 import * as Client from "./Client.ts"
 import * as JobPolling from "./JobPolling.ts"
 import { changed, type Cluster, maxRates, rates, state } from "./State.ts"
@@ -15,22 +14,18 @@ let failures = 0
 
 /** Builds a pagination cursor that sorts just before all names with this prefix. `~` sorts after every valid name
  * character. */
-const after = (from: string): string =>
-  from === ""
-    ? ""
-    : `&after=${
-      encodeURIComponent(`${from.slice(0, -1)}${String.fromCharCode(from.charCodeAt(from.length - 1) - 1)}~`)
-    }`
+const after = (from: string): string | undefined =>
+  from === "" ? undefined : `${from.slice(0, -1)}${String.fromCharCode(from.charCodeAt(from.length - 1) - 1)}~`
 
 const load = async (): Promise<Cluster> => {
   const [status, members, functions] = await Promise.all([
-    Client.fetchJson<Schemas.Status>("system/status"),
-    Client.fetchJson<ReadonlyArray<Schemas.Member>>("system/members"),
-    Client.fetchJson<ReadonlyArray<Schemas.Listed>>(`system/functions?limit=${maxListed}${after(state.from)}`)
+    Client.fetchJson("GET /system/status", {}),
+    Client.fetchJson("GET /system/members", {}),
+    Client.fetchJson("GET /system/functions", { query: { limit: maxListed, after: after(state.from) } })
   ])
   const { next, value } = functions
   const release = status.value.releases === true
-    ? (await Client.fetchJson<Schemas.ReleaseStatus>("system/release")).value
+    ? (await Client.fetchJson("GET /system/release", {})).value
     : undefined
   return { status: status.value, members: members.value, functions: value, release, next, at: performance.now() }
 }
@@ -70,7 +65,8 @@ const onError = (error: unknown): void => {
 export const describe = async (): Promise<void> => {
   const { chosen } = state
   if (chosen === undefined) return
-  const response = await Client.fetchJson<Schemas.Described>(`system/functions/${chosen}`).catch(() => undefined)
+  const response = await Client.fetchJson("GET /system/functions/:name", { params: { name: chosen } })
+    .catch(() => undefined)
   if (response === undefined || state.chosen !== chosen) return
   state.described = response.value
   changed()

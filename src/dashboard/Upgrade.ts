@@ -20,7 +20,7 @@ export const arriving = ({ release }: Cluster): string | undefined =>
 
 const sendAction = async (action: Action): Promise<void> => {
   try {
-    await Client.fetchJson("system/release", { method: "POST", body: { action } })
+    await Client.fetchJson("POST /system/release", { payload: { action } })
   } catch (error) {
     Toasts.show({ kind: "bad", title: Client.messageOf(error), lines: [] })
   }

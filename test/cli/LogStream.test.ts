@@ -60,7 +60,7 @@ describe("LogStream", () => {
     const done = Promise.withResolvers<void>()
     const reading = LogStream.read({
       server: new URL(`http://${frozen.address}`),
-      query: { follow: "true", tail: "1" },
+      query: { follow: true, tail: 1 },
       silence: "100 millis",
       onMove: ({ host }) => Effect.sync(() => void moves.push(host)),
       onEvent: (event) =>
@@ -83,7 +83,7 @@ describe("LogStream", () => {
       gone[Symbol.dispose]()
       return gone
     })
-    const nothing = { query: { follow: "true" }, onMove: () => Effect.void, onEvent: () => Effect.void }
+    const nothing = { query: { follow: true }, onMove: () => Effect.void, onEvent: () => Effect.void }
     const failure = await Effect.runPromise(
       Effect.flip(LogStream.read({ server: new URL(`http://${address}`), ...nothing }))
     )

@@ -3,7 +3,9 @@
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Stream from "effect/Stream"
+import * as AdminRequest from "../../admin/AdminRequest.ts"
 import * as Archive from "../../admin/backup/Archive.ts"
+import * as AdminClient from "../AdminClient.ts"
 import * as BackupFile from "../BackupFile.ts"
 import * as BackupSecrets from "../BackupSecrets.ts"
 import * as Client from "../Client.ts"
@@ -43,11 +45,11 @@ const failed = (server: URL, reason: string, problem: string): CommandError =>
 const download = Effect.fnUntraced(function*(server: URL, passphraseFile: string | undefined) {
   // Ask the node to skip missing code even without --allow-missing. The download then runs to the end, so all
   // incomplete versions can be reported at once.
-  const path = "/system/backup?allowMissing=true"
+  const query = { allowMissing: true }
   const key = passphraseFile === undefined ? undefined : yield* BackupSecrets.deriveKey(server, passphraseFile)
-  const request: Client.Request = key === undefined
-    ? { method: "GET", path }
-    : { method: "POST", path, contentType: "application/json", body: Formatter.formatJson(key) }
+  const request = key === undefined
+    ? AdminRequest.make("GET /system/backup", { query })
+    : AdminRequest.make("POST /system/backup", { query, payload: key })
   const timedOut = (): CommandError => failed(server, "no-answer", "timed out")
   const response = yield* Effect.timeoutOrElse(Client.open(server, request), {
     duration: idleTimeout,
@@ -72,11 +74,11 @@ const download = Effect.fnUntraced(function*(server: URL, passphraseFile: string
 })
 
 export const backup = Effect.fn("Backup.backup")(function*({ allowMissing, file, ...flags }: Flags) {
-  const { printError, env, print } = yield* Session
+  const { print, printError } = yield* Session
   if (file === "-" || file === "") {
     return yield* new UsageError({ message: "expected a file name for the backup, such as backup.tar" })
   }
-  const server = yield* Client.serverUrl(flags.server, env)
+  const server = yield* AdminClient.server(flags)
   const output = yield* BackupFile.create(file)
   const inventory = new BackupFile.Inventory()
   yield* Progress.unless(

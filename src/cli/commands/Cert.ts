@@ -1,7 +1,6 @@
 /** `shoal cert`: lists, adds, renews and removes certificates. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
-import * as Formatter from "effect/Formatter"
 import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
@@ -12,8 +11,8 @@ import * as KeyPair from "../../certificates/KeyPair.ts"
 import * as HttpBody from "../../os/HttpBody.ts"
 import * as Pem from "../../os/Pem.ts"
 import * as SystemError from "../../os/SystemError.ts"
+import * as AdminClient from "../AdminClient.ts"
 import * as CertificateReport from "../CertificateReport.ts"
-import * as Client from "../Client.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as PlainHttp from "../PlainHttp.ts"
 import * as Progress from "../Progress.ts"
@@ -21,8 +20,8 @@ import { Session } from "../Session.ts"
 import * as Table from "../Table.ts"
 import * as Inspect from "./Inspect.ts"
 
-const path = "/system/certificates"
 const maxFileBytes = 256 * 1024
+const timeout = "30 seconds"
 const renewTimeout = "2 minutes"
 
 const toRow = (each: Listed): ReadonlyArray<Table.Cell> => [
@@ -34,24 +33,14 @@ const toRow = (each: Listed): ReadonlyArray<Table.Cell> => [
   each.ordering ? "in progress" : CertificateReport.timeCell(each.nextOrderAt)
 ]
 
-export const list = Inspect.makeCommand(
-  path,
-  Schema.Array(Listed),
-  (all, style) =>
+const Listing = Schema.Array(Listed)
+
+export const list = (flags: Inspect.Flags) =>
+  Inspect.show(flags, "GET /system/certificates", { reads: Listing }, (all, style) =>
     all.length === 0
       ? "no certificates; start the nodes with --acme-email and add a domain, or run `shoal cert add CERT KEY`"
       : Table.render(["HOST", "STATUS", "SOURCE", "ISSUER", "EXPIRES", "NEXT ORDER"], all.map(toRow), style) +
-        CertificateReport.problems(all)
-)
-
-const send = <A, I>(server: URL, request: Omit<Client.Request, "body">, body: object, schema: Schema.Codec<A, I>) =>
-  Effect.flatMap(
-    Client.json(server, { ...request, contentType: "application/json", body: JSON.stringify(body) }, "30 seconds"),
-    (response) => Inspect.decode(schema, response, request.path)
-  )
-
-const report = ({ json }: Inspect.Flags, value: unknown, summary: string) =>
-  Session.use(({ print }) => print(`${json ? Formatter.formatJson(value, { space: 2 }) : summary}\n`))
+        CertificateReport.problems(all))
 
 const unusable = (files: string, problem: string): CommandError =>
   new CommandError({ reason: "bad-value", message: `cannot use ${files}: ${problem}` })
@@ -76,17 +65,21 @@ const readPem = Effect.fnUntraced(function*(file: string) {
 })
 
 export const add = Effect.fn("Cert.add")(function*(flags: Inspect.Flags & { readonly files: ReadonlyArray<string> }) {
-  const { env, printError } = yield* Session
-  const server = yield* Client.serverUrl(flags.server, env)
+  const { printError } = yield* Session
+  const server = yield* AdminClient.server(flags)
   const pem = (yield* Effect.forEach(flags.files, readPem)).join("\n")
   const { chain, hasIssuer, key } = yield* Effect.mapError(
     Effect.fromResult(KeyPair.parse({ chain: pem, key: "" }, yield* Clock.currentTimeMillis)),
     (problem) => unusable(flags.files.join(" and "), problem)
   )
   yield* PlainHttp.warn(server, "the private key")
-  const added = yield* send(server, { method: "POST", path }, { chain, key }, Added)
+  const added = yield* AdminClient.call(server, "POST /system/certificates", {
+    payload: { chain, key },
+    reads: Added,
+    timeout
+  })
   const expiry = CertificateReport.timeCell(added.expiresAt)
-  yield* report(flags, added, `added a certificate for ${added.hosts.join(", ")}, valid until ${expiry}`)
+  yield* Inspect.report(flags, added, `added a certificate for ${added.hosts.join(", ")}, valid until ${expiry}`)
   if (!hasIssuer) {
     yield* printError(
       "shoal: warning: no intermediate certificate was found, so some clients may reject the site; if your CA provided a chain file, run this command again and include that file\n"
@@ -101,25 +94,26 @@ interface HostFlags extends Inspect.Flags {
   readonly host: string
 }
 
-const sendHost = Effect.fnUntraced(function*(flags: HostFlags, request: Omit<Client.Request, "body">) {
-  const server = yield* Client.serverUrl(flags.server, (yield* Session).env)
-  const host = yield* Effect.mapError(
-    Effect.fromResult(HostName.parse(flags.host)),
-    (message) => new UsageError({ message })
-  )
-  yield* send(server, request, { host }, Host)
-  return { server, host }
-})
+const sendHost = Effect.fnUntraced(
+  function*(flags: HostFlags, route: "DELETE /system/certificates" | "POST /system/certificates/renew") {
+    const server = yield* AdminClient.server(flags)
+    const host = yield* Effect.mapError(
+      Effect.fromResult(HostName.parse(flags.host)),
+      (message) => new UsageError({ message })
+    )
+    yield* AdminClient.call(server, route, { payload: { host }, reads: Host, timeout })
+    return { server, host }
+  }
+)
 
 export const remove = Effect.fn("Cert.remove")(function*(flags: HostFlags) {
-  const { host } = yield* sendHost(flags, { method: "DELETE", path })
-  yield* report(flags, { host }, `removed the certificate for ${host}`)
+  const { host } = yield* sendHost(flags, "DELETE /system/certificates")
+  yield* Inspect.report(flags, { host }, `removed the certificate for ${host}`)
 })
 
 export const renew = Effect.fn("Cert.renew")(function*(flags: HostFlags) {
-  const { host, server } = yield* sendHost(flags, { method: "POST", path: `${path}/renew` })
-  const outcome = Client.json(server, { method: "GET", path }).pipe(
-    Effect.flatMap((response) => Inspect.decode(Schema.Array(Listed), response, path)),
+  const { host, server } = yield* sendHost(flags, "POST /system/certificates/renew")
+  const outcome = AdminClient.call(server, "GET /system/certificates", { reads: Listing }).pipe(
     Effect.map((all) => all.find((each) => each.host === host)),
     Effect.repeat({ until: (found) => found?.ordering !== true, schedule: Schedule.spaced("500 millis") }),
     Effect.timeoutOrElse({
@@ -137,5 +131,5 @@ export const renew = Effect.fn("Cert.renew")(function*(flags: HostFlags) {
   if (found === undefined || found.error !== null) {
     return yield* new CommandError({ message: `could not renew ${host}: ${found?.error ?? "its domain was removed"}` })
   }
-  yield* report(flags, found, `renewed ${host}, valid until ${CertificateReport.timeCell(found.expiresAt)}`)
+  yield* Inspect.report(flags, found, `renewed ${host}, valid until ${CertificateReport.timeCell(found.expiresAt)}`)
 })

@@ -1,19 +1,19 @@
 /** `shoal deploy`: bundles functions and sends them to a node. Bundling happens locally, so code that fails to
  * compile never reaches the cluster. */
 import * as Effect from "effect/Effect"
-import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import { readFile } from "node:fs/promises"
 import { dirname, resolve } from "node:path"
 import { gzipSync } from "node:zlib"
+import * as AdminRequest from "../../admin/AdminRequest.ts"
 import * as Schemas from "../../admin/Schemas.ts"
 import * as FeatureLevel from "../../cluster/state/FeatureLevel.ts"
 import * as Lifecycle from "../../functions/Lifecycle.ts"
 import * as Manifest from "../../functions/Manifest.ts"
-import * as Options from "../../functions/options/Options.ts"
-import * as Client from "../Client.ts"
+import type * as Options from "../../functions/options/Options.ts"
+import * as AdminClient from "../AdminClient.ts"
 import * as DeployPath from "../DeployPath.ts"
 import * as DeployReport from "../DeployReport.ts"
 import * as DeployValues from "../DeployValues.ts"
@@ -49,16 +49,11 @@ export interface DeployFlags extends Flags, Rollout.StepFlags, BundleFlags, Depl
   readonly envFile?: ReadonlyArray<string>
 }
 
-export interface Bundle extends Bundled {
-  readonly name: string
-  /** Whether the name was derived from the path. */
-  readonly hasDefaultName?: boolean
+export interface Bundle extends DeployReport.Subject {
   /** The base directory for source locations. */
   readonly folder: string
   /** Settings from `function.json`. */
   readonly settings: Pick<FunctionSettings.Settings, "env" | "limits">
-  readonly options: Options.Options
-  readonly domains: ReadonlyArray<string>
   /** The source and settings files that went into the bundle. */
   readonly inputs: ReadonlyArray<string>
   /** A warning to print, or an empty string. */
@@ -201,7 +196,7 @@ export interface DeployRequest {
   readonly env: Readonly<Record<string, string>>
   readonly limits: Readonly<Record<string, number>>
   /** The rollout plan. Without one, the version receives all traffic immediately. */
-  readonly steps?: Readonly<Record<string, unknown>> | undefined
+  readonly steps?: Schemas.Steps | undefined
   /** Whether the caller already displays function output, so that errors can omit it. */
   readonly omitOutput?: boolean
   readonly keepEnv?: boolean | undefined
@@ -210,7 +205,7 @@ export interface DeployRequest {
 }
 
 /** Must exceed the node's own timeouts for the startup check and replication. */
-const requestTimeout = ({ code, options, assets }: Bundle): number =>
+const requestTimeout = ({ assets, code, options }: Bundle): number =>
   2 * Lifecycle.checkMs(options) + (assets === undefined && code.length < 2 ** 20 ? 5000 : 120_000)
 
 const resolveSettings = ({ bundle: { defaultEnv, runtime, settings }, env, limits }: DeployRequest) => ({
@@ -252,19 +247,20 @@ const post = Effect.fnUntraced(function*(server: URL, wanted: DeployRequest) {
   const { env, limits } = resolveSettings(wanted)
   // Every node that supports the process and static runtimes also accepts compressed bundles.
   const isCompressed = (wanted.bundle.runtime ?? "worker") !== "worker"
-  const body = Formatter.formatJson({
-    service: wanted.name,
-    bundle: Buffer.from(isCompressed ? gzipSync(code) : code).toString("base64"),
-    ...(Object.keys(env).length === 0 ? {} : { env }),
-    ...(Object.keys(limits).length === 0 ? {} : { limits }),
-    ...(wanted.bundle.domains.length === 0 ? {} : { domains: wanted.bundle.domains }),
-    ...Options.toField(options),
-    ...(wanted.keepEnv === true ? { keepEnv: true } : {}),
-    ...(wanted.steps === undefined ? {} : { rollout: wanted.steps })
+  const request = AdminRequest.make("POST /system/functions", {
+    payload: {
+      service: wanted.name,
+      bundle: Buffer.from(isCompressed ? gzipSync(code) : code).toString("base64"),
+      env: DeployValues.nonEmpty(env),
+      limits: DeployValues.nonEmpty(limits),
+      domains: DeployValues.nonEmpty(wanted.bundle.domains),
+      options: DeployValues.nonEmpty(options),
+      keepEnv: wanted.keepEnv === true || undefined,
+      rollout: wanted.steps
+    }
   })
-  const request = { method: "POST", path: "/system/functions", body, contentType: "application/json" } as const
-  const value = yield* Effect.catchIf(
-    ProgressStream.json(server, request, requestTimeout(wanted.bundle)),
+  const { json: value, read } = yield* Effect.catchIf(
+    ProgressStream.send(server, request, requestTimeout(wanted.bundle)),
     ({ answer }) => Option.isSome(StartupReport.decodeFailure(answer)),
     (error) => addSourceExcerpt(error, wanted)
   )
@@ -272,8 +268,8 @@ const post = Effect.fnUntraced(function*(server: URL, wanted: DeployRequest) {
   return {
     value,
     sent,
-    uploaded: uploaded + body.length,
-    deployed: yield* Inspect.decode(Deployed, value, "the deploy")
+    uploaded: uploaded + (request.body?.length ?? 0),
+    deployed: yield* read(Deployed, "the deploy")
   }
 })
 
@@ -302,7 +298,7 @@ const addSourceExcerpt = Effect.fnUntraced(
 
 export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
   const session = yield* Session
-  const server = yield* Client.serverUrl(flags.server, session.env)
+  const server = yield* AdminClient.server(flags)
   const files = yield* Effect.forEach(flags.envFile ?? [], EnvFile.read)
   const env = Object.assign({}, ...files, yield* DeployValues.parseEnv(flags.env, session.env))
   const limits = yield* DeployValues.parseLimits(flags)
@@ -332,7 +328,7 @@ export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
     return yield* reportResults(yield* Effect.forEach(bundles, (each) => attempt(deployOne(each))), flags.json)
   }
   const value = yield* deployOne(only)
-  if (flags.json) yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
+  if (flags.json) yield* Inspect.printJson(value)
 })
 
 /** Prints what a deploy would send, without contacting the cluster. Also returns the plan as a JSON value. */
@@ -381,7 +377,7 @@ const reportResults = Effect.fnUntraced(
     const failures = results.filter(Result.isFailure)
     if (json) {
       const values = results.map((result) => Result.isSuccess(result) ? result.success : toJson(result.failure))
-      yield* session.print(`${Formatter.formatJson(values, { space: 2 })}\n`)
+      yield* Inspect.printJson(values)
     } else {
       yield* Effect.forEach(failures, ({ failure }) => session.printError(`${render(failure)}\n`), { discard: true })
     }
@@ -407,7 +403,7 @@ const describeRollout = ({ name, rollout, version }: Deployed, style: Table.Styl
 const describe = (
   server: URL,
   { domains = [], name, schedules, started, urls = [], version }: Deployed,
-  { code, options, assets }: Bundle,
+  { assets, code, options }: Bundle,
   uploaded: number
 ): string => {
   const content = assets === undefined

@@ -1,9 +1,8 @@
 /** `shoal doctor`: prints a node's diagnostics with suggested fixes. Exits with 1 if a check fails or the node is
  * unreachable. */
 import * as Effect from "effect/Effect"
-import * as Formatter from "effect/Formatter"
 import * as Schemas from "../../admin/Schemas.ts"
-import * as Client from "../Client.ts"
+import * as AdminClient from "../AdminClient.ts"
 import { CommandError } from "../Failure.ts"
 import { pick } from "../Responses.ts"
 import { Session } from "../Session.ts"
@@ -33,15 +32,12 @@ export const render = ({ findings, node }: typeof Checkup.Type, style: Table.Sty
 }
 
 export const doctor = Effect.fn("Doctor.doctor")(function*(flags: Inspect.Flags) {
-  const session = yield* Session
-  const server = yield* Client.serverUrl(flags.server, session.env)
-  const value = yield* Client.json(server, { method: "GET", path: "/system/doctor" }).pipe(
+  const server = yield* AdminClient.server(flags)
+  const { json, read } = yield* AdminClient.send(server, "GET /system/doctor", {}).pipe(
     Effect.mapError((error) => error.answer?.["reason"] === "not-found" ? tooOld : error)
   )
-  const checkup = yield* Inspect.decode(Checkup, value, "/system/doctor")
-  yield* session.print(
-    `${flags.json ? Formatter.formatJson(value, { space: 2 }) : render(checkup, Inspect.style(session))}\n`
-  )
+  const checkup = yield* read(Checkup)
+  yield* Inspect.report(flags, json, render(checkup, Inspect.style(yield* Session)))
   const wrong = checkup.findings.filter(({ isWell }) => !isWell).map(({ check }) => check)
   if (wrong.length > 0) {
     return yield* new CommandError({ message: `checks failed: ${wrong.join(", ")}`, printed: true })

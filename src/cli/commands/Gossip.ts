@@ -1,13 +1,15 @@
 /** `shoal event`, `shoal query`, `shoal tags` and `shoal join`. */
+import * as Arr from "effect/Array"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
+import type { Route } from "../../admin/AdminRequest.ts"
 import * as Schemas from "../../admin/GossipSchemas.ts"
 import * as MemberFilter from "../../admin/MemberFilter.ts"
 import * as DurationText from "../../os/DurationText.ts"
-import * as Client from "../Client.ts"
+import * as AdminClient from "../AdminClient.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import { Session } from "../Session.ts"
 import * as Table from "../Table.ts"
@@ -21,20 +23,18 @@ interface MessageFlags extends Inspect.Flags {
   readonly jsonPayload: boolean
 }
 
-/** Sends a POST request, or a GET request if `body` is undefined, and prints the response. */
-const call = Effect.fnUntraced(function*<A, I>(
+const responseMs = 15_000
+
+/** Sends a request, prints the response and returns it. */
+const call = Effect.fnUntraced(function*<R extends Route, A, I>(
   flags: Inspect.Flags,
-  { body, path, waitMs = 0 }: { readonly path: string; readonly body: unknown; readonly waitMs?: number },
-  schema: Schema.Codec<A, I>,
+  route: R,
+  options: AdminClient.CallOptions<R, A, I>,
   render: (response: A) => List
 ) {
-  const { env, print } = yield* Session
-  const server = yield* Client.serverUrl(flags.server, env)
-  const request: Client.Request = body === undefined
-    ? { method: "GET", path }
-    : { method: "POST", path, body: Formatter.formatJson(body), contentType: "application/json" }
-  const value = yield* Effect.mapError(
-    Client.json(server, request, waitMs + 15_000),
+  const server = yield* AdminClient.server(flags)
+  const { json, read } = yield* Effect.mapError(
+    AdminClient.send<R>(server, route, options),
     (error) =>
       error.answer?.["reason"] === "not-found"
         ? new CommandError({
@@ -42,9 +42,9 @@ const call = Effect.fnUntraced(function*<A, I>(
         })
         : error
   )
-  const response = yield* Inspect.decode(schema, value, path)
-  const lines = flags.json ? [Formatter.formatJson(value, { space: 2 })] : render(response).map(Table.clean)
-  yield* print(lines.map((line) => `${line}\n`).join(""))
+  const response = yield* read<A, I>(options.reads)
+  const lines = flags.json ? [Formatter.formatJson(json, { space: 2 })] : render(response).map(Table.clean)
+  yield* (yield* Session).print(lines.map((line) => `${line}\n`).join(""))
   return response
 })
 
@@ -61,8 +61,8 @@ const parsePayload = ({ jsonPayload, payload = "" }: MessageFlags): Effect.Effec
     : Effect.succeed(payload)
 
 export const event = Effect.fn("Gossip.event")(function*(flags: MessageFlags) {
-  const body = { name: flags.name, payload: yield* parsePayload(flags) }
-  yield* call(flags, { path: "/system/events", body }, Schemas.Published, ({ name }) => [`sent event ${name}`])
+  const payload = { name: flags.name, payload: yield* parsePayload(flags) }
+  yield* call(flags, "POST /system/events", { payload, reads: Schemas.Published }, ({ name }) => [`sent event ${name}`])
 })
 
 /** Prefixes every line with the name of the responding member, so that the output is easy to filter. */
@@ -80,10 +80,18 @@ export const query = Effect.fn("Gossip.query")(function*(
   if (timeoutMs > Schemas.maxTimeoutMs) {
     return yield* usage(`--timeout: "${timeout}" must be a duration of up to 5m, such as 500ms or 30s`)
   }
-  const filters = { tags: yield* parseTags(flags.tag), ...(node.length === 0 ? {} : { members: node }) }
-  const body = { name, payload: yield* parsePayload(flags), timeoutMs, ...filters }
-  const request = { path: "/system/queries", body, waitMs: timeoutMs }
-  const { missing, responses } = yield* call(flags, request, Schemas.QueryResults, renderResponses)
+  const tags = yield* parseTags(flags.tag)
+  const { missing, responses } = yield* call(flags, "POST /system/queries", {
+    payload: {
+      name,
+      payload: yield* parsePayload(flags),
+      timeoutMs,
+      tags,
+      members: node.length === 0 ? undefined : node
+    },
+    reads: Schemas.QueryResults,
+    timeout: timeoutMs + responseMs
+  }, renderResponses)
   const summary = [
     `${responses.length} of ${responses.length + missing.length} members responded`,
     ...Array.from(
@@ -101,21 +109,21 @@ export const query = Effect.fn("Gossip.query")(function*(
 
 export const tags = Effect.fn("Gossip.tags")(
   function*(flags: Inspect.Flags & { readonly set: List; readonly delete: List }) {
-    const isChange = flags.set.length + flags.delete.length > 0
-    const body = isChange ? { set: yield* parseTags(flags.set), delete: flags.delete } : undefined
-    yield* call(
-      flags,
-      { path: "/system/tags", body },
-      Schemas.Tags,
-      ({ tags }) => Object.entries(tags).map((pair) => pair.join("="))
-    )
+    const reads = Schemas.Tags
+    const render = ({ tags }: typeof reads.Type) => Object.entries(tags).map((pair) => pair.join("="))
+    const set = yield* parseTags(flags.set)
+    yield* flags.set.length + flags.delete.length === 0
+      ? call(flags, "GET /system/tags", { reads }, render)
+      : call(flags, "POST /system/tags", { payload: { set, delete: flags.delete }, reads }, render)
   }
 )
 
 export const join = Effect.fn("Gossip.join")(
   function*({ addresses, ...flags }: Inspect.Flags & { readonly addresses: List }) {
-    if (addresses.length === 0) return yield* usage("specify a member's gossip address, such as 127.0.0.1:7946")
-    yield* call(flags, { path: "/system/join", body: { addresses } }, Schemas.Join, () => [
+    if (!Arr.isReadonlyArrayNonEmpty(addresses)) {
+      return yield* usage("specify a member's gossip address, such as 127.0.0.1:7946")
+    }
+    yield* call(flags, "POST /system/join", { payload: { addresses }, reads: Schemas.Join }, () => [
       `joining ${addresses.join(", ")} in the background; \`shoal members\` shows the result`
     ])
   }

@@ -1,10 +1,11 @@
-/** `shoal members`, `shoal status` and `shoal functions`. With --json, they print the node's response unchanged. */
+/** `shoal members`, `shoal status` and `shoal functions`. Also prints the output of other commands. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Schema from "effect/Schema"
+import type { Route } from "../../admin/AdminRequest.ts"
 import * as MemberFilter from "../../admin/MemberFilter.ts"
-import * as Client from "../Client.ts"
-import { CommandError, UsageError } from "../Failure.ts"
+import * as AdminClient from "../AdminClient.ts"
+import { UsageError } from "../Failure.ts"
 import * as Report from "../Report.ts"
 import { Session } from "../Session.ts"
 import type * as Table from "../Table.ts"
@@ -20,37 +21,23 @@ export const style = (session: Session["Service"]): Table.Style => ({
   width: session.terminal.interactive ? session.terminal.columns() || undefined : undefined
 })
 
-/** Decodes an admin API response. `what` describes the request in error messages. */
-export const decode = <A, I>(
-  schema: Schema.Codec<A, I>,
-  value: unknown,
-  what: string
-): Effect.Effect<A, CommandError> =>
-  Effect.mapError(
-    Schema.decodeUnknownEffect(schema)(value),
-    (error) =>
-      new CommandError({
-        message: `unexpected response to ${what}: ${error.message.split("\n", 1)[0]}`,
-        remedy: "The node may be running a different version of Shoal; use --json to see the raw response."
-      })
-  )
+export const printJson = (value: unknown) =>
+  Session.use(({ print }) => print(`${Formatter.formatJson(value, { space: 2 })}\n`))
 
-/** Creates a command that fetches `path` and prints the response. */
-export const makeCommand = <A, I>(
-  path: string,
-  schema: Schema.Codec<A, I>,
+/** Prints `value` with --json, and `summary` otherwise. */
+export const report = ({ json }: Pick<Flags, "json">, value: unknown, summary: string) =>
+  json ? printJson(value) : Session.use(({ print }) => print(`${summary}\n`))
+
+/** Runs a command that sends one request. Prints the response unchanged with --json, and renders it otherwise. */
+export const show = Effect.fnUntraced(function*<R extends Route, A, I>(
+  flags: Flags,
+  route: R,
+  options: AdminClient.CallOptions<R, A, I>,
   render: (value: A, style: Table.Style) => string
-) =>
-  Effect.fn("Inspect.run")(function*(flags: Flags, select: (value: unknown) => unknown = (value) => value) {
-    const session = yield* Session
-    const server = yield* Client.serverUrl(flags.server, session.env)
-    const value = select(yield* Client.json(server, { method: "GET", path }))
-    if (flags.json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
-    const decoded = yield* decode(schema, value, path)
-    yield* session.print(`${render(decoded, style(session))}\n`)
-  })
-
-const listMembers = makeCommand("/system/members", Report.Members, Report.members)
+) {
+  const { json, read } = yield* AdminClient.send<R>(yield* AdminClient.server(flags), route, options)
+  yield* report(flags, json, flags.json ? "" : render(yield* read<A, I>(options.reads), style(yield* Session)))
+})
 
 /** Lists the members. Filters are applied on the client, because nodes older than 0.3.0 ignore them. */
 export const members = Effect.fnUntraced(function*(flags: Flags & MemberFilter.Filters) {
@@ -58,15 +45,15 @@ export const members = Effect.fnUntraced(function*(flags: Flags & MemberFilter.F
     Effect.fromResult(MemberFilter.parse(flags)),
     (message) => new UsageError({ message })
   )
-  yield* listMembers(
-    flags,
-    (value) =>
-      Schema.is(Report.Members)(value) ? value.filter((member) => matches(member, Report.tagsOf(member))) : value
-  )
+  const { json, read } = yield* AdminClient.send(yield* AdminClient.server(flags), "GET /system/members", {})
+  const select = (all: ReadonlyArray<Report.Member>) => all.filter((member) => matches(member, Report.tagsOf(member)))
+  const table = flags.json ? "" : Report.members(select(yield* read(Report.Members)), style(yield* Session))
+  yield* report(flags, Schema.is(Report.Members)(json) ? select(json) : json, table)
 })
 
-export const status = makeCommand("/system/status", Report.Status, Report.status)
-export const functions = (flags: Flags & { readonly name?: string | undefined }) =>
-  flags.name === undefined
-    ? makeCommand("/system/functions", Report.Functions, Report.functions)(flags)
-    : makeCommand(`/system/functions/${encodeURIComponent(flags.name)}`, Report.Load, Report.load)(flags)
+export const status = (flags: Flags) => show(flags, "GET /system/status", { reads: Report.Status }, Report.status)
+
+export const functions = ({ name, ...flags }: Flags & { readonly name?: string | undefined }) =>
+  name === undefined
+    ? show(flags, "GET /system/functions", { reads: Report.Functions }, Report.functions)
+    : show(flags, "GET /system/functions/:name", { params: { name }, reads: Report.Load }, Report.load)

@@ -1,13 +1,13 @@
 /** `shoal jobs`: inspects and manages background jobs. */
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
-import * as Formatter from "effect/Formatter"
-import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
+import * as AdminRequest from "../../admin/AdminRequest.ts"
 import * as JobSchemas from "../../admin/JobSchemas.ts"
 import { FunctionName } from "../../functions/Manifest.ts"
 import * as Target from "../../functions/protocol/Target.ts"
 import { maxListed, State } from "../../jobs/store/Job.ts"
+import * as AdminClient from "../AdminClient.ts"
 import * as Client from "../Client.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as Report from "../Report.ts"
@@ -15,7 +15,6 @@ import { Session } from "../Session.ts"
 import * as Table from "../Table.ts"
 import * as Inspect from "./Inspect.ts"
 
-const path = "/system/jobs"
 const Listing = Schema.Array(JobSchemas.Job)
 const maxShownBody = 2000
 
@@ -29,23 +28,25 @@ const colors: Readonly<Record<State, Table.Color>> = {
 
 const formatLag = (ms: number): string => ms < 1000 ? "-" : Duration.format(Duration.seconds(Math.floor(ms / 1000)))
 
-export const queues = Inspect.makeCommand(
-  "/system/queues",
-  Schema.Array(JobSchemas.Queue),
-  (all, style) =>
-    all.length === 0 ? "no jobs; enqueue one with `shoal invoke NAME --async`" : Table.render(
-      ["FUNCTION", ...State.literals.map((state) => state.toUpperCase()), "LAG"],
-      all.map((queue) => [
-        queue.function,
-        ...State.literals.map((state) => ({
-          text: String(queue[state]),
-          color: queue[state] > 0 ? colors[state] : undefined
-        })),
-        formatLag(queue.lagMs)
-      ]),
-      style
-    ) + (all.some(({ held = 0 }) => held > 0) ? "\nsome jobs are held; run `shoal jobs held` to see them" : "")
-)
+export const queues = (flags: Inspect.Flags) =>
+  Inspect.show(
+    flags,
+    "GET /system/queues",
+    { reads: Schema.Array(JobSchemas.Queue) },
+    (all, style) =>
+      all.length === 0 ? "no jobs; enqueue one with `shoal invoke NAME --async`" : Table.render(
+        ["FUNCTION", ...State.literals.map((state) => state.toUpperCase()), "LAG"],
+        all.map((queue) => [
+          queue.function,
+          ...State.literals.map((state) => ({
+            text: String(queue[state]),
+            color: queue[state] > 0 ? colors[state] : undefined
+          })),
+          formatLag(queue.lagMs)
+        ]),
+        style
+      ) + (all.some(({ held = 0 }) => held > 0) ? "\nsome jobs are held; run `shoal jobs held` to see them" : "")
+  )
 
 interface ListFlags extends Inspect.Flags {
   readonly name: string | undefined
@@ -74,16 +75,17 @@ export const list = Effect.fn("Jobs.list")(function*(flags: ListFlags) {
   if (!Number.isInteger(limit) || limit < 1 || limit > maxListed) {
     return yield* new UsageError({ message: `--limit: expected an integer from 1 to ${maxListed}` })
   }
-  const query = new URLSearchParams([["limit", String(limit)], ...flags.state.map((state) => ["state", state])])
-  if (flags.name !== undefined) query.set("function", flags.name)
-  if (flags.held) query.set("held", "true")
-  yield* Inspect.makeCommand(`${path}?${query.toString()}`, Listing, (all, style) => {
+  const state = flags.state.filter(Schema.is(State))
+  yield* Inspect.show(flags, "GET /system/jobs", {
+    query: { limit, state, function: flags.name, held: flags.held && "true" },
+    reads: Listing
+  }, (all, style) => {
     const jobs = flags.held ? all.filter(({ held }) => held) : all
     if (jobs.length === 0) return "no matching jobs"
     const head = ["ID", "FUNCTION", "STATE", "ATTEMPTS", "CREATED", "ERROR"]
     const table = Table.render(head, jobs.map(toRow), style, ["CREATED", "ATTEMPTS"])
     return jobs.length < limit ? table : `${table}\nshowing the newest ${limit}; use --limit or --state to see others`
-  })(flags)
+  })
 })
 
 type Line = readonly [label: string, text: string | null]
@@ -124,19 +126,27 @@ interface Flags extends Inspect.Flags {
   readonly id: string
 }
 
-const pathOf = (id: string): Effect.Effect<string, UsageError> =>
+const paramsOf = (id: string): Effect.Effect<{ readonly id: string }, UsageError> =>
   /^\w[\w.:-]{0,127}$/.test(id)
-    ? Effect.succeed(`${path}/${id}`)
+    ? Effect.succeed({ id })
     : Effect.fail(new UsageError({ message: `"${id}" is not a job ID; run \`shoal jobs list\` to see the IDs` }))
 
 export const show = (flags: Flags) =>
-  Effect.flatMap(pathOf(flags.id), (url) => Inspect.makeCommand(url, JobSchemas.Detail, describe)(flags))
+  Effect.flatMap(
+    paramsOf(flags.id),
+    (params) => Inspect.show(flags, "GET /system/jobs/:id", { params, reads: JobSchemas.Detail }, describe)
+  )
 
 const actions = {
-  retry: { done: "requeued", selects: "dead", route: "retry", query: "state=dead" },
-  cancel: { done: "cancelled", selects: "waiting", route: "cancel", query: "state=waiting" },
-  release: { done: "released", selects: "held", route: "retry", query: "held=true" },
-  discard: { done: "discarded", selects: "held", route: "cancel", query: "held=true" }
+  retry: { done: "requeued", selects: "dead", route: "POST /system/jobs/:id/retry", filter: { state: ["dead"] } },
+  cancel: {
+    done: "cancelled",
+    selects: "waiting",
+    route: "POST /system/jobs/:id/cancel",
+    filter: { state: ["waiting"] }
+  },
+  release: { done: "released", selects: "held", route: "POST /system/jobs/:id/retry", filter: { held: "true" } },
+  discard: { done: "discarded", selects: "held", route: "POST /system/jobs/:id/cancel", filter: { held: "true" } }
 } as const
 
 type Action = keyof typeof actions
@@ -148,25 +158,25 @@ const changeAll = Effect.fnUntraced(function*(server: URL, action: Action, name:
     return yield* new UsageError({ message: `--all: "${name}" is not a function name` })
   }
   const session = yield* Session
-  const { query, route, selects } = actions[action]
-  const first = `${path}?${name === undefined ? "" : `function=${name}&`}${query}&limit=${maxListed}`
+  const { filter, route, selects } = actions[action]
   const changeOne = Effect.fnUntraced(function*({ held, id }: JobSchemas.Job) {
     if (selects === "held" && held !== true) return 0 // Nodes on 0.3.0 ignore the filter.
-    const request = { method: "POST", path: `${path}/${id}/${route}` } as const
+    const request = AdminRequest.make(route, { params: { id } })
     const reply = yield* Client.call(server, request)
     if (reply.status === 409) return 0 // The job's state changed after it was listed.
     return yield* Effect.as(Client.ensureSuccess(server, request, reply), 1)
   })
   let count = 0
-  for (let after = "";;) {
-    const request = { method: "GET", path: first + after } as const
+  for (let after: string | undefined;;) {
+    const request = AdminRequest.make("GET /system/jobs", {
+      query: { function: name, ...filter, limit: maxListed, after }
+    })
     const reply = yield* Client.call(server, request)
-    yield* Client.ensureSuccess(server, request, reply)
-    const jobs = yield* Inspect.decode(Listing, Option.getOrUndefined(Client.parseJson(reply.body)), path)
+    const jobs = yield* (yield* AdminClient.parse(server, request, reply)).read(Listing)
     for (const changed of yield* Effect.forEach(jobs, changeOne, { concurrency: 8 })) count += changed
     const next = reply.headers["x-shoal-next"]
     if (next === undefined) return count
-    after = `&after=${String(next)}`
+    after = decodeURIComponent(String(next))
     yield* session.printError(`${actions[action].done} ${count} jobs so far\n`)
   }
 })
@@ -175,26 +185,24 @@ export const change = Effect.fn("Jobs.change")(function*(
   action: Action,
   flags: Inspect.Flags & { readonly id: string | undefined; readonly all: boolean }
 ) {
-  const session = yield* Session
-  const server = yield* Client.serverUrl(flags.server, session.env)
+  const server = yield* AdminClient.server(flags)
   const { done, route, selects } = actions[action]
-  const print = (value: unknown, text: string) =>
-    session.print(`${flags.json ? Formatter.formatJson(value, { space: 2 }) : text}\n`)
   if (flags.all) {
     const count = yield* changeAll(server, action, flags.id)
-    return yield* print(
+    return yield* Inspect.report(
+      flags,
       { function: flags.id ?? null, count },
       `${done} ${count} ${selects} ${count === 1 ? "job" : "jobs"}`
     )
   }
   if (flags.id === undefined) return yield* new UsageError({ message: "pass a job ID, or --all for every held job" })
-  const url = yield* pathOf(flags.id)
+  const params = yield* paramsOf(flags.id)
   if (selects === "held") {
-    const found = yield* Inspect.decode(JobSchemas.Job, yield* Client.json(server, { method: "GET", path: url }), url)
+    const found = yield* AdminClient.call(server, "GET /system/jobs/:id", { params, reads: JobSchemas.Job })
     if (found.held !== true) {
       return yield* new CommandError({ message: `job ${found.id} is ${found.state}, not held`, reason: "job-state" })
     }
   }
-  const job = yield* Client.json(server, { method: "POST", path: `${url}/${route}` })
-  yield* print(job, `${done} ${flags.id}`)
+  const { json } = yield* AdminClient.send(server, route, { params })
+  yield* Inspect.report(flags, json, `${done} ${flags.id}`)
 })

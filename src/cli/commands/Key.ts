@@ -5,13 +5,14 @@
  * rejects any step that would partition the cluster. If a step fails on some members, the error lists them, and the
  * step is safe to repeat. */
 import * as Effect from "effect/Effect"
-import * as Formatter from "effect/Formatter"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import { writeFile } from "node:fs/promises"
+import * as AdminRequest from "../../admin/AdminRequest.ts"
 import * as Schemas from "../../admin/Schemas.ts"
 import * as ClusterKey from "../../membership/ClusterKey.ts"
 import * as SystemError from "../../os/SystemError.ts"
+import * as AdminClient from "../AdminClient.ts"
 import * as Client from "../Client.ts"
 import { Credentials, findLocalToken } from "../Credentials.ts"
 import { CommandError, UsageError } from "../Failure.ts"
@@ -55,8 +56,7 @@ export const generate = Effect.fn("Key.generate")(function*(flags: {
 /** Prints an admin token. This is the token that the user supplied, or a token derived from the user's cluster key. If
  * the user supplied neither, the command contacts the node at `--server` and prints that node's local token. */
 export const token = Effect.fn("Key.token")(function*(flags: Flags) {
-  const session = yield* Session
-  const server = yield* Client.serverUrl(flags.server, session.env)
+  const server = yield* AdminClient.server(flags)
   const token = (yield* Credentials)?.token ?? (yield* findLocalToken((request) => Client.send(server, request)))
   if (token === undefined) {
     return yield* new CommandError({
@@ -65,7 +65,7 @@ export const token = Effect.fn("Key.token")(function*(flags: Flags) {
         "you can instead run this command on the node's machine, as root or as the user that runs the node."
     })
   }
-  yield* session.print(`${flags.json ? Formatter.formatJson({ token }, { space: 2 }) : token}\n`)
+  yield* Inspect.report(flags, { token }, token)
 })
 
 const Keyrings = Schema.Array(pick(Schemas.NodeKeys, "node", "keys", "problem"))
@@ -73,10 +73,10 @@ const Outcomes = Schema.Array(pick(Schemas.Outcome, "node", "problem", "warnings
 
 export const list = Effect.fn("Key.list")(function*(flags: Flags) {
   const session = yield* Session
-  const server = yield* Client.serverUrl(flags.server, session.env)
-  const value = yield* Client.json(server, { method: "GET", path: "/system/keys" })
-  if (flags.json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
-  const keyrings = yield* Inspect.decode(Keyrings, value, "/system/keys")
+  const server = yield* AdminClient.server(flags)
+  const { json, read } = yield* AdminClient.send(server, "GET /system/keys", {})
+  if (flags.json) return yield* Inspect.printJson(json)
+  const keyrings = yield* read(Keyrings)
   const reachable = keyrings.filter(({ problem }) => problem === null)
   const ids = [...new Set(reachable.flatMap(({ keys }) => keys.map(({ id }) => id)))].sort()
   const rows = ids.map((id) => {
@@ -98,22 +98,16 @@ export const list = Effect.fn("Key.list")(function*(flags: Flags) {
 /** Applies one rotation step to all members and reports the result. */
 const step = Effect.fn("Key.step")(function*(
   flags: Flags,
-  request: { readonly method: "POST" | "DELETE"; readonly path: string; readonly body: Schema.Json },
+  request: AdminRequest.AdminRequest<"POST /system/keys" | "POST /system/keys/use" | "DELETE /system/keys">,
   done: string
 ) {
   const session = yield* Session
-  const server = yield* Client.serverUrl(flags.server, session.env)
-  const { body, method, path } = request
-  const value = yield* Client.json(server, {
-    method,
-    path,
-    body: Formatter.formatJson(body),
-    contentType: "application/json"
-  })
-  const outcomes = yield* Inspect.decode(Outcomes, value, path)
+  const server = yield* AdminClient.server(flags)
+  const { json, read } = yield* AdminClient.parse(server, request, yield* Client.call(server, request))
+  const outcomes = yield* read(Outcomes)
   const failed = outcomes.filter(({ problem }) => problem !== null)
   const count = `${outcomes.length - failed.length} of ${outcomes.length} members`
-  yield* session.print(flags.json ? `${Formatter.formatJson(value, { space: 2 })}\n` : `${done} on ${count}\n`)
+  yield* Inspect.report(flags, json, `${done} on ${count}`)
   for (const warning of outcomes.flatMap(({ warnings = [] }) => warnings)) {
     yield* session.printError(`shoal: warning: ${Table.clean(warning)}\n`)
   }
@@ -137,9 +131,9 @@ export const install = Effect.fn("Key.install")(function*(
   if (Result.isFailure(secret)) return yield* new UsageError({ message: secret.failure })
   const doubt = ClusterKey.checkEncoding(secret.success)
   if (doubt !== undefined) yield* printError(`shoal: warning: ${doubt}\n`)
-  const body = yield* KeyToken.installBody(secret.success, flags, env)
+  const payload = yield* KeyToken.installBody(secret.success, flags, env)
   const id = yield* KeyToken.fingerprint(secret.success)
-  yield* step(flags, { method: "POST", path: "/system/keys", body }, `installed ${id}`)
+  yield* step(flags, AdminRequest.make("POST /system/keys", { payload }), `installed ${id}`)
 })
 
 interface StepFlags extends Flags {
@@ -148,7 +142,7 @@ interface StepFlags extends Flags {
 }
 
 export const use = ({ id, force, ...flags }: StepFlags) =>
-  step(flags, { method: "POST", path: "/system/keys/use", body: { id, force } }, `${id} is now the primary key`)
+  step(flags, AdminRequest.make("POST /system/keys/use", { payload: { id, force } }), `${id} is now the primary key`)
 
 export const remove = ({ id, force, ...flags }: StepFlags) =>
-  step(flags, { method: "DELETE", path: "/system/keys", body: { id, force } }, `removed ${id}`)
+  step(flags, AdminRequest.make("DELETE /system/keys", { payload: { id, force } }), `removed ${id}`)

@@ -1,15 +1,14 @@
 /** `shoal leave`: makes a node leave the cluster gracefully and exit. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
-import * as Client from "../Client.ts"
+import * as AdminClient from "../AdminClient.ts"
 import { Session } from "../Session.ts"
 import type { Flags } from "./Inspect.ts"
 
 export const leave = Effect.fn("Leave.leave")(function*(flags: Flags) {
   const session = yield* Session
-  const server = yield* Client.serverUrl(flags.server, session.env)
-  const request = { method: "POST", path: "/system/leave" } as const
-  yield* Client.ensureSuccess(server, request, yield* Client.call(server, request))
+  const server = yield* AdminClient.server(flags)
+  yield* AdminClient.perform(server, "POST /system/leave", {})
   yield* session.print(
     flags.json
       ? `${Formatter.formatJson({ server: server.origin, leaving: true })}\n`

@@ -1,6 +1,5 @@
 /** `shoal login`, `shoal logout` and `shoal context`. None of them prints a token. */
 import * as Effect from "effect/Effect"
-import * as Formatter from "effect/Formatter"
 import { isLoopback } from "../../membership/Loopback.ts"
 import { Identity } from "../../tokens/TokenSchemas.ts"
 import * as TokenText from "../../tokens/TokenText.ts"
@@ -19,10 +18,6 @@ import * as Token from "./Token.ts"
 interface Flags {
   readonly json: boolean
 }
-
-const report = Effect.fnUntraced(function*({ json }: Flags, value: object, summary: string) {
-  yield* (yield* Session).print(`${json ? Formatter.formatJson(value, { space: 2 }) : summary}\n`)
-})
 
 /** Parses the server address. The scheme defaults to HTTP for loopback addresses and to HTTPS for all others. */
 const parseServer = (text: string): Effect.Effect<URL, UsageError> => {
@@ -63,13 +58,13 @@ export const login = Effect.fn("Login.login")(
     // Warn before the prompt, while the user can still cancel.
     yield* PlainHttp.warn(server, "your token")
     const token = yield* readToken
-    const identity = yield* Token.send(server, { method: "GET", path: "/system/identity" }, Identity).pipe(
+    const identity = yield* Token.call(server, "GET /system/identity", { reads: Identity }).pipe(
       Effect.provideService(Credentials, { token, beforeSend: () => Effect.void })
     )
     const others = (yield* Contexts.read).contexts.filter((context) => context.name !== name)
     const file = yield* Contexts.write({ current: name, contexts: [...others, { name, server: server.origin, token }] })
     const holder = identity.token === null ? "" : ` as ${identity.token.name} (${Token.describe(identity.token)})`
-    yield* report(
+    yield* Inspect.report(
       flags,
       { context: name, server: server.origin, file, ...identity },
       `logged in to ${server.origin}${holder}\n` +
@@ -91,7 +86,7 @@ export const logout = Effect.fn("Login.logout")(function*(flags: Flags & { reado
   const { name, server } = context
   const current = saved.current === name ? Contexts.local : saved.current
   yield* Contexts.write({ current, contexts: saved.contexts.filter((each) => each !== context) })
-  yield* report(
+  yield* Inspect.report(
     flags,
     { context: name, server, current },
     `logged out of ${server}; the token remains valid until it expires or is revoked`
@@ -105,12 +100,12 @@ export const list = Effect.fn("Login.list")(function*(flags: Flags) {
   const contexts = [{ name: Contexts.local, server: Client.defaultServer }, ...saved.contexts]
     .map(({ name, server }) => ({ name, server, current: name === selected }))
   const rows = contexts.map(({ current, name, server }) => [name, server, current ? "yes" : "-"])
-  yield* report(flags, contexts, Table.render(["NAME", "SERVER", "CURRENT"], rows, Inspect.style(session)))
+  yield* Inspect.report(flags, contexts, Table.render(["NAME", "SERVER", "CURRENT"], rows, Inspect.style(session)))
 })
 
 export const use = Effect.fn("Login.use")(function*({ name, ...flags }: Flags & { readonly name: string }) {
   const saved = yield* Contexts.read
   const server = (yield* Contexts.find(saved, name))?.server ?? Client.defaultServer
   if (name !== saved.current) yield* Contexts.write({ ...saved, current: name })
-  yield* report(flags, { context: name, server }, `switched to context ${name} (${server})`)
+  yield* Inspect.report(flags, { context: name, server }, `switched to context ${name} (${server})`)
 })

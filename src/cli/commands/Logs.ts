@@ -4,7 +4,7 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Line from "../../telemetry/logs/Line.ts"
 import * as Since from "../../telemetry/logs/Since.ts"
-import * as Client from "../Client.ts"
+import * as AdminClient from "../AdminClient.ts"
 import { UsageError } from "../Failure.ts"
 import * as LogStream from "../LogStream.ts"
 import * as LogText from "../LogText.ts"
@@ -24,8 +24,8 @@ export interface LogsFlags extends Flags {
 
 export const logs = Effect.fn("Logs.logs")(function*(flags: LogsFlags) {
   const session = yield* Session
-  const server = yield* Client.serverUrl(flags.server, session.env)
-  if (flags.name !== undefined) yield* Versions.pathOf(flags.name)
+  const server = yield* AdminClient.server(flags)
+  if (flags.name !== undefined) yield* Versions.checkName(flags.name)
   const query = yield* queryOf(flags)
   if (flags.follow) yield* session.serving
   const style = { color: session.terminal.color, named: flags.name === undefined }
@@ -43,7 +43,8 @@ export const logs = Effect.fn("Logs.logs")(function*(flags: LogsFlags) {
 })
 
 const queryOf = Effect.fnUntraced(function*({ call, follow, level, name, since, tail }: LogsFlags) {
-  if (level !== undefined && !Line.levels.some((known) => known === level)) {
+  const known = Line.levels.find((each) => each === level)
+  if (known !== level) {
     return yield* new UsageError({ message: `--level: "${level}" is not one of ${Line.levels.join(", ")}` })
   }
   if (tail !== undefined && !/^\d{1,9}$/.test(tail)) {
@@ -57,11 +58,11 @@ const queryOf = Effect.fnUntraced(function*({ call, follow, level, name, since, 
     })
   }
   return {
-    ...(name === undefined ? {} : { function: name }),
-    ...(follow ? { follow: "true" } : {}),
-    ...(level === undefined ? {} : { level }),
-    ...(call === undefined ? {} : { call }),
-    ...(Option.isNone(from) ? {} : { since: Since.format(from.value) }),
-    ...(tail === undefined ? {} : { tail })
-  }
+    function: name,
+    follow: follow || undefined,
+    level: known,
+    call,
+    since: Option.getOrUndefined(Option.map(from, Since.format)),
+    tail: tail === undefined ? undefined : Number(tail)
+  } satisfies LogStream.Options["query"]
 })

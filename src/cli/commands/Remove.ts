@@ -1,7 +1,7 @@
 /** `shoal remove`: removes a function, or erases one of its versions. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
-import * as Client from "../Client.ts"
+import * as AdminClient from "../AdminClient.ts"
 import { Session } from "../Session.ts"
 import type { Flags } from "./Inspect.ts"
 import * as Versions from "./Versions.ts"
@@ -9,15 +9,8 @@ import * as Versions from "./Versions.ts"
 export const remove = Effect.fn("Remove.remove")(function*(flags: Flags & { readonly name: string }) {
   if (flags.name.includes("@")) return yield* Versions.erase(flags)
   const session = yield* Session
-  const server = yield* Client.serverUrl(flags.server, session.env)
-  const body = Formatter.formatJson({ functionName: flags.name })
-  const reply = yield* Client.call(server, {
-    method: "DELETE",
-    path: "/system/functions",
-    body,
-    contentType: "application/json"
-  })
-  yield* Client.ensureSuccess(server, { method: "DELETE", path: "/system/functions" }, reply)
+  const server = yield* AdminClient.server(flags)
+  yield* AdminClient.perform(server, "DELETE /system/functions", { payload: { functionName: flags.name } })
   yield* session.print(
     flags.json ? `${Formatter.formatJson({ name: flags.name, removed: true })}\n` : `removed ${flags.name}\n`
   )

@@ -3,19 +3,19 @@
  * Each function is restored atomically, and repeating the command is safe. */
 import * as Arr from "effect/Array"
 import * as Effect from "effect/Effect"
-import * as Formatter from "effect/Formatter"
 import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
+import type { Input, Route } from "../../admin/AdminRequest.ts"
 import type * as Archive from "../../admin/backup/Archive.ts"
 import { type Restore, Restored, type SavedFunction } from "../../admin/backup/BackupSchemas.ts"
 import * as Snapshot from "../../catalog/Snapshot.ts"
 import * as Manifest from "../../functions/Manifest.ts"
 import * as RolloutState from "../../rollout/RolloutState.ts"
 import * as TokenSchemas from "../../tokens/TokenSchemas.ts"
+import * as AdminClient from "../AdminClient.ts"
 import * as BackupFile from "../BackupFile.ts"
 import * as BackupSecrets from "../BackupSecrets.ts"
-import * as Client from "../Client.ts"
 import { CommandError } from "../Failure.ts"
 import * as Progress from "../Progress.ts"
 import { Session } from "../Session.ts"
@@ -54,20 +54,14 @@ interface Run {
 
 /** Sends a request and retries transient failures, such as during a change of master. All restore requests are
  * idempotent. */
-const send = (server: URL, request: Client.Request): Effect.Effect<unknown, CommandError> =>
-  Client.json(server, request, "60 seconds").pipe(
+const send = <R extends Route>(server: URL, route: R, input: Input<R>): AdminClient.Result<R> =>
+  AdminClient.send<R>(server, route, Object.assign({ timeout: 60_000 }, input)).pipe(
     Effect.retry({ while: ({ retryable }) => retryable === true, times: 3, schedule: Schedule.exponential(250) }),
     Effect.mapError(Backup.explainOldNode)
   )
 
-const post = (server: URL, request: Restore): Effect.Effect<Restored, CommandError> =>
-  send(server, {
-    method: "POST",
-    path: "/system/restore",
-    contentType: "application/json",
-    body: JSON.stringify(request)
-  })
-    .pipe(Effect.flatMap((response) => Inspect.decode(Restored, response, "the restore")))
+const post = (server: URL, payload: Restore): Effect.Effect<Restored, CommandError> =>
+  Effect.flatMap(send(server, "POST /system/restore", { payload }), ({ read }) => read(Restored, "the restore"))
 
 const begin = Effect.fnUntraced(function*(run: Run, saved: SavedFunction) {
   const { name } = saved.function
@@ -80,7 +74,7 @@ const begin = Effect.fnUntraced(function*(run: Run, saved: SavedFunction) {
 
 const upload = Effect.fnUntraced(function*({ current, flags, server }: Run, { bytes, digest, kind }: Archive.Blob) {
   if (flags.dryRun || current === undefined || current.preview.missing.length === 0) return
-  yield* send(server, { method: "PUT", path: `/system/${kind}/${digest}`, body: bytes })
+  yield* send(server, `PUT /system/${kind}/:digest`, { params: { digest }, payload: bytes })
 })
 
 const finish = Effect.fnUntraced(function*(run: Run) {
@@ -179,7 +173,11 @@ const restoreSecrets = Effect.fnUntraced(function*(server: URL, inventory: Backu
   const saved = flags.skipSecrets === true ? [] : inventory.secretsOf(flags.names)
   if (saved.length === 0) return []
   const session = yield* Session
-  const rows = yield* BackupSecrets.restore(saved, { ...flags, server, send })
+  const rows = yield* BackupSecrets.restore(saved, {
+    ...flags,
+    server,
+    send: (payload) => send(server, "POST /system/restore/secrets", { payload })
+  })
   const cells = rows.map(({ name, outcome }) => [name, outcome])
   if (!flags.json) {
     yield* session.print(`${Table.render(["SECRET OR KEY", "RESULT"], cells, Inspect.style(session))}\n\n`)
@@ -191,13 +189,14 @@ const restoreSecrets = Effect.fnUntraced(function*(server: URL, inventory: Backu
 const restoreTokens = Effect.fnUntraced(function*(server: URL, inventory: BackupFile.Inventory, flags: Flags) {
   if (flags.skipTokens === true || flags.names.length > 0 || inventory.tokens.length === 0) return []
   const session = yield* Session
-  const batches = yield* Effect.forEach(Arr.chunksOf(inventory.tokens, TokenSchemas.maxRestoreBatch), (tokens) => {
-    const body = JSON.stringify({ tokens, dryRun: flags.dryRun } satisfies TokenSchemas.Restore)
-    return Effect.flatMap(
-      send(server, { method: "POST", path: "/system/restore/tokens", contentType: "application/json", body }),
-      (response) => Inspect.decode(Schema.Array(TokenSchemas.Restored), response, "the restore")
-    )
-  })
+  const batches = yield* Effect.forEach(
+    Arr.chunksOf(inventory.tokens, TokenSchemas.maxRestoreBatch),
+    (tokens) =>
+      Effect.flatMap(
+        send(server, "POST /system/restore/tokens", { payload: { tokens, dryRun: flags.dryRun } }),
+        ({ read }) => read(Schema.Array(TokenSchemas.Restored), "the restore")
+      )
+  )
   const rows = batches.flat()
   const cells = rows.map(({ id, name, outcome }) => [name, id, outcome])
   if (!flags.json) yield* session.print(`${Table.render(["TOKEN", "ID", "RESULT"], cells, Inspect.style(session))}\n\n`)
@@ -210,9 +209,8 @@ const restoreTokens = Effect.fnUntraced(function*(server: URL, inventory: Backup
 })
 
 export const restore = Effect.fn("Restore.restore")(function*(flags: Flags) {
-  const { env, print } = yield* Session
   const { dryRun, file } = flags
-  const server = yield* Client.serverUrl(flags.server, env)
+  const server = yield* AdminClient.server(flags)
   const events = yield* BackupFile.open(file)
   const inventory = new BackupFile.Inventory()
   yield* Progress.unless(flags.json, () => `verifying: ${inventory.progress}`, Stream.runForEach(events, inventory.add))
@@ -246,11 +244,6 @@ export const restore = Effect.fn("Restore.restore")(function*(flags: Flags) {
     })
   }
   const changed = run.rows.filter(({ outcome }) => ["restored", "overwritten", "repaired"].includes(outcome)).length
-  yield* print(
-    flags.json
-      ? `${Formatter.formatJson(result, { space: 2 })}\n`
-      : `${dryRun ? "would restore" : "restored"} ${
-        BackupFile.count(changed, "function")
-      } from the backup created at ${result.createdAt}\n`
-  )
+  const summary = `${dryRun ? "would restore" : "restored"} ${BackupFile.count(changed, "function")}`
+  yield* Inspect.report(flags, result, `${summary} from the backup created at ${result.createdAt}`)
 }, Effect.scoped)

@@ -1,14 +1,13 @@
 /** `shoal rollout NAME`, and the canary flags of `shoal deploy`. */
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
-import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
 import type * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Schemas from "../../admin/Schemas.ts"
 import * as ShareText from "../../config/ShareText.ts"
 import * as DurationText from "../../os/DurationText.ts"
-import * as Client from "../Client.ts"
+import * as AdminClient from "../AdminClient.ts"
 import { UsageError } from "../Failure.ts"
 import * as Progress from "../Progress.ts"
 import * as Report from "../Report.ts"
@@ -143,30 +142,28 @@ export interface Flags extends Inspect.Flags {
   readonly share?: string | undefined
 }
 
-const actions = ["status", "promote", "pause", "resume", "abort"]
+const actions = ["status", ...Schemas.RolloutCommand.fields.action.literals] as const
 
 /** Long enough for every node to acknowledge the change. */
-const requestTimeout = "30 seconds"
+const timeout = "30 seconds"
 
 export const rollout = Effect.fn("Rollout.rollout")(function*(flags: Flags) {
   const session = yield* Session
   const { action = "status", json, name } = flags
-  if (!actions.includes(action)) {
+  if (!Schema.is(Schema.Literals(actions))(action)) {
     return yield* new UsageError({ message: `unknown action "${action}"; expected one of ${actions.join(", ")}` })
   }
   const share = flags.share === undefined ? undefined : yield* checkShare(ShareText.parse(flags.share))
   if (share !== undefined && action !== "promote") {
     return yield* new UsageError({ message: "--share can only be used with `promote`" })
   }
-  const server = yield* Client.serverUrl(flags.server, session.env)
-  const path = `${yield* Versions.pathOf(name)}/rollout`
-  const body = Formatter.formatJson({ action, ...(share === undefined ? {} : { share }) })
-  const request: Client.Request = action === "status"
-    ? { method: "GET", path }
-    : { method: "POST", path, body, contentType: "application/json" }
-  const send = Effect.mapError(Client.json(server, request, requestTimeout), Versions.explainOldNode)
-  const value = yield* json ? send : Progress.during(`waiting for the rollout status of ${name}`, send)
-  if (json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
-  const decoded = yield* Inspect.decode(Rollout, value, "the rollout request")
-  yield* session.print(`${describe(decoded, Inspect.style(session))}\n`)
+  const server = yield* AdminClient.server(flags)
+  const params = yield* Versions.checkName(name)
+  const send = action === "status"
+    ? AdminClient.send(server, "GET /system/functions/:name/rollout", { params, timeout })
+    : AdminClient.send(server, "POST /system/functions/:name/rollout", { params, payload: { action, share }, timeout })
+  const waiting = Progress.unless(json, `waiting for the rollout status of ${name}`, send)
+  const response = yield* Effect.mapError(waiting, Versions.explainOldNode)
+  if (json) return yield* Inspect.printJson(response.json)
+  yield* session.print(`${describe(yield* response.read(Rollout, "the rollout request"), Inspect.style(session))}\n`)
 })

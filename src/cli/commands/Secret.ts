@@ -1,11 +1,11 @@
 /** `shoal secret set`, `shoal secret list` and `shoal secret remove`. */
 import * as Effect from "effect/Effect"
-import * as Formatter from "effect/Formatter"
 import * as Schema from "effect/Schema"
+import type { Route } from "../../admin/AdminRequest.ts"
 import { isName, nameRule } from "../../functions/options/Secrets.ts"
 import { Changed, Listed } from "../../secrets/SecretSchemas.ts"
 import { minMaskedLength } from "../../secrets/SecretValue.ts"
-import * as Client from "../Client.ts"
+import * as AdminClient from "../AdminClient.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as PlainHttp from "../PlainHttp.ts"
 import * as Report from "../Report.ts"
@@ -24,10 +24,10 @@ const unsupported = new CommandError({
   remedy: "Upgrade the cluster to Shoal 0.3.0 or later."
 })
 
-const send = <A, I>(server: URL, request: Client.Request, schema: Schema.Codec<A, I>): Effect.Effect<A, CommandError> =>
-  Client.json(server, request, "30 seconds").pipe(
-    Effect.mapError((error) => error.answer?.["reason"] === "not-found" ? unsupported : error),
-    Effect.flatMap((response) => Inspect.decode(schema, response, request.path))
+const call = <R extends Route, A, I>(server: URL, route: R, options: AdminClient.CallOptions<R, A, I>) =>
+  Effect.mapError(
+    AdminClient.call<R, A, I>(server, route, Object.assign({ timeout: 30_000 }, options)),
+    (error) => error.answer?.["reason"] === "not-found" ? unsupported : error
   )
 
 /** Validates a secret's name. The error does not echo the input, because the user may have typed NAME=VALUE. */
@@ -37,8 +37,8 @@ const checkName = (name: string): Effect.Effect<void, UsageError> =>
   )
 
 const report = Effect.fnUntraced(function*(flags: Inspect.Flags, changed: Changed, summary: string) {
-  const { print, printError } = yield* Session
-  yield* print(`${flags.json ? Formatter.formatJson(changed, { space: 2 }) : summary}\n`)
+  const { printError } = yield* Session
+  yield* Inspect.report(flags, changed, summary)
   if (changed.pending.length === 0) return
   yield* printError(
     `shoal: warning: ${
@@ -48,17 +48,12 @@ const report = Effect.fnUntraced(function*(flags: Inspect.Flags, changed: Change
 })
 
 export const store = (server: URL, { name, value }: { readonly name: string; readonly value: string }) =>
-  send(server, {
-    method: "PUT",
-    path: `/system/secrets/${name}`,
-    contentType: "application/json",
-    body: JSON.stringify({ value })
-  }, Changed)
+  call(server, "PUT /system/secrets/:name", { params: { name }, payload: { value }, reads: Changed })
 
 export const set = Effect.fn("Secret.set")(function*({ name, ...flags }: Flags) {
-  const { env, printError } = yield* Session
+  const { printError } = yield* Session
   yield* checkName(name)
-  const server = yield* Client.serverUrl(flags.server, env)
+  const server = yield* AdminClient.server(flags)
   yield* PlainHttp.warn(server, "the secret")
   const value = yield* SecretInput.read(`Value of ${name}`)
   if (value.length < minMaskedLength) {
@@ -77,8 +72,12 @@ export const set = Effect.fn("Secret.set")(function*({ name, ...flags }: Flags) 
 export const remove = Effect.fn("Secret.remove")(
   function*({ force, name, ...flags }: Flags & { readonly force: boolean }) {
     yield* checkName(name)
-    const server = yield* Client.serverUrl(flags.server, (yield* Session).env)
-    const changed = yield* send(server, { method: "DELETE", path: `/system/secrets/${name}?force=${force}` }, Changed)
+    const server = yield* AdminClient.server(flags)
+    const changed = yield* call(server, "DELETE /system/secrets/:name", {
+      params: { name },
+      query: { force },
+      reads: Changed
+    })
     const detail = changed.usedBy.length === 0 ? "" : `; ${changed.usedBy.join(", ")} cannot run until it is set again`
     yield* report(flags, changed, `removed ${name}${detail}`)
   }
@@ -86,9 +85,9 @@ export const remove = Effect.fn("Secret.remove")(
 
 export const list = Effect.fn("Secret.list")(function*(flags: Inspect.Flags) {
   const session = yield* Session
-  const server = yield* Client.serverUrl(flags.server, session.env)
-  const secrets = yield* send(server, { method: "GET", path: "/system/secrets" }, Schema.Array(Listed))
-  if (flags.json) return yield* session.print(`${Formatter.formatJson(secrets, { space: 2 })}\n`)
+  const server = yield* AdminClient.server(flags)
+  const secrets = yield* call(server, "GET /system/secrets", { reads: Schema.Array(Listed) })
+  if (flags.json) return yield* Inspect.printJson(secrets)
   if (secrets.length === 0) return yield* session.print("no secrets; create one with `shoal secret set NAME`\n")
   const rows = secrets.map(({ name, status, updatedAt, usedBy }): ReadonlyArray<Table.Cell> => [
     name,

@@ -1,16 +1,16 @@
 /** `shoal token create`, `shoal token list` and `shoal token revoke`. */
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
-import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import { hash } from "node:crypto"
+import type { Payload, Route } from "../../admin/AdminRequest.ts"
 import * as Secrets from "../../functions/options/Secrets.ts"
 import * as Grant from "../../functions/protocol/Grant.ts"
 import * as DurationText from "../../os/DurationText.ts"
 import { Created, Listed, maxLifetimeDays, Revoked } from "../../tokens/TokenSchemas.ts"
 import * as TokenText from "../../tokens/TokenText.ts"
-import * as Client from "../Client.ts"
+import * as AdminClient from "../AdminClient.ts"
 import { UsageError } from "../Failure.ts"
 import * as Report from "../Report.ts"
 import { Session } from "../Session.ts"
@@ -27,13 +27,12 @@ interface CreateFlags extends Flags, Record<Grant.Resource, ReadonlyArray<string
   readonly expires: string | undefined
 }
 
-const path = "/system/tokens"
 const resources = ["functions", "secrets", "domains"] as const
 
-export const send = <A, I>(server: URL, request: Client.Request, schema: Schema.Codec<A, I>) =>
-  Client.json(server, request, "30 seconds").pipe(
-    Effect.mapError(Versions.explainOldNode),
-    Effect.flatMap((response) => Inspect.decode(schema, response, request.path))
+export const call = <R extends Route, A, I>(server: URL, route: R, options: AdminClient.CallOptions<R, A, I>) =>
+  Effect.mapError(
+    AdminClient.call<R, A, I>(server, route, Object.assign({ timeout: 30_000 }, options)),
+    Versions.explainOldNode
   )
 
 const describeLimits = (grant: Grant.Grant): string =>
@@ -59,14 +58,18 @@ const parseLifetime = (text: string): Effect.Effect<number | undefined, UsageErr
   )
 }
 
-const findProblem = ({ name, scope = "deploy", ...limits }: CreateFlags): string | undefined => {
-  if (!TokenText.isName(name)) return `token names must be ${TokenText.nameRule}`
-  if (!Schema.is(Listed.fields.scope)(scope)) return `--scope: expected one of ${Grant.scopes.join(", ")}`
+/** Validates the flags and returns the token's scope. */
+const checkFlags = Effect.fnUntraced(function*({ name, scope = "deploy", ...limits }: CreateFlags) {
+  const usage = (message: string) => new UsageError({ message })
+  if (!TokenText.isName(name)) return yield* usage(`token names must be ${TokenText.nameRule}`)
+  if (!Schema.is(Listed.fields.scope)(scope)) return yield* usage(`--scope: expected one of ${Grant.scopes.join(", ")}`)
   if (scope !== "deploy" && resources.some((resource) => limits[resource].length > 0)) {
-    return "--function, --secret and --domain only apply to the deploy scope"
+    return yield* usage("--function, --secret and --domain only apply to the deploy scope")
   }
-  return limits.secrets.every(Secrets.isName) ? undefined : `--secret: secret names must be ${Secrets.nameRule}`
-}
+  if (!limits.secrets.every(Secrets.isName)) return yield* usage(`--secret: secret names must be ${Secrets.nameRule}`)
+  yield* Effect.forEach(limits.functions, Versions.checkName, { discard: true })
+  return scope
+})
 
 const warnPending = Effect.fnUntraced(function*(pending: ReadonlyArray<string>, consequence: string) {
   if (pending.length === 0) return
@@ -77,19 +80,15 @@ const warnPending = Effect.fnUntraced(function*(pending: ReadonlyArray<string>, 
 
 /** Prints only the token to stdout, so that it can be piped into a CI system's secret store. */
 export const create = Effect.fn("Token.create")(function*(flags: CreateFlags) {
-  const { env, print, printError } = yield* Session
-  const problem = findProblem(flags)
-  if (problem !== undefined) return yield* new UsageError({ message: problem })
-  yield* Effect.forEach(flags.functions, Versions.pathOf, { discard: true })
-  const body = Formatter.formatJson({
+  const { printError } = yield* Session
+  const payload: Payload<"POST /system/tokens"> = {
     name: flags.name,
-    scope: flags.scope ?? "deploy",
+    scope: yield* checkFlags(flags),
     expiresInMs: yield* parseLifetime(flags.expires ?? "90d"),
     ...Object.fromEntries(resources.flatMap((key) => flags[key].length === 0 ? [] : [[key, flags[key]]]))
-  })
-  const server = yield* Client.serverUrl(flags.server, env)
-  const created = yield* send(server, { method: "POST", path, contentType: "application/json", body }, Created)
-  yield* print(`${flags.json ? Formatter.formatJson(created, { space: 2 }) : created.token}\n`)
+  }
+  const created = yield* call(yield* AdminClient.server(flags), "POST /system/tokens", { payload, reads: Created })
+  yield* Inspect.report(flags, created, created.token)
   if (!flags.json) {
     yield* printError(
       `created the token ${created.name} (${describe(created)})\n` +
@@ -109,22 +108,21 @@ const toRow = (token: Listed): ReadonlyArray<Table.Cell> => [
 ]
 
 export const list = (flags: Inspect.Flags) =>
-  Inspect.makeCommand(path, Schema.Array(Listed), (tokens, style) =>
+  Inspect.show(flags, "GET /system/tokens", { reads: Schema.Array(Listed) }, (tokens, style) =>
     tokens.length === 0
       ? "no tokens; create one with `shoal token create NAME`"
-      : Table.render(["NAME", "ID", "SCOPE", "STATUS", "EXPIRES", "LIMITED TO"], tokens.map(toRow), style))(flags)
+      : Table.render(["NAME", "ID", "SCOPE", "STATUS", "EXPIRES", "LIMITED TO"], tokens.map(toRow), style))
 
 /** Revokes a token by name, ID or value. Accepting the value lets a user revoke a leaked token without knowing its
  * name. The value is hashed locally to get the ID, and is never sent. */
 export const revoke = Effect.fn("Token.revoke")(function*({ name, ...flags }: Flags) {
-  const { env, print } = yield* Session
   const target = TokenText.isToken(name) ? TokenText.idOf(hash("sha256", name)) : name
   if (!TokenText.isName(target)) {
     return yield* new UsageError({ message: "expected a token's name or ID; `shoal token list` shows both" })
   }
-  const server = yield* Client.serverUrl(flags.server, env)
-  const result = yield* send(server, { method: "DELETE", path: `${path}/${target}` }, Revoked)
+  const server = yield* AdminClient.server(flags)
+  const result = yield* call(server, "DELETE /system/tokens/:name", { params: { name: target }, reads: Revoked })
   const summary = `revoked ${result.revoked.map((token) => `${token.name} (${token.id})`).join(", ")}`
-  yield* print(`${flags.json ? Formatter.formatJson(result, { space: 2 }) : summary}\n`)
+  yield* Inspect.report(flags, result, summary)
   yield* warnPending(result.pending, "may still accept the token")
 })

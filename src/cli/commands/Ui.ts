@@ -1,12 +1,11 @@
 /** `shoal ui`: opens the dashboard and prints its login token. The token is not included in the URL, because URLs
  * appear in the browser history and in process lists. */
 import * as Effect from "effect/Effect"
-import * as Formatter from "effect/Formatter"
 import { spawn } from "node:child_process"
 import { platform } from "node:os"
 import * as Schemas from "../../admin/Schemas.ts"
 import * as TokenText from "../../tokens/TokenText.ts"
-import * as Client from "../Client.ts"
+import * as AdminClient from "../AdminClient.ts"
 import { CommandError } from "../Failure.ts"
 import { pick } from "../Responses.ts"
 import { Session } from "../Session.ts"
@@ -47,14 +46,13 @@ const noDashboard = new CommandError({
 export const ui = Effect.fn("Ui.ui")(function*(flags: Inspect.Flags & { readonly noOpen: boolean }) {
   const session = yield* Session
   const { env, print } = session
-  const server = yield* Client.serverUrl(flags.server, env)
-  const value = yield* Client.json(server, { method: "POST", path: "/system/token" }).pipe(
+  const server = yield* AdminClient.server(flags)
+  const { token } = yield* AdminClient.call(server, "POST /system/token", { reads: TokenResponse }).pipe(
     Effect.mapError((error) => error.answer?.["reason"] === "not-found" ? noDashboard : error)
   )
-  const { token } = yield* Inspect.decode(TokenResponse, value, "/system/token")
   const url = new URL("/ui", server)
   const opened = !flags.noOpen && (yield* openBrowser(url, env))
-  if (flags.json) return yield* print(`${Formatter.formatJson({ url: url.href, token, opened }, { space: 2 })}\n`)
+  if (flags.json) return yield* Inspect.printJson({ url: url.href, token, opened })
   const note = TokenText.isToken(token)
     ? "this is your access token, so the dashboard has the same permissions"
     : "it expires when the node stops or the cluster key is removed"

@@ -4,9 +4,10 @@ import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
 import * as Schemas from "../../admin/Schemas.ts"
 import * as UpgradeText from "../../admin/UpgradeText.ts"
-import * as Client from "../Client.ts"
+import * as AdminClient from "../AdminClient.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as FallbackNodes from "../FallbackNodes.ts"
 import * as Progress from "../Progress.ts"
@@ -26,10 +27,9 @@ export interface Flags extends Inspect.Flags {
 type Status = Schemas.ReleaseStatus
 type Upgrade = Schemas.Upgrade
 
-const path = "/system/release"
-const actions = ["status", ...Schemas.ReleaseCommand.fields.action.literals]
+const actions = ["status", ...Schemas.ReleaseCommand.fields.action.literals] as const
 /** Long enough for the cluster to replicate the upgrade record. */
-const requestTimeout = "30 seconds"
+const timeout = "30 seconds"
 
 const nodeColor = (state: string): Table.Color | undefined =>
   state === "failed" ? "red" : state === "serving" ? "green" : undefined
@@ -118,7 +118,7 @@ const makePoller = (first: URL) => {
   const poll = Effect.gen(function*() {
     let failure: CommandError | undefined
     for (let tries = 0; tries < maxAttempts; tries++) {
-      const answer = yield* Effect.result(Client.json(server, { method: "GET", path }, "5 seconds"))
+      const answer = yield* Effect.result(AdminClient.send(server, "GET /system/release", { timeout: "5 seconds" }))
       if (Result.isSuccess(answer)) {
         if (known.length === 0 || tries > 0) known = yield* FallbackNodes.discover(server)
         return answer.success
@@ -157,11 +157,11 @@ const follow = Effect.fnUntraced(function*(server: URL, isJson: boolean, before:
   const seen = new Set(before?.release?.steps.slice(0, -1).map(keyOf))
   let last = ""
   while (true) {
-    const value = yield* poll
-    const status = yield* Inspect.decode(Schemas.ReleaseStatus, value, "the upgrade request")
+    const { json, read } = yield* poll
+    const status = yield* read(Schemas.ReleaseStatus, "the upgrade request")
     const { release } = status
     if (isJson) {
-      const line = Formatter.formatJson(value)
+      const line = Formatter.formatJson(json)
       if (line !== last) yield* session.print(`${line}\n`)
       last = line
     } else if (release !== null) {
@@ -181,7 +181,7 @@ const follow = Effect.fnUntraced(function*(server: URL, isJson: boolean, before:
 export const upgrade = Effect.fn("Upgrade.upgrade")(function*(flags: Flags) {
   const session = yield* Session
   const { action = "status", json, version } = flags
-  if (!actions.includes(action)) {
+  if (!Schema.is(Schema.Literals(actions))(action)) {
     const hint = /^v?\d+\./.test(action) ? `; did you mean \`shoal upgrade apply ${action}\`?` : ""
     return yield* new UsageError({
       message: `unknown action "${action}"; expected one of ${actions.join(", ")}${hint}`
@@ -190,17 +190,16 @@ export const upgrade = Effect.fn("Upgrade.upgrade")(function*(flags: Flags) {
   if (version !== undefined && action !== "apply") {
     return yield* new UsageError({ message: `"${version}": only \`apply\` takes a version` })
   }
-  const server = yield* Client.serverUrl(flags.server, session.env)
+  const server = yield* AdminClient.server(flags)
   let before: Status | undefined
   if (action !== "status" || !flags.follow) {
-    const body = Formatter.formatJson({ action, ...(version === undefined ? {} : { version }) })
-    const request: Client.Request = action === "status"
-      ? { method: "GET", path }
-      : { method: "POST", path, body, contentType: "application/json" }
-    const send = Effect.mapError(Client.json(server, request, requestTimeout), Versions.explainOldNode)
-    const value = yield* json ? send : Progress.during("waiting for the cluster to respond", send)
-    if (!flags.follow && json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
-    before = yield* Inspect.decode(Schemas.ReleaseStatus, value, "the upgrade request")
+    const send = action === "status"
+      ? AdminClient.send(server, "GET /system/release", { timeout })
+      : AdminClient.send(server, "POST /system/release", { payload: { action, version }, timeout })
+    const waiting = Progress.unless(json, "waiting for the cluster to respond", send)
+    const response = yield* Effect.mapError(waiting, Versions.explainOldNode)
+    if (!flags.follow && json) return yield* Inspect.printJson(response.json)
+    before = yield* response.read(Schemas.ReleaseStatus, "the upgrade request")
     if (!flags.follow) return yield* session.print(`${describe(before, Inspect.style(session))}\n`)
   }
   yield* Effect.mapError(

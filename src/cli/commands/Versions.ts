@@ -4,8 +4,9 @@ import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
+import * as AdminRequest from "../../admin/AdminRequest.ts"
 import * as Schemas from "../../admin/Schemas.ts"
-import * as Client from "../Client.ts"
+import * as AdminClient from "../AdminClient.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as Progress from "../Progress.ts"
 import * as ProgressStream from "../ProgressStream.ts"
@@ -64,9 +65,9 @@ const render = (described: FunctionDetails, running: ActiveRollout | undefined, 
     : `${table}\n\`shoal rollback ${name}\` rolls back to ${Report.shortVersion(previous)}`
 }
 
-/** Validates a function name and returns its admin API path. */
-export const pathOf = (name: string): Effect.Effect<string, UsageError> =>
-  /^[a-z0-9-]{1,63}$/.test(name) ? Effect.succeed(`/system/functions/${name}`) : Effect.fail(
+/** Validates a function name and returns it as path parameters. */
+export const checkName = (name: string): Effect.Effect<{ readonly name: string }, UsageError> =>
+  /^[a-z0-9-]{1,63}$/.test(name) ? Effect.succeed({ name }) : Effect.fail(
     new UsageError({
       message: `"${name}" is not a valid function name; \`shoal functions\` lists the deployed functions`
     })
@@ -84,44 +85,35 @@ export const explainOldNode = (error: CommandError): CommandError =>
 
 export const versions = Effect.fn("Versions.versions")(function*(flags: Flags) {
   const session = yield* Session
-  const server = yield* Client.serverUrl(flags.server, session.env)
-  const value = yield* Client.json(server, { method: "GET", path: yield* pathOf(flags.name) })
-  if (flags.json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
-  const described = yield* Inspect.decode(FunctionDetails, value, "the version lookup")
-  const rollout = yield* Effect.option(
-    Client.json(server, { method: "GET", path: `${yield* pathOf(flags.name)}/rollout` })
-  )
-  const running = Option.filter(
-    Option.flatMap(rollout, Schema.decodeUnknownOption(ActiveRollout)),
-    ({ phase }) => phase !== "over"
-  )
+  const server = yield* AdminClient.server(flags)
+  const params = yield* checkName(flags.name)
+  const { json, read } = yield* AdminClient.send(server, "GET /system/functions/:name", { params })
+  if (flags.json) return yield* Inspect.printJson(json)
+  const described = yield* read(FunctionDetails, "the version lookup")
+  const rollout = AdminClient.call(server, "GET /system/functions/:name/rollout", { params, reads: ActiveRollout })
+  const running = Option.filter(yield* Effect.option(rollout), ({ phase }) => phase !== "over")
   yield* session.print(`${render(described, Option.getOrUndefined(running), Inspect.style(session))}\n`)
 })
 
 const RolledBack = pick(Schemas.RolledBack, "version", "former", "unconfirmed")
 
 /** Must exceed the node's own timeouts for the startup check, replication and acknowledgments. */
-const requestTimeout = "40 seconds"
+const timeout = "40 seconds"
 
 /** Rolls a function back. Accepts `NAME@VERSION` as shorthand for `NAME --to VERSION`. */
 export const rollback = Effect.fn("Versions.rollback")(function*(flags: Flags & { readonly to: string | undefined }) {
   const session = yield* Session
-  const server = yield* Client.serverUrl(flags.server, session.env)
+  const server = yield* AdminClient.server(flags)
   const [name = "", at] = flags.name.split("@", 2)
   const { to = at } = flags
-  const path = `${yield* pathOf(name)}/rollback`
-  const body = Formatter.formatJson(to === undefined ? {} : { version: to })
-  const send = ProgressStream.json(
-    server,
-    { method: "POST", path, body, contentType: "application/json" },
-    requestTimeout
+  const params = yield* checkName(name)
+  const request = AdminRequest.make("POST /system/functions/:name/rollback", { params, payload: { version: to } })
+  const { json, read } = yield* Effect.mapError(
+    Progress.unless(flags.json, `rolling back ${name}`, ProgressStream.send(server, request, timeout)),
+    (error) => explainStartupFailure(explainOldNode(error))
   )
-    .pipe(
-      Effect.mapError((error) => explainStartupFailure(explainOldNode(error)))
-    )
-  const value = yield* flags.json ? send : Progress.during(`rolling back ${name}`, send)
-  if (flags.json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
-  const { former, unconfirmed, version } = yield* Inspect.decode(RolledBack, value, "the rollback")
+  if (flags.json) return yield* Inspect.printJson(json)
+  const { former, unconfirmed, version } = yield* read(RolledBack, "the rollback")
   const target = Report.shortVersion(version)
   yield* session.print(
     former === version
@@ -140,19 +132,20 @@ const Erased = pick(Schemas.Erased, "version", "unconfirmed")
 
 export const erase = Effect.fn("Versions.erase")(function*(flags: Flags) {
   const session = yield* Session
-  const server = yield* Client.serverUrl(flags.server, session.env)
+  const server = yield* AdminClient.server(flags)
   const [name = "", ...rest] = flags.name.split("@")
   const prefix = rest.join("@")
-  const path = `${yield* pathOf(name)}/versions/${prefix}`
+  const params = { ...yield* checkName(name), version: prefix }
   if (!/^[0-9a-f]{6,64}$/i.test(prefix)) {
     return yield* new UsageError({
       message:
         `"${prefix}" is not a version ID; use at least the first 6 characters of an ID from \`shoal versions ${name}\``
     })
   }
-  const value = yield* Effect.mapError(Client.json(server, { method: "DELETE", path }, requestTimeout), explainOldNode)
-  if (flags.json) return yield* session.print(`${Formatter.formatJson(value)}\n`)
-  const { unconfirmed, version } = yield* Inspect.decode(Erased, value, "the removal")
+  const send = AdminClient.send(server, "DELETE /system/functions/:name/versions/:version", { params, timeout })
+  const { json, read } = yield* Effect.mapError(send, explainOldNode)
+  if (flags.json) return yield* session.print(`${Formatter.formatJson(json)}\n`)
+  const { unconfirmed, version } = yield* read(Erased, "the removal")
   yield* session.print(
     `erased ${name}@${
       Report.shortVersion(version)

@@ -20,9 +20,8 @@ import { format, type Secret } from "../../membership/ClusterKey.ts"
 import * as DataDirectory from "../../os/DataDirectory.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as Since from "../../telemetry/logs/Since.ts"
-import * as Client from "../Client.ts"
+import * as AdminClient from "../AdminClient.ts"
 import * as Deploy from "../commands/Deploy.ts"
-import * as Inspect from "../commands/Inspect.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as KeyOption from "../KeyOption.ts"
 import * as LogStream from "../LogStream.ts"
@@ -296,10 +295,7 @@ const awaitCluster = (nodes: ReadonlyArray<Node>): Effect.Effect<void, CommandEr
   )
 
 const status = (server: URL) =>
-  Effect.flatMap(
-    Client.json(server, { method: "GET", path: "/system/status" }, "1 second"),
-    (value) => Inspect.decode(Report.Status, value, "/system/status")
-  )
+  AdminClient.call(server, "GET /system/status", { reads: Report.Status, timeout: "1 second" })
 
 /** Deploys through the first running node, retrying transient failures. */
 const makeDeployer = (nodes: ReadonlyArray<Node>) => (bundle: Deploy.Bundle) =>
@@ -344,20 +340,15 @@ const watch = (nodes: ReadonlyArray<Node>, screen: DevScreen.DevScreen): Effect.
 const fetchSnapshot = (nodes: ReadonlyArray<Node>): Effect.Effect<DevView.Snapshot | undefined> =>
   Effect.gen(function*() {
     for (const node of nodes) {
-      const get = (path: string) => Client.json(server(node), { method: "GET", path }, "1 second")
+      const [url, timeout] = [server(node), "1 second"] as const
       const seen = yield* Effect.result(Effect.all({
-        members: Effect.flatMap(get("/system/members"), (value) => Inspect.decode(Report.Members, value, "members")),
-        status: Effect.flatMap(get("/system/status"), (value) => Inspect.decode(Report.Status, value, "status")),
-        functions: Effect.flatMap(
-          get("/system/functions"),
-          (value) => Inspect.decode(Report.Functions, value, "functions")
-        )
+        members: AdminClient.call(url, "GET /system/members", { reads: Report.Members, timeout }),
+        status: status(url),
+        functions: AdminClient.call(url, "GET /system/functions", { reads: Report.Functions, timeout })
       }, { concurrency: "unbounded" }))
       if (Result.isFailure(seen)) continue
       const release = seen.success.status.releases === true
-        ? yield* Effect.option(
-          Effect.flatMap(get("/system/release"), (value) => Inspect.decode(Schemas.ReleaseStatus, value, "release"))
-        )
+        ? yield* Effect.option(AdminClient.call(url, "GET /system/release", { reads: Schemas.ReleaseStatus, timeout }))
         : Option.none()
       return { ...seen.success, release: Option.getOrUndefined(release)?.release ?? undefined }
     }
@@ -380,7 +371,7 @@ const follow = (
     const node = nodes.find(({ process }) => process.isRunning())
     return node === undefined ? Effect.void : LogStream.read({
       server: server(node),
-      query: { follow: "true", since: Since.format(last.at) },
+      query: { follow: true, since: Since.format(last.at) },
       onMove: () => Effect.void,
       onEvent: (event) => {
         const entry = DevView.fromLog(event)

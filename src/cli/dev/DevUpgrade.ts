@@ -4,10 +4,9 @@
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
-import * as Formatter from "effect/Formatter"
 import * as Schemas from "../../admin/Schemas.ts"
+import * as AdminClient from "../AdminClient.ts"
 import * as Client from "../Client.ts"
-import * as Inspect from "../commands/Inspect.ts"
 import { CommandError } from "../Failure.ts"
 import type * as DevScreen from "./DevScreen.ts"
 import * as NextRelease from "./NextRelease.ts"
@@ -68,10 +67,8 @@ const generateLoad = (servers: ReadonlyArray<URL>, counted: CallStats): Effect.E
 /** Fetches the upgrade status from the first node that responds. */
 const statusOf = (servers: ReadonlyArray<URL>) =>
   Effect.flatMap(
-    Effect.firstSuccessOf(
-      servers.map((server) => Client.json(server, { method: "GET", path: "/system/release" }, "2 seconds"))
-    ),
-    (value) => Inspect.decode(Schemas.ReleaseStatus, value, "the upgrade request")
+    Effect.firstSuccessOf(servers.map((url) => AdminClient.send(url, "GET /system/release", { timeout: "2 seconds" }))),
+    ({ read }) => read(Schemas.ReleaseStatus, "the upgrade request")
   )
 
 /** Waits for the upgrade to `version` to finish. */
@@ -90,8 +87,8 @@ export const run = Effect.fn("DevUpgrade.run")(function*(options: Options) {
   const { areReplaced, entry, releases, running, screen, servers } = options
   const [first] = servers
   if (first === undefined) return yield* new CommandError({ message: "all nodes have exited" })
-  const body = Formatter.formatJson({ service: probe, bundle: Buffer.from(code).toString("base64") })
-  yield* Client.json(first, { method: "POST", path: "/system/functions", body, contentType: "application/json" })
+  const bundle = Buffer.from(code).toString("base64")
+  yield* AdminClient.send(first, "POST /system/functions", { payload: { service: probe, bundle } })
   // A reused data directory may hold the record of an earlier upgrade. The new version must be higher than both
   // versions in that record.
   const { release: last } = yield* statusOf(servers)

@@ -1,0 +1,62 @@
+/** The bundler's options and its result. */
+import type { Launch } from "../functions/Launch.ts"
+import type { Options as FunctionOptions } from "../functions/options/Options.ts"
+import type * as AssetPack from "./AssetPack.ts"
+import type { Problem } from "./Diagnostic.ts"
+import type { Procfile } from "./Procfile.ts"
+
+export interface Options {
+  /** Overrides the choice of runtime. */
+  readonly runtime?: "worker" | "process" | "static" | undefined
+  readonly command?: Launch["command"]
+  readonly procfile?: Procfile | undefined
+  /** The shell lines of the release command and the background processes. Set if the function has either. */
+  readonly tasks?: ReadonlyArray<string> | undefined
+  /** Whether the function may consist of background processes alone. */
+  readonly hasProcesses?: boolean
+  /** The directory that contains the function's `function.json`, if any. */
+  readonly directory?: string | undefined
+  /** Packages to deploy in full instead of bundling them, even if they are not production dependencies. */
+  readonly external?: ReadonlyArray<string>
+  /** Extra files, directories and globs to include. */
+  readonly files?: ReadonlyArray<string>
+  /** The env files that `function.json` names. They are never part of a static site. */
+  readonly envFiles?: ReadonlyArray<string>
+  /** A directory whose files are served before the function is called. */
+  readonly staticDirectory?: string | undefined
+  /** Files, directories and globs to leave out. */
+  readonly excluded?: ReadonlyArray<string>
+}
+
+export interface Bundled {
+  readonly runtime: NonNullable<Options["runtime"]>
+  /** Why the runtime was chosen, as a clause that can follow "because". */
+  readonly reason: string
+  /** Overrides the default function name, which is normally derived from the path. */
+  readonly name?: string
+  readonly entry: string
+  /** The command that starts a process. Null if the function has only background processes. */
+  readonly command?: string | null
+  /** Whether only nodes that run start scripts can start the function. */
+  readonly needsScripts?: boolean
+  /** The function options that refer to the packed files. */
+  readonly options?: Pick<FunctionOptions, "hashedAssets" | "staticDirectory">
+  /** The worker bundle. Empty for the other runtimes. */
+  readonly code: Uint8Array
+  /** The code and its supporting files, packed for upload. Absent if `code` is all there is to upload. */
+  readonly assets?: AssetPack.AssetPack
+  /** True if the function requires `assets`. False if it may work with `code` alone. */
+  readonly needsAssets?: boolean
+  /** Whether an app that was assigned to the process runtime would also run in a worker thread. */
+  readonly worksInWorker?: boolean
+  /** The kind of app, if it affects the defaults or the hints shown to the user. */
+  readonly style?: "framework" | "server" | "lambda" | "spa" | undefined
+  /** Environment variables that the framework needs. */
+  readonly defaultEnv?: Readonly<Record<string, string>> | undefined
+  /** The files and directories to watch for changes. */
+  readonly inputs: ReadonlyArray<string>
+  /** Unresolved imports that may be optional. */
+  readonly warnings: ReadonlyArray<Problem>
+  /** Other warnings, as complete sentences. */
+  readonly notices?: ReadonlyArray<string>
+}
