@@ -1,7 +1,9 @@
 /** Validates the settings of `shoal service install` and turns them into a configuration file and units. PURE. */
+import * as Record from "effect/Record"
 import * as Result from "effect/Result"
 import * as Endpoint from "../config/Endpoint.ts"
 import * as NodeSettings from "../config/NodeSettings.ts"
+import { settings } from "../config/SettingTable.ts"
 import * as SystemdUnits from "./SystemdUnits.ts"
 
 type Values = Record<string, string | ReadonlyArray<string>>
@@ -18,10 +20,10 @@ const hidden = /^\/(?:home|root|run\/user|tmp|var\/tmp)\//
 
 const collect = (input: NodeSettings.Input): Values => {
   const values: Values = {}
-  for (const [key, { flag, repeated }] of Object.entries<NodeSettings.Setting>(NodeSettings.settings)) {
-    const texts = NodeSettings.getAll(input, key as NodeSettings.Key).map(({ text }) => text)
+  for (const [key, { flag, separator }] of Record.toEntries(settings)) {
+    const texts = NodeSettings.lookUp(input, key)?.texts ?? []
     const last = texts.at(-1)
-    if (last !== undefined) values[flag] = repeated === true ? texts : last
+    if (last !== undefined) values[flag] = separator === undefined ? last : texts
   }
   return values
 }

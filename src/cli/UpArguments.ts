@@ -1,19 +1,19 @@
 /** A fast parser for simple `shoal up` command lines. Loading the full parser in `Root` slows node startup noticeably,
  * so it is only used for unusual input, such as --help, an unknown flag or a missing value. */
-import { type Setting, settings } from "../config/NodeSettings.ts"
+import { settings } from "../config/SettingTable.ts"
 import type { UpFlags } from "./commands/Up.ts"
 import * as KeyOption from "./KeyOption.ts"
 
 const toggles: ReadonlySet<string> = new Set(["json", "die-with-parent"])
 
-const valued = new Map<string, { readonly key: string; readonly isRepeated: boolean }>([
-  ...Object.entries<Setting>(settings).map(([key, { flag, repeated }]) =>
-    [flag, { key, isRepeated: repeated === true }] as const
-  ),
-  ...[["key", KeyOption.key.flag], ["keyFile", KeyOption.keyFile.flag], ["config", "config"]].map((
-    [key = "", flag = ""]
-  ) => [flag, { key, isRepeated: false }] as const)
-])
+const valued = new Map(
+  Object.entries<{ readonly flag: string; readonly separator?: string | undefined }>({
+    ...settings,
+    key: KeyOption.key,
+    keyFile: KeyOption.keyFile,
+    config: { flag: "config" }
+  }).map(([key, { flag, separator }]) => [flag, { key, isRepeated: separator !== undefined }])
+)
 
 const repeated = [...valued.values()].filter(({ isRepeated }) => isRepeated)
 

@@ -61,6 +61,13 @@ export const isIPv6 = (host: string): boolean => {
   return halves.length === 2 ? count <= 7 : count === 8
 }
 
+/** Whether the text is an IP address or a subnet such as `10.0.0.0/8`. */
+export const isNetwork = (text: string): boolean => {
+  const [address = "", bits, ...more] = text.split("/")
+  const maxBits = isIPv4(address) ? 32 : isIPv6(address) ? 128 : -1
+  return maxBits > 0 && more.length === 0 && (bits === undefined || (/^\d{1,3}$/.test(bits) && Number(bits) <= maxBits))
+}
+
 const isHostName = (host: string): boolean =>
   host.length <= 253 && !/^[\d.]+$/.test(host) &&
   host.replace(/\.$/, "").split(".").every((label) => /^[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,61}[A-Za-z0-9])?$/.test(label))

@@ -13,6 +13,7 @@ import * as ConfigurationFile from "./ConfigurationFile.ts"
 import * as KeySettings from "./KeySettings.ts"
 import * as NodeSettings from "./NodeSettings.ts"
 import { SettingsError } from "./SettingsError.ts"
+import * as SettingTable from "./SettingTable.ts"
 
 /** A copy of SHOAL_KEY. The variable is unset after it is read, so that functions and event handlers cannot inherit it.
  * This copy is used if the layer is built again. */
@@ -30,23 +31,23 @@ const variables: Effect.Effect<Variables, SettingsError> = Effect.gen(function*(
   return { ...env, SHOAL_KEY: savedKey, ...given }
 })
 
-const settings: ReadonlyArray<Pick<NodeSettings.Setting, "env" | "lines">> = [
+const settings: ReadonlyArray<Pick<SettingTable.Setting, "env" | "separator">> = [
   { env: "SHOAL_CONFIG" },
   { env: "SHOAL_KEY" },
   { env: "SHOAL_KEY_FILE" },
-  ...Object.values(NodeSettings.settings)
+  ...Object.values(SettingTable.settings)
 ]
 
 const provided: Effect.Effect<Variables, SettingsError> = Effect.gen(function*() {
   const provider = yield* ConfigProvider.ConfigProvider
   const found: Record<string, string> = {}
-  for (const { env, lines } of settings) {
+  for (const { env, separator = "," } of settings) {
     const node = yield* provider.load([env])
     if (node?.value !== undefined) found[env] = node.value
     else if (node?._tag === "Array") {
       const texts: Array<string> = []
       for (let i = 0; i < node.length; i++) texts.push((yield* provider.load([env, i]))?.value ?? "")
-      found[env] = texts.join(lines === true ? "\n" : ",")
+      found[env] = texts.join(separator)
     }
   }
   return found

@@ -11,6 +11,7 @@ import type { Key, NodeConfig, Settings } from "./NodeConfig.ts"
 import * as PublicSettings from "./PublicSettings.ts"
 import * as QueueSetting from "./QueueSetting.ts"
 import { SettingsError } from "./SettingsError.ts"
+import { rows } from "./SettingTable.ts"
 
 const loopback = "127.0.0.1"
 
@@ -19,7 +20,7 @@ const loopback = "127.0.0.1"
 export const resolve = (settings: Settings): Result.Result<NodeConfig, SettingsError> =>
   Result.gen(function*() {
     const { adminDomain, advertise, data, keys = [], public: plain, publicTls, rpc, tags = {}, ...rest } = settings
-    const bind = yield* address("bind", settings.bind ?? { host: loopback, port: 7946 })
+    const bind = yield* address("bind", settings.bind ?? rows.bind.default)
     if (rest.queue !== undefined) {
       yield* Result.mapError(QueueSetting.parse(Redacted.value(rest.queue)), (why) => toSettingsError("queue", why))
     }
@@ -28,7 +29,7 @@ export const resolve = (settings: Settings): Result.Result<NodeConfig, SettingsE
       ...rest,
       bind,
       ...(advertise === undefined ? {} : { advertise: yield* address("advertise", advertise) }),
-      http: yield* address("http", settings.http ?? { host: loopback, port: 8080 }),
+      http: yield* address("http", settings.http ?? rows.http.default),
       ...(plain === undefined ? {} : { public: yield* publicAddress("public", plain) }),
       ...(publicTls === undefined ? {} : { publicTls: yield* publicAddress("publicTls", publicTls) }),
       ...(adminDomain === undefined ? {} : { adminDomain: yield* host("adminDomain", adminDomain) }),
@@ -37,10 +38,10 @@ export const resolve = (settings: Settings): Result.Result<NodeConfig, SettingsE
       keys: yield* Result.mapError(secrets(keys), (problem) => toSettingsError("keys", problem)),
       join: settings.join ?? [],
       dataDir: settings.dataDir ?? (yield* resolveDataDir(settings.name)),
-      profile: settings.profile ?? "lan",
+      profile: settings.profile ?? rows.profile.default,
       tags: yield* Result.mapError(TagOptions.texts(tags), ({ message }) => toSettingsError("tags", message)),
       release: settings.release ?? "0",
-      label: settings.label ?? "shoal"
+      label: settings.label ?? rows.label.default
     }
   })
 

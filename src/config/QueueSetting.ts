@@ -2,16 +2,6 @@
 import * as Redacted from "effect/Redacted"
 import * as Result from "effect/Result"
 
-export const settings = {
-  queue: {
-    flag: "queue",
-    env: "SHOAL_QUEUE",
-    metavar: "embedded|URL",
-    description: "Job storage: embedded (on the nodes' local disks) or a postgres:// database URL",
-    default: "embedded"
-  }
-} as const
-
 /** PostgreSQL allows a user name without a host, as in `postgres://app@/jobs?host=/run/postgresql`. `URL` does not. */
 const toUrl = (text: string): URL | null => URL.parse(text) ?? URL.parse(text.replace("@/", "@localhost/"))
 
@@ -38,10 +28,6 @@ export const parse = (text: string): Result.Result<Redacted.Redacted, string> =>
     )
 }
 
-export const resolve = (
-  given: { readonly text: string; readonly from: string } | undefined
-): Result.Result<{ readonly queue?: Redacted.Redacted }, string> =>
-  given === undefined || given.text === "embedded" ? Result.succeed({}) : Result.mapBoth(parse(given.text), {
-    onFailure: (problem) => `${given.from}: ${problem}`,
-    onSuccess: (queue) => ({ queue })
-  })
+/** Returns the database URL, or undefined for the embedded store. */
+export const store = (text: string): Result.Result<Redacted.Redacted | undefined, string> =>
+  text === "embedded" ? Result.succeed(undefined) : parse(text)

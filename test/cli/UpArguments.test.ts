@@ -3,7 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Cli from "../../src/cli/Cli.ts"
 import { upFlags } from "../../src/cli/definitions/Nodes.ts"
 import * as UpArguments from "../../src/cli/UpArguments.ts"
-import { settings } from "../../src/config/NodeSettings.ts"
+import { settings } from "../../src/config/SettingTable.ts"
 
 /** Parses the arguments with the full parser. */
 const whole = (args: ReadonlyArray<string>) =>

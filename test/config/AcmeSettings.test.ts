@@ -1,24 +1,30 @@
 import { describe, expect, it } from "@effect/vitest"
 import * as Result from "effect/Result"
-import * as AcmeSettings from "../../src/config/AcmeSettings.ts"
+import * as NodeSettings from "../../src/config/NodeSettings.ts"
+import * as SettingTable from "../../src/config/SettingTable.ts"
 
 const pem = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----"
 const files: Readonly<Record<string, string>> = { "ca.pem": `Root\r\n${pem.replaceAll("\n", "\r\n")}\r\n`, empty: "" }
 const email = { SHOAL_ACME_EMAIL: "ops@example.com" }
 
 const resolve = (env: Readonly<Record<string, string>>, keyed = true) =>
-  AcmeSettings.resolve((key) => {
-    const from = AcmeSettings.settings[key].env
-    return env[from] === undefined ? undefined : { from, text: env[from] }
-  }, { keyed, textOf: (path) => files[path] })
+  NodeSettings.resolve({
+    flags: {},
+    env,
+    keyed,
+    textOf: (path) => files[path],
+    hostname: "box",
+    home: "/",
+    version: "1"
+  })
 
 describe("AcmeSettings", () => {
   it("gives a replacement node the same settings", () => {
-    const acme = Result.getOrThrow(
+    const config = Result.getOrThrow(
       resolve({ ...email, SHOAL_ACME_DIRECTORY: "https://ca.test", SHOAL_ACME_CA: "ca.pem" })
     )
-    expect(acme).toEqual({ email: "ops@example.com", directory: "https://ca.test/", ca: pem })
-    expect(resolve(AcmeSettings.toVariables(acme))).toEqual(Result.succeed(acme))
+    expect(config.acme).toEqual({ email: "ops@example.com", directory: "https://ca.test/", ca: pem })
+    expect(resolve(SettingTable.toVariables(config))).toEqual(Result.succeed(config))
   })
 
   it.each([

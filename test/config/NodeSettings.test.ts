@@ -1,6 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Result from "effect/Result"
 import * as NodeSettings from "../../src/config/NodeSettings.ts"
+import { settings } from "../../src/config/SettingTable.ts"
 import * as Events from "../../src/hooks/Events.ts"
 
 const resolve = (flags: NodeSettings.Flags = {}, env: Record<string, string> = {}, hostname = "box") =>
@@ -78,7 +79,7 @@ describe("NodeSettings", () => {
     }
     assert.deepStrictEqual(
       Object.keys(env).sort(),
-      Object.values(NodeSettings.settings).map((setting) => setting.env).sort()
+      Object.values(settings).map((setting) => setting.env).sort()
     )
     assert.deepStrictEqual(
       NodeSettings.resolve({ flags: {}, env, hostname: "box", home: "/home/ada", version: "1.2.3", keyed: true }),

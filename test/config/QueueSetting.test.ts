@@ -1,14 +1,16 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Redacted from "effect/Redacted"
 import * as Result from "effect/Result"
+import * as NodeSettings from "../../src/config/NodeSettings.ts"
 import * as QueueSetting from "../../src/config/QueueSetting.ts"
 
-const resolve = (text: string) => QueueSetting.resolve({ text, from: "--queue" })
+const resolve = (queue?: string) =>
+  NodeSettings.resolve({ flags: { queue }, env: {}, hostname: "box", home: "/", version: "1" })
 
 describe("QueueSetting", () => {
   it("selects the embedded store by default", () => {
-    for (const result of [QueueSetting.resolve(undefined), resolve("embedded")]) {
-      assert.deepStrictEqual(result, Result.succeed({}))
+    for (const result of [resolve(), resolve("embedded")]) {
+      assert.notProperty(Result.getOrThrow(result), "queue")
     }
   })
 

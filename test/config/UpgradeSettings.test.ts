@@ -1,10 +1,9 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Result from "effect/Result"
 import type { Releases } from "../../src/config/NodeConfig.ts"
-import * as UpgradeSettings from "../../src/config/UpgradeSettings.ts"
+import * as NodeSettings from "../../src/config/NodeSettings.ts"
 
-type Key = keyof typeof UpgradeSettings.settings
-type Given = Partial<Record<Key, string>>
+type Given = NodeSettings.Flags
 
 const publicKey = "MCowBQYDK2VwAyEAKloYNyveWrR4PDSI1TxKsRrKtzFJcrG+Spf5CY86GMM="
 const privateKey = "MC4CAQAwBQYDK2VwBCIEIOvAQk+Tbu2BttAGSuuEEtcHJXDf2scTUQK5o64iTXst"
@@ -16,10 +15,17 @@ const files: Readonly<Record<string, string>> = {
 }
 
 const resolve = (given: Given): Result.Result<Releases | undefined, string> =>
-  UpgradeSettings.resolve((key) => {
-    const text = given[key]
-    return text === undefined ? undefined : { text, from: `--${UpgradeSettings.settings[key].flag}` }
-  }, (path) => files[path])
+  Result.map(
+    NodeSettings.resolve({
+      flags: given,
+      env: {},
+      textOf: (path) => files[path],
+      hostname: "box",
+      home: "/",
+      version: "1"
+    }),
+    ({ releases }) => releases
+  )
 
 const accepted = (given: Given): Releases | undefined =>
   Result.getOrThrowWith(resolve({ releases: "npm:shoal", ...given }), (why) => new Error(why))

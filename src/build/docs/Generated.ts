@@ -4,7 +4,7 @@ import * as Layer from "effect/Layer"
 import { Readable } from "node:stream"
 import * as Root from "../../cli/Root.ts"
 import { Session } from "../../cli/Session.ts"
-import * as NodeSettings from "../../config/NodeSettings.ts"
+import { settings } from "../../config/SettingTable.ts"
 import { lan, local, wan } from "../../swim/Params.ts"
 import * as Errors from "./Errors.ts"
 import * as Metrics from "./Metrics.ts"
@@ -54,7 +54,7 @@ const sections: Readonly<Record<string, () => string | Promise<string>>> = {
   settings: () =>
     table(
       ["Flag", "Variable", "Default", "Description"],
-      Object.values<NodeSettings.Setting>(NodeSettings.settings).map((setting) => [
+      Object.values(settings).map((setting) => [
         code(`--${setting.flag} ${setting.metavar}`),
         code(setting.env),
         setting.default ?? "",

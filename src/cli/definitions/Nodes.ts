@@ -1,5 +1,6 @@
 /** Flags and help for the commands that run real or simulated nodes. */
-import { settings } from "../../config/NodeSettings.ts"
+import * as Struct from "effect/Struct"
+import { type Key, settings } from "../../config/SettingTable.ts"
 import { Argument, Command, Flag, text, texts, toggle } from "../Cli.ts"
 import * as KeyOption from "../KeyOption.ts"
 import { loadAndRun } from "./Shared.ts"
@@ -11,48 +12,19 @@ const config = text({
   env: "SHOAL_CONFIG"
 })
 
-/** Keep in sync with the fast parser in `UpArguments`. */
+const keyFlags = { key: text(KeyOption.key), keyFile: text(KeyOption.keyFile) }
+
+/** One flag per setting. The help lists the cluster key flags after --label. */
+const settingFlags = Object.fromEntries(
+  Object.entries(settings).flatMap(([key, setting]) => [
+    [key, setting.separator === undefined ? text(setting) : texts(setting)],
+    ...key === "label" ? Object.entries(keyFlags) : []
+  ])
+) as Record<Key, Flag.Flag<string | ReadonlyArray<string> | undefined>> & typeof keyFlags
+
+/** The fast parser in `UpArguments` must also know each flag that is added here instead of in `SettingTable`. */
 export const upFlags = {
-  name: text(settings.name),
-  bind: text(settings.bind),
-  advertise: text(settings.advertise),
-  join: texts(settings.join),
-  http: text(settings.http),
-  public: text(settings.public),
-  publicTls: text(settings.publicTls),
-  adminDomain: text(settings.adminDomain),
-  acmeEmail: text(settings.acmeEmail),
-  acmeDirectory: text(settings.acmeDirectory),
-  acmeCa: text(settings.acmeCa),
-  adminAuth: text(settings.adminAuth),
-  keepAlive: text(settings.keepAlive),
-  fastHttp: text(settings.fastHttp),
-  trustProxy: texts(settings.trustProxy),
-  rpc: text(settings.rpc),
-  data: text(settings.data),
-  datagramSize: text(settings.datagramSize),
-  dataDir: text(settings.dataDir),
-  profile: text(settings.profile),
-  tag: texts(settings.tag),
-  release: text(settings.release),
-  label: text(settings.label),
-  key: text(KeyOption.key),
-  keyFile: text(KeyOption.keyFile),
-  membersFile: text(settings.membersFile),
-  linger: text(settings.linger),
-  queue: text(settings.queue),
-  on: texts(settings.on),
-  eventHandler: texts(settings.eventHandler),
-  handlerTimeout: text(settings.handlerTimeout),
-  releases: text(settings.releases),
-  releasePolicy: text(settings.releasePolicy),
-  releaseKey: text(settings.releaseKey),
-  releaseShares: text(settings.releaseShares),
-  releaseHold: text(settings.releaseHold),
-  releaseCalls: text(settings.releaseCalls),
-  releaseDeadline: text(settings.releaseDeadline),
-  infrastructure: text(settings.infrastructure),
-  logLevel: text(settings.logLevel),
+  ...settingFlags,
   config,
   json: toggle("json", "Print JSON, one object per line"),
   dieWithParent: Flag.withHidden(toggle("die-with-parent", "Leave the cluster when stdin closes"))
@@ -74,36 +46,20 @@ export const up = Command.make(
 )
 
 export const agent = Command.make("agent", {
-  name: text(settings.name),
-  bind: text(settings.bind),
-  advertise: text(settings.advertise),
-  join: texts(settings.join),
+  ...Struct.pick(upFlags, ["name", "bind", "advertise", "join"]),
   http: text({
     ...settings.http,
     env: "SHOAL_AGENT_HTTP",
     description: "HTTP address for the admin API; other commands connect to 127.0.0.1:8080 by default",
     default: "none"
   }),
-  adminAuth: text(settings.adminAuth),
-  datagramSize: text(settings.datagramSize),
-  profile: text(settings.profile),
-  tag: texts(settings.tag),
-  release: text(settings.release),
-  label: text(settings.label),
-  key: text(KeyOption.key),
-  keyFile: text(KeyOption.keyFile),
+  ...Struct.pick(upFlags, ["adminAuth", "datagramSize", "profile", "tag", "release", "label", "key", "keyFile"]),
   dataDir: text({
     ...settings.dataDir,
     description: "Directory for persisting the member list and keys across restarts",
     default: "none"
   }),
-  membersFile: text(settings.membersFile),
-  on: texts(settings.on),
-  eventHandler: texts(settings.eventHandler),
-  handlerTimeout: text(settings.handlerTimeout),
-  logLevel: text(settings.logLevel),
-  config,
-  json: toggle("json", "Print JSON, one object per line")
+  ...Struct.pick(upFlags, ["membersFile", "on", "eventHandler", "handlerTimeout", "logLevel", "config", "json"])
 }, (flags) => loadAndRun(() => import("../commands/Agent.ts"), (_) => _.agent(flags))).pipe(
   Command.withDescription("Run a membership-only node, which tracks the cluster's members but runs no functions"),
   Command.withExamples([
@@ -130,14 +86,9 @@ export const dev = Command.make("dev", {
     description: "Directory for node data, preserved on exit",
     default: "a temporary directory"
   }),
-  logLevel: text({
-    ...settings.logLevel,
-    description: "Minimum log level: trace, debug, info, warn, error, none",
-    default: "warn"
-  }),
+  logLevel: text({ ...settings.logLevel, default: "warn" }),
   upgrade: toggle("upgrade", "Demonstrate a cluster upgrade under load and count failed calls"),
-  key: text(KeyOption.key),
-  keyFile: text(KeyOption.keyFile),
+  ...keyFlags,
   json: toggle("json", "Print JSON, one object per line")
 }, (flags) => loadAndRun(() => import("../dev/Dev.ts"), ({ dev }) => dev(flags))).pipe(
   Command.withDescription("Run a local cluster, and redeploy functions when their files change"),

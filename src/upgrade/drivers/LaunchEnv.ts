@@ -1,8 +1,8 @@
 /** Builds the environment for a replacement node that runs on its own machine or in its own container. */
 import * as Effect from "effect/Effect"
 import * as Semaphore from "effect/Semaphore"
-import * as AcmeSettings from "../../config/AcmeSettings.ts"
-import type { NodeConfig, Releases } from "../../config/NodeConfig.ts"
+import type { NodeConfig } from "../../config/NodeConfig.ts"
+import * as SettingTable from "../../config/SettingTable.ts"
 import type { ClusterKey } from "../../membership/ClusterKey.ts"
 import { formatAddress } from "../../membership/Transport.ts"
 import type { Address } from "../../swim/Member.ts"
@@ -30,26 +30,9 @@ export const variables = (
     [LaunchInfo.variable]: JSON.stringify(launched),
     SHOAL_NAME: name,
     SHOAL_JOIN: [formatAddress(gossip), ...config.join].slice(0, 16).join(","),
-    SHOAL_LABEL: config.label,
-    ...(config.adminAuth === "required" ? { SHOAL_ADMIN_AUTH: config.adminAuth } : {}),
-    ...AcmeSettings.toVariables(config.acme),
-    ...(config.releases === undefined ? {} : releases(config.releases))
+    ...SettingTable.toVariables(config)
   }
 }
-
-/** Passes this node's upgrade settings on to its replacement. */
-const releases = ({ infrastructure, key, plan, policy, source }: Releases): Readonly<Record<string, string>> => ({
-  SHOAL_RELEASES: source,
-  SHOAL_RELEASE_POLICY: [policy.upTo, policy.prerelease ? "prerelease" : "", policy.announce ? "announce" : ""].join(
-    " "
-  ).trim(),
-  SHOAL_RELEASE_SHARES: plan.shares.map((share) => `${share / 100}%`).join(","),
-  SHOAL_RELEASE_HOLD: `${plan.holdMs}ms`,
-  SHOAL_RELEASE_CALLS: String(plan.calls),
-  SHOAL_RELEASE_DEADLINE: `${plan.deadlineMs}ms`,
-  ...(key === undefined ? {} : { SHOAL_RELEASE_KEY: key }),
-  ...(infrastructure === undefined ? {} : { SHOAL_INFRASTRUCTURE: infrastructure })
-})
 
 /** Builds a driver that runs one launch at a time. To keep other operations from overlapping with a launch, pass the
  * semaphore that guards them. */

@@ -1,0 +1,306 @@
+/** Declares each node setting once. The flags, variables, configuration file keys, help, reference page and the
+ * environment of a replacement node are all derived from this table. To add a setting, add a row here and an optional
+ * field to `NodeConfig`. PURE. */
+import * as Record from "effect/Record"
+import * as AcmeSettings from "./AcmeSettings.ts"
+import * as HandlerSettings from "./HandlerSettings.ts"
+import * as MemberSettings from "./MemberSettings.ts"
+import { maxLingerMs, type NodeConfig } from "./NodeConfig.ts"
+import * as PublicSettings from "./PublicSettings.ts"
+import * as QueueSetting from "./QueueSetting.ts"
+import { choice, duration, each, oneOf, path, type Row } from "./Setting.ts"
+import * as UpgradeSettings from "./UpgradeSettings.ts"
+
+export const logLevels = ["trace", "debug", "info", "warn", "error", "none"] as const
+
+const dayMs = 86_400_000
+
+/** All `shoal up` settings, in the order that the help shows them. */
+export const rows = {
+  name: {
+    usage: "--name NAME",
+    description: "Node name, unique within the cluster",
+    defaultText: "host name and gossip port",
+    parse: MemberSettings.name
+  },
+  bind: {
+    usage: "--bind HOST:PORT",
+    description: "UDP and TCP address for gossip; HOST may be an interface (eth0) or a subnet (10.0.0.0/8)",
+    default: "127.0.0.1:7946",
+    parse: MemberSettings.listener
+  },
+  advertise: {
+    usage: "--advertise HOST:PORT",
+    description: "Gossip address to advertise to other members",
+    defaultText: "the bound address",
+    parse: MemberSettings.advertised
+  },
+  join: {
+    usage: "--join HOST:PORT",
+    description: "Join the cluster through this gossip address, retrying until it responds; repeatable",
+    separator: ",",
+    parse: MemberSettings.seeds
+  },
+  http: {
+    usage: "--http HOST:PORT",
+    description: "HTTP address for function calls and the admin API",
+    default: "127.0.0.1:8080",
+    parse: MemberSettings.listener
+  },
+  public: {
+    usage: "--public [HOST]:PORT",
+    description: "Serve domains to the internet over HTTP, usually on :80; implies --admin-auth required",
+    parse: PublicSettings.address
+  },
+  publicTls: {
+    usage: "--public-tls [HOST]:PORT",
+    description: "Serve domains to the internet over HTTPS, usually on :443; implies --admin-auth required",
+    parse: PublicSettings.tlsAddress
+  },
+  adminDomain: {
+    usage: "--admin-domain HOST",
+    description: "Serve the admin API and the dashboard over HTTPS at this host name",
+    parse: PublicSettings.parseAdminDomain
+  },
+  acmeEmail: {
+    usage: "--acme-email EMAIL",
+    description: "Enable automatic TLS certificates with this contact email and accept the CA's terms",
+    group: "acme",
+    parse: AcmeSettings.email,
+    inherit: ({ acme }) => acme?.email
+  },
+  acmeDirectory: {
+    usage: "--acme-directory URL",
+    description: "ACME directory of the certificate authority",
+    defaultText: "Let's Encrypt",
+    group: "acme",
+    parse: AcmeSettings.directory,
+    inherit: ({ acme }) => acme?.directory
+  },
+  acmeCa: {
+    usage: "--acme-ca FILE",
+    description: "Root certificate to trust when connecting to a private ACME directory, as a PEM file or PEM text",
+    group: "acme",
+    parse: AcmeSettings.ca,
+    inherit: ({ acme }) => acme?.ca
+  },
+  adminAuth: {
+    usage: "--admin-auth MODE",
+    description: "Whether local admin API requests need a token: optional or required (recommended in production)",
+    default: "optional",
+    parse: choice({ optional: undefined, required: "required" }),
+    inherit: ({ adminAuth }) => adminAuth === "required" ? adminAuth : undefined
+  },
+  keepAlive: {
+    usage: "--keep-alive DURATION",
+    description: "Idle timeout for HTTP connections; must exceed your load balancer's idle timeout",
+    defaultText: "620s",
+    field: "keepAliveMs",
+    parse: duration(dayMs, "at most 24 hours, such as 75s or 10m")
+  },
+  fastHttp: {
+    usage: "--fast-http on|off",
+    description: "Serve simple function calls on a fast path that bypasses node:http",
+    default: "on",
+    parse: choice({ on: undefined, off: false })
+  },
+  trustProxy: {
+    usage: "--trust-proxy ADDRESS",
+    description:
+      "Trust forwarding headers from this proxy: an IP address, a subnet, `loopback` or `none`; repeatable. Also " +
+      "list `x-forwarded-host` or `x-forwarded-prefix` to trust that header on the public listeners",
+    defaultText: "loopback, except for X-Forwarded-Host",
+    separator: ",",
+    parse: each(PublicSettings.proxy)
+  },
+  rpc: {
+    usage: "--rpc HOST:PORT",
+    description: "Address for control connections between nodes; use port 0 to pick a free port",
+    defaultText: "host of --bind, port 0",
+    parse: MemberSettings.listener
+  },
+  data: {
+    usage: "--data HOST:PORT",
+    description: "Address for calls forwarded between nodes; use port 0 to pick a free port",
+    defaultText: "host of --bind, port 0",
+    parse: MemberSettings.listener
+  },
+  datagramSize: {
+    usage: "--datagram-size BYTES",
+    description: "Maximum gossip datagram size; adjust it for networks with an unusual MTU",
+    defaultText: "1400",
+    field: "datagramBytes",
+    parse: MemberSettings.datagramSize
+  },
+  dataDir: {
+    usage: "--data-dir DIR",
+    description: "Directory for functions and cluster state; each node needs its own",
+    defaultText: "~/.shoal/NAME",
+    parse: path
+  },
+  profile: {
+    usage: "--profile lan|wan|local",
+    description: "Failure detection preset",
+    default: "lan",
+    parse: oneOf(["lan", "wan", "local"])
+  },
+  tag: {
+    usage: "--tag KEY=VALUE",
+    description: "Tag to advertise to other members; repeatable",
+    separator: ",",
+    field: "tags",
+    parse: MemberSettings.tags
+  },
+  release: {
+    usage: "--release VERSION",
+    description: "Version to advertise to other members",
+    defaultText: "the Shoal version",
+    parse: MemberSettings.identifier
+  },
+  label: {
+    usage: "--label LABEL",
+    description: "Label that identifies the cluster; nodes with a different label cannot join",
+    default: "shoal",
+    parse: MemberSettings.identifier,
+    inherit: ({ label }) => label
+  },
+  membersFile: {
+    usage: "--members-file FILE",
+    description: "Write the member list to this JSON file whenever the list changes",
+    parse: path
+  },
+  linger: {
+    usage: "--linger DURATION",
+    description: "How long to keep serving during shutdown, so load balancers can redirect traffic",
+    defaultText: "5s",
+    field: "lingerMs",
+    parse: duration(maxLingerMs, "at most one hour, such as 0s, 500ms or 30s", { allowZero: true })
+  },
+  queue: {
+    usage: "--queue embedded|URL",
+    description: "Job storage: embedded (on the nodes' local disks) or a postgres:// database URL",
+    default: "embedded",
+    parse: QueueSetting.store
+  },
+  on: {
+    usage: "--on EVENT=COMMAND",
+    description:
+      "Command to run on an event or query, such as member-failed=./alert.sh or query:load=uptime; repeatable",
+    separator: "\n",
+    group: "handlers",
+    parse: each(HandlerSettings.handler("shoal"))
+  },
+  eventHandler: {
+    usage: "--event-handler [EVENT=]SCRIPT",
+    description: "Serf-compatible event handler script; repeatable",
+    separator: "\n",
+    group: "handlers",
+    parse: each(HandlerSettings.handler("serf"))
+  },
+  handlerTimeout: {
+    usage: "--handler-timeout DURATION",
+    description: "Timeout for event handlers",
+    default: "1m",
+    group: "handlers",
+    parse: duration(dayMs, "at most 24 hours, such as 30s or 10m")
+  },
+  releases: {
+    usage: "--releases SOURCE",
+    description:
+      "Where to check for new Shoal releases: a directory, a .tgz file, a release.json URL, npm:NAME or oci://HOST/REPOSITORY",
+    default: "none",
+    group: "releases",
+    parse: UpgradeSettings.source,
+    inherit: ({ releases }) => releases?.source
+  },
+  releasePolicy: {
+    usage: "--release-policy POLICY",
+    description:
+      "Upgrades to accept: patch, minor or any; add `prerelease` to allow prereleases, or `announce` to wait for `shoal upgrade apply`",
+    default: "minor",
+    group: "releases",
+    parse: UpgradeSettings.policy,
+    inherit: ({ releases }) => releases && UpgradeSettings.formatPolicy(releases.policy)
+  },
+  releaseKey: {
+    usage: "--release-key KEY",
+    description: "Ed25519 public key, or the path to a key file, for verifying release signatures",
+    default: "none",
+    group: "releases",
+    parse: UpgradeSettings.key,
+    inherit: ({ releases }) => releases?.key
+  },
+  releaseShares: {
+    usage: "--release-shares SHARES",
+    description: "Canary traffic percentage at each upgrade step, such as 10%,50%",
+    default: "10%",
+    group: "releases",
+    parse: UpgradeSettings.shares,
+    inherit: ({ releases }) => releases?.plan.shares.map((share) => `${share / 100}%`).join(",")
+  },
+  releaseHold: {
+    usage: "--release-hold DURATION",
+    description: "Minimum duration of each canary step",
+    default: "1m",
+    group: "releases",
+    parse: UpgradeSettings.period,
+    inherit: ({ releases }) => releases && `${releases.plan.holdMs}ms`
+  },
+  releaseCalls: {
+    usage: "--release-calls N",
+    description: "Minimum number of canary calls per step; use 0 to upgrade a cluster that has no traffic",
+    default: "100",
+    group: "releases",
+    parse: UpgradeSettings.calls,
+    inherit: ({ releases }) => releases && String(releases.plan.calls)
+  },
+  releaseDeadline: {
+    usage: "--release-deadline DURATION",
+    description: "Roll back if the canary is not promoted within this time (pause instead if traffic was too low)",
+    defaultText: "1h",
+    group: "releases",
+    parse: UpgradeSettings.period,
+    inherit: ({ releases }) => releases && `${releases.plan.deadlineMs}ms`
+  },
+  infrastructure: {
+    usage: "--infrastructure KIND",
+    description: "How to start upgraded nodes: processes, in-place, docker, kubernetes or command:COMMAND",
+    defaultText: "auto-detected",
+    group: "releases",
+    parse: UpgradeSettings.infrastructure,
+    inherit: ({ releases }) => releases?.infrastructure
+  },
+  logLevel: {
+    usage: "--log-level LEVEL",
+    description: `Minimum log level: ${logLevels.join(", ")}`,
+    default: "info",
+    parse: oneOf(logLevels)
+  }
+} as const satisfies Record<string, Row>
+
+export type Key = keyof typeof rows
+
+/** A setting's names and help. */
+export interface Setting extends Pick<Row, "description" | "separator" | "inherit"> {
+  readonly flag: string
+  readonly env: string
+  readonly metavar: string
+  /** The default value, as shown in the help. */
+  readonly default?: string
+}
+
+export const settings: Readonly<Record<Key, Setting>> = Record.map(rows, ({ default: text, ...row }: Row) => {
+  const [flag = "", metavar = ""] = row.usage.slice("--".length).split(" ")
+  const env = `SHOAL_${flag.toUpperCase().replaceAll("-", "_")}`
+  const shown = text ?? row.defaultText
+  return { ...row, flag, metavar, env, ...(shown === undefined ? {} : { default: shown }) }
+})
+
+/** Returns the environment variables that pass a node's inherited settings on to its replacement. */
+export const toVariables = (config: NodeConfig): Readonly<Record<string, string>> =>
+  Object.fromEntries(
+    Object.values(settings).flatMap(({ env, inherit, separator }) => {
+      const value = inherit?.(config)
+      return value === undefined ? [] : [[env, [value].flat().join(separator)]]
+    })
+  )
