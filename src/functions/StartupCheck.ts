@@ -9,6 +9,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
 import * as Lifecycle from "./Lifecycle.ts"
+import type { GatewayLink } from "./LinkApi.ts"
 import * as Manifest from "./Manifest.ts"
 import type * as Link from "./protocol/Link.ts"
 
@@ -46,51 +47,35 @@ const timedOut = (tookMs: number): Link.StartupResult => ({
 })
 
 export class StartupChecks {
-  private readonly port: Link.ControlPort
-  private readonly open = new Map<number, Deferred.Deferred<Link.StartupResult>>()
-  private readonly clients = new Map<number, Deferred.Deferred<Link.StartupResult>>()
-  private last = 0
+  private readonly link: GatewayLink
+  private readonly inOrder: (apply: Effect.Effect<unknown>) => void
 
-  constructor(port: Link.ControlPort) {
-    this.port = port
+  /** `inOrder` applies a result after the gateway's earlier notifications, so that the instance is registered first. */
+  constructor(link: GatewayLink, inOrder: (apply: Effect.Effect<unknown>) => void) {
+    this.link = link
+    this.inOrder = inOrder
   }
 
-  /** Delivers the gateway's result to the waiting check. */
-  complete({ outcome, trial }: Link.ToControl & { readonly _tag: "Tried" }): void {
-    const waiting = this.open.get(trial)
-    if (waiting !== undefined) Deferred.doneUnsafe(waiting, Exit.succeed(outcome))
-  }
-
-  /** Cancels an admin request's startup check after the client has disconnected. */
-  gone(question: number): void {
-    const client = this.clients.get(question)
-    if (client !== undefined) Deferred.doneUnsafe(client, Exit.succeed(abandoned))
-  }
-
-  /** Runs an admin request, and gives it a `Starter` that it can use to deploy one version. */
-  runRequest<A, E, R>(question: number, request: (starter: Starter) => Effect.Effect<A, E, R>): Effect.Effect<A, E, R> {
-    return Effect.suspend(() => {
-      const gone = Deferred.makeUnsafe<Link.StartupResult>()
-      this.clients.set(question, gone)
-      const starter: Starter = (manifest, publish, remote) => {
-        const local = this.start({ manifest }, Deferred.await(gone), (result) => conclude(manifest, result, publish))
-        return remote === undefined ? local : Effect.flatMap(
-          Effect.raceFirst(remote.check, Deferred.await(gone)),
-          (result) =>
-            result === undefined || (result !== abandoned && isNodeFault(result))
-              ? local
-              : conclude(manifest, result, publish, remote.node)
-        )
-      }
-      return Effect.ensuring(request(starter), Effect.sync(() => this.clients.delete(question)))
-    })
+  /** Returns the `Starter` for one deploy. `disconnected` completes when the deploy's client disconnects. */
+  starter(disconnected: Effect.Effect<void>): Starter {
+    const canceled = Effect.as(disconnected, abandoned)
+    return (manifest, publish, remote) => {
+      const local = this.start({ manifest }, canceled, (result) => conclude(manifest, result, publish))
+      return remote === undefined ? local : Effect.flatMap(
+        Effect.raceFirst(remote.check, canceled),
+        (result) =>
+          result === undefined || (result !== abandoned && isNodeFault(result))
+            ? local
+            : conclude(manifest, result, publish, remote.node)
+      )
+    }
   }
 
   /** Starts up to `instances` instances of a version and leaves them running. Set `isPrewarm` if the version has already
    * passed its check elsewhere. */
   warm(manifest: Manifest.Manifest, instances: number, isPrewarm = false): Effect.Effect<Link.StartupResult> {
     return this.start(
-      { manifest, instances, ...(isPrewarm ? { isPrewarm } : {}) },
+      { manifest, instances, isPrewarm },
       Effect.never,
       (result): Effect.Effect<Link.StartupResult, Link.StartupResult> =>
         result._tag === "Started" ? Effect.succeed(result) : Effect.fail(result)
@@ -98,25 +83,20 @@ export class StartupChecks {
   }
 
   private start<A, E, R>(
-    request: { readonly manifest: Manifest.Manifest; readonly instances?: number; readonly isPrewarm?: boolean },
+    request: Link.StartupRequest,
     canceled: Effect.Effect<Link.StartupResult>,
     use: (result: Link.StartupResult) => Effect.Effect<A, E, R>
   ): Effect.Effect<A, E, R> {
     return Effect.suspend(() => {
-      const trial = ++this.last
       const duration = Lifecycle.checkMs(request.manifest.options)
       const outcome = Deferred.makeUnsafe<Link.StartupResult>()
-      this.open.set(trial, outcome)
-      this.port.post({ _tag: "Try", trial, ...request })
+      const onChunk = (result: Link.StartupResult) => this.inOrder(Deferred.succeed(outcome, result))
+      const onEnd = () => onChunk(unavailable("the node is not serving calls"))
+      const call = this.link.request("startupCheck", request, { onChunk }, onEnd)
       return Effect.raceFirst(Deferred.await(outcome), canceled).pipe(
         Effect.timeoutOrElse({ duration, orElse: () => Effect.succeed(timedOut(duration)) }),
         Effect.flatMap(use),
-        Effect.onExit((exit) =>
-          Effect.sync(() => {
-            this.open.delete(trial)
-            this.port.post({ _tag: "TryEnd", trial, live: Exit.isSuccess(exit) })
-          })
-        )
+        Effect.onExit((exit) => Effect.sync(() => call.cancel(Exit.isSuccess(exit) ? "live" : undefined)))
       )
     })
   }

@@ -1,14 +1,15 @@
 /** Assembles a node's gateway from the HTTP listener, the data listener for peers, and the dispatcher.
  *
- * The gateway runs in its own thread and reaches the control plane only through `Link` messages.
+ * The gateway runs in its own thread and reaches the control plane only through the methods in `LinkApi`.
  *
  * Invariants: F1, F3 (`drain` loses no accepted call), M5. */
+import type { ControlLink, GatewayApi } from "../functions/LinkApi.ts"
 import type * as Executor from "../functions/protocol/Executor.ts"
 import type * as Link from "../functions/protocol/Link.ts"
 import { LogThrottle } from "../membership/LogThrottle.ts"
+import type * as Channel from "../os/Channel.ts"
 import * as Tcp from "../os/Tcp.ts"
 import * as Hello from "../peers/Hello.ts"
-import { ControlLink, type Receiver } from "./ControlLink.ts"
 import * as Canaries from "./dispatch/Canaries.ts"
 import { Capacity, measurePools } from "./dispatch/Capacity.ts"
 import { Dispatcher } from "./dispatch/Dispatcher.ts"
@@ -95,7 +96,7 @@ export interface Options {
   readonly data: Address
   readonly self: { readonly id: string; readonly bootId: number; readonly label: string }
   readonly executor: Executor.Executor
-  readonly link: Link.GatewayPort
+  readonly link: ControlLink
   readonly log: Log
   readonly tuning?: Partial<Tuning>
   /** Returns the admin token of each cluster key, starting with the primary key. Undefined if the cluster has no
@@ -170,14 +171,14 @@ interface Parts extends Drain.Parts {
   readonly known: ControlState
   readonly sweeper: Sweeper
   readonly unsealer: Unsealer.Unsealer
+  readonly masks?: LogMasks | undefined
 }
 
 const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
-  const { executor, http, log, self, tcp = Tcp.plain } = options
+  const { executor, http, link, log, self, tcp = Tcp.plain } = options
   const tuned: Tuning = { ...tuning, ...options.tuning }
   const now = () => performance.now()
   const metrics = new GatewayMetrics()
-  const link = new ControlLink(options.link)
   const known: ControlState = { view: false, catalog: false, executor: false, epoch: 0, members: [] }
   const { hello, peers, warn } = makePeers(options, {
     known,
@@ -236,7 +237,8 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
   const prewarm = new Prewarm({ self: self.id, dispatcher, peers, now })
   const parts = { router, connectionLimit, metrics, listener, listeners, dispatcher, peers, link, now, log, prewarm }
   const sweeper: Sweeper = makeSweeper(parts, tuned.sweepMs)
-  return { ...parts, known, sweeper, unsealer: new Unsealer.Unsealer(router.values, options.sealingKeys) }
+  const unsealer = new Unsealer.Unsealer(router.values, options.sealingKeys)
+  return { ...parts, known, sweeper, unsealer, masks: options.masks }
 }
 
 /** Creates the peer pool and the handshake that identifies this gateway. */
@@ -291,9 +293,9 @@ interface ControlState {
   canaries?: Link.Canaries | undefined
 }
 
-const makeReceiver = ({ dispatcher, known, link, peers, prewarm, router }: Parts): Receiver => {
+const makeHandlers = ({ dispatcher, known, masks, peers, prewarm, router }: Parts): Channel.Handlers<GatewayApi> => {
   const isKnown = (version: string) => router.directory.versions.has(version)
-  const startupProbe = new StartupProbe({ dispatcher, link, isKnown })
+  const startupProbe = new StartupProbe({ dispatcher, masks, isKnown })
   const capacity = new Capacity(dispatcher, router.directory)
   let tasks: Promise<TaskRelay> | undefined
   const loadTasks = () => tasks ??= import("./tasks/TaskRelay.ts").then(({ TaskRelay }) => new TaskRelay(dispatcher))
@@ -303,11 +305,13 @@ const makeReceiver = ({ dispatcher, known, link, peers, prewarm, router }: Parts
     prewarm.follow()
   }
   return {
-    measure: () => capacity.measure(),
+    sync: (_, reply) => reply.end(true),
+    measure: (_, reply) => reply.end(capacity.measure()),
     reserve: (reserved) => capacity.reserve(reserved),
-    trial: (message) => message._tag === "Try" ? void startupProbe.begin(message) : startupProbe.end(message),
-    jobs: (batch) => router.withJobs((jobs) => jobs.receive(batch)),
-    task: (message) => void loadTasks().then((relay) => relay.receive(message)),
+    startupCheck: (request, reply) => void startupProbe.begin(request, reply),
+    deliverJob: ({ attempt, job }, { end }) =>
+      router.withJobs((jobs) => jobs.delivery.deliver({ job, attempt, report: end })),
+    task: (request, reply) => void loadTasks().then((relay) => relay.start(request, reply)),
     view: (view) => {
       known.view = true
       known.epoch = view.epoch
@@ -322,7 +326,6 @@ const makeReceiver = ({ dispatcher, known, link, peers, prewarm, router }: Parts
       const isDivided = known.canaries !== undefined || change.canaries !== undefined
       known.canaries = change.canaries
       if (isDivided) updateCanaries()
-      if (change.piece !== undefined) link.post({ _tag: "Follows", piece: change.piece })
       known.delayedBy = change.delayedBy
       known.rejection = change.rejection
       if (!change.whole) return
@@ -361,7 +364,7 @@ const makeSweeper = (parts: Omit<Parts, "known" | "sweeper" | "unsealer">, every
   const report = (at: number): void => {
     reportedAt = at
     if (metrics.functions.size === 0) return
-    link.post({ _tag: "Counted", tallies: metrics.functions.read() })
+    link.notify("counted", metrics.functions.read())
     metrics.functions.clear()
   }
   const sweep = (): boolean => {
@@ -414,7 +417,7 @@ const startServing = (parts: Parts, { bound, data, http, publicListeners }: Open
     return served = address
   }
   serve(http)
-  link.receive(makeReceiver(parts))
+  link.handle(makeHandlers(parts))
   sweeper.start()
   let closed: Promise<void> | undefined
   return {
@@ -426,7 +429,7 @@ const startServing = (parts: Parts, { bound, data, http, publicListeners }: Open
     drain: async (lingerMs = 0) => {
       sweeper.wake()
       await Drain.run(parts, lingerMs)
-      link.post({ _tag: "Drained" })
+      link.notify("drained", undefined)
     },
     close: () => {
       closed ??= (async () => {

@@ -197,16 +197,14 @@ export class Router {
     const chosen = this.#choose(exchange, target)
     if (chosen !== undefined) return this.#serve(exchange, { target, arrivedAt, ...chosen })
     const { link, resolveMs } = this.#options
-    link.request({ _tag: "Resolve", name: target.name, ref: target.ref }, resolveMs, (answer) => {
+    link.request("resolve", { name: target.name, ref: target.ref }, { timeoutMs: resolveMs }, (manifest) => {
       if (exchange.response.destroyed) return
-      if (answer?._tag !== "Resolved" || (answer.manifest === undefined && answer.unavailable)) {
+      if (manifest === undefined || manifest === "unavailable") {
         return this.#reject(exchange, arrivedAt, "unavailable", {
           message: "could not confirm whether the function exists"
         })
       }
-      if (answer.manifest !== undefined) {
-        return this.#serve(exchange, { target, manifest: answer.manifest, counted: undefined, arrivedAt })
-      }
+      if (manifest !== "not-found") return this.#serve(exchange, { target, manifest, counted: undefined, arrivedAt })
       this.#reject(exchange, arrivedAt, "not-found", { message: "no such function" })
     })
   }

@@ -7,8 +7,10 @@ import process from "node:process"
 import type { MessagePort } from "node:worker_threads"
 import * as ExecutorPool from "../executor/ExecutorPool.ts"
 import { SocketDirectoryError } from "../executor/SocketDirectory.ts"
+import type { ControlLink } from "../functions/LinkApi.ts"
 import type * as Executor from "../functions/protocol/Executor.ts"
-import * as Link from "../functions/protocol/Link.ts"
+import type * as Link from "../functions/protocol/Link.ts"
+import { Channel, type Handlers, type Message, type Notification, type Request } from "../os/Channel.ts"
 import * as IdleHeap from "../os/IdleHeap.ts"
 import * as OpenFiles from "../os/OpenFiles.ts"
 import * as Tcp from "../os/Tcp.ts"
@@ -31,30 +33,28 @@ export interface Settings extends Pick<Gateway.Options, "http" | "public" | "dat
   readonly telemetry?: Otel.Settings | undefined
 }
 
-export type ToGatewayThread =
-  /** Starts the executor early. Optional. */
-  | { readonly _tag: "Prepare" }
-  /** Sent once. The response is `Opened` or `Failed`. */
-  | { readonly _tag: "Open"; readonly settings: Settings }
-  | { readonly _tag: "Keys"; readonly keys: ReadonlyArray<KeyCopy> }
-  | { readonly _tag: "Link"; readonly message: Link.ToGateway }
-  /** The response is `Drained`. */
-  | { readonly _tag: "Drain"; readonly lingerMs: number }
-  /** The response is `Served`. */
-  | { readonly _tag: "TakeAddress"; readonly descriptor: number }
-  | { readonly _tag: "YieldAddress" }
-  | { readonly _tag: "Close" }
+type Opened = Pick<Gateway.Gateway, "addresses" | "publicListeners"> & { readonly served: Listener }
 
-export type FromGatewayThread =
-  | { readonly _tag: "Opened"; readonly served: Listener } & Pick<Gateway.Gateway, "addresses" | "publicListeners">
-  /** Responses to `TakeAddress` are sent in request order. `failed` holds the error message, if any. */
-  | { readonly _tag: "Served"; readonly served: Listener; readonly failed: string | undefined }
-  | { readonly _tag: "Failed"; readonly message: string }
-  | { readonly _tag: "Link"; readonly message: Link.ToControl }
-  | { readonly _tag: "Said"; readonly line: Parameters<Log>[0] }
-  | { readonly _tag: "Written"; readonly line: Executor.Log }
-  | { readonly _tag: "Refused"; readonly refused: Tcp.Refused }
-  | { readonly _tag: "Drained" }
+/** The methods that manage the thread. `link` carries the messages of `LinkApi`, which keeps the two in order. */
+export interface ThreadApi {
+  /** Starts the executor early. Optional. */
+  readonly prepare: Notification
+  readonly open: Request<Settings, Opened | Link.Failure>
+  readonly keys: Notification<ReadonlyArray<KeyCopy>>
+  readonly link: Notification<Message>
+  readonly drain: Request<{ readonly lingerMs: number }, true>
+  readonly takeAddress: Request<{ readonly descriptor: number }, Listener | Link.Failure>
+  readonly yieldAddress: Notification
+  readonly close: Notification
+}
+
+/** The methods of the main thread. */
+export interface ParentApi {
+  readonly link: Notification<Message>
+  readonly log: Notification<Parameters<Log>[0]>
+  readonly functionLog: Notification<Executor.Log>
+  readonly refused: Notification<Tcp.Refused>
+}
 
 /** Added to the control plane's `nice` level to get this thread's level. For comparison, functions run at level 10. */
 const niceness = 3
@@ -63,42 +63,34 @@ export const serve = (port: MessagePort): void => {
   // Only Linux supports per-thread priorities.
   if (process.platform === "linux") Os.setPriority(0, Math.min(19, Os.getPriority(0) + niceness))
   IdleHeap.shrink()
-  const server = new ThreadServer((message) => port.postMessage(message))
-  port.on("message", (message: ToGatewayThread) => server.receive(message))
+  const parent = new Channel<ParentApi, ThreadApi>((message) => port.postMessage(message))
+  parent.handle(new ThreadServer(parent).handlers)
+  port.on("message", parent.receive)
 }
 
 class ThreadServer {
-  readonly #post: (message: FromGatewayThread) => void
-  readonly #inbox = Link.makeInbox<Link.ToGateway>()
+  readonly #parent: Channel<ParentApi, ThreadApi>
+  readonly #link: ControlLink = new Channel((message) => this.#parent.notify("link", message))
   readonly #masks = new LogMasks()
   #keys: KeyringMirror | undefined
   #executor: ExecutorPool.ExecutorPool | undefined
   #gateway: Gateway.Gateway | undefined
   #telemetry: Telemetry | undefined
 
-  constructor(post: (message: FromGatewayThread) => void) {
-    this.#post = post
+  readonly handlers: Handlers<ThreadApi> = {
+    prepare: () => this.#prepare(),
+    open: (settings, reply) => void this.#open(settings).then(reply.end),
+    keys: (keys) => this.#keys?.update(keys),
+    link: this.#link.receive,
+    drain: ({ lingerMs }, reply) => void Promise.resolve(this.#gateway?.drain(lingerMs)).then(() => reply.end(true)),
+    takeAddress: ({ descriptor }, { end }) =>
+      void this.#gateway?.takeAddress(descriptor).then(end, (error: Error) => end({ error: error.message })),
+    yieldAddress: () => this.#gateway?.yieldAddress(),
+    close: () => void this.#close()
   }
 
-  receive(message: ToGatewayThread): void {
-    switch (message._tag) {
-      case "Prepare":
-        return this.#prepare()
-      case "Open":
-        return void this.#open(message.settings)
-      case "Keys":
-        return this.#keys?.update(message.keys)
-      case "Link":
-        return this.#inbox.post(message.message)
-      case "Drain":
-        return void this.#drain(message.lingerMs)
-      case "TakeAddress":
-        return void this.#takeAddress(message.descriptor)
-      case "YieldAddress":
-        return this.#gateway?.yieldAddress()
-      case "Close":
-        return void this.#close()
-    }
+  constructor(parent: Channel<ParentApi, ThreadApi>) {
+    this.#parent = parent
   }
 
   #makeExecutor(spares: number | undefined): ExecutorPool.ExecutorPool {
@@ -106,7 +98,7 @@ class ThreadServer {
     return ExecutorPool.make({
       spares,
       maxInstances,
-      onLog: (line) => this.#post({ _tag: "Written", line: this.#masks.output(line) })
+      onLog: (line) => this.#parent.notify("functionLog", this.#masks.output(line))
     })
   }
 
@@ -120,7 +112,7 @@ class ThreadServer {
 
   async #open(
     { clients, data, developmentKeys, http, keys, self, spares, telemetry, ...rest }: Settings
-  ): Promise<void> {
+  ): Promise<Opened | Link.Failure> {
     const ring = keys === undefined ? undefined : new KeyringMirror(keys)
     this.#keys = ring
     try {
@@ -133,44 +125,29 @@ class ThreadServer {
         self,
         clients,
         executor: this.#executor,
-        link: {
-          post: (message) => this.#post({ _tag: "Link", message: this.#masks.message(message) }),
-          onMessage: this.#inbox.onMessage
-        },
-        log: (line) => this.#post({ _tag: "Said", line: this.#masks.entry(line) }),
+        link: this.#link,
+        log: (line) => this.#parent.notify("log", this.#masks.entry(line)),
         masks: this.#masks,
         telemetry: this.#telemetry,
         sealingKeys: ring ?? (developmentKeys && new KeyringMirror(developmentKeys)),
         keyTokens: ring === undefined ? undefined : () => ring.tokens(),
         tcp: ring === undefined
           ? Tcp.plain
-          : Tcp.secured({ ring, onRefused: (refused) => this.#post({ _tag: "Refused", refused }) })
+          : Tcp.secured({ ring, onRefused: (refused) => this.#parent.notify("refused", refused) })
       })
       const { addresses, publicListeners } = this.#gateway
-      this.#post({ _tag: "Opened", addresses, publicListeners, served: this.#gateway.served() })
+      return { addresses, publicListeners, served: this.#gateway.served() }
     } catch (error) {
       // Unexpected errors crash the thread, and the main thread reports them.
       if (!(error instanceof ListenError || error instanceof SocketDirectoryError)) throw error
-      this.#post({ _tag: "Failed", message: error.message })
+      return { error: error.message }
     }
   }
 
   /** The exporters are imported lazily because they pull in the Effect runtime. */
   async #export(settings: Otel.Settings): Promise<Telemetry | undefined> {
     const { open } = await import("./metrics/GatewayTelemetry.ts")
-    return open(settings, (message, fields) => this.#post({ _tag: "Said", line: { level: "warn", message, fields } }))
-  }
-
-  async #takeAddress(descriptor: number): Promise<void> {
-    const gateway = this.#gateway
-    if (gateway === undefined) return
-    const failed = await gateway.takeAddress(descriptor).then(() => undefined, (error: Error) => error.message)
-    this.#post({ _tag: "Served", served: gateway.served(), failed })
-  }
-
-  async #drain(lingerMs: number): Promise<void> {
-    await this.#gateway?.drain(lingerMs)
-    this.#post({ _tag: "Drained" })
+    return open(settings, (message, fields) => this.#parent.notify("log", { level: "warn", message, fields }))
   }
 
   async #close(): Promise<void> {

@@ -9,6 +9,7 @@ import * as Layer from "effect/Layer"
 import * as Metric from "effect/Metric"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import type { GatewayLink } from "../functions/LinkApi.ts"
 import * as JobLink from "../functions/protocol/JobLink.ts"
 import * as JobMetrics from "./JobMetrics.ts"
 import type * as JobRunner from "./JobRunner.ts"
@@ -25,15 +26,7 @@ export class Jobs extends Context.Service<Jobs, {
   /** Succeeds once the job is durable. If a job with the same ID has not expired yet, nothing is added and
    * `duplicate` is true. The request is trusted: its headers reach the function unfiltered. */
   readonly enqueue: (job: NewJob) => Effect.Effect<{ readonly duplicate: boolean }, JobStoreError>
-  /** Handles a batch of messages from the gateway. */
-  readonly receive: (batch: JobLink.Batch<JobLink.ToControl>) => void
 }>()("shoal/jobs/Jobs") {}
-
-export interface Gateway {
-  readonly post: (batch: JobLink.Batch<JobLink.ToGateway>) => void
-  /** Completes if the gateway stops unexpectedly. */
-  readonly ended: Effect.Effect<void>
-}
 
 const toRefusal = ({ message, reason }: JobStoreError): JobLink.Refusal => ({
   reason: ({
@@ -47,42 +40,22 @@ const toRefusal = ({ message, reason }: JobStoreError): JobLink.Refusal => ({
   mayBeStored: reason === "Unavailable"
 })
 
-/** Tracks jobs that were sent to the gateway and are still awaiting an outcome. */
-const makeDeliveries = (send: (item: JobLink.ToGateway) => void) => {
-  const pending = new Map<number, (outcome: Effect.Effect<JobLink.Outcome>) => void>()
-  let lastTicket = 0
-  let isOpen = true
-  const complete = (ticket: number, outcome: JobLink.Outcome): void => {
-    const resume = pending.get(ticket)
-    pending.delete(ticket)
-    resume?.(Effect.succeed(outcome))
-  }
-  const deliver: JobRunner.Deliver = (job, attempt) =>
-    Effect.callback((resume) => {
-      if (!isOpen) return resume(Effect.succeed(JobLink.shed))
-      pending.set(++lastTicket, resume)
-      send({ _tag: "Deliver", ticket: lastTicket, job, attempt })
-    })
-  const close = Effect.sync(() => {
-    isOpen = false
-    for (const ticket of pending.keys()) complete(ticket, JobLink.shed)
+const makeDeliver = (link: GatewayLink): JobRunner.Deliver => (job, attempt) =>
+  Effect.callback((resume) => {
+    const done = (outcome: JobLink.Outcome = JobLink.shed) => resume(Effect.succeed(outcome))
+    link.request("deliverJob", { job, attempt }, { isBatched: true }, done)
   })
-  return { close, complete, deliver }
-}
 
-const make = Effect.fnUntraced(function*(gateway: Gateway): Effect.fn.Return<
+const make = Effect.fnUntraced(function*(link: GatewayLink): Effect.fn.Return<
   Jobs["Service"],
   never,
   JobRunner.Services | Scope.Scope
 > {
   const store = yield* JobStore
   const fork = yield* FiberSet.makeRuntime<never, void>()
-  const send = JobLink.makeBatcher(gateway.post, setImmediate)
-  const deliveries = makeDeliveries(send)
-  yield* Effect.forkScoped(Effect.andThen(gateway.ended, deliveries.close))
 
   const runner = yield* Effect.promise(() => import("./JobRunner.ts")).pipe(
-    Effect.flatMap(({ make }) => make(deliveries.deliver)),
+    Effect.flatMap(({ make }) => make(makeDeliver(link))),
     Effect.provideContext(yield* Effect.context<JobRunner.Services | Scope.Scope>()),
     Effect.cached
   )
@@ -98,22 +71,14 @@ const make = Effect.fnUntraced(function*(gateway: Gateway): Effect.fn.Return<
         Effect.tapError(({ reason }) => JobMetrics.countRejection(reason))
       )
 
-  return {
-    enqueue: (job) => offer({ ...job, request: JobLink.encodeRequest(job.request), isCustomId: true }),
-    receive: ({ items }) => {
-      for (const item of items) {
-        const { ticket } = item
-        if (item._tag === "Delivered") deliveries.complete(ticket, item.outcome)
-        else {
-          fork(Effect.match(offer(item.offer), {
-            onSuccess: ({ shortfall }) => send({ _tag: "Offered", ticket, refusal: undefined, shortfall }),
-            onFailure: (error) => send({ _tag: "Offered", ticket, refusal: toRefusal(error) })
-          }))
-        }
-      }
-    }
-  }
+  link.handle({
+    offerJob: (job, reply) =>
+      fork(Effect.match(offer(job), {
+        onSuccess: ({ shortfall }) => reply.end({ shortfall }),
+        onFailure: (error) => reply.end(toRefusal(error))
+      }))
+  })
+  return { enqueue: (job) => offer({ ...job, request: JobLink.encodeRequest(job.request), isCustomId: true }) }
 })
 
-export const layer = (gateway: Gateway): Layer.Layer<Jobs, never, JobRunner.Services> =>
-  Layer.effect(Jobs, make(gateway))
+export const layer = (link: GatewayLink): Layer.Layer<Jobs, never, JobRunner.Services> => Layer.effect(Jobs, make(link))

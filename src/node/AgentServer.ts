@@ -10,16 +10,16 @@ import type { AdminHandler } from "../admin/AdminHandler.ts"
 import * as AgentAdmin from "../admin/AgentAdmin.ts"
 import { maxBodyBytes } from "../admin/GossipRoutes.ts"
 import type { NodeConfig } from "../config/NodeConfig.ts"
-import type * as Link from "../functions/protocol/Link.ts"
+import type { ControlApi, GatewayApi } from "../functions/LinkApi.ts"
 import { AdminRelay } from "../gateway/admin/AdminRelay.ts"
-import { ControlLink } from "../gateway/ControlLink.ts"
 import type { Exchange } from "../gateway/http/Exchange.ts"
 import * as HttpServer from "../gateway/http/HttpServer.ts"
 import * as Listeners from "../gateway/http/Listeners.ts"
 import type { Ring } from "../membership/Keyring.ts"
+import * as Channel from "../os/Channel.ts"
 import * as SystemError from "../os/SystemError.ts"
 import * as NodeSecurity from "./NodeSecurity.ts"
-import { ResponseStreams } from "./ResponseStreams.ts"
+import * as ResponseStreams from "./ResponseStreams.ts"
 
 export interface Options extends AgentAdmin.Options, Pick<NodeConfig, "http" | "adminAuth"> {
   readonly dataDir?: string | undefined
@@ -31,28 +31,11 @@ const ignore = (): void => {}
 /** Connects `AdminRelay` to the admin handler on the same thread. */
 const connect = Effect.fnUntraced(function*({ handle }: AdminHandler["Service"]) {
   const runFork = yield* FiberSet.makeRuntime()
-  let deliver: (message: Link.ToGateway) => void = ignore
-  const post = (message: Link.ToGateway) => queueMicrotask(() => deliver(message))
-  const streams = new ResponseStreams({ post, onMessage: ignore }, Effect.never)
-  const link = new ControlLink({
-    onMessage: (receiver) => {
-      deliver = receiver
-    },
-    post: (message) => {
-      if (message._tag === "Taken") streams.acknowledge(message)
-      else if (message._tag === "Gone") streams.cancel(message.question)
-      else if (message._tag === "Admin") {
-        runFork(Effect.flatMap(handle(message), ({ body, ...head }) =>
-          body instanceof Uint8Array
-            ? Effect.sync(() => post({ _tag: "AdminReply", id: message.id, ...head, body }))
-            : streams.send(message.id, head, body)))
-      }
-    }
+  const [link, control] = Channel.pair<ControlApi, GatewayApi>(queueMicrotask)
+  control.handle({
+    admin: (request, reply) =>
+      runFork(Effect.flatMap(handle(request), (response) => ResponseStreams.send(reply, response, Effect.never)))
   })
-  const measure = (): never => {
-    throw new Error("cannot measure function load on an agent, because agents do not run functions")
-  }
-  link.receive({ view: ignore, catalog: ignore, draining: ignore, trial: ignore, measure, reserve: ignore })
   yield* Effect.addFinalizer(() => Effect.sync(() => link.close()))
   return link
 })

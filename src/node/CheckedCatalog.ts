@@ -32,8 +32,6 @@ export const layer: Layer.Layer<Catalog, never, Catalog | ClusterManager | Place
         new Invalid({ detail: "cannot check the function, because this node has left the cluster" })
       )
     )
-    /** Counts down, because the gateway numbers its own requests upward. */
-    let lastRequest = 0
     return Catalog.of({
       ...catalog,
       deploy: Effect.fn("Catalog.deploy")(
@@ -51,10 +49,7 @@ export const layer: Layer.Layer<Catalog, never, Catalog | ClusterManager | Place
           })
           yield* tasks.release(placer, manifest)
           const finish = () => Effect.andThen(goesLive ? tasks.checkProcesses(placer, manifest) : Effect.void, publish)
-          return yield* checks.runRequest(
-            --lastRequest,
-            (starter) => placer.spread(starter, { node: undefined, goesLive })(manifest, finish)
-          )
+          return yield* placer.spread(checks.starter(Effect.never), { node: undefined, goesLive })(manifest, finish)
         },
         Effect.scoped,
         Effect.provideContext(services),

@@ -3,8 +3,8 @@ import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import type { NodeConfig } from "../config/NodeConfig.ts"
+import type { GatewayLink } from "../functions/LinkApi.ts"
 import * as Executor from "../functions/protocol/Executor.ts"
-import type * as Link from "../functions/protocol/Link.ts"
 import type * as Gateway from "../gateway/Gateway.ts"
 import { GatewayThread } from "../gateway/GatewayThread.ts"
 import * as KeyringMirror from "../gateway/KeyringMirror.ts"
@@ -28,7 +28,7 @@ export class GatewayEnded extends Schema.TaggedError<GatewayEnded>()("GatewayEnd
 }
 
 export interface DataPlane extends Gateway.Gateway {
-  readonly link: Link.ControlPort
+  readonly link: GatewayLink
   readonly failed: Effect.Effect<never, GatewayEnded>
   /** The interval between OpenTelemetry metric exports, or undefined if metric export is disabled. */
   readonly exportIntervalMs: number | undefined

@@ -14,18 +14,19 @@ import * as Metric from "effect/Metric"
 import * as Option from "effect/Option"
 import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
+import * as String from "effect/String"
 import { AdminHandler } from "../admin/AdminHandler.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import type { ClusterView } from "../cluster/state/ClusterView.ts"
-import type * as Link from "../functions/protocol/Link.ts"
+import type { ControlApi, GatewayApi, GatewayLink } from "../functions/LinkApi.ts"
 import { StartupChecks } from "../functions/StartupCheck.ts"
-import { Jobs } from "../jobs/Jobs.ts"
+import type * as Channel from "../os/Channel.ts"
 import * as LocalGateway from "../placement/LocalGateway.ts"
 import { FigureBook } from "../telemetry/stats/StatsRpc.ts"
 import * as CrashLoops from "./CrashLoops.ts"
-import { ResponseStreams } from "./ResponseStreams.ts"
+import * as ResponseStreams from "./ResponseStreams.ts"
 
 export const maxRequests = 2048
 export const maxNotifications = 16_384
@@ -37,21 +38,12 @@ export const dropped = Metric.counter("shoal_link_dropped_total", {
 
 export class LinkServer extends Context.Service<LinkServer, {
   /** Serves a gateway until interrupted, starting with a snapshot of the view and the catalog. */
-  readonly serve: (port: Link.ControlPort) => Effect.Effect<never>
+  readonly serve: (link: GatewayLink) => Effect.Effect<never>
   /** Notifies every connected gateway that the node is leaving. */
   readonly drain: Effect.Effect<void>
 }>()("shoal/node/LinkServer") {}
 
-type Request = Extract<Link.ToControl, { readonly id: number }>
-type Notification = Exclude<Link.ToControl, Request | { readonly _tag: "Jobs" | "Task" }>
-
-const isRequest = (message: Link.ToControl): message is Request => "id" in message
-
-const toView = (view: ClusterView): Link.ToGateway => ({
-  _tag: "View",
-  self: view.self,
-  bootId: view.bootId,
-  role: view.role,
+const toView = (view: ClusterView): GatewayApi["view"]["input"] => ({
   epoch: view.reign?.epoch ?? 0,
   members: view.members.map(({ bootId, id, meta, startedAt, status }) => ({
     id,
@@ -68,158 +60,107 @@ interface Services {
   readonly cluster: ClusterManager["Service"]
   readonly catalog: Catalog["Service"]
   readonly administration: AdminHandler["Service"]
-  readonly figures: FigureBook["Service"]
+  readonly stats: FigureBook["Service"]
   readonly gateway: LocalGateway.Connection
-  readonly jobs: Jobs["Service"] | undefined
-  readonly trials: StartupChecks
-  readonly recordCrash: CrashLoops.Recorder
-  readonly bodies: ResponseStreams
-}
-
-type LookupRequest = Exclude<Request, { readonly _tag: "Admin" }>
-
-const handleLookup = ({ catalog, cluster }: Services, question: LookupRequest): Effect.Effect<Link.ToGateway> => {
-  const { id } = question
-  switch (question._tag) {
-    case "Locate":
-      return Effect.map(cluster.locate(question.version), ({ lease, nodes }) => ({
-        _tag: "Located",
-        id,
-        lease,
-        nodes: nodes.map((node) => ({ id: node.id, bootId: node.bootId }))
-      }))
-    case "Resolve":
-      return Effect.match(catalog.resolve(question.name, question.ref), {
-        onSuccess: (manifest) => ({ _tag: "Resolved", id, manifest, unavailable: false }),
-        onFailure: ({ unavailable }) => ({ _tag: "Resolved", id, manifest: undefined, unavailable })
-      })
-    case "Bundle":
-      return Effect.match(catalog.bundlePath(question.digest, question.directory), {
-        onSuccess: (path) => ({ _tag: "Bundled", id, path, message: "" }),
-        onFailure: ({ detail }) => ({ _tag: "Bundled", id, path: undefined, message: detail })
-      })
-    case "Repair":
-      return Effect.match(catalog.repairBundle(question.digest), {
-        onSuccess: (repaired) => ({ _tag: "Repaired", id, repaired }),
-        onFailure: () => ({ _tag: "Repaired", id, repaired: false })
-      })
-  }
-}
-
-const handleAdmin = (
-  { administration, bodies, trials }: Services,
-  question: Request & { readonly _tag: "Admin" },
-  post: Link.ControlPort["post"]
-): Effect.Effect<void> =>
-  Effect.flatMap(
-    trials.runRequest(question.id, (starter) => administration.handle(question, starter)),
-    ({ body, ...head }) =>
-      body instanceof Uint8Array
-        ? Effect.sync(() => post({ _tag: "AdminReply", id: question.id, ...head, body }))
-        : bodies.send(question.id, head, body)
-  )
-
-const handleNotification = (
-  { bodies, catalog, cluster, figures, gateway, recordCrash, trials }: Services,
-  notification: Notification
-): Effect.Effect<void> => {
-  switch (notification._tag) {
-    case "Started":
-      return cluster.register(notification.version)
-    case "Stopped":
-      return cluster.deregister(notification.version)
-    case "Evicted":
-      return Effect.sync(() => gateway.onEvicted(notification))
-    case "Crashed":
-      return recordCrash(notification)
-    case "LeaseRenew":
-      return cluster.renewLease(notification.version)
-    case "LeaseEnd":
-      return cluster.endLease(notification.version)
-    case "Follows":
-      return catalog.taken(notification.piece)
-    case "Tried":
-      return Effect.sync(() => trials.complete(notification))
-    case "Measured":
-      return Effect.sync(() => gateway.onLoad(notification.load))
-    case "Taken":
-      return Effect.sync(() => bodies.acknowledge(notification))
-    case "Gone":
-      return Effect.sync(() => {
-        trials.gone(notification.question)
-        bodies.cancel(notification.question)
-      })
-    case "Counted":
-      return Effect.sync(() => notification.tallies.forEach((tally) => figures.add(tally)))
-    case "Drained":
-      return Effect.logInfo("all in-flight calls have finished")
-  }
-}
-
-interface Shared extends Omit<Services, "trials" | "bodies" | "recordCrash"> {
   /** Completes when the node starts leaving. */
   readonly leaving: Effect.Effect<void>
 }
 
-const serve = Effect.fnUntraced(function*(shared: Shared, port: Link.ControlPort) {
-  const { catalog, cluster, gateway } = shared
+/** Runs the effects for the gateway's messages. `kind` labels logs and metrics. */
+interface Runner {
+  /** Runs an effect concurrently with the others. */
+  readonly fork: (kind: keyof ControlApi, effect: Effect.Effect<void>) => void
+  /** Runs an effect after those that were enqueued earlier. */
+  readonly enqueue: (kind: keyof ControlApi | keyof GatewayApi, effect: Effect.Effect<unknown>) => void
+  readonly runQueue: Effect.Effect<never>
+}
+
+const makeRunner = Effect.gen(function*() {
+  const queue = yield* Queue.dropping<Effect.Effect<unknown>>(maxNotifications)
+  const fork = yield* FiberSet.makeRuntime<never, void>()
+  const drop = (kind: string) =>
+    void fork(Metric.update(Metric.withAttributes(dropped, { kind: String.capitalize(kind) }), 1))
+  let open = 0
+  const closed = Effect.sync(() => void open--)
+  return {
+    fork: (kind, effect) => {
+      if (open >= maxRequests) return drop(kind)
+      open++
+      const report = (cause: Cause.Cause<never>) =>
+        Cause.hasInterruptsOnly(cause)
+          ? Effect.void
+          : Effect.annotateLogs(Effect.logError("a request from the gateway failed", cause), { request: kind })
+      fork(Effect.ensuring(Effect.catchCause(effect, report), closed))
+    },
+    enqueue: (kind, effect) => Queue.offerUnsafe(queue, effect) ? undefined : drop(kind),
+    runQueue: Effect.forever(Effect.flatMap(Queue.takeAll(queue), (effects) => Effect.all(effects, { discard: true })))
+  } satisfies Runner
+})
+
+const makeHandlers = (
+  { administration, catalog, cluster, gateway, leaving, stats }: Services,
+  { enqueue, fork }: Runner,
+  checks: StartupChecks,
+  recordCrash: CrashLoops.Recorder
+): Channel.Handlers<Omit<ControlApi, "offerJob">> => ({
+  locate: (version, { end }) =>
+    fork(
+      "locate",
+      Effect.map(
+        cluster.locate(version),
+        ({ lease, nodes }) => end({ lease, nodes: nodes.map(({ bootId, id }) => ({ id, bootId })) })
+      )
+    ),
+  resolve: ({ name, ref }, { end }) => {
+    const onFailure = (error: { readonly unavailable: boolean }) => end(error.unavailable ? "unavailable" : "not-found")
+    fork("resolve", Effect.match(catalog.resolve(name, ref), { onSuccess: end, onFailure }))
+  },
+  bundle: ({ digest, directory }, { end }) => {
+    const path = catalog.bundlePath(digest, directory)
+    fork("bundle", Effect.match(path, { onSuccess: end, onFailure: ({ detail }) => end({ error: detail }) }))
+  },
+  repair: (digest, { end }) =>
+    fork("repair", Effect.match(catalog.repairBundle(digest), { onSuccess: end, onFailure: () => end(false) })),
+  admin: (request, reply) => {
+    const starter = checks.starter(ResponseStreams.watchClient(reply))
+    const handled = Effect.suspend(() => administration.handle(request, starter))
+    fork("admin", Effect.flatMap(handled, (response) => ResponseStreams.send(reply, response, leaving)))
+  },
+  started: (version) => enqueue("started", Effect.suspend(() => cluster.register(version))),
+  stopped: (version) => enqueue("stopped", Effect.suspend(() => cluster.deregister(version))),
+  leaseRenew: (version) => enqueue("leaseRenew", Effect.suspend(() => cluster.renewLease(version))),
+  leaseEnd: (version) => enqueue("leaseEnd", Effect.suspend(() => cluster.endLease(version))),
+  evicted: (evicted) => enqueue("evicted", Effect.sync(() => gateway.onEvicted(evicted))),
+  crashed: (crash) => enqueue("crashed", recordCrash(crash)),
+  counted: (histograms) => enqueue("counted", Effect.sync(() => histograms.forEach((each) => stats.add(each)))),
+  drained: () => enqueue("drained", Effect.logInfo("all in-flight calls have finished"))
+})
+
+const serve = Effect.fnUntraced(function*(services: Services, link: GatewayLink) {
+  const { catalog, cluster, gateway } = services
   const recordCrash = yield* CrashLoops.make((name) =>
     Effect.map(
       catalog.describe(name),
       (record) => Option.isSome(record) ? CatalogState.current(record.value, "live")?.version : undefined
     )
   )
-  const services = {
-    ...shared,
-    recordCrash,
-    trials: new StartupChecks(port),
-    bodies: new ResponseStreams(port, shared.leaving)
-  }
-  const notifications = yield* Queue.dropping<Notification>(maxNotifications)
-  const requests = yield* FiberSet.make<void>()
-  const fork = yield* FiberSet.runtime(requests)()
-  const drop = (message: Link.ToControl) => Metric.update(Metric.withAttributes(dropped, { kind: message._tag }), 1)
-  const reply = (question: Request) =>
-    (question._tag === "Admin"
-      ? handleAdmin(services, question, port.post)
-      : Effect.map(handleLookup(services, question), port.post)).pipe(
-        Effect.catchCause((cause) =>
-          Cause.hasInterruptsOnly(cause)
-            ? Effect.void
-            : Effect.logError("a request from the gateway failed", cause).pipe(
-              Effect.annotateLogs({ question: question._tag })
-            )
-        )
-      )
-  let open = 0
-  const closed = Effect.sync(() => {
-    open--
-  })
-  port.onMessage((message) => {
-    if (message._tag === "Jobs") shared.jobs?.receive(message)
-    else if (message._tag === "Task") gateway.tasks.receive(message)
-    else if (!isRequest(message)) {
-      if (!Queue.offerUnsafe(notifications, message)) fork(drop(message))
-    } else if (open < maxRequests) {
-      open++
-      fork(Effect.ensuring(reply(message), closed))
-    } else fork(drop(message))
-  })
-  gateway.link = { port, checks: services.trials }
-  yield* gateway.tasks.connect(port)
+  const runner: Runner = yield* makeRunner
+  const checks = new StartupChecks(link, (apply) => runner.enqueue("startupCheck", apply))
+  link.handle(makeHandlers(services, runner, checks, recordCrash))
+  gateway.link = { channel: link, checks }
+  yield* gateway.tasks.connect(link)
   return yield* Effect.raceAllFirst([
-    Stream.runForEach(cluster.views, (view) => Effect.sync(() => port.post(toView(view)))),
+    Stream.runForEach(cluster.views, (view) => Effect.sync(() => link.notify("view", toView(view)))),
     Stream.runForEach(catalog.changes, (change) =>
       Effect.sync(() => {
-        port.post({ _tag: "Catalog", ...change })
+        const { piece } = change
+        link.notify("catalog", change)
+        if (piece !== undefined) {
+          link.request("sync", undefined, {}, (isApplied) => isApplied && runner.enqueue("sync", catalog.taken(piece)))
+        }
         gateway.onCatalog(change)
       })),
-    Effect.forever(
-      Effect.flatMap(
-        Queue.takeAll(notifications),
-        Effect.forEach((each) => handleNotification(services, each), { discard: true })
-      )
-    )
+    runner.runQueue
   ]).pipe(Effect.andThen(Effect.die("a gateway update stream ended unexpectedly")))
 }, Effect.scoped)
 
@@ -229,21 +170,20 @@ const make = Effect.gen(function*() {
     cluster: yield* ClusterManager,
     catalog: yield* Catalog,
     administration: yield* AdminHandler,
-    figures: yield* FigureBook,
+    stats: yield* FigureBook,
     gateway: yield* LocalGateway.current,
-    jobs: Option.getOrUndefined(yield* Effect.serviceOption(Jobs)),
     leaving: Deferred.await(leaving)
   }
-  const ports = new Set<Link.ControlPort>()
+  const links = new Set<GatewayLink>()
   return LinkServer.of({
-    serve: (port) =>
+    serve: (link) =>
       Effect.acquireUseRelease(
-        Effect.sync(() => ports.add(port)),
-        () => serve(services, port),
-        () => Effect.sync(() => ports.delete(port))
+        Effect.sync(() => links.add(link)),
+        () => serve(services, link),
+        () => Effect.sync(() => links.delete(link))
       ),
     drain: Effect.sync(() => {
-      ports.forEach((port) => port.post({ _tag: "Draining" }))
+      links.forEach((link) => link.notify("draining", undefined))
       Deferred.doneUnsafe(leaving, Exit.void)
     })
   })

@@ -52,18 +52,18 @@ const inParallel = async <A>(items: Iterable<A>, use: (item: A) => Promise<unkno
 const remove = (folder: string): Promise<void> => Fs.rm(folder, { recursive: true, force: true })
 
 /** A section of a file, and its offset in that file. */
-interface Piece {
+interface Chunk {
   readonly file: AssetIndex.File
   readonly bytes: Uint8Array
   readonly offset: number
 }
 
-/** Calls `use` with the pieces of `files` that each part holds, so that only one part is in memory at a time. Empty
- * files have one empty piece. */
+/** Calls `use` with the chunks of `files` that each part holds, so that only one part is in memory at a time. Empty
+ * files have one empty chunk. */
 const forEachPart = <E, E2>(
   { files, parts }: AssetIndex.Index,
   read: ReadPart<E>,
-  use: (pieces: ReadonlyArray<Piece>) => Effect.Effect<void, E2>
+  use: (chunks: ReadonlyArray<Chunk>) => Effect.Effect<void, E2>
 ): Effect.Effect<void, E | E2> =>
   Effect.suspend(() => {
     const slices = files.flatMap((file) => {
@@ -135,7 +135,7 @@ const withFile = async <A>(path: string, flags: number, use: (file: Fs.FileHandl
   return use(file).finally(() => file.close())
 }
 
-const write = async (path: string, { bytes, file, offset }: Piece): Promise<void> => {
+const write = async (path: string, { bytes, file, offset }: Chunk): Promise<void> => {
   if (file.slices.length <= 1) return writeFile(path, bytes, { mode: modeOf(file), flag: "wx" })
   await withFile(path, Fs.constants.O_WRONLY | Fs.constants.O_CREAT, async (handle) => {
     for (let at = 0; at < bytes.length;) {
@@ -144,7 +144,7 @@ const write = async (path: string, { bytes, file, offset }: Piece): Promise<void
   })
 }
 
-const matches = (path: string, { bytes, file, offset }: Piece): Promise<boolean> =>
+const matches = (path: string, { bytes, file, offset }: Chunk): Promise<boolean> =>
   withFile(path, Fs.constants.O_RDONLY, async (handle) => {
     const { buffer } = await handle.read(Buffer.alloc(bytes.length), 0, bytes.length, offset)
     return buffer.equals(bytes) && (await handle.stat()).size === AssetIndex.sizeOf(file)
@@ -170,7 +170,7 @@ const make = (root: string): AssetCache["Service"] => {
       yield* forEachPart(
         { ...index, files },
         read,
-        (pieces) => attempt(name, () => inParallel(pieces, (piece) => write(at(piece.file.path), piece)))
+        (chunks) => attempt(name, () => inParallel(chunks, (chunk) => write(at(chunk.file.path), chunk)))
       )
       const split = files.filter(({ slices }) => slices.length > 1)
       yield* attempt(name, () => inParallel(split, (file) => Fs.chmod(at(file.path), modeOf(file))))
@@ -186,10 +186,10 @@ const make = (root: string): AssetCache["Service"] => {
       ),
     isWhole: <E>(name: string, index: AssetIndex.Index, read: ReadPart<E>) => {
       let whole = true
-      return forEachPart(index, read, (pieces) =>
+      return forEachPart(index, read, (chunks) =>
         Effect.promise(() =>
-          inParallel(pieces, async (piece) => {
-            if (whole && !await matches(location(name, piece.file.path), piece)) whole = false
+          inParallel(chunks, async (chunk) => {
+            if (whole && !await matches(location(name, chunk.file.path), chunk)) whole = false
           })
         )).pipe(Effect.map(() => whole))
     },

@@ -1,10 +1,9 @@
 /** Lets the placement code communicate with this node's gateway. `LinkServer` sets up the connection and relays the
  * gateway's messages. */
 import * as Context from "effect/Context"
-import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
-import * as Exit from "effect/Exit"
 import * as Latch from "effect/Latch"
+import type { GatewayLink } from "../functions/LinkApi.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import type * as Link from "../functions/protocol/Link.ts"
 import { type StartupChecks, unavailable } from "../functions/StartupCheck.ts"
@@ -14,7 +13,7 @@ const maxEvicted = 64
 
 export class Connection {
   /** Undefined before the gateway connects and after the node starts leaving the cluster. */
-  link: { readonly port: Link.ControlPort; readonly checks: StartupChecks } | undefined
+  link: { readonly channel: GatewayLink; readonly checks: StartupChecks } | undefined
   /** The live versions that set `minInstances`, by function name. */
   readonly minimums = new Map<string, Link.Version>()
   readonly hasMinimums = Latch.makeUnsafe()
@@ -29,21 +28,13 @@ export class Connection {
   readonly processesChanged = Latch.makeUnsafe()
   isUpgrading = false
   #isSynced = false
-  #report = Deferred.makeUnsafe<Link.NodeLoad | null>()
 
   /** The node's current load, or null if the node is not accepting new instances. Callers must apply a timeout. */
-  readonly load: Effect.Effect<Link.NodeLoad | null> = Effect.suspend(() => {
-    if (this.link === undefined) return Effect.succeed(null)
-    const report = this.#report
-    this.link.port.post({ _tag: "Measure" })
-    return Deferred.await(report)
+  readonly load: Effect.Effect<Link.NodeLoad | null> = Effect.callback((resume) => {
+    if (this.link === undefined) return resume(Effect.succeed(null))
+    const call = this.link.channel.request("measure", undefined, {}, (load) => resume(Effect.succeed(load ?? null)))
+    return Effect.sync(() => call.cancel())
   })
-
-  onLoad(load: Link.NodeLoad): void {
-    const report = this.#report
-    this.#report = Deferred.makeUnsafe()
-    Deferred.doneUnsafe(report, Exit.succeed(load))
-  }
 
   onEvicted({ name, version }: { readonly name: string; readonly version: string }): void {
     if (this.evicted.size < maxEvicted) this.evicted.set(version, name)
@@ -76,7 +67,7 @@ export class Connection {
   }
 
   reserve(reserved: Link.NodeLoad["reserved"]): Effect.Effect<void> {
-    return Effect.sync(() => this.link?.port.post({ _tag: "Reserve", reserved }))
+    return Effect.sync(() => this.link?.channel.notify("reserve", reserved))
   }
 }
 

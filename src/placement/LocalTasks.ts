@@ -5,11 +5,14 @@ import * as Exit from "effect/Exit"
 import * as Queue from "effect/Queue"
 import type * as Scope from "effect/Scope"
 import { maxGraceMs } from "../functions/Lifecycle.ts"
-import type * as Link from "../functions/protocol/Link.ts"
+import type { GatewayLink } from "../functions/LinkApi.ts"
 import * as TaskLink from "../functions/protocol/TaskLink.ts"
 import type { Copy, Restarted, Status } from "./TaskStatus.ts"
 
-type Event = Exclude<TaskLink.Event, { readonly _tag: "Ended" }>
+/** An event with the function that acknowledges it, or the end of the task. */
+type Update = readonly [TaskLink.Event, () => void] | TaskLink.Exit
+
+const lost = TaskLink.failed("lost its node")
 
 /** How long to wait for a stopped task. It exceeds every grace period, and applies only if the gateway hangs. */
 const stopMs = maxGraceMs + 30_000
@@ -23,21 +26,17 @@ export class LocalTasks {
     readonly restart: (name: string) => Effect.Effect<Omit<Restarted, "instances">>
     readonly stop: Effect.Effect<void>
   } | undefined
-  readonly #open = new Map<number, (event: TaskLink.Event) => void>()
-  #port: Link.ControlPort | undefined
-  #last = 0
-
-  receive({ body, task }: TaskLink.Message<TaskLink.Event>): void {
-    this.#open.get(task)?.(body)
-  }
+  /** The callbacks that end the running tasks. */
+  readonly #running = new Set<() => void>()
+  #link: GatewayLink | undefined
 
   /** Uses a gateway until the scope closes. All tasks then end, because their exits would no longer be reported. */
-  connect(port: Link.ControlPort): Effect.Effect<void, never, Scope.Scope> {
-    this.#port = port
+  connect(link: GatewayLink): Effect.Effect<void, never, Scope.Scope> {
+    this.#link = link
     return Effect.addFinalizer(() =>
       Effect.sync(() => {
-        this.#port = undefined
-        for (const receive of this.#open.values()) receive({ _tag: "Ended", exit: TaskLink.failed("lost its node") })
+        this.#link = undefined
+        for (const end of this.#running) end()
       })
     )
   }
@@ -48,28 +47,31 @@ export class LocalTasks {
   }
 
   /** Runs a task to its end. Interruption stops the task and waits for it to exit. */
-  run(request: TaskLink.Request, onEvent: (event: Event) => Effect.Effect<void>): Effect.Effect<TaskLink.Exit> {
-    return Effect.flatMap(Queue.unbounded<TaskLink.Event>(), (events) => {
-      const [port, task, ended] = [this.#port, ++this.#last, Deferred.makeUnsafe<void>()]
-      if (port === undefined) return Effect.succeed(TaskLink.failed("could not start: the node is not serving calls"))
-      const post = (body: TaskLink.Request) => Effect.sync(() => port.post({ _tag: "Task", task, body }))
-      this.#open.set(task, (event) => {
-        Queue.offerUnsafe(events, event)
-        if (event._tag !== "Ended") return
-        this.#open.delete(task)
+  run(
+    request: TaskLink.Request,
+    onEvent: (event: TaskLink.Event) => Effect.Effect<void>
+  ): Effect.Effect<TaskLink.Exit> {
+    return Effect.flatMap(Queue.unbounded<Update>(), (updates) => {
+      const [link, ended] = [this.#link, Deferred.makeUnsafe<void>()]
+      if (link === undefined) return Effect.succeed(TaskLink.failed("could not start: the node is not serving calls"))
+      const end = (exit = lost): void => {
+        this.#running.delete(end)
+        Queue.offerUnsafe(updates, exit)
         Deferred.doneUnsafe(ended, Exit.void)
-      })
+      }
+      this.#running.add(end)
+      const call = link.request("task", request, { onChunk: (...chunk) => Queue.offerUnsafe(updates, chunk) }, end)
       return Effect.gen(function*() {
-        yield* post(request)
         while (true) {
-          const event = yield* Queue.take(events)
-          if (event._tag === "Ended") return event.exit
+          const update = yield* Queue.take(updates)
+          if ("kind" in update) return update
+          const [event, acknowledge] = update
           yield* onEvent(event)
-          if (event._tag === "Output") yield* post({ _tag: "Read" })
+          acknowledge()
         }
       }).pipe(
         Effect.onInterrupt(() =>
-          Effect.andThen(post({ _tag: "Stop" }), Effect.timeoutOption(Deferred.await(ended), stopMs))
+          Effect.andThen(Effect.sync(call.stop), Effect.timeoutOption(Deferred.await(ended), stopMs))
         )
       )
     })

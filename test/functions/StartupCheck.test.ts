@@ -9,9 +9,11 @@ import * as Admin from "../../src/admin/Admin.ts"
 import { AdminHandler, type Request } from "../../src/admin/AdminHandler.ts"
 import * as Catalog from "../../src/catalog/Catalog.ts"
 import { ClusterManager } from "../../src/cluster/ClusterManager.ts"
+import type { ControlApi, GatewayApi } from "../../src/functions/LinkApi.ts"
 import * as Manifest from "../../src/functions/Manifest.ts"
-import * as Link from "../../src/functions/protocol/Link.ts"
+import type * as Link from "../../src/functions/protocol/Link.ts"
 import { NotStarted, type Starter, StartupChecks } from "../../src/functions/StartupCheck.ts"
+import * as Channel from "../../src/os/Channel.ts"
 import { CatalogCluster } from "../catalog/CatalogCluster.ts"
 
 const manifest: Manifest.Manifest = {
@@ -26,83 +28,90 @@ const manifest: Manifest.Manifest = {
 
 /** Sets up a gateway that responds with `outcome`, or never responds if it is omitted. */
 const setup = (outcome?: Link.StartupResult) => {
-  const { control, gateway } = Link.pair()
-  const trials = new StartupChecks(control)
-  const told: Array<Link.ToGateway> = []
-  gateway.onMessage((message) => {
-    told.push(message)
-    if (message._tag === "Try" && outcome !== undefined) {
-      queueMicrotask(() => trials.complete({ _tag: "Tried", trial: message.trial, outcome }))
+  const [control, gateway] = Channel.pair<GatewayApi, ControlApi>()
+  const told: Array<unknown> = []
+  gateway.handle({
+    startupCheck: (request, reply) => {
+      told.push(request)
+      reply.onCancel = (reason) => told.push({ live: reason === "live" })
+      if (outcome !== undefined) queueMicrotask(() => reply.write(outcome))
     }
   })
-  return { trials, told }
+  const gone = Deferred.makeUnsafe<void>()
+  const starter = new StartupChecks(control, Effect.runSync).starter(Deferred.await(gone))
+  return { control, starter, told, disconnect: Deferred.succeed(gone, undefined) }
 }
 
 describe("StartupCheck", () => {
   it.effect("publishes a version after it starts and notifies the gateway", () =>
     Effect.gen(function*() {
-      const { told, trials } = setup({ _tag: "Started", tookMs: 7 })
-      const tookMs = yield* trials.runRequest(1, (starter) => starter(manifest, Effect.succeed))
+      const { starter, told } = setup({ _tag: "Started", tookMs: 7 })
+      const tookMs = yield* starter(manifest, Effect.succeed)
       assert.strictEqual(tookMs, 7)
       assert.deepStrictEqual(told, [
-        { _tag: "Try", trial: 1, manifest },
-        { _tag: "TryEnd", trial: 1, live: true }
+        { manifest },
+        { live: true }
       ])
     }))
 
   it.effect("does not publish a version that fails to start", () =>
     Effect.gen(function*() {
       const outcome = { _tag: "NotStarted", reason: "crashed", message: "no", lines: ["a"], tookMs: 3 } as const
-      const { told, trials } = setup(outcome)
+      const { starter, told } = setup(outcome)
       const error = yield* Effect.flip(
-        trials.runRequest(1, (starter) => starter(manifest, () => Effect.die("it was published")))
+        starter(manifest, () => Effect.die("it was published"))
       )
       assert.deepInclude(error, { reason: "crashed", detail: "no", lines: ["a"], tookMs: 3 })
-      assert.deepStrictEqual(told.at(-1), { _tag: "TryEnd", trial: 1, live: false })
+      assert.deepStrictEqual(told.at(-1), { live: false })
     }))
 
   it.effect("releases the instance when publishing fails", () =>
     Effect.gen(function*() {
-      const { told, trials } = setup({ _tag: "Started", tookMs: 7 })
-      yield* Effect.flip(trials.runRequest(1, (starter) => starter(manifest, () => Effect.fail("too few copies"))))
-      assert.deepStrictEqual(told.at(-1), { _tag: "TryEnd", trial: 1, live: false })
+      const { starter, told } = setup({ _tag: "Started", tookMs: 7 })
+      yield* Effect.flip(starter(manifest, () => Effect.fail("too few copies")))
+      assert.deepStrictEqual(told.at(-1), { live: false })
     }))
 
   it.effect("cancels on client disconnect unless publishing has begun", () =>
     Effect.gen(function*() {
-      const { told, trials } = setup()
+      const { disconnect, starter, told } = setup()
       const waiting = yield* Effect.forkChild(
-        trials.runRequest(5, (starter) => starter(manifest, () => Effect.die("it was published"))),
+        starter(manifest, () => Effect.die("it was published")),
         { startImmediately: true }
       )
-      trials.gone(4)
-      trials.gone(5)
+      yield* disconnect
       yield* Effect.flip(Fiber.join(waiting))
-      assert.deepStrictEqual(told.at(-1), { _tag: "TryEnd", trial: 1, live: false })
+      assert.deepStrictEqual(told.at(-1), { live: false })
 
       const begun = yield* Deferred.make<void>()
       const done = yield* Deferred.make<string>()
       const second = setup({ _tag: "Started", tookMs: 7 })
       const publishing = yield* Effect.forkChild(
-        second.trials.runRequest(6, (starter) =>
-          starter(manifest, () => Effect.andThen(Deferred.succeed(begun, undefined), Deferred.await(done)))),
+        second.starter(manifest, () => Effect.andThen(Deferred.succeed(begun, undefined), Deferred.await(done))),
         { startImmediately: true }
       )
       yield* Deferred.await(begun)
-      second.trials.gone(6)
+      yield* second.disconnect
       yield* Deferred.succeed(done, "live")
       assert.strictEqual(yield* Fiber.join(publishing), "live")
     }))
 
   it.effect("times out if the gateway does not respond", () =>
     Effect.gen(function*() {
-      const { trials } = setup()
+      const { starter } = setup()
       const waiting = yield* Effect.forkChild(
-        Effect.flip(trials.runRequest(1, (starter) => starter(manifest, Effect.succeed))),
+        Effect.flip(starter(manifest, Effect.succeed)),
         { startImmediately: true }
       )
       yield* TestClock.adjust("18 seconds")
       assert.deepInclude(yield* Fiber.join(waiting), { reason: "capacity" })
+    }))
+
+  it.effect("fails at once if the gateway has exited", () =>
+    Effect.gen(function*() {
+      const { control, starter } = setup()
+      control.close()
+      assert.deepInclude(yield* Effect.flip(starter(manifest, Effect.succeed)), { reason: "closed" })
     }))
 })
 

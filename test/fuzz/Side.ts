@@ -1,8 +1,7 @@
 /** A gateway router with in-memory sockets and stub functions. */
 import * as Net from "node:net"
-import * as Link from "../../src/functions/protocol/Link.ts"
+import type { ControlApi, ControlLink, GatewayApi } from "../../src/functions/LinkApi.ts"
 import * as Mux from "../../src/functions/protocol/Mux.ts"
-import { ControlLink } from "../../src/gateway/ControlLink.ts"
 import type { Call } from "../../src/gateway/dispatch/Call.ts"
 import { Dispatcher } from "../../src/gateway/dispatch/Dispatcher.ts"
 import * as FunctionIndex from "../../src/gateway/dispatch/FunctionIndex.ts"
@@ -11,6 +10,7 @@ import { PeerPool } from "../../src/gateway/forward/PeerPool.ts"
 import type * as FastParser from "../../src/gateway/http/FastParser.ts"
 import { GatewayMetrics } from "../../src/gateway/metrics/GatewayMetrics.ts"
 import { Router } from "../../src/gateway/Router.ts"
+import * as Channel from "../../src/os/Channel.ts"
 import * as Tcp from "../../src/os/Tcp.ts"
 import * as Fakes from "../gateway/Fakes.ts"
 
@@ -106,20 +106,8 @@ const makeDispatcher = (link: ControlLink, metrics: GatewayMetrics): Dispatcher 
 
 /** A control link that knows only the stub functions. */
 const linkOf = (): ControlLink => {
-  const { control, gateway } = Link.pair()
-  control.onMessage((message) => {
-    if (message._tag !== "Resolve") return
-    control.post({ _tag: "Resolved", id: message.id, manifest: undefined, unavailable: false })
-  })
-  const link = new ControlLink(gateway)
-  link.receive({
-    view: () => {},
-    catalog: () => {},
-    measure: () => Fakes.idleLoad,
-    reserve: () => {},
-    draining: () => {},
-    trial: () => {}
-  })
+  const [link, control] = Channel.pair<ControlApi, GatewayApi>()
+  control.handle({ resolve: (_, reply) => reply.end("not-found") })
   return link
 }
 

@@ -1,10 +1,11 @@
 /** A gateway thread that crashes when it receives its first member list. */
 import { parentPort } from "node:worker_threads"
-import { serve, type ToGatewayThread } from "../../src/gateway/ThreadServer.ts"
+import { serve } from "../../src/gateway/ThreadServer.ts"
+import type { Message } from "../../src/os/Channel.ts"
 
 if (parentPort !== null) {
   serve(parentPort)
-  parentPort.on("message", (message: ToGatewayThread) => {
-    if (message._tag === "Link" && message.message._tag === "View") throw new Error("broken on purpose")
+  parentPort.on("message", ([, method, input]: Message) => {
+    if (method === "link" && (input as Message)[1] === "view") throw new Error("broken on purpose")
   })
 }

@@ -40,10 +40,8 @@ const start = async (options: Partial<Parameters<typeof Nodes.start>[0]> = {}) =
     const all = new CallHistogram.Histograms()
     let read = 0
     const sums = () => {
-      const { seen } = nodes.first.control
-      for (const message of seen.slice(read)) {
-        if (message._tag === "Counted") message.tallies.forEach((one) => all.add(one))
-      }
+      const seen = nodes.first.control.seen("counted")
+      for (const [histograms] of seen.slice(read)) histograms.forEach((one) => all.add(one))
       read = seen.length
       return all.read(["s/former", "s/next"]).map((tally) => ({ name: tally.name, ...CallHistogram.sum(tally) }))
     }

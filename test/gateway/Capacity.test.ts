@@ -37,8 +37,8 @@ describe("a node at its instance limit", () => {
       assert.strictEqual((await call(name)).status, 200)
       assert.deepStrictEqual(stopped().filter((one) => !before.includes(one)), [nodes.first.executor.started[ended]])
     }
-    assert.strictEqual(nodes.first.control.count("Stopped"), 3)
-    assert.strictEqual(nodes.first.control.count("Evicted"), 3)
+    assert.strictEqual(nodes.first.control.count("stopped"), 3)
+    assert.strictEqual(nodes.first.control.count("evicted"), 3)
   })
 
   it("makes room for many new functions at once", async () => {
@@ -113,13 +113,11 @@ describe("a node at its instance limit", () => {
     const { nodes } = await start({ functions: [] })
     await using _ = nodes
     const { control } = nodes.first
-    for (const [trial, manifest] of functions.entries()) {
-      control.port.post({ _tag: "Try", trial, manifest })
-      await Nodes.until(() => control.count("Tried") === trial + 1)
-      control.port.post({ _tag: "TryEnd", trial, live: true })
+    for (const manifest of functions) {
+      const check = control.check(manifest)
+      assert.strictEqual((await check.result)._tag, "Started")
+      check.end("live")
     }
-    const outcomes = control.seen.flatMap((message) => message._tag === "Tried" ? [message.outcome._tag] : [])
-    assert.deepStrictEqual(outcomes, functions.map(() => "Started"))
   })
 
   it("asks peers to start functions that do not fit", async () => {
@@ -142,5 +140,14 @@ describe("a node that can no longer start functions", () => {
     nodes.first.executor.isAble = false
     nodes.first.executor.failure = new Executor.StartError({ reason: "host-crash", message: "it cannot be started" })
     for (const name of ["f1", "f2", "f1"]) assert.match((await call(name)).text, /^n2-/)
+  })
+
+  it("releases the start lease that its lookup was granted", async () => {
+    const { call, nodes } = await start({ count: 2 })
+    await using _ = nodes
+    await call("f0")
+    nodes.first.executor.isAble = false
+    assert.match((await call("f1")).text, /^n2-/)
+    assert.deepStrictEqual(nodes.first.control.seen("leaseEnd").map(([version]) => version), [functions[1]?.version])
   })
 })

@@ -1,8 +1,10 @@
 /** In-memory fakes for the control plane and the executor. Fake instances use the real `Mux`. */
+import type { ControlApi, ControlLink, GatewayApi, GatewayLink } from "../../src/functions/LinkApi.ts"
 import * as Manifest from "../../src/functions/Manifest.ts"
 import * as Executor from "../../src/functions/protocol/Executor.ts"
-import * as Link from "../../src/functions/protocol/Link.ts"
+import type * as Link from "../../src/functions/protocol/Link.ts"
 import * as Mux from "../../src/functions/protocol/Mux.ts"
+import * as Channel from "../../src/os/Channel.ts"
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
@@ -185,116 +187,111 @@ export class FakeCluster {
   readonly routes = new Map<string, Map<string, number>>()
   readonly leases = new Map<string, string>()
   readonly members: Array<Link.Member> = []
-  readonly ports: Array<Link.ControlPort> = []
   functions: Array<Link.Function> = []
   canaries: Link.Canaries | undefined
-
-  view(self: Link.Member): Link.ToGateway {
-    return {
-      _tag: "View",
-      self: self.id,
-      bootId: self.bootId,
-      role: "worker",
-      epoch: 1,
-      members: this.members.map((member) => ({ ...member }))
-    }
-  }
 }
 
+type Handlers = Channel.Handlers<ControlApi>
+type Method = keyof Handlers
+
 export class FakeControl {
-  readonly seen: Array<Link.ToControl> = []
-  readonly port: Link.ControlPort
-  readonly gateway: Link.GatewayPort
+  readonly link: GatewayLink
+  readonly gateway: ControlLink
+  readonly #seen: Array<{ readonly method: Method; readonly parameters: unknown }> = []
   readonly #cluster: FakeCluster
   #told: Array<string> = []
   readonly self: Link.Member
-  /** Request types to ignore. */
-  readonly silent = new Set<string>()
-  /** Handles `Repair`. Returns true if the bundle was restored. */
+  /** Methods to ignore. */
+  readonly silent = new Set<Method>()
+  /** Handles `repair`. Returns true if the bundle was restored. */
   repair: () => boolean = () => false
-  /** Functions that only `Resolve` knows. */
+  /** Functions that only `resolve` knows. */
   readonly hidden: Array<Link.Version> = []
   /** The `allow` list to include in admin responses. */
   methods: ReadonlyArray<string> | undefined
   bundlePath = "/bundle.mjs"
 
   constructor(cluster: FakeCluster, self: Link.Member) {
-    const { control, gateway } = Link.pair()
+    const [link, gateway] = Channel.pair<GatewayApi, ControlApi>()
     this.#cluster = cluster
     this.self = self
-    this.port = control
+    this.link = link
     this.gateway = gateway
-    control.onMessage((message) => {
-      this.seen.push(message)
-      if (!this.silent.has(message._tag)) setImmediate(() => this.#answer(message))
-    })
+    this.serve(link)
   }
 
-  count(tag: Link.ToControl["_tag"]): number {
-    return this.seen.filter((message) => message._tag === tag).length
+  /** Records and answers the messages that arrive on `link`. */
+  serve(link: GatewayLink): void {
+    for (
+      const [method, handler] of Object.entries(this.#handlers()) as Array<[Method, (...all: Array<unknown>) => void]>
+    ) {
+      link.handle({
+        [method]: (...parameters: Array<unknown>) => {
+          this.#seen.push({ method, parameters })
+          if (!this.silent.has(method)) setImmediate(() => handler(...parameters))
+        }
+      })
+    }
   }
 
-  push(): void {
-    this.port.post(this.#cluster.view(this.self))
-    const { canaries, functions } = this.#cluster
+  /** The input of each message for a method, and its reply if it is a request. */
+  seen<Name extends Method>(method: Name): Array<Parameters<Handlers[Name]>> {
+    return this.#seen.filter((each) => each.method === method).map((each) => each.parameters as never)
+  }
+
+  count(method: Method): number {
+    return this.seen(method).length
+  }
+
+  push(link = this.link): void {
+    const { canaries, functions, members } = this.#cluster
+    link.notify("view", { epoch: 1, members: members.map((member) => ({ ...member })) })
     const removed = this.#told.filter((name) => functions.every((one) => one.name !== name))
     this.#told = functions.map(({ name }) => name)
-    this.port.post({ _tag: "Catalog", functions, removed, whole: true, canaries })
+    link.notify("catalog", { functions, removed, whole: true, canaries })
   }
 
-  #answer(message: Link.ToControl): void {
+  /** Begins a startup check. */
+  check(manifest: Link.Version) {
+    const { promise, resolve } = Promise.withResolvers<Link.StartupResult>()
+    const call = this.link.request("startupCheck", { manifest }, { onChunk: resolve }, () => {})
+    return { result: promise, end: call.cancel }
+  }
+
+  #handlers(): Handlers {
     const { routes, leases } = this.#cluster
     const { bootId, id } = this.self
-    switch (message._tag) {
-      case "Locate": {
-        const nodes = [...routes.get(message.version) ?? []].map(([id, bootId]) => ({ id, bootId }))
-        const holder = leases.get(message.version)
-        if (nodes.length === 0 && holder === undefined) leases.set(message.version, id)
+    const ignore = () => {}
+    return {
+      locate: (version, reply) => {
+        const nodes = [...routes.get(version) ?? []].map(([id, bootId]) => ({ id, bootId }))
+        const holder = leases.get(version)
+        if (nodes.length === 0 && holder === undefined) leases.set(version, id)
         const lease = nodes.length > 0 ? "none" : holder === undefined || holder === id ? "granted" : "wait"
-        return this.port.post({ _tag: "Located", id: message.id, nodes, lease })
-      }
-      case "Resolve": {
-        const manifest = this.hidden.find(({ name }) => name === message.name)
-        return this.port.post({ _tag: "Resolved", id: message.id, manifest, unavailable: false })
-      }
-      case "Bundle":
-        return this.port.post({ _tag: "Bundled", id: message.id, path: this.bundlePath, message: "" })
-      case "Repair":
-        return this.port.post({ _tag: "Repaired", id: message.id, repaired: this.repair() })
-      case "Admin":
-        return this.port.post({
-          _tag: "AdminReply",
-          id: message.id,
+        reply.end({ nodes, lease })
+      },
+      resolve: (target, reply) => reply.end(this.hidden.find(({ name }) => name === target.name) ?? "not-found"),
+      bundle: (_, reply) => reply.end(this.bundlePath),
+      repair: (_, reply) => reply.end(this.repair()),
+      admin: ({ method, path, query }, reply) =>
+        reply.end({
           status: 200,
           contentType: "application/json",
-          ...(this.methods === undefined ? {} : { allow: this.methods }),
-          body: bytesOf(JSON.stringify({ method: message.method, path: message.path, query: message.query }))
-        })
-      case "Started": {
-        leases.delete(message.version)
-        const nodes = routes.get(message.version) ?? new Map<string, number>()
-        routes.set(message.version, nodes.set(id, bootId))
-        return
-      }
-      case "Stopped":
-        routes.get(message.version)?.delete(id)
-        return
-      case "LeaseEnd":
-        leases.delete(message.version)
-        return
-      case "Evicted":
-      case "Crashed":
-      case "Task":
-      case "LeaseRenew":
-      case "Taken":
-      case "Counted":
-      case "Drained":
-      case "Follows":
-      case "Measured":
-      case "Tried":
-      case "Gone":
-      case "Jobs":
-        return
+          allow: this.methods,
+          body: bytesOf(JSON.stringify({ method, path, query }))
+        }),
+      started: (version) => {
+        leases.delete(version)
+        routes.set(version, (routes.get(version) ?? new Map<string, number>()).set(id, bootId))
+      },
+      stopped: (version) => routes.get(version)?.delete(id),
+      leaseEnd: (version) => leases.delete(version),
+      offerJob: ignore,
+      evicted: ignore,
+      crashed: ignore,
+      leaseRenew: ignore,
+      counted: ignore,
+      drained: ignore
     }
   }
 }

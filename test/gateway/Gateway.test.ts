@@ -71,7 +71,7 @@ describe("Gateway", () => {
     held.forEach((stream) => Fakes.reply(stream, "done"))
     assert.strictEqual((await answer).text, "done")
     await draining
-    assert.strictEqual(nodes.first.control.count("Drained"), 1)
+    assert.strictEqual(nodes.first.control.count("drained"), 1)
     agent.destroy()
   })
 

@@ -25,8 +25,7 @@ const start = async (options: Partial<GatewayThread.Options> & { readonly entry?
   const written: Array<Executor.Log> = []
   const refused: Array<Tcp.Refused> = []
   const thread = new GatewayThread.GatewayThread(GatewayWorker.start(entry))
-  thread.link.onMessage(control.gateway.post)
-  control.gateway.onMessage(thread.link.post)
+  control.serve(thread.link)
   const gateway = await thread.open({
     http: free,
     data: free,
@@ -45,7 +44,7 @@ const start = async (options: Partial<GatewayThread.Options> & { readonly entry?
   const serve = (name: string) => {
     control.bundlePath = Calls.spec(name).bundlePath
     cluster.functions = [Fakes.functionOf(Fakes.manifestOf(name))]
-    control.push()
+    control.push(thread.link)
   }
   return {
     thread,
@@ -89,7 +88,7 @@ describe("GatewayThread", () => {
     started.serve("hello")
     await started.call("/function/hello")
     await started.gateway.drain()
-    assert.strictEqual(started.control.count("Drained"), 1)
+    assert.strictEqual(started.control.count("drained"), 1)
     assert.strictEqual(await started.call("/healthz").then(() => "served", () => "refused"), "refused")
     await Promise.all([started.gateway.close(), started.gateway.close()])
   })
@@ -106,7 +105,7 @@ describe("GatewayThread", () => {
 
   it("reports an unexpected exit and settles pending operations", async () => {
     await using started = await start({ entry: new URL("./BreakingMain.ts", import.meta.url) })
-    started.control.push()
+    started.control.push(started.thread.link)
     assert.match(await started.thread.ended, /^Error: broken on purpose\n/)
     await started.gateway.drain()
   })

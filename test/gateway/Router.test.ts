@@ -90,7 +90,7 @@ describe("Router", () => {
       callId: "c7",
       retryable: false
     })
-    assert.strictEqual(nodes.first.control.count("Resolve"), 1)
+    assert.strictEqual(nodes.first.control.count("resolve"), 1)
     nodes.first.control.hidden.push(Fakes.manifestOf("fresh"))
     assert.strictEqual((await Nodes.call(nodes.first, "/function/fresh")).status, 201)
     for (const path of ["/function/", "/function/a b", "/elsewhere", "/"]) {
@@ -101,7 +101,7 @@ describe("Router", () => {
 
   it("returns 503 when it cannot tell whether a function exists", async () => {
     await using nodes = await start({ resolveMs: 20 })
-    nodes.first.control.silent.add("Resolve")
+    nodes.first.control.silent.add("resolve")
     const answer = await Nodes.call(nodes.first, "/function/nobody")
     assert.strictEqual(answer.status, 503)
     assert.deepInclude(Nodes.errorOf(answer), { reason: "unavailable", retryable: true })
@@ -235,7 +235,7 @@ describe("Router", () => {
   it("treats admin HEAD requests as GET and sends Allow with 405", async () => {
     await using nodes = await start()
     const head = await Nodes.call(nodes.first, "/system/members", { method: "HEAD" })
-    assert.deepInclude(nodes.first.control.seen.find((message) => message._tag === "Admin"), { method: "GET" })
+    assert.deepInclude(nodes.first.control.seen("admin")[0]?.[0], { method: "GET" })
     assert.deepStrictEqual([head.status, head.text], [200, ""])
     nodes.first.control.methods = ["GET", "POST"]
     const refused = await Nodes.call(nodes.first, "/system/members", { method: "PUT" })
@@ -247,7 +247,7 @@ describe("Router", () => {
     const answer = await Nodes.call(nodes.first, "/system/functions?x=1", { method: "POST", body: "{}" })
     assert.strictEqual(answer.status, 200)
     assert.deepStrictEqual(JSON.parse(answer.text), { method: "POST", path: "/system/functions", query: "x=1" })
-    const asked = nodes.first.control.seen.find((message) => message._tag === "Admin")
+    const asked = nodes.first.control.seen("admin")[0]?.[0]
     assert.deepStrictEqual(asked?.body, Fakes.bytesOf("{}"))
   })
 
@@ -264,7 +264,7 @@ describe("Router", () => {
       assert.strictEqual(answer.status, 403, JSON.stringify(headers))
       assert.strictEqual(Nodes.errorOf(answer)["reason"], "forbidden")
     }
-    assert.strictEqual(nodes.first.control.count("Admin"), 0)
+    assert.strictEqual(nodes.first.control.count("admin"), 0)
     for (const Host of ["localhost:1", "[::1]:2", "127.0.0.1"]) {
       assert.strictEqual((await Nodes.call(nodes.first, "/system/members", { headers: { Host } })).status, 200)
     }
@@ -272,7 +272,7 @@ describe("Router", () => {
 
   it("returns 503 when an admin request times out", async () => {
     await using nodes = await start({ adminMs: 20 })
-    nodes.first.control.silent.add("Admin")
+    nodes.first.control.silent.add("admin")
     assert.strictEqual((await Nodes.call(nodes.first, "/system/status")).status, 503)
   })
 
@@ -280,7 +280,7 @@ describe("Router", () => {
     await using nodes = await start()
     assert.strictEqual((await Nodes.call(nodes.first, "/healthz")).status, 200)
     assert.strictEqual((await Nodes.call(nodes.first, "/readyz")).status, 200)
-    nodes.first.control.port.post({ _tag: "Draining" })
+    nodes.first.control.link.notify("draining", undefined)
     const leaving = await Nodes.call(nodes.first, "/readyz")
     assert.strictEqual(leaving.status, 503)
     assert.strictEqual(leaving.headers["connection"], "close")

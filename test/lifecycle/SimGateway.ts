@@ -12,11 +12,13 @@ import { AdminHandler } from "../../src/admin/AdminHandler.ts"
 import { Catalog } from "../../src/catalog/Catalog.ts"
 import { Store } from "../../src/cluster/Store.ts"
 import type { Route } from "../../src/domains/DomainRecord.ts"
+import type { ControlApi, GatewayApi, GatewayLink } from "../../src/functions/LinkApi.ts"
 import * as JobLink from "../../src/functions/protocol/JobLink.ts"
 import type * as Link from "../../src/functions/protocol/Link.ts"
 import { ValueFeed } from "../../src/gateway/ValueFeed.ts"
 import { JobStore } from "../../src/jobs/store/JobStore.ts"
 import { Keyring, type Ring } from "../../src/membership/Keyring.ts"
+import * as Channel from "../../src/os/Channel.ts"
 import * as RolloutRecord from "../../src/rollout/RolloutRecord.ts"
 import { Sealing } from "../../src/secrets/Sealing.ts"
 import { FigureBook } from "../../src/telemetry/stats/StatsRpc.ts"
@@ -38,32 +40,36 @@ const enqueue = Effect.fnUntraced(function*(name: string, { body = "", delay = "
 export class SimGateway {
   readonly #splits = new Map<string, Link.Split | undefined>()
   readonly #values = new ValueFeed()
-  #send: (message: Link.ToControl) => void = () => {}
   #hasCatalog = false
   #hasView = false
   #isDraining = false
   #rejection: string | undefined
   #calls = 0
 
-  readonly port: Link.ControlPort = {
-    post: (message) => this.#receive(message),
-    onMessage: (send) => void (this.#send = send)
+  /** The control plane's end of the link. */
+  readonly port: GatewayLink
+
+  constructor() {
+    const [control, gateway] = Channel.pair<GatewayApi, ControlApi>()
+    this.port = control
+    gateway.handle({
+      view: () => this.#hasView = true,
+      draining: () => this.#isDraining = true,
+      catalog: (change) => this.#update(change),
+      sync: (_, reply) => reply.end(true)
+    })
   }
 
   get isReady(): boolean {
     return this.#hasCatalog && this.#hasView && !this.#isDraining && this.#rejection === undefined
   }
 
-  #receive(message: Link.ToGateway): void {
-    if (message._tag === "View") this.#hasView = true
-    if (message._tag === "Draining") this.#isDraining = true
-    if (message._tag !== "Catalog") return
-    this.#rejection = message.rejection
-    this.#hasCatalog ||= message.whole
-    this.#values.update(message.values)
-    for (const { name, split } of message.functions) this.#splits.set(name, split)
-    for (const name of message.removed) this.#splits.delete(name)
-    if (message.piece !== undefined) this.#send({ _tag: "Follows", piece: message.piece })
+  #update({ functions, rejection, removed, values, whole }: Link.Functions): void {
+    this.#rejection = rejection
+    this.#hasCatalog ||= whole
+    this.#values.update(values)
+    for (const { name, split } of functions) this.#splits.set(name, split)
+    for (const name of removed) this.#splits.delete(name)
   }
 
   handle(

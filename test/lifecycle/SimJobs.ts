@@ -69,8 +69,7 @@ const jobs = (options: Options) =>
     yield* Effect.forkScoped(Stream.runForEach(store.queues, runner.watch))
     return {
       enqueue: ({ function: name, id, request }) =>
-        store.enqueue({ name, id, element: JobLink.encodeRequest(request), isCustomId: true }),
-      receive: () => {}
+        store.enqueue({ name, id, element: JobLink.encodeRequest(request), isCustomId: true })
     }
   }))
 

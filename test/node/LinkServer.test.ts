@@ -8,10 +8,12 @@ import * as Catalog from "../../src/catalog/Catalog.ts"
 import { NoCopy, NotFound } from "../../src/catalog/CatalogRpc.ts"
 import { ClusterManager } from "../../src/cluster/ClusterManager.ts"
 import type { ClusterView } from "../../src/cluster/state/ClusterView.ts"
+import type { ControlApi, GatewayApi } from "../../src/functions/LinkApi.ts"
 import * as Manifest from "../../src/functions/Manifest.ts"
 import { Histograms } from "../../src/functions/protocol/CallHistogram.ts"
-import * as Link from "../../src/functions/protocol/Link.ts"
+import type * as Link from "../../src/functions/protocol/Link.ts"
 import * as LinkServer from "../../src/node/LinkServer.ts"
+import * as Channel from "../../src/os/Channel.ts"
 import type { BootId, MemberId } from "../../src/swim/Member.ts"
 import { FigureBook } from "../../src/telemetry/stats/StatsRpc.ts"
 
@@ -57,6 +59,7 @@ const setup = Effect.gen(function*() {
     }),
     Layer.mock(Catalog.Catalog, {
       changes: SubscriptionRef.changes(functions),
+      taken: (sequence) => tell("taken")(String(sequence)),
       resolve: (name) =>
         name === "hello" ? Effect.succeed(manifest) : Effect.fail(new NotFound({ name, unavailable: name === "lost" })),
       backup: {
@@ -84,102 +87,111 @@ const setup = Effect.gen(function*() {
   ]))
   const context = yield* Layer.build(layer)
   const server = yield* Effect.provideContext(LinkServer.LinkServer, context)
-  const { control, gateway } = Link.pair()
-  const received: Array<Link.ToGateway> = []
-  gateway.onMessage((message) => received.push(message))
+  const [control, gateway] = Channel.pair<GatewayApi, ControlApi>()
+  const received: Array<unknown> = []
+  const record = (value: unknown) => void received.push(value)
+  gateway.handle({ view: record, catalog: record, draining: () => record("draining") })
+  const admin = (path: string) => {
+    const request = { method: "GET", path, query: "", body: undefined, callId: "c" }
+    gateway.request(
+      "admin",
+      request,
+      {},
+      (reply) => record(typeof reply === "object" && Buffer.from(reply.body).toString())
+    )
+  }
   yield* Effect.forkScoped(server.serve(control))
   const settle = Effect.gen(function*() {
     for (let turn = 0; turn < 50; turn++) yield* Effect.yieldNow
   })
   yield* settle
-  return { server, gateway, received, told, views, functions, slow, settle }
-})
-
-const ask = (path: string, id: number): Link.ToControl => ({
-  _tag: "Admin",
-  id,
-  method: "GET",
-  path,
-  query: "",
-  body: undefined,
-  callId: "c"
+  return { admin, record, server, gateway, received, told, views, functions, slow, settle }
 })
 
 describe("LinkServer", () => {
   it.effect("pushes the view and catalog initially and on every change", () =>
     Effect.gen(function*() {
       const { functions, received, settle, views } = yield* setup
-      assert.deepStrictEqual(received.map(({ _tag }) => _tag).sort(), ["Catalog", "View"])
+      assert.sameDeepMembers(received, [{ epoch: 0, members: [] }, { functions: [listed], removed: [], whole: true }])
       yield* SubscriptionRef.set(views, { ...view, role: "master" } satisfies ClusterView)
       yield* SubscriptionRef.set(functions, { functions: [], removed: ["hello"], whole: true })
       yield* settle
       assert.deepStrictEqual<unknown>(received.slice(2).map((message) => structuredClone(message)), [
-        { _tag: "View", self: "a", bootId: 1, role: "master", epoch: 0, members: [] },
-        { _tag: "Catalog", functions: [], removed: ["hello"], whole: true }
+        { epoch: 0, members: [] },
+        { functions: [], removed: ["hello"], whole: true }
       ])
     }))
 
-  it.effect("responds to each request with its ID", () =>
+  it.effect("acknowledges a catalog update only after the gateway has applied it", () =>
     Effect.gen(function*() {
-      const { gateway, received, settle } = yield* setup
-      received.length = 0
-      gateway.post({ _tag: "Locate", id: 1, version: "v", lease: true })
-      gateway.post({ _tag: "Resolve", id: 2, name: "hello", ref: undefined })
-      gateway.post({ _tag: "Resolve", id: 3, name: "nobody", ref: undefined })
-      gateway.post({ _tag: "Resolve", id: 4, name: "lost", ref: undefined })
-      gateway.post({ _tag: "Bundle", id: 5, digest: manifest.bundle })
-      gateway.post({ _tag: "Bundle", id: 6, digest: "c" })
-      gateway.post(ask("/x", 7))
-      gateway.post({ _tag: "Repair", id: 8, digest: manifest.bundle })
-      gateway.post({ _tag: "Repair", id: 9, digest: "c" })
+      const { functions, gateway, settle, told } = yield* setup
+      yield* SubscriptionRef.set(functions, { functions: [], removed: [], whole: true, piece: 7 })
       yield* settle
-      assert.sameDeepMembers<unknown>(received, [
-        { _tag: "Located", id: 1, nodes: [{ id: "a", bootId: 1 }], lease: "none" },
-        { _tag: "Resolved", id: 2, manifest, unavailable: false },
-        { _tag: "Resolved", id: 3, manifest: undefined, unavailable: false },
-        { _tag: "Resolved", id: 4, manifest: undefined, unavailable: true },
-        { _tag: "Bundled", id: 5, path: "/bundle", message: "" },
-        { _tag: "Bundled", id: 6, path: undefined, message: "nobody has it" },
-        { _tag: "AdminReply", id: 7, status: 200, contentType: "text/plain", body: new TextEncoder().encode("/x") },
-        { _tag: "Repaired", id: 8, repaired: true },
-        { _tag: "Repaired", id: 9, repaired: false }
+      assert.deepStrictEqual(told, [])
+      gateway.handle({ sync: (_, reply) => reply.end(true) })
+      yield* settle
+      assert.deepStrictEqual(told, ["taken 7"])
+    }))
+
+  it.effect("responds to each request", () =>
+    Effect.gen(function*() {
+      const { gateway } = yield* setup
+      const responses = yield* Effect.promise(() =>
+        Promise.all([
+          gateway.ask("locate", "v"),
+          ...["hello", "nobody", "lost"].map((name) => gateway.ask("resolve", { name, ref: undefined })),
+          ...[manifest.bundle, "c"].map((digest) => gateway.ask("bundle", { digest })),
+          gateway.ask("admin", { method: "GET", path: "/x", query: "", body: undefined, callId: "c" }),
+          ...[manifest.bundle, "c"].map((digest) => gateway.ask("repair", digest))
+        ])
+      )
+      assert.deepStrictEqual<unknown>(structuredClone(responses), [
+        { nodes: [{ id: "a", bootId: 1 }], lease: "none" },
+        manifest,
+        "not-found",
+        "unavailable",
+        "/bundle",
+        { error: "nobody has it" },
+        { status: 200, contentType: "text/plain", body: new TextEncoder().encode("/x") },
+        true,
+        false
       ])
     }))
 
   it.effect("applies notifications in order", () =>
     Effect.gen(function*() {
       const { gateway, settle, told } = yield* setup
-      gateway.post({ _tag: "LeaseRenew", version: "v" })
-      gateway.post({ _tag: "Started", version: "v" })
-      gateway.post({ _tag: "Stopped", version: "v" })
-      gateway.post({ _tag: "LeaseEnd", version: "v" })
+      gateway.notify("leaseRenew", "v")
+      gateway.notify("started", "v")
+      gateway.notify("stopped", "v")
+      gateway.notify("leaseEnd", "v")
       yield* settle
       assert.deepStrictEqual(told, ["renew v", "register v", "deregister v", "end v"])
     }))
 
   it.effect("does not let a slow or failing request block another", () =>
     Effect.gen(function*() {
-      const { gateway, received, settle, slow } = yield* setup
+      const { admin, gateway, received, record, settle, slow } = yield* setup
       received.length = 0
-      gateway.post(ask("/slow", 1))
-      gateway.post(ask("/broken", 2))
-      gateway.post({ _tag: "Locate", id: 3, version: "v", lease: true })
+      admin("/slow")
+      admin("/broken")
+      gateway.request("repair", "c", {}, record)
       yield* settle
-      assert.deepStrictEqual(received.map((message) => "id" in message && message.id), [3])
+      assert.deepStrictEqual(received, [false])
       yield* Deferred.succeed(slow, undefined)
       yield* settle
-      assert.deepStrictEqual(received.map((message) => "id" in message && message.id), [3, 1])
+      assert.deepStrictEqual(received, [false, "/slow"])
     }))
 
   it.effect("limits pending requests and recovers when they complete", () =>
     Effect.gen(function*() {
-      const { gateway, received, settle, slow } = yield* setup
+      const { admin, received, settle, slow } = yield* setup
       received.length = 0
-      for (let id = 0; id < LinkServer.maxRequests + 100; id++) gateway.post(ask("/slow", id))
+      for (let id = 0; id < LinkServer.maxRequests + 100; id++) admin("/slow")
       yield* Deferred.succeed(slow, undefined)
       for (let round = 0; round < 200 && received.length < LinkServer.maxRequests; round++) yield* settle
       assert.strictEqual(received.length, LinkServer.maxRequests)
-      gateway.post(ask("/again", 1))
+      admin("/again")
       yield* settle
       assert.strictEqual(received.length, LinkServer.maxRequests + 1)
     }))
@@ -188,6 +200,6 @@ describe("LinkServer", () => {
     Effect.gen(function*() {
       const { received, server } = yield* setup
       yield* server.drain
-      assert.deepStrictEqual(received.at(-1), { _tag: "Draining" })
+      assert.deepStrictEqual(received.at(-1), "draining")
     }))
 })

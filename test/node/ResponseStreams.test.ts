@@ -4,17 +4,30 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
-import type * as Link from "../../src/functions/protocol/Link.ts"
+import type { ControlApi, GatewayApi } from "../../src/functions/LinkApi.ts"
 import * as ResponseStreams from "../../src/node/ResponseStreams.ts"
+import * as Channel from "../../src/os/Channel.ts"
 
 const head = { status: 200, contentType: "text/plain" }
 
 const setup = Effect.gen(function*() {
-  const posted: Array<Link.ToGateway> = []
+  const posted: Array<unknown> = []
+  const unread: Array<() => void> = []
   const leaving = yield* Deferred.make<void>()
-  const port: Link.ControlPort = { post: (message) => void posted.push(message), onMessage: () => {} }
   const state = { interrupted: false }
-  const bodies = new ResponseStreams.ResponseStreams(port, Deferred.await(leaving))
+  const [gateway, control] = Channel.pair<ControlApi, GatewayApi>()
+  const request = { method: "GET", path: "/", query: "", body: undefined, callId: "c" }
+  const onChunk = (chunk: unknown, acknowledge: () => void) => {
+    posted.push(chunk)
+    if (chunk instanceof Uint8Array) unread.push(acknowledge)
+    else acknowledge()
+  }
+  const call = gateway.request("admin", request, { onChunk }, (result) => posted.push(result))
+  const reply = yield* Effect.callback<Channel.Reply<ControlApi["admin"]>>((resume) =>
+    control.handle({ admin: (_, reply) => resume(Effect.succeed(reply)) })
+  )
+  const send = (body: Stream.Stream<Uint8Array>) =>
+    ResponseStreams.send(reply, { ...head, body }, Deferred.await(leaving))
   const endless = Stream.fromEffectRepeat(Effect.as(Effect.yieldNow, new Uint8Array(10_000))).pipe(
     Stream.ensuring(Effect.sync(() => {
       state.interrupted = true
@@ -23,38 +36,33 @@ const setup = Effect.gen(function*() {
   const settle = Effect.gen(function*() {
     for (let turn = 0; turn < 500; turn++) yield* Effect.yieldNow
   })
-  const bytes = () => posted.reduce((sum, message) => sum + (message._tag === "AdminPart" ? message.body.length : 0), 0)
-  return { bodies, bytes, endless, leaving, posted, settle, state }
+  const chunks = () => posted.filter((each) => each instanceof Uint8Array)
+  const bytes = () => Buffer.concat(chunks()).length
+  return { bytes, call, chunks, endless, leaving, posted, send, settle, state, unread }
 })
 
 describe("a streaming response", () => {
   it.effect("is delivered in full, in chunks", () =>
     Effect.gen(function*() {
-      const { bodies, posted } = yield* setup
+      const { chunks, posted, send } = yield* setup
       const long = Uint8Array.from({ length: ResponseStreams.chunkBytes + 5 }, (_, at) => at % 251)
-      yield* bodies.send(7, head, Stream.make(Uint8Array.of(1), long))
-      const parts = posted.flatMap((message) => message._tag === "AdminPart" ? [message.body] : [])
+      yield* send(Stream.make(Uint8Array.of(1), long))
+      const parts = chunks()
       assert.deepStrictEqual(parts.map(({ length }) => length), [1, ResponseStreams.chunkBytes, 5])
       assert.deepStrictEqual(Buffer.concat(parts), Buffer.concat([Uint8Array.of(1), long]))
-      assert.deepStrictEqual(posted[0], {
-        _tag: "AdminReply",
-        id: 7,
-        ...head,
-        body: new Uint8Array(0),
-        continues: true
-      })
-      assert.deepStrictEqual(posted.at(-1), { _tag: "AdminEnd", id: 7, whole: true })
+      assert.deepStrictEqual(posted[0], head)
+      assert.strictEqual(posted.at(-1), true)
     }))
 
   it.effect("is never more than a window ahead of its reader", () =>
     Effect.gen(function*() {
-      const { bodies, bytes, endless, settle } = yield* setup
-      yield* Effect.forkScoped(bodies.send(1, head, endless))
+      const { bytes, endless, send, settle, unread } = yield* setup
+      yield* Effect.forkScoped(send(endless))
       yield* settle
       const most = ResponseStreams.window + ResponseStreams.chunkBytes
       assert.isAtLeast(bytes(), ResponseStreams.window)
       assert.isAtMost(bytes(), most)
-      bodies.acknowledge({ _tag: "Taken", question: 1, bytes: 100_000 })
+      for (const acknowledge of unread.splice(0, 10)) acknowledge()
       yield* settle
       assert.isAtLeast(bytes(), ResponseStreams.window + 90_000)
       assert.isAtMost(bytes(), most + 100_000)
@@ -63,33 +71,33 @@ describe("a streaming response", () => {
   it.effect("ends when its client disconnects or stalls", () =>
     Effect.gen(function*() {
       for (const how of ["gone", "slow"] as const) {
-        const { bodies, endless, posted, settle, state } = yield* setup
-        const sending = yield* Effect.forkScoped(bodies.send(1, head, endless))
+        const { call, endless, posted, send, settle, state } = yield* setup
+        const sending = yield* Effect.forkScoped(send(endless))
         yield* settle
-        if (how === "gone") bodies.cancel(1)
+        if (how === "gone") call.stop()
         else yield* TestClock.adjust(ResponseStreams.stallTimeout)
         yield* Fiber.join(sending)
         assert.isTrue(state.interrupted)
-        assert.deepStrictEqual(posted.at(-1), { _tag: "AdminEnd", id: 1, whole: false })
+        assert.strictEqual(posted.at(-1), false)
       }
     }))
 
   it.effect("is aborted by a defect in its source", () =>
     Effect.gen(function*() {
-      const { bodies, posted } = yield* setup
-      yield* bodies.send(1, head, Stream.concat(Stream.make(Uint8Array.of(1)), Stream.die("lost")))
-      assert.deepStrictEqual(posted.at(-1), { _tag: "AdminEnd", id: 1, whole: false })
+      const { posted, send } = yield* setup
+      yield* send(Stream.concat(Stream.make(Uint8Array.of(1)), Stream.die("lost")))
+      assert.strictEqual(posted.at(-1), false)
     }))
 
   it.effect("ends cleanly when the node leaves", () =>
     Effect.gen(function*() {
-      const { bodies, endless, leaving, posted, settle } = yield* setup
-      const sending = yield* Effect.forkScoped(bodies.send(1, head, endless))
+      const { endless, leaving, posted, send, settle } = yield* setup
+      const sending = yield* Effect.forkScoped(send(endless))
       yield* settle
       yield* Deferred.succeed(leaving, undefined)
       yield* settle
       yield* TestClock.adjust("1 second")
       yield* Fiber.join(sending)
-      assert.deepStrictEqual(posted.at(-1), { _tag: "AdminEnd", id: 1, whole: true })
+      assert.strictEqual(posted.at(-1), true)
     }))
 })

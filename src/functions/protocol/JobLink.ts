@@ -1,8 +1,5 @@
-/** The messages that carry jobs between the gateway and the control plane. The gateway accepts and runs jobs, and the
- * control plane stores them. PURE.
- *
- * Messages travel in batches, because passing a message between threads costs more than running a small job. A `ticket`
- * pairs a request with its response. */
+/** The jobs that the gateway and the control plane exchange. The gateway accepts and runs jobs, and the control plane
+ * stores them. PURE. */
 import * as Predicate from "effect/Predicate"
 
 /** The stored HTTP request of a job. The method is always POST. */
@@ -85,38 +82,3 @@ export type Outcome =
   | { readonly _tag: "Dead"; readonly message: string; readonly missing?: Missing }
 
 export const shed: Outcome = { _tag: "Shed" }
-
-export type ToControl =
-  | { readonly _tag: "Offer"; readonly ticket: number; readonly offer: Offer }
-  | { readonly _tag: "Delivered"; readonly ticket: number; readonly outcome: Outcome }
-
-export type ToGateway =
-  | {
-    readonly _tag: "Offered"
-    readonly ticket: number
-    readonly refusal: Refusal | undefined
-    readonly shortfall?: Shortfall | undefined
-  }
-  /** `attempt` starts at 1. */
-  | { readonly _tag: "Deliver"; readonly ticket: number; readonly job: Job; readonly attempt: number }
-
-export interface Batch<Item> {
-  readonly _tag: "Jobs"
-  readonly items: ReadonlyArray<Item>
-}
-
-/** Returns a function that collects items, and posts them as one batch when `defer` runs its callback. */
-export const makeBatcher = <Item>(
-  post: (batch: Batch<Item>) => void,
-  defer: (flush: () => void) => unknown
-): (item: Item) => void => {
-  let items: Array<Item> = []
-  const flush = (): void => {
-    const batch = items
-    items = []
-    post({ _tag: "Jobs", items: batch })
-  }
-  return (item) => {
-    if (items.push(item) === 1) defer(flush)
-  }
-}

@@ -1,7 +1,5 @@
-/** The messages with which the control plane runs tasks through its gateway. A task is a command that runs in a
- * version's directory: a release command, a one-off command or a background process. PURE.
- *
- * Every `Run` and `Replace` is answered by exactly one `Ended`. */
+/** The tasks that the control plane runs through its gateway. A task is a command that runs in a
+ * version's directory: a release command, a one-off command or a background process. PURE. */
 import type { Manifest } from "../Manifest.ts"
 
 export interface Invocation {
@@ -31,21 +29,11 @@ export type Request =
   | { readonly _tag: "Run"; readonly manifest: Manifest; readonly isStreamed: boolean } & Invocation
   /** Replaces the instances of a function, one at a time. */
   | { readonly _tag: "Replace"; readonly name: string }
-  /** Acknowledges an `Output`, so that the task can send the next one. */
-  | { readonly _tag: "Read" }
-  | { readonly _tag: "Stop" }
 
 export type Event =
   /** The command has been spawned, or an instance has been replaced. */
   | { readonly _tag: "Started" }
   | { readonly _tag: "Output" } & Output
-  | { readonly _tag: "Ended"; readonly exit: Exit }
-
-export interface Message<Body> {
-  readonly _tag: "Task"
-  readonly task: number
-  readonly body: Body
-}
 
 export const stopped: Exit = { kind: "stopped", code: 1, message: "was stopped" }
 

@@ -2,9 +2,9 @@
  *
  * Invariants: M5 (body size, upload time, concurrent requests and streaming responses are all bounded). */
 import * as Lifecycle from "../../functions/Lifecycle.ts"
+import type { ControlLink } from "../../functions/LinkApi.ts"
 import type { Grant } from "../../functions/protocol/Grant.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
-import type { ControlLink } from "../ControlLink.ts"
 import * as DispatchState from "../dispatch/DispatchState.ts"
 import type * as Exchange from "../http/Exchange.ts"
 import { AdminAccess, type Options as AccessOptions } from "./AdminAccess.ts"
@@ -29,9 +29,6 @@ export interface Options extends AccessOptions {
   /** Returns this node's base URL. Agents omit it, because they have no functions to call. */
   readonly server?: () => string
 }
-
-type AdminRequest = Omit<Link.ToControl & { readonly _tag: "Admin" }, "id">
-type Reply = Link.ToGateway & { readonly _tag: "AdminReply" }
 
 export class AdminRelay {
   readonly #options: Options
@@ -74,15 +71,7 @@ export class AdminRelay {
         return this.#call(exchange, { body, server: server(), grant }, done)
       }
       const method = request.method === "HEAD" ? "GET" : request.method ?? "GET"
-      this.#ask(exchange, {
-        _tag: "Admin",
-        method,
-        path,
-        query,
-        body,
-        callId: exchange.callId,
-        ...(grant && { grant })
-      }, done)
+      this.#ask(exchange, { method, path, query, body, callId: exchange.callId, ...(grant && { grant }) }, done)
     })
   }
 
@@ -98,25 +87,32 @@ export class AdminRelay {
     return done
   }
 
-  #ask(exchange: Exchange.Exchange, question: AdminRequest, done: () => void): void {
+  #ask(exchange: Exchange.Exchange, request: Link.AdminRequest, done: () => void): void {
     const { adminMs, link } = this.#options
-    const isSlow = question.method !== "GET" && slowPaths.test(question.path)
-    const id = link.request(question, isSlow ? Lifecycle.maxRequestMs : adminMs, (answer) => {
-      if (answer?._tag !== "AdminReply") {
-        const idempotent = DispatchState.isIdempotent(question.method)
-        return exchange.error("unavailable", {
-          message: "the node timed out while handling this admin request",
-          begun: true,
-          idempotent
-        })
-      }
-      if (answer.continues !== true) {
-        return exchange.answer(answer.status, answer.contentType, answer.body, headers(answer, exchange))
+    const { response } = exchange
+    const timeoutMs = request.method !== "GET" && slowPaths.test(request.path) ? Lifecycle.maxRequestMs : adminMs
+    let isStreaming = false
+    const onChunk = (chunk: Link.AdminHead | Uint8Array, acknowledge: () => void): void => {
+      if (chunk instanceof Uint8Array) {
+        return void (this.#access.isRevoked(exchange) ? response.destroy() : response.write(chunk, acknowledge))
       }
       done()
-      this.#stream(exchange, answer)
+      isStreaming = this.#beginStream(exchange, chunk)
+      if (isStreaming) acknowledge()
+      else call.cancel()
+    }
+    const call = link.request("admin", request, { timeoutMs, onChunk }, (reply) => {
+      if (isStreaming) return void (reply === true ? response.end() : response.destroy())
+      if (typeof reply === "object") {
+        return exchange.answer(reply.status, reply.contentType, reply.body, headers(reply, exchange))
+      }
+      exchange.error("unavailable", {
+        message: "the node timed out while handling this admin request",
+        begun: true,
+        idempotent: DispatchState.isIdempotent(request.method)
+      })
     })
-    exchange.response.on("close", () => link.cancel(id))
+    response.on("close", () => call.cancel())
   }
 
   #admitStream(exchange: Exchange.Exchange): boolean {
@@ -137,46 +133,27 @@ export class AdminRelay {
     if (this.#admitStream(exchange)) DashboardCall.run(exchange, call)
   }
 
-  /** Relays a streaming response. If this method returns without registering a reader, `ControlLink` cancels the
-   * stream. */
-  #stream(exchange: Exchange.Exchange, answer: Reply): void {
-    const { link } = this.#options
+  /** Sends the head of a streaming response. Returns false if the body is not wanted. */
+  #beginStream(exchange: Exchange.Exchange, head: Link.AdminHead): boolean {
     const { request, response } = exchange
-    if (response.destroyed || response.headersSent) return
-    if (request.method === "HEAD") {
-      return exchange.answer(answer.status, answer.contentType, "", headers(answer, exchange))
-    }
-    if (!this.#admitStream(exchange)) return
-    exchange.begin(answer.status, answer.contentType, headers(answer, exchange))
-    link.follow(answer.id, {
-      part: (body) => {
-        if (this.#access.isRevoked(exchange)) response.destroy()
-        else response.write(body, () => link.acknowledge(answer.id, body.length))
-      },
-      end: (whole) => void (whole ? response.end() : response.destroy())
-    })
+    if (response.destroyed || response.headersSent) return false
+    if (request.method === "HEAD") exchange.answer(head.status, head.contentType, "", headers(head, exchange))
+    if (request.method === "HEAD" || !this.#admitStream(exchange)) return false
+    exchange.begin(head.status, head.contentType, headers(head, exchange))
+    return true
   }
 
   /** Fetches the control plane's metrics and passes them to `use`. If the request fails or times out, passes an
    * empty string. */
   measure(exchange: Exchange.Exchange, use: (text: string) => void): void {
-    const question = {
-      _tag: "Admin",
-      method: "GET",
-      path: "/metrics",
-      query: "",
-      body: undefined,
-      callId: exchange.callId
-    } as const
-    this.#options.link.request(
-      question,
-      metricsMs,
-      (answer) => use(answer?._tag === "AdminReply" && answer.status === 200 ? Buffer.from(answer.body).toString() : "")
-    )
+    const request = { method: "GET", path: "/metrics", query: "", body: undefined, callId: exchange.callId }
+    this.#options.link.request("admin", request, { timeoutMs: metricsMs }, (reply) => {
+      use(typeof reply === "object" && reply.status === 200 ? Buffer.from(reply.body).toString() : "")
+    })
   }
 }
 
-const headers = ({ allow, headers = {} }: Reply, { readable }: Exchange.Exchange): ReadonlyArray<string> => {
+const headers = ({ allow, headers = {} }: Link.AdminHead, { readable }: Exchange.Exchange): ReadonlyArray<string> => {
   const methods = allow?.flatMap((method) => method === "GET" ? ["GET", "HEAD"] : [method])
   const more = methods === undefined ? [] : ["Allow", methods.join(", ")]
   return [...Object.entries(headers).flat(), ...more, ...readable]

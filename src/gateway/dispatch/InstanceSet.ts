@@ -2,6 +2,7 @@
  *
  * `InstancePool` extends this class instead of holding an instance of it, so that the call path reads one object. */
 import { availableParallelism } from "node:os"
+import type { ControlLink } from "../../functions/LinkApi.ts"
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import * as InstanceStart from "./InstanceStart.ts"
@@ -24,7 +25,7 @@ export interface Owner extends InstanceStart.Resources {
   /** True if the executor used to work but currently cannot start any function. */
   readonly isExecutorDown: boolean
   readonly now: () => number
-  readonly post: (message: Exclude<Link.ToControl, { readonly id: number }>) => void
+  readonly link: Pick<ControlLink, "notify">
   /** Called when a start fails because the node is at capacity. */
   readonly onCapacityError: (error: Executor.StartError) => void
   readonly log: (level: "info" | "warn" | "error", message: string, fields: Readonly<Record<string, unknown>>) => void
@@ -167,7 +168,7 @@ export abstract class InstanceSet {
     if (at === -1) return
     this.slots.splice(at, 1)
     if (!slot.surplus) { for (const other of this.slots) other.surplus = false }
-    if (this.slots.length === 0) this.#owner.post({ _tag: "Stopped", version: this.manifest.version })
+    if (this.slots.length === 0) this.#owner.link.notify("stopped", this.manifest.version)
   }
 
   protected start(hooks?: InstanceStart.Hooks, evicts = true): Promise<Executor.Instance | Executor.StartError> {
@@ -181,7 +182,7 @@ export abstract class InstanceSet {
   ): Promise<Executor.Instance | Executor.StartError> {
     const { version } = this.manifest
     const isFirst = (): boolean => this.slots.length === 0
-    const renewing = setInterval(() => this.#owner.post({ _tag: "LeaseRenew", version }), renewMs)
+    const renewing = setInterval(() => this.#owner.link.notify("leaseRenew", version), renewMs)
     try {
       const instance = await InstanceStart.run(this.#owner, this.manifest, { hooks, evicts, isFirst })
       this.#onStarted(instance)
@@ -202,7 +203,7 @@ export abstract class InstanceSet {
     const slot = new Slot(instance, this.#owner.now())
     this.slots.push(slot)
     void instance.exited.then((reason) => this.#onExit(slot, reason))
-    this.#owner.post({ _tag: "Started", version: this.manifest.version })
+    this.#owner.link.notify("started", this.manifest.version)
     this.onReady(instance)
   }
 
@@ -222,7 +223,7 @@ export abstract class InstanceSet {
   #noteCrash(reason: Executor.StartReason): void {
     // A deploy reports its own failures.
     if (this.heldUntil === Infinity || this.retired || this.isReplaced || /^(?:stopped|closed)$/.test(reason)) return
-    this.#owner.post({ _tag: "Crashed", name: this.manifest.name, reason })
+    this.#owner.link.notify("crashed", { name: this.manifest.name, reason })
   }
 
   #onStartFailed(error: Executor.StartError, level: "info" | "error"): void {
@@ -232,7 +233,7 @@ export abstract class InstanceSet {
       this.#owner.onCapacityError(error)
     } else this.#backOff(error, level)
     if (this.slots.length > 0 || this.starting > 0) return
-    this.#owner.post({ _tag: "LeaseEnd", version: this.manifest.version })
+    this.#owner.link.notify("leaseEnd", this.manifest.version)
     this.onUnavailable(error)
   }
 

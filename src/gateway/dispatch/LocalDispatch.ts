@@ -1,8 +1,8 @@
 /** Runs calls on local instances. It also fetches bundles and frees up capacity on behalf of each `InstancePool`. */
+import type { ControlLink } from "../../functions/LinkApi.ts"
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import { LogThrottle } from "../../membership/LogThrottle.ts"
-import type { ControlLink } from "../ControlLink.ts"
 import * as Hop from "../forward/Hop.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import type { Tracing } from "../metrics/Telemetry.ts"
@@ -188,7 +188,7 @@ export class LocalDispatch implements Owner<Call> {
       if (!await pool.stopIfIdle(slot, "evicted to make room for another function")) continue
       const { name, version } = pool.manifest
       const isWanted = !pool.retired && !pool.isReplaced && !pool.isSingle
-      if (isWanted && pool.slots.length === 0) this.post({ _tag: "Evicted", name, version })
+      if (isWanted && pool.slots.length === 0) this.link.notify("evicted", { name, version })
       return true
     }
   }
@@ -219,27 +219,16 @@ export class LocalDispatch implements Owner<Call> {
   }
 
   async bundle(manifest: Link.Version, directory?: string): Promise<string> {
-    const { link, bundleMs } = this.#options
-    const answer = await new Promise<Link.ToGateway | undefined>((done) =>
-      link.request(
-        { _tag: "Bundle", digest: manifest.bundle, ...(directory === undefined ? {} : { directory }) },
-        bundleMs,
-        done
-      )
-    )
-    if (answer?._tag === "Bundled" && answer.path !== undefined) return answer.path
-    throw new TypeError(answer?._tag === "Bundled" ? answer.message : "timed out fetching the function's code")
+    const path = await this.link.ask("bundle", { digest: manifest.bundle, directory }, this.#options.bundleMs)
+    if (typeof path === "string") return path
+    throw new TypeError(path?.error ?? "timed out fetching the function's code")
   }
 
   async repair(manifest: Link.Version): Promise<boolean> {
-    const { link, bundleMs } = this.#options
-    const answer = await new Promise<Link.ToGateway | undefined>((done) =>
-      link.request({ _tag: "Repair", digest: manifest.bundle }, bundleMs, done)
-    )
-    return answer?._tag === "Repaired" && answer.repaired
+    return await this.link.ask("repair", manifest.bundle, this.#options.bundleMs) ?? false
   }
 
-  post(message: Parameters<Owner<Call>["post"]>[0]): void {
-    this.#options.link.post(message)
+  get link(): ControlLink {
+    return this.#options.link
   }
 }

@@ -1,7 +1,7 @@
 /** Asks the control plane which nodes run a version, requests start leases, and fills the route cache. Concurrent
  * calls to the same version share one lookup. */
+import type { ControlLink } from "../../functions/LinkApi.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
-import type { ControlLink } from "../ControlLink.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import type { Call, Pool } from "./Call.ts"
 import type { CallLifecycle } from "./CallLifecycle.ts"
@@ -38,13 +38,11 @@ export class RouteLookup {
     const waiting = pool.locating = [call]
     this.#request(pool, lease, (response) => {
       pool.locating = undefined
-      const granted = lease && response === "granted"
       for (const each of waiting) {
         if (each.dispatchState.entry) this.#lifecycle.step(each, { _tag: "Located", lease: response })
         else this.#lifecycle.step(each, DispatchState.begin(this.#lifecycle.draining))
       }
-      // No call needs the lease anymore, so release it for other nodes.
-      if (granted && pool.isIdle) this.#options.link.post({ _tag: "LeaseEnd", version: pool.manifest.version })
+      this.#releaseUnused(pool, response)
     })
   }
 
@@ -75,10 +73,12 @@ export class RouteLookup {
   }
 
   #refresh(pool: Pool): void {
-    const { version } = pool.manifest
-    this.#request(pool, false, (lease) => {
-      if (lease === "granted" && pool.isIdle) this.#options.link.post({ _tag: "LeaseEnd", version })
-    })
+    this.#request(pool, false, (response) => this.#releaseUnused(pool, response))
+  }
+
+  /** Any lookup may be granted the start lease, even one that did not want it. Other nodes wait while it is held. */
+  #releaseUnused(pool: Pool, response: Link.Lease): void {
+    if (response === "granted" && pool.isIdle) this.#options.link.notify("leaseEnd", pool.manifest.version)
   }
 
   #request(pool: Pool, lease: boolean, done: (lease: Link.Lease) => void, again = false): void {
@@ -86,9 +86,9 @@ export class RouteLookup {
     const { version } = pool.manifest
     const sentAt = this.#options.now()
     metrics.lookups++
-    link.request({ _tag: "Locate", version, lease }, locateMs, (response) => {
+    link.request("locate", version, { timeoutMs: locateMs }, (response) => {
       const now = this.#options.now()
-      if (response?._tag !== "Located") {
+      if (response === undefined) {
         metrics.lookupsTimedOut++
         // The lookup timed out. Start locally unless another node is known to hold the lease.
         return done(now < pool.leasedUntil ? "wait" : "granted")

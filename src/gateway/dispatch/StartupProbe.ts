@@ -8,9 +8,11 @@
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 import * as Lifecycle from "../../functions/Lifecycle.ts"
+import type { GatewayApi } from "../../functions/LinkApi.ts"
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
-import type { ControlLink } from "../ControlLink.ts"
+import type * as Channel from "../../os/Channel.ts"
+import type { LogMasks } from "../secrets/LogMasks.ts"
 import type { Dispatcher } from "./Dispatcher.ts"
 
 const maxConcurrent = 2
@@ -23,11 +25,11 @@ const graceMs = 5000
 /** `shoal dev` reports a crash when it happens, so its reloads need not wait. */
 const stableMs = process.env["SHOAL_DEV"] === "1" ? 0 : Lifecycle.stableMs
 
-type Of<Tag extends Link.ToGateway["_tag"]> = Extract<Link.ToGateway, { readonly _tag: Tag }>
+type Check = Channel.Reply<GatewayApi["startupCheck"]>
 
 export interface Options {
   readonly dispatcher: Dispatcher
-  readonly link: ControlLink
+  readonly masks: LogMasks | undefined
   /** Whether the catalog has a version. */
   readonly isKnown: (version: string) => boolean
 }
@@ -35,39 +37,40 @@ export interface Options {
 export class StartupProbe {
   readonly #options: Options
   /** Maps each pending check to its version. */
-  readonly #open = new Map<number, string>()
+  readonly #open = new Map<Check, string>()
   /** Abort controllers for the instances that are starting, keyed by version. */
   readonly #starts = new Map<string, AbortController>()
   /** The output of the versions being checked. Concurrent checks of one version share an instance. */
   readonly #outputs = new Map<string, { readonly lines: Array<string>; readonly warnings: Set<string> }>()
   /** Checks waiting for a permit, in FIFO order. */
-  readonly #waiting = new Map<number, (hasTurn: boolean) => void>()
+  readonly #waiting = new Map<Check, (hasTurn: boolean) => void>()
   #running = 0
 
   constructor(options: Options) {
     this.#options = options
   }
 
-  async begin({ instances = 1, isPrewarm = false, manifest, trial }: Of<"Try">): Promise<void> {
-    this.#open.set(trial, manifest.version)
+  async begin({ instances = 1, isPrewarm = false, manifest }: Link.StartupRequest, check: Check): Promise<void> {
+    check.onCancel = (reason) => this.#end(check, reason === "live")
+    this.#open.set(check, manifest.version)
     // An app may take minutes to start, and must not hold up other deploys.
     const isLimited = manifest.options?.runtime === undefined
-    if (isLimited && !await this.#acquire(trial)) return
+    if (isLimited && !await this.#acquire(check)) return
     const isStatic = manifest.options?.static !== undefined
     const outcome = await (isStatic ? this.#extract(manifest) : this.#try(manifest, isPrewarm))
       .finally(() => isLimited && this.#release())
     if (outcome._tag === "Started" && instances > 1 && !isStatic) {
       await this.#options.dispatcher.pool(manifest).warmTo(instances)
     }
-    this.#options.link.post({ _tag: "Tried", trial, outcome })
+    check.write(this.#options.masks?.startupResult(outcome) ?? outcome)
   }
 
-  end({ live, trial }: Of<"TryEnd">): void {
+  #end(check: Check, live: boolean): void {
     const { isKnown, dispatcher } = this.#options
-    const version = this.#open.get(trial)
-    this.#open.delete(trial)
-    this.#waiting.get(trial)?.(false)
-    this.#waiting.delete(trial)
+    const version = this.#open.get(check)
+    this.#open.delete(check)
+    this.#waiting.get(check)?.(false)
+    this.#waiting.delete(check)
     const pool = version === undefined ? undefined : dispatcher.pools.get(version)
     if (version === undefined || this.#isOpen(version)) return
     this.#outputs.delete(version)
@@ -83,15 +86,15 @@ export class StartupProbe {
   }
 
   /** Acquires a permit. Resolves to false if the deploy is canceled first. */
-  #acquire(trial: number): Promise<boolean> {
-    if (this.#running >= maxConcurrent) return new Promise((done) => this.#waiting.set(trial, done))
+  #acquire(check: Check): Promise<boolean> {
+    if (this.#running >= maxConcurrent) return new Promise((done) => this.#waiting.set(check, done))
     this.#running++
     return Promise.resolve(true)
   }
 
   #release(): void {
-    for (const [trial, done] of this.#waiting) {
-      this.#waiting.delete(trial)
+    for (const [check, done] of this.#waiting) {
+      this.#waiting.delete(check)
       return done(true)
     }
     this.#running--

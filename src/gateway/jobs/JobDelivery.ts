@@ -6,10 +6,10 @@
  *
  * Invariants: F1 (every delivery gets one outcome), M5 (the job runner's concurrency limit bounds the number of waiting
  * jobs). */
+import type { ControlLink, GatewayApi } from "../../functions/LinkApi.ts"
 import * as JobLink from "../../functions/protocol/JobLink.ts"
 import * as Target from "../../functions/protocol/Target.ts"
 import * as JobPolicy from "../../jobs/JobPolicy.ts"
-import type { ControlLink } from "../ControlLink.ts"
 import type { Pool } from "../dispatch/Call.ts"
 import * as CallError from "../dispatch/CallError.ts"
 import * as Canaries from "../dispatch/Canaries.ts"
@@ -29,7 +29,7 @@ export interface Options {
   readonly explainNotReady: () => string | undefined
 }
 
-type Delivery = JobLink.ToGateway & { readonly _tag: "Deliver" }
+type Delivery = GatewayApi["deliverJob"]["input"] & { readonly report: (outcome: JobLink.Outcome) => void }
 
 interface Resolved extends FunctionIndex.Chosen {
   readonly delivery: Delivery
@@ -65,53 +65,42 @@ const toOutcome = ({ delivery: { attempt }, manifest }: Resolved, result: Result
 
 export class JobDelivery {
   readonly #options: Options
-  readonly #send: (item: JobLink.ToControl) => void
   /** Jobs that are waiting for capacity, by version, oldest first. */
   readonly #waiting = new Map<string, Set<Resolved>>()
   readonly #suspects = new Suspects()
   #timer: NodeJS.Timeout | undefined
   #isResuming = false
 
-  constructor(options: Options, send: (item: JobLink.ToControl) => void) {
+  constructor(options: Options) {
     this.#options = options
-    this.#send = send
   }
 
   deliver(delivery: Delivery): void {
     const { dispatcher: { directory }, explainNotReady, link, resolveMs } = this.#options
     const request = JobLink.decodeRequest(delivery.job.request)
-    if (request === undefined) return this.#report(delivery, { _tag: "Dead", message: "the stored request is corrupt" })
+    if (request === undefined) return delivery.report({ _tag: "Dead", message: "the stored request is corrupt" })
     const name = delivery.job.function
     const { deployedAt, ref, versionKey } = request
     const since = this.#options.dispatcher.now()
     const notReady = explainNotReady()
-    if (notReady !== undefined) return this.#report(delivery, stalled(notReady))
+    if (notReady !== undefined) return delivery.report(stalled(notReady))
     const chosen = ref === undefined ? FunctionIndex.choose(directory, name, versionKey) : undefined
     const manifest = chosen?.manifest ?? FunctionIndex.resolve(directory, name, ref)
     if (manifest !== undefined) return this.#admit({ delivery, request, manifest, counted: chosen?.counted, since })
-    link.request({ _tag: "Resolve", name, ref }, resolveMs, (answer) => {
-      if (answer?._tag !== "Resolved" || answer.unavailable) {
-        return this.#report(
-          delivery,
-          stalled("the node cannot look up the function, because its catalog is not in sync")
-        )
+    link.request("resolve", { name, ref }, { timeoutMs: resolveMs }, (manifest) => {
+      if (manifest === undefined || manifest === "unavailable") {
+        return delivery.report(stalled("the node cannot look up the function, because its catalog is not in sync"))
       }
-      if (answer.manifest !== undefined) {
-        return this.#admit({ delivery, request, manifest: answer.manifest, counted: undefined, since })
-      }
+      if (manifest !== "not-found") return this.#admit({ delivery, request, manifest, counted: undefined, since })
       const message = `the function ${Target.format(name, ref)} no longer exists; deploy it again, then retry the job`
-      this.#report(delivery, { _tag: "Dead", message, missing: { ref, deployedAt } })
+      delivery.report({ _tag: "Dead", message, missing: { ref, deployedAt } })
     })
-  }
-
-  #report({ ticket }: Delivery, outcome: JobLink.Outcome): void {
-    this.#send({ _tag: "Delivered", ticket, outcome })
   }
 
   #admit(resolved: Resolved): void {
     const { delivery, manifest } = resolved
     if (manifest.options?.static !== undefined) {
-      return this.#report(delivery, {
+      return delivery.report({
         _tag: "Dead",
         message: `${manifest.name} is now a static site, so it cannot run jobs`
       })
@@ -146,13 +135,13 @@ export class JobDelivery {
     const { dispatcher } = this.#options
     const { delivery, manifest, since } = resolved
     const pool = dispatcher.pool(manifest)
-    if (dispatcher.draining) this.#report(delivery, shed)
+    if (dispatcher.draining) delivery.report(shed)
     else if (dispatcher.isFull || !hasCapacity(pool)) {
       if (dispatcher.now() - since <= maxWaitMs) return false
-      this.#report(delivery, stalled("the function has no capacity to spare"))
+      delivery.report(stalled("the function has no capacity to spare"))
     } else if (this.#suspects.begin(delivery.job, delivery.attempt >= JobPolicy.attempts(manifest))) {
       this.#start(resolved, pool)
-    } else this.#report(delivery, { _tag: "Shed", delayMs: 1000 })
+    } else delivery.report({ _tag: "Shed", delayMs: 1000 })
     return true
   }
 
@@ -216,7 +205,7 @@ export class JobDelivery {
     const { job } = delivery
     this.#suspects.end(job, outcome, result._tag === "Failed" ? result.reason : undefined)
     const url = resolved.request.callback
-    if (url === undefined || outcome._tag === "Shed" || outcome._tag === "Retry") return this.#report(delivery, outcome)
+    if (url === undefined || outcome._tag === "Shed" || outcome._tag === "Retry") return delivery.report(outcome)
     // The job stays claimed until its callback is sent, so that a crash cannot lose the callback.
     void Callback.send({ url, job, manifest, result, durationMs: dispatcher.now() - startedAt }).then((cause) => {
       if (cause !== undefined) {
@@ -226,7 +215,7 @@ export class JobDelivery {
           cause
         })
       }
-      this.#report(delivery, outcome)
+      delivery.report(outcome)
     })
   }
 }

@@ -5,6 +5,7 @@
 import * as Duration from "effect/Duration"
 import * as Option from "effect/Option"
 import * as Crypto from "node:crypto"
+import type { ControlLink } from "../../functions/LinkApi.ts"
 import * as JobLink from "../../functions/protocol/JobLink.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import type * as Target from "../../functions/protocol/Target.ts"
@@ -45,7 +46,8 @@ interface Pending {
   readonly deadline: number
   /** The body size, or an upper bound until the body has arrived. */
   readonly bytes: number
-  isOffered: boolean
+  /** Set once the job has been offered to the store. */
+  cancel: (() => void) | undefined
 }
 
 const headerOf = ({ request }: Client, name: string): string | undefined => request.headers[name]?.toString()
@@ -80,16 +82,16 @@ const warn = ({ copies, degraded }: JobLink.Shortfall) => ({
 })
 
 export class JobIntake {
-  readonly #send: (item: JobLink.ToControl) => void
+  readonly #link: ControlLink
   /** Ordered by deadline. */
-  readonly #pending = new Map<number, Pending>()
+  readonly #pending = new Set<Pending>()
   readonly #idPrefix = Crypto.randomBytes(6).toString("hex")
   #pendingBytes = 0
-  #lastTicket = 0
+  #sequence = 0
   #timer: NodeJS.Timeout | undefined
 
-  constructor(send: (item: JobLink.ToControl) => void) {
-    this.#send = send
+  constructor(link: ControlLink) {
+    this.#link = link
   }
 
   accept(submission: Submission): void {
@@ -111,20 +113,19 @@ export class JobIntake {
     if (this.#pending.size >= maxPending || this.#pendingBytes + bytes > maxPendingBytes) {
       return exchange.error("no-capacity", { message: "jobs are arriving faster than the node can store them" })
     }
-    const ticket = ++this.#lastTicket
-    const id = this.#makeId(submission, ticket)
-    this.#pending.set(ticket, { exchange, id, bytes, deadline: performance.now() + timeoutMs, isOffered: false })
+    const id = this.#makeId(submission)
+    const pending: Pending = { exchange, id, bytes, deadline: performance.now() + timeoutMs, cancel: undefined }
+    this.#pending.add(pending)
     this.#pendingBytes += bytes
     this.#timer ??= setTimeout(() => this.#sweep(), sweepMs).unref()
-    if (request.body !== undefined) return this.#offer(ticket, submission, request.body)
-    response.once("close", () => this.#remove(ticket))
-    exchange.readBody(limit, (body) => this.#offer(ticket, submission, body ?? new Uint8Array()))
+    if (request.body !== undefined) return this.#offer(pending, submission, request.body)
+    response.once("close", () => this.#remove(pending))
+    exchange.readBody(limit, (body) => this.#offer(pending, submission, body ?? new Uint8Array()))
   }
 
   /** Responds to the client once the store has accepted or refused its job. */
-  answer(ticket: number, refusal: JobLink.Refusal | undefined, shortfall?: JobLink.Shortfall): void {
-    const pending = this.#remove(ticket)
-    if (pending === undefined) return
+  #respond(pending: Pending, refusal: JobLink.Refusal | undefined, shortfall?: JobLink.Shortfall): void {
+    this.#remove(pending)
     const { exchange, id } = pending
     if (refusal !== undefined) {
       const idempotent = headerOf(exchange, "idempotency-key") !== undefined
@@ -144,17 +145,15 @@ export class JobIntake {
   /** Creates a job ID. The client's `X-Call-Id` is not used, because a client that repeated it would have its second
    * job dropped as a duplicate. Generated IDs start with a timestamp, so that they sort at the end of the store's
    * index. */
-  #makeId({ exchange, manifest }: Submission, ticket: number): string {
+  #makeId({ exchange, manifest }: Submission): string {
     const key = headerOf(exchange, "idempotency-key")
     return key === undefined
-      ? `${Date.now().toString(36)}-${this.#idPrefix}${ticket.toString(36)}`
+      ? `${Date.now().toString(36)}-${this.#idPrefix}${(++this.#sequence).toString(36)}`
       : `key-${Crypto.hash("sha256", `${manifest.name}\n${key}`).slice(0, 32)}`
   }
 
-  #offer(ticket: number, { caller, exchange, headers, manifest, target }: Submission, body: Uint8Array): void {
-    const pending = this.#pending.get(ticket)
-    if (pending === undefined) return
-    pending.isOffered = true
+  #offer(pending: Pending, { caller, exchange, headers, manifest, target }: Submission, body: Uint8Array): void {
+    if (!this.#pending.has(pending)) return
     const delay = headerOf(exchange, "x-shoal-delay")
     const offer: JobLink.Offer = {
       id: pending.id,
@@ -173,22 +172,25 @@ export class JobIntake {
         deployedAt: manifest.createdAt
       })
     }
-    this.#send({ _tag: "Offer", ticket, offer })
+    // `#sweep` enforces the deadline, which is cheaper than a timer for each job.
+    pending.cancel = this.#link.request("offerJob", offer, { isBatched: true }, (result = timedOut) => {
+      if ("reason" in result) this.#respond(pending, result)
+      else this.#respond(pending, undefined, result.shortfall)
+    }).cancel
   }
 
-  #remove(ticket: number): Pending | undefined {
-    const pending = this.#pending.get(ticket)
-    this.#pending.delete(ticket)
-    this.#pendingBytes -= pending?.bytes ?? 0
-    return pending
+  #remove(pending: Pending): void {
+    if (this.#pending.delete(pending)) this.#pendingBytes -= pending.bytes
+    pending.cancel?.()
   }
 
   #sweep(): void {
     const now = performance.now()
-    for (const [ticket, { deadline, isOffered }] of this.#pending) {
-      if (deadline > now) break
-      if (isOffered) this.answer(ticket, timedOut)
-      else this.#remove(ticket)?.exchange.error("request-timeout")
+    for (const pending of this.#pending) {
+      if (pending.deadline > now) break
+      this.#remove(pending)
+      if (pending.cancel === undefined) pending.exchange.error("request-timeout")
+      else this.#respond(pending, timedOut)
     }
     if (this.#pending.size === 0) this.#timer = undefined
     else this.#timer?.refresh()

@@ -39,12 +39,11 @@ export class LogMasks {
 
   /** Masks the result of a failed startup check. The result does not identify the function, so the secrets of all
    * functions are masked. */
-  message(message: Link.ToControl): Link.ToControl {
-    if (message._tag !== "Tried" || message.outcome._tag !== "NotStarted") return message
+  startupResult(result: Link.StartupResult): Link.StartupResult {
+    if (result._tag !== "NotStarted") return result
     const forms = [...this.#functions.values()].flatMap((counts) => [...counts.keys()])
     const mask = (text: string): string => Mask.apply(text, forms)
-    const { outcome } = message
-    return { ...message, outcome: { ...outcome, message: mask(outcome.message), lines: outcome.lines.map(mask) } }
+    return { ...result, message: mask(result.message), lines: result.lines.map(mask) }
   }
 
   #count(name: string, forms: ReadonlyArray<string>, change: 1 | -1): void {

@@ -5,9 +5,11 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import * as Launch from "../../functions/Launch.ts"
 import * as Lifecycle from "../../functions/Lifecycle.ts"
+import type { GatewayApi } from "../../functions/LinkApi.ts"
 import type * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import * as TaskLink from "../../functions/protocol/TaskLink.ts"
+import type * as Channel from "../../os/Channel.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"
 import { OutputMask } from "./OutputMask.ts"
 
@@ -15,49 +17,41 @@ const maxTasks = 128
 
 type Environment = Readonly<Record<string, string>>
 
-interface State {
-  readonly post: (event: TaskLink.Event) => void
-  /** Callbacks for the chunks that the control plane has not acknowledged, oldest first. */
-  readonly unread: Array<() => void>
-  running?: Executor.Task
-  isStopped: boolean
-}
+type Reply = Channel.Reply<GatewayApi["task"]>
 
 export class TaskRelay {
   readonly #dispatcher: Dispatcher
-  readonly #tasks = new Map<number, State>()
+  #count = 0
 
   constructor(dispatcher: Dispatcher) {
     this.#dispatcher = dispatcher
   }
 
-  receive({ body, task }: TaskLink.Message<TaskLink.Request>): void {
-    if (body._tag === "Read") return this.#tasks.get(task)?.unread.shift()?.()
-    if (body._tag === "Stop") return stop(this.#tasks.get(task))
-    const post = (body: TaskLink.Event): void => this.#dispatcher.local.post({ _tag: "Task", task, body })
-    const state: State = { post, unread: [], isStopped: false }
-    this.#tasks.set(task, state)
-    void (body._tag === "Run" ? this.#run(body, state) : this.#replace(body.name, state))
+  async start(request: TaskLink.Request, reply: Reply): Promise<void> {
+    this.#count++
+    const exit = await (request._tag === "Run" ? this.#run(request, reply) : this.#replace(request.name, reply))
       .catch((error: Error) => TaskLink.failed(`could not start: ${error.message}`))
-      .then((exit) => {
-        this.#tasks.delete(task)
-        post({ _tag: "Ended", exit })
-      })
+    this.#count--
+    reply.end(exit)
   }
 
-  async #run(request: TaskLink.Request & { readonly _tag: "Run" }, state: State): Promise<TaskLink.Exit> {
+  async #run(request: TaskLink.Request & { readonly _tag: "Run" }, reply: Reply): Promise<TaskLink.Exit> {
     const { local } = this.#dispatcher
     const { isStreamed, manifest } = request
-    if (this.#tasks.size > maxTasks) throw new Error(`the node has reached its limit of ${maxTasks} commands`)
+    if (this.#count > maxTasks) throw new Error(`the node has reached its limit of ${maxTasks} commands`)
     const bundlePath = await local.bundle(manifest)
     if (!Launch.isLaunchFile(bundlePath)) throw new Error("the version is not an app; deploy it with --runtime process")
-    if (state.isStopped) return TaskLink.stopped
+    if (reply.isCanceled) return TaskLink.stopped
+    const task: { running?: Executor.Task; isStopped: boolean } = { isStopped: false }
+    const stop = reply.onCancel = (): void => {
+      task.isStopped = true
+      void task.running?.stop("stopped")
+    }
     let masks = { stdout: new OutputMask([]), stderr: new OutputMask([]) }
     const forward = async ({ data, stream }: TaskLink.Output): Promise<void> => {
-      if (state.isStopped || data.length === 0) return
+      if (data.length === 0) return
       // Copy the bytes, because a `Buffer` may be a view of a pool that holds unrelated data.
-      state.post({ _tag: "Output", stream, data: new Uint8Array(data) })
-      await new Promise<void>((read) => state.unread.push(read))
+      await new Promise<void>((read) => reply.write({ _tag: "Output", stream, data: new Uint8Array(data) }, read))
     }
     const start = (secrets: Environment): Promise<Executor.Task> => {
       masks = { stdout: new OutputMask(Object.values(secrets)), stderr: new OutputMask(Object.values(secrets)) }
@@ -66,20 +60,20 @@ export class TaskRelay {
         ...request,
         bundlePath,
         env: { ...local.env, ...manifest.env, ...secrets },
-        onStarted: () => state.post({ _tag: "Started" }),
+        onStarted: () => reply.write({ _tag: "Started" }),
         onOutput: isStreamed ? ({ data, stream }) => forward({ stream, data: masks[stream].write(data) }) : undefined
       })
     }
     // A background process is stopped when a secret changes, and is then started again with the new value.
-    const onChange = isStreamed ? undefined : () => stop(state)
-    state.running = await (local.secrets?.start(manifest, start, onChange) ?? start({}))
-    if (state.isStopped) stop(state)
-    const exit = await state.running.exited
+    const onChange = isStreamed ? undefined : stop
+    task.running = await (local.secrets?.start(manifest, start, onChange) ?? start({}))
+    if (task.isStopped) stop()
+    const exit = await task.running.exited
     for (const stream of ["stdout", "stderr"] as const) await forward({ stream, data: masks[stream].flush() })
     return exit
   }
 
-  async #replace(name: string, state: State): Promise<TaskLink.Exit> {
+  async #replace(name: string, reply: Reply): Promise<TaskLink.Exit> {
     for (const pool of this.#dispatcher.pools.values()) {
       const slots = [...pool.slots]
       if (pool.manifest.name !== name || slots.length === 0 || pool.retired || pool.isReplaced || pool.isStandby) {
@@ -87,11 +81,11 @@ export class TaskRelay {
       }
       if (!await this.#isStable(pool.manifest)) return TaskLink.failed("a new instance did not start and keep running")
       for (const slot of slots) {
-        if (state.isStopped) return TaskLink.stopped
+        if (reply.isCanceled) return TaskLink.stopped
         if (slot.outdated || !pool.slots.includes(slot)) continue
         const error = await pool.replace(slot)
         if (error !== undefined) return TaskLink.failed(`a new instance did not start (${error.reason})`)
-        state.post({ _tag: "Started" })
+        reply.write({ _tag: "Started" })
       }
     }
     return { kind: "exited", code: 0, message: "" }
@@ -114,11 +108,4 @@ export class TaskRelay {
     await instance.stop("the check has ended")
     return exit === undefined
   }
-}
-
-const stop = (state: State | undefined): void => {
-  if (state === undefined) return
-  state.isStopped = true
-  for (const read of state.unread.splice(0)) read()
-  void state.running?.stop("stopped")
 }

@@ -5,7 +5,8 @@ import process from "node:process"
 import type { DatabaseSync } from "node:sqlite"
 import { parentPort, workerData } from "node:worker_threads"
 import * as Ledger from "../../jobs/store/Ledger.ts"
-import type { Rebuild, Reply, Request, Settings } from "./JobDatabase.ts"
+import { Channel, type Handlers } from "../../os/Channel.ts"
+import type { DatabaseApi, Rebuild, Reply, Settings } from "./JobDatabase.ts"
 import * as Salvage from "./Salvage.ts"
 import * as SqliteTable from "./SqliteTable.ts"
 
@@ -87,8 +88,13 @@ const shrink = (table: SqliteTable.SqliteTable): void => {
   }
 }
 
-parentPort?.on("message", (request: Request) => {
-  if (request !== "close") return parentPort?.postMessage(handle(request))
-  close()
-  parentPort?.close()
-})
+const handlers: Handlers<DatabaseApi> = {
+  run: (commands, reply) => reply.end(handle(commands)),
+  close: () => {
+    close()
+    parentPort?.close()
+  }
+}
+const channel = new Channel<unknown, DatabaseApi>((message) => parentPort?.postMessage(message))
+channel.handle(handlers)
+parentPort?.on("message", channel.receive)

@@ -13,6 +13,7 @@ import type { JobRecord } from "../../jobs/store/JobRecord.ts"
 import { JobStoreError } from "../../jobs/store/JobStore.ts"
 import type * as Ledger from "../../jobs/store/Ledger.ts"
 import * as StoreRules from "../../jobs/store/StoreRules.ts"
+import { Channel, type Notification, type Request } from "../../os/Channel.ts"
 import * as DataDirectory from "../../os/DataDirectory.ts"
 import * as PackageFile from "../../os/PackageFile.ts"
 import * as SystemError from "../../os/SystemError.ts"
@@ -22,7 +23,10 @@ export interface Settings {
   readonly self: string
 }
 
-export type Request = ReadonlyArray<Ledger.Command> | "close"
+export interface DatabaseApi {
+  readonly run: Request<ReadonlyArray<Ledger.Command>, Reply>
+  readonly close: Notification
+}
 
 export interface Rebuild {
   /** The number of jobs that were still readable. */
@@ -68,22 +72,17 @@ const start = async (settings: Settings) => {
     workerData: settings,
     resourceLimits: { maxYoungGenerationSizeMb: 8 }
   })
-  let pending = Promise.withResolvers<Reply>()
+  const channel = new Channel<DatabaseApi, unknown>((message) => worker.postMessage(message))
   let failure = "the database thread stopped"
-  worker.on("message", (reply: Reply) => pending.resolve(reply))
+  worker.on("message", channel.receive)
   worker.on("error", (error) => failure = String(error))
-  const exited = new Promise<void>((resolve) =>
-    worker.once("exit", () => resolve(pending.resolve({ error: failure, isFull: false })))
-  )
+  const exited = new Promise<void>((resolve) => worker.once("exit", () => resolve(channel.close())))
   return {
     isRunning: () => worker.threadId >= 0,
-    request: (commands: ReadonlyArray<Ledger.Command>): Promise<Reply> => {
-      pending = Promise.withResolvers()
-      worker.postMessage(commands)
-      return pending.promise
-    },
+    request: async (commands: ReadonlyArray<Ledger.Command>): Promise<Reply> =>
+      await channel.ask("run", commands) ?? { error: failure, isFull: false },
     close: (): Promise<void> => {
-      worker.postMessage("close" satisfies Request)
+      channel.notify("close", undefined)
       return exited
     },
     abandon: (): void => worker.unref()

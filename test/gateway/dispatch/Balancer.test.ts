@@ -40,7 +40,7 @@ describe("a CPU-bound function", () => {
     await using nodes = await Nodes.start({ handler, functions, count: 3 })
     nodes.second.executor.failure = new Executor.StartError({ reason: "import-failed", message: "broken" })
     assert.deepStrictEqual(await load(nodes.first, ({ size }) => size >= 4), ["n1-0", "n1-1", "n3-0", "n3-1"])
-    assert.strictEqual(nodes.second.control.count("Bundle"), 1)
+    assert.strictEqual(nodes.second.control.count("bundle"), 1)
   })
 
   it("does not spread while it is crashing", async () => {

@@ -68,8 +68,8 @@ describe("Dispatcher", () => {
     const answers = Array.from({ length: 100 }, () => Nodes.call(nodes.first, path))
     await Nodes.until(() => held.length === 100)
     assert.strictEqual(nodes.first.executor.started.length, 1)
-    assert.strictEqual(nodes.first.control.count("Locate"), 1)
-    assert.strictEqual(nodes.first.control.count("Started"), 1)
+    assert.strictEqual(nodes.first.control.count("locate"), 1)
+    assert.strictEqual(nodes.first.control.count("started"), 1)
     for (const stream of held) Fakes.reply(stream, "x")
     const starts = (await Promise.all(answers)).map(({ headers }) => headers["x-shoal-start"])
     assert.strictEqual(starts.filter((start) => start === "prewarmed").length, 1)
@@ -82,9 +82,9 @@ describe("Dispatcher", () => {
       functions: [hello],
       tuning: { locateMs: 20 }
     })
-    nodes.first.control.silent.add("Locate")
+    nodes.first.control.silent.add("locate")
     assert.strictEqual((await Nodes.call(nodes.first, path)).status, 200)
-    assert.strictEqual(nodes.first.control.count("Started"), 1)
+    assert.strictEqual(nodes.first.control.count("started"), 1)
   })
 
   it("repeats the lookup when a lease is granted late", async () => {
@@ -94,8 +94,8 @@ describe("Dispatcher", () => {
       tuning: { doubtMs: 0 }
     })
     assert.strictEqual((await Nodes.call(nodes.first, path)).status, 200)
-    assert.strictEqual(nodes.first.control.count("Locate"), 2)
-    assert.strictEqual(nodes.first.control.count("Started"), 1)
+    assert.strictEqual(nodes.first.control.count("locate"), 2)
+    assert.strictEqual(nodes.first.control.count("started"), 1)
   })
 
   it("adds instances only when all are full, and returns 429 at the limit", async () => {
@@ -221,7 +221,7 @@ describe("Dispatcher", () => {
     const answer = await Nodes.call(nodes.first, path, { method: "POST" })
     assert.strictEqual(answer.status, 502)
     assert.deepInclude(Nodes.errorOf(answer), { reason: "out-of-memory", retryable: false })
-    await Nodes.until(() => nodes.first.control.count("Stopped") === 1)
+    await Nodes.until(() => nodes.first.control.count("stopped") === 1)
   })
 
   it("returns 502, releases the lease and backs off after a failed start", async () => {
@@ -234,9 +234,9 @@ describe("Dispatcher", () => {
       assert.strictEqual(answer.status, 502)
       assert.strictEqual(Nodes.errorOf(answer)["reason"], "start-failed")
     }
-    assert.strictEqual(control.count("LeaseEnd"), 1)
+    assert.strictEqual(control.count("leaseEnd"), 1)
     assert.strictEqual((await Nodes.call(nodes.first, path)).status, 502)
-    assert.strictEqual(control.count("Bundle"), 1)
+    assert.strictEqual(control.count("bundle"), 1)
     executor.failure = undefined
     await clock.advance(200)
     assert.strictEqual((await Nodes.call(nodes.first, path)).status, 200)
@@ -251,7 +251,7 @@ describe("Dispatcher", () => {
       return true
     }
     assert.strictEqual((await Nodes.call(nodes.first, path)).status, 200)
-    assert.strictEqual(control.count("Repair"), 1)
+    assert.strictEqual(control.count("repair"), 1)
   })
 
   it("returns 413 for an oversized body with or without Content-Length", async () => {
@@ -417,7 +417,7 @@ describe("Dispatcher", () => {
     nodes.cluster.functions = []
     nodes.push()
     await Nodes.until(() => instance?.stopped === "idle")
-    assert.strictEqual(nodes.first.control.count("Stopped"), 1)
+    assert.strictEqual(nodes.first.control.count("stopped"), 1)
     assert.strictEqual((await Nodes.call(nodes.first, path)).status, 404)
   })
 })

@@ -14,7 +14,7 @@ describe("Slot", () => {
     assert.isFalse(slot.isQuiet(1000 + Slot.quietMs))
     assert.isTrue(slot.isQuiet(1001 + Slot.quietMs))
     slot.pingedAt = 2000
-    assert.isFalse(slot.isQuiet(5000), "a question is open")
+    assert.isFalse(slot.isQuiet(5000), "a request is pending")
   })
 
   it("stops taking calls, then becomes stuck, and is dead only after a call times out", () => {

@@ -1,6 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Executor from "../../../src/functions/protocol/Executor.ts"
-import type * as Link from "../../../src/functions/protocol/Link.ts"
 import * as Fakes from "../Fakes.ts"
 import * as Nodes from "../Nodes.ts"
 
@@ -8,29 +7,16 @@ const hello = Fakes.manifestOf("hello")
 const other = Fakes.manifestOf("other")
 const handler: Fakes.Handler = (_head, stream) => Fakes.reply(stream, "x")
 
-const outcomes = (node: Nodes.Node): ReadonlyArray<Link.StartupResult> =>
-  node.control.seen.flatMap((message) => message._tag === "Tried" ? [message.outcome] : [])
-
-const tried = async (
-  node: Nodes.Node,
-  trial: number,
-  manifest: Link.Version
-): Promise<Link.StartupResult | undefined> => {
-  const before = outcomes(node).length
-  node.control.port.post({ _tag: "Try", trial, manifest })
-  await Nodes.until(() => outcomes(node).length > before)
-  return outcomes(node).at(-1)
-}
-
 describe("StartupProbe", () => {
   it("starts an unpublished version and reuses the instance once it is live", async () => {
     await using nodes = await Nodes.start({ handler, functions: [] })
     const { control, executor } = nodes.first
-    assert.deepStrictEqual(await tried(nodes.first, 1, hello), { _tag: "Started", tookMs: 2 })
-    assert.strictEqual(control.count("Started"), 1)
+    const check = control.check(hello)
+    assert.deepStrictEqual(await check.result, { _tag: "Started", tookMs: 2 })
+    assert.strictEqual(control.count("started"), 1)
     // An unrelated catalog update arrives in the meantime.
     nodes.push()
-    control.port.post({ _tag: "TryEnd", trial: 1, live: true })
+    check.end("live")
     nodes.cluster.functions = [Fakes.functionOf(hello)]
     nodes.push()
     const answer = await Nodes.call(nodes.first, "/function/hello")
@@ -40,25 +26,27 @@ describe("StartupProbe", () => {
 
   it("stops the instance and removes its route if the deploy fails", async () => {
     await using nodes = await Nodes.start({ handler, functions: [other] })
-    await tried(nodes.first, 1, hello)
-    nodes.first.control.port.post({ _tag: "TryEnd", trial: 1, live: false })
-    await Nodes.until(() => nodes.first.control.count("Stopped") === 1)
+    const check = nodes.first.control.check(hello)
+    await check.result
+    check.end()
+    await Nodes.until(() => nodes.first.control.count("stopped") === 1)
     assert.strictEqual(nodes.first.executor.started[0]?.stopped, "idle")
   })
 
   it("reports a failed start and keeps serving the live version", async () => {
     await using nodes = await Nodes.start({ handler, functions: [other] })
     nodes.first.executor.failure = new Executor.StartError({ reason: "import-failed", message: "no settings" })
-    const outcome = await tried(nodes.first, 1, hello)
+    const check = nodes.first.control.check(hello)
+    const outcome = await check.result
     assert.deepInclude(outcome, { _tag: "NotStarted", reason: "import-failed", message: "no settings" })
-    nodes.first.control.port.post({ _tag: "TryEnd", trial: 1, live: false })
+    check.end()
     nodes.first.executor.failure = undefined
     assert.strictEqual((await Nodes.call(nodes.first, "/function/other")).status, 200)
   })
 
   it("fails a version that exits right after loading", async () => {
     await using nodes = await Nodes.start({ handler, functions: [] })
-    const starting = tried(nodes.first, 1, hello)
+    const starting = nodes.first.control.check(hello).result
     await Nodes.until(() => nodes.first.executor.started.length === 1)
     nodes.first.executor.started[0]?.end({ kind: "crashed", message: "it exited with code 3" })
     assert.deepInclude(await starting, { _tag: "NotStarted", reason: "crashed", message: "it exited with code 3" })
@@ -67,12 +55,12 @@ describe("StartupProbe", () => {
   it("starts one instance for several deploys of a version, and keeps it if one of them succeeds", async () => {
     await using nodes = await Nodes.start({ handler, functions: [] })
     const { control, executor } = nodes.first
-    for (const trial of [1, 2, 3]) control.port.post({ _tag: "Try", trial, manifest: hello })
-    await Nodes.until(() => outcomes(nodes.first).length === 3)
-    assert.deepStrictEqual(outcomes(nodes.first).map(({ _tag }) => _tag), ["Started", "Started", "Started"])
-    for (const trial of [1, 2]) control.port.post({ _tag: "TryEnd", trial, live: false })
+    const checks = [1, 2, 3].map(() => control.check(hello))
+    const results = await Promise.all(checks.map(({ result }) => result))
+    assert.deepStrictEqual(results.map(({ _tag }) => _tag), ["Started", "Started", "Started"])
+    for (const check of checks.slice(0, 2)) check.end()
     nodes.push()
-    control.port.post({ _tag: "TryEnd", trial: 3, live: true })
+    checks[2]?.end("live")
     nodes.cluster.functions = [Fakes.functionOf(hello)]
     nodes.push()
     assert.strictEqual((await Nodes.call(nodes.first, "/function/hello")).headers["x-shoal-start"], "warm")
@@ -85,12 +73,12 @@ describe("StartupProbe", () => {
     const gate = Promise.withResolvers<void>()
     executor.gate = gate.promise
     const manifests = ["a", "b", "c", "d"].map((name) => Fakes.manifestOf(name))
-    for (const [trial, manifest] of manifests.entries()) control.port.post({ _tag: "Try", trial, manifest })
-    await Nodes.until(() => control.count("Bundle") === 2)
+    const checks = manifests.map((manifest) => control.check(manifest))
+    await Nodes.until(() => control.count("bundle") === 2)
     // The third deploy is canceled while queued, so it never starts.
-    control.port.post({ _tag: "TryEnd", trial: 2, live: false })
+    checks[2]?.end()
     gate.resolve()
-    await Nodes.until(() => outcomes(nodes.first).length === 3)
+    await Promise.all([0, 1, 3].map((at) => checks[at]?.result))
     assert.deepStrictEqual(
       executor.started.map(({ version }) => version),
       [0, 1, 3].map((at) => manifests[at]?.version)
@@ -103,7 +91,7 @@ describe("StartupProbe", () => {
     await Nodes.call(nodes.first, "/function/hello")
     await Nodes.call(nodes.first, "/function/other")
     executor.places = 2
-    assert.deepInclude(await tried(nodes.first, 1, Fakes.manifestOf("new")), { _tag: "Started" })
+    assert.deepInclude(await nodes.first.control.check(Fakes.manifestOf("new")).result, { _tag: "Started" })
     assert.deepStrictEqual(executor.started.map(({ stopped }) => stopped === undefined), [false, true, true])
   })
 
@@ -111,13 +99,11 @@ describe("StartupProbe", () => {
     await using nodes = await Nodes.start({ handler, functions: [] })
     const { control, executor } = nodes.first
     executor.gate = new Promise(() => {})
-    for (const trial of [1, 2, 3]) {
-      control.port.post({ _tag: "Try", trial, manifest: Fakes.manifestOf(`hangs-${trial}`) })
-    }
-    await Nodes.until(() => control.count("Bundle") === 2)
+    const [first] = [1, 2, 3].map((n) => control.check(Fakes.manifestOf(`hangs-${n}`)))
+    await Nodes.until(() => control.count("bundle") === 2)
     await new Promise((done) => setImmediate(done)) // Both have their bundles and are waiting for the executor.
     executor.gate = Promise.resolve()
-    control.port.post({ _tag: "TryEnd", trial: 1, live: false })
+    first?.end()
     await Nodes.until(() => executor.started.length === 1)
     assert.strictEqual(executor.started[0]?.version, Fakes.manifestOf("hangs-3").version)
   })
@@ -127,7 +113,7 @@ describe("StartupProbe", () => {
     const answer = Nodes.call(nodes.first, "/function/hello")
     await Nodes.until(() => nodes.first.executor.started[0]?.inflight === 1)
     nodes.first.executor.places = 1
-    assert.deepInclude(await tried(nodes.first, 1, other), { _tag: "NotStarted", reason: "capacity" })
+    assert.deepInclude(await nodes.first.control.check(other).result, { _tag: "NotStarted", reason: "capacity" })
     assert.isUndefined(nodes.first.executor.started[0]?.stopped)
     await nodes.first.gateway.close()
     await answer

@@ -64,7 +64,7 @@ describe("PeerPool", () => {
       const node = nodes.nodes[at % 5]
       return node === undefined ? Promise.reject() : Nodes.call(node, path)
     })
-    await Nodes.until(() => nodes.nodes.every((node) => node.control.count("Locate") > 0))
+    await Nodes.until(() => nodes.nodes.every((node) => node.control.count("locate") > 0))
     for (let turn = 0; turn < 100; turn++) await new Promise((done) => setImmediate(done))
     ready()
     const starts = (await Promise.all(answers)).map(({ headers, status }) => {
@@ -91,7 +91,7 @@ describe("PeerPool", () => {
     const answer = await Nodes.call(nodes.second, path)
     assert.strictEqual(answer.status, 200)
     assert.strictEqual(answer.headers["x-shoal-node"], "n2")
-    assert.strictEqual(nodes.second.control.count("Started"), 1)
+    assert.strictEqual(nodes.second.control.count("started"), 1)
     held.forEach((stream) => Fakes.reply(stream, "held"))
     assert.strictEqual((await holding).text, "held")
   })
@@ -104,7 +104,7 @@ describe("PeerPool", () => {
         stream.onEnd = () => Fakes.reply(stream, Buffer.concat(chunks))
       }
     })
-    nodes.first.control.port.post({ _tag: "Draining" })
+    nodes.first.control.link.notify("draining", undefined)
     const body = "x".repeat(60_000)
     const answer = await Nodes.call(nodes.second, path, { method: "POST", body })
     assert.strictEqual(answer.status, 200)
@@ -131,7 +131,7 @@ describe("PeerPool", () => {
     assert.deepInclude(sent.headers, { "x-own": "1", "x-shoal-hops": "1" })
     const chunked = { method: "POST", headers: { "Transfer-Encoding": "chunked" }, body: new Uint8Array(size) }
     assert.strictEqual((await Nodes.call(nodes.second, path, chunked)).text, `n1-0 ${size}`)
-    nodes.first.control.port.post({ _tag: "Draining" })
+    nodes.first.control.link.notify("draining", undefined)
     const moved = await Nodes.call(nodes.second, path, { method: "POST", body: new Uint8Array(size) })
     assert.strictEqual(moved.text, `n2-0 ${size}`)
     assert.strictEqual(received, 3 * size)
@@ -152,7 +152,7 @@ describe("PeerPool", () => {
     await using nodes = await warmOnFirst()
     assert.strictEqual((await Nodes.call(nodes.second, path)).headers["x-shoal-node"], "n1")
     nodes.first.executor.started[0]?.end({ kind: "crashed", message: "gone" })
-    await Nodes.until(() => nodes.first.control.count("Stopped") === 1)
+    await Nodes.until(() => nodes.first.control.count("stopped") === 1)
     const answer = await Nodes.call(nodes.second, path)
     assert.strictEqual(answer.status, 200)
     assert.strictEqual(answer.headers["x-shoal-node"], "n2")
@@ -165,8 +165,8 @@ describe("PeerPool", () => {
     for (let at = 0; at < 3; at++) {
       assert.strictEqual((await Nodes.call(nodes.second, path)).headers["x-shoal-node"], "n1")
     }
-    assert.isAbove(nodes.second.control.count("Locate"), 1)
-    await Nodes.until(() => nodes.second.control.count("LeaseEnd") > 0)
+    assert.isAbove(nodes.second.control.count("locate"), 1)
+    await Nodes.until(() => nodes.second.control.count("leaseEnd") > 0)
   })
 
   it("skips a node that refuses connections", async () => {
@@ -305,11 +305,7 @@ describe("PeerPool", () => {
       }
     })
     const see = (status: "left" | "dead") => {
-      nodes.second.control.port.post({
-        _tag: "View",
-        self: "n2",
-        bootId: 2,
-        role: "worker",
+      nodes.second.control.link.notify("view", {
         epoch: 1,
         members: nodes.cluster.members.map((each) => each.id === "n1" ? { ...each, status } : each)
       })
@@ -418,7 +414,7 @@ describe("PeerPool", () => {
       held.forEach((stream) => Fakes.reply(stream, "late"))
       await post
       nodes.second.executor.started[0]?.end({ kind: "crashed", message: "gone" })
-      await Nodes.until(() => nodes.second.control.count("Stopped") === 1)
+      await Nodes.until(() => nodes.second.control.count("stopped") === 1)
       assert.strictEqual((await Nodes.call(nodes.second, `${path}/warm-up`)).headers["x-shoal-node"], "n1")
     })
   })

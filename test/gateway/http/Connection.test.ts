@@ -157,10 +157,10 @@ describe.each([true, false])("A connection, with fast HTTP: %s", (fastHttp) => {
   it("releases admin request capacity when connections close", async () => {
     await using test = await start()
     const { first } = test.nodes
-    first.control.silent.add("Admin")
+    first.control.silent.add("admin")
     const ask = ["GET /system/members HTTP/1.1", "Host: localhost"]
     const wires = Array.from({ length: 8 }, () => new Wires.Wire(first).request(ask).request(ask))
-    await Nodes.until(() => first.control.count("Admin") === 16)
+    await Nodes.until(() => first.control.count("admin") === 16)
     first.control.silent.clear()
     const answer = async () => (await Nodes.call(first, "/system/members")).status
     assert.strictEqual(await answer(), 503)

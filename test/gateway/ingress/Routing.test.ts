@@ -6,7 +6,7 @@ import * as Nodes from "../Nodes.ts"
 const route = ({ nodes }: Nodes.Nodes, domain: string, name: string | undefined): void => {
   const values = [{ kind: "domain", name: domain, value: name && { domain, function: name } }]
   for (const { control } of nodes) {
-    control.port.post({ _tag: "Catalog", functions: [], removed: [], whole: true, values })
+    control.link.notify("catalog", { functions: [], removed: [], whole: true, values })
   }
 }
 

@@ -39,7 +39,7 @@ const start = async (versions: ReadonlyArray<Version>) => {
   let answered = 0
   Object.defineProperty(control, "bundlePath", {
     get: () => {
-      const request = control.seen.filter((message) => message._tag === "Bundle")[answered++]
+      const request = control.seen("bundle")[answered++]?.[0]
       return Path.join(root, request?.digest ?? "", request?.directory ?? ".shoal-site.json")
     }
   })

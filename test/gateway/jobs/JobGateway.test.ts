@@ -8,34 +8,27 @@ import type * as Link from "../../../src/functions/protocol/Link.ts"
 import * as Fakes from "../Fakes.ts"
 import * as Nodes from "../Nodes.ts"
 
-const items = ({ control }: Nodes.Node) =>
-  control.seen.flatMap((message) => message._tag === "Jobs" ? message.items : [])
+const items = ({ control }: Nodes.Node) => control.seen("offerJob")
 
 /** Makes an async call, and answers it as the store would. */
 const enqueue = async (node: Nodes.Node, path: string, asking: Nodes.Asking = {}, refusal?: JobLink.Refusal) => {
   const index = items(node).length
   const response = Nodes.call(node, `/async-function/${path}`, { method: "POST", ...asking })
   await Nodes.until(() => items(node).length > index)
-  const item = items(node)[index]
-  if (item?._tag !== "Offer") throw new Error("expected an offer")
-  node.control.port.post({ _tag: "Jobs", items: [{ _tag: "Offered", ticket: item.ticket, refusal }] })
-  return { offer: item.offer, response: await response }
+  const [offer, reply] = items(node)[index] ?? expect.unreachable()
+  reply.end(refusal ?? {})
+  return { offer, response: await response }
 }
 
-let lastTicket = 0
+let lastJob = 0
 
-const deliver = async (node: Nodes.Node, name: string, request: Partial<JobLink.Request> = {}, attempt = 1) => {
-  const ticket = ++lastTicket
+const deliver = (node: Nodes.Node, name: string, request: Partial<JobLink.Request> = {}, attempt = 1) => {
   const job = {
-    id: `job-${ticket}`,
+    id: `job-${++lastJob}`,
     function: name,
     request: JobLink.encodeRequest({ url: "/", headers: [], body: "", ...request })
   }
-  node.control.port.post({ _tag: "Jobs", items: [{ _tag: "Deliver", ticket, job, attempt }] })
-  const find = () => items(node).find((item) => item._tag === "Delivered" && item.ticket === ticket)
-  await Nodes.until(() => find() !== undefined)
-  const item = find()
-  return item?._tag === "Delivered" ? item.outcome : undefined
+  return node.control.link.ask("deliverJob", { job, attempt })
 }
 
 /** Responds with the status in the path. */
@@ -112,7 +105,7 @@ describe("async calls", () => {
   it("leaves the path to the function on a domain", async () => {
     await using cluster = await Nodes.start({ handler, functions: [work] })
     const values = [{ kind: "domain", name: "shop.test", value: { domain: "shop.test", function: "work" } }]
-    cluster.first.control.port.post({ _tag: "Catalog", functions: [], removed: [], whole: true, values })
+    cluster.first.control.link.notify("catalog", { functions: [], removed: [], whole: true, values })
     const request = { method: "POST", headers: { host: "shop.test" } }
     expect(await Nodes.call(cluster.first, "/async-function/work", request)).toMatchObject({
       status: 200,
@@ -131,7 +124,7 @@ describe("job delivery", () => {
       _tag: "Dead",
       message: expect.stringContaining("no longer exists")
     })
-    cluster.first.control.port.post({ _tag: "Draining" })
+    cluster.first.control.link.notify("draining", undefined)
     expect(await deliver(cluster.first, "work")).toEqual({ _tag: "Shed" })
   })
 

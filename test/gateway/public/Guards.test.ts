@@ -43,7 +43,7 @@ describe.each(["http", "https", "h2"] as const)("a request over %s", (protocol) 
     }]
     // Without a certificate, plain HTTP is not redirected.
     if (protocol === "http") values.push({ kind: "certificate", name: "spare.test", value: undefined })
-    site.control.port.post({ _tag: "Catalog", functions: [Fakes.functionOf(kept)], removed: [], whole: true, values })
+    site.control.link.notify("catalog", { functions: [Fakes.functionOf(kept)], removed: [], whole: true, values })
     await site.call(protocol, "/")
     const get = (path: string) => site.call(protocol, path, { host: "spare.test" })
     for (const path of ["/api/../secret", "/api/%2E%2e/secret", "/api/..\\secret", "/api/..%2fsecret", "/api/..;/x"]) {

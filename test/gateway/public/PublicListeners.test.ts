@@ -78,7 +78,7 @@ describe.each(["http", "https", "h2"] as const)("a public listener, over %s", (p
         expect((await site.call(protocol, path, { host, headers })).status).toBe(404)
       }
     }
-    expect(site.control.count("Admin")).toBe(0)
+    expect(site.control.count("admin")).toBe(0)
   })
 
   it("streams request bodies of unknown length, and rejects oversized ones", async () => {

@@ -71,7 +71,7 @@ export const start = async (
     tuning: { locateMs: 5000, doubtMs: 5000, ...options.tuning }
   })
   const sync = () => {
-    control.port.post({ _tag: "Catalog", functions: cluster.functions, removed: [], whole: true, values })
+    control.link.notify("catalog", { functions: cluster.functions, removed: [], whole: true, values })
     control.push()
   }
   if (options.isReady !== false) sync()

@@ -25,7 +25,7 @@ describe("OutputMask", () => {
     }
   })
 
-  it("sends a line without an end in pieces, but never splits a secret", () => {
+  it("sends a line without an end in chunks, but never splits a secret", () => {
     const mask = new OutputMask(secrets)
     const filler = "x".repeat(100_000)
     assert.strictEqual(Buffer.from(mask.write(Buffer.from(`${filler}pässw`))).toString(), filler)

@@ -51,7 +51,6 @@ const start = () => {
   })
   const jobs = (node: string) =>
     Layer.succeed(Jobs, {
-      receive: () => {},
       enqueue: ({ id, request }) =>
         Effect.suspend(() => {
           queue.requests.push(`${node}@${(JSON.parse(atob(request.body)).scheduledTime - origin) / 1000}`)
