@@ -15,35 +15,9 @@ import * as JsonText from "../os/JsonText.ts"
 import * as TextFile from "../os/TextFile.ts"
 import * as EnvFile from "./EnvFile.ts"
 import { CommandError } from "./Failure.ts"
-import * as DeployOptions from "./options/DeployOptions.ts"
+import * as FunctionJson from "./options/FunctionJson.ts"
 
-const StringOrList = Schema.Union([Schema.String, Schema.Array(Schema.String)])
-
-export const Runtime = Schema.Literals(["worker", "process", "static"])
-
-const fields = {
-  $schema: Schema.String,
-  /** Defaults to the directory name. */
-  name: Manifest.FunctionName,
-  /** The entry point, relative to the directory. */
-  main: Schema.String,
-  env: Manifest.Environment,
-  /** Env files to load. Variables in `env` take precedence. */
-  envFile: StringOrList,
-  limits: Manifest.PartialLimits,
-  /** Packages to exclude from the bundle. */
-  external: StringOrList,
-  /** Overrides the runtime that `shoal deploy` would choose. */
-  runtime: Runtime,
-  /** The server to run in the process runtime, instead of an entry file. */
-  command: Schema.Union([Schema.NonEmptyString, Schema.NonEmptyArray(Schema.String)]),
-  /** Whether a static site serves `index.html` for missing pages. */
-  spa: Schema.Boolean,
-  /** A directory whose files are served before the function is called. */
-  static: Schema.NonEmptyString,
-  /** Extra files to deploy, as paths or globs. A pattern that starts with `!` excludes files. */
-  files: StringOrList
-}
+export { Runtime } from "./options/FunctionJson.ts"
 
 export interface Settings {
   readonly name?: string
@@ -59,7 +33,7 @@ export interface Settings {
   /** The path of a `function.json` that is next to the deployed file but was ignored. */
   readonly ignored?: string
   /** Every field in the file, decoded. `DeployOptions` derives the function's options from these. */
-  readonly fields: Readonly<Record<string, unknown>>
+  readonly fields: FunctionJson.Decoded
   /** The files that these settings were read from. */
   readonly inputs: ReadonlyArray<string>
   /** The commands in the directory's `Procfile`. Empty if there is none, or if a file is being deployed. */
@@ -102,9 +76,7 @@ const checkNames = ({ fields }: JsonText.Value, known: ReadonlyArray<string>): v
   }
 }
 
-const schemas: typeof DeployOptions.fields = { ...fields, ...DeployOptions.fields }
-
-type Fields = { readonly [Name in keyof typeof fields]?: typeof fields[Name]["Type"] }
+const schemas: Readonly<Record<string, Schema.Codec<unknown, unknown>>> = FunctionJson.Decoded.fields
 
 /** Converts numbers and booleans to strings, as in `"env": { "WORKERS": 4 }`. */
 const toVariables = (values: NonNullable<JsonText.Value["fields"]>): Record<string, unknown> =>
@@ -113,7 +85,7 @@ const toVariables = (values: NonNullable<JsonText.Value["fields"]>): Record<stri
     typeof value === "number" || typeof value === "boolean" ? String(value) : value
   ]))
 
-const check = (root: JsonText.Value): Fields => {
+const check = (root: JsonText.Value): FunctionJson.Decoded => {
   if (root.fields === undefined) {
     throw new ValidationError(root.at, "expected an object: { \"name\": ... }")
   }

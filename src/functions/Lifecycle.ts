@@ -1,6 +1,8 @@
 /** The time limits for starting and stopping a version. Every timeout on the deploy path is derived here, so that an
  * outer timeout cannot fire before the inner one that explains the failure. PURE. */
-import type { Options } from "./options/Options.ts"
+
+/** The options of a version that affect its time limits. */
+type Options = { readonly runtime?: "process"; readonly static?: object; readonly startupMs?: number }
 
 export const defaults = {
   worker: { startupMs: 10_000, graceMs: 2000 },

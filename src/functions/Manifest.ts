@@ -5,15 +5,19 @@
 import * as Schema from "effect/Schema"
 import * as Options from "./options/Options.ts"
 
+// The `keywords` annotations appear in the JSON Schema of `function.json`.
 const matching = (pattern: RegExp, expected: string) =>
-  Schema.makeFilter((text: string) => pattern.test(text) ? undefined : `expected ${expected}`)
+  Schema.makeFilter((text: string) => pattern.test(text) ? undefined : `expected ${expected}`, {
+    keywords: { pattern: pattern.source }
+  })
 
 const between = (min: number, max: number, unit: string) =>
   Schema.makeFilter((value: number) =>
     Number.isSafeInteger(value) && value >= min && value <= max
       ? undefined
-      : `expected an integer from ${min} to ${max} (${unit})`
-  )
+      : `expected an integer from ${min} to ${max} (${unit})`, {
+    keywords: { type: "integer", minimum: min, maximum: max }
+  })
 
 /** A function name. It must be a DNS label, which makes it safe in URLs and file names. */
 export const FunctionName = Schema.String.check(

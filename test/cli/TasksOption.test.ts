@@ -1,23 +1,23 @@
 /** Tests how flags, `function.json` and the Procfile combine into a version's commands. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import { notices, option } from "../../src/cli/options/TasksOption.ts"
+import * as TasksOption from "../../src/cli/options/TasksOption.ts"
 
 const procfile = new Map([["web", "serve"], ["release", "migrate"], ["worker", "work"], ["clock", "tick"]])
-const resolve = (...args: Parameters<typeof option.resolve>) => Effect.runSync(option.resolve(...args))
-const reject = (...args: Parameters<typeof option.resolve>) =>
-  Effect.runSync(Effect.flip(option.resolve(...args))).message
+const resolve = (...args: Parameters<typeof TasksOption.resolve>) => Effect.runSync(TasksOption.resolve(...args))
+const reject = (...args: Parameters<typeof TasksOption.resolve>) =>
+  Effect.runSync(Effect.flip(TasksOption.resolve(...args))).message
 
 describe("TasksOption", () => {
   it("runs Procfile lines only after opting in, and says how", () => {
     assert.deepStrictEqual(resolve({}, {}, procfile), {})
-    assert.match(notices({}, procfile).join(), /release, worker, clock\. .*--procfile/)
+    assert.match(TasksOption.notices({}, procfile).join(), /release, worker, clock\. .*--procfile/)
     const all = resolve({ scale: ["clock=0"] }, { procfile: true, processes: { worker: { count: 2 } } }, procfile)
     assert.deepStrictEqual(all, {
       release: { command: "migrate" },
       processes: { worker: { command: "work", count: 2 }, clock: { command: "tick", count: 0 } }
     })
-    assert.isEmpty(notices(all, procfile))
+    assert.isEmpty(TasksOption.notices(all, procfile))
     assert.deepStrictEqual(resolve({ scale: ["worker=3"] }, {}, procfile), {
       processes: { worker: { command: "work", count: 3 } }
     })

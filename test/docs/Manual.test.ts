@@ -5,7 +5,6 @@ import { render } from "../../src/build/docs/Generated.ts"
 import * as Metrics from "../../src/build/docs/Metrics.ts"
 import { children, constants, pages, parseDirectory, read, root } from "../../src/build/docs/Repository.ts"
 import { parse } from "../../src/build/Source.ts"
-import * as DeployOptions from "../../src/cli/options/DeployOptions.ts"
 import * as LogMessages from "./LogMessages.ts"
 
 const directories = Fs.readdirSync(Path.join(root, "src")).filter((name) => !name.includes("."))
@@ -59,12 +58,6 @@ describe("the manual", () => {
       "docs/README.md",
       "docs/package.md"
     ])
-  })
-
-  it("lists every function option under function.json", () => {
-    const section = read("docs/functions/deploying.md").split("\n## function.json\n")[1]?.split("\n## ")[0] ?? ""
-    const listed = capture(section, /^\| (`.*?) \|/gm).flatMap((cell) => capture(cell, /`(\w+)`/g))
-    assert.includeMembers(listed, Object.keys(DeployOptions.fields))
   })
 
   it("describes every source directory", () => {

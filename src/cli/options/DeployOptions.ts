@@ -1,34 +1,22 @@
-/** Combines the options of all features into the `options` of a deploy request. */
+/** Derives the `options` of a deploy request from flags, `function.json` and the Procfile. */
 import * as Effect from "effect/Effect"
+import type { Procfile } from "../../bundler/Procfile.ts"
 import type { Options } from "../../functions/options/Options.ts"
-import type { DeployOption } from "./DeployOption.ts"
-import * as Domains from "./Domains.ts"
-import * as JobsOption from "./JobsOption.ts"
-import * as KeepPrefix from "./KeepPrefix.ts"
-import * as LifecycleOption from "./LifecycleOption.ts"
+import * as DeployOption from "./DeployOption.ts"
+import * as FunctionJson from "./FunctionJson.ts"
 import type * as OptionFlags from "./OptionFlags.ts"
 import * as ScheduleOption from "./ScheduleOption.ts"
 import * as Secrets from "./Secrets.ts"
-import * as SessionsOption from "./SessionsOption.ts"
 import * as TasksOption from "./TasksOption.ts"
 
-const all: ReadonlyArray<DeployOption> = [
-  Secrets.option,
-  SessionsOption.option,
-  LifecycleOption.option,
-  JobsOption.option,
-  ScheduleOption.option,
-  TasksOption.option,
-  Domains.option,
-  KeepPrefix.option
-]
-
-/** The `function.json` fields that these features define. */
-export const fields: DeployOption["fields"] = Object.assign({}, ...all.map((option) => option.fields))
-
-/** Resolves every option. `file` holds the decoded fields of `function.json`. */
-export const resolve: DeployOption["resolve"] = (flags: OptionFlags.Values, file, procfile) =>
+/** Flags take precedence over the file. Options that are not in use are omitted. */
+export const resolve = (flags: OptionFlags.Values, file: FunctionJson.Decoded, procfile?: Procfile) =>
   Effect.map(
-    Effect.forEach(all, (option) => option.resolve(flags, file, procfile)),
+    Effect.all([
+      Secrets.resolve(flags, file),
+      DeployOption.applyFlags(FunctionJson.Direct.ast, flags, file),
+      ScheduleOption.resolve(flags, file),
+      TasksOption.resolve(flags, file, procfile)
+    ]),
     (parts): Options => Object.assign({}, ...parts)
   )

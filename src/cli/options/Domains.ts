@@ -1,21 +1,13 @@
 /** Handles `--domain` and the `domains` field of `function.json`. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
-import * as Schema from "effect/Schema"
 import * as DomainPattern from "../../domains/DomainPattern.ts"
 import { UsageError } from "../Failure.ts"
-import * as DeployOption from "./DeployOption.ts"
-
-const Domains = Schema.Array(Schema.String.check(
-  Schema.makeFilter((text: string) => Result.getOrUndefined(Result.flip(DomainPattern.parse(text))))
-))
-
-export const option = DeployOption.make({ fields: { domains: Domains }, resolve: () => Effect.succeed({}) })
+import type * as FunctionJson from "./FunctionJson.ts"
 
 /** Returns the domains in `function.json`. Unlike options, domains belong to the function rather than to a version, so
  * they are sent separately. */
-export const domainsIn = ({ domains }: Readonly<Record<string, unknown>>): ReadonlyArray<string> =>
-  Schema.is(Domains)(domains) ? domains : []
+export const domainsIn = ({ domains = [] }: FunctionJson.Decoded): ReadonlyArray<string> => domains
 
 export const parseDomains = (texts: ReadonlyArray<string> = []): Effect.Effect<ReadonlyArray<string>, UsageError> =>
   Effect.mapError(

@@ -1,28 +1,55 @@
-/** The flags of `shoal deploy` that set function options. Every command loads this file at startup, so it contains only
- * flag declarations and none of the code that interprets them. */
-import { type Flag, texts, toggle } from "../Cli.ts"
-import * as JobFlags from "./JobFlags.ts"
-import * as LifecycleFlags from "./LifecycleFlags.ts"
-import * as ScheduleFlags from "./ScheduleFlags.ts"
-import * as SessionsFlags from "./SessionsFlags.ts"
-import * as TasksFlags from "./TasksFlags.ts"
+/** The flags of `shoal deploy` and `shoal update` that set function options. Each key is its flag's name in camel case.
+ *
+ * Every command loads this file at startup, so it contains only the help. `FunctionJson` links each flag to a field. */
+import { type Flag, type FlagText, text, texts, toggle } from "../Cli.ts"
+
+/** `usage` is a flag's name and the placeholder for its value. */
+const describe = (usage: `${string} ${string}`, description: string, fallback?: string): FlagText => {
+  const [flag = "", metavar = ""] = usage.split(" ")
+  return { flag, metavar, description, ...(fallback === undefined ? {} : { default: fallback }) }
+}
+const one = (...help: Parameters<typeof describe>) => text(describe(...help))
+const many = (...help: Parameters<typeof describe>) => texts(describe(...help))
 
 export const flags = {
-  secret: texts({
-    flag: "secret",
-    metavar: "NAME",
-    description: "Expose a secret as an environment variable; use VARIABLE=@NAME to choose the variable's name"
-  }),
-  ...LifecycleFlags.flags,
-  ...SessionsFlags.flags,
-  ...JobFlags.flags,
-  ...ScheduleFlags.flags,
-  ...TasksFlags.flags,
-  domain: texts({
-    flag: "domain",
-    metavar: "HOST",
-    description: "Serve the function on HOST, *.HOST or HOST/PREFIX; repeatable"
-  }),
+  secret: many(
+    "secret NAME",
+    "Expose a secret as an environment variable; use VARIABLE=@NAME to choose the variable's name"
+  ),
+  health: one("health PATH", "Send calls only to instances that answer PATH with a 2xx or 3xx status"),
+  startupTimeout: one(
+    "startup-timeout DURATION",
+    "Time for an instance to start and pass its health check",
+    "14s, or 10s for a worker"
+  ),
+  shutdownGrace: one("shutdown-grace DURATION", "Time for an instance to exit after SIGTERM", "5s, or 2s for a worker"),
+  maxConnections: one("max-connections N", "Maximum open WebSockets and long-lived streams per node", "10000"),
+  connectionIdle: one("connection-idle DURATION", "Idle timeout for WebSockets and long-lived streams", "10m"),
+  connectionDrain: one(
+    "connection-drain DURATION",
+    "Grace period for open connections during a deploy or node shutdown",
+    "30s"
+  ),
+  longStreams: toggle("long-streams", "Exempt streaming responses from --timeout and --concurrency"),
+  affinity: one("affinity KIND", "Pin each session to one instance: cookie or header:NAME"),
+  singleInstance: toggle("single-instance", "Run a single instance across the cluster"),
+  jobAttempts: one("job-attempts N", "Maximum attempts before a job is marked as dead", "10"),
+  jobBackoff: one("job-backoff DURATION", "Delay before a job's first retry; it doubles after each failure", "1s"),
+  jobConcurrency: one("job-concurrency N", "Maximum concurrent jobs across the cluster", "up to 64 per node"),
+  callbackHost: many("callback-host HOST", "Allow job callbacks to HOST, HOST:PORT or *.HOST; repeatable"),
+  schedule: many("schedule CRON", "Run the function on a cron schedule, such as \"0 3 * * *\"; repeatable"),
+  timezone: one("timezone ZONE", "IANA time zone for schedules", "UTC"),
+  schedulePath: one("schedule-path PATH", "URL path to POST to on each scheduled run", "/"),
+  missed: one("missed POLICY", "Missed runs to catch up on after an outage: one, all or none", "one"),
+  missedWindow: one("missed-window DURATION", "Maximum delay before a missed run is skipped", "1d"),
+  overlap: one("overlap POLICY", "What to do if the previous run has not finished: skip, queue or allow", "skip"),
+  release: one("release COMMAND", "Command to run once before the version goes live; if it fails, so does the deploy"),
+  releaseTimeout: one("release-timeout DURATION", "Time limit for the release command", "10m"),
+  process: many("process NAME=COMMAND", "Background process to keep running; repeatable"),
+  scale: many("scale NAME=N", "Number of copies of a background process across the cluster; repeatable", "1"),
+  procfile: toggle("procfile", "Also run the Procfile's release command and background processes"),
+  noWeb: toggle("no-web", "Serve no requests; without --process, run the start command as a background process"),
+  domain: many("domain HOST", "Serve the function on HOST, *.HOST or HOST/PREFIX; repeatable"),
   keepPrefix: toggle("keep-prefix", "Pass the full path to the function instead of removing the route's prefix")
 }
 

@@ -6,28 +6,10 @@ import type * as Schemas from "../../admin/Schemas.ts"
 import * as Schedules from "../../functions/options/Schedules.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as DeployOption from "./DeployOption.ts"
+import * as FunctionJson from "./FunctionJson.ts"
 import type * as OptionFlags from "./OptionFlags.ts"
 
 const { fields } = Schedules.Schedule
-
-/** In `function.json`, a schedule is a cron expression or an object. It is validated after the flags are applied. */
-const Entry = Schema.Union([Schema.String, Schema.Record(Schema.String, Schema.Unknown)])
-
-/** Returns the schedule settings that were passed as flags, as `[flag, field, value]`. They apply to every schedule. */
-const overridesOf = Effect.fnUntraced(function*(flags: OptionFlags.Values) {
-  const window = flags.missedWindow === undefined
-    ? undefined
-    : yield* DeployOption.decodeMs("missed-window", flags.missedWindow, fields.missedWindowMs.schema)
-  const given = ([
-    ["timezone", "timezone", flags.timezone],
-    ["schedule-path", "path", flags.schedulePath],
-    ["missed", "missed", flags.missed],
-    ["missed-window", "missedWindowMs", window],
-    ["overlap", "overlap", flags.overlap]
-  ] as const).filter(([, , value]) => value !== undefined)
-  for (const [flag, field, value] of given) yield* DeployOption.decodeFlag<unknown, unknown>(flag, fields[field], value)
-  return given
-})
 
 /** Normalizes spacing and omits default values, so that equivalent schedules produce the same version ID. */
 const normalize = (schedule: Readonly<Record<string, unknown>>): unknown => {
@@ -49,36 +31,34 @@ const describeIssue = ({ message }: Schema.SchemaError): string => {
     : `unknown field "${field}": expected one of ${Object.keys(fields).join(", ")}`
 }
 
-export const option = DeployOption.make({
-  fields: { schedule: Schema.Union([Entry, Schema.Array(Entry)]), timezone: fields.timezone.schema },
-  resolve: Effect.fnUntraced(function*(flags, file) {
-    const overrides = yield* overridesOf(flags)
-    const isFromFlags = (flags.schedule?.length ?? 0) > 0
-    const entries = [(isFromFlags ? flags.schedule : file.schedule) ?? []].flat()
-    if (entries.length === 0) {
-      const [flag] = overrides[0] ?? []
-      if (flag === undefined) return {}
-      return yield* new UsageError({ message: `--${flag} requires a schedule, such as --schedule "0 3 * * *"` })
-    }
-    const invalid = (problem: string) =>
-      isFromFlags || overrides.length > 0
-        ? new UsageError({ message: problem })
-        : new CommandError({ message: `"schedule" in function.json: ${problem}`, reason: "not-bundled" })
-    const settings = entries.map((entry) =>
-      normalize({
-        ...(file.timezone === undefined ? {} : { timezone: file.timezone }),
-        ...(typeof entry === "string" ? { cron: entry } : entry),
-        ...Object.fromEntries(overrides.map(([, field, value]) => [field, value]))
-      })
-    )
-    const schedules = yield* Effect.mapError(
-      Schema.decodeUnknownEffect(Schedules.Schedules)(settings, { onExcessProperty: "error" }),
-      (error) => invalid(describeIssue(error))
-    )
-    const { parseAll } = yield* Effect.promise(() => import("../../jobs/schedule/ScheduleCheck.ts"))
-    yield* Effect.mapError(Effect.fromResult(parseAll(schedules)), invalid)
-    return { schedules }
-  })
+export const resolve = Effect.fnUntraced(function*(flags: OptionFlags.Values, file: FunctionJson.Decoded) {
+  const overrides = yield* DeployOption.applyFlags(FunctionJson.ScheduleSettings.ast, flags, {})
+  const override = Object.entries(FunctionJson.ScheduleSettings.fields).find(([name]) => name in overrides)?.[1]
+  const isFromFlags = (flags.schedule?.length ?? 0) > 0
+  const entries = [(isFromFlags ? flags.schedule : file.schedule) ?? []].flat()
+  if (entries.length === 0) {
+    if (override === undefined) return {}
+    const flag = DeployOption.flagName(String(Schema.resolveAnnotationsKey(override)?.["flag"]))
+    return yield* new UsageError({ message: `--${flag} requires a schedule, such as --schedule "0 3 * * *"` })
+  }
+  const invalid = (problem: string) =>
+    isFromFlags || override !== undefined
+      ? new UsageError({ message: problem })
+      : new CommandError({ message: `"schedule" in function.json: ${problem}`, reason: "not-bundled" })
+  const settings = entries.map((entry) =>
+    normalize({
+      ...(file.timezone === undefined ? {} : { timezone: file.timezone }),
+      ...(typeof entry === "string" ? { cron: entry } : entry),
+      ...overrides
+    })
+  )
+  const schedules = yield* Effect.mapError(
+    Schema.decodeUnknownEffect(Schedules.Schedules)(settings, { onExcessProperty: "error" }),
+    (error) => invalid(describeIssue(error))
+  )
+  const { parseAll } = yield* Effect.promise(() => import("../../jobs/schedule/ScheduleCheck.ts"))
+  yield* Effect.mapError(Effect.fromResult(parseAll(schedules)), invalid)
+  return { schedules }
 })
 
 /** Formats an ISO 8601 timestamp as a date and time. The UTC offset is dropped without converting the time. */

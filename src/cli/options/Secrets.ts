@@ -1,9 +1,10 @@
 /** Reads secret references from `--secret` and `function.json`. */
 import * as Effect from "effect/Effect"
-import * as Schema from "effect/Schema"
 import { isName, nameRule, Secrets } from "../../functions/options/Secrets.ts"
 import { UsageError } from "../Failure.ts"
 import * as DeployOption from "./DeployOption.ts"
+import type * as FunctionJson from "./FunctionJson.ts"
+import type * as OptionFlags from "./OptionFlags.ts"
 
 /** Parses `NAME` or `VARIABLE=@NAME`. The error does not echo the input, because the user may have passed the secret's
  * value by mistake. */
@@ -17,14 +18,11 @@ const parse = (source: string) => (text: string): Effect.Effect<readonly [string
   )
 }
 
-export const option = DeployOption.make({
-  fields: { secrets: Schema.Array(Schema.String) },
-  resolve: Effect.fnUntraced(function*(flags, file) {
-    const references = [
-      ...yield* Effect.forEach(file.secrets ?? [], parse(`"secrets" in function.json`)),
-      ...yield* Effect.forEach(flags.secret ?? [], parse("--secret"))
-    ]
-    if (references.length === 0) return {}
-    return { secrets: yield* DeployOption.decodeFlag("secret", Secrets, Object.fromEntries(references)) }
-  })
+export const resolve = Effect.fnUntraced(function*(flags: OptionFlags.Values, file: FunctionJson.Decoded) {
+  const references = [
+    ...yield* Effect.forEach(file.secrets ?? [], parse(`"secrets" in function.json`)),
+    ...yield* Effect.forEach(flags.secret ?? [], parse("--secret"))
+  ]
+  if (references.length === 0) return {}
+  return { secrets: yield* DeployOption.decodeFlag("secret", Secrets, Object.fromEntries(references)) }
 })

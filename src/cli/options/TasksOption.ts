@@ -1,17 +1,15 @@
 /** Reads the release command and background processes of a deploy from flags, `function.json` and the Procfile. */
 import * as Effect from "effect/Effect"
 import * as Record from "effect/Record"
-import * as Schema from "effect/Schema"
+import type { Procfile } from "../../bundler/Procfile.ts"
 import type { Options } from "../../functions/options/Options.ts"
 import * as Tasks from "../../functions/options/Tasks.ts"
 import { UsageError } from "../Failure.ts"
-import { decodeFlag, decodeMs, make } from "./DeployOption.ts"
+import { decodeFlag, decodeMs } from "./DeployOption.ts"
+import type * as FunctionJson from "./FunctionJson.ts"
 import type * as OptionFlags from "./OptionFlags.ts"
 
-type Procfile = ReadonlyMap<string, string>
-
-const Process = Schema.Struct({ command: Schema.optionalKey(Tasks.Command), count: Schema.optionalKey(Tasks.Count) })
-type Process = typeof Process.Type
+type Process = Partial<NonNullable<Options["processes"]>[string]>
 
 /** The name of the process that runs the start command of an app without a web process. */
 const defaultName = "worker"
@@ -48,14 +46,8 @@ const resolveProcesses = Effect.fnUntraced(function*(
   return yield* new UsageError({ message: `the process ${unknown} has no command: use --process "${unknown}=COMMAND"` })
 })
 
-export const option = make({
-  fields: {
-    release: Schema.Union([Tasks.Command, Tasks.Release]),
-    processes: Schema.Record(Schema.String, Schema.Union([Tasks.Command, Process])),
-    procfile: Schema.Boolean,
-    web: Schema.Boolean
-  },
-  resolve: Effect.fnUntraced(function*(flags, file, procfile: Procfile = new Map()) {
+export const resolve = Effect.fnUntraced(
+  function*(flags: OptionFlags.Values, file: FunctionJson.Decoded, procfile: Procfile = new Map()) {
     const usesProcfile = flags.procfile === true || file.procfile === true
     if (usesProcfile && procfile.size === 0) {
       return yield* new UsageError({ message: "--procfile: the project has no Procfile" })
@@ -78,8 +70,8 @@ export const option = make({
     }
     if (command === undefined) return options
     return { ...options, release: { ...release, command: yield* decodeFlag("release", Tasks.Command, command) } }
-  })
-})
+  }
+)
 
 /** Explains how to run the Procfile lines that the deploy ignores. */
 export const notices = ({ processes = {}, release }: Options, procfile: Procfile = new Map()): Array<string> => {

@@ -1,19 +1,12 @@
 /** The options for a function's background jobs. `JobPolicy` has the defaults. PURE. */
 import * as Schema from "effect/Schema"
+import * as IntRange from "./IntRange.ts"
 
-export const Attempts = Schema.Int.check(
-  Schema.isBetween({ minimum: 1, maximum: 100 }, { message: "expected 1 to 100 attempts" })
-)
-export const BackoffMs = Schema.Int.check(
-  Schema.isBetween({ minimum: 10, maximum: 3_600_000 }, { message: "expected 10 milliseconds to 1 hour" })
-)
-export const Concurrency = Schema.Int.check(
-  Schema.isBetween({ minimum: 1, maximum: 1000 }, { message: "expected 1 to 1000 jobs" })
-)
+export const Concurrency = IntRange.make([1, 1000], "1 to 1000 jobs")
 
 const host = /^(?:(?:\*\.)?[a-z\d_-]{1,63}(?:\.[a-z\d_-]{1,63}){0,9}|\[[\da-f:]{2,39}\])(?::[1-9]\d{0,4})?$/
 
-export const CallbackHosts = Schema.Array(
+const CallbackHosts = Schema.Array(
   Schema.String.check(
     Schema.isPattern(host, {
       message: "expected HOST, HOST:PORT or *.HOST in lowercase, such as hooks.example.com, with no scheme or path"
@@ -23,9 +16,9 @@ export const CallbackHosts = Schema.Array(
 
 export const Jobs = Schema.Struct({
   /** How many times a job is tried before it is dead-lettered. */
-  attempts: Schema.optionalKey(Attempts),
+  attempts: Schema.optionalKey(IntRange.make([1, 100], "1 to 100 attempts")),
   /** The delay before the first retry. It doubles after each failure. */
-  backoffMs: Schema.optionalKey(BackoffMs),
+  backoffMs: Schema.optionalKey(IntRange.make([10, 3_600_000], "10 milliseconds to 1 hour")),
   /** How many of the function's jobs may run at once. */
   concurrency: Schema.optionalKey(Concurrency),
   /** The hosts that are allowed in `X-Callback-Url`. */

@@ -1,30 +1,73 @@
-/** Lists the optional settings of a function version. Each option has its own schema file in this folder. PURE.
+/** Lists the optional settings of a function version. PURE.
  *
  * Options are part of the version hash, so their values must be plain JSON, and an option that is left at its default
  * must be omitted. The admin API returns options to clients, so an option must never contain a secret. */
 import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
+import * as Lifecycle from "../Lifecycle.ts"
+import * as IntRange from "./IntRange.ts"
 import { Jobs } from "./Jobs.ts"
-import * as LifecycleOptions from "./LifecycleOptions.ts"
-import * as RuntimeOptions from "./RuntimeOptions.ts"
 import { Schedules } from "./Schedules.ts"
 import { Secrets } from "./Secrets.ts"
-import * as Sessions from "./Sessions.ts"
 import * as Tasks from "./Tasks.ts"
+
+const Connections = Schema.Struct({
+  max: Schema.optionalKey(Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: 20_000 }))),
+  idleMs: Schema.optionalKey(IntRange.make([1000, 86_400_000], "1 second to 24 hours")),
+  drainMs: Schema.optionalKey(IntRange.make([0, 3_600_000], "0 seconds to 1 hour")),
+  streams: Schema.optionalKey(Schema.Literal(true))
+})
+
+const Affinity = Schema.String.check(
+  Schema.isPattern(/^(?:cookie|header:[A-Za-z][\w-]{0,63})$/, {
+    message: "expected \"cookie\" or \"header:NAME\", such as \"header:Mcp-Session-Id\""
+  })
+)
+
+const Health = Schema.String.check(
+  Schema.isPattern(/^\/[!-~]{0,1023}$/, { message: "expected a URL path without spaces, such as /healthz" })
+)
+
+/** A slash-separated path that stays inside the function's files. */
+const Directory = Schema.String.check(
+  Schema.makeFilter((path: string) =>
+    path.length <= 1000 && path.split("/").every((name) => /^(?!\.\.?$)[^\0\\]+$/.test(name))
+      ? undefined
+      : "expected a relative path with no . or .. segments"
+  )
+)
 
 /** A version's optional settings. They require Shoal 0.3.0 or later on every node. */
 export const Options = Schema.Struct({
   secrets: Schema.optionalKey(Secrets),
   schedules: Schema.optionalKey(Schedules),
-  ...Sessions.fields,
-  ...LifecycleOptions.fields,
+  /** Limits on WebSockets. If `streams` is set, the limits also apply to streaming responses. */
+  connections: Schema.optionalKey(Connections),
+  /** How to tell which session a call belongs to: `cookie`, or `header:` followed by a header name. */
+  affinity: Schema.optionalKey(Affinity),
+  singleInstance: Schema.optionalKey(Schema.Literal(true)),
+  /** The path that an instance must answer with a 2xx or 3xx status. */
+  health: Schema.optionalKey(Health),
+  /** How long an instance may take to start and pass its health check. */
+  startupMs: Schema.optionalKey(IntRange.make([1000, Lifecycle.maxStartupMs], "1 second to 10 minutes")),
+  /** How long an instance may take to exit after SIGTERM. */
+  graceMs: Schema.optionalKey(IntRange.make([0, Lifecycle.maxGraceMs], "0 seconds to 5 minutes")),
   ...Tasks.fields,
   jobs: Schema.optionalKey(Jobs),
   /** Whether the function receives the full request path, including the prefix that it is served under. */
   keepPrefix: Schema.optionalKey(Schema.Boolean),
-  runtime: Schema.optionalKey(RuntimeOptions.Runtime),
-  static: Schema.optionalKey(RuntimeOptions.Static),
-  ...RuntimeOptions.fileFields
+  /** Present if the version runs as its own process instead of as a bundle in a worker thread. */
+  runtime: Schema.optionalKey(Schema.Literal("process")),
+  /** Present if the version is a static site. If `spa` is set, `index.html` is served for any unknown page. */
+  static: Schema.optionalKey(Schema.Struct({ spa: Schema.optionalKey(Schema.Boolean) })),
+  /** A directory of public files, which the gateway serves without calling the function. */
+  staticDirectory: Schema.optionalKey(Directory),
+  /** The directory of an app's hashed assets, and the URL path at which the app serves it. The gateway uses it to keep
+   * these assets available while another version is live. */
+  hashedAssets: Schema.optionalKey(Schema.Struct({
+    directory: Directory,
+    path: Schema.String.check(Schema.isPattern(/^(?:\/[^/]+)+$/), Schema.isMaxLength(1000))
+  }))
 })
 export type Options = typeof Options.Type
 
@@ -39,11 +82,12 @@ export const canonical = (value: unknown): unknown => {
 export const toField = (options: Options = {}): { readonly options?: Options } =>
   Object.keys(options).length === 0 ? {} : { options }
 
+/** The options that Shoal 0.3.0 supports. */
+const original = /^(?:secrets|schedules|connections|affinity|singleInstance|jobs|keepPrefix|runtime|static)$/
+
 /** Lists the options that require `FeatureLevel.v2`. */
 export const needsV2 = (options: Options): ReadonlyArray<string> =>
-  Object.keys(options).filter((name) =>
-    [LifecycleOptions.fields, RuntimeOptions.fileFields, Tasks.fields].some((fields) => name in fields)
-  )
+  Object.keys(options).filter((name) => name in Options.fields && !original.test(name))
 
 /** Formats the names of the newest options for the start of an error message, as in `using "domains"`. */
 export const describe = (options: Options): string => {

@@ -3,6 +3,7 @@
  * The schema checks only their shape. Expressions and time zones are validated at deploy time (see `Timetable`), so
  * that a stored version can be read on a node with different time zone data. */
 import * as Schema from "effect/Schema"
+import * as IntRange from "./IntRange.ts"
 
 const maxSchedules = 10
 
@@ -23,9 +24,7 @@ export const Schedule = Schema.Struct({
   missed: Schema.optionalKey(Schema.Literals(["one", "all", "none"])),
   /** A missed run is skipped if it is overdue by more than this. */
   missedWindowMs: Schema.optionalKey(
-    Schema.Int.check(
-      Schema.isBetween({ minimum: 60_000, maximum: 366 * 86_400_000 }, { message: "expected 1 minute to 366 days" })
-    )
+    IntRange.make([60_000, 366 * 86_400_000], "1 minute to 366 days")
   ),
   /** What happens to a run that is due before the previous one has finished. */
   overlap: Schema.optionalKey(Schema.Literals(["skip", "queue", "allow"]))

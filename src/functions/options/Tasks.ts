@@ -1,21 +1,18 @@
 /** The options for the commands that a version runs besides its web server. PURE. */
 import * as Schema from "effect/Schema"
+import * as IntRange from "./IntRange.ts"
 
 export const Command = Schema.String.check(
   Schema.isPattern(/^\s*[^\s\0][^\0]*$/, { message: "expected a shell command" }),
   Schema.isMaxLength(8192)
 )
 
-export const ReleaseTimeoutMs = Schema.Int.check(
-  Schema.isBetween({ minimum: 1000, maximum: 86_400_000 }, { message: "expected 1 second to 24 hours" })
-)
+export const ReleaseTimeoutMs = IntRange.make([1000, 86_400_000], "1 second to 24 hours")
 export const defaultReleaseTimeoutMs = 600_000
 
 export const Release = Schema.Struct({ command: Command, timeoutMs: Schema.optionalKey(ReleaseTimeoutMs) })
 
-export const Count = Schema.Int.check(
-  Schema.isBetween({ minimum: 0, maximum: 64 }, { message: "expected a count from 0 to 64" })
-)
+export const Count = IntRange.make([0, 64], "a count from 0 to 64")
 
 const isName = (name: string): boolean => /^[A-Za-z\d][\w-]{0,30}$/.test(name) && !["web", "release"].includes(name)
 

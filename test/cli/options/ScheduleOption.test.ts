@@ -1,12 +1,12 @@
 import { describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import type * as OptionFlags from "../../../src/cli/options/OptionFlags.ts"
-import { option, preview } from "../../../src/cli/options/ScheduleOption.ts"
+import * as ScheduleOption from "../../../src/cli/options/ScheduleOption.ts"
 
-type File = Parameters<typeof option.resolve>[1]
+type File = Parameters<typeof ScheduleOption.resolve>[1]
 
 const resolve = (flags: OptionFlags.Values, file: File = {}) =>
-  Effect.runPromise(Effect.catch(option.resolve(flags, file), ({ message }) => Effect.succeed(message)))
+  Effect.runPromise(Effect.catch(ScheduleOption.resolve(flags, file), ({ message }) => Effect.succeed(message)))
 
 describe("the schedule option", () => {
   it("combines function.json with flags, and omits defaults", async () => {
@@ -25,8 +25,8 @@ describe("the schedule option", () => {
 
   it("names the weekdays of the next runs if the expression selects some", () => {
     const next = ["2027-01-05T00:10:00+09:00", "2027-01-06T23:10:00-08:00"]
-    expect(preview("10 * * * 2-6", next)).toBe("2027-01-05 00:10:00, 2027-01-06 23:10:00 (Tue, Wed)")
-    expect(preview("10 * * * *", next)).toBe("2027-01-05 00:10:00, 2027-01-06 23:10:00")
+    expect(ScheduleOption.preview("10 * * * 2-6", next)).toBe("2027-01-05 00:10:00, 2027-01-06 23:10:00 (Tue, Wed)")
+    expect(ScheduleOption.preview("10 * * * *", next)).toBe("2027-01-05 00:10:00, 2027-01-06 23:10:00")
   })
 
   it.each<[OptionFlags.Values, File, string]>([

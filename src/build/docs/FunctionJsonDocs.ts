@@ -1,0 +1,62 @@
+/** Generates the reference page and the JSON Schema of `function.json`. */
+import * as JsonSchema from "effect/JsonSchema"
+import * as Schema from "effect/Schema"
+import { flagName } from "../../cli/options/DeployOption.ts"
+import { FunctionJson } from "../../cli/options/FunctionJson.ts"
+import { read } from "./Repository.ts"
+
+interface Node extends Partial<Record<"type" | "description" | "flag" | "defaultText", string>> {
+  readonly [keyword: string]: unknown
+  readonly keywords?: object
+  readonly enum?: ReadonlyArray<string>
+  readonly allOf?: ReadonlyArray<Node>
+  readonly anyOf?: ReadonlyArray<Node>
+  readonly items?: Node
+  readonly properties?: Readonly<Record<string, Node>>
+  readonly additionalProperties?: Node
+}
+
+const { schema } = JsonSchema.toDocumentDraft07(Schema.toJsonSchemaDocument(FunctionJson, {
+  onExcessProperty: "error",
+  includeAnnotationKey: (key) => ["flag", "defaultText", "keywords"].includes(key)
+}))
+
+/** Effect puts a field's annotations under `allOf`, where editors do not look for them. */
+const root: Node = JSON.parse(JSON.stringify(schema), (_, node: Node) => {
+  const { allOf: [{ keywords, ...annotations } = {}] = [], ...rest } = node
+  return annotations.description === undefined ? node : { ...rest, ...keywords, ...annotations }
+})
+
+const typeOf = (node: Node): string =>
+  (node.anyOf?.map(typeOf) ?? node.enum?.map((value) => `\`"${value}"\``))?.join(" or ") ??
+    (node.type === "integer" ? `${String(node["minimum"])} to ${String(node["maximum"])}` : node.type ?? "")
+
+const rows = (node: Node, prefix: string): ReadonlyArray<string> => [
+  ...Object.entries(node.properties ?? {}).flatMap(([name, field]) => {
+    const flag = field.flag === undefined ? "" : `\`--${flagName(field.flag)}\``
+    const fallback = "default" in field ? `\`${JSON.stringify(field["default"])}\`` : field.defaultText ?? ""
+    const description = field.description?.replace(/\]\((?!\.)/g, "](../functions/")
+    const cells = [`\`${prefix}${name}\``, typeOf(field), fallback, flag, description]
+    return [`| ${cells.join(" | ")} |`, ...rows(field, `${prefix}${name}.`)]
+  }),
+  ...node.anyOf?.flatMap((member) => rows(member, prefix)) ?? [],
+  ...node.additionalProperties ? rows(node.additionalProperties, `${prefix}NAME.`) : []
+]
+
+/** Drops the annotations that editors do not know, and the links that they cannot follow. */
+const forEditors = (key: string, value: unknown): unknown => {
+  if (key === "flag" || key === "defaultText") return undefined
+  return key === "description" ? String(value).replace(/\[(.+?)\]\(.+?\)/g, "$1") : value
+}
+
+const page = "docs/reference/function-json.md"
+const table = ["| Field | Value | Default | Flag | Description |", "|---|---|---|---|---|", ...rows(root, "")].join(
+  "\n"
+)
+const header = { $schema: "http://json-schema.org/draft-07/schema#", allowComments: true, allowTrailingCommas: true }
+
+/** The up-to-date text of each file. The table is the last part of its page. */
+export const files: ReadonlyMap<string, string> = new Map([
+  [page, read(page).replace(/^\| Field \|.*/ms, () => `${table}\n`)],
+  ["docs/function.schema.json", `${JSON.stringify({ ...header, ...root }, forEditors, 2)}\n`]
+])

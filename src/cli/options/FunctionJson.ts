@@ -1,0 +1,164 @@
+/** Declares every field of `function.json`. The reference page and the JSON Schema for editors are generated from it.
+ *
+ * Descriptions are Markdown, with links relative to `docs/functions`. */
+import * as Predicate from "effect/Predicate"
+import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import * as DomainPattern from "../../domains/DomainPattern.ts"
+import * as Manifest from "../../functions/Manifest.ts"
+import { Options } from "../../functions/options/Options.ts"
+import * as Schedules from "../../functions/options/Schedules.ts"
+import * as Tasks from "../../functions/options/Tasks.ts"
+import type { LimitFlags } from "../DeployValues.ts"
+import type * as OptionFlags from "./OptionFlags.ts"
+
+type Flag = keyof (OptionFlags.Values & LimitFlags) | "name" | "runtime" | "spa" | "env" | "envFile" | "external"
+
+/** Declares a field, the flag that overrides it, and its default. `{ text }` describes a default that varies. */
+const field = <S extends Schema.Top>(
+  schema: S,
+  description: string,
+  flag?: Flag,
+  fallback?: S["Type"] | { text: string }
+) => {
+  const keywords = Schema.resolveAnnotations(schema)?.["keywords"]
+  const annotations = Predicate.hasProperty(fallback, "text") ? { defaultText: fallback.text } : { default: fallback }
+  return Schema.optionalKey(schema.annotateKey({ description, flag, keywords, ...annotations }))
+}
+
+const { Array: List, Boolean: Toggle, NonEmptyString, String: Text, Struct, Union } = Schema
+const TextOrList = Union([Text, List(Text)])
+const Domain = Text.check(
+  Schema.makeFilter((text: string) => Result.getOrUndefined(Result.flip(DomainPattern.parse(text))))
+)
+export const Runtime = Schema.Literals(["worker", "process", "static"])
+
+const { fields: stored } = Options
+const { fields: open } = stored.connections.schema
+const { fields: jobs } = stored.jobs.schema
+const { cron, missed, missedWindowMs, overlap, path, timezone } = Schedules.Schedule.fields
+const { bodyBytes, concurrency, idleMs, instances, memoryMb, minInstances, timeoutMs } = Manifest.Limits.fields
+const defaults = { ...Manifest.defaults, ...Schedules.defaults }
+
+const Limits = Struct(
+  {
+    timeoutMs: field(timeoutMs, "The timeout per call.", "timeout", defaults.timeoutMs),
+    memoryMb: field(memoryMb, "Memory per instance, in MiB.", "memory", { text: "128, or 512 for a process" }),
+    concurrency: field(concurrency, "Maximum concurrent calls per instance.", "concurrency", defaults.concurrency),
+    instances: field(instances, "Maximum instances per node.", "instances", { text: "based on the CPU count" }),
+    bodyBytes: field(bodyBytes, "Maximum request body size.", "body", defaults.bodyBytes),
+    idleMs: field(idleMs, "The idle time before an instance stops.", "idle", defaults.idleMs),
+    minInstances: field(minInstances, "Instances to keep warm across the cluster.", "minInstances", 0)
+  } satisfies Record<keyof Manifest.PartialLimits, Schema.Top>
+)
+
+const Connections = Struct({
+  max: field(open.max, "Maximum open connections per node.", "maxConnections", 10_000),
+  idleMs: field(open.idleMs, "The idle timeout of a connection.", "connectionIdle", 600_000),
+  drainMs: field(open.drainMs, "The grace period during a deploy or node shutdown.", "connectionDrain", {
+    text: "30000, or 0 with `singleInstance`"
+  }),
+  streams: field(Toggle, "Treats streaming responses as connections.", "longStreams", false)
+})
+
+const Hosts = jobs.callbackHosts.annotateKey({ normalize: (host: string) => host.toLowerCase() })
+const Jobs = Struct({
+  attempts: field(jobs.attempts, "Maximum attempts before a job is marked as dead.", "jobAttempts", 10),
+  backoffMs: field(jobs.backoffMs, "The delay before the first retry. It then doubles.", "jobBackoff", 1000),
+  concurrency: field(jobs.concurrency, "Maximum concurrent jobs across the cluster.", "jobConcurrency", {
+    text: "up to 64 per node"
+  }),
+  callbackHosts: field(Hosts, "The hosts that may receive [callbacks](jobs.md#callbacks).", "callbackHost")
+})
+
+/** The fields that are stored as the option of the same name. `DeployOption.applyFlags` applies their flags, so they
+ * need no code of their own. */
+export const Direct = Struct(
+  {
+    health: field(stored.health, "The URL path of the [health check](runtimes.md#health-checks).", "health"),
+    startupMs: field(
+      stored.startupMs,
+      "The time for an instance to start and pass its health check.",
+      "startupTimeout",
+      {
+        text: "14000, or 10000 for a worker"
+      }
+    ),
+    graceMs: field(stored.graceMs, "The time for an instance to exit after SIGTERM.", "shutdownGrace", {
+      text: "5000, or 2000 for a worker"
+    }),
+    connections: field(Connections, "The limits of [WebSockets and long streams](websockets.md#connection-limits)."),
+    affinity: field(stored.affinity, "Pins [sessions](websockets.md#session-affinity) to an instance.", "affinity"),
+    singleInstance: field(Toggle, "Runs a [single instance](websockets.md#single-instance).", "singleInstance", false),
+    jobs: field(Jobs, "The settings of [background jobs](jobs.md#retries-and-dead-letters)."),
+    keepPrefix: field(Toggle, "Passes on the [full path](domains.md#what-the-function-sees).", "keepPrefix", false)
+  } satisfies { readonly [Name in keyof Options]?: Schema.Top }
+)
+
+/** The settings of one schedule. Their flags apply to every schedule. */
+export const ScheduleSettings = Struct({
+  timezone: field(timezone, "An IANA time zone.", "timezone", { text: "the top-level `timezone`" }),
+  path: field(path, "The URL path to POST to.", "schedulePath", defaults.path),
+  missed: field(missed, "The [missed runs](schedules.md#missed-runs) to catch up on.", "missed", defaults.missed),
+  missedWindowMs: field(missedWindowMs, "The maximum delay of a missed run.", "missedWindow", defaults.missedWindowMs),
+  overlap: field(overlap, "What to do if runs [overlap](schedules.md#overlapping-runs).", "overlap", defaults.overlap)
+})
+const Cron = cron.annotateKey({ description: "A [cron expression](schedules.md#expressions)." })
+const Schedule = Union([Text, Struct({ cron: Cron, ...ScheduleSettings.fields })])
+
+const Release = Union([
+  Tasks.Command,
+  Struct({
+    command: Tasks.Command.annotateKey({ description: "The shell command to run." }),
+    timeoutMs: field(Tasks.ReleaseTimeoutMs, "The time limit.", "releaseTimeout", Tasks.defaultReleaseTimeoutMs)
+  })
+])
+const Process = Struct({
+  command: field(Tasks.Command, "The shell command.", "process", { text: "its line in the `Procfile`" }),
+  count: field(Tasks.Count, "The number of copies across the cluster.", "scale", 1)
+})
+const Processes = Schema.Record(Text, Union([Tasks.Command, Process]))
+const Variables = Schema.Record(Text, Union([Text, Schema.Finite, Toggle]))
+const Command = Union([NonEmptyString, Schema.NonEmptyArray(Text)])
+
+export const FunctionJson = Struct({
+  $schema: field(Text, "The location of the JSON Schema, for editors."),
+  name: field(Manifest.FunctionName, "The function's [name](deploying.md#names).", "name", { text: "from the path" }),
+  main: field(Text, "The entry file, in place of the `Procfile` and the start script."),
+  env: field(Variables, "[Environment variables](secrets.md#environment-variables).", "env"),
+  envFile: field(TextOrList, "Env files to load. Variables in `env` take precedence.", "envFile"),
+  limits: field(Limits, "The function's [resource limits](../reference/limits.md#functions)."),
+  external: field(TextOrList, "Packages to upload separately instead of bundling them.", "external"),
+  runtime: field(Runtime, "Forces a [runtime](runtimes.md).", "runtime", { text: "detected" }),
+  command: field(Command, "[Any server](runtimes.md#other-languages), in place of the `Procfile` and start script."),
+  spa: field(
+    Toggle,
+    "Turns a static site's [single-page fallback](static-sites.md#single-page-apps) on or off.",
+    "spa"
+  ),
+  static: field(
+    NonEmptyString,
+    "A [directory](static-sites.md#static-files-of-a-server) to serve before the function."
+  ),
+  files: field(TextOrList, "[Paths or globs](deploying.md#adding-and-excluding-files) to deploy. `!` excludes files."),
+  secrets: field(List(Text), "[Secrets](secrets.md#secrets) to expose, as `NAME` or `VARIABLE=@NAME`.", "secret"),
+  domains: field(List(Domain), "The function's own [domains](domains.md).", "domain"),
+  ...Direct.fields,
+  schedule: field(Union([Schedule, List(Schedule)]), "Up to 10 [schedules](schedules.md#settings).", "schedule"),
+  timezone: field(timezone, "The time zone of schedules that set none.", "timezone", defaults.timezone),
+  release: field(Release, "A [command](processes.md#release-command) to run before the version goes live.", "release"),
+  processes: field(Processes, "[Background processes](processes.md#background-processes) by name.", "process"),
+  procfile: field(Toggle, "Also runs the [other lines](processes.md#procfile) of the `Procfile`.", "procfile", false),
+  web: field(Toggle, "Whether the app [serves requests](processes.md#apps-without-a-web-server).", "noWeb", true)
+})
+
+const AnySchedule = Union([Text, Schema.Record(Text, Schema.Unknown)])
+
+/** The fields as they are decoded. Numbers and booleans in `env` have become strings by then, and schedules are
+ * validated later, after their flags are applied. */
+export const Decoded = Struct({
+  ...FunctionJson.fields,
+  env: Schema.optionalKey(Manifest.Environment),
+  schedule: Schema.optionalKey(Union([AnySchedule, List(AnySchedule)]))
+})
+export type Decoded = { readonly [Name in keyof typeof Decoded.Type]?: typeof Decoded.Type[Name] | undefined }
