@@ -7,6 +7,7 @@ import * as Cli from "../../src/cli/Cli.ts"
 import { up } from "../../src/cli/definitions/Nodes.ts"
 import { service } from "../../src/cli/definitions/Service.ts"
 import * as ServicePlan from "../../src/cli/ServicePlan.ts"
+import { Session } from "../../src/cli/Session.ts"
 import * as UpArguments from "../../src/cli/UpArguments.ts"
 import * as NodeSettings from "../../src/config/NodeSettings.ts"
 import { type Key, settings } from "../../src/config/SettingTable.ts"
@@ -77,7 +78,7 @@ const helpOf = async (...args: ReadonlyArray<string>) => {
   const command = Cli.Command.make("shoal").pipe(Cli.Command.withSubcommands([up, service]))
   const print = (text: string | Uint8Array) => Effect.sync(() => void (help += String(text)))
   const options = { args: [...args, "--help"], version: "", color: false, width: undefined, print }
-  await Effect.runPromise(Cli.run(command, options) as Effect.Effect<void>)
+  await Effect.runPromise(Effect.provideService(Cli.run(command, options), Session, {} as Session["Service"]))
   return help.replace(/\s+/g, " ")
 }
 
