@@ -37,6 +37,7 @@ import * as ElectionState from "./state/ElectionState.ts"
 import * as NodeMeta from "./state/NodeMeta.ts"
 import * as Reign from "./state/Reign.ts"
 import * as Replica from "./state/Replica.ts"
+import * as RouteLookup from "./state/RouteLookup.ts"
 import type * as Store from "./Store.ts"
 
 export class ClusterActor extends Context.Service<ClusterActor, {
@@ -490,6 +491,6 @@ const publishView = (shell: Shell): Effect.Effect<void> =>
     const view = currentView(shell)
     return PubSub.publish(shell.viewHub, view).pipe(
       Effect.andThen(Metric.update(Metrics.role, roleNumber[view.role])),
-      Effect.andThen(Metric.update(Metrics.routes, ClusterState.routes(shell.state)))
+      Effect.andThen(Metric.update(Metrics.routes, RouteLookup.routes(shell.state)))
     )
   })

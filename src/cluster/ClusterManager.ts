@@ -27,11 +27,12 @@ import * as ClusterView from "./state/ClusterView.ts"
 import * as ElectionState from "./state/ElectionState.ts"
 import * as HandoverDriver from "./state/HandoverDriver.ts"
 import * as Reign from "./state/Reign.ts"
+import * as RouteLookup from "./state/RouteLookup.ts"
 import type * as Store from "./Store.ts"
 
 export { HandoverRefused, NoMaster, NotMaster } from "./ClusterError.ts"
 export type { HandedOver } from "./Handover.ts"
-export type { Route } from "./state/ClusterState.ts"
+export type { Route } from "./state/RouteLookup.ts"
 
 /** Identifies a node process by member ID and boot ID. */
 export type NodeRef = Run
@@ -75,7 +76,7 @@ export class ClusterManager extends Context.Service<ClusterManager, {
   readonly routes: Effect.Effect<number>
   /** Lists the live routes in no particular order. Changes made while the list is being built may be missing. A
    * worker node knows only its own routes. */
-  readonly routesOf: Effect.Effect<ReadonlyArray<ClusterState.Route>>
+  readonly routesOf: Effect.Effect<ReadonlyArray<RouteLookup.Route>>
   /** Returns the current reign if this node is the master, and fails with `NotMaster` otherwise. */
   readonly mastership: Effect.Effect<Reign.Reign, NotMaster>
   /** Returns the reign under which a write may start. If a handover has paused writes, this waits for the handover to
@@ -163,7 +164,7 @@ const make = Effect.gen(function*() {
         homes.delete(version)
         return updateLease(actor, home, version, "end")
       }),
-    routes: readOr(actor, ClusterState.routes, 0),
+    routes: readOr(actor, RouteLookup.routes, 0),
     routesOf: routesOf(actor),
     mastership: mastership(actor),
     writable: writable(actor),
@@ -207,10 +208,10 @@ const readOr = <A>(actor: Actor, f: (state: ClusterState.ClusterState) => A, oth
 const routeChunkSize = 500
 
 const routesOf = Effect.fnUntraced(function*(actor: Actor) {
-  const rest = yield* readOr(actor, ClusterState.versions, undefined)
-  const all: Array<ClusterState.Route> = []
+  const rest = yield* readOr(actor, RouteLookup.versions, undefined)
+  const all: Array<RouteLookup.Route> = []
   while (rest !== undefined) {
-    const part = yield* readOr(actor, (state) => ClusterState.someRoutes(state, rest, routeChunkSize), undefined)
+    const part = yield* readOr(actor, (state) => RouteLookup.someRoutes(state, rest, routeChunkSize), undefined)
     if (part === undefined) break
     for (const route of part.routes) all.push(route)
     if (part.done) break
@@ -222,7 +223,7 @@ const grantedHere = Effect.succeed<Found>({ _tag: "Granted", home: undefined })
 
 const locate = (actor: Actor, version: string): Effect.Effect<Found> =>
   Effect.suspend(() => {
-    const where = actor.peek((state) => ClusterState.tryLookup(state, version))
+    const where = actor.peek((state) => RouteLookup.tryLookup(state, version))
     if (where !== undefined) return followReferral(actor, version, where)
     return actor.ask({ _tag: "Locate", version }).pipe(
       Effect.flatMap((answer) =>

@@ -18,9 +18,9 @@ import * as Lookups from "./Lookups.ts"
 import * as Metrics from "./Metrics.ts"
 import * as Replication from "./Replication.ts"
 import type { Answer, Where } from "./state/ClusterMessage.ts"
-import * as ClusterState from "./state/ClusterState.ts"
 import * as Columns from "./state/Columns.ts"
 import * as Reign from "./state/Reign.ts"
+import * as RouteLookup from "./state/RouteLookup.ts"
 
 type Actor = ClusterActor["Service"]
 
@@ -201,7 +201,7 @@ const tryLookup = (
   const asker = Context.getOrUndefined(context, Caller)
   if (asker === undefined || !knownCallers.has(asker) || version.length > maxVersionLength) return undefined
   const from = { run: { id: Member.id(asker.id), bootId: asker.bootId }, live }
-  const where = actor.peek((state) => ClusterState.tryLookup(state, version, from))
+  const where = actor.peek((state) => RouteLookup.tryLookup(state, version, from))
   return where === undefined ? undefined : toFound(where, actor.self)
 }
 

@@ -1,7 +1,7 @@
 /** Feeds mailbox messages to the SWIM core and collects its outputs.
  *
  * A turn processes one batch of messages on a single fiber. The actor only records what the core asked for: datagrams
- * to send, streams to open, events to log and the next timer deadline. `Shell` performs these actions when the turn
+ * to send, streams to open, events to log and the next timer deadline. `Loops` performs these actions when the turn
  * ends. Invariants: M5, M6. */
 import type { NonEmptyReadonlyArray } from "effect/Array"
 import { type Address, sameBytes } from "../swim/Member.ts"

@@ -1,14 +1,10 @@
-/** Connects the pure SWIM core to the network. Opens the sockets and supervises the actor, receive, send and accept
- * loops. If one loop crashes, they all stop and the defect is reported. Invariants: M5. */
-import * as Arr from "effect/Array"
-import * as Cause from "effect/Cause"
+/** Connects the pure SWIM core to the network. Opens the sockets, assembles the core, wire formats and streams, and
+ * hands them to `Loops`. */
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
-import * as Fiber from "effect/Fiber"
 import * as FiberSet from "effect/FiberSet"
-import * as Metric from "effect/Metric"
 import * as Random from "effect/Random"
 import * as Scope from "effect/Scope"
 import { Inbox } from "../actor/Mailbox.ts"
@@ -16,7 +12,6 @@ import * as PriorityLane from "../actor/PriorityLane.ts"
 import * as Member from "../swim/Member.ts"
 import { maxSeeds } from "../swim/Recovery.ts"
 import * as Swim from "../swim/Swim.ts"
-import * as WallClock from "../swim/WallClock.ts"
 import type { Compression } from "../wire/Compression.ts"
 import * as Envelope from "../wire/Envelope.ts"
 import * as Packet from "../wire/Packet.ts"
@@ -25,12 +20,11 @@ import * as StreamFrame from "../wire/StreamFrame.ts"
 import { Actor, type Mail } from "./Actor.ts"
 import * as Alarm from "./Alarm.ts"
 import { Changes } from "./Changes.ts"
-import { ClockJumps } from "./ClockJumps.ts"
 import { type Config, InvalidConfig, WireCodec } from "./Config.ts"
 import { DatagramStreams } from "./DatagramStreams.ts"
-import * as Discovery from "./Discovery.ts"
 import { Keyring } from "./Keyring.ts"
 import { LogThrottle } from "./LogThrottle.ts"
+import * as Loops from "./Loops.ts"
 import { Messages } from "./Messages.ts"
 import * as Metrics from "./Metrics.ts"
 import * as RebindingSocket from "./RebindingSocket.ts"
@@ -60,15 +54,6 @@ export interface Shell {
   readonly stop: Effect.Effect<void>
 }
 
-/** Before acting on a timeout, the actor processes waiting datagrams for at most this many turns or milliseconds. */
-const maxDrainTurns = 100
-const maxDrainMs = 250
-/** The maximum number of batches queued for a slow socket. Further batches are dropped. */
-const maxUnsentBatches = 256
-/** The timeout for flushing queued datagrams at shutdown. */
-const flushMs = 500
-/** The timeout for closing the sockets. */
-const closeMs = 1000
 /** The maximum number of attempts to find a port that is free for both UDP and TCP. */
 const portTries = 16
 
@@ -76,7 +61,7 @@ export const make = Effect.fnUntraced(function*(config: Config) {
   const clock = yield* Clock.Clock
   const transport = yield* Transport.Transport
   const running = yield* Scope.make()
-  yield* Effect.addFinalizer(() => close(running))
+  yield* Effect.addFinalizer(() => Loops.close(running))
   const sockets = yield* open(transport, config).pipe(Scope.provide(running))
   const mailbox = yield* Inbox.make<Mail>({ capacity: config.mailbox })
   const signals = yield* Reports.makeSignals
@@ -115,7 +100,7 @@ export const make = Effect.fnUntraced(function*(config: Config) {
     }
   })
   yield* contact(config, { clock, post, signals, self: Swim.self(swim).address })
-  const stop = yield* launch({
+  const stop = yield* Loops.launch({
     actor,
     changes,
     clock,
@@ -159,7 +144,7 @@ export const make = Effect.fnUntraced(function*(config: Config) {
  * The returned `pull` reads only gossip datagrams. */
 const makeStreams = Effect.fnUntraced(function*(
   config: Config,
-  { sockets, swim, wire }: { readonly sockets: Sockets; readonly swim: Swim.Swim; readonly wire: Wire },
+  { sockets, swim, wire }: { readonly sockets: Loops.Sockets; readonly swim: Swim.Swim; readonly wire: Wire },
   shared: Pick<StreamOptions, "clock" | "counters" | "fork" | "post" | "transport">
 ) {
   const random = yield* Random.Random
@@ -187,7 +172,7 @@ const makeStreams = Effect.fnUntraced(function*(
 const registerMetrics = (
   { counters, swim }: Shell,
   mailbox: Inbox<Mail>,
-  { datagrams }: Sockets
+  { datagrams }: Loops.Sockets
 ): Effect.Effect<void, never, Scope.Scope> =>
   Metrics.register({
     counters,
@@ -280,59 +265,6 @@ const restore = Effect.fnUntraced(function*(
   return contacts
 })
 
-interface Parts {
-  readonly actor: Actor
-  readonly changes: Changes
-  readonly clock: Clock.Clock
-  readonly complain: (reason: string, from: Member.Address) => Effect.Effect<void>
-  readonly counters: Metrics.Counters
-  readonly mailbox: Inbox<Mail>
-  readonly messages: Messages
-  readonly post: (mail: Mail) => Effect.Effect<void>
-  readonly pull: Transport.Datagrams["pull"]
-  readonly running: Scope.Closeable
-  readonly signals: Reports.Signals
-  readonly sockets: Sockets
-  readonly streams: Streams
-}
-
-/** Starts the supervised loops and returns an effect that stops them. */
-const launch = Effect.fnUntraced(function*(parts: Parts): Effect.fn.Return<Effect.Effect<void>, never, Scope.Scope> {
-  const { changes, clock, mailbox, messages, post, running, signals, sockets, streams } = parts
-  const { datagrams, listener } = sockets
-  const alarm = Alarm.make({ clock, scope: running, ring: () => mailbox.tellUnsafe({ _tag: "Wake" }) })
-  yield* post({ _tag: "Wake" }) // the first turn starts the core
-  const loops = yield* FiberSet.make<void, Transport.TransportError>().pipe(Scope.provide(running))
-  const sends = yield* FiberSet.make<void, never>().pipe(Scope.provide(running))
-  const send = sendWith(datagrams, { counters: parts.counters, fork: yield* FiberSet.runtime(sends)() })
-  yield* FiberSet.run(loops, FiberSet.join(sends))
-  yield* FiberSet.run(loops, runActor({ ...parts, alarm, send }))
-  yield* FiberSet.run(loops, read(parts.pull, post))
-  if (listener !== undefined) {
-    yield* FiberSet.run(
-      loops,
-      listener.run((socket, remote) => streams.accept(socket, remote))
-    )
-  }
-  yield* supervise(loops, parts)
-  const ended = Effect.sync(() => {
-    changes.end(done)
-    messages.end(done)
-    Deferred.doneUnsafe(signals.ended, Effect.void)
-  }).pipe(Effect.andThen(mailbox.close))
-  yield* Effect.addFinalizer(() => ended)
-  return yield* Effect.cached(
-    mailbox.end.pipe(
-      Effect.andThen(FiberSet.awaitEmpty(sends)),
-      Effect.timeoutOption(flushMs),
-      Effect.andThen(close(running)),
-      Effect.andThen(ended)
-    )
-  )
-})
-
-const done = Cause.fail(Cause.Done())
-
 const ask = (mailbox: Inbox<Mail>): Shell["ask"] => (command, veto) =>
   Effect.orElseSucceed(
     mailbox.ask<string | undefined>((reply) => ({
@@ -342,13 +274,6 @@ const ask = (mailbox: Inbox<Mail>): Shell["ask"] => (command, veto) =>
       answer: (refused) => reply(Effect.succeed(refused))
     })),
     () => "stopped"
-  )
-
-/** Closes the sockets and loops. Cleanup that takes longer than `closeMs` continues in the background. */
-const close = (running: Scope.Closeable): Effect.Effect<void> =>
-  Effect.forkDetach(Scope.close(running, Exit.void), { startImmediately: true }).pipe(
-    Effect.flatMap((closing) => Effect.interruptible(Effect.timeoutOption(Fiber.await(closing), closeMs))),
-    Effect.asVoid
   )
 
 /** Encrypts packets if the context has a `Keyring`. */
@@ -390,17 +315,11 @@ const makeCore = Effect.fnUntraced(function*(
   })
 })
 
-interface Sockets {
-  readonly datagrams: RebindingSocket.RebindingSocket
-  readonly listener: Transport.Listener | undefined
-  readonly address: Member.Address
-}
-
 /** Binds UDP and TCP to the same port. For port 0, finds a port that is free for both. */
 const open = Effect.fnUntraced(function*(
   transport: Transport.Transport["Service"],
   config: Config
-): Effect.fn.Return<Sockets, Transport.TransportError, Scope.Scope> {
+): Effect.fn.Return<Loops.Sockets, Transport.TransportError, Scope.Scope> {
   const scope = yield* Effect.scope
   for (let attempt = 1;; attempt++) {
     const both = yield* Scope.fork(scope)
@@ -418,129 +337,6 @@ const open = Effect.fnUntraced(function*(
     const taken = error._tag === "Some" && error.value.reason === "AddressInUse"
     if (!(taken && config.bind.port === 0 && attempt < portTries)) return yield* exit
   }
-})
-
-/** Reads datagrams into the mailbox. While the mailbox is full, the socket buffers them and eventually drops them. */
-const read = (
-  pull: Transport.Datagrams["pull"],
-  post: (mail: Mail) => Effect.Effect<void>
-): Effect.Effect<never, Transport.TransportError> =>
-  pull.pipe(
-    Effect.flatMap((batch) => post({ _tag: "Datagrams", batch })),
-    Effect.forever({ disableYield: true })
-  )
-
-/** Sends each batch on its own fiber, so that a slow socket never blocks the actor. */
-const sendWith = (datagrams: Transport.Datagrams, { counters, fork }: {
-  readonly counters: Metrics.Counters
-  readonly fork: (effect: Effect.Effect<void>) => unknown
-}): Send => {
-  let waiting = 0
-  return (batch) => {
-    if (waiting >= maxUnsentBatches) return
-    waiting++
-    fork(Effect.match(datagrams.sendAll(batch), {
-      onSuccess: () => {
-        waiting--
-      },
-      onFailure: ({ count, reason }) => {
-        waiting--
-        counters.unsent.set(reason, (counters.unsent.get(reason) ?? 0) + count)
-      }
-    }))
-  }
-}
-
-type Send = (batch: Arr.NonEmptyReadonlyArray<Transport.Outgoing>) => void
-
-interface Loop extends Parts {
-  readonly alarm: Alarm.Alarm
-  readonly send: Send
-}
-
-/** The actor loop. Each turn empties the mailbox and then executes the core's outputs. */
-const runActor = Effect.fnUntraced(function*(loop: Loop): Effect.fn.Return<void> {
-  const { actor, clock, counters, mailbox } = loop
-  const reports = new Discovery.SeedReports()
-  const jumps = new ClockJumps()
-  while (yield* mailbox.wait) {
-    const mails = yield* mailbox.clear
-    counters.turns++
-    const now = Alarm.monotonicMillis(clock)
-    const jumped = jumps.check(now, clock.currentTimeMillisUnsafe())
-    if (jumped !== undefined) {
-      WallClock.onJump(actor.swim.wall, clock.currentTimeMillisUnsafe() - now)
-      yield* Reports.logClockJump(jumped)
-    }
-    const { gaps } = actor.swim
-    actor.take(mails, now)
-    if (actor.fire(now)) {
-      yield* perform(loop, reports)
-      yield* drain(loop, now)
-    }
-    if (actor.swim.gaps > gaps) loop.changes.reportGap()
-    yield* perform(loop, reports)
-  }
-})
-
-/** Processes pending datagrams before the core acts on its timeouts, so that an unread ack does not cause a false
- * suspicion. */
-const drain = Effect.fnUntraced(function*(loop: Loop, start: number): Effect.fn.Return<void> {
-  const { actor, clock, mailbox } = loop
-  let now = start
-  for (let turn = 0; turn < maxDrainTurns && now - start < maxDrainMs; turn++) {
-    yield* PriorityLane.yieldToEventLoop // lets datagrams buffered in the kernel reach the mailbox
-    const mails = yield* mailbox.clear
-    now = Alarm.monotonicMillis(clock)
-    if (actor.take(mails, now) === 0) break
-  }
-  actor.drained(now)
-})
-
-/** Sends the turn's datagrams and opens its streams immediately. Returns an effect that logs the turn's events and sets
- * the alarm. */
-const perform = (loop: Loop, reports: Discovery.SeedReports): Effect.Effect<void> => {
-  const { actor, alarm, send, streams } = loop
-  const { datagrams, dials, events, refused } = actor
-  if (Arr.isReadonlyArrayNonEmpty(datagrams)) {
-    actor.datagrams = []
-    send(datagrams)
-  }
-  if (dials.length > 0) {
-    actor.dials = []
-    for (const { stream, to } of dials) streams.dial(stream, to)
-  }
-  if (events.length + refused.length === 0) return alarm.arm(actor.timerAt)
-  actor.events = []
-  actor.refused = []
-  return Effect.gen(function*() {
-    const state = { now: Alarm.monotonicMillis(loop.clock), peers: actor.swim.table.active }
-    for (const event of events) yield* Reports.report(event, loop.signals, reports, state)
-    for (const { from, reason } of refused) yield* loop.complain(reason, from)
-    yield* alarm.arm(actor.timerAt)
-  })
-}
-
-/** If a loop crashes, logs the defect, propagates it to all waiting fibers and shuts down. */
-const supervise = Effect.fnUntraced(function*(
-  loops: FiberSet.FiberSet<void, Transport.TransportError>,
-  { changes, mailbox, messages, running, signals }: Parts
-) {
-  const died = Effect.fnUntraced(function*(cause: Cause.Cause<Transport.TransportError>) {
-    if (Cause.hasInterruptsOnly(cause)) return // a normal shutdown
-    yield* Effect.logFatal("membership failed with an internal error", cause)
-    yield* Metric.update(Metrics.failures, 1)
-    const defect = Cause.die(Cause.squash(cause))
-    yield* Deferred.failCause(signals.ready, defect)
-    yield* Deferred.failCause(signals.left, defect)
-    changes.end(defect)
-    messages.end(defect)
-    yield* Deferred.succeed(signals.ended, undefined)
-    yield* mailbox.close
-    yield* Deferred.failCause(signals.conflict, defect)
-    yield* close(running)
-  })
-  yield* Effect.forkScoped(Effect.catchCause(FiberSet.join(loops), died))
 })
 
 const readCounters = (counters: Metrics.Counters) => ({

@@ -15,6 +15,7 @@ import * as Gossip from "./Gossip.ts"
 import * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
 import type * as Message from "./Message.ts"
+import * as Outgoing from "./Outgoing.ts"
 import * as Prng from "./Prng.ts"
 import * as Spread from "./Spread.ts"
 
@@ -272,7 +273,7 @@ const repairLane = (core: Core.Core, lane: Log.Lane): void => {
   if (row < 0) return
   lane.asks++
   lane.askedAt = core.now
-  Core.send(core, Members.identity(core.table, row).address, [want(core, lane)])
+  Outgoing.send(core, Members.identity(core.table, row).address, [want(core, lane)])
 }
 
 const sampled: Array<number> = []
@@ -327,7 +328,7 @@ export const onWant = (core: Core.Core, message: Message.Want): void => {
   core.answersLeft--
   const { have, low } = message
   const answer = retained(core, lane, low, Math.min(lane.head, low + have.length * 8), have)
-  Core.send(core, Members.identity(core.table, row).address, [...answer, haveOf(core, lane)])
+  Outgoing.send(core, Members.identity(core.table, row).address, [...answer, haveOf(core, lane)])
 }
 
 /** Returns as many of the broadcasts from `low` up to `until` as fit in one response, except those in the bit set

@@ -8,16 +8,7 @@ import * as Age from "./Age.ts"
 import * as Core from "./Core.ts"
 import * as Members from "./Members.ts"
 import type * as Message from "./Message.ts"
-
-export interface Burst {
-  readonly queue: Array<{ readonly message: Message.Broadcast; readonly at: number }>
-  bytes: number
-  /** A leaky bucket of recent local broadcasts. */
-  count: number
-  countedAt: number
-  /** The earliest time for the next round. */
-  nextAt: number
-}
+import * as Outgoing from "./Outgoing.ts"
 
 const roundsPerInterval = 4
 
@@ -35,7 +26,7 @@ export const count = (core: Core.Core): void => {
 export const includes = (core: Core.Core, { key, lane }: Message.Broadcast): boolean => {
   const { burst, params, table } = core
   // In a larger cluster, the sender would send many more copies than it does with gossip.
-  const isSmall = table.active > 0 && table.active <= 2 * Core.transmitLimit(core)
+  const isSmall = table.active > 0 && table.active <= 2 * Outgoing.transmitLimit(core)
   const isEligible = params.tellAll && params.eagerDelay > 0 && lane === 0 && key === ""
   return isSmall && isEligible && (burst.queue.length > 0 || recent(core) >= params.eagerBudget)
 }
@@ -64,6 +55,6 @@ export const onTimer = (core: Core.Core): void => {
   burst.nextAt = now + params.gossipInterval / roundsPerInterval
   if (burst.queue.length > 0) Core.timer(core, burst.nextAt - now, Core.Kind.burst)
   Members.forEach(table, (row) => {
-    if (Members.isActive(table, row)) Core.sendOnly(core, Members.identity(table, row).address, messages)
+    if (Members.isActive(table, row)) Outgoing.sendOnly(core, Members.identity(table, row).address, messages)
   })
 }

@@ -1,20 +1,16 @@
-/** Shared protocol state, with helpers that emit packets, events and timers. PURE.
+/** The protocol state that the modules in this folder share, with helpers that describe the local member and emit
+ * events and timers. PURE.
  *
- * Invariants: M6 (every datagram is assembled here), M7 (deterministic). */
+ * Invariants: M7 (deterministic). */
 import * as Awareness from "./Awareness.ts"
 import * as BroadcastLog from "./BroadcastLog.ts"
-import type * as Burst from "./Burst.ts"
-import type * as Direct from "./Direct.ts"
-import type * as Flaps from "./Flaps.ts"
-import type * as Flush from "./Flush.ts"
 import * as Gossip from "./Gossip.ts"
 import * as Identities from "./Identities.ts"
 import type * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
 import type * as Message from "./Message.ts"
-import * as Params from "./Params.ts"
+import type * as Params from "./Params.ts"
 import * as Prng from "./Prng.ts"
-import type * as Routes from "./Routes.ts"
 import type * as Signal from "./Signal.ts"
 import * as Timers from "./Timers.ts"
 import * as WallClock from "./WallClock.ts"
@@ -132,6 +128,76 @@ export interface Seed {
   until: number
 }
 
+/** The failed direct probes of one peer, which `Routes` reports. */
+export interface ProbeFailures {
+  failed: number
+  relayed: boolean
+  stream: boolean
+  readonly since: number
+  /** Whether `DatagramsLost` has been emitted. */
+  reported: boolean
+}
+
+/** A member's last failure and quarantine. */
+export interface Flap {
+  diedAt: number
+  /** The duration of the last quarantine, or 0. */
+  length: number
+  until: number
+}
+
+/** Local broadcasts that are waiting for their round. */
+export interface Burst {
+  readonly queue: Array<{ readonly message: Message.Broadcast; readonly at: number }>
+  bytes: number
+  /** A leaky bucket of recent local broadcasts. */
+  count: number
+  countedAt: number
+  /** The earliest time for the next round. */
+  nextAt: number
+}
+
+export interface PendingMessage {
+  readonly message: Message.Direct
+  readonly token: number
+  readonly since: number
+  sentAt: number
+}
+
+/** Unacknowledged messages to one member. */
+export interface Outbox {
+  readonly bootId: number
+  next: number
+  readonly waiting: Map<number, PendingMessage>
+}
+
+/** Reorders the messages received from one process. */
+export interface Inbox {
+  readonly bootId: number
+  next: number
+  readonly held: Map<number, Message.Direct>
+}
+
+export interface FlushPeer {
+  readonly row: number
+  readonly bootId: number
+  /** The position that the peer has reported in each lane. */
+  readonly positions: Array<number>
+  heardAt: number
+  sentAt: number
+  /** Releases before 0.4.0 report only the highest broadcast that they have, and may have gaps below it. Their reports
+   * count from this time on, which leaves them time to request those gaps. */
+  trustedAt: number
+}
+
+/** The progress of handing our broadcasts to peers before leaving. */
+export interface Flush {
+  readonly lanes: ReadonlyArray<BroadcastLog.Lane>
+  readonly peers: Map<Member.MemberId, FlushPeer>
+  readonly startedAt: number
+  progressAt: number
+}
+
 /** The full protocol state, exposed publicly as `Swim.Swim`.
  * @internal */
 export interface Core {
@@ -168,8 +234,8 @@ export interface Core {
   current: Probe | undefined
   readonly judging: Array<Probe>
   readonly relays: Map<number, Relay>
-  readonly routes: Map<Member.MemberId, Routes.Entry>
-  readonly flaps: Map<Member.MemberId, Flaps.Flap>
+  readonly routes: Map<Member.MemberId, ProbeFailures>
+  readonly flaps: Map<Member.MemberId, Flap>
   // suspicion
   readonly suspicions: Map<number, Suspicion>
   readonly verdicts: Array<Suspicion>
@@ -186,7 +252,7 @@ export interface Core {
   itemSum: number
   // user messages
   readonly log: BroadcastLog.Log
-  readonly burst: Burst.Burst
+  readonly burst: Burst
   /** How many times this member may have missed messages. Counts lost broadcasts and times it was declared dead. */
   gaps: number
   /** The highest incarnation at which peers declared this member dead, or -1. */
@@ -196,8 +262,8 @@ export interface Core {
   repairSet: boolean
   answersLeft: number
   answersRefill: number
-  readonly outboxes: Map<Member.MemberId, Direct.Outbox>
-  readonly inboxes: Map<Member.MemberId, Direct.Inbox>
+  readonly outboxes: Map<Member.MemberId, Outbox>
+  readonly inboxes: Map<Member.MemberId, Inbox>
   directNext: number
   directSet: boolean
   // exchanges
@@ -241,7 +307,7 @@ export interface Core {
   changedTo: number
   lastRepair: number
   // leaving
-  flush: Flush.Flush | undefined
+  flush: Flush | undefined
   leaving: Leaving | undefined
   // pending response to the current packet
   readonly reply: Array<Message.Message>
@@ -353,8 +419,8 @@ const makeMessagingState = (params: Params.Params) => {
     repairSet: false,
     answersLeft: 0,
     answersRefill: -Infinity,
-    outboxes: new Map<Member.MemberId, Direct.Outbox>(),
-    inboxes: new Map<Member.MemberId, Direct.Inbox>(),
+    outboxes: new Map<Member.MemberId, Outbox>(),
+    inboxes: new Map<Member.MemberId, Inbox>(),
     directNext: 0,
     directSet: false
   }
@@ -458,122 +524,3 @@ export const view = (core: Core): number => (core.table.sum + selfHash(core) + c
 /** The hash sent in pings. It excludes tombstones, which can differ between members in normal operation. A missed
  * failure still changes the hash, because the failed member is then counted as live. */
 export const digest = (core: Core): number => (view(core) - core.table.gone) >>> 0
-
-/** How many times to send each update. Large clusters lower this limit under packet loss, to offset the extra relay
- * traffic. */
-export const transmitLimit = (core: Core): number => {
-  const { retransmit, tunedGossip } = core.params
-  const lossy = tunedGossip && retransmit > 3 && clusterSize(core) > 300 && Awareness.isLossy(core.awareness)
-  return Math.max(1, Params.transmitLimit(lossy ? { ...core.params, retransmit: 3 } : core.params, clusterSize(core)))
-}
-
-/** Fills the rest of a packet with gossip, reserving `broadcastShare` for broadcasts. Membership updates go first
- * because receivers reject broadcasts from unknown members. */
-const piggyback = (core: Core, messages: Array<Message.Message>, room: number, below: number): void => {
-  // If no gossip tick is scheduled, there is nothing to send.
-  if (!core.tickSet) return
-  const limit = transmitLimit(core)
-  const fill = { limit, below, now: core.now, into: messages }
-  const share = Math.min(Math.floor(room * core.params.broadcastShare), core.broadcasts.bytes + core.urgent.bytes)
-  const left = room - Gossip.fill(core.updates, { ...fill, room: room - share })
-  if (share > 0) fillBroadcasts(core, { ...fill, room: left })
-}
-
-/** Above this queue size, each broadcast is gossiped fewer times. Members that miss a broadcast as a result request a
- * retransmission. */
-const congestedBytes = 64 * 1024
-const congestedLimit = 4
-
-/** Adds user broadcasts to a packet, urgent ones first. */
-const fillBroadcasts = (core: Core, fill: Gossip.Fill): number => {
-  const used = Gossip.fill(core.urgent, fill)
-  const limit = core.broadcasts.bytes > congestedBytes ? Math.min(congestedLimit, fill.limit) : fill.limit
-  return used + Gossip.fill(core.broadcasts, { ...fill, limit, room: fill.room - used })
-}
-
-export const broadcastsQueued = (core: Core): number => Gossip.length(core.broadcasts) + Gossip.length(core.urgent)
-
-const room = (core: Core): number => core.params.datagramBudget - core.overhead
-
-/** Packs messages into datagrams and sends all but the last, which is returned so that the caller can add to it. */
-const pack = (core: Core, to: Member.Address, messages: ReadonlyArray<Message.Message>) => {
-  let packet: Array<Message.Message> = []
-  let left = room(core)
-  for (const message of messages) {
-    const size = core.sizeOf(message)
-    if (size > room(core)) {
-      reject(core, "oversized-message")
-      continue
-    }
-    if (size > left) {
-      core.out.push({ _tag: "Send", to, messages: packet })
-      packet = []
-      left = room(core)
-    }
-    packet.push(message)
-    left -= size
-  }
-  return { packet, left }
-}
-
-/** Sends messages in as few datagrams as the budget allows and fills the last one with gossip. */
-export const send = (core: Core, to: Member.Address, messages: ReadonlyArray<Message.Message>): void => {
-  const { left, packet } = pack(core, to, messages)
-  piggyback(core, packet, left, Infinity)
-  if (packet.length > 0) core.out.push({ _tag: "Send", to, messages: packet })
-}
-
-/** Like `send`, but without piggybacked gossip. */
-export const sendOnly = (core: Core, to: Member.Address, messages: ReadonlyArray<Message.Message>): void => {
-  const { packet } = pack(core, to, messages)
-  if (packet.length > 0) core.out.push({ _tag: "Send", to, messages: packet })
-}
-
-/** Clusters up to this size send important updates directly to every member, since gossip occasionally misses a
- * member. */
-export const smallCluster = 64
-
-/** Sends a message to all members of a small cluster. */
-export const sendToAll = (core: Core, message: Message.Message): void => {
-  if (!core.params.tellAll || core.table.active > smallCluster) return
-  Members.forEach(core.table, (row) => {
-    if (!Members.isActive(core.table, row)) return
-    core.out.push({ _tag: "Send", to: Members.identity(core.table, row).address, messages: [message] })
-  })
-}
-
-/** Sends a gossip-only packet. Returns false if there was nothing to send. */
-export const sendGossip = (core: Core, to: Member.Address, below: number): boolean => {
-  const packet: Array<Message.Message> = []
-  piggyback(core, packet, room(core), below)
-  if (packet.length === 0) return false
-  core.out.push({ _tag: "Send", to, messages: packet })
-  return true
-}
-
-/** Adds a message to the reply for the packet being processed. */
-export const reply = (core: Core, message: Message.Message): void => {
-  core.reply.push(message)
-}
-
-export const flushReply = (core: Core, to: Member.Address): void => {
-  if (core.reply.length === 0) return
-  send(core, to, core.reply)
-  core.reply.length = 0
-}
-
-/** Limits responses to one per second per address, to bound the traffic that unknown or dead peers can trigger. */
-export const mayRespond = (core: Core, to: Member.Address): boolean => {
-  const key = `${to.host}:${to.port}`
-  const last = core.answered.get(key)
-  if (last !== undefined && core.now - last < 1000) return false
-  if (last === undefined && core.answered.size >= 4096) {
-    for (const oldest of core.answered.keys()) {
-      core.answered.delete(oldest)
-      break
-    }
-  }
-  core.answered.delete(key)
-  core.answered.set(key, core.now)
-  return true
-}

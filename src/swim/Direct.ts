@@ -7,6 +7,7 @@ import * as Core from "./Core.ts"
 import type * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
 import type * as Message from "./Message.ts"
+import * as Outgoing from "./Outgoing.ts"
 import * as Runs from "./Runs.ts"
 import * as Spread from "./Spread.ts"
 
@@ -16,27 +17,6 @@ const maxPeers = 4096
 /** The message kind used to check whether a peer supports our compression algorithm. If it does not, the send fails
  * with "oversized". */
 export const compressionProbe = "shoal/compression"
-
-interface PendingMessage {
-  readonly message: Message.Direct
-  readonly token: number
-  readonly since: number
-  sentAt: number
-}
-
-/** Unacknowledged messages to one member. */
-export interface Outbox {
-  readonly bootId: number
-  next: number
-  readonly waiting: Map<number, PendingMessage>
-}
-
-/** Reorders the messages received from one process. */
-export interface Inbox {
-  readonly bootId: number
-  next: number
-  readonly held: Map<number, Message.Direct>
-}
 
 export interface SendOptions {
   readonly to: Member.MemberId
@@ -78,7 +58,7 @@ export const send = (core: Core.Core, options: SendOptions): void => {
   outbox.next++
   core.directNext = Math.max(core.directNext, outbox.next)
   outbox.waiting.set(message.seq, { message, token, since: core.now, sentAt: core.now })
-  Core.send(core, Members.identity(core.table, row).address, [message])
+  Outgoing.send(core, Members.identity(core.table, row).address, [message])
   if (core.routes.get(to)?.relayed === true) sendThroughRelay(core, row, [message])
   scheduleRetransmit(core)
 }
@@ -90,14 +70,18 @@ const sendThroughRelay = (core: Core.Core, recipient: number, messages: Readonly
     row !== recipient && Members.status(table, row) === "alive" && !routes.has(Members.identity(table, row).id)
   Members.sample(table, core.random, { count: Math.min(1, core.params.relays), accept, into: relays })
   for (const row of relays) {
-    Core.sendOnly(core, Members.identity(table, row).address, messages.map((message) => ({ ...message, relay: true })))
+    Outgoing.sendOnly(
+      core,
+      Members.identity(table, row).address,
+      messages.map((message) => ({ ...message, relay: true }))
+    )
   }
 }
 
 /** Forwards a message or an acknowledgment from one live member to another. */
 const forward = (core: Core.Core, row: number, message: Message.Direct | Message.DirectAck): void => {
   if (row < 0 || !Members.isActive(core.table, row) || target(core, message.from) < 0) return
-  Core.sendOnly(core, Members.identity(core.table, row).address, [message])
+  Outgoing.sendOnly(core, Members.identity(core.table, row).address, [message])
 }
 
 /** Whether a message to the given member would fit in a datagram, even with the largest possible sequence number. */
@@ -114,23 +98,23 @@ const create = (
 }
 
 /** The lowest unacknowledged sequence number. Relies on the map's insertion order. */
-const lowest = (outbox: Outbox): number => {
+const lowest = (outbox: Core.Outbox): number => {
   for (const seq of outbox.waiting.keys()) return seq
   return outbox.next
 }
 
 /** Creates an outbox for a member. If the member has restarted, messages still addressed to its old process fail. */
-const outboxFor = (core: Core.Core, to: Member.MemberId, bootId: number): Outbox | undefined => {
+const outboxFor = (core: Core.Core, to: Member.MemberId, bootId: number): Core.Outbox | undefined => {
   const known = core.outboxes.get(to)
   if (known !== undefined) abandon(core, known, "member-gone")
   else if (core.outboxes.size >= maxPeers) return undefined
   // Start above any sequence number the recipient may have seen from us.
-  const outbox: Outbox = { bootId, next: core.directNext, waiting: new Map() }
+  const outbox: Core.Outbox = { bootId, next: core.directNext, waiting: new Map() }
   core.outboxes.set(to, outbox)
   return outbox
 }
 
-const abandon = (core: Core.Core, outbox: Outbox, error: Failure): void => {
+const abandon = (core: Core.Core, outbox: Core.Outbox, error: Failure): void => {
   for (const { token } of outbox.waiting.values()) complete(core, token, error)
   outbox.waiting.clear()
 }
@@ -158,7 +142,7 @@ export const onTimer = (core: Core.Core): void => {
   if (open) scheduleRetransmit(core)
 }
 
-const retransmit = (core: Core.Core, outbox: Outbox, row: number): void => {
+const retransmit = (core: Core.Core, outbox: Core.Outbox, row: number): void => {
   for (const [seq, waiting] of outbox.waiting) {
     if (core.now - waiting.since > core.params.broadcastAge) {
       outbox.waiting.delete(seq)
@@ -173,7 +157,7 @@ const retransmit = (core: Core.Core, outbox: Outbox, row: number): void => {
     again.push(waiting.message.base === base ? waiting.message : { ...waiting.message, base })
   }
   if (again.length === 0) return
-  Core.send(core, Members.identity(core.table, row).address, again)
+  Outgoing.send(core, Members.identity(core.table, row).address, again)
   sendThroughRelay(core, row, again)
 }
 
@@ -213,14 +197,14 @@ export const receive = (core: Core.Core, message: Message.Direct, from: Member.A
   }
   const { compression } = core
   const ack = { _tag: "DirectAck", from: core.self.id, bootId: message.bootId, seq: message.seq } as const
-  Core.reply(core, message.kind === compressionProbe && compression !== undefined ? { ...ack, compression } : ack)
+  Outgoing.reply(core, message.kind === compressionProbe && compression !== undefined ? { ...ack, compression } : ack)
   if (message.seq >= inbox.next) inbox.held.set(message.seq, message)
   deliver(core, inbox, message.base)
 }
 
 /** Delivers messages in order, skipping gaps below `base`. A peer could send a huge `base`, so this iterates over
  * the buffered messages instead of over sequence numbers. */
-const deliver = (core: Core.Core, inbox: Inbox, base: number): void => {
+const deliver = (core: Core.Core, inbox: Core.Inbox, base: number): void => {
   if (inbox.next < base) {
     const below = [...inbox.held.keys()].filter((seq) => seq < base)
     for (const seq of below.toSorted((a, b) => a - b)) take(core, inbox, seq)
@@ -229,7 +213,7 @@ const deliver = (core: Core.Core, inbox: Inbox, base: number): void => {
   while (inbox.held.has(inbox.next)) take(core, inbox, inbox.next++)
 }
 
-const take = (core: Core.Core, inbox: Inbox, seq: number): void => {
+const take = (core: Core.Core, inbox: Core.Inbox, seq: number): void => {
   const message = inbox.held.get(seq)
   inbox.held.delete(seq)
   if (message !== undefined) Core.notify(core, { _tag: "Received", message })

@@ -11,13 +11,6 @@ const minQuarantine = 60_000
 const maxQuarantine = 3_600_000
 const maxEntries = 4096
 
-export interface Flap {
-  diedAt: number
-  /** The duration of the last quarantine, or 0. */
-  length: number
-  until: number
-}
-
 /** A member that failed at least twice within two minutes. */
 export interface Quarantined {
   readonly id: Member.MemberId

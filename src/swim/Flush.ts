@@ -10,30 +10,12 @@ import * as Core from "./Core.ts"
 import type * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
 import type * as Message from "./Message.ts"
+import * as Outgoing from "./Outgoing.ts"
 import { isJoining } from "./Recovery.ts"
 import type * as Signal from "./Signal.ts"
 
 /** A flush ends after `leaveTimeout` without progress, and after this many times `leaveTimeout` at the latest. */
 export const maxTimeouts = 4
-
-interface Peer {
-  readonly row: number
-  readonly bootId: number
-  /** The position that the peer has reported in each lane. */
-  readonly positions: Array<number>
-  heardAt: number
-  sentAt: number
-  /** Releases before 0.4.0 report only the highest broadcast that they have, and may have gaps below it. Their reports
-   * count from this time on, which leaves them time to request those gaps. */
-  trustedAt: number
-}
-
-export interface Flush {
-  readonly lanes: ReadonlyArray<Log.Lane>
-  readonly peers: Map<Member.MemberId, Peer>
-  readonly startedAt: number
-  progressAt: number
-}
 
 /** Whether a lane was in use shortly before `time`, or since. Regular repair has dealt with older broadcasts. */
 const isRecent = (core: Core.Core, lane: Log.Lane, time: number): boolean =>
@@ -48,7 +30,7 @@ const cutOff = (core: Core.Core, lanes: ReadonlyArray<Log.Lane>): ReadonlyArray<
     const failedAt = now - Members.age(table, row, now)
     if (lanes.some((lane) => isRecent(core, lane, failedAt))) ids.push(Members.identity(table, row).id)
   })
-  return ids.slice(0, Core.smallCluster)
+  return ids.slice(0, Outgoing.smallCluster)
 }
 
 export const start = (core: Core.Core): void => {
@@ -70,13 +52,13 @@ export const onTimer = (core: Core.Core): void => {
 }
 
 /** Drops the peers that are gone, and adds others up to the size of a small cluster. */
-const peersOf = (core: Core.Core, { peers }: Flush): ReadonlyArray<Peer> => {
+const peersOf = (core: Core.Core, { peers }: Core.Flush): ReadonlyArray<Core.FlushPeer> => {
   const { table } = core
   for (const [id, { bootId, row }] of peers) {
     if (!Members.isActive(table, row) || Members.identity(table, row).bootId !== bootId) peers.delete(id)
   }
   const rows: Array<number> = []
-  const count = Math.min(table.active, Core.smallCluster) - peers.size
+  const count = Math.min(table.active, Outgoing.smallCluster) - peers.size
   const accept = (row: number): boolean => !peers.has(Members.identity(table, row).id)
   if (count > 0) Members.sample(table, core.random, { count, accept, into: rows })
   for (const row of rows) {
@@ -86,18 +68,23 @@ const peersOf = (core: Core.Core, { peers }: Flush): ReadonlyArray<Peer> => {
   return [...peers.values()]
 }
 
-const behind = (peer: Peer, lane: Log.Lane): number => lane.next - (peer.positions[lane.lane] ?? 0)
+const behind = (peer: Core.FlushPeer, lane: Log.Lane): number => lane.next - (peer.positions[lane.lane] ?? 0)
 
-const send = (core: Core.Core, peer: Peer, lane: Log.Lane, broadcasts: ReadonlyArray<Message.Message>): void => {
+const send = (
+  core: Core.Core,
+  peer: Core.FlushPeer,
+  lane: Log.Lane,
+  broadcasts: ReadonlyArray<Message.Message>
+): void => {
   const { bootId, id } = core.self
   const have = new Uint8Array(0)
   const want: Message.Want = { _tag: "Want", from: id, origin: id, bootId, lane: lane.lane, low: lane.next, have }
   const { address } = Members.identity(core.table, peer.row)
-  Core.sendOnly(core, address, [Broadcasts.haveOf(core, lane), ...broadcasts, want])
+  Outgoing.sendOnly(core, address, [Broadcasts.haveOf(core, lane), ...broadcasts, want])
 }
 
 /** Records a peer's progress in one of our lanes, and sends it the next broadcasts. */
-export const onReport = (core: Core.Core, flush: Flush, message: Message.Have | Message.Want): void => {
+export const onReport = (core: Core.Core, flush: Core.Flush, message: Message.Have | Message.Want): void => {
   const peer = flush.peers.get(message.from)
   const lane = Log.find(core.log, message)
   if (peer === undefined || lane === undefined || !flush.lanes.includes(lane)) return
@@ -120,11 +107,14 @@ export const onReport = (core: Core.Core, flush: Flush, message: Message.Have | 
 }
 
 /** Returns `undefined` while the flush is in progress, and otherwise its result. */
-export const outcome = (core: Core.Core, flush: Flush): { readonly unconfirmed?: Signal.Unconfirmed } | undefined => {
+export const outcome = (
+  core: Core.Core,
+  flush: Core.Flush
+): { readonly unconfirmed?: Signal.Unconfirmed } | undefined => {
   const { lanes, progressAt, startedAt } = flush
   if (lanes.length === 0) return {}
   const { now, params: { leaveTimeout, probeTimeout } } = core
-  const missing = (peer?: Peer): number =>
+  const missing = (peer?: Core.FlushPeer): number =>
     lanes.reduce((sum, lane) => sum + (peer === undefined ? lane.next : behind(peer, lane)), 0)
   const isLate = now >= Math.min(progressAt + leaveTimeout, startedAt + maxTimeouts * leaveTimeout)
   const peers = peersOf(core, flush)

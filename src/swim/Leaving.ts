@@ -4,6 +4,7 @@ import * as Core from "./Core.ts"
 import * as Flush from "./Flush.ts"
 import type * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
+import * as Outgoing from "./Outgoing.ts"
 import * as Recovery from "./Recovery.ts"
 import * as Spread from "./Spread.ts"
 
@@ -16,7 +17,7 @@ export const start = (core: Core.Core): void => {
 }
 
 /** Announces the leave once the flush is over. */
-export const checkFlush = (core: Core.Core, flush: Flush.Flush): void => {
+export const checkFlush = (core: Core.Core, flush: Core.Flush): void => {
   const outcome = Flush.outcome(core, flush)
   if (outcome === undefined) return
   const { leaveTimeout, probeTimeout } = core.params
@@ -32,7 +33,7 @@ export const checkFlush = (core: Core.Core, flush: Flush.Flush): void => {
     exchangeUntil: Math.min(until, core.now + core.params.probeTimeout)
   }
   Spread.update(core, core.self.id, Core.selfLeft(core))
-  notifyPeers(core, core.params.tellAll && core.table.active <= Core.smallCluster ? core.table.active : 0)
+  notifyPeers(core, core.params.tellAll && core.table.active <= Outgoing.smallCluster ? core.table.active : 0)
   Recovery.syncBeforeLeave(core)
 }
 
@@ -50,7 +51,7 @@ const notifyPeers = (core: Core.Core, atLeast: number): void => {
       into: targets
     })
   }
-  for (const row of targets) Core.send(core, Members.identity(core.table, row).address, [Core.selfLeft(core)])
+  for (const row of targets) Outgoing.send(core, Members.identity(core.table, row).address, [Core.selfLeft(core)])
   const again = Math.min(core.params.probeTimeout / 2, 100, leaving.until - core.now)
   Core.timer(core, Math.max(1, again), Core.Kind.leave)
 }

@@ -6,8 +6,9 @@ import * as Core from "./Core.ts"
 import * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
 import type * as Message from "./Message.ts"
+import * as Outgoing from "./Outgoing.ts"
 
-const limit = Core.smallCluster
+const limit = Outgoing.smallCluster
 /** Milliseconds between batches. Each batch costs one packet per member. */
 const batchInterval = 30
 
@@ -56,6 +57,6 @@ export const introduce = (core: Core.Core): void => {
     const { address } = Members.identity(core.table, row)
     const own = last.find(({ alive }) => Member.sameAddress(alive.address, address))
     const news = own === undefined ? last : since(own.before).filter((one) => one !== own)
-    Core.sendOnly(core, address, news.map(({ alive }) => alive))
+    Outgoing.sendOnly(core, address, news.map(({ alive }) => alive))
   })
 }

@@ -7,6 +7,7 @@ import * as Core from "./Core.ts"
 import type * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
 import type * as Message from "./Message.ts"
+import * as Outgoing from "./Outgoing.ts"
 import * as Prng from "./Prng.ts"
 import * as Routes from "./Routes.ts"
 import * as Rumor from "./Rumor.ts"
@@ -58,7 +59,7 @@ const begin = (core: Core.Core, row: number, regular: boolean): Core.Probe => {
     stream: 0
   }
   core.probes.set(probe.seq, probe)
-  Core.send(core, target.address, withAccusation(core, row, ping(core, probe.seq, target.id)))
+  Outgoing.send(core, target.address, withAccusation(core, row, ping(core, probe.seq, target.id)))
   Core.timer(core, probe.timeout, Core.Kind.probeTimeout, probe.seq)
   return probe
 }
@@ -129,7 +130,7 @@ export const onTimeout = (core: Core.Core, seq: number, openStream: (probe: Core
   if (relayed.length > 0) probe.relaySeq = Core.nextSeq(core)
   for (const row of relayed) {
     probe.relays.push(row)
-    Core.send(core, Members.identity(core.table, row).address, [{
+    Outgoing.send(core, Members.identity(core.table, row).address, [{
       _tag: "PingReq",
       seq: probe.relaySeq,
       target: target.id,
@@ -189,7 +190,7 @@ export const onAck = (core: Core.Core, seq: number, by: "datagram" | "stream"): 
   if (relay !== undefined) {
     if (relay.acked) return
     relay.acked = true
-    return Core.send(core, relay.origin, [{ _tag: "Ack", seq: relay.originSeq, digest: Core.digest(core) }])
+    return Outgoing.send(core, relay.origin, [{ _tag: "Ack", seq: relay.originSeq, digest: Core.digest(core) }])
   }
   const probe = core.probes.get(seq) ?? relayedProbe(core, seq)
   if (probe === undefined) return
@@ -217,7 +218,7 @@ export const onPingReq = (core: Core.Core, message: Message.PingReq, from: Membe
   const seq = Core.nextSeq(core)
   core.relays.set(seq, { origin: from, originSeq: message.seq, acked: false })
   const row = Members.find(core.table, message.target)
-  Core.send(core, message.address, withAccusation(core, row, ping(core, seq, message.target)))
+  Outgoing.send(core, message.address, withAccusation(core, row, ping(core, seq, message.target)))
   // Cap the lifetime so that a forged request cannot tie up a relay slot.
   const left = Math.min(message.left, core.params.probeInterval * (core.params.awarenessMax + 1))
   if (core.params.nacks) Core.timer(core, left * nackAt, Core.Kind.nack, seq)
@@ -226,7 +227,7 @@ export const onPingReq = (core: Core.Core, message: Message.PingReq, from: Membe
 
 export const onNackTimer = (core: Core.Core, seq: number): void => {
   const relay = core.relays.get(seq)
-  if (relay !== undefined && !relay.acked) Core.send(core, relay.origin, [{ _tag: "Nack", seq: relay.originSeq }])
+  if (relay !== undefined && !relay.acked) Outgoing.send(core, relay.origin, [{ _tag: "Nack", seq: relay.originSeq }])
 }
 
 const askTargets: Array<number> = []
@@ -235,12 +236,12 @@ const askTargets: Array<number> = []
 export const ask = (core: Core.Core, suspicion: Core.Suspicion): void => {
   const { row } = suspicion
   const suspect = Members.identity(core.table, row)
-  Core.send(core, suspect.address, withAccusation(core, row, ping(core, Core.nextSeq(core), suspect.id)))
+  Outgoing.send(core, suspect.address, withAccusation(core, row, ping(core, Core.nextSeq(core), suspect.id)))
   askTargets.length = 0
   const count = Math.max(1, relays(core))
   Members.sample(core.table, core.random, { count, accept: (other) => other !== row, into: askTargets })
   for (const other of askTargets) {
-    Core.send(core, Members.identity(core.table, other).address, [{
+    Outgoing.send(core, Members.identity(core.table, other).address, [{
       _tag: "Ask",
       id: suspect.id,
       bootId: suspicion.bootId,

@@ -4,6 +4,7 @@ import * as Core from "./Core.ts"
 import * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
 import * as Newcomers from "./Newcomers.ts"
+import * as Outgoing from "./Outgoing.ts"
 import * as Params from "./Params.ts"
 import * as Prng from "./Prng.ts"
 import * as Rumor from "./Rumor.ts"
@@ -221,7 +222,7 @@ export const onWho = (core: Core.Core): void => {
     core.incarnation++
     Rumor.announce(core)
   }
-  Core.reply(core, Core.selfAlive(core))
+  Outgoing.reply(core, Core.selfAlive(core))
 }
 
 export const schedulePushPull = (core: Core.Core, within?: number): void => {
@@ -329,7 +330,7 @@ export const onDead = (core: Core.Core, timer: number): void => {
     for (const row of chosen) {
       const { address, id } = Members.identity(core.table, row)
       const { bootId, id: from } = core.self
-      Core.send(core, address, [
+      Outgoing.send(core, address, [
         { _tag: "Ping", seq: Core.nextSeq(core), target: id, from, bootId, digest: Core.digest(core) },
         Rumor.stateOf(core, row)
       ])

@@ -19,15 +19,6 @@ export interface Route {
   readonly lasted: number
 }
 
-export interface Entry {
-  failed: number
-  relayed: boolean
-  stream: boolean
-  readonly since: number
-  /** Whether `DatagramsLost` has been emitted. */
-  reported: boolean
-}
-
 /** After this many consecutive failures, datagrams to a peer are assumed to be blocked rather than randomly lost. */
 const blockedAfter = 6
 

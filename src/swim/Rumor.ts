@@ -10,6 +10,7 @@ import * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
 import type * as Message from "./Message.ts"
 import * as Newcomers from "./Newcomers.ts"
+import * as Outgoing from "./Outgoing.ts"
 import * as Params from "./Params.ts"
 import * as Spread from "./Spread.ts"
 import * as Suspicion from "./Suspicion.ts"
@@ -43,7 +44,7 @@ const refute = (core: Core.Core, accused: number, from: Member.Address | undefin
     Awareness.apply(core.awareness, 1)
     Spread.update(core, core.self.id, Core.selfAlive(core))
   }
-  if (from !== undefined) Core.reply(core, Core.selfAlive(core))
+  if (from !== undefined) Outgoing.reply(core, Core.selfAlive(core))
 }
 
 /** Refutes a claim that we are not alive. Peers stop gossiping to a member that they consider dead or departed. After
@@ -78,19 +79,19 @@ const onSameName = (core: Core.Core, other: Member.Member, from: Member.Address 
     // Peers ignore us if the dead process started later than we did, so in that case move our start time past it.
     if (older || core.status === "left") return
     outrank(core, other)
-    if (from !== undefined) Core.reply(core, Core.selfAlive(core))
+    if (from !== undefined) Outgoing.reply(core, Core.selfAlive(core))
     return
   }
   if (Member.sameAddress(other.address, core.self.address)) {
     // The address is ours, so this is our previous process. If the clock was set back, that process appears newer than
     // this one, and peers would keep its entry instead of ours.
     if (!older && core.status !== "left") outrank(core, other)
-    if (from !== undefined) Core.reply(core, Core.selfAlive(core))
+    if (from !== undefined) Outgoing.reply(core, Core.selfAlive(core))
     return
   }
   const rank = core.precedence?.(other, core.self) ?? 0
   if (rank === 0 ? older : rank > 0) return onRival(core, other, from)
-  Core.send(core, other.address, [Core.selfAlive(core)])
+  Outgoing.send(core, other.address, [Core.selfAlive(core)])
 }
 
 /** Handles a report of a process that has our name and takes precedence over us. The report may be outdated, so we
@@ -102,7 +103,7 @@ const onRival = (core: Core.Core, other: Member.Member, from: Member.Address | u
   if (core.rival?.bootId !== other.bootId) core.rival = { bootId: other.bootId, since: core.now }
   const itself = from !== undefined && Member.sameAddress(from, other.address)
   if (!itself && core.now - core.rival.since < detectionBound(core.params, Core.clusterSize(core))) {
-    if (Core.mayRespond(core, other.address)) Core.send(core, other.address, [Core.selfAlive(core)])
+    if (Outgoing.mayRespond(core, other.address)) Outgoing.send(core, other.address, [Core.selfAlive(core)])
     return
   }
   core.conflicted = true
@@ -146,9 +147,9 @@ const replaces = (core: Core.Core, row: number, claim: Member.Member, source: So
   // old process. A process that started earlier has to wait for the current one to exit.
   if (newer && claim.status === "alive" && (core.precedence?.(claim, current) ?? 0) > 0) return true
   // The name is taken or the claim is outdated. Tell the claimant which process currently holds the name.
-  if (current.status !== "suspect" && source.from !== undefined && Core.mayRespond(core, claim.address)) {
+  if (current.status !== "suspect" && source.from !== undefined && Outgoing.mayRespond(core, claim.address)) {
     const known: Message.Message = current.status === "alive" ? stateOf(core, row) : state(core, row)
-    Core.send(core, claim.address, [known])
+    Outgoing.send(core, claim.address, [known])
   }
   return false
 }
@@ -320,7 +321,7 @@ export const forget = (core: Core.Core, id: Member.MemberId): void => {
 /** Sends the current state to a peer that gossiped a stale claim, at most once per second. */
 const correct = (core: Core.Core, row: number, order: number, source: Source): void => {
   if (order === 0 || source.from === undefined || !core.params.corrections) return
-  if (Core.mayRespond(core, source.from)) Core.reply(core, stateOf(core, row))
+  if (Outgoing.mayRespond(core, source.from)) Outgoing.reply(core, stateOf(core, row))
 }
 
 const toClaim = ({ bootId, id, incarnation }: Claim): Claim => ({ id, bootId, incarnation })

@@ -8,6 +8,7 @@ import * as Core from "./Core.ts"
 import * as Gossip from "./Gossip.ts"
 import * as Members from "./Members.ts"
 import type * as Message from "./Message.ts"
+import * as Outgoing from "./Outgoing.ts"
 import * as Prng from "./Prng.ts"
 
 const targets: Array<number> = []
@@ -17,7 +18,7 @@ const targets: Array<number> = []
  * of a 1,000-member cluster. */
 const eagerBelow = (core: Core.Core): number => {
   const fanout = core.params.gossipFanout
-  const limit = Core.transmitLimit(core)
+  const limit = Outgoing.transmitLimit(core)
   return Math.max(1, Math.min(4 * fanout, limit - 2) - fanout + 1)
 }
 
@@ -30,7 +31,7 @@ const wakeTick = (core: Core.Core): void => {
 
 /** Resumes gossiping anything that was queued while we had no peers. */
 export const resume = (core: Core.Core): void => {
-  if (Gossip.length(core.updates) > 0 || Core.broadcastsQueued(core) > 0) wakeTick(core)
+  if (Gossip.length(core.updates) > 0 || Outgoing.broadcastsQueued(core) > 0) wakeTick(core)
 }
 
 const wakeEager = (core: Core.Core): void => {
@@ -44,7 +45,7 @@ const wakeEager = (core: Core.Core): void => {
 export const update = (core: Core.Core, subject: string, message: Message.Message, sentToAll = false): void => {
   const size = core.sizeOf(message)
   const limit = core.params.datagramBudget - core.overhead
-  const sent = sentToAll ? Math.min(eagerBelow(core), Core.transmitLimit(core) - 1) : 0
+  const sent = sentToAll ? Math.min(eagerBelow(core), Outgoing.transmitLimit(core) - 1) : 0
   if (!Gossip.add(core.updates, { key: subject, message, size, limit, now: core.now, sent })) {
     return Core.reject(core, "oversized-update")
   }
@@ -94,13 +95,13 @@ const round = (core: Core.Core, below: number): number => {
   let sent = 0
   for (const row of targets) {
     // Each send increments the transmit counts, so raise the threshold to give every target the same entries.
-    if (Core.sendGossip(core, Members.identity(core.table, row).address, below + sent)) sent++
+    if (Outgoing.sendGossip(core, Members.identity(core.table, row).address, below + sent)) sent++
   }
   return sent
 }
 
 export const onTick = (core: Core.Core): void => {
-  const isQuiet = Gossip.length(core.updates) === 0 && Core.broadcastsQueued(core) === 0
+  const isQuiet = Gossip.length(core.updates) === 0 && Outgoing.broadcastsQueued(core) === 0
   // Stop the timer until there is a new update or peer.
   if (isQuiet || core.table.active === 0) {
     core.tickSet = false

@@ -18,6 +18,7 @@ import * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
 import type * as Message from "./Message.ts"
 import * as Newcomers from "./Newcomers.ts"
+import * as Outgoing from "./Outgoing.ts"
 import type * as Params from "./Params.ts"
 import * as Prng from "./Prng.ts"
 import * as Probe from "./Probe.ts"
@@ -143,7 +144,7 @@ export const health = (core: Swim): Health => ({
   probeLoss: Awareness.loss(core.awareness),
   suspicions: core.suspicions.size,
   updatesQueued: Gossip.length(core.updates),
-  broadcastsQueued: Core.broadcastsQueued(core) + core.burst.queue.length,
+  broadcastsQueued: Outgoing.broadcastsQueued(core) + core.burst.queue.length,
   broadcastsMissed: core.log.missed,
   alive: core.table.counts[0],
   suspect: core.table.counts[1],
@@ -169,7 +170,7 @@ export const step = (core: Swim, input: Input, out: Array<Output>): void => {
   switch (input._tag) {
     case "Received": {
       for (const message of input.messages) receive(core, message, input.from)
-      Core.flushReply(core, input.from)
+      Outgoing.flushReply(core, input.from)
       break
     }
     case "Drained": {
@@ -317,7 +318,7 @@ const judge = (core: Core.Core): void => {
     const { id } = Members.identity(core.table, suspicion.row)
     const { bootId, incarnation } = suspicion
     Rumor.claim(core, { id, bootId, incarnation }, "dead", { spread: true })
-    Core.sendToAll(core, { _tag: "Dead", id, bootId, incarnation, from: core.self.id })
+    Outgoing.sendToAll(core, { _tag: "Dead", id, bootId, incarnation, from: core.self.id })
     Recovery.scheduleDead(core, true)
   }
 }
@@ -396,15 +397,15 @@ const receive = (core: Core.Core, message: Message.Message, from: Member.Address
  * unknown, asks it to identify itself. */
 const onPing = (core: Core.Core, message: Message.Ping, from: Member.Address): void => {
   if (message.target !== core.self.id) return Core.reject(core, "ping-for-another", from)
-  Core.reply(core, { _tag: "Ack", seq: message.seq, digest: Core.digest(core) })
-  for (const have of Broadcasts.heads(core)) Core.reply(core, have)
+  Outgoing.reply(core, { _tag: "Ack", seq: message.seq, digest: Core.digest(core) })
+  for (const have of Broadcasts.heads(core)) Outgoing.reply(core, have)
   if (message.from === core.self.id) return
-  if (core.status === "left") return Core.reply(core, Core.selfLeft(core))
+  if (core.status === "left") return Outgoing.reply(core, Core.selfLeft(core))
   const row = Members.findRun(core.table, message.from, message.bootId)
   const known = row >= 0 && Members.identity(core.table, row).bootId === message.bootId
   if (known && Members.status(core.table, row) === "alive") return Recovery.compare(core, message.digest, row)
-  if ((!known && !core.params.corrections) || !Core.mayRespond(core, from)) return
-  Core.reply(core, known ? Rumor.stateOf(core, row) : { _tag: "Who" })
+  if ((!known && !core.params.corrections) || !Outgoing.mayRespond(core, from)) return
+  Outgoing.reply(core, known ? Rumor.stateOf(core, row) : { _tag: "Who" })
 }
 
 const onSuspect = (core: Core.Core, message: Message.Suspect, from: Member.Address): void => {
@@ -421,7 +422,7 @@ const onLeft = (core: Core.Core, message: Message.Left, from: Member.Address): v
   if (!message.own || row < 0 || Members.status(core.table, row) !== "left") return
   const { bootId } = Members.identity(core.table, row)
   // Reply to the packet's source address, which may differ from the advertised one.
-  if (bootId === message.bootId) Core.reply(core, { _tag: "LeftAck", bootId, from: core.self.id })
+  if (bootId === message.bootId) Outgoing.reply(core, { _tag: "LeftAck", bootId, from: core.self.id })
 }
 
 /** Responds with newer state for the suspect, if we have any. Otherwise, gossips the suspicion so that the suspect can
@@ -431,9 +432,9 @@ const onAsk = (core: Core.Core, message: Message.Ask, from: Member.Address): voi
   const row = Members.find(core.table, message.id)
   if (row < 0) return
   const known = Members.member(core.table, row)
-  if (known.bootId !== message.bootId) return Core.reply(core, Rumor.stateOf(core, row))
+  if (known.bootId !== message.bootId) return Outgoing.reply(core, Rumor.stateOf(core, row))
   const asked = { incarnation: message.incarnation, status: "suspect" } as const
-  if (Member.compareState(known, asked) > 0) return Core.reply(core, Rumor.stateOf(core, row))
+  if (Member.compareState(known, asked) > 0) return Outgoing.reply(core, Rumor.stateOf(core, row))
   onSuspect(core, { ...message, _tag: "Suspect" }, from)
 }
 

@@ -269,3 +269,10 @@ export type Output =
   | { readonly _tag: "Reply"; readonly ask: number; readonly answer: Answer }
   /** Counts a rejected or ignored input. */
   | { readonly _tag: "Rejected"; readonly reason: string }
+
+/** The inputs with the given tags. */
+export type Of<Tag extends Input["_tag"]> = Extract<Input, { readonly _tag: Tag }>
+
+export const reply = (out: Array<Output>, ask: number, answer: Answer): void => {
+  out.push({ _tag: "Reply", ask, answer })
+}

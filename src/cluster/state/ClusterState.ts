@@ -2,9 +2,9 @@
  * leases.
  *
  * `step` mutates the state and emits outputs for `ClusterActor` to execute. Invariants: R1, R2, R5. */
-import type { MemberId, Run } from "../../swim/Member.ts"
+import type { Run } from "../../swim/Member.ts"
 import * as Claim from "./Claim.ts"
-import type { Answer, Input, Output, Where } from "./ClusterMessage.ts"
+import { type Input, type Of, type Output, reply } from "./ClusterMessage.ts"
 import type { ClusterView, Role } from "./ClusterView.ts"
 import * as Election from "./Election.ts"
 import * as ElectionState from "./ElectionState.ts"
@@ -13,9 +13,9 @@ import * as Leases from "./Leases.ts"
 import * as PendingRegistrations from "./PendingRegistrations.ts"
 import * as Registrations from "./Registrations.ts"
 import * as Reign from "./Reign.ts"
-import * as Rendezvous from "./Rendezvous.ts"
 import * as Replica from "./Replica.ts"
 import * as RoleOf from "./Role.ts"
+import * as RouteLookup from "./RouteLookup.ts"
 import * as RoutingTable from "./RoutingTable.ts"
 import type { Entry } from "./RoutingTable.ts"
 import * as Topology from "./Topology.ts"
@@ -40,13 +40,7 @@ export interface Options {
   readonly rebuilt?: boolean | undefined
 }
 
-export interface ClusterState {
-  readonly self: Run
-  readonly topology: Topology.Topology
-  readonly election: ElectionState.ElectionState
-  readonly replica: Replica.Replica
-  readonly registrations: Registrations.Registrations
-  readonly leases: Leases.Leases
+export interface ClusterState extends RouteLookup.Parts {
   readonly succession: HandoverDriver.HandoverDriver
   readonly heir: PendingRegistrations.PendingRegistrations
   role: Role
@@ -56,8 +50,6 @@ export interface ClusterState {
   servedUnder: Reign.Reign | undefined
   changed: boolean
   started: boolean
-  /** When each node was last asked to register again. */
-  readonly reminded: Map<MemberId, number>
   timer: number
 }
 
@@ -95,7 +87,7 @@ export const step = (self: ClusterState, input: Input, out: Array<Output>): void
     HandoverDriver.cancel(self, "the process was paused", now, out)
   }
   apply(self, input, out)
-  if (isLookup(input)) return // Lookups do not affect roles or timers.
+  if (RouteLookup.isLookup(input)) return // Lookups do not affect roles or timers.
   if (Topology.refresh(self.topology, self.election.reign, now)) self.changed = true
   // A new reign changes the roles, so evaluate the election again.
   for (let turn = 0; turn < 3; turn++) {
@@ -183,17 +175,8 @@ const apply = (self: ClusterState, input: Input, out: Array<Output>): void => {
     case "LeaseAsked":
     case "LeaseRenewed":
     case "LeaseEnded":
-      return applyLookup(self, input, out)
+      return RouteLookup.apply(self, input, out)
   }
-}
-
-const isLookup = ({ _tag }: Input): boolean =>
-  _tag === "Locate" || _tag === "Query" || _tag === "LeaseAsked" || _tag === "LeaseRenewed" || _tag === "LeaseEnded"
-
-type Of<Tag extends Input["_tag"]> = Extract<Input, { readonly _tag: Tag }>
-
-const reply = (out: Array<Output>, ask: number, answer: Answer): void => {
-  out.push({ _tag: "Reply", ask, answer })
 }
 
 const applyMembers = (self: ClusterState, input: Of<"Members" | "MemberChanged" | "MemberForgotten">): void => {
@@ -363,92 +346,6 @@ const applyReplication = (
   }
 }
 
-/** The maximum number of nodes to try per lookup. */
-const maxTargets = 3
-
-const toRun = ({ bootId, id }: Run): Run => ({ id, bootId })
-
-/** Resolves a lookup without changing the state. Returns undefined if a start lease is needed or the caller must
- * register its routes again. `from` is set for remote callers. */
-export const tryLookup = (
-  self: ClusterState,
-  version: string,
-  from?: { readonly run: Run; readonly live: number }
-): Where | undefined => {
-  if (self.role === "worker") return from === undefined ? askReplica(self) : undefined
-  if (from !== undefined && isForgotten(self, from)) return undefined
-  const nodes = RoutingTable.nodes(self.replica.table, version, (run) => Topology.isActive(self.topology, run))
-  return nodes.length === 0 ? undefined : { _tag: "Known", nodes }
-}
-
-/** Worker nodes have no routing table, so they query a replica. */
-const askReplica = (self: ClusterState): Where => {
-  const replicas = Rendezvous.order(self.self.id, Topology.keepers(self.topology), maxTargets)
-  if (replicas.length === 0) return { _tag: "Granted" }
-  return { _tag: "AskReplica", to: replicas.map(toRun), live: Registrations.acknowledged(self.registrations) }
-}
-
-const where = (self: ClusterState, version: string, asker: Run, now: number): Where => {
-  const known = tryLookup(self, version)
-  if (known !== undefined) return known
-  const homes = Rendezvous.order(version, Topology.keepers(self.topology), maxTargets)
-  // Try only the nodes that rank ahead of this node. If none responds, this node grants the lease itself.
-  const others = homes.slice(0, homes.findIndex((home) => home.id === self.self.id) >>> 0)
-  return others.length === 0 ? lease(self, version, asker, now) : { _tag: "AskHome", to: others.map(toRun) }
-}
-
-const lease = (self: ClusterState, version: string, asker: Run, now: number): Where => {
-  const counts = (run: Run) => Topology.isActive(self.topology, run)
-  const nodes = RoutingTable.nodes(self.replica.table, version, counts)
-  return nodes.length > 0 ? { _tag: "Known", nodes } : Leases.acquire(self.leases, version, asker, now, counts)
-}
-
-const applyLookup = (
-  self: ClusterState,
-  input: Of<"Locate" | "Query" | "LeaseAsked" | "LeaseRenewed" | "LeaseEnded">,
-  out: Array<Output>
-): void => {
-  const { now, version } = input
-  switch (input._tag) {
-    case "Locate":
-      return reply(out, input.ask, { _tag: "Located", where: where(self, version, self.self, now) })
-    case "Query": {
-      requestReregistration(self, input, out)
-      // If the caller mistook this worker node for a replica, handle the lease here to avoid another hop.
-      const found = self.role === "worker"
-        ? lease(self, version, input.from, now)
-        : where(self, version, input.from, now)
-      return reply(out, input.ask, { _tag: "Located", where: found })
-    }
-    case "LeaseAsked":
-      return reply(out, input.ask, { _tag: "Located", where: lease(self, version, input.from, now) })
-    case "LeaseRenewed":
-      return reply(out, input.ask, {
-        _tag: "Renewed",
-        held: Leases.renew(self.leases, version, input.from, now)
-      })
-    case "LeaseEnded":
-      return Leases.end(self.leases, version, input.from)
-  }
-}
-
-/** Whether a node reports that it has registered routes, but the local routing table has none of them. */
-const isForgotten = (self: ClusterState, { live, run }: { readonly run: Run; readonly live: number }): boolean =>
-  live > 0 && RoutingTable.liveOf(self.replica.table, run) === 0
-
-/** Asks a node to register its routes again if they are missing from the local routing table. */
-const requestReregistration = (self: ClusterState, { from, live, now }: Of<"Query">, out: Array<Output>): void => {
-  const { reign } = self.election
-  if (self.role === "worker" || reign === undefined || !isForgotten(self, { run: from, live })) return
-  if (now - (self.reminded.get(from.id) ?? Number.NEGATIVE_INFINITY) < remindInterval) return
-  if (self.reminded.size >= maxReminded) self.reminded.clear()
-  self.reminded.set(from.id, now)
-  out.push({ _tag: "SendReregister", to: from, reign })
-}
-
-const remindInterval = 5000
-const maxReminded = 4096
-
 const jitter = (self: ClusterState, within: number): number => Math.floor(ElectionState.draw(self.election) * within)
 
 const settleRole = (self: ClusterState, now: number, out: Array<Output>): void => {
@@ -531,37 +428,3 @@ export const view = (self: ClusterState): ClusterView => ({
   lost: Topology.lost(self.topology)?.id,
   members: Topology.memberViews(self.topology)
 })
-
-/** Counts the live routes on active nodes. */
-export const routes = (self: ClusterState): number =>
-  self.role === "worker"
-    ? self.registrations.live
-    : RoutingTable.count(self.replica.table, (run) => Topology.isActive(self.topology, run))
-
-/** Iterates over the known versions. A worker node knows only its own. */
-export const versions = (self: ClusterState): Iterator<string> =>
-  self.role === "worker" ? self.registrations.own.keys() : self.replica.table.versions.keys()
-
-/** A function version and the nodes where it is warm. */
-export interface Route {
-  readonly version: string
-  readonly nodes: ReadonlyArray<Run>
-}
-
-/** Takes up to `limit` versions from the iterator `rest`, and returns their routes. */
-export const someRoutes = (
-  self: ClusterState,
-  rest: Iterator<string>,
-  limit: number
-): { readonly routes: ReadonlyArray<Route>; readonly done: boolean } => {
-  const counts = (run: Run) => Topology.isActive(self.topology, run)
-  const routes: Array<Route> = []
-  for (let i = 0; i < limit; i++) {
-    const { done, value: version } = rest.next()
-    if (done === true) return { routes, done }
-    const own = self.registrations.own.get(version)?.live === true ? [self.self] : []
-    const nodes = self.role === "worker" ? own : RoutingTable.nodes(self.replica.table, version, counts)
-    if (nodes.length > 0) routes.push({ version, nodes })
-  }
-  return { routes, done: false }
-}

@@ -1,8 +1,8 @@
 /** Checks the delivery contract for broadcasts (M8) against a record of what every process published and received.
  * PURE. */
-import * as Core from "../../swim/Core.ts"
 import * as Member from "../../swim/Member.ts"
 import type * as Message from "../../swim/Message.ts"
+import * as Outgoing from "../../swim/Outgoing.ts"
 import { isJoining } from "../../swim/Recovery.ts"
 import * as Swim from "../../swim/Swim.ts"
 import type { Action } from "./Plan.ts"
@@ -125,7 +125,7 @@ export class Delivery implements Observer {
     const { node, swim } = sender
     const known = sender.peers ?? this.peersOf(sender)
     const peers = isJoining(swim) ? [...this.processes.values()] : known
-    if (known.length > Core.smallCluster) return
+    if (known.length > Outgoing.smallCluster) return
     for (const event of this.published.values()) {
       if (event.sender !== sender || this.world.now - event.at > swim.params.broadcastAge / 2) continue
       const peer = peers.find((peer) => lacks(peer, event))

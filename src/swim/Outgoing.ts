@@ -1,0 +1,132 @@
+/** Packs outgoing messages into datagrams, and fills the remaining space with gossip. PURE.
+ *
+ * Invariants: M6 (every datagram is assembled here). */
+import * as Awareness from "./Awareness.ts"
+import * as Core from "./Core.ts"
+import * as Gossip from "./Gossip.ts"
+import type * as Member from "./Member.ts"
+import * as Members from "./Members.ts"
+import type * as Message from "./Message.ts"
+import * as Params from "./Params.ts"
+
+/** How many times to send each update. Large clusters lower this limit under packet loss, to offset the extra relay
+ * traffic. */
+export const transmitLimit = (core: Core.Core): number => {
+  const { retransmit, tunedGossip } = core.params
+  const lossy = tunedGossip && retransmit > 3 && Core.clusterSize(core) > 300 && Awareness.isLossy(core.awareness)
+  return Math.max(
+    1,
+    Params.transmitLimit(lossy ? { ...core.params, retransmit: 3 } : core.params, Core.clusterSize(core))
+  )
+}
+
+/** Fills the rest of a packet with gossip, reserving `broadcastShare` for broadcasts. Membership updates go first
+ * because receivers reject broadcasts from unknown members. */
+const piggyback = (core: Core.Core, messages: Array<Message.Message>, room: number, below: number): void => {
+  // If no gossip tick is scheduled, there is nothing to send.
+  if (!core.tickSet) return
+  const limit = transmitLimit(core)
+  const fill = { limit, below, now: core.now, into: messages }
+  const share = Math.min(Math.floor(room * core.params.broadcastShare), core.broadcasts.bytes + core.urgent.bytes)
+  const left = room - Gossip.fill(core.updates, { ...fill, room: room - share })
+  if (share > 0) fillBroadcasts(core, { ...fill, room: left })
+}
+
+/** Above this queue size, each broadcast is gossiped fewer times. Members that miss a broadcast as a result request a
+ * retransmission. */
+const congestedBytes = 64 * 1024
+const congestedLimit = 4
+
+/** Adds user broadcasts to a packet, urgent ones first. */
+const fillBroadcasts = (core: Core.Core, fill: Gossip.Fill): number => {
+  const used = Gossip.fill(core.urgent, fill)
+  const limit = core.broadcasts.bytes > congestedBytes ? Math.min(congestedLimit, fill.limit) : fill.limit
+  return used + Gossip.fill(core.broadcasts, { ...fill, limit, room: fill.room - used })
+}
+
+export const broadcastsQueued = (core: Core.Core): number => Gossip.length(core.broadcasts) + Gossip.length(core.urgent)
+
+const room = (core: Core.Core): number => core.params.datagramBudget - core.overhead
+
+/** Packs messages into datagrams and sends all but the last, which is returned so that the caller can add to it. */
+const pack = (core: Core.Core, to: Member.Address, messages: ReadonlyArray<Message.Message>) => {
+  let packet: Array<Message.Message> = []
+  let left = room(core)
+  for (const message of messages) {
+    const size = core.sizeOf(message)
+    if (size > room(core)) {
+      Core.reject(core, "oversized-message")
+      continue
+    }
+    if (size > left) {
+      core.out.push({ _tag: "Send", to, messages: packet })
+      packet = []
+      left = room(core)
+    }
+    packet.push(message)
+    left -= size
+  }
+  return { packet, left }
+}
+
+/** Sends messages in as few datagrams as the budget allows and fills the last one with gossip. */
+export const send = (core: Core.Core, to: Member.Address, messages: ReadonlyArray<Message.Message>): void => {
+  const { left, packet } = pack(core, to, messages)
+  piggyback(core, packet, left, Infinity)
+  if (packet.length > 0) core.out.push({ _tag: "Send", to, messages: packet })
+}
+
+/** Like `send`, but without piggybacked gossip. */
+export const sendOnly = (core: Core.Core, to: Member.Address, messages: ReadonlyArray<Message.Message>): void => {
+  const { packet } = pack(core, to, messages)
+  if (packet.length > 0) core.out.push({ _tag: "Send", to, messages: packet })
+}
+
+/** Clusters up to this size send important updates directly to every member, since gossip occasionally misses a
+ * member. */
+export const smallCluster = 64
+
+/** Sends a message to all members of a small cluster. */
+export const sendToAll = (core: Core.Core, message: Message.Message): void => {
+  if (!core.params.tellAll || core.table.active > smallCluster) return
+  Members.forEach(core.table, (row) => {
+    if (!Members.isActive(core.table, row)) return
+    core.out.push({ _tag: "Send", to: Members.identity(core.table, row).address, messages: [message] })
+  })
+}
+
+/** Sends a gossip-only packet. Returns false if there was nothing to send. */
+export const sendGossip = (core: Core.Core, to: Member.Address, below: number): boolean => {
+  const packet: Array<Message.Message> = []
+  piggyback(core, packet, room(core), below)
+  if (packet.length === 0) return false
+  core.out.push({ _tag: "Send", to, messages: packet })
+  return true
+}
+
+/** Adds a message to the reply for the packet being processed. */
+export const reply = (core: Core.Core, message: Message.Message): void => {
+  core.reply.push(message)
+}
+
+export const flushReply = (core: Core.Core, to: Member.Address): void => {
+  if (core.reply.length === 0) return
+  send(core, to, core.reply)
+  core.reply.length = 0
+}
+
+/** Limits responses to one per second per address, to bound the traffic that unknown or dead peers can trigger. */
+export const mayRespond = (core: Core.Core, to: Member.Address): boolean => {
+  const key = `${to.host}:${to.port}`
+  const last = core.answered.get(key)
+  if (last !== undefined && core.now - last < 1000) return false
+  if (last === undefined && core.answered.size >= 4096) {
+    for (const oldest of core.answered.keys()) {
+      core.answered.delete(oldest)
+      break
+    }
+  }
+  core.answered.delete(key)
+  core.answered.set(key, core.now)
+  return true
+}
