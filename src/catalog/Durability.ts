@@ -4,7 +4,7 @@
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type { ClusterManager } from "../cluster/ClusterManager.ts"
-import type { CatalogNode } from "./CatalogNode.ts"
+import type { CatalogPeers } from "./CatalogPeers.ts"
 import type { Shortfall } from "./CatalogRpc.ts"
 
 /** The number of nodes that must store a change on disk before it is acknowledged. In a smaller cluster, every node
@@ -27,7 +27,10 @@ export const OnShortfall = Context.Reference<((shortfall: Shortfall) => void) | 
 /** Wraps `masterCall` to notify `OnShortfall`. The responses to writes have fixed formats, so this asks the master in a
  * separate request. Masters before 0.4.0 do not support that request, but never acknowledge fewer copies. */
 export const observe = (
-  { peers, writer }: CatalogNode["Service"],
+  { peers, writer }: {
+    readonly peers: CatalogPeers["Service"]
+    readonly writer: { readonly shortfall: () => Shortfall | null }
+  },
   cluster: ClusterManager["Service"]
 ): ClusterManager["Service"] => {
   const notify = Effect.fnUntraced(function*(id: string) {

@@ -3,7 +3,22 @@
 import type { NonEmptyReadonlyArray } from "effect/Array"
 import * as Effect from "effect/Effect"
 import * as Socket from "effect/socket/Socket"
-import type { Host, SimNet } from "./SimNet.ts"
+import type { World } from "./World.ts"
+
+interface Host {
+  readonly ip: string
+  readonly streams: Set<Pipe>
+}
+
+/** The parts of `SimNet` that connections depend on. */
+interface Network {
+  readonly world: World
+  readonly conditions: { readonly loss: number }
+  readonly counters: { segments: number; bytes: number }
+  latency(): number
+  isCut(from: string, to: string): boolean
+  at(host: Host, run: () => void): void
+}
 
 export type OpenFailure = "Refused" | "Timeout"
 
@@ -13,7 +28,7 @@ const retransmitMs = 200
 
 /** One end of a connection. */
 export class Pipe {
-  readonly net: SimNet
+  readonly net: Network
   readonly host: Host
   peer: Pipe | undefined = undefined
   /** Received data that has not been read yet. */
@@ -29,7 +44,7 @@ export class Pipe {
   private waiter: (() => void) | undefined = undefined
   private readonly writers: Array<() => void> = []
 
-  constructor(net: SimNet, host: Host) {
+  constructor(net: Network, host: Host) {
     this.net = net
     this.host = host
     host.streams.add(this)
@@ -161,7 +176,7 @@ export class Pipe {
   }
 }
 
-export const pair = (net: SimNet, near: Host, far: Host): readonly [Pipe, Pipe] => {
+export const pair = (net: Network, near: Host, far: Host): readonly [Pipe, Pipe] => {
   const a = new Pipe(net, near)
   const b = new Pipe(net, far)
   a.peer = b

@@ -1,29 +1,41 @@
 /** Applies plan actions to a simulation. Impossible actions, such as crashing a stopped member, are ignored, so a
  * plan remains valid when `Shrink` removes actions from it. PURE. */
 import { maxSeeds } from "../../swim/Recovery.ts"
+import type { Command } from "../../swim/Swim.ts"
 import * as Pipes from "./Pipes.ts"
 import type * as Plan from "./Plan.ts"
 import type * as SimNode from "./SimNode.ts"
-import type { Simulation } from "./Simulation.ts"
 
-const each = (sim: Simulation, nodes: ReadonlyArray<number>, use: (node: SimNode.SimNode) => void): void => {
+/** The parts of the simulation that actions depend on. */
+interface World extends Pipes.World {
+  readonly nodes: ReadonlyArray<SimNode.SimNode>
+  readonly network: { loss: number }
+  readonly cuts: Set<number>
+  readonly boot: (node: SimNode.SimNode) => unknown
+  readonly resume: (node: SimNode.SimNode) => void
+  readonly command: (node: SimNode.SimNode, command: Command) => void
+  readonly retime: (node: SimNode.SimNode, change: { readonly rate?: number; readonly by?: number }) => void
+  readonly recount: () => void
+}
+
+const each = (sim: World, nodes: ReadonlyArray<number>, use: (node: SimNode.SimNode) => void): void => {
   for (const index of nodes) {
     const node = sim.nodes[index]
     if (node !== undefined) use(node)
   }
 }
 
-const addresses = (sim: Simulation, seeds: ReadonlyArray<number>) =>
+const addresses = (sim: World, seeds: ReadonlyArray<number>) =>
   seeds.slice(0, maxSeeds).flatMap((seed) => sim.nodes[seed]?.address ?? [])
 
-const start = (sim: Simulation, node: SimNode.SimNode, seeds: ReadonlyArray<number>): void => {
+const start = (sim: World, node: SimNode.SimNode, seeds: ReadonlyArray<number>): void => {
   if (node.up) return
   sim.boot(node)
   sim.resume(node)
   if (seeds.length > 0) sim.command(node, { _tag: "Join", seeds: addresses(sim, seeds) })
 }
 
-const crash = (sim: Simulation, node: SimNode.SimNode): void => {
+const crash = (sim: World, node: SimNode.SimNode): void => {
   if (!node.up) return
   Pipes.abort(sim, node)
   node.up = false
@@ -33,7 +45,7 @@ const crash = (sim: Simulation, node: SimNode.SimNode): void => {
   sim.recount()
 }
 
-const heal = (sim: Simulation): void => {
+const heal = (sim: World): void => {
   sim.cuts.clear()
   for (const node of sim.nodes) {
     node.group = 0
@@ -49,7 +61,7 @@ const meta = (bytes: number, at: number): Uint8Array => {
   return value
 }
 
-export const apply = (sim: Simulation, action: Plan.Action): void => {
+export const apply = (sim: World, action: Plan.Action): void => {
   switch (action._tag) {
     case "Start":
     case "Restart":
@@ -101,7 +113,7 @@ export const apply = (sim: Simulation, action: Plan.Action): void => {
 
 /** Handles the actions that adjust loss rates or clocks, or publish data. */
 const change = (
-  sim: Simulation,
+  sim: World,
   action: Extract<
     Plan.Action,
     { readonly _tag: "Lossy" | "Loss" | "Broadcast" | "SetMeta" | "Jump" | "Skew" | "Drift" }
