@@ -8,9 +8,7 @@ import * as Layer from "effect/Layer"
 import * as Logger from "effect/Logger"
 import * as Option from "effect/Option"
 import * as References from "effect/References"
-import * as RpcServer from "effect/rpc/RpcServer"
 import * as Schema from "effect/Schema"
-import * as SocketServer from "effect/socket/SocketServer"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import { AssetCache, type ReadPart } from "../../src/catalog/AssetCache.ts"
 import * as Catalog from "../../src/catalog/Catalog.ts"
@@ -19,8 +17,10 @@ import * as CatalogNode from "../../src/catalog/CatalogNode.ts"
 import { CatalogRpc } from "../../src/catalog/CatalogRpc.ts"
 import * as CatalogState from "../../src/catalog/CatalogState.ts"
 import type * as Kind from "../../src/catalog/Kind.ts"
+import { ClusterActor } from "../../src/cluster/ClusterActor.ts"
 import * as ClusterError from "../../src/cluster/ClusterError.ts"
 import { ClusterManager, type NodeRef } from "../../src/cluster/ClusterManager.ts"
+import * as ControlServer from "../../src/cluster/ControlServer.ts"
 import type { ClusterView, MemberView } from "../../src/cluster/state/ClusterView.ts"
 import * as FeatureLevel from "../../src/cluster/state/FeatureLevel.ts"
 import * as Reign from "../../src/cluster/state/Reign.ts"
@@ -119,19 +119,11 @@ const managerOf = (
   })
 }
 
-const serve = Layer.effectDiscard(Effect.gen(function*() {
-  const { sockets } = yield* PeerServer.PeerServer
-  for (const { serialization, server } of sockets) {
-    yield* Layer.build(Layer.fresh(
-      RpcServer.layer(CatalogRpc, { disableFatalDefects: true, disableTracing: true }).pipe(
-        Layer.provide(CatalogHandlers.layer),
-        Layer.provide(RpcServer.layerProtocolSocketServer),
-        Layer.provide(Layer.succeed(SocketServer.SocketServer, server)),
-        Layer.provide(serialization)
-      )
-    ))
-  }
-}))
+/** The actor only serves route lookups, which these clusters never make. */
+const serve = Layer.provide(
+  ControlServer.layer(CatalogRpc, CatalogHandlers.layer),
+  Layer.mock(ClusterActor, {} as never)
+)
 
 export class CatalogCluster {
   readonly world: World

@@ -5,11 +5,11 @@ import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
-import * as RpcServer from "effect/rpc/RpcServer"
 import * as Schema from "effect/Schema"
-import * as SocketServer from "effect/socket/SocketServer"
 import * as Stream from "effect/Stream"
+import { ClusterActor } from "../../src/cluster/ClusterActor.ts"
 import { ClusterManager } from "../../src/cluster/ClusterManager.ts"
+import * as ControlServer from "../../src/cluster/ControlServer.ts"
 import * as PeerClient from "../../src/cluster/PeerClient.ts"
 import * as Peers from "../../src/peers/Peers.ts"
 import * as PeerServer from "../../src/peers/PeerServer.ts"
@@ -37,16 +37,10 @@ const handlers = Old.toLayer({
 
 const self = (id: string): Peers.Self => ({ id, bootId: 1, label: "test", epoch: Effect.succeed(1) })
 
-const server = Layer.effectDiscard(Effect.gen(function*() {
-  for (const { serialization, server } of (yield* PeerServer.PeerServer).sockets) {
-    yield* Layer.build(Layer.fresh(
-      RpcServer.layer(Old, { disableFatalDefects: true }).pipe(
-        Layer.provide([handlers, RpcServer.layerProtocolSocketServer]),
-        Layer.provide([Layer.succeed(SocketServer.SocketServer, server), serialization])
-      )
-    ))
-  }
-})).pipe(Layer.provide(PeerServer.layer({ self: self("old"), bind: { host: "10.0.0.1", port: 7000 } })))
+const server = ControlServer.layer(Old, handlers).pipe(
+  Layer.provide(Layer.mock(ClusterActor, {} as never)),
+  Layer.provide(PeerServer.layer({ self: self("old"), bind: { host: "10.0.0.1", port: 7000 } }))
+)
 
 const members = [
   { id: "old", bootId: 1, meta: { rpc: "10.0.0.1:7000" } },
