@@ -2,16 +2,17 @@
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type { Catalog } from "../catalog/Catalog.ts"
+import * as CertificateMetrics from "../certificates/CertificateMetrics.ts"
 import type { Certificates } from "../certificates/Certificates.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import type { Keys } from "../cluster/keys/Keys.ts"
+import * as JobMetrics from "../jobs/JobMetrics.ts"
 import type { Jobs } from "../jobs/Jobs.ts"
 import type { JobStore } from "../jobs/store/JobStore.ts"
 import type { SealedBackup } from "../secrets/SealedBackup.ts"
 import type { Logs } from "../telemetry/logs/Logs.ts"
 import type { Tokens } from "../tokens/Tokens.ts"
 import type { Upgrades } from "../upgrade/Upgrades.ts"
-import { json } from "./AdminError.ts"
 import { AdminHandler } from "./AdminHandler.ts"
 import * as AdminRouter from "./AdminRouter.ts"
 import * as CertificateRoutes from "./CertificateRoutes.ts"
@@ -38,8 +39,6 @@ export interface Options extends FunctionRoutes.Options, Omit<MemberRoutes.Optio
   readonly sealed?: SealedBackup
   readonly tokens?: Tokens["Service"]
   readonly certificates?: Certificates
-  /** Returns the public URLs of domains. */
-  readonly urls?: (domains: ReadonlyArray<string>) => Effect.Effect<ReadonlyArray<string>>
   readonly doctor?: Effect.Effect<Schemas.Checkup>
   readonly logs?: Logs["Service"]
   readonly upgrades?: Upgrades["Service"] | undefined
@@ -51,31 +50,31 @@ const loadBackup = Effect.promise(() => import("./backup/BackupRoutes.ts"))
 
 export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalog | ClusterManager> =>
   Layer.effect(AdminHandler)(Effect.gen(function*() {
-    const { doctor, enqueue, jobs, keys, logs, upgrades } = options
+    const { certificates, doctor, enqueue, jobs, keys, logs, sealed, upgrades } = options
     const { view } = yield* ClusterManager
-    const base = { ...AdminRouter.common, ...(options.certificates && CertificateRoutes.make(options.certificates)) }
+    const beforeScrape = Effect.all([
+      jobs ? JobMetrics.makeRefresh(jobs) : Effect.void,
+      certificates ? Effect.flatMap(certificates.list, CertificateMetrics.update) : Effect.void
+    ])
     return yield* AdminRouter.make<Catalog | ClusterManager>({
       ...MemberRoutes.make({ ...options, view }),
       ...ClusterRoutes.make(options.reigns ?? (yield* ReignRecorder.make), upgrades !== undefined),
       ...DomainRoutes.handlers,
       ...FunctionRoutes.make(options),
       ...(options.gossip && GossipRoutes.make(options.gossip)),
-      ...(options.secrets && SecretRoutes.make(options.secrets, options.sealed)),
+      ...(options.secrets && SecretRoutes.make(options.secrets, sealed)),
       ...(options.tokens && TokenRoutes.make(options.tokens)),
       ...(keys && KeyRoutes.make(keys)),
-      "cluster.doctor": doctor && (() => Effect.flatMap(doctor, (checkup) => json(200, checkup))),
-      "cluster.logs": logs && (({ query }) => LogRoute.read(logs, query)),
-      "functions.backup": ({ query }) => Effect.flatMap(loadBackup, (_) => _.backup(query, options.sealed)),
-      "functions.backupWithPassphrase": (request) =>
-        Effect.flatMap(loadBackup, (_) => _.backupWithPassphrase(request, options.sealed)),
-      "functions.restore": ({ body }) => Effect.flatMap(loadBackup, (_) => _.restore(body)),
-      "functions.sendBundle": ({ body, params }) =>
-        Effect.flatMap(loadBackup, (_) => _.receiveBundle(params.digest, body)),
+      ...(certificates && CertificateRoutes.make(certificates)),
+      ...(jobs && JobRoutes.make(jobs)),
+      ...UpgradeRoutes.make(upgrades),
+      "cluster.doctor": doctor && (() => doctor),
+      "cluster.logs": logs && ((request) => LogRoute.read(logs, request)),
+      "functions.backup": ({ query }) => Effect.flatMap(loadBackup, (_) => _.backup(query, sealed)),
+      "functions.backupWithPassphrase": ({ payload, query }) =>
+        Effect.flatMap(loadBackup, (_) => _.backup(query, sealed, payload)),
+      "functions.restore": ({ payload }) => Effect.flatMap(loadBackup, (_) => _.restore(payload)),
       "schedules.list": jobs && ((request) => Effect.flatMap(loadSchedules, (_) => _.list(jobs, request))),
-      "schedules.run": enqueue && ((request) => Effect.flatMap(loadSchedules, (_) => _.run(enqueue, request))),
-      "release.status": () => UpgradeRoutes.read(upgrades),
-      "release.change": ({ body }) => UpgradeRoutes.runCommand(upgrades, body),
-      ...base,
-      ...(jobs && { ...JobRoutes.make(jobs), metrics: JobRoutes.withGauges(jobs, base.metrics) })
-    })
+      "schedules.run": enqueue && ((request) => Effect.flatMap(loadSchedules, (_) => _.run(enqueue, request)))
+    }, { beforeScrape })
   }))

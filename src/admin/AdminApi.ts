@@ -1,5 +1,6 @@
 /** The admin API under `/system`, as an `HttpApi`. The node's routes, the typed client and the OpenAPI document are
  * derived from it. */
+import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as HttpApi from "effect/http-api/HttpApi"
 import * as HttpApiClient from "effect/http-api/HttpApiClient"
@@ -17,6 +18,7 @@ import * as SecretSchemas from "../secrets/SecretSchemas.ts"
 import * as TokenSchemas from "../tokens/TokenSchemas.ts"
 import * as BackupSchemas from "./backup/BackupSchemas.ts"
 import * as DomainSchemas from "./DomainSchemas.ts"
+import { Policy } from "./EndpointPolicy.ts"
 import * as GossipSchemas from "./GossipSchemas.ts"
 import * as JobSchemas from "./JobSchemas.ts"
 import * as ScheduleSchemas from "./ScheduleSchemas.ts"
@@ -40,6 +42,8 @@ export class Refused extends Schema.Error<Refused>("Refused")(refusal) {}
 /** The version failed its startup check, so nothing changed. Fix the function and deploy again. */
 export class StartFailed extends Schema.Error<StartFailed>("StartFailed")({
   ...refusal,
+  /** The function's name. */
+  name: Schema.optionalKey(Schema.String),
   version: Schema.String,
   node: Schema.String,
   /** The version that is still serving, if any. */
@@ -71,7 +75,10 @@ const paged = <S extends Schema.Top>(item: S) =>
 const repeated = Schema.optionalKey(Schema.Array(Schema.String))
 const name = { name: Schema.String }
 const annotations = OpenApi.annotations
-const summary = (summary: string) =>
+const { maxBodyBytes } = GossipSchemas
+
+/** Gives an endpoint its OpenAPI summary and its policy. */
+const summary = (summary: string, policy: Policy = {}) =>
   annotations({
     summary,
     transform: (operation) => ({
@@ -79,7 +86,7 @@ const summary = (summary: string) =>
       security: [{}, { clusterKey: [] }],
       responses: extensible(operation["responses"])
     })
-  })
+  }).pipe(Context.add(Policy, policy))
 
 /** Changes response schemas to allow unknown properties, because later releases may add fields to responses. */
 const extensible = (schemas: unknown): unknown =>
@@ -93,28 +100,33 @@ export class ClusterGroup extends HttpApiGroup.make("cluster").add(
     query: { ...query, name: repeated, status: repeated, tag: repeated },
     success: paged(Schemas.Member),
     error
-  })
-    .annotateMerge(summary("List the members")),
+  }).annotateMerge(summary("List the members", { access: ["read", "always"] })),
   HttpApiEndpoint.get("status", "/system/status", { success: Schemas.Status, error })
-    .annotateMerge(summary("Get this node's view of the cluster")),
+    .annotateMerge(summary("Get this node's view of the cluster", { access: ["read", "always"] })),
   HttpApiEndpoint.get("doctor", "/system/doctor", { success: Schemas.Checkup, error })
-    .annotateMerge(summary("Run diagnostic checks (takes a few seconds)")),
+    .annotateMerge(summary("Run diagnostic checks (takes a few seconds)", { access: ["read", "clusterWide"] })),
   HttpApiEndpoint.get("logs", "/system/logs", {
     query: Schemas.LogQuery,
     success: HttpApiSchema.StreamNdjson({ schema: Schemas.LogEvent }),
     error
-  }).annotateMerge(summary("Stream logs from all nodes as newline-delimited JSON")),
+  }).annotateMerge(summary("Stream logs from all nodes as newline-delimited JSON", {
+    access: ["read", "functionInQuery"]
+  })),
   HttpApiEndpoint.post("handover", "/system/handover", {
     payload: Schemas.Handover,
     success: Schemas.HandedOver,
     error
-  }).annotateMerge(summary("Hand over the master role to another member")),
+  }).annotateMerge(summary("Hand over the master role to another member", {
+    idempotent: true,
+    example: `{ "to": "n2" }`
+  })),
   HttpApiEndpoint.post("forget", "/system/forget", { payload: Schemas.Forget, success: Schemas.Forgotten, error })
-    .annotateMerge(summary("Mark a failed member as permanently gone")),
-  HttpApiEndpoint.post("leave", "/system/leave", {
-    success: Schemas.Leaving.pipe(HttpApiSchema.status(202)),
-    error
-  }).annotateMerge(summary("Leave the cluster and shut down"))
+    .annotateMerge(summary("Mark a failed member as permanently gone", {
+      idempotent: true,
+      example: `{ "name": "n2" }`
+    })),
+  HttpApiEndpoint.post("leave", "/system/leave", { success: Schemas.Leaving.pipe(HttpApiSchema.status(202)), error })
+    .annotateMerge(summary("Leave the cluster and shut down", { idempotent: true }))
 ) {}
 
 /** Endpoints for events, queries and tags. Agents serve them too. */
@@ -122,40 +134,48 @@ export class GossipGroup extends HttpApiGroup.make("gossip").add(
   HttpApiEndpoint.get("changes", "/system/changes", {
     success: HttpApiSchema.StreamNdjson({ schema: GossipSchemas.Change }),
     error
-  })
-    .annotateMerge(summary("Stream membership changes, starting with a snapshot")),
+  }).annotateMerge(summary("Stream membership changes, starting with a snapshot", { access: ["read", "clusterWide"] })),
   HttpApiEndpoint.get("events", "/system/events", {
     query: { name: repeated },
     success: HttpApiSchema.StreamNdjson({ schema: GossipSchemas.UserEvent }),
     error
-  })
-    .annotateMerge(summary("Stream user events")),
+  }).annotateMerge(summary("Stream user events", { access: ["read", "clusterWide"] })),
   HttpApiEndpoint.post("publish", "/system/events", {
     payload: GossipSchemas.Publish,
     success: GossipSchemas.Published.pipe(HttpApiSchema.status(202)),
     error
-  })
-    .annotateMerge(summary("Send an event to every member")),
+  }).annotateMerge(summary("Send an event to every member", {
+    example: `{ "name": "deploy", "payload": "v2" }`,
+    maxBodyBytes
+  })),
   HttpApiEndpoint.post("query", "/system/queries", {
     payload: GossipSchemas.Query,
     success: GossipSchemas.QueryResults,
     error
-  })
-    .annotateMerge(summary("Run a query and collect the responses")),
+  }).annotateMerge(summary("Run a query and collect the responses", {
+    example: `{ "name": "load", "tags": { "role": "web" } }`,
+    maxBodyBytes
+  })),
   HttpApiEndpoint.get("tags", "/system/tags", { success: GossipSchemas.Tags, error })
-    .annotateMerge(summary("Get this member's tags")),
+    .annotateMerge(summary("Get this member's tags", { access: ["read", "clusterWide"] })),
   HttpApiEndpoint.post("changeTags", "/system/tags", {
     payload: GossipSchemas.ChangeTags,
     success: GossipSchemas.Tags,
     error
-  })
-    .annotateMerge(summary("Set or delete this member's tags")),
+  }).annotateMerge(summary("Set or delete this member's tags", {
+    idempotent: true,
+    example: `{ "set": { "role": "web" }, "delete": ["zone"] }`,
+    maxBodyBytes
+  })),
   HttpApiEndpoint.post("join", "/system/join", {
     payload: GossipSchemas.Join,
     success: GossipSchemas.Join.pipe(HttpApiSchema.status(202)),
     error
-  })
-    .annotateMerge(summary("Join the cluster in the background through the given addresses"))
+  }).annotateMerge(summary("Join the cluster in the background through the given addresses", {
+    idempotent: true,
+    example: `{ "addresses": ["127.0.0.1:7946"] }`,
+    maxBodyBytes
+  }))
 ) {}
 
 const deploy = {
@@ -163,62 +183,90 @@ const deploy = {
   success: Schemas.Deployed,
   error: [...error, StartFailed.pipe(HttpApiSchema.status(422)), refused(422)]
 } as const
+const deployPolicy: Policy = {
+  access: ["deploy", "inHandler"],
+  idempotent: true,
+  example: `{ "service": "hello", "bundle": "BASE64", "env": {}, "limits": { "timeoutMs": 30000 } }`
+}
 const progress = HttpApiSchema.StreamNdjson({ schema: TaskSchemas.Progress })
 const describe = { params: name, success: Schemas.Described, error }
 
 /** Endpoints for deploying and managing functions. */
 export class FunctionsGroup extends HttpApiGroup.make("functions").add(
   HttpApiEndpoint.get("list", "/system/functions", { query, success: paged(Schemas.Listed), error })
-    .annotateMerge(summary("List the functions")),
+    .annotateMerge(summary("List the functions", { access: ["read", "inHandler"] })),
   HttpApiEndpoint.get("describe", "/system/functions/:name", describe)
-    .annotateMerge(summary("Describe a function and its versions")),
+    .annotateMerge(summary("Describe a function and its versions", { access: ["read", "functionInPath"] })),
   HttpApiEndpoint.get("describeAsOpenFaas", "/system/function/:name", describe)
-    .annotateMerge(summary("Describe a function (OpenFaaS-compatible path)")),
+    .annotateMerge(summary("Describe a function (OpenFaaS-compatible path)", { access: ["read", "functionInPath"] })),
   HttpApiEndpoint.post("deploy", "/system/functions", deploy)
-    .annotateMerge(summary("Deploy a version after checking that it starts")),
-  HttpApiEndpoint.put("update", "/system/functions", deploy).annotateMerge(summary("Deploy a version (same as POST)")),
+    .annotateMerge(summary("Deploy a version after checking that it starts", deployPolicy)),
+  HttpApiEndpoint.put("update", "/system/functions", deploy)
+    .annotateMerge(summary("Deploy a version (same as POST)", deployPolicy)),
   HttpApiEndpoint.post("change", "/system/functions/:name/update", {
     ...deploy,
     params: name,
     payload: TaskSchemas.Update
-  }).annotateMerge(summary("Deploy the live version's code with changed variables or settings")),
+  }).annotateMerge(summary("Deploy the live version's code with changed variables or settings", {
+    access: ["deploy", "functionInPath"],
+    example: `{ "env": { "LEVEL": "debug" }, "unset": ["OLD"] }`
+  })),
   HttpApiEndpoint.post("restart", "/system/functions/:name/restart", { params: name, success: progress, error })
-    .annotateMerge(summary("Replace a function's instances and background processes on every node")),
+    .annotateMerge(summary("Replace a function's instances and background processes on every node", {
+      access: ["deploy", "functionInPath"]
+    })),
   HttpApiEndpoint.post("run", "/system/functions/:name/run", {
     params: name,
     payload: TaskSchemas.Run,
     success: progress,
     error
-  }).annotateMerge(summary("Run a command with the live version's files, variables and secrets")),
+  }).annotateMerge(summary("Run a command with the live version's files, variables and secrets", {
+    access: ["deploy", "functionInPath"],
+    example: `{ "command": "node migrate.js" }`
+  })),
   HttpApiEndpoint.post("rollback", "/system/functions/:name/rollback", {
     params: name,
     payload: Schemas.Rollback,
     success: Schemas.RolledBack,
     error: deploy.error
-  }).annotateMerge(summary("Roll back to an earlier version")),
+  }).annotateMerge(summary("Roll back to an earlier version", {
+    access: ["deploy", "functionInPath"],
+    example: `{ "version": "3f2a9c" }`,
+    optionalBody: true
+  })),
   HttpApiEndpoint.get("rollout", "/system/functions/:name/rollout", { params: name, success: Schemas.Rollout, error })
-    .annotateMerge(summary("Get the status of a rollout")),
+    .annotateMerge(summary("Get the status of a rollout", { access: ["read", "functionInPath"] })),
   HttpApiEndpoint.post("changeRollout", "/system/functions/:name/rollout", {
     params: name,
     payload: Schemas.RolloutCommand,
     success: Schemas.Rollout,
     error
-  }).annotateMerge(summary("Promote, pause, resume or abort a rollout")),
+  }).annotateMerge(summary("Promote, pause, resume or abort a rollout", {
+    access: ["deploy", "functionInPath"],
+    example: `{ "action": "promote" }`
+  })),
   HttpApiEndpoint.delete("remove", "/system/functions", { payload: Schemas.Remove, success: Schemas.Removed, error })
-    .annotateMerge(summary("Remove a function and all its versions")),
+    .annotateMerge(summary("Remove a function and all its versions", {
+      access: ["deploy", "inHandler"],
+      example: `{ "functionName": "hello" }`
+    })),
   HttpApiEndpoint.delete("erase", "/system/functions/:name/versions/:version", {
     params: { ...name, version: Schema.String },
     success: Schemas.Erased,
     error
-  }).annotateMerge(summary("Erase an unused version from every node")),
+  }).annotateMerge(summary("Erase an unused version from every node", { access: ["deploy", "functionInPath"] })),
   HttpApiEndpoint.post("missingFiles", "/system/files", { payload: Schemas.Parts, success: Schemas.Missing, error })
-    .annotateMerge(summary("List the parts of a function's assets that still need to be uploaded")),
+    .annotateMerge(summary("List the parts of a function's assets that still need to be uploaded", {
+      access: ["deploy", "always"],
+      idempotent: true,
+      example: `{ "digests": ["SHA256"] }`
+    })),
   HttpApiEndpoint.put("sendFile", "/system/files/:digest", {
     params: { digest: Schema.String },
     payload: Schema.Uint8Array.pipe(HttpApiSchema.asUint8Array()),
     success: Schemas.Received,
     error
-  }).annotateMerge(summary("Upload one part of a function's assets")),
+  }).annotateMerge(summary("Upload one part of a function's assets", { access: ["deploy", "always"] })),
   HttpApiEndpoint.get("backup", "/system/backup", {
     query: { allowMissing: Schema.optionalKey(Schema.Boolean) },
     success: HttpApiSchema.StreamUint8Array({ contentType: "application/x-tar" }),
@@ -229,7 +277,10 @@ export class FunctionsGroup extends HttpApiGroup.make("functions").add(
     payload: SecretSchemas.PassphraseKey,
     success: HttpApiSchema.StreamUint8Array({ contentType: "application/x-tar" }),
     error
-  }).annotateMerge(summary("Stream a backup with passphrase recovery enabled for its secrets")),
+  }).annotateMerge(summary("Stream a backup with passphrase recovery enabled for its secrets", {
+    idempotent: true,
+    redactedError: `expected JSON such as { "salt": "32 HEX DIGITS", "key": "64 HEX DIGITS" }`
+  })),
   HttpApiEndpoint.put("sendBundle", "/system/bundles/:digest", {
     params: { digest: Schema.String },
     payload: Schema.Uint8Array.pipe(HttpApiSchema.asUint8Array()),
@@ -240,19 +291,21 @@ export class FunctionsGroup extends HttpApiGroup.make("functions").add(
     payload: BackupSchemas.Restore,
     success: BackupSchemas.Restored,
     error
-  })
-    .annotateMerge(summary("Restore one function from a backup"))
+  }).annotateMerge(summary("Restore one function from a backup", {
+    idempotent: true,
+    redactedError: "the body must contain a JSON function record from a backup (functions/NAME/record/SHA256)"
+  }))
 ) {}
 
 /** Endpoints for cluster upgrades. */
 export class ReleaseGroup extends HttpApiGroup.make("release").add(
   HttpApiEndpoint.get("status", "/system/release", { success: Schemas.ReleaseStatus, error })
-    .annotateMerge(summary("Get the cluster's upgrade status")),
+    .annotateMerge(summary("Get the cluster's upgrade status", { access: ["read", "always"] })),
   HttpApiEndpoint.post("change", "/system/release", {
     payload: Schemas.ReleaseCommand,
     success: Schemas.ReleaseStatus,
     error
-  }).annotateMerge(summary("Start or control a cluster upgrade"))
+  }).annotateMerge(summary("Start or control a cluster upgrade", { example: `{ "action": "apply" }` }))
 ) {}
 
 /** Endpoints for rotating cluster keys. */
@@ -263,30 +316,43 @@ export class KeysGroup extends HttpApiGroup.make("keys").add(
     payload: Schemas.InstallKey,
     success: Schema.Array(Schemas.Outcome),
     error
-  }).annotateMerge(summary("Install a key on every member")),
+  }).annotateMerge(summary("Install a key on every member", {
+    idempotent: true,
+    redactedError: `expected JSON such as { "key": "BASE64" }`
+  })),
   HttpApiEndpoint.delete("remove", "/system/keys", {
     payload: Schemas.KeyStep,
     success: Schema.Array(Schemas.Outcome),
     error
-  }).annotateMerge(summary("Remove a key from every member")),
+  }).annotateMerge(summary("Remove a key from every member", { example: `{ "id": "FINGERPRINT" }` })),
   HttpApiEndpoint.post("use", "/system/keys/use", {
     payload: Schemas.KeyStep,
     success: Schema.Array(Schemas.Outcome),
     error
-  }).annotateMerge(summary("Make an installed key the primary key"))
+  }).annotateMerge(summary("Make an installed key the primary key", {
+    idempotent: true,
+    example: `{ "id": "FINGERPRINT" }`
+  }))
 ) {}
 
 /** Endpoints for the domains that functions are served on. */
 export class DomainsGroup extends HttpApiGroup.make("domains").add(
   HttpApiEndpoint.get("list", "/system/domains", { query, success: paged(DomainSchemas.Domain), error })
-    .annotateMerge(summary("List the domains")),
+    .annotateMerge(summary("List the domains", { access: ["read", "inHandler"] })),
   HttpApiEndpoint.post("add", "/system/domains", { payload: DomainSchemas.Add, success: DomainSchemas.Changed, error })
-    .annotateMerge(summary("Route a domain to a function")),
+    .annotateMerge(summary("Route a domain to a function", {
+      access: ["deploy", "inHandler"],
+      idempotent: true,
+      example: `{ "domain": "shop.example.com", "function": "shop" }`
+    })),
   HttpApiEndpoint.delete("remove", "/system/domains", {
     payload: DomainSchemas.Remove,
     success: DomainSchemas.Changed,
     error
-  }).annotateMerge(summary("Remove a domain"))
+  }).annotateMerge(summary("Remove a domain", {
+    access: ["deploy", "inHandler"],
+    example: `{ "domain": "shop.example.com" }`
+  }))
 ) {}
 
 const job = { id: Schema.String }
@@ -294,39 +360,44 @@ const job = { id: Schema.String }
 /** Endpoints for background jobs. Jobs are created with `POST /async-function/NAME`. */
 export class JobsGroup extends HttpApiGroup.make("jobs").add(
   HttpApiEndpoint.get("queues", "/system/queues", { success: Schema.Array(JobSchemas.Queue), error })
-    .annotateMerge(summary("Count each function's jobs by state")),
+    .annotateMerge(summary("Count each function's jobs by state", { access: ["read", "inHandler"] })),
   HttpApiEndpoint.get("list", "/system/jobs", {
     query: { ...query, ...JobSchemas.filter },
     success: paged(JobSchemas.Job),
     error
-  }).annotateMerge(summary("List jobs, newest first")),
+  }).annotateMerge(summary("List jobs, newest first", { access: ["read", "functionInQuery"] })),
   HttpApiEndpoint.get("get", "/system/jobs/:id", { params: job, success: JobSchemas.Detail, error })
-    .annotateMerge(summary("Get a job and its request")),
+    .annotateMerge(summary("Get a job and its request", { access: ["deploy", "inHandler"] })),
   HttpApiEndpoint.post("retry", "/system/jobs/:id/retry", { params: job, success: JobSchemas.Job, error })
-    .annotateMerge(summary("Requeue a dead or cancelled job, or run a waiting job now")),
+    .annotateMerge(summary("Requeue a dead or cancelled job, or run a waiting job now", {
+      access: ["deploy", "inHandler"]
+    })),
   HttpApiEndpoint.post("cancel", "/system/jobs/:id/cancel", { params: job, success: JobSchemas.Job, error })
-    .annotateMerge(summary("Cancel a job"))
+    .annotateMerge(summary("Cancel a job", { access: ["deploy", "inHandler"], idempotent: true }))
 ) {}
 
 /** Endpoints for TLS certificates. They never return a private key. */
 export class CertificatesGroup extends HttpApiGroup.make("certificates").add(
   HttpApiEndpoint.get("list", "/system/certificates", { query, success: paged(CertificateSchemas.Listed), error })
-    .annotateMerge(summary("List the certificate status of each host")),
+    .annotateMerge(summary("List the certificate status of each host", { access: ["read", "clusterWide"] })),
   HttpApiEndpoint.post("add", "/system/certificates", {
     payload: CertificateSchemas.Add,
     success: CertificateSchemas.Added,
     error
-  }).annotateMerge(summary("Install a certificate and its private key")),
+  }).annotateMerge(summary("Install a certificate and its private key", {
+    idempotent: true,
+    redactedError: `expected JSON such as { "chain": "PEM", "key": "PEM" }`
+  })),
   HttpApiEndpoint.delete("remove", "/system/certificates", {
     payload: CertificateSchemas.Host,
     success: CertificateSchemas.Host,
     error
-  }).annotateMerge(summary("Remove a host's certificate")),
+  }).annotateMerge(summary("Remove a host's certificate", { example: `{ "host": "shop.example.com" }` })),
   HttpApiEndpoint.post("renew", "/system/certificates/renew", {
     payload: CertificateSchemas.Host,
     success: CertificateSchemas.Host.pipe(HttpApiSchema.status(202)),
     error
-  }).annotateMerge(summary("Start an ACME order for a host"))
+  }).annotateMerge(summary("Start an ACME order for a host", { example: `{ "host": "shop.example.com" }` }))
 ) {}
 
 /** Endpoints for schedules. Schedules are created by deploying a version with `options.schedules`. */
@@ -335,63 +406,77 @@ export class SchedulesGroup extends HttpApiGroup.make("schedules").add(
     query: { ...query, function: Schema.optionalKey(Schema.String) },
     success: paged(ScheduleSchemas.Schedule),
     error
-  }).annotateMerge(summary("List schedules with their next, last and skipped runs")),
+  }).annotateMerge(summary("List schedules with their next, last and skipped runs", { access: ["read", "inHandler"] })),
   HttpApiEndpoint.post("run", "/system/schedules/:name/run", {
     params: name,
     payload: ScheduleSchemas.Run,
     success: ScheduleSchemas.Started.pipe(HttpApiSchema.status(202)),
     error
-  }).annotateMerge(summary("Run a function's schedule now"))
+  }).annotateMerge(summary("Run a function's schedule now", {
+    access: ["deploy", "functionInPath"],
+    example: `{ "schedule": "0 3 * * *" }`,
+    optionalBody: true
+  }))
 ) {}
 
 /** Endpoints for managing secrets. They never return a secret's value. */
 export class SecretsGroup extends HttpApiGroup.make("secrets").add(
   HttpApiEndpoint.get("list", "/system/secrets", { success: Schema.Array(SecretSchemas.Listed), error })
-    .annotateMerge(summary("List secrets and the functions that use them")),
+    .annotateMerge(summary("List secrets and the functions that use them", { access: ["read", "inHandler"] })),
   HttpApiEndpoint.put("set", "/system/secrets/:name", {
     params: name,
     payload: SecretSchemas.SetSecret,
     success: SecretSchemas.Changed,
     error
-  }).annotateMerge(summary("Create or rotate a secret")),
+  }).annotateMerge(summary("Create or rotate a secret", {
+    access: ["deploy", "secretInPath"],
+    redactedError: `expected JSON such as { "value": "TEXT" }`
+  })),
   HttpApiEndpoint.delete("remove", "/system/secrets/:name", {
     params: name,
     query: { force: Schema.optionalKey(Schema.Boolean) },
     success: SecretSchemas.Changed,
     error
-  }).annotateMerge(summary("Remove a secret")),
+  }).annotateMerge(summary("Remove a secret", { access: ["deploy", "secretInPath"] })),
   HttpApiEndpoint.post("restore", "/system/restore/secrets", {
     payload: SecretSchemas.Restore,
     success: SecretSchemas.Restored,
     error
-  }).annotateMerge(summary("Restore one secret from a backup"))
+  }).annotateMerge(summary("Restore one secret from a backup", {
+    idempotent: true,
+    redactedError: `expected JSON such as { "saved": ENTRY }, where ENTRY is a file under secrets/ in a backup`
+  }))
 ) {}
 
 /** Endpoints for managing access tokens. */
 export class TokensGroup extends HttpApiGroup.make("tokens").add(
   HttpApiEndpoint.get("identity", "/system/identity", { success: TokenSchemas.Identity, error })
-    .annotateMerge(summary("Describe the access token used for this request")),
+    .annotateMerge(summary("Describe the access token used for this request", { access: ["read", "always"] })),
   HttpApiEndpoint.get("list", "/system/tokens", { success: Schema.Array(TokenSchemas.Listed), error })
     .annotateMerge(summary("List the access tokens")),
   HttpApiEndpoint.post("create", "/system/tokens", {
     payload: TokenSchemas.Create,
     success: TokenSchemas.Created,
     error
-  })
-    .annotateMerge(summary("Create an access token")),
+  }).annotateMerge(summary("Create an access token", {
+    example: `{ "name": "ci", "scope": "deploy", "functions": ["shop"] }`
+  })),
   HttpApiEndpoint.delete("revoke", "/system/tokens/:name", { params: name, success: TokenSchemas.Revoked, error })
     .annotateMerge(summary("Revoke an access token by name or ID")),
   HttpApiEndpoint.post("restore", "/system/restore/tokens", {
     payload: TokenSchemas.Restore,
     success: Schema.Array(TokenSchemas.Restored),
     error
-  }).annotateMerge(summary("Restore access tokens from a backup"))
+  }).annotateMerge(summary("Restore access tokens from a backup", {
+    idempotent: true,
+    example: `{ "tokens": [ENTRY] }, where ENTRY is a file under tokens/ in a backup`
+  }))
 ) {}
 
 /** Endpoints that support the dashboard at `/ui`. */
 export class PageGroup extends HttpApiGroup.make("page").add(
   HttpApiEndpoint.post("token", "/system/token", { success: Schemas.PageToken, error })
-    .annotateMerge(summary("Get this node's dashboard token")),
+    .annotateMerge(summary("Get this node's dashboard token", { idempotent: true })),
   HttpApiEndpoint.post("call", "/system/call", {
     payload: Schemas.Call,
     success: Schema.Uint8Array.pipe(HttpApiSchema.asUint8Array()),

@@ -5,7 +5,7 @@ import * as Keys from "../cluster/keys/Keys.ts"
 import * as NodeMeta from "../cluster/state/NodeMeta.ts"
 import type { Keyring } from "../membership/Keyring.ts"
 import type { Membership } from "../membership/Membership.ts"
-import { AdminError } from "./AdminError.ts"
+import * as AdminError from "./AdminError.ts"
 import type { AdminHandler } from "./AdminHandler.ts"
 import * as AdminRouter from "./AdminRouter.ts"
 import * as GossipRoutes from "./GossipRoutes.ts"
@@ -18,13 +18,10 @@ export interface Options {
   readonly leave: Effect.Effect<void>
 }
 
-const notANode = new AdminError({
-  status: 404,
-  component: "admin",
-  reason: "not-a-node",
-  retryable: false,
-  detail: "this is an agent and only supports members, tags, events, queries and keys; send the request to a full node"
-})
+const notANode = AdminError.of(
+  "not-a-node",
+  "this is an agent and only supports members, tags, events, queries and keys; send the request to a full node"
+)
 
 export const make = ({ keyring, leave, membership }: Options): Effect.Effect<AdminHandler["Service"]> => {
   const view = Effect.zipWith(membership.self, membership.members, ({ id }, members) => ({
@@ -32,9 +29,8 @@ export const make = ({ keyring, leave, membership }: Options): Effect.Effect<Adm
     members: members.map((member) => ({ ...member, role: undefined, meta: NodeMeta.decode(member.meta) }))
   }))
   return AdminRouter.make<never>({
-    ...AdminRouter.common,
     ...MemberRoutes.make({ view, leave, membership, gossip: membership }),
     ...GossipRoutes.make(membership),
     ...KeyRoutes.make(Keys.make({ view, keyring, remote: KeyQuery.remote(membership) }))
-  }, () => Effect.fail(notANode))
+  }, { unserved: notANode })
 }

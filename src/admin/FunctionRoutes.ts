@@ -2,7 +2,6 @@
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
-import * as Schema from "effect/Schema"
 import { Catalog, type Stamp } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
@@ -11,12 +10,13 @@ import * as Manifest from "../functions/Manifest.ts"
 import * as ProcessVariables from "../functions/ProcessVariables.ts"
 import type { NotStarted } from "../functions/StartupCheck.ts"
 import type { Placer } from "../placement/Placer.ts"
+import * as Rollback from "../rollout/Rollback.ts"
 import type * as RolloutController from "../rollout/RolloutController.ts"
 import * as RolloutRecord from "../rollout/RolloutRecord.ts"
 import type { Secrets } from "../secrets/Secrets.ts"
 import type { Figures } from "../telemetry/stats/CallStats.ts"
 import * as AdminError from "./AdminError.ts"
-import { badRequest, decodeBody, json, maxDetail } from "./AdminError.ts"
+import { badRequest } from "./AdminError.ts"
 import type { Handlers, RouteRequest } from "./AdminRouter.ts"
 import * as CompressedBundle from "./CompressedBundle.ts"
 import * as DeployEnvironment from "./DeployEnvironment.ts"
@@ -25,7 +25,7 @@ import * as LazySchedules from "./LazySchedules.ts"
 import * as Listings from "./Listings.ts"
 import * as Permissions from "./Permissions.ts"
 import * as RolloutRoutes from "./RolloutRoutes.ts"
-import * as Schemas from "./Schemas.ts"
+import type * as Schemas from "./Schemas.ts"
 import * as SecretRoutes from "./SecretRoutes.ts"
 import * as StartupError from "./StartupError.ts"
 import * as TaskRoutes from "./TaskRoutes.ts"
@@ -41,9 +41,6 @@ export interface Options {
   /** Returns the public URLs of domains. */
   readonly urls?: (domains: ReadonlyArray<string>) => Effect.Effect<ReadonlyArray<string>>
 }
-
-const DeployBody = Schema.fromJsonString(Schemas.Deploy)
-const RemoveBody = Schema.fromJsonString(Schemas.Remove)
 
 /** Validates the requested rollout. Returns undefined if no rollout was requested or the function has no live
  * version to use as the baseline. */
@@ -72,7 +69,7 @@ const prepareRollout = Effect.fnUntraced(function*(
 /** Deploys a version. `over` is set for an update, which must not replace any version but the one that it is based
  * on. */
 const deploy = Effect.fnUntraced(function*(
-  { grant, starter }: RouteRequest,
+  { grant, starter }: Pick<RouteRequest<"functions.deploy">, "grant" | "starter">,
   { deploy: requested, over }: { readonly deploy: typeof Schemas.Deploy.Type; readonly over?: Stamp },
   options: Options
 ) {
@@ -117,7 +114,7 @@ const deploy = Effect.fnUntraced(function*(
           `node ${payload.node.slice(0, 100)} is unknown or unavailable, so the startup check ran on another node`
         )
       }
-      return yield* json(200, warnings.length === 0 ? deployed : { ...deployed, warnings })
+      return warnings.length === 0 ? deployed : { ...deployed, warnings }
     },
     Effect.uninterruptible
   )
@@ -140,7 +137,7 @@ const stripTypes = (source: Uint8Array, strip: Options["strip"]): Effect.Effect<
     ? Effect.fail(badRequest("this node cannot compile TypeScript; deploy JavaScript instead"))
     : Effect.mapError(
       strip(source),
-      (problem) => badRequest(`cannot parse the TypeScript: ${problem.slice(0, maxDetail)}`)
+      (problem) => badRequest(`cannot parse the TypeScript: ${AdminError.truncate(problem)}`)
     )
 
 /** Reports a failed startup check. The status is a retryable 503 if the node could not run the check, or 422 if the
@@ -152,23 +149,15 @@ const rejectFailedStart = Effect.fnUntraced(function*(error: NotStarted, alias: 
   const serving = record === undefined ? undefined : CatalogState.current(record, alias)?.version
   const more = { name, version, node, cause, tookMs, serving: serving ?? null }
   if (cause === "capacity" || cause === "closed") {
-    return yield* new AdminError.AdminError({
-      status: 503,
+    const message = `${node} cannot run the startup check for ${name}: ${detail}`
+    return yield* AdminError.of(cause === "capacity" ? "no-capacity" : "draining", message, {
       component: "executor",
-      reason: cause === "capacity" ? "no-capacity" : "draining",
-      retryable: true,
-      detail: `${node} cannot run the startup check for ${name}: ${detail}`,
       more
     })
   }
   const { error: what, remedy, source } = StartupError.of(error)
   const where = source === undefined ? "" : ` (${source.file}:${source.line}:${source.column})`
-  return yield* new AdminError.AdminError({
-    status: 422,
-    component: "executor",
-    reason: "start-failed",
-    retryable: false,
-    detail: `${name} does not start: ${what.slice(0, maxDetail)}${where}`,
+  return yield* AdminError.of("start-failed", `${name} does not start: ${AdminError.truncate(what)}${where}`, {
     more: {
       ...more,
       error: what,
@@ -180,61 +169,42 @@ const rejectFailedStart = Effect.fnUntraced(function*(error: NotStarted, alias: 
   })
 })
 
-const noExecutor = Effect.fail(badRequest("this node does not run functions"))
-
-const PartsBody = Schema.fromJsonString(Schemas.Parts)
-
-/** Lists the asset parts that a client must upload before it deploys. */
-const missingParts = Effect.fnUntraced(function*(body: Uint8Array | undefined) {
-  const { digests } = yield* decodeBody(PartsBody, body, `{ "digests": ["SHA256"] }`)
-  const missing: Schemas.Missing = { missing: yield* (yield* Catalog).missingParts(digests) }
-  return yield* json(200, missing)
-})
-
-const receivePart = Effect.fnUntraced(function*(digest: string, body: Uint8Array | undefined) {
-  yield* (yield* Catalog).receivePart(digest, body ?? new Uint8Array(0))
-  return yield* json(200, { digest } satisfies Schemas.Received)
-})
-
-const remove = Effect.fnUntraced(function*({ body, grant }: RouteRequest) {
-  const { functionName } = yield* decodeBody(RemoveBody, body, `{ "functionName": "hello" }`)
-  yield* Permissions.require(grant, "functions", [functionName])
-  yield* (yield* Catalog).remove(functionName)
-  yield* Domains.remove((domain) => domain.function === functionName)
-  return yield* json(200, { name: functionName, removed: true } satisfies Schemas.Removed)
-})
-
 export const make = (options: Options): Handlers<Catalog | ClusterManager> => {
   const { figures, placer, rollouts } = options
-  const example = `{ "service": "hello", "bundle": "BASE64", "env": {}, "limits": { "timeoutMs": 30000 } }`
-  const describe = (name: string) => Listings.describe(name, placer)
-  const deployBody = (request: RouteRequest) =>
-    Effect.flatMap(decodeBody(DeployBody, request.body, example), (body) => deploy(request, { deploy: body }, options))
   return {
+    ...TaskRoutes.make(placer),
+    ...(rollouts && RolloutRoutes.make(rollouts)),
     "functions.list": (request) => Listings.functions(request, figures),
-    "functions.describe": ({ params }) => describe(params.name),
-    "functions.describeAsOpenFaas": ({ params }) => describe(params.name),
-    "functions.deploy": deployBody,
-    "functions.update": deployBody,
+    "functions.describe": ({ params }) => Listings.describe(params.name, placer),
+    "functions.describeAsOpenFaas": ({ params }) => Listings.describe(params.name, placer),
+    "functions.deploy": (request) => deploy(request, { deploy: request.payload }, options),
+    "functions.update": (request) => deploy(request, { deploy: request.payload }, options),
     "functions.change": (request) =>
-      Effect.flatMap(UpdateRequest.toDeploy(request), (update) => deploy(request, update, options)),
-    "functions.restart": ({ params }) => placer ? TaskRoutes.restart(placer, params.name) : noExecutor,
-    "functions.run": (request) => placer ? TaskRoutes.run(placer, request) : noExecutor,
-    "functions.remove": remove,
-    "functions.missingFiles": ({ body }) => missingParts(body),
-    "functions.sendFile": ({ body, params }) => receivePart(params.digest, body),
-    "functions.erase": ({ params: { name, version } }) => RolloutRoutes.erase({ name, version }),
-    "functions.rollout": rollouts && (({ params }) => RolloutRoutes.read(rollouts, params.name)),
-    "functions.changeRollout": rollouts &&
-      (({ body, params }) => RolloutRoutes.runCommand(rollouts, params.name, body)),
-    "functions.rollback": ({ body, params: { name }, starter }) =>
-      RolloutRoutes.rollback({
-        name,
-        body,
-        starter: starter && (placer?.spread(starter, { goesLive: true }) ?? starter),
-        rollouts
-      }).pipe(
-        Effect.catchTag("NotStarted", (error) => rejectFailedStart(error, Manifest.live))
+      Effect.flatMap(
+        UpdateRequest.toDeploy(request.params.name, request.payload),
+        (update) => deploy(request, update, options)
+      ),
+    "functions.remove": Effect.fnUntraced(function*({ grant, payload: { functionName: name } }) {
+      yield* Permissions.require(grant, "functions", [name])
+      yield* (yield* Catalog).remove(name)
+      yield* Domains.remove((domain) => domain.function === name)
+      return { name, removed: true }
+    }),
+    "functions.missingFiles": ({ payload }) =>
+      Catalog.use((catalog) => Effect.map(catalog.missingParts(payload.digests), (missing) => ({ missing }))),
+    "functions.sendFile": ({ params: { digest }, payload }) =>
+      Catalog.use((catalog) => Effect.as(catalog.receivePart(digest, payload), { digest })),
+    "functions.sendBundle": ({ params: { digest }, payload }) =>
+      Catalog.use((catalog) => Effect.as(catalog.backup.receive(digest, payload), { digest })),
+    "functions.erase": ({ params }) => RolloutRoutes.erase(params),
+    "functions.rollback": Effect.fnUntraced(function*({ params: { name }, payload: { version }, starter: local }) {
+      const starter = local && (placer?.spread(local, { goesLive: true }) ?? local)
+      const { former, manifest, unconfirmed } = yield* Effect.catchTag(
+        Rollback.rollback({ name, version, starter, rollouts }),
+        "NotStarted",
+        (error) => rejectFailedStart(error, Manifest.live)
       )
+      return { name, version: manifest.version, former: former ?? null, unconfirmed }
+    })
   }
 }

@@ -2,22 +2,23 @@
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
-import * as Schema from "effect/Schema"
+import type * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as Fanout from "../events/Fanout.ts"
 import * as Feed from "../events/Feed.ts"
 import type { Change, Membership } from "../membership/Membership.ts"
 import { formatAddress } from "../membership/Transport.ts"
 import * as PeerMeta from "../peers/PeerMeta.ts"
-import { AdminError, badRequest, decodeBody, json, maxDetail } from "./AdminError.ts"
-import type { Reply, Request } from "./AdminHandler.ts"
+import * as AdminError from "./AdminError.ts"
+import { badRequest } from "./AdminError.ts"
+import * as AdminResponse from "./AdminResponse.ts"
 import type { Handlers } from "./AdminRouter.ts"
-import * as Schemas from "./GossipSchemas.ts"
+import type * as Schemas from "./GossipSchemas.ts"
+
+export { maxBodyBytes } from "./GossipSchemas.ts"
 
 type Member = Membership["Service"]
 
-/** Larger request bodies are rejected, because parsing them would block the thread that runs gossip. */
-export const maxBodyBytes = 64 * 1024
 /** The whole batch must pass this check before any event is sent. */
 const maxBatchedBytes = 900
 const publishTimeout = Duration.seconds(10)
@@ -27,48 +28,15 @@ const tagName = /^[A-Za-z0-9][A-Za-z0-9._/-]{0,62}$/
 
 const utf8 = new TextEncoder()
 
-const tooLarge = (detail: string) =>
-  new AdminError({ status: 413, component: "admin", reason: "too-large", retryable: false, detail })
+const tooLarge = (detail: string) => AdminError.of("too-large", detail)
 
-const noMatch = (detail: string) =>
-  new AdminError({ status: 404, component: "cluster", reason: "no-match", retryable: false, detail })
+const notSent = (detail: string) => AdminError.of("not-sent", detail)
 
-const notSent = (detail: string) =>
-  new AdminError({ status: 503, component: "cluster", reason: "not-sent", retryable: true, detail })
+const partlySent = (cause: string) =>
+  AdminError.of("not-sent", `${cause}; some of the events may have been sent`, { retryable: false })
 
-const partlySent = (cause: string) => {
-  const detail = `${cause}; some of the events may have been sent`
-  return new AdminError({ status: 503, component: "cluster", reason: "not-sent", retryable: false, detail })
-}
-
-const reader = <A, I>(schema: Schema.Codec<A, I>, example: string) => {
-  const Body = Schema.fromJsonString(schema)
-  return ({ body }: Request): Effect.Effect<A, AdminError> =>
-    (body?.length ?? 0) > maxBodyBytes
-      ? Effect.fail(tooLarge(`the request exceeds ${maxBodyBytes} bytes`))
-      : decodeBody(Body, body, example)
-}
-
-const readEvent = reader(Schemas.Publish, `{ "name": "deploy", "payload": "v2" }`)
-const readQuery = reader(Schemas.Query, `{ "name": "load", "tags": { "role": "web" } }`)
-const readTags = reader(Schemas.ChangeTags, `{ "set": { "role": "web" }, "delete": ["zone"] }`)
-const readJoin = reader(Schemas.Join, `{ "addresses": ["127.0.0.1:7946"] }`)
-
-const toLines = (values: ReadonlyArray<unknown>): Uint8Array =>
-  utf8.encode(values.map((value) => `${JSON.stringify(value)}\n`).join(""))
-
-/** Streams values as newline-delimited JSON. Blank lines are sent periodically to keep the connection open and to
- * detect disconnected clients. */
-const ndjson = <A>(values: Stream.Stream<A>): Effect.Effect<Reply> =>
-  Effect.succeed({
-    status: 200,
-    contentType: "application/x-ndjson",
-    body: Stream.merge(
-      Stream.map(Stream.chunks(values), toLines),
-      Stream.as(Stream.drop(Stream.tick("15 seconds"), 1), utf8.encode("\n")),
-      { haltStrategy: "left" }
-    )
-  })
+const ndjson = <A extends Schema.Json>(values: Stream.Stream<A>) =>
+  Effect.succeed(AdminResponse.lines(Stream.chunks(values), { keepAlive: true }))
 
 const tagsOf = (meta: Uint8Array) => PeerMeta.read(meta).tags ?? {}
 
@@ -79,8 +47,7 @@ const describe = (change: Change): ReadonlyArray<typeof Schemas.Change.Type> =>
       .map(({ address, id, meta, status }) => ({ id, address: formatAddress(address), status, tags: tagsOf(meta) }))
   }]
 
-const publish = Effect.fnUntraced(function*(member: Member, request: Request) {
-  const { name, payload, payloads } = yield* readEvent(request)
+const publish = Effect.fnUntraced(function*(member: Member, { name, payload, payloads }: typeof Schemas.Publish.Type) {
   if (!Feed.isValidName(name)) return yield* badRequest(Feed.nameRule)
   if (payload !== undefined && payloads !== undefined) return yield* badRequest("pass either payload or payloads")
   const index = payloads?.findIndex((one) => utf8.encode(JSON.stringify(one)).length > maxBatchedBytes) ?? -1
@@ -99,23 +66,21 @@ const publish = Effect.fnUntraced(function*(member: Member, request: Request) {
     orElse: () => Effect.andThen(Fiber.interrupt(fiber), fail("the gossip queue is full; reduce the event rate"))
   }))
   yield* Effect.mapError(exit, ({ _tag, message }) => _tag === "MessageTooLarge" ? tooLarge(message) : fail(message))
-  return yield* json(202, { name })
+  return { name }
 })
 
-const ask = Effect.fnUntraced(function*(member: Member, request: Request): Effect.fn.Return<Reply, AdminError> {
-  const { payload = "", timeoutMs: timeout, ...query } = yield* readQuery(request)
+const ask = Effect.fnUntraced(function*(member: Member, request: typeof Schemas.Query.Type) {
+  const { payload = "", timeoutMs: timeout, ...query } = request
   if (!Feed.isValidName(query.name)) return yield* badRequest(Feed.nameRule)
   const { run } = yield* Effect.mapError(
     Fanout.prepare(member, { ...query, payload, timeout }, Effect.succeed),
-    ({ message, reason }) => reason === "no-match" ? noMatch(message) : tooLarge(message)
+    ({ message, reason }) => AdminError.of(reason === "no-match" ? reason : "too-large", message)
   )
-  // The response is streamed so that a slow query does not count toward the limit on concurrent admin requests.
-  const body = Stream.fromEffect(Effect.map(run, (results) => toLines([results])))
-  return { status: 200, contentType: "application/json", body }
+  return AdminResponse.deferred(run)
 })
 
-const changeTags = Effect.fnUntraced(function*(member: Member, request: Request) {
-  const { delete: deleted = [], set = {} } = yield* readTags(request)
+const changeTags = Effect.fnUntraced(function*(member: Member, request: typeof Schemas.ChangeTags.Type) {
+  const { delete: deleted = [], set = {} } = request
   if (!Object.keys(set).every((key) => tagName.test(key))) {
     return yield* badRequest(
       "a tag name must be 1 to 63 letters, digits, dots, underscores, slashes or hyphens, and start with a letter or digit"
@@ -134,25 +99,25 @@ const changeTags = Effect.fnUntraced(function*(member: Member, request: Request)
     member.updateMetadata((meta) => PeerMeta.write(meta, { tags: apply(meta) }) ?? meta),
     ({ message }) => tooLarge(message)
   )
-  return yield* json(200, { tags })
+  return { tags }
 })
 
 export const make = (member: Member): Handlers => ({
-  "gossip.publish": (request) => publish(member, request),
-  "gossip.query": (request) => ask(member, request),
-  "gossip.changeTags": (request) => changeTags(member, request),
-  "gossip.tags": () => Effect.flatMap(member.self, ({ meta }) => json(200, { tags: tagsOf(meta) })),
+  "gossip.publish": ({ payload }) => publish(member, payload),
+  "gossip.query": ({ payload }) => ask(member, payload),
+  "gossip.changeTags": ({ payload }) => changeTags(member, payload),
+  "gossip.tags": () => Effect.map(member.self, ({ meta }) => ({ tags: tagsOf(meta) })),
   "gossip.changes": () => ndjson(Stream.flattenIterable(Stream.map(member.changes, describe))),
   "gossip.events": ({ query }) => {
-    const names = new URLSearchParams(query).getAll("name")
+    const names = query.getAll("name")
     if (!names.every(Feed.isValidName)) return Effect.fail(badRequest(Feed.nameRule))
     // If the client falls too far behind, abort the response so that the client knows it has missed events.
     const events = Stream.orDie(Feed.read(member, names.length === 0 ? [Feed.anyName] : names))
     return ndjson(Stream.map(events, ({ name, origin, payload }) => ({ name, origin, payload })))
   },
-  "gossip.join": Effect.fnUntraced(function*(request) {
-    const { addresses } = yield* readJoin(request)
-    yield* Effect.mapError(member.join(addresses), ({ message }) => badRequest(message.slice(0, maxDetail)))
-    return yield* json(202, { addresses })
-  })
+  "gossip.join": ({ payload }) =>
+    Effect.mapBoth(member.join(payload.addresses), {
+      onSuccess: () => payload,
+      onFailure: ({ message }) => badRequest(AdminError.truncate(message))
+    })
 })

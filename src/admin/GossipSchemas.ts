@@ -1,6 +1,9 @@
 /** Request and response schemas for events, queries, tags and joins. PURE. */
 import * as Schema from "effect/Schema"
 
+/** Larger request bodies are rejected, because parsing them would block the thread that runs gossip. */
+export const maxBodyBytes = 64 * 1024
+
 const Texts = Schema.Record(Schema.String, Schema.String)
 const Names = Schema.Array(Schema.String)
 

@@ -2,7 +2,6 @@
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
-import * as Batching from "../catalog/Batching.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import type { Warm } from "../catalog/CatalogRpc.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
@@ -16,9 +15,10 @@ import type { Placer } from "../placement/Placer.ts"
 import * as RolloutRecord from "../rollout/RolloutRecord.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
 import type { Figures } from "../telemetry/stats/CallStats.ts"
-import { encodeJson, json, notFound } from "./AdminError.ts"
-import type { Request } from "./AdminHandler.ts"
-import { paginate } from "./AdminRouter.ts"
+import { notFound } from "./AdminError.ts"
+import * as AdminResponse from "./AdminResponse.ts"
+import type { RouteRequest } from "./AdminRouter.ts"
+import * as Pagination from "./Pagination.ts"
 import { iso } from "./RolloutView.ts"
 import type * as Schemas from "./Schemas.ts"
 import * as TaskRoutes from "./TaskRoutes.ts"
@@ -47,7 +47,7 @@ export const status = Effect.fnUntraced(function*(
     .slice(0, maxRollouts)
   // The replication report counts and names the versions of every function.
   const replication = grant?.functions === undefined ? yield* catalog.redundancy : undefined
-  const body: Schemas.Status = {
+  return {
     self,
     // After the master fails, the view keeps its reign until the next election. Report `master` as null until then.
     reign: reign === undefined ? null : { epoch: reign.epoch, master: ClusterView.master(view)?.id ?? null },
@@ -63,8 +63,7 @@ export const status = Effect.fnUntraced(function*(
       : Object.fromEntries(releases.map(([name, release]) => [name, toShare(release)])),
     ...(hasReleases ? { releases: true } : {}),
     reigns
-  }
-  return yield* json(200, body)
+  } satisfies Schemas.Status
 })
 
 const maxRollouts = 100
@@ -124,30 +123,27 @@ const readRuntimeState: Effect.Effect<RuntimeState, never, Catalog> = Effect.gen
   }
 })
 
-type StatsService = Figures["Service"]
-
-export const functions = Effect.fnUntraced(function*({ grant, query }: Request, figures: StatsService | undefined) {
-  const records = (yield* (yield* Catalog).list).filter(({ name }) => Grant.covers(grant, "functions", name))
-  const known = yield* readRuntimeState
-  const reply = Effect.fnUntraced(function*(page: ReadonlyArray<CatalogState.FunctionRecord>) {
-    const names = page.map(({ name }) => name)
-    const calls = figures === undefined ? undefined : yield* figures.of(names)
-    const listed = (record: CatalogState.FunctionRecord): Schemas.Listed => {
-      const one = toListed(record, known)
-      return calls === undefined ? one : { ...one, calls: { ...calls.get(record.name) ?? noCalls } }
-    }
-    const body = yield* Batching.encodeJsonArray(page, (some) => encodeJson(some.map(listed)))
-    return { status: 200, contentType: "application/json", body }
-  })
-  return yield* paginate(query, records, ({ name }) => name, reply)
-})
+export const functions = Effect.fnUntraced(
+  function*({ grant, query }: RouteRequest<"functions.list">, figures: Figures["Service"] | undefined) {
+    const records = (yield* (yield* Catalog).list).filter(({ name }) => Grant.covers(grant, "functions", name))
+    const known = yield* readRuntimeState
+    const page = yield* Pagination.of(query, records, ({ name }) => name)
+    const calls = figures && (yield* figures.of(page.items.map(({ name }) => name)))
+    return yield* AdminResponse.page(page, (record): Schemas.Listed => ({
+      ...toListed(record, known),
+      ...(calls && { calls: { ...calls.get(record.name) ?? noCalls } })
+    }))
+  }
+)
 
 export const describe = Effect.fnUntraced(function*(name: string, placer: Placer["Service"] | undefined) {
   const catalog = yield* Catalog
   const resolved = yield* Effect.result(catalog.resolve(name, undefined))
   const found = yield* catalog.describe(name)
   if (Option.isNone(found)) {
-    return yield* Result.isFailure(resolved) ? resolved.failure : notFound(`no function ${name.slice(0, 100)}`)
+    return yield* Result.isFailure(resolved)
+      ? resolved.failure
+      : notFound(`no function ${name.slice(0, 100)}`)
   }
   const record = found.value
   const known = yield* readRuntimeState
@@ -155,7 +151,7 @@ export const describe = Effect.fnUntraced(function*(name: string, placer: Placer
     (yield* placer.survey).flatMap(({ id, pools }) =>
       pools.filter((pool) => pool.name === name).map(({ isActive: _, name: __, ...pool }) => ({ node: id, ...pool }))
     )
-  const described: Schemas.Described = {
+  return {
     ...toListed(record, known),
     ...(load && { load }),
     ...(placer && (yield* TaskRoutes.list(placer, record))),
@@ -182,6 +178,5 @@ export const describe = Effect.fnUntraced(function*(name: string, placer: Placer
       ])
     ),
     previous: CatalogState.previous(record, Manifest.live)?.version ?? null
-  }
-  return yield* json(200, described)
+  } satisfies Schemas.Described
 })

@@ -10,12 +10,14 @@ import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as Manifest from "../functions/Manifest.ts"
-import type * as Event from "../telemetry/logs/Event.ts"
 import * as Line from "../telemetry/logs/Line.ts"
 import type { Logs } from "../telemetry/logs/Logs.ts"
 import * as Since from "../telemetry/logs/Since.ts"
-import { badRequest, encodeJson, notFound } from "./AdminError.ts"
-import type { Reply } from "./AdminHandler.ts"
+import { badRequest, notFound } from "./AdminError.ts"
+import * as AdminResponse from "./AdminResponse.ts"
+import type { RouteRequest } from "./AdminRouter.ts"
+
+type Request = RouteRequest<"cluster.logs">
 
 interface Query {
   readonly filter: Line.Filter
@@ -27,10 +29,9 @@ interface Query {
 const isName = Schema.is(Manifest.FunctionName)
 const isLevel = Schema.is(Line.Level)
 
-export const parse = (query: string, now: number): Result.Result<Query, string> => {
-  const params = new URLSearchParams(query)
-  const get = (name: string) => params.get(name) ?? undefined
-  const [name, level, callId, since, tail] = ["function", "level", "call", "since", "tail"].map(get)
+const parse = ({ query }: Request, now: number): Result.Result<Query, string> => {
+  const get = (name: Parameters<typeof query.get>[0]) => query.get(name) ?? undefined
+  const [name, level, callId, since, tail] = (["function", "level", "call", "since", "tail"] as const).map(get)
   if (name !== undefined && !isName(name)) return Result.fail("the `function` parameter is not a valid function name")
   if (level !== undefined && !isLevel(level)) return Result.fail(`\`level\` must be one of ${Line.levels.join(", ")}`)
   const from = since === undefined ? Option.some(undefined) : Since.parse(since, now)
@@ -52,31 +53,18 @@ export const parse = (query: string, now: number): Result.Result<Query, string> 
 
 /** The number of events to encode before yielding to the event loop. */
 const batchSize = 256
-/** How often to send a blank line in follow mode. Writing to the connection is the only way to detect that a client has
- * disconnected. */
-const keepAliveInterval = "15 seconds"
 
-/** Caches encoded batches. Clients that follow the same log receive the same batches, so each is encoded only once. */
-const encoded = new WeakMap<ReadonlyArray<Event.Event>, Uint8Array>()
+export const read = (logs: Logs["Service"], request: Request) =>
+  Effect.flatMap(
+    Scope.make(),
+    (scope) =>
+      Effect.provideService(reply(logs, request, Scope.close(scope, Exit.void)), Scope.Scope, scope).pipe(
+        Effect.onError((cause) => Scope.close(scope, Exit.failCause(cause)))
+      )
+  )
 
-const encodeEvents = Effect.fnUntraced(function*(events: ReadonlyArray<Event.Event>) {
-  const known = encoded.get(events)
-  if (known !== undefined) return known
-  const lines = yield* Effect.forEach(events, encodeJson)
-  const bytes = new TextEncoder().encode(lines.map((line) => `${line}\n`).join(""))
-  encoded.set(events, bytes)
-  return bytes
-})
-
-export const read = (logs: Logs["Service"], query: string) =>
-  Effect.flatMap(Scope.make(), (scope) =>
-    Effect.provideService(reply(logs, query), Scope.Scope, scope).pipe(
-      Effect.onError((cause) => Scope.close(scope, Exit.failCause(cause))),
-      Effect.map((reply): Reply => ({ ...reply, body: Stream.ensuring(reply.body, Scope.close(scope, Exit.void)) }))
-    ))
-
-const reply = Effect.fnUntraced(function*(logs: Logs["Service"], query: string) {
-  const parsed = parse(query, yield* Clock.currentTimeMillis)
+const reply = Effect.fnUntraced(function*(logs: Logs["Service"], request: Request, finalizer: Effect.Effect<void>) {
+  const parsed = parse(request, yield* Clock.currentTimeMillis)
   if (Result.isFailure(parsed)) return yield* badRequest(parsed.failure)
   const { filter, follow, tail } = parsed.success
   const { events, rest, taken } = yield* logs.read(filter, { follow })
@@ -91,14 +79,8 @@ const reply = Effect.fnUntraced(function*(logs: Logs["Service"], query: string) 
   // Remove past events from the array as they are sent. Otherwise they would stay in memory until the client
   // disconnects.
   const history = Stream.fromPull(Effect.succeed(Effect.suspend(() => {
-    const piece = shown.splice(0, batchSize)
-    return piece.length === 0 ? Cause.done() : Effect.succeed([piece] as const)
+    const chunk = shown.splice(0, batchSize)
+    return chunk.length === 0 ? Cause.done() : Effect.succeed([chunk] as const)
   }))).pipe(Stream.ensuring(taken))
-  const body = Stream.mapEffect(follow ? Stream.concat(history, rest) : history, encodeEvents)
-  const empty = Stream.as(Stream.drop(Stream.tick(keepAliveInterval), 1), new Uint8Array([0x0a]))
-  return {
-    status: 200,
-    contentType: "application/x-ndjson",
-    body: follow ? Stream.merge(body, empty, { haltStrategy: "left" }) : body
-  }
+  return AdminResponse.lines(follow ? Stream.concat(history, rest) : history, { keepAlive: follow, finalizer })
 })

@@ -1,16 +1,17 @@
 /** The admin routes for membership. They need neither a master nor a catalog. */
 import * as Effect from "effect/Effect"
-import * as Schema from "effect/Schema"
+import { identity } from "effect/Function"
 import type * as ClusterView from "../cluster/state/ClusterView.ts"
 import type { Membership } from "../membership/Membership.ts"
 import { formatAddress } from "../membership/Transport.ts"
 import * as PeerMeta from "../peers/PeerMeta.ts"
 import * as Member from "../swim/Member.ts"
-import * as AdminError from "./AdminError.ts"
-import { decodeBody, json } from "./AdminError.ts"
-import { type Handlers, paginate } from "./AdminRouter.ts"
+import { badRequest } from "./AdminError.ts"
+import * as AdminResponse from "./AdminResponse.ts"
+import type { Handlers } from "./AdminRouter.ts"
 import * as MemberFilter from "./MemberFilter.ts"
-import * as Schemas from "./Schemas.ts"
+import * as Pagination from "./Pagination.ts"
+import type * as Schemas from "./Schemas.ts"
 
 export interface Options {
   readonly view: Effect.Effect<Pick<ClusterView.ClusterView, "self" | "members">>
@@ -20,8 +21,6 @@ export interface Options {
   /** Used to look up the tags of agents, which the cluster view does not include. */
   readonly gossip?: Membership["Service"]
 }
-
-const ForgetBody = Schema.fromJsonString(Schemas.Forget)
 
 const toMember = (member: ClusterView.MemberView): Schemas.Member => ({
   id: member.id,
@@ -44,29 +43,25 @@ const byId = (a: ClusterView.MemberView, b: ClusterView.MemberView): number => a
 
 export const make = ({ gossip, leave, membership, view }: Options): Handlers => ({
   "cluster.members": Effect.fnUntraced(function*({ query }) {
-    const params = new URLSearchParams(query)
-    const filters = { name: params.getAll("name"), status: params.getAll("status"), tag: params.getAll("tag") }
-    const matches = yield* Effect.mapError(Effect.fromResult(MemberFilter.parse(filters)), AdminError.badRequest)
+    const filters = { name: query.getAll("name"), status: query.getAll("status"), tag: query.getAll("tag") }
+    const matches = yield* Effect.mapError(Effect.fromResult(MemberFilter.parse(filters)), badRequest)
     const metadata = new Map((gossip === undefined ? [] : yield* gossip.members).map(({ id, meta }) => [id, meta]))
     const members = (yield* view).members.toSorted(byId).flatMap((member) => {
       const tags = member.meta?.tags ?? PeerMeta.read(metadata.get(member.id) ?? new Uint8Array()).tags ?? {}
       return matches(member, tags) ? [{ ...toMember(member), tags }] : []
     })
-    const reply = yield* paginate(query, members, ({ id }) => id, (page) => json(200, page))
-    const warning = MemberFilter.warning(params.keys())
-    return warning === undefined ? reply : { ...reply, headers: { ...reply.headers, "X-Shoal-Warning": warning } }
+    const page = yield* Pagination.of(query, members, ({ id }) => id)
+    const warning = MemberFilter.warning(query.keys())
+    return yield* AdminResponse.page(page, identity, warning === undefined ? undefined : { "X-Shoal-Warning": warning })
   }),
-  "cluster.forget": membership && Effect.fnUntraced(function*({ body }) {
-    const { name } = yield* decodeBody(ForgetBody, body, `{ "name": "n2" }`)
-    yield* Effect.mapError(membership.forget(Member.id(name)), AdminError.ofNotFailed)
-    return yield* json(200, { name, forgotten: true } satisfies Schemas.Forgotten)
-  }),
+  "cluster.forget": membership &&
+    (({ payload: { name } }) => Effect.as(membership.forget(Member.id(name)), { name, forgotten: true })),
   "cluster.leave": Effect.fnUntraced(function*() {
     const { self } = yield* view
     yield* Effect.forkDetach(leave.pipe(
       Effect.tapCause((cause) => Effect.logError("failed to leave the cluster", cause)),
       Effect.ignoreCause
     ))
-    return yield* json(202, { self, leaving: true } satisfies Schemas.Leaving)
+    return { self, leaving: true }
   })
 })

@@ -1,8 +1,9 @@
-/** Paginates a list that is sorted by name, using `?limit=N&after=CURSOR`. PURE.
+/** Paginates a list that is sorted by name, using `?limit=N&after=CURSOR`.
  *
  * The cursor is the last name on a page, so it stays valid as the list changes. If `limit` is omitted, the whole list
  * is returned, because 0.1.0 clients do not paginate. */
-import * as Result from "effect/Result"
+import * as Effect from "effect/Effect"
+import { type AdminError, badRequest } from "./AdminError.ts"
 import * as Schemas from "./Schemas.ts"
 
 export interface Page<A> {
@@ -18,27 +19,26 @@ const maxCursor = 1000
 
 /** Selects the requested page. `items` must be sorted by `nameOf`. */
 export const of = <A>(
-  query: string,
+  query: { readonly get: (name: "limit" | "after") => string | null },
   items: ReadonlyArray<A>,
   nameOf: (item: A) => string
-): Result.Result<Page<A>, string> => {
-  const params = new URLSearchParams(query)
-  const limit = params.get("limit")
-  const after = params.get("after")
+): Effect.Effect<Page<A>, AdminError> => {
+  const limit = query.get("limit")
+  const after = query.get("after")
   if (limit === null) {
     return after === null
-      ? Result.succeed({ items, next: undefined })
-      : Result.fail("the `after` parameter requires `limit`")
+      ? Effect.succeed({ items, next: undefined })
+      : badRequest("the `after` parameter requires `limit`")
   }
   if (!/^\d{1,4}$/.test(limit) || Number(limit) < 1 || Number(limit) > Schemas.maxPage) {
-    return Result.fail(`the \`limit\` parameter must be an integer from 1 to ${Schemas.maxPage}`)
+    return badRequest(`the \`limit\` parameter must be an integer from 1 to ${Schemas.maxPage}`)
   }
-  if (after !== null && after.length > maxCursor) return Result.fail("the `after` parameter is not a valid cursor")
+  if (after !== null && after.length > maxCursor) return badRequest("the `after` parameter is not a valid cursor")
   const from = after === null ? 0 : findFirstIndex(items, (item) => nameOf(item) > after)
   const page = items.slice(from, from + Number(limit))
   const last = page.at(-1)
   const isLast = from + page.length >= items.length || last === undefined
-  return Result.succeed({ items: page, next: isLast ? undefined : nameOf(last) })
+  return Effect.succeed({ items: page, next: isLast ? undefined : nameOf(last) })
 }
 
 /** Finds the index of the first matching item by binary search. */

@@ -11,7 +11,6 @@ import * as Latch from "effect/Latch"
 import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
 import type * as TaskLink from "../functions/protocol/TaskLink.ts"
-import { encodeJson } from "./AdminError.ts"
 import type { Reply, Request } from "./AdminHandler.ts"
 import type { Progress } from "./TaskSchemas.ts"
 
@@ -38,8 +37,7 @@ export const isWanted = ({ method, path, query }: Request): boolean =>
 export const wrap = Effect.fnUntraced(function*(handle: Effect.Effect<Reply>): Effect.fn.Return<Reply> {
   const lines = yield* Queue.bounded<string, Cause.Done>(4)
   const began = yield* Latch.make()
-  const send = (event: Progress) =>
-    began.open.pipe(Effect.andThen(encodeJson(event)), Effect.flatMap((line) => Queue.offer(lines, `${line}\n`)))
+  const send = (event: Progress) => Effect.andThen(began.open, Queue.offer(lines, `${JSON.stringify(event)}\n`))
   const fiber = yield* handle.pipe(
     Effect.provideService(Reporter, (event) => Effect.asVoid(send(event))),
     Effect.ensuring(Queue.end(lines)),

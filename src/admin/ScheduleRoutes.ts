@@ -1,10 +1,10 @@
 /** The admin routes for listing schedules and running them on demand. Also validates the schedules in a deploy. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
+import { identity } from "effect/Function"
 import * as Option from "effect/Option"
 import * as Order from "effect/Order"
 import * as Result from "effect/Result"
-import * as Schema from "effect/Schema"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as FeatureCheck from "../catalog/FeatureCheck.ts"
 import type { ClusterManager } from "../cluster/ClusterManager.ts"
@@ -18,10 +18,12 @@ import * as LiveSchedules from "../jobs/schedule/LiveSchedules.ts"
 import * as ScheduleCheck from "../jobs/schedule/ScheduleCheck.ts"
 import * as ScheduleRecord from "../jobs/schedule/ScheduleRecord.ts"
 import type { JobStore } from "../jobs/store/JobStore.ts"
-import { type AdminError, badRequest, decodeBody, json, notFound, unavailable } from "./AdminError.ts"
-import { paginate, type RouteRequest } from "./AdminRouter.ts"
+import { type AdminError, badRequest, notFound, unavailable } from "./AdminError.ts"
+import * as AdminResponse from "./AdminResponse.ts"
+import type { RouteRequest } from "./AdminRouter.ts"
+import * as Pagination from "./Pagination.ts"
 import * as Permissions from "./Permissions.ts"
-import * as ScheduleSchemas from "./ScheduleSchemas.ts"
+import type * as ScheduleSchemas from "./ScheduleSchemas.ts"
 import type * as Schemas from "./Schemas.ts"
 
 const { iso } = LiveSchedules
@@ -95,31 +97,23 @@ const describe = Effect.fnUntraced(function*(
 
 const cursorOf = ({ function: name, key }: LiveSchedules.LiveSchedule): string => `${name} ${key}`
 
-export const list = Effect.fnUntraced(function*(store: JobStore["Service"], { grant, query }: RouteRequest) {
-  const catalog = yield* Catalog
-  const name = new URLSearchParams(query).get("function")
-  if (name !== null) yield* Permissions.require(grant, "functions", [name])
-  const all = name === null ? (yield* catalog.list).flatMap(LiveSchedules.of) : yield* schedulesOf(name)
-  return yield* paginate(
-    query,
-    all.filter((schedule) => Grant.covers(grant, "functions", schedule.function)).sort(
-      Order.mapInput(Order.String, cursorOf)
-    ),
-    cursorOf,
-    (page) =>
-      Effect.flatMap(
-        Effect.forEach(page, (schedule) => describe({ catalog, store }, schedule), { concurrency: 16 }),
-        (described) => json(200, described)
-      )
-  )
-})
-
-const RunBody = Schema.fromJsonString(ScheduleSchemas.Run)
+export const list = Effect.fnUntraced(
+  function*(store: JobStore["Service"], { grant, query }: RouteRequest<"schedules.list">) {
+    const catalog = yield* Catalog
+    const name = query.get("function")
+    if (name !== null) yield* Permissions.require(grant, "functions", [name])
+    const all = name === null ? (yield* catalog.list).flatMap(LiveSchedules.of) : yield* schedulesOf(name)
+    const visible = all.filter((schedule) => Grant.covers(grant, "functions", schedule.function))
+    const { items, next } = yield* Pagination.of(query, visible.sort(Order.mapInput(Order.String, cursorOf)), cursorOf)
+    const described = yield* Effect.forEach(items, (item) => describe({ catalog, store }, item), { concurrency: 16 })
+    return yield* AdminResponse.page({ items: described, next }, identity)
+  }
+)
 
 /** Enqueues a manual run. Manual runs ignore the schedule's policies and do not affect scheduled runs. */
 export const run = Effect.fnUntraced(
-  function*(enqueue: Jobs["Service"]["enqueue"], { body, params: { name } }: RouteRequest) {
-    const { schedule: wanted } = body?.length ? yield* decodeBody(RunBody, body, `{ "schedule": "0 3 * * *" }`) : {}
+  function*(enqueue: Jobs["Service"]["enqueue"], { params: { name }, payload }: RouteRequest<"schedules.run">) {
+    const wanted = payload.schedule
     const all = yield* schedulesOf(name)
     if (all.length === 0) return yield* notFound(`${name} has no schedule: deploy it with --schedule "0 3 * * *"`)
     const [schedule, ...others] = all.filter(({ cron, key }) =>
@@ -130,7 +124,7 @@ export const run = Effect.fnUntraced(
     if (others.length > 0) return yield* badRequest(`${name} has several schedules: choose one of ${choices}`)
     const job = LiveSchedules.toJob(schedule, Math.floor(yield* Clock.currentTimeMillis))
     const callId = `${job.id}-manual`
-    yield* Effect.mapError(enqueue({ ...job, id: callId }), ({ message }) => unavailable("unavailable", message))
-    return yield* json(202, { function: name, cron: schedule.cron, callId } satisfies ScheduleSchemas.Started)
+    yield* Effect.mapError(enqueue({ ...job, id: callId }), ({ message }) => unavailable(message))
+    return { function: name, cron: schedule.cron, callId }
   }
 )

@@ -2,7 +2,6 @@
  *
  * A command runs on the node that received the request, so it ends with the request or with that node. */
 import * as Effect from "effect/Effect"
-import * as Schema from "effect/Schema"
 import { Catalog, type FunctionRecord } from "../catalog/Catalog.ts"
 import * as FeatureCheck from "../catalog/FeatureCheck.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
@@ -14,13 +13,13 @@ import type * as TaskLink from "../functions/protocol/TaskLink.ts"
 import type { Placer } from "../placement/Placer.ts"
 import * as TaskPeers from "../placement/TaskPeers.ts"
 import * as Member from "../swim/Member.ts"
-import { AdminError, badRequest, decodeBody, json, unavailable } from "./AdminError.ts"
-import type { RouteRequest } from "./AdminRouter.ts"
+import * as AdminError from "./AdminError.ts"
+import { badRequest, unavailable } from "./AdminError.ts"
+import type { Handlers, RouteRequest } from "./AdminRouter.ts"
 import * as Permissions from "./Permissions.ts"
 import * as ProgressStream from "./ProgressStream.ts"
 import type * as Schemas from "./Schemas.ts"
-import * as TaskSchemas from "./TaskSchemas.ts"
-import { conflict } from "./UpdateRequest.ts"
+import type * as TaskSchemas from "./TaskSchemas.ts"
 
 type Service = Placer["Service"]
 
@@ -29,21 +28,13 @@ const self = Effect.flatMap(ClusterManager, (cluster) => Effect.map(cluster.view
 const execute = Effect.fnUntraced(function*({ tasks }: Service, manifest: Manifest.Manifest, run: TaskLink.Invocation) {
   yield* Effect.mapError(
     (yield* Catalog).bundlePath(manifest.bundle),
-    ({ detail }) => unavailable("unavailable", `this node cannot run ${manifest.name}: ${detail}`)
+    ({ detail }) => unavailable(`this node cannot run ${manifest.name}: ${detail}`)
   )
   return yield* tasks.run(
     { _tag: "Run", manifest, isStreamed: true, ...run },
     (event) => event._tag === "Output" ? ProgressStream.output(event) : Effect.void
   )
 })
-
-const failures = {
-  release: { status: 422, component: "executor", reason: "release-failed", retryable: false },
-  process: { status: 422, component: "executor", reason: "process-failed", retryable: false },
-  restart: { status: 422, component: "executor", reason: "restart-failed", retryable: false }
-} as const
-
-const failure = (step: keyof typeof failures, detail: string) => new AdminError({ ...failures[step], detail })
 
 /** Rejects a deploy whose commands could not run. */
 export const validate = Effect.fnUntraced(function*(
@@ -69,14 +60,17 @@ export const release = Effect.fnUntraced(function*(placer: Service, manifest: Ma
     TaskPeers.lock({ claims: placer.tasks.claims, peers: placer.peers, self: node }, name),
     ({ node, reason }) =>
       reason === "silent"
-        ? unavailable("unavailable", `${node} is not responding, and may be running the release command of ${name}`)
-        : conflict(`another deploy of ${name} is in progress on ${node}; deploy again when it has finished`)
+        ? unavailable(`${node} is not responding, and may be running the release command of ${name}`)
+        : AdminError.of(
+          "deploy-in-progress",
+          `another deploy of ${name} is in progress on ${node}; deploy again when it has finished`
+        )
   )
   yield* ProgressStream.step(`running the release command of ${name} on ${node}: ${command}`)
   const { code, kind, message } = yield* execute(placer, manifest, { command, timeoutMs, label: "release" })
   if (code === 0) return
   const hint = kind === "timeout" ? " Use --release-timeout to allow more time." : ""
-  return yield* failure("release", `the release command ${message}, so ${name} was not deployed.${hint}`)
+  return yield* AdminError.of("release-failed", `the release command ${message}, so ${name} was not deployed.${hint}`)
 })
 
 /** Checks that each of a version's background processes keeps running for `stableMs`. */
@@ -89,7 +83,7 @@ export const checkProcesses = (placer: Service, manifest: Manifest.Manifest) =>
       const { kind, message } = yield* execute(placer, manifest, { command, label, timeoutMs: stableMs })
       if (kind === "timeout") return
       const detail = `the background process ${label} ${message}, so ${manifest.name} was not deployed`
-      return yield* failure("process", detail)
+      return yield* AdminError.of("process-failed", detail)
     }),
     { concurrency: "unbounded", discard: true }
   )
@@ -108,10 +102,8 @@ const findLive = (name: string, feature: string) =>
       Effect.tap(FeatureCheck.ensure(FeatureLevel.v2, feature))
     ))
 
-const RunBody = Schema.fromJsonString(TaskSchemas.Run)
-
-export const run = Effect.fnUntraced(function*(placer: Service, { body, grant, params: { name } }: RouteRequest) {
-  const { command } = yield* decodeBody(RunBody, body, `{ "command": "node migrate.js" }`)
+const run = Effect.fnUntraced(function*(placer: Service, request: RouteRequest<"functions.run">) {
+  const { grant, params: { name }, payload: { command } } = request
   const manifest = yield* findLive(name, "running a command")
   // The command can read the version's secrets.
   yield* Permissions.require(grant, "secrets", Object.values(manifest.options?.secrets ?? {}))
@@ -126,11 +118,11 @@ export const run = Effect.fnUntraced(function*(placer: Service, { body, grant, p
   })
   yield* ProgressStream.step(`running on ${yield* self} (${name} ${version.slice(0, 12)})`)
   const { code, message } = yield* execute(placer, manifest, { command })
-  return yield* json(200, { exitCode: code, message } satisfies typeof TaskSchemas.Ran.Type)
+  return { exitCode: code, message }
 })
 
 /** Restarts a function on one node after another, and stops at the first failure. */
-export const restart = Effect.fnUntraced(function*({ peers }: Service, name: string) {
+const restart = Effect.fnUntraced(function*({ peers }: Service, name: string) {
   yield* findLive(name, "restarting a function")
   const { members } = yield* (yield* ClusterManager).view
   const nodes: Array<typeof TaskSchemas.Restarted.Type["nodes"][number]> = []
@@ -145,8 +137,18 @@ export const restart = Effect.fnUntraced(function*({ peers }: Service, name: str
       yield* ProgressStream.step(`${node} is done (instances: ${instances}, background processes: ${processes})`)
     }
     if (error === undefined) continue
-    return yield* failure("restart", `the restart stopped on ${node}: ${error}; see \`shoal logs ${name}\``)
+    return yield* AdminError.of(
+      "restart-failed",
+      `the restart stopped on ${node}: ${error}; see \`shoal logs ${name}\``
+    )
   }
-  if (silent.length === 0) return yield* json(200, { name, nodes } satisfies typeof TaskSchemas.Restarted.Type)
-  return yield* unavailable("unavailable", `${silent.join(", ")} did not confirm the restart of ${name}`)
+  if (silent.length === 0) return { name, nodes }
+  return yield* unavailable(`${silent.join(", ")} did not confirm the restart of ${name}`)
+})
+
+const noExecutor = badRequest("this node does not run functions")
+
+export const make = (placer: Service | undefined): Handlers<Catalog | ClusterManager> => ({
+  "functions.restart": placer ? ({ params }) => restart(placer, params.name) : noExecutor,
+  "functions.run": placer ? (request) => run(placer, request) : noExecutor
 })

@@ -9,21 +9,19 @@ import * as Manifest from "../functions/Manifest.ts"
 import * as Options from "../functions/options/Options.ts"
 import * as RolloutRecord from "../rollout/RolloutRecord.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
-import { AdminError, badRequest, decodeBody, maxDetail, unavailable } from "./AdminError.ts"
-import type { RouteRequest } from "./AdminRouter.ts"
+import * as AdminError from "./AdminError.ts"
+import { badRequest, unavailable } from "./AdminError.ts"
 import * as DeployEnvironment from "./DeployEnvironment.ts"
 import * as SettingChanges from "./SettingChanges.ts"
-import * as TaskSchemas from "./TaskSchemas.ts"
+import type * as TaskSchemas from "./TaskSchemas.ts"
 
-const UpdateBody = Schema.fromJsonString(TaskSchemas.Update)
 const decodeSettings = Schema.decodeUnknownEffect(
   Schema.Struct({ limits: Manifest.PartialLimits, options: Options.Options })
 )
 
-export const conflict = (detail: string): AdminError =>
-  new AdminError({ status: 409, component: "admin", reason: "deploy-in-progress", retryable: false, detail })
+const conflict = (detail: string): AdminError.AdminError => AdminError.of("deploy-in-progress", detail)
 
-const superseded = (name: string): AdminError =>
+const superseded = (name: string): AdminError.AdminError =>
   conflict(`another version of ${name} went live during the update, so the update was not applied; run it again`)
 
 const editSettings = Effect.fnUntraced(function*(live: Manifest.Manifest, update: typeof TaskSchemas.Update.Type) {
@@ -42,13 +40,12 @@ const editSettings = Effect.fnUntraced(function*(live: Manifest.Manifest, update
   return yield* decodeSettings({
     limits: { memoryMb: SettingChanges.defaultsOf(live).memoryMb, ...current.limits, ...update.limits },
     options: { ...SettingChanges.merge(current.options, options), ...fixed }
-  }).pipe(Effect.mapError(({ message }) => badRequest(message.slice(0, maxDetail))))
+  }).pipe(Effect.mapError(({ message }) => badRequest(AdminError.truncate(message))))
 })
 
 /** Returns the deploy, and the stamp that the live alias must still have when the deploy is published. */
-export const toDeploy = Effect.fnUntraced(function*({ body, params: { name } }: RouteRequest) {
+export const toDeploy = Effect.fnUntraced(function*(name: string, update: typeof TaskSchemas.Update.Type) {
   const catalog = yield* Catalog
-  const update = yield* decodeBody(UpdateBody, body, `{ "env": { "LEVEL": "debug" }, "unset": ["OLD"] }`)
   yield* catalog.refresh
   const live = yield* catalog.resolve(name, undefined)
   const record = Option.getOrUndefined(yield* catalog.describe(name))
@@ -64,7 +61,7 @@ export const toDeploy = Effect.fnUntraced(function*({ body, params: { name } }: 
   if (unknown !== undefined) return yield* badRequest(`${name} has no variable ${unknown.slice(0, 130)} to unset`)
   const { limits, options } = yield* editSettings(live, update)
   const bundle = yield* catalog.backup.read(live.bundle)
-  if (Option.isNone(bundle)) return yield* unavailable("unavailable", `no reachable node has the code of ${name}`)
+  if (Option.isNone(bundle)) return yield* unavailable(`no reachable node has the code of ${name}`)
   const changes = { service: live.name, bundle: bundle.value, env, domains, limits }
   const deploy = { ...changes, options: { ...options, ...(secrets && { secrets }) } }
   return { deploy: DeployEnvironment.merge(deploy, live, unset), over: move.stamp }

@@ -1,17 +1,13 @@
 /** The admin routes for inspecting and controlling cluster upgrades. */
 import * as Effect from "effect/Effect"
-import * as Schema from "effect/Schema"
 import type * as CanaryAnalysis from "../rollout/CanaryAnalysis.ts"
-import type * as Commands from "../upgrade/Commands.ts"
 import type * as Upgrade from "../upgrade/Upgrade.ts"
 import type { Status, Upgrades } from "../upgrade/Upgrades.ts"
 import * as AdminError from "./AdminError.ts"
+import { badRequest } from "./AdminError.ts"
+import type { Handlers } from "./AdminRouter.ts"
 import { iso, toStepwise } from "./RolloutView.ts"
-import * as Schemas from "./Schemas.ts"
-
-type Service = Upgrades["Service"]
-
-const CommandBody = Schema.fromJsonString(Schemas.ReleaseCommand)
+import type * as Schemas from "./Schemas.ts"
 
 const toUpgrade = (
   { final, launches, leaving, release, settledAt, steps }: Upgrade.Upgrade,
@@ -45,17 +41,16 @@ export const toStatus = (status: Status): Schemas.ReleaseStatus => {
   }
 }
 
-export const read = Effect.fnUntraced(function*(upgrades: Service | undefined) {
-  if (upgrades === undefined) return yield* AdminError.upgradesDisabled
-  return yield* AdminError.json(200, toStatus(yield* upgrades.status))
-})
+const disabled = AdminError.of(
+  "no-releases",
+  "upgrades are not enabled on this node: start all nodes with --releases SOURCE"
+)
 
-export const runCommand = Effect.fnUntraced(function*(upgrades: Service | undefined, body: Uint8Array | undefined) {
-  if (upgrades === undefined) return yield* AdminError.upgradesDisabled
-  const { action, version } = yield* AdminError.decodeBody(CommandBody, body, `{ "action": "apply" }`)
-  if (version !== undefined && action !== "apply") {
-    return yield* AdminError.badRequest("version: only valid with `apply`")
+export const make = (upgrades: Upgrades["Service"] | undefined): Handlers =>
+  upgrades === undefined ? { "release.status": disabled, "release.change": disabled } : {
+    "release.status": () => Effect.map(upgrades.status, toStatus),
+    "release.change": ({ payload: { action, version } }) => {
+      if (version !== undefined && action !== "apply") return badRequest("version: only valid with `apply`")
+      return Effect.map(upgrades.tell(action === "apply" ? { _tag: action, version } : { _tag: action }), toStatus)
+    }
   }
-  const command: Commands.Command = action === "apply" ? { _tag: action, version } : { _tag: action }
-  return yield* AdminError.json(200, toStatus(yield* upgrades.tell(command)))
-})

@@ -1,6 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import { json } from "../../src/admin/AdminError.ts"
+import * as AdminError from "../../src/admin/AdminError.ts"
 import * as AdminRouter from "../../src/admin/AdminRouter.ts"
 import type * as Schemas from "../../src/admin/Schemas.ts"
 import type { Grant } from "../../src/functions/protocol/Grant.ts"
@@ -11,11 +11,11 @@ const grant = (scope: Grant["scope"], limits: Partial<Grant> = {}): Grant => ({ 
 const limited = grant("deploy", { functions: ["shop"], secrets: ["SHOP_KEY"], domains: ["shop.example.com"] })
 
 describe("every admin route", () => {
-  const { handle } = Effect.runSync(AdminRouter.make<never>({}, () => json(200, {})))
+  const { handle } = Effect.runSync(AdminRouter.make<never>({}, { unserved: AdminError.of("not-a-node", "") }))
   const isAllowed = (method: string, path: string, grant: Grant | undefined): boolean => {
     const { status } = Effect.runSync(handle({ method, path, query: "", body: undefined, grant }))
-    assert.oneOf(status, [200, 403])
-    return status === 200
+    assert.oneOf(status, [403, path === "/system/openapi.json" ? 200 : 404])
+    return status !== 403
   }
 
   it.each(routes)("$method $path needs $scope", ({ limited: access, method, path, pathTo, scope }) => {

@@ -1,5 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as AdminRouter from "../../src/admin/AdminRouter.ts"
 import * as AdminReleases from "../../src/admin/UpgradeRoutes.ts"
 import { started } from "./AdminWorld.ts"
 import * as MemoryUpgrades from "./MemoryUpgrades.ts"
@@ -53,9 +54,14 @@ describe(path, () => {
 
   it.effect("explains how to enable upgrades", () =>
     Effect.gen(function*() {
-      const refusal = yield* Effect.flip(AdminReleases.read(undefined))
-      assert.deepInclude(refusal, { status: 404, reason: "no-releases" })
-      assert.match(refusal.detail, /start all nodes with --releases SOURCE/)
+      const { handle } = yield* AdminRouter.make(AdminReleases.make(undefined))
+      for (const method of ["GET", "POST"]) {
+        const { body, status } = yield* handle({ method, path, query: "", body: undefined })
+        assert(body instanceof Uint8Array)
+        const { message, reason } = JSON.parse(new TextDecoder().decode(body))
+        assert.deepStrictEqual([status, reason], [404, "no-releases"])
+        assert.match(message, /start all nodes with --releases SOURCE/)
+      }
     }))
 
   it.effect("lists replacement nodes and their failures", () =>

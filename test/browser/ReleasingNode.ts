@@ -4,7 +4,7 @@ import * as Effect from "effect/Effect"
 import * as Http from "node:http"
 import type { AddressInfo } from "node:net"
 import * as Path from "node:path"
-import * as AdminError from "../../src/admin/AdminError.ts"
+import * as AdminRouter from "../../src/admin/AdminRouter.ts"
 import type * as Schemas from "../../src/admin/Schemas.ts"
 import * as AdminReleases from "../../src/admin/UpgradeRoutes.ts"
 import * as DashboardBuild from "../../src/gateway/admin/DashboardBuild.ts"
@@ -41,10 +41,7 @@ export const start = async () => {
   }
   const release = (request: Http.IncomingMessage, body: Uint8Array) => {
     const asked = { method: request.method ?? "", path: request.url ?? "", query: "", body, callId: "1" }
-    return (asked.method === "GET" ? AdminReleases.read(upgrades) : AdminReleases.runCommand(upgrades, body)).pipe(
-      Effect.catchTag("UpgradeRefused", AdminError.ofUpgrade),
-      Effect.catchTag("Refusal", (refusal) => AdminError.reply(asked, refusal))
-    )
+    return Effect.flatMap(AdminRouter.make(AdminReleases.make(upgrades)), ({ handle }) => handle(asked))
   }
   const answer = async (request: Http.IncomingMessage, body: Uint8Array) => {
     const path = request.url?.split("?")[0] ?? ""

@@ -140,7 +140,7 @@ export const write = <E>(
       )
   }).pipe(Stream.provide(Digest.layerWebCrypto))
 
-/** A verified piece of an archive. A function's blobs come between its `Begin` and `End`. */
+/** A verified entry of an archive. A function's blobs come between its `Begin` and `End`. */
 export type Event =
   | { readonly _tag: "Header"; readonly createdAt: DateTime.Utc; readonly functions: number }
   | { readonly _tag: "Secret"; readonly saved: SecretSchemas.Saved }

@@ -8,7 +8,6 @@ import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
-import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { Catalog, NoCopy } from "../../catalog/Catalog.ts"
 import * as CatalogMetrics from "../../catalog/CatalogMetrics.ts"
@@ -20,23 +19,25 @@ import { RolloutRefused } from "../../rollout/RolloutController.ts"
 import * as RolloutRecord from "../../rollout/RolloutRecord.ts"
 import * as RolloutState from "../../rollout/RolloutState.ts"
 import type { SealedBackup } from "../../secrets/SealedBackup.ts"
-import { PassphraseKey } from "../../secrets/SecretSchemas.ts"
+import type { PassphraseKey } from "../../secrets/SecretSchemas.ts"
 import * as Tokens from "../../tokens/Tokens.ts"
-import { badRequest, decodeBody, json, unavailable } from "../AdminError.ts"
-import type { Reply, Request } from "../AdminHandler.ts"
+import { unavailable } from "../AdminError.ts"
+import * as AdminResponse from "../AdminResponse.ts"
+import type { RouteRequest } from "../AdminRouter.ts"
 import * as DomainRoutes from "../DomainRoutes.ts"
-import * as SecretRoutes from "../SecretRoutes.ts"
 import * as Archive from "./Archive.ts"
-import { Restore, type Restored, type SavedFunction } from "./BackupSchemas.ts"
+import type { Restore, Restored, SavedFunction } from "./BackupSchemas.ts"
+
+type Query = RouteRequest<"functions.backup">["query"]
 
 /** Streams the archive. If a blob cannot be found on any node, the response is aborted unless the query has
  * `allowMissing=true`. */
-export const backup = Effect.fnUntraced(function*(query: string, sealed?: SealedBackup, passphrase?: PassphraseKey) {
+export const backup = Effect.fnUntraced(function*(query: Query, sealed?: SealedBackup, passphrase?: PassphraseKey) {
   const catalog = yield* Catalog
-  const allowMissing = new URLSearchParams(query).get("allowMissing") === "true"
+  const allowMissing = query.get("allowMissing") === "true"
   const { hasJoined } = yield* catalog.backup.catchUp
   if (!hasJoined && (yield* catalog.count) === 0) {
-    return yield* unavailable("unavailable", "this node has not joined its cluster yet, so the backup would be empty")
+    return yield* unavailable("this node has not joined its cluster yet, so the backup would be empty")
   }
   const rollouts = new Map(yield* catalog.values(RolloutRecord.kind))
   const owned = yield* Domains.byFunction
@@ -52,7 +53,7 @@ export const backup = Effect.fnUntraced(function*(query: string, sealed?: Sealed
         ...(rollout === undefined ? {} : { rollout })
       }
     }))
-  const secrets = sealed && (yield* Effect.catchTag(sealed.save(passphrase), "KeyRequired", SecretRoutes.ofKeyRequired))
+  const secrets = sealed && (yield* sealed.save(passphrase))
   let isComplete = true
   const recordSuccess = Effect.flatMap(
     Clock.currentTimeMillis,
@@ -82,18 +83,7 @@ export const backup = Effect.fnUntraced(function*(query: string, sealed?: Sealed
     Stream.onEnd(recordSuccess),
     Stream.orDie
   )
-  return { status: 200, contentType: "application/x-tar", body } satisfies Reply
-})
-
-export const backupWithPassphrase = ({ body, query }: Request, sealed: SealedBackup | undefined) =>
-  Effect.flatMap(
-    SecretRoutes.decodeSecretBody(PassphraseKey, body, `{ "salt": "32 HEX DIGITS", "key": "64 HEX DIGITS" }`),
-    (passphrase) => backup(query, sealed, passphrase)
-  )
-
-export const receiveBundle = Effect.fnUntraced(function*(digest: string, body: Uint8Array | undefined) {
-  yield* (yield* Catalog).backup.receive(digest, body ?? new Uint8Array(0))
-  return yield* json(200, { digest })
+  return AdminResponse.bytes("application/x-tar", body)
 })
 
 const noCalls = { calls: 0, errors: 0 }
@@ -108,15 +98,9 @@ const restoreRollout = Effect.fnUntraced(function*(name: Manifest.FunctionName, 
   yield* (yield* Catalog).update(RolloutRecord.kind, name, (existing) => Result.succeed(existing ?? ended))
 })
 
-const RestoreBody = Schema.fromJsonString(Restore)
-
-export const restore = Effect.fnUntraced(function*(body: Uint8Array | undefined) {
+export const restore = Effect.fnUntraced(function*(request: Restore) {
   const catalog = yield* Catalog
-  // Discard the validation error, which could contain the value of an environment variable.
-  const { domains = [], dryRun = false, function: snapshot, overwrite = false, rollout } = yield* Effect.mapError(
-    decodeBody(RestoreBody, body, ""),
-    () => badRequest("the body must contain a JSON function record from a backup (functions/NAME/record/SHA256)")
-  )
+  const { domains = [], dryRun = false, function: snapshot, overwrite = false, rollout } = request
   const { name } = snapshot
   const { missing, outcome: expected } = yield* catalog.backup.preview({ snapshot, overwrite })
   const existing = yield* catalog.value(RolloutRecord.kind, name)
@@ -126,7 +110,7 @@ export const restore = Effect.fnUntraced(function*(body: Uint8Array | undefined)
   }
   const finish = Effect.fnUntraced(function*(restored: Restored) {
     const warnings = restored.outcome === "conflict" ? [] : yield* DomainRoutes.restore(name, domains, dryRun)
-    return yield* json(200, warnings.length === 0 ? restored : { ...restored, warnings })
+    return warnings.length === 0 ? restored : { ...restored, warnings }
   })
   if (dryRun) return yield* finish({ name, outcome: expected, missing })
   const outcome = yield* catalog.backup.restore({ snapshot, overwrite })

@@ -2,7 +2,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { beforeEach } from "vitest"
-import * as AdminError from "../../../src/admin/AdminError.ts"
+import * as AdminRouter from "../../../src/admin/AdminRouter.ts"
 import * as AdminReleases from "../../../src/admin/UpgradeRoutes.ts"
 import * as Upgrade from "../../../src/cli/commands/Upgrade.ts"
 import * as Failure from "../../../src/cli/Failure.ts"
@@ -17,14 +17,8 @@ let events: Array<() => void> = []
 
 const answer = ({ body, method, url }: Asked) => {
   const asked = { method, path: url, query: "", body, callId: "1" }
-  if (asked.path !== "/system/release") return AdminError.reply(asked, AdminError.noRoute(asked.path))
-  events.shift()?.()
-  return (asked.method === "GET"
-    ? AdminReleases.read(memory.upgrades)
-    : AdminReleases.runCommand(memory.upgrades, body)).pipe(
-      Effect.catchTag("UpgradeRefused", AdminError.ofUpgrade),
-      Effect.catchTag("Refusal", (refusal) => AdminError.reply(asked, refusal))
-    )
+  if (asked.path === "/system/release") events.shift()?.()
+  return Effect.flatMap(AdminRouter.make(AdminReleases.make(memory.upgrades)), ({ handle }) => handle(asked))
 }
 
 const node = answering((asked) => Effect.runPromise(answer(asked)))
