@@ -69,7 +69,7 @@ accepts({ "gossip.events": () => Effect.succeed(Stream.make(event)) })
 accepts({ "gossip.tags": () => Effect.succeed(AdminResponse.bytes("application/json", Stream.empty)) })
 
 // @ts-expect-error: the error has no response
-accepts({ "gossip.tags": () => Effect.fail(new Error()) })
+accepts({ "gossip.tags": () => Effect.fail({ _tag: "Unmapped" } as const) })
 
 // @ts-expect-error: the reason is not in the table
 AdminError.of("no-such-reason", "")
