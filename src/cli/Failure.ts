@@ -26,8 +26,10 @@ export class CommandError extends Schema.TaggedError<CommandError>()("CommandErr
   exitCode: Schema.optionalKey(Schema.Int)
 }) {}
 
+export const usage = (message: string): UsageError => new UsageError({ message })
+
 export const fromSettings = ({ message, reason }: SettingsError): UsageError | CommandError =>
-  reason === "usage" ? new UsageError({ message }) : new CommandError({ message })
+  reason === "usage" ? usage(message) : new CommandError({ message })
 
 export const exitCode = (error: UsageError | CommandError): number =>
   error._tag === "UsageError" ? 2 : error.exitCode ?? 1

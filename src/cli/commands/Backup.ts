@@ -1,7 +1,6 @@
 /** `shoal backup FILE`: downloads a backup of the cluster from one node, and verifies the archive while writing it
  * to disk. */
 import * as Effect from "effect/Effect"
-import * as Formatter from "effect/Formatter"
 import * as Stream from "effect/Stream"
 import * as AdminRequest from "../../admin/AdminRequest.ts"
 import * as Archive from "../../admin/backup/Archive.ts"
@@ -12,7 +11,7 @@ import * as Client from "../Client.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as Progress from "../Progress.ts"
 import { Session } from "../Session.ts"
-import type * as Inspect from "./Inspect.ts"
+import * as Inspect from "./Inspect.ts"
 
 export interface Flags extends Inspect.Flags {
   readonly file: string
@@ -105,12 +104,9 @@ export const backup = Effect.fn("Backup.backup")(function*({ allowMissing, file,
     inventory
   const versions = [...inventory.functions.values()].reduce((sum, entry) => sum + entry.versions, 0)
   const details = `${BackupFile.count(versions, "version")}, ${BackupFile.size(bytes)}`
-  yield* print(
-    flags.json
-      ? `${
-        Formatter.formatJson({ file, createdAt, functions, versions, secrets, tokens, bytes, missing }, { space: 2 })
-      }\n`
-      : `backed up ${BackupFile.count(functions, "function")} (${details}) to ${file}\n`
-  )
-  if (secrets > 0 && !flags.json) yield* print(`${BackupSecrets.describe(inventory.secrets)}\n`)
+  if (flags.json) {
+    return yield* Inspect.printJson({ file, createdAt, functions, versions, secrets, tokens, bytes, missing })
+  }
+  yield* print(`backed up ${BackupFile.count(functions, "function")} (${details}) to ${file}\n`)
+  if (secrets > 0) yield* print(`${BackupSecrets.describe(inventory.secrets)}\n`)
 }, Effect.scoped)

@@ -13,7 +13,7 @@ import * as Pem from "../../os/Pem.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as AdminClient from "../AdminClient.ts"
 import * as CertificateReport from "../CertificateReport.ts"
-import { CommandError, UsageError } from "../Failure.ts"
+import { CommandError, usage } from "../Failure.ts"
 import * as PlainHttp from "../PlainHttp.ts"
 import * as Progress from "../Progress.ts"
 import { Session } from "../Session.ts"
@@ -97,10 +97,7 @@ interface HostFlags extends Inspect.Flags {
 const sendHost = Effect.fnUntraced(
   function*(flags: HostFlags, route: "DELETE /system/certificates" | "POST /system/certificates/renew") {
     const server = yield* AdminClient.server(flags)
-    const host = yield* Effect.mapError(
-      Effect.fromResult(HostName.parse(flags.host)),
-      (message) => new UsageError({ message })
-    )
+    const host = yield* Effect.mapError(Effect.fromResult(HostName.parse(flags.host)), usage)
     yield* AdminClient.call(server, route, { payload: { host }, reads: Host, timeout })
     return { server, host }
   }

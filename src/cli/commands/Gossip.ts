@@ -10,7 +10,7 @@ import * as Schemas from "../../admin/GossipSchemas.ts"
 import * as MemberFilter from "../../admin/MemberFilter.ts"
 import * as DurationText from "../../os/DurationText.ts"
 import * as AdminClient from "../AdminClient.ts"
-import { CommandError, UsageError } from "../Failure.ts"
+import { CommandError, usage, type UsageError } from "../Failure.ts"
 import { Session } from "../Session.ts"
 import * as Table from "../Table.ts"
 import * as Inspect from "./Inspect.ts"
@@ -48,8 +48,6 @@ const call = Effect.fnUntraced(function*<R extends Route, A, I>(
   return response
 })
 
-const usage = (message: string): UsageError => new UsageError({ message })
-
 const parseTags = (pairs: List) => Effect.mapError(Effect.fromResult(MemberFilter.parseTags(pairs)), usage)
 
 const parsePayload = ({ jsonPayload, payload = "" }: MessageFlags): Effect.Effect<Schema.Json, UsageError> =>
@@ -81,14 +79,9 @@ export const query = Effect.fn("Gossip.query")(function*(
     return yield* usage(`--timeout: "${timeout}" must be a duration of up to 5m, such as 500ms or 30s`)
   }
   const tags = yield* parseTags(flags.tag)
+  const members = node.length === 0 ? undefined : node
   const { missing, responses } = yield* call(flags, "POST /system/queries", {
-    payload: {
-      name,
-      payload: yield* parsePayload(flags),
-      timeoutMs,
-      tags,
-      members: node.length === 0 ? undefined : node
-    },
+    payload: { name, payload: yield* parsePayload(flags), timeoutMs, tags, members },
     reads: Schemas.QueryResults,
     timeout: timeoutMs + responseMs
   }, renderResponses)

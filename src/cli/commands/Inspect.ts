@@ -5,7 +5,7 @@ import * as Schema from "effect/Schema"
 import type { Route } from "../../admin/AdminRequest.ts"
 import * as MemberFilter from "../../admin/MemberFilter.ts"
 import * as AdminClient from "../AdminClient.ts"
-import { UsageError } from "../Failure.ts"
+import { usage } from "../Failure.ts"
 import * as Report from "../Report.ts"
 import { Session } from "../Session.ts"
 import type * as Table from "../Table.ts"
@@ -41,10 +41,7 @@ export const show = Effect.fnUntraced(function*<R extends Route, A, I>(
 
 /** Lists the members. Filters are applied on the client, because nodes older than 0.3.0 ignore them. */
 export const members = Effect.fnUntraced(function*(flags: Flags & MemberFilter.Filters) {
-  const matches = yield* Effect.mapError(
-    Effect.fromResult(MemberFilter.parse(flags)),
-    (message) => new UsageError({ message })
-  )
+  const matches = yield* Effect.mapError(Effect.fromResult(MemberFilter.parse(flags)), usage)
   const { json, read } = yield* AdminClient.send(yield* AdminClient.server(flags), "GET /system/members", {})
   const select = (all: ReadonlyArray<Report.Member>) => all.filter((member) => matches(member, Report.tagsOf(member)))
   const table = flags.json ? "" : Report.members(select(yield* read(Report.Members)), style(yield* Session))

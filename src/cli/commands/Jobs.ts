@@ -28,25 +28,22 @@ const colors: Readonly<Record<State, Table.Color>> = {
 
 const formatLag = (ms: number): string => ms < 1000 ? "-" : Duration.format(Duration.seconds(Math.floor(ms / 1000)))
 
+const describeQueues = (all: ReadonlyArray<JobSchemas.Queue>, style: Table.Style): string =>
+  all.length === 0 ? "no jobs; enqueue one with `shoal invoke NAME --async`" : Table.render(
+    ["FUNCTION", ...State.literals.map((state) => state.toUpperCase()), "LAG"],
+    all.map((queue) => [
+      queue.function,
+      ...State.literals.map((state) => ({
+        text: String(queue[state]),
+        color: queue[state] > 0 ? colors[state] : undefined
+      })),
+      formatLag(queue.lagMs)
+    ]),
+    style
+  ) + (all.some(({ held = 0 }) => held > 0) ? "\nsome jobs are held; run `shoal jobs held` to see them" : "")
+
 export const queues = (flags: Inspect.Flags) =>
-  Inspect.show(
-    flags,
-    "GET /system/queues",
-    { reads: Schema.Array(JobSchemas.Queue) },
-    (all, style) =>
-      all.length === 0 ? "no jobs; enqueue one with `shoal invoke NAME --async`" : Table.render(
-        ["FUNCTION", ...State.literals.map((state) => state.toUpperCase()), "LAG"],
-        all.map((queue) => [
-          queue.function,
-          ...State.literals.map((state) => ({
-            text: String(queue[state]),
-            color: queue[state] > 0 ? colors[state] : undefined
-          })),
-          formatLag(queue.lagMs)
-        ]),
-        style
-      ) + (all.some(({ held = 0 }) => held > 0) ? "\nsome jobs are held; run `shoal jobs held` to see them" : "")
-  )
+  Inspect.show(flags, "GET /system/queues", { reads: Schema.Array(JobSchemas.Queue) }, describeQueues)
 
 interface ListFlags extends Inspect.Flags {
   readonly name: string | undefined

@@ -18,7 +18,6 @@ import * as ProgressStream from "../ProgressStream.ts"
 import * as Report from "../Report.ts"
 import { pick } from "../Responses.ts"
 import { Session } from "../Session.ts"
-import * as StartupReport from "../StartupReport.ts"
 import * as Inspect from "./Inspect.ts"
 import * as Versions from "./Versions.ts"
 
@@ -41,15 +40,7 @@ const post = <R extends AdminRequest.Route>(
   route: R,
   input: AdminRequest.Input<R>,
   onEvent?: typeof ProgressStream.print
-) => Effect.mapError(ProgressStream.send(server, AdminRequest.make(route, input), undefined, onEvent), explain)
-
-const explain = (error: CommandError): CommandError => {
-  const { answer } = error
-  const failure = StartupReport.decodeFailure(answer)
-  return answer === undefined || failure._tag === "None"
-    ? Versions.explainOldNode(error)
-    : new CommandError({ answer, message: StartupReport.describe(failure.value, []).join("\n") })
-}
+) => Effect.mapError(ProgressStream.send(server, AdminRequest.make(route, input), undefined, onEvent), Versions.explain)
 
 const Live = pick(Schemas.Described, "version", "options")
 const Updated = pick(Schemas.Deployed, "version", "schedules", "warnings")

@@ -11,7 +11,7 @@ import * as DurationText from "../../os/DurationText.ts"
 import { Created, Listed, maxLifetimeDays, Revoked } from "../../tokens/TokenSchemas.ts"
 import * as TokenText from "../../tokens/TokenText.ts"
 import * as AdminClient from "../AdminClient.ts"
-import { UsageError } from "../Failure.ts"
+import { usage, type UsageError } from "../Failure.ts"
 import * as Report from "../Report.ts"
 import { Session } from "../Session.ts"
 import * as Table from "../Table.ts"
@@ -52,15 +52,12 @@ const parseLifetime = (text: string): Effect.Effect<number | undefined, UsageErr
   if (text === "never") return Effect.undefined
   const lifetime = Option.filter(DurationText.parse(text), (duration) => Duration.toDays(duration) <= maxLifetimeDays)
   return Option.isSome(lifetime) ? Effect.succeed(Duration.toMillis(lifetime.value)) : Effect.fail(
-    new UsageError({
-      message: `--expires: expected a duration of up to ${maxLifetimeDays}d, such as 12h or 30d, or "never"`
-    })
+    usage(`--expires: expected a duration of up to ${maxLifetimeDays}d, such as 12h or 30d, or "never"`)
   )
 }
 
 /** Validates the flags and returns the token's scope. */
 const checkFlags = Effect.fnUntraced(function*({ name, scope = "deploy", ...limits }: CreateFlags) {
-  const usage = (message: string) => new UsageError({ message })
   if (!TokenText.isName(name)) return yield* usage(`token names must be ${TokenText.nameRule}`)
   if (!Schema.is(Listed.fields.scope)(scope)) return yield* usage(`--scope: expected one of ${Grant.scopes.join(", ")}`)
   if (scope !== "deploy" && resources.some((resource) => limits[resource].length > 0)) {
@@ -118,7 +115,7 @@ export const list = (flags: Inspect.Flags) =>
 export const revoke = Effect.fn("Token.revoke")(function*({ name, ...flags }: Flags) {
   const target = TokenText.isToken(name) ? TokenText.idOf(hash("sha256", name)) : name
   if (!TokenText.isName(target)) {
-    return yield* new UsageError({ message: "expected a token's name or ID; `shoal token list` shows both" })
+    return yield* usage("expected a token's name or ID; `shoal token list` shows both")
   }
   const server = yield* AdminClient.server(flags)
   const result = yield* call(server, "DELETE /system/tokens/:name", { params: { name: target }, reads: Revoked })

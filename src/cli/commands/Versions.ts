@@ -110,7 +110,7 @@ export const rollback = Effect.fn("Versions.rollback")(function*(flags: Flags & 
   const request = AdminRequest.make("POST /system/functions/:name/rollback", { params, payload: { version: to } })
   const { json, read } = yield* Effect.mapError(
     Progress.unless(flags.json, `rolling back ${name}`, ProgressStream.send(server, request, timeout)),
-    (error) => explainStartupFailure(explainOldNode(error))
+    explain
   )
   if (flags.json) return yield* Inspect.printJson(json)
   const { former, unconfirmed, version } = yield* read(RolledBack, "the rollback")
@@ -157,12 +157,11 @@ export const erase = Effect.fn("Versions.erase")(function*(flags: Flags) {
   )
 })
 
-/** Formats a failed startup check the same way as `shoal deploy` does. */
-const explainStartupFailure = (error: CommandError): CommandError => {
-  const start = StartupReport.decodeFailure(error.answer)
-  return Option.isNone(start) ? error : new CommandError({
-    message: StartupReport.describe(start.value, []).join("\n"),
-    reason: start.value.reason,
-    ...(error.answer === undefined ? {} : { answer: error.answer })
-  })
+/** Explains an old node's 404, and formats a failed startup check the same way as `shoal deploy` does. */
+export const explain = (error: CommandError): CommandError => {
+  const { answer = {} } = error
+  const start = StartupReport.decodeFailure(answer)
+  return Option.isNone(start)
+    ? explainOldNode(error)
+    : new CommandError({ answer, message: StartupReport.describe(start.value, []).join("\n") })
 }
