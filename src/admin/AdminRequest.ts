@@ -28,8 +28,10 @@ export interface AdminRequest<R extends Route> {
   readonly contentType?: string
 }
 
+type Fields = Record<string, string | number | boolean | ReadonlyArray<string> | undefined>
+
 export const make = <R extends Route>(route: R, input: Input<R>): AdminRequest<R> => {
-  const { params = {}, payload, query = {} } = input as Partial<Record<keyof Input<R>, Record<string, unknown>>>
+  const { params = {}, payload, query = {} } = input as { params?: Fields; payload?: unknown; query?: Fields }
   const [method, pattern] = route.split(" ") as [AdminRequest<R>["method"], string]
   const search = new URLSearchParams(
     Object.entries(query).flatMap(([name, value]) => [value ?? []].flat().map((each) => [name, String(each)]))

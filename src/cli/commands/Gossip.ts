@@ -13,7 +13,7 @@ import * as AdminClient from "../AdminClient.ts"
 import { CommandError, usage, type UsageError } from "../Failure.ts"
 import { Session } from "../Session.ts"
 import * as Table from "../Table.ts"
-import * as Inspect from "./Inspect.ts"
+import type * as Inspect from "./Inspect.ts"
 
 type List = ReadonlyArray<string>
 
