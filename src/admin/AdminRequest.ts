@@ -1,5 +1,5 @@
 /** Builds admin requests for the CLI and the dashboard. The compiler checks each one against `AdminApi`, which is not
- * loaded. PURE. */
+ * loaded. */
 import type * as Endpoints from "./Endpoints.ts"
 
 export type Route = Endpoints.Route
