@@ -14,7 +14,7 @@ import * as Rollback from "../rollout/Rollback.ts"
 import type * as RolloutController from "../rollout/RolloutController.ts"
 import * as RolloutRecord from "../rollout/RolloutRecord.ts"
 import type { Secrets } from "../secrets/Secrets.ts"
-import type { Figures } from "../telemetry/stats/CallStats.ts"
+import type { Stats } from "../telemetry/stats/CallStats.ts"
 import * as AdminError from "./AdminError.ts"
 import { badRequest } from "./AdminError.ts"
 import type { Handlers, RouteRequest } from "./AdminRouter.ts"
@@ -37,7 +37,7 @@ export interface Options {
   readonly rollouts?: RolloutController.RolloutController["Service"]
   readonly placer?: Placer["Service"]
   readonly secrets?: Secrets["Service"]
-  readonly figures?: Figures["Service"]
+  readonly stats?: Stats["Service"]
   /** Returns the public URLs of domains. */
   readonly urls?: (domains: ReadonlyArray<string>) => Effect.Effect<ReadonlyArray<string>>
 }
@@ -170,11 +170,11 @@ const rejectFailedStart = Effect.fnUntraced(function*(error: NotStarted, alias: 
 })
 
 export const make = (options: Options): Handlers<Catalog | ClusterManager> => {
-  const { figures, placer, rollouts } = options
+  const { stats, placer, rollouts } = options
   return {
     ...TaskRoutes.make(placer),
     ...(rollouts && RolloutRoutes.make(rollouts)),
-    "functions.list": (request) => Listings.functions(request, figures),
+    "functions.list": (request) => Listings.functions(request, stats),
     "functions.describe": ({ params }) => Listings.describe(params.name, placer),
     "functions.describeAsOpenFaas": ({ params }) => Listings.describe(params.name, placer),
     "functions.deploy": (request) => deploy(request, { deploy: request.payload }, options),

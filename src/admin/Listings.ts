@@ -14,7 +14,7 @@ import * as Grant from "../functions/protocol/Grant.ts"
 import type { Placer } from "../placement/Placer.ts"
 import * as RolloutRecord from "../rollout/RolloutRecord.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
-import type { Figures } from "../telemetry/stats/CallStats.ts"
+import type { Stats } from "../telemetry/stats/CallStats.ts"
 import { notFound } from "./AdminError.ts"
 import * as AdminResponse from "./AdminResponse.ts"
 import type { RouteRequest } from "./AdminRouter.ts"
@@ -124,11 +124,11 @@ const readRuntimeState: Effect.Effect<RuntimeState, never, Catalog> = Effect.gen
 })
 
 export const functions = Effect.fnUntraced(
-  function*({ grant, query }: RouteRequest<"functions.list">, figures: Figures["Service"] | undefined) {
+  function*({ grant, query }: RouteRequest<"functions.list">, stats: Stats["Service"] | undefined) {
     const records = (yield* (yield* Catalog).list).filter(({ name }) => Grant.covers(grant, "functions", name))
     const known = yield* readRuntimeState
     const page = yield* Pagination.of(query, records, ({ name }) => name)
-    const calls = figures && (yield* figures.of(page.items.map(({ name }) => name)))
+    const calls = stats && (yield* stats.of(page.items.map(({ name }) => name)))
     return yield* AdminResponse.page(page, (record): Schemas.Listed => ({
       ...toListed(record, known),
       ...(calls && { calls: { ...calls.get(record.name) ?? noCalls } })

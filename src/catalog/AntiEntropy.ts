@@ -68,7 +68,7 @@ export interface AntiEntropy {
 interface Dependencies {
   readonly cluster: ClusterManager["Service"]
   readonly peers: CatalogPeers.CatalogPeers["Service"]
-  readonly ledger: RecordStore
+  readonly recordStore: RecordStore
   readonly bundles: Bundles
   readonly repair: {
     readonly isNew: boolean
@@ -81,15 +81,19 @@ interface Dependencies {
   readonly scope: Scope.Scope
 }
 
-const pullBucket = Effect.fnUntraced(function*({ ledger, peers }: Dependencies, id: string, bucket: number) {
+const pullBucket = Effect.fnUntraced(function*({ recordStore, peers }: Dependencies, id: string, bucket: number) {
   yield* peers.call(
     { id, within: bucketTimeout },
     (client) =>
-      client.CatalogRecords({ buckets: [bucket], known: CatalogState.digestsIn(ledger.state, bucket), values: true })
+      client.CatalogRecords({
+        buckets: [bucket],
+        known: CatalogState.digestsIn(recordStore.state, bucket),
+        values: true
+      })
         .pipe(
           Stream.runForEachArray((records) =>
             Effect.flatMap(
-              Effect.filter(records, (record) => ledger.learn(record)),
+              Effect.filter(records, (record) => recordStore.learn(record)),
               (news) => Metric.update(CatalogMetrics.pulled, news.length)
             )
           )
@@ -99,16 +103,16 @@ const pullBucket = Effect.fnUntraced(function*({ ledger, peers }: Dependencies, 
 
 /** Pulls missing records from a member. Returns the number of uncommitted changes that the member has prepared. */
 const pull = Effect.fnUntraced(function*(parts: Dependencies, id: string) {
-  const { cluster, ledger, peers } = parts
+  const { cluster, recordStore, peers } = parts
   const { prepared, same } = yield* peers.call(
     { id, within: callTimeout },
-    (client) => client.CatalogCompare({ whole: CatalogState.digest(ledger.state) })
+    (client) => client.CatalogCompare({ whole: CatalogState.digest(recordStore.state) })
   )
   if (same) return prepared
   const theirs = yield* peers.call({ id, within: callTimeout }, (client) => client.CatalogDigest())
   const hasMore = (bucket: number) => {
     const digest = theirs.buckets[bucket]
-    return digest !== CatalogState.emptyDigest && digest !== CatalogState.bucketDigest(ledger.state, bucket)
+    return digest !== CatalogState.emptyDigest && digest !== CatalogState.bucketDigest(recordStore.state, bucket)
   }
   // Each pull skips the buckets that are already in sync, so a random order lets concurrent pulls split the work.
   const differing = Array.from({ length: CatalogState.buckets }, (_, bucket) => bucket).filter(hasMore)
@@ -117,7 +121,7 @@ const pull = Effect.fnUntraced(function*(parts: Dependencies, id: string) {
     (bucket) => Effect.suspend(() => hasMore(bucket) ? pullBucket(parts, id, bucket) : Effect.void),
     { concurrency: 4, discard: true }
   )
-  yield* cluster.observeEpoch(ledger.epoch)
+  yield* cluster.observeEpoch(recordStore.epoch)
   return prepared
 })
 
@@ -126,9 +130,9 @@ const pull = Effect.fnUntraced(function*(parts: Dependencies, id: string) {
 const isInFlight = (stamp: Aliases.Stamp, reign: Reign.Reign): boolean =>
   stamp.epoch === reign.epoch && stamp.master === reign.id
 
-const promote = Effect.fnUntraced(function*({ ledger, peers }: Dependencies, change: CatalogState.CatalogRecord) {
+const promote = Effect.fnUntraced(function*({ recordStore, peers }: Dependencies, change: CatalogState.CatalogRecord) {
   const stamp = CatalogState.stampOf(change)
-  if (stamp === undefined || CatalogState.verdict(ledger.get(CatalogState.idOf(change)), stamp) !== "unknown") {
+  if (stamp === undefined || CatalogState.verdict(recordStore.get(CatalogState.idOf(change)), stamp) !== "unknown") {
     return false
   }
   const { reign } = yield* peers.view
@@ -137,12 +141,12 @@ const promote = Effect.fnUntraced(function*({ ledger, peers }: Dependencies, cha
     Effect.annotateLogs({ function: change.name, epoch: stamp.epoch, sequence: stamp.sequence, master: stamp.master })
   )
   yield* Metric.update(CatalogMetrics.promoted, 1)
-  return yield* ledger.merge(change)
+  return yield* recordStore.merge(change)
 })
 
 /** Summarizes the local catalog as its digest, followed by the number of pending changes if there are any. */
-export const markOf = (ledger: RecordStore): string =>
-  `${CatalogState.digest(ledger.state)}${ledger.pending.length === 0 ? "" : ` ${ledger.pending.length}`}`
+export const markOf = (recordStore: RecordStore): string =>
+  `${CatalogState.digest(recordStore.state)}${recordStore.pending.length === 0 ? "" : ` ${recordStore.pending.length}`}`
 
 /** Pulls a member's records and returns its prepared changes. */
 const pullAll = Effect.fnUntraced(function*(parts: Dependencies, id: string) {
@@ -178,10 +182,10 @@ const spread = Effect.fnUntraced(function*(parts: Dependencies, records: Readonl
 /** Forwards changes that were prepared under an earlier master to the current master. The current master commits each
  * change unless it was aborted. */
 const forwardPrepared = Effect.fnUntraced(function*(parts: Dependencies) {
-  const { ledger, peers } = parts
+  const { recordStore, peers } = parts
   const { reign, self } = yield* peers.view
   if (reign === undefined || reign.id === self) return
-  for (const change of ledger.pending) {
+  for (const change of recordStore.pending) {
     const stamp = CatalogState.stampOf(change)
     if (stamp === undefined || stamp.epoch > reign.epoch || isInFlight(stamp, reign)) continue
     yield* Effect.ignore(
@@ -191,11 +195,11 @@ const forwardPrepared = Effect.fnUntraced(function*(parts: Dependencies) {
 })
 
 /** Fetches the bundles that this node should store, and deletes the bundles that no version needs. */
-const collect = Effect.fnUntraced(function*({ bundles, ledger, repair }: Dependencies) {
+const collect = Effect.fnUntraced(function*({ bundles, recordStore, repair }: Dependencies) {
   yield* repair.maintain
-  const needed = CatalogState.bundles(ledger.state)
+  const needed = CatalogState.bundles(recordStore.state)
   const prepared = new Set(
-    ledger.pending.flatMap((change) => change.versions.map(({ manifest }) => manifest.bundle))
+    recordStore.pending.flatMap((change) => change.versions.map(({ manifest }) => manifest.bundle))
   )
   yield* bundles.sweep((digest) => needed.has(digest) || prepared.has(digest))
 })
@@ -207,7 +211,7 @@ const syncProblem = ({ detail, id }: Unreachable): Problems.Problem => ({
 })
 
 const makeSyncRound = (parts: Dependencies) => {
-  const { ledger, peers } = parts
+  const { recordStore, peers } = parts
   let other: string | undefined
   /** Set when the last round found nothing new. The next round is then skipped unless a peer reports a difference. */
   let canSkipRound = false
@@ -218,10 +222,10 @@ const makeSyncRound = (parts: Dependencies) => {
     other = undefined
     canSkipRound = false
     if (others.length > 0 && (asked !== undefined || !rests)) {
-      const before = CatalogState.digest(ledger.state)
+      const before = CatalogState.digest(recordStore.state)
       const index = yield* Random.nextIntBetween(0, others.length, { halfOpen: true })
       const result = yield* Effect.result(pull(parts, asked ?? others[index] ?? ""))
-      canSkipRound = Result.isSuccess(result) && before === CatalogState.digest(ledger.state)
+      canSkipRound = Result.isSuccess(result) && before === CatalogState.digest(recordStore.state)
       if (Result.isSuccess(result)) failures = 0
       else if (++failures >= maxFailedRounds) yield* Problems.report("catalog/sync", syncProblem(result.failure))
     }
@@ -236,14 +240,14 @@ const makeSyncRound = (parts: Dependencies) => {
 }
 
 export const make = (parts: Dependencies): AntiEntropy => {
-  const { cluster, ledger, peers } = parts
+  const { cluster, recordStore, peers } = parts
   /** The outgoing master whose final state this node has loaded. */
   let loadedFrom: Run | undefined
   const isHanded = ({ kind, predecessor }: Reign.Reign) =>
     kind === "granted" && predecessor !== undefined && predecessor.bootId === loadedFrom?.bootId
   const offer = (change: CatalogState.CatalogRecord) =>
     Effect.flatMap(promote(parts, change), (taken) => {
-      const record = ledger.get(CatalogState.idOf(change))
+      const record = recordStore.get(CatalogState.idOf(change))
       return taken && record !== undefined ? spread(parts, [record]) : Effect.void
     })
   const offering = Semaphore.makeUnsafe(1)
@@ -252,8 +256,8 @@ export const make = (parts: Dependencies): AntiEntropy => {
   const catchUp = MasterCatchUp.make({
     others: Effect.map(peers.view, CatalogPeers.others),
     reign: Effect.map(peers.view, ({ reign }) => reign),
-    own: Effect.suspend(() => take(ledger.pending)),
-    isSame: (mark) => mark === CatalogState.digest(ledger.state),
+    own: Effect.suspend(() => take(recordStore.pending)),
+    isSame: (mark) => mark === CatalogState.digest(recordStore.state),
     pull: (id) => Effect.flatMap(pullAll(parts, id), take),
     copies,
     scope: parts.scope
@@ -262,7 +266,7 @@ export const make = (parts: Dependencies): AntiEntropy => {
   // After a handover, this node already has every acknowledged write, so it can catch up in the background.
   const ready = (reign: Reign.Reign) => isHanded(reign) ? Effect.void : catchUp.ready(reign)
   const load = Effect.fnUntraced(function*(from: Run, mark: string | undefined) {
-    const isHere = () => mark === CatalogState.digest(ledger.state)
+    const isHere = () => mark === CatalogState.digest(recordStore.state)
     // The outgoing master has already pushed its last change, which may arrive before the pull finishes.
     const arrives = Effect.gen(function*() {
       while (!isHere()) yield* Effect.sleep(arrivalPoll)
@@ -307,8 +311,10 @@ export const make = (parts: Dependencies): AntiEntropy => {
     }
     yield* hasCompared.open
     yield* parts.repair.fill
-    if (parts.repair.isNew && ledger.state.visible > 0) yield* parts.awaitCopies((reason) => ledger.feed.delay(reason))
-    ledger.feed.complete()
+    if (parts.repair.isNew && recordStore.state.visible > 0) {
+      yield* parts.awaitCopies((reason) => recordStore.feed.delay(reason))
+    }
+    recordStore.feed.complete()
   })
   const readyOnTimeout = Effect.gen(function*() {
     yield* Effect.sleep(initialSyncTimeout)
@@ -317,7 +323,7 @@ export const make = (parts: Dependencies): AntiEntropy => {
     while (!compared && parts.repair.isNew && CatalogPeers.others(yield* peers.view).length > 0) yield* pause
     if (compared) return
     yield* Effect.logWarning("no other member responded; serving functions from the local catalog")
-    ledger.feed.complete()
+    recordStore.feed.complete()
   })
   const supervise = <A>(name: string, loop: Effect.Effect<A>): Effect.Effect<never> =>
     loop.pipe(
@@ -328,7 +334,7 @@ export const make = (parts: Dependencies): AntiEntropy => {
       Effect.andThen(Effect.sleep(intervalMs)),
       Effect.forever
     )
-  const collecting = Effect.all([isDue.await, isDue.close, ledger.flush, collect(parts)], { discard: true })
+  const collecting = Effect.all([isDue.await, isDue.close, recordStore.flush, collect(parts)], { discard: true })
   return {
     pull: (id) => pull(parts, id),
     ready,
@@ -348,7 +354,7 @@ export const make = (parts: Dependencies): AntiEntropy => {
         // Runs separately so that fetching many bundles after a join does not delay sync rounds.
         supervise("collect", Effect.andThen(parts.bundles.examine, Effect.forever(collecting))),
         supervise("follow", followReigns),
-        supervise("flush", ledger.flushLoop)
+        supervise("flush", recordStore.flushLoop)
       ], {
         concurrency: "unbounded",
         discard: true

@@ -78,12 +78,12 @@ const oldNodes = (view: ClusterView): ReadonlyArray<string> =>
     .map(({ id }): string => id).sort()
 
 /** Fails unless every node supports assets, as well as `feature` if it is given. */
-const checkSupported = Effect.fnUntraced(function*({ ledger, peers }: Dependencies, feature?: string) {
+const checkSupported = Effect.fnUntraced(function*({ recordStore, peers }: Dependencies, feature?: string) {
   const view = yield* peers.view
   const nodes = oldNodes(view)
   if (nodes.length > 0) return yield* new OldNodes({ nodes })
   if (feature === undefined) return
-  const gate = FeatureGate.check({ view, state: ledger.state }, FeatureLevel.v2, feature)
+  const gate = FeatureGate.check({ view, state: recordStore.state }, FeatureLevel.v2, feature)
   if (gate._tag === "Failure") return yield* new OldNodes({ nodes: gate.failure.nodes, detail: gate.failure.message })
 })
 

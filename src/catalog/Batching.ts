@@ -44,11 +44,11 @@ export const encodeJsonArray = Effect.fnUntraced(function*<A>(
   encode: (some: ReadonlyArray<A>) => Effect.Effect<string>
 ) {
   const encoder = new TextEncoder()
-  const pieces: Array<Uint8Array> = [encoder.encode("[")]
+  const chunks: Array<Uint8Array> = [encoder.encode("[")]
   for (let i = 0; i < items.length; i += batchSize) {
-    const piece = encoder.encode(`${i === 0 ? "" : ","}${(yield* encode(items.slice(i, i + batchSize))).slice(1, -1)}`)
-    pieces.push(piece)
+    const chunk = encoder.encode(`${i === 0 ? "" : ","}${(yield* encode(items.slice(i, i + batchSize))).slice(1, -1)}`)
+    chunks.push(chunk)
     yield* Effect.yieldNow
   }
-  return yield* Stream.mkUint8Array(Stream.fromArray([...pieces, encoder.encode("]")]))
+  return yield* Stream.mkUint8Array(Stream.fromArray([...chunks, encoder.encode("]")]))
 })

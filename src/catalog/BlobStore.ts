@@ -52,7 +52,7 @@ const fetchFrom = Effect.fnUntraced(function*(id: string, digest: string) {
   let size = 0
   const bytes = yield* peers.call({ id, within: fetchTimeout }, (client) =>
     client.CatalogBundle({ digest }).pipe(
-      Stream.takeWhile((piece) => (size += piece.length) <= maxBundleBytes),
+      Stream.takeWhile((chunk) => (size += chunk.length) <= maxBundleBytes),
       Stream.mkUint8Array
     ))
   if ((yield* digests.digestHex(Digest.sha256, bytes)) === digest) return bytes

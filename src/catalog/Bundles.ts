@@ -25,7 +25,7 @@ export interface Bundles {
   /** Stores a bundle and returns its digest. Uses the overflow store if the disk is full. */
   readonly put: (bytes: Uint8Array) => Effect.Effect<string, StoreError>
   /** Streams a bundle or asset part in chunks for a peer. */
-  readonly pieces: (digest: string) => Stream.Stream<Uint8Array, NoCopy>
+  readonly chunks: (digest: string) => Stream.Stream<Uint8Array, NoCopy>
   /** Fetches the bundle if it is missing. If `holder` is given, that node is asked first, and the call succeeds only
    * once the local copy is verified and on disk. */
   readonly ensure: (digest: string, holder?: string) => Effect.Effect<void, NoCopy>
@@ -85,7 +85,7 @@ export const make = Effect.fnUntraced(function*(store: Store["Service"], spare?:
       yield* whole.blobs.put(digest, bytes)
       return digest
     }),
-    pieces: (digest) =>
+    chunks: (digest) =>
       Stream.unwrap(Effect.map(read(digest), (bytes) => Stream.fromIterable(split(bytes)))).pipe(Stream.rechunk(1)),
     ensure,
     repair: Effect.fnUntraced(function*(digest) {

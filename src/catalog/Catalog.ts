@@ -119,7 +119,7 @@ export class Catalog extends Context.Service<Catalog, {
   readonly changes: Stream.Stream<Link.Functions>
   /** Acknowledges a batch from `changes`.
    * @internal */
-  readonly taken: (piece: number) => Effect.Effect<void>
+  readonly taken: (batch: number) => Effect.Effect<void>
   /** The number of callable functions. */
   readonly count: Effect.Effect<number>
   /** Lists the nodes that have warm instances of each version. Worker nodes query the master or a replica. */
@@ -182,7 +182,7 @@ const queryPeers = Effect.fnUntraced(function*(node: CatalogNode["Service"], nam
     others,
     (id) =>
       node.peers.call({ id, within: lookupTimeout }, (client) => client.CatalogLookup({ name })).pipe(
-        Effect.tap(({ record }) => record === undefined ? Effect.void : node.ledger.learn(record)),
+        Effect.tap(({ record }) => record === undefined ? Effect.void : node.recordStore.learn(record)),
         Effect.option
       ),
     { concurrency: lookupFanout }
@@ -210,7 +210,7 @@ const resolveLocal = (
   name: string,
   reference: Aliases.Reference
 ): Option.Option<Manifest.Manifest> => {
-  const record = node.ledger.get(name)
+  const record = node.recordStore.get(name)
   return record === undefined ? Option.none() : CatalogState.resolve(record, reference)
 }
 
@@ -229,7 +229,7 @@ const ensureVisible = (
   isDone: (record: CatalogState.FunctionRecord) => boolean
 ): Effect.Effect<void> =>
   Effect.suspend(() => {
-    const record = node.ledger.get(name)
+    const record = node.recordStore.get(name)
     return record !== undefined && isDone(record) ? Effect.void : Effect.ignore(node.sync.pull(master))
   })
 
@@ -280,24 +280,26 @@ const publish = (
 
 /** Returns the function record and all values with this name. */
 const recordsOf = (
-  ledger: CatalogNode["Service"]["ledger"],
+  recordStore: CatalogNode["Service"]["recordStore"],
   name: string
 ): ReadonlyArray<CatalogState.CatalogRecord> =>
-  [name, ...Array.from(ledger.state.kinds.keys(), (kind) => `${kind}/${name}`)].flatMap((id) => ledger.get(id) ?? [])
+  [name, ...Array.from(recordStore.state.kinds.keys(), (kind) => `${kind}/${name}`)].flatMap((id) =>
+    recordStore.get(id) ?? []
+  )
 
 /** Waits for a node to apply a record. Nodes on 0.1.0 do not support `CatalogFollow`, so their catalog is polled
  * instead. */
 const awaitApplied = (
-  { ledger, peers }: CatalogNode["Service"],
+  { recordStore, peers }: CatalogNode["Service"],
   { hasFollow, id, name }: {
     readonly id: string
     readonly name: string
     readonly hasFollow: boolean
   }
 ): Effect.Effect<boolean> => {
-  const record = ledger.get(name)
+  const record = recordStore.get(name)
   if (hasFollow) {
-    const records = recordsOf(ledger, name)
+    const records = recordsOf(recordStore, name)
     return Effect.isSuccess(peers.call({ id, within: followTimeout }, (client) => client.CatalogFollow({ records })))
   }
   if (record === undefined) return Effect.succeed(false)
@@ -313,10 +315,10 @@ const awaitApplied = (
 }
 
 const follow = Effect.fnUntraced(function*(node: CatalogNode["Service"], name: string) {
-  if (recordsOf(node.ledger, name).length === 0) return []
+  if (recordsOf(node.recordStore, name).length === 0) return []
   const { members, self } = yield* node.peers.view
   const asked = members.filter(({ id, meta, status }) => Member.isActive(status) && meta !== undefined && id !== self)
-  const here = Effect.map(Effect.timeoutOption(node.ledger.feed.awaitApplied(name), followTimeout), Option.isSome)
+  const here = Effect.map(Effect.timeoutOption(node.recordStore.feed.awaitApplied(name), followTimeout), Option.isSome)
   const answers = yield* Effect.all([
     Effect.map(here, (follows) => ({ id: self, follows })),
     ...asked.map(({ id, meta }) =>
@@ -347,7 +349,7 @@ const update = Effect.fnUntraced(function*<A, E>(
   const { self } = yield* node.peers.view
   const id = CatalogState.idOf({ kind: kind.name, name })
   for (let attempt = 0; attempt < maxAttempts; attempt++) {
-    const before = node.ledger.get(id)
+    const before = node.recordStore.get(id)
     const over = before?.value?.stamp
     const text = kind.encode(yield* Effect.fromResult(change(Option.getOrUndefined(valueIn(kind, before)))))
     const put: Put = { kind: kind.name, name, text, ...(over === undefined ? {} : { over }) }
@@ -370,7 +372,7 @@ const update = Effect.fnUntraced(function*<A, E>(
       })
     )
     const record = "changed" in written ? written.changed : written
-    if (record !== undefined) yield* node.ledger.learn(record)
+    if (record !== undefined) yield* node.recordStore.learn(record)
     const value = valueIn(kind, record)
     // After a failover or a lost response, a retry can conflict with its own first attempt.
     const isWritten = !("changed" in written) || (sent > 1 && record?.value?.text === text)
@@ -383,7 +385,11 @@ const update = Effect.fnUntraced(function*<A, E>(
  * because older nodes would drop them. */
 const resolveLimits = Effect.fnUntraced(function*(node: CatalogNode["Service"], given: Deployment["limits"]) {
   const { minInstances = 0, ...limits } = Manifest.withDefaults(given)
-  const gate = checkFeature({ view: yield* node.peers.view, state: node.ledger.state }, FeatureLevel.v1, "minInstances")
+  const gate = checkFeature(
+    { view: yield* node.peers.view, state: node.recordStore.state },
+    FeatureLevel.v1,
+    "minInstances"
+  )
   if (gate._tag === "Failure") return minInstances === 0 ? limits : yield* new Invalid({ detail: gate.failure.message })
   return {
     ...limits,
@@ -395,7 +401,7 @@ const resolveLimits = Effect.fnUntraced(function*(node: CatalogNode["Service"], 
 /** Rejects function options until every node supports them, because older nodes would ignore the options and run the
  * function anyway. */
 const resolveOptions = Effect.fnUntraced(function*(node: CatalogNode["Service"], given: Deployment["options"]) {
-  const cluster = { view: yield* node.peers.view, state: node.ledger.state }
+  const cluster = { view: yield* node.peers.view, state: node.recordStore.state }
   // `hashedAssets` is a default, so it is dropped rather than rejected.
   const { hashedAssets: _, ...explicit } = given ?? {}
   const field = Options.toField(isOpen(cluster, FeatureLevel.v2) ? given : explicit)
@@ -483,7 +489,7 @@ const erase = Effect.fn("Catalog.erase")(function*(
 const make = Effect.gen(function*() {
   const node = yield* CatalogNode
   const cluster = Durability.observe(node, yield* ClusterManager)
-  const { bundles, assets, ledger } = node
+  const { bundles, assets, recordStore } = node
   const lookups = yield* Cache.makeWith((name: string) => queryPeers(node, name), {
     capacity: 4096,
     timeToLive: (exit) => Exit.isSuccess(exit) ? negativeCacheTtl : 0
@@ -496,7 +502,7 @@ const make = Effect.gen(function*() {
     const answers = yield* Cache.get(lookups, name)
     const found = resolveLocal(node, name, parsed)
     if (Option.isSome(found)) return found.value
-    const isSure = node.sync.isCompared() || isOwnWrite(ledger.get(name), yield* node.peers.view)
+    const isSure = node.sync.isCompared() || isOwnWrite(recordStore.get(name), yield* node.peers.view)
     const unavailable = !isSure || (answers.asked > 0 && answers.answered === 0)
     return yield* new NotFound({ name, unavailable })
   })
@@ -519,10 +525,10 @@ const make = Effect.gen(function*() {
       ({ reign, self }) =>
         reign === undefined || reign.id === self ? Effect.void : Effect.ignore(node.sync.pull(reign.id))
     ),
-    value: (kind, name) => Effect.sync(() => valueIn(kind, ledger.get(`${kind.name}/${name}`))),
+    value: (kind, name) => Effect.sync(() => valueIn(kind, recordStore.get(`${kind.name}/${name}`))),
     values: (kind) =>
       Effect.sync(() =>
-        [...ledger.state.values.values()].flatMap((record) => {
+        [...recordStore.state.values.values()].flatMap((record) => {
           const value = record.kind === kind.name ? valueIn(kind, record) : Option.none()
           return Option.isSome(value) ? [[record.name, value.value] as const] : []
         })
@@ -532,11 +538,11 @@ const make = Effect.gen(function*() {
       Effect.withSpan(remove(node, cluster, name), "Catalog.remove", { attributes: { function: name } }),
     erase: (target) => erase(node, cluster, target),
     describe: (name) =>
-      Effect.sync(() => Option.filter(Option.fromUndefinedOr(ledger.get(name)), CatalogState.isVisible)),
-    list: Effect.suspend(() => Batching.sortByName(CatalogState.visibleIn(ledger.state))),
-    changes: ledger.feed.changes,
-    taken: (piece) => Effect.sync(() => ledger.feed.acknowledge(piece)),
-    count: Effect.sync(() => ledger.state.visible),
+      Effect.sync(() => Option.filter(Option.fromUndefinedOr(recordStore.get(name)), CatalogState.isVisible)),
+    list: Effect.suspend(() => Batching.sortByName(CatalogState.visibleIn(recordStore.state))),
+    changes: recordStore.feed.changes,
+    taken: (batch) => Effect.sync(() => recordStore.feed.acknowledge(batch)),
+    count: Effect.sync(() => recordStore.state.visible),
     warm: queryRoutingTable(node, (client) => Stream.runCollect(client.CatalogWarm()), listLocalWarm(cluster)),
     routes: queryRoutingTable(node, (client) => client.CatalogRoutes(), cluster.routes),
     resolve,

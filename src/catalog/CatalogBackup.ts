@@ -82,13 +82,13 @@ const catchUp = Effect.fnUntraced(function*(node: Node, cluster: Cluster) {
   return { hasJoined: node.sync.isCompared() }
 })
 
-const collect = <E>(pieces: Stream.Stream<Uint8Array, E>): Effect.Effect<Uint8Array, E> => {
+const collect = <E>(chunks: Stream.Stream<Uint8Array, E>): Effect.Effect<Uint8Array, E> => {
   let size = 0
-  return Stream.mkUint8Array(Stream.takeWhile(pieces, (piece) => (size += piece.length) <= Manifest.maxBundleBytes))
+  return Stream.mkUint8Array(Stream.takeWhile(chunks, (chunk) => (size += chunk.length) <= Manifest.maxBundleBytes))
 }
 
 const read = Effect.fnUntraced(function*({ bundles, peers }: Node, digest: string) {
-  let bytes = yield* Effect.option(collect(bundles.pieces(digest)))
+  let bytes = yield* Effect.option(collect(bundles.chunks(digest)))
   for (const id of CatalogPeers.others(yield* peers.view)) {
     if (Option.isSome(bytes)) break
     bytes = yield* Effect.option(
@@ -141,16 +141,21 @@ const receive = Effect.fnUntraced(function*(node: Node, digest: string, bytes: U
   yield* distribute(node, digest)
 })
 
-const planAt = ({ ledger }: Node, { overwrite, snapshot }: RestoreOptions): Effect.Effect<Snapshot.Plan> =>
-  Effect.map(Clock.currentTimeMillis, (now) => Snapshot.plan(snapshot, ledger.get(snapshot.name), { overwrite, now }))
+const planAt = ({ recordStore }: Node, { overwrite, snapshot }: RestoreOptions): Effect.Effect<Snapshot.Plan> =>
+  Effect.map(
+    Clock.currentTimeMillis,
+    (now) => Snapshot.plan(snapshot, recordStore.get(snapshot.name), { overwrite, now })
+  )
 
 const preview = Effect.fnUntraced(function*(node: Node, cluster: Cluster, options: RestoreOptions) {
-  const { bundles, ledger, peers } = node
+  const { bundles, recordStore, peers } = node
   yield* checkSupport(node)
   yield* catchUp(node, cluster)
   const { outcome, write } = yield* planAt(node, options)
   // Also check the bundles that the catalog already references, so that a restore can replace lost bundles.
-  const referenced = options.snapshot.versions.filter(({ bundle }) => CatalogState.bundles(ledger.state).has(bundle))
+  const referenced = options.snapshot.versions.filter(({ bundle }) =>
+    CatalogState.bundles(recordStore.state).has(bundle)
+  )
   const wanted = bundlesOf([...write?.versions ?? [], ...referenced])
   const view = yield* peers.view
   yield* Effect.forEach(wanted.filter(bundles.holds), (digest) => Effect.ignore(bundles.ensure(digest, view.self)))
@@ -207,7 +212,7 @@ const restore = Effect.fnUntraced(function*(node: Node, cluster: Cluster, option
   for (const manifest of options.snapshot.versions) {
     const { createdAt: _, version, ...draft } = manifest
     if ((draft.options ?? draft.limits.minInstances ?? draft.limits.maxInstances) !== undefined) {
-      const current = { view: yield* peers.view, state: node.ledger.state }
+      const current = { view: yield* peers.view, state: node.recordStore.state }
       const settings = draft.options === undefined ? "instance limits" : "options"
       yield* Effect.fromResult(checkFeature(current, FeatureLevel.v1, `restoring the ${settings} of ${name}`))
     }

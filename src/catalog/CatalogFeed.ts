@@ -17,7 +17,7 @@ export const batchSize = 256
 interface Waiter {
   readonly name: string
   /** The batch that contains the change, once it has been sent. */
-  piece: number | undefined
+  batch: number | undefined
   readonly done: Deferred.Deferred<void>
 }
 
@@ -89,7 +89,7 @@ export class CatalogFeed {
   private isComplete = false
   private delayedBy: string | undefined
   private rejection: string | undefined
-  private pieces = 0
+  private batches = 0
 
   constructor(state: CatalogState.CatalogState) {
     this.state = state
@@ -129,10 +129,10 @@ export class CatalogFeed {
     }
   }
 
-  acknowledge(piece: number): void {
+  acknowledge(batch: number): void {
     for (const reader of this.readers) {
-      if (reader.sent === piece) reader.isTaken = true
-      for (const waiting of reader.waiting) if (waiting.piece === piece) finish(reader, waiting)
+      if (reader.sent === batch) reader.isTaken = true
+      for (const waiting of reader.waiting) if (waiting.batch === batch) finish(reader, waiting)
     }
   }
 
@@ -142,7 +142,7 @@ export class CatalogFeed {
       const all = Array.from(this.readers, (reader): Effect.Effect<void> => {
         const isSent = !reader.changed.has(name)
         if (isSent && reader.isTaken) return Effect.void
-        const waiting = { name, piece: isSent ? reader.sent : undefined, done: Deferred.makeUnsafe<void>() }
+        const waiting = { name, batch: isSent ? reader.sent : undefined, done: Deferred.makeUnsafe<void>() }
         reader.waiting.add(waiting)
         return Effect.ensuring(Deferred.await(waiting.done), Effect.sync(() => reader.waiting.delete(waiting)))
       })
@@ -169,11 +169,11 @@ export class CatalogFeed {
           for (const waiting of reader.waiting) finish(reader, waiting)
         })
     )
-    const next = Effect.andThen(reader.news.await, Effect.sync(() => this.piece(reader)))
+    const next = Effect.andThen(reader.news.await, Effect.sync(() => this.nextBatch(reader)))
     return Stream.fromEffectRepeat(Effect.andThen(Effect.yieldNow, next))
   }))
 
-  private piece(reader: Reader): Link.Functions {
+  private nextBatch(reader: Reader): Link.Functions {
     const { changed, first, news } = reader
     const functions: Array<Link.Function> = []
     const removed: Array<string> = []
@@ -198,10 +198,10 @@ export class CatalogFeed {
       }
       if (changed.size === 0) news.closeUnsafe()
     }
-    const piece = ++this.pieces
-    reader.sent = piece
+    const batch = ++this.batches
+    reader.sent = batch
     reader.isTaken = false
-    for (const waiting of reader.waiting) if (!changed.has(waiting.name)) waiting.piece ??= piece
+    for (const waiting of reader.waiting) if (!changed.has(waiting.name)) waiting.batch ??= batch
     const whole = this.isComplete && reader.isWhole && changed.size === 0
     const canaries = canariesOf(this.state)
     const delay = this.isComplete || this.delayedBy === undefined ? {} : { delayedBy: this.delayedBy }
@@ -209,7 +209,7 @@ export class CatalogFeed {
       functions,
       removed,
       whole,
-      piece,
+      piece: batch,
       ...delay,
       ...(this.rejection !== undefined && { rejection: this.rejection }),
       ...(canaries && { canaries }),

@@ -44,7 +44,7 @@ const prepare = Effect.fnUntraced(function*(
     readonly holder: string
   }
 ) {
-  const { bundles, ledger } = yield* CatalogNode
+  const { bundles, recordStore } = yield* CatalogNode
   yield* admit(reign)
   const stamp = CatalogState.stampOf(change)
   if (stamp === undefined || stamp.epoch !== reign.epoch || stamp.master !== reign.id) {
@@ -52,18 +52,18 @@ const prepare = Effect.fnUntraced(function*(
   }
   yield* Effect.forEach(change.versions, ({ manifest }) => bundles.ensure(manifest.bundle, holder), { discard: true })
   const kept = yield* Effect.mapError(
-    ledger.prepare(change),
+    recordStore.prepare(change),
     ({ message }) => new NoCopy({ detail: message, disk: true })
   )
   if (!kept) return yield* new NoCopy({ detail: staleChange })
-  yield* Effect.tapError(admit(reign), () => ledger.discard(change))
+  yield* Effect.tapError(admit(reign), () => recordStore.discard(change))
 })
 
 const summarize = Effect.fnUntraced(function*({ audit }: { readonly audit: boolean }) {
-  const { bundles, departure, ledger, repair } = yield* CatalogNode
+  const { bundles, departure, recordStore, repair } = yield* CatalogNode
   if (audit) yield* bundles.audit
   return {
-    whole: CatalogState.digest(ledger.state),
+    whole: CatalogState.digest(recordStore.state),
     complete: repair.absent().length === 0,
     leaving: departure.isLeaving(),
     ...(repair.problem === undefined ? {} : { problem: repair.problem })
@@ -71,10 +71,10 @@ const summarize = Effect.fnUntraced(function*({ audit }: { readonly audit: boole
 })
 
 const adopt = Effect.fnUntraced(function*({ digest, holder }: { readonly holder: string; readonly digest?: string }) {
-  const { bundles, departure, ledger, sync } = yield* CatalogNode
+  const { bundles, departure, recordStore, sync } = yield* CatalogNode
   if (digest === undefined) {
     yield* Effect.mapError(sync.pull(holder), ({ detail }) => new NoCopy({ detail }))
-    yield* ledger.flush
+    yield* recordStore.flush
   } else yield* bundles.ensure(digest, holder)
   // Run this check after storing the copy. If this node started leaving during the transfer, it may not have included
   // the copy in its own handover.
@@ -82,7 +82,7 @@ const adopt = Effect.fnUntraced(function*({ digest, holder }: { readonly holder:
 })
 
 const digestOf = Effect.fnUntraced(function*() {
-  const { state } = (yield* CatalogNode).ledger
+  const { state } = (yield* CatalogNode).recordStore
   return {
     whole: CatalogState.digest(state),
     buckets: Array.from({ length: CatalogState.buckets }, (_, bucket) => CatalogState.bucketDigest(state, bucket))
@@ -91,7 +91,7 @@ const digestOf = Effect.fnUntraced(function*() {
 
 /** Returns the records in `buckets` that differ from the caller's. */
 const diffRecords = (
-  { state }: CatalogNode["Service"]["ledger"],
+  { state }: CatalogNode["Service"]["recordStore"],
   { buckets, known, values }: {
     readonly buckets: ReadonlyArray<number>
     readonly known: Readonly<Record<string, string>>
@@ -138,7 +138,7 @@ export const listLocalWarm = (cluster: ClusterManager["Service"]): Effect.Effect
 const layerOf = Effect.gen(function*() {
   const node = yield* CatalogNode
   const cluster = yield* ClusterManager
-  const { bundles, assets, ledger, sync, writer } = node
+  const { bundles, assets, recordStore, sync, writer } = node
   const provide = <A, E>(effect: Effect.Effect<A, E, CatalogNode | ClusterManager>): Effect.Effect<A, E> =>
     effect.pipe(Effect.provideService(CatalogNode, node), Effect.provideService(ClusterManager, cluster))
   return CatalogRpc.of({
@@ -152,27 +152,27 @@ const layerOf = Effect.gen(function*() {
     CatalogPrepare: (message) => provide(prepare(message)),
     CatalogPush: ({ records, reign }) =>
       provide(
-        Effect.andThen(admit(reign), Effect.forEach(records, (record) => ledger.learn(record), { discard: true }))
+        Effect.andThen(admit(reign), Effect.forEach(records, (record) => recordStore.learn(record), { discard: true }))
       ),
     CatalogPromote: ({ change }) => writer.promote(change),
     CatalogCompare: ({ whole }) =>
       Effect.map(Effect.serviceOption(Caller), (caller) => {
-        const same = whole === CatalogState.digest(ledger.state)
+        const same = whole === CatalogState.digest(recordStore.state)
         if (!same && Option.isSome(caller)) sync.differs(caller.value.id)
-        return { same, prepared: ledger.pending.length }
+        return { same, prepared: recordStore.pending.length }
       }),
     CatalogDigest: () => provide(digestOf()),
-    CatalogRecords: (wanted) => Stream.fromArrays(...batchRecords(diffRecords(ledger, wanted))),
-    CatalogPrepared: () => Stream.rechunk(Stream.fromIterable(ledger.pending), 1),
+    CatalogRecords: (wanted) => Stream.fromArrays(...batchRecords(diffRecords(recordStore, wanted))),
+    CatalogPrepared: () => Stream.rechunk(Stream.fromIterable(recordStore.pending), 1),
     CatalogLookup: ({ name }) =>
       Effect.sync(() => {
-        const record = ledger.get(name)
+        const record = recordStore.get(name)
         return record === undefined ? {} : { record }
       }),
     CatalogFollow: ({ records }) =>
       Effect.andThen(
-        Effect.forEach(records, (record) => ledger.learn(record)),
-        Effect.forEach(new Set(records.map(({ name }) => name)), (name) => ledger.feed.awaitApplied(name), {
+        Effect.forEach(records, (record) => recordStore.learn(record)),
+        Effect.forEach(new Set(records.map(({ name }) => name)), (name) => recordStore.feed.awaitApplied(name), {
           discard: true
         })
       ),
@@ -182,7 +182,7 @@ const layerOf = Effect.gen(function*() {
     CatalogSummary: (request) => provide(summarize(request)),
     CatalogInventory: ({ digests }) => Effect.sync(() => digests.filter(bundles.holds)),
     CatalogAdopt: (request) => provide(adopt(request)),
-    CatalogBundle: ({ digest }) => bundles.pieces(digest)
+    CatalogBundle: ({ digest }) => bundles.chunks(digest)
   })
 })
 

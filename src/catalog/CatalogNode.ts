@@ -20,7 +20,7 @@ import { RecordStore } from "./RecordStore.ts"
 import { Repair } from "./Repair.ts"
 
 export class CatalogNode extends Context.Service<CatalogNode, {
-  readonly ledger: RecordStore
+  readonly recordStore: RecordStore
   readonly bundles: Bundles.Bundles
   readonly assets: Assets.Assets
   readonly repair: Repair
@@ -59,33 +59,33 @@ const open = Effect.gen(function*() {
   const peers = yield* CatalogPeers.CatalogPeers
   const digests = yield* Digest.Digest
   const scope = yield* Effect.scope
-  const ledger = yield* RecordStore.open(store, new Map((yield* Kinds).map((kind) => [kind.name, kind])))
+  const recordStore = yield* RecordStore.open(store, new Map((yield* Kinds).map((kind) => [kind.name, kind])))
   const bundles = yield* Bundles.make(store, yield* Spare)
-  yield* cluster.observeEpoch(ledger.epoch)
+  yield* cluster.observeEpoch(recordStore.epoch)
   yield* Effect.logInfo("catalog loaded").pipe(
-    Effect.annotateLogs({ functions: ledger.state.visible, prepared: ledger.pending.length })
+    Effect.annotateLogs({ functions: recordStore.state.visible, prepared: recordStore.pending.length })
   )
-  const repair = new Repair({ peers, ledger, bundles })
-  const departure = Departure.make({ peers, ledger, bundles })
+  const repair = new Repair({ peers, recordStore, bundles })
+  const departure = Departure.make({ peers, recordStore, bundles })
   const [joining, awaitCopies] = [yield* Joining, yield* AwaitCopies]
-  const sync = AntiEntropy.make({ cluster, peers, ledger, bundles, repair, joining, awaitCopies, scope })
+  const sync = AntiEntropy.make({ cluster, peers, recordStore, bundles, repair, joining, awaitCopies, scope })
   const folders = Option.getOrUndefined(yield* Effect.serviceOption(AssetCache))
-  const assets = Assets.make({ cluster, peers, ledger, bundles, digests, folders })
-  const writer = CatalogWriter.make({ cluster, peers, ledger, bundles, sync, digests, scope })
+  const assets = Assets.make({ cluster, peers, recordStore, bundles, digests, folders })
+  const writer = CatalogWriter.make({ cluster, peers, recordStore, bundles, sync, digests, scope })
   yield* cluster.takesPart({
     name: "catalog",
-    mark: Effect.sync(() => AntiEntropy.markOf(ledger)),
+    mark: Effect.sync(() => AntiEntropy.markOf(recordStore)),
     heard: sync.heard,
-    calm: writer.calm,
-    close: Effect.map(writer.idle, () => CatalogState.digest(ledger.state)),
+    calm: writer.idle,
+    close: Effect.map(writer.awaitWrite, () => CatalogState.digest(recordStore.state)),
     load: ({ from, mark }) => sync.load(from, mark)
   })
   // Flushing a large backlog could delay shutdown. Stopping early is safe because other nodes already store these
   // records.
-  yield* Effect.addFinalizer(() => Effect.timeoutOption(Effect.interruptible(ledger.flush), finalFlushTimeout))
+  yield* Effect.addFinalizer(() => Effect.timeoutOption(Effect.interruptible(recordStore.flush), finalFlushTimeout))
   yield* Effect.forkScoped(sync.run)
   yield* Effect.forkScoped(assets.run)
-  return CatalogNode.of({ ledger, bundles, assets, repair, departure, sync, writer, peers })
+  return CatalogNode.of({ recordStore, bundles, assets, repair, departure, sync, writer, peers })
 })
 
 /** Opens the catalog and keeps it in sync until the scope closes. */

@@ -78,9 +78,9 @@ export interface CatalogWriter {
   /** Describes the latest acknowledged write, if it has fewer copies than usual. */
   readonly shortfall: () => Shortfall | null
   /** Waits for the current write to finish. The caller must already have blocked new writes (H1). */
-  readonly idle: Effect.Effect<void>
+  readonly awaitWrite: Effect.Effect<void>
   /** Waits until no write is queued, running or being pushed. */
-  readonly calm: Effect.Effect<void>
+  readonly idle: Effect.Effect<void>
   /** Commits a change that a peer prepared in an earlier reign. */
   readonly promote: (change: CatalogState.CatalogRecord) => Effect.Effect<void, NotMaster>
 }
@@ -88,7 +88,7 @@ export interface CatalogWriter {
 interface Services {
   readonly cluster: ClusterManager["Service"]
   readonly peers: CatalogPeers.CatalogPeers["Service"]
-  readonly ledger: RecordStore
+  readonly recordStore: RecordStore
   readonly bundles: Bundles
   readonly sync: AntiEntropy
   readonly digests: Digest.Digest["Service"]
@@ -111,7 +111,7 @@ interface Change {
 
 /** The master could not write a change to its own disk, but the node `to` stored the change successfully. The write
  * was aborted, and can be retried once `to` is the master. */
-class GivesWay extends Schema.TaggedError<GivesWay>()("GivesWay", {
+class HandoverNeeded extends Schema.TaggedError<HandoverNeeded>()("HandoverNeeded", {
   to: MemberIdSchema,
   /** The ID of the affected record. */
   id: Schema.String,
@@ -198,7 +198,7 @@ const abort = Effect.fnUntraced(function*(parts: Dependencies, { record, reign }
   yield* Metric.update(Metric.withAttributes(CatalogMetrics.writes, { outcome: "not-durable" }), 1)
   if (stamp !== undefined) {
     const mark = CatalogState.abortMarker(record.name, stamp, record.kind)
-    yield* parts.ledger.merge(mark)
+    yield* parts.recordStore.merge(mark)
     yield* Effect.forkIn(parts.sync.spread([mark]), parts.scope)
   }
   yield* Effect.logWarning("failed to replicate a catalog change to enough nodes").pipe(
@@ -215,12 +215,12 @@ const abort = Effect.fnUntraced(function*(parts: Dependencies, { record, reign }
 
 /** Makes a change durable, then visible. */
 const write = Effect.fnUntraced(function*(parts: Dependencies, change: Change) {
-  const { cluster, ledger, peers, scope, sync } = parts
+  const { cluster, recordStore, peers, scope, sync } = parts
   const { record, refusal, reign } = change
   const view = yield* peers.view
   const others = CatalogPeers.others(view)
   const own = refusal === undefined
-    ? Effect.mapError(ledger.prepare(record), ({ message }) => message)
+    ? Effect.mapError(recordStore.prepare(record), ({ message }) => message)
     : Effect.fail(refusal)
   const [prepared, { holders, reasons, unwritable }] = yield* Effect.all(
     [Effect.result(own), replicate(parts, change, others)],
@@ -237,7 +237,7 @@ const write = Effect.fnUntraced(function*(parts: Dependencies, change: Change) {
       (error) =>
         to === undefined || error._tag === "NotMaster"
           ? error
-          : new GivesWay({ to, id: CatalogState.idOf(record), failure: error })
+          : new HandoverNeeded({ to, id: CatalogState.idOf(record), failure: error })
     )
   }
   if (!prepared.success) return yield* abort(parts, change, failure(made, "too many writes are in progress"))
@@ -245,7 +245,7 @@ const write = Effect.fnUntraced(function*(parts: Dependencies, change: Change) {
   const still = yield* cluster.mastership
   if (!Reign.equals(still, reign)) return yield* new NotMaster({ reign: still })
   // The prepared file already makes the change durable on this node.
-  yield* ledger.learn(record)
+  yield* recordStore.learn(record)
   const isShort = made + 1 < target
   if (isShort && parts.shortfall === null) {
     yield* Effect.logWarning("acknowledging catalog changes with fewer copies, because some disks are not writable")
@@ -270,11 +270,11 @@ interface WriteResult<A> {
 
 /** Waits for the master to catch up and returns its reign. If the catalog contains an epoch higher than the reign's,
  * this triggers a reign renewal and fails with `NotMaster` so that the caller retries. */
-const begin = Effect.fnUntraced(function*({ cluster, ledger, sync }: Dependencies, needs: "ready" | "complete") {
+const begin = Effect.fnUntraced(function*({ cluster, recordStore, sync }: Dependencies, needs: "ready" | "complete") {
   const reign = yield* cluster.mastership
   yield* sync[needs](reign)
-  if (ledger.epoch <= reign.epoch) return reign
-  yield* cluster.observeEpoch(ledger.epoch)
+  if (recordStore.epoch <= reign.epoch) return reign
+  yield* cluster.observeEpoch(recordStore.epoch)
   return yield* new NotMaster({ reign })
 })
 
@@ -285,39 +285,41 @@ const usesClock = (cluster: FeatureGate.Cluster): boolean =>
   FeatureGate.isOpen(cluster, FeatureLevel.v1)
 
 /** Returns a source of strictly increasing stamps for one write. */
-const stamper = Effect.fnUntraced(function*({ ledger, peers }: Dependencies, { epoch, id: master }: Reign.Reign) {
-  const now = usesClock({ view: yield* peers.view, state: ledger.state }) ? yield* Clock.currentTimeMillis : undefined
+const stamper = Effect.fnUntraced(function*({ recordStore, peers }: Dependencies, { epoch, id: master }: Reign.Reign) {
+  const now = usesClock({ view: yield* peers.view, state: recordStore.state })
+    ? yield* Clock.currentTimeMillis
+    : undefined
   let last: Stamp.Stamp | undefined
   return (): Stamp.Stamp =>
     last = last === undefined
-      ? ledger.nextStamp(epoch, master, now)
-      : CatalogState.nextStamp(ledger.state, { epoch, master, now, above: last.sequence })
+      ? recordStore.nextStamp(epoch, master, now)
+      : CatalogState.nextStamp(recordStore.state, { epoch, master, now, above: last.sequence })
 })
 
 const freshStamp = (parts: Dependencies, reign: Reign.Reign): Effect.Effect<Stamp.Stamp> =>
   Effect.map(stamper(parts, reign), (next) => next())
 
-const checkCapacity = ({ ledger }: Dependencies, name: string): Effect.Effect<void, Invalid> => {
-  const record = ledger.get(name)
-  return (record !== undefined && CatalogState.isVisible(record)) || ledger.state.visible < maxFunctions
+const checkCapacity = ({ recordStore }: Dependencies, name: string): Effect.Effect<void, Invalid> => {
+  const record = recordStore.get(name)
+  return (record !== undefined && CatalogState.isVisible(record)) || recordStore.state.visible < maxFunctions
     ? Effect.void
     : Effect.fail(
       new Invalid({ detail: `the cluster has reached its limit of ${maxFunctions} functions: remove one first` })
     )
 }
 
-const manifestOf = Effect.fnUntraced(function*({ digests, ledger }: Dependencies, draft: Manifest.Draft) {
+const manifestOf = Effect.fnUntraced(function*({ digests, recordStore }: Dependencies, draft: Manifest.Draft) {
   const version = yield* digests.digestHex(Digest.sha256, new TextEncoder().encode(Manifest.canonical(draft)))
-  const record = ledger.get(draft.name)
+  const record = recordStore.get(draft.name)
   const known = record === undefined ? undefined : CatalogState.manifestOf(record, version)
   return known ?? { ...draft, version, createdAt: yield* Clock.currentTimeMillis }
 })
 
 const deploy = Effect.fnUntraced(function*(parts: Dependencies, options: Parameters<CatalogWriter["deploy"]>[0]) {
-  const { bundles, ledger } = parts
+  const { bundles, recordStore } = parts
   const { alias, asOf, by, draft, holder } = options
   const reign = yield* begin(parts, "ready")
-  const before = ledger.get(draft.name) ?? CatalogState.empty(draft.name)
+  const before = recordStore.get(draft.name) ?? CatalogState.empty(draft.name)
   yield* checkCapacity(parts, draft.name)
   const last = CatalogState.current(before, alias)?.stamp
   if (options.over !== undefined && (last === undefined || !Stamp.isSameWrite(last, options.over))) {
@@ -366,9 +368,9 @@ const deploy = Effect.fnUntraced(function*(parts: Dependencies, options: Paramet
 })
 
 const remove = Effect.fnUntraced(function*(parts: Dependencies, name: Manifest.FunctionName) {
-  const { ledger, sync } = parts
+  const { recordStore, sync } = parts
   const reign = yield* begin(parts, "complete")
-  const before = ledger.get(name)
+  const before = recordStore.get(name)
   if (before === undefined || !CatalogState.isVisible(before)) {
     return yield* new NotFound({ name, unavailable: !sync.isCompared() })
   }
@@ -385,14 +387,14 @@ const commit = Effect.fnUntraced(function*<E>(parts: Dependencies, name: Manifes
   const reign = yield* begin(parts, "complete")
   yield* checkCapacity(parts, name)
   const nextStamp = yield* stamper(parts, reign)
-  const record = yield* build(parts.ledger.get(name), nextStamp)
+  const record = yield* build(parts.recordStore.get(name), nextStamp)
   return { value: undefined, push: yield* write(parts, { reign, record, holder: reign.id }) }
 })
 
 const put = Effect.fnUntraced(function*(parts: Dependencies, { kind, name, over, text }: Put) {
-  const { ledger } = parts
+  const { recordStore } = parts
   const reign = yield* begin(parts, "complete")
-  const before = ledger.get(CatalogState.idOf({ kind, name }))
+  const before = recordStore.get(CatalogState.idOf({ kind, name }))
   const present = before?.value?.stamp
   const isSame = present === undefined
     ? over === undefined
@@ -401,20 +403,20 @@ const put = Effect.fnUntraced(function*(parts: Dependencies, { kind, name, over,
   const stamp = yield* freshStamp(parts, reign)
   const record = CatalogState.valueChange(kind, name, { stamp, text })
   const push = yield* write(parts, { reign, record, holder: reign.id })
-  return { value: ledger.get(CatalogState.idOf(record)) ?? record, push }
+  return { value: recordStore.get(CatalogState.idOf(record)) ?? record, push }
 })
 
 /** Hands over the master role when a write fails on this node's disk but succeeds on a peer's. The caller then
  * retries with that peer. */
-const makeDiskFailover = ({ cluster, ledger, peers, sync }: Dependencies) => {
+const makeDiskFailover = ({ cluster, recordStore, peers, sync }: Dependencies) => {
   const lock = Semaphore.makeUnsafe(1)
-  const handOver = Effect.fnUntraced(function*({ failure, id, to }: GivesWay) {
+  const handOver = Effect.fnUntraced(function*({ failure, id, to }: HandoverNeeded) {
     if (Result.isSuccess(yield* Effect.result(cluster.mastership))) {
       yield* Effect.logWarning("cannot write to disk; handing over the master role to another node").pipe(
         Effect.annotateLogs({ to, cause: failure.detail })
       )
       // Push the abort marker first. Otherwise the next master would commit its prepared copy of the change.
-      const record = ledger.get(id)
+      const record = recordStore.get(id)
       if (record !== undefined) yield* Effect.timeoutOption(sync.spread([record]), pushTimeout)
       yield* Effect.ignore(cluster.handover(to), { log: "Warn" })
     }
@@ -422,25 +424,25 @@ const makeDiskFailover = ({ cluster, ledger, peers, sync }: Dependencies) => {
     return yield* Result.isSuccess(still) ? failure : new NotMaster({ reign: (yield* peers.view).reign })
   })
   return <A, E>(write: Effect.Effect<A, E>) =>
-    Effect.catchIf(write, isGivesWay<E>, (error) => lock.withPermit(handOver(error)))
+    Effect.catchIf(write, isHandoverNeeded<E>, (error) => lock.withPermit(handOver(error)))
 }
 
-const is = Schema.is(GivesWay)
-const isGivesWay = <E>(error: E): error is Extract<E, GivesWay> => is(error)
+const is = Schema.is(HandoverNeeded)
+const isHandoverNeeded = <E>(error: E): error is Extract<E, HandoverNeeded> => is(error)
 
 export const make = (services: Services): CatalogWriter => {
   const parts: Dependencies = { ...services, shortfall: null }
   const withDiskFailover = makeDiskFailover(parts)
   const lock = Semaphore.makeUnsafe(1)
   const { cluster } = parts
-  const calm = Latch.makeUnsafe(true)
+  const idle = Latch.makeUnsafe(true)
   let callers = 0
   const enter = Effect.sync(() => {
     callers++
-    calm.closeUnsafe()
+    idle.closeUnsafe()
   })
   const leave = Effect.sync(() => {
-    if (--callers === 0) calm.openUnsafe()
+    if (--callers === 0) idle.openUnsafe()
   })
   /** Runs a write once the master is accepting writes (H1). Fails if another node became master while the write was
    * queued. In that case, the caller has already retried on that node, and repeating the write here could undo newer
@@ -477,7 +479,7 @@ export const make = (services: Services): CatalogWriter => {
     put: (options) => withDiskFailover(runWrite(put(parts, options))),
     promote: (change) => enqueue(parts.sync.promote(change)),
     shortfall: () => parts.shortfall,
-    idle: lock.withPermit(Effect.void),
-    calm: calm.await
+    awaitWrite: lock.withPermit(Effect.void),
+    idle: idle.await
   }
 }

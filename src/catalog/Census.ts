@@ -34,7 +34,7 @@ export type Census = ReadonlyArray<Peer>
 
 export interface Parts {
   readonly peers: CatalogPeers.CatalogPeers["Service"]
-  readonly ledger: RecordStore
+  readonly recordStore: RecordStore
 }
 
 /** Counts the confirmed copies of a bundle on other nodes, ignoring nodes that are leaving. */
@@ -77,7 +77,7 @@ export const take = Effect.fnUntraced(function*(
   wanted: ReadonlyArray<string>,
   { audit }: { readonly audit: boolean }
 ): Effect.fn.Return<Census> {
-  const whole = CatalogState.digest(parts.ledger.state)
+  const whole = CatalogState.digest(parts.recordStore.state)
   const others = CatalogPeers.others(yield* parts.peers.view)
   const census: Array<Peer> = []
   let digests = wanted

@@ -73,7 +73,7 @@ const send = Effect.fnUntraced(function*(
 
 /** Takes a census and chooses a recipient for each missing copy, preferring the master and replicas. */
 const plan = Effect.fnUntraced(function*(parts: Parts, { failures, sent }: Progress, wanted: ReadonlyArray<string>) {
-  const retained = CatalogState.bundles(parts.ledger.state)
+  const retained = CatalogState.bundles(parts.recordStore.state)
   const digests = wanted.filter((digest) => retained.has(digest) && parts.bundles.holds(digest))
   const census = yield* Census.take(parts, digests, { audit: true })
   const recipients = census.filter(isRecipient)
@@ -142,13 +142,13 @@ export interface Departure {
 }
 
 export const make = (parts: Parts): Departure => {
-  const { bundles, ledger } = parts
+  const { bundles, recordStore } = parts
   let handled: ReadonlySet<string> | undefined
   const handOver = Effect.gen(function*() {
     const earlier = handled
-    const held = [...CatalogState.bundles(ledger.state).keys()].filter(bundles.holds)
+    const held = [...CatalogState.bundles(recordStore.state).keys()].filter(bundles.holds)
     handled = new Set(held)
-    const digests = Census.liveFirst(ledger, held.filter((digest) => earlier?.has(digest) !== true))
+    const digests = Census.liveFirst(recordStore, held.filter((digest) => earlier?.has(digest) !== true))
     if (digests.length === 0) return
     const progress: Progress = { sent: new Map(), failures: new Map(), transfers: 0 }
     const log = (message: string) =>

@@ -16,11 +16,12 @@ import * as FeatureGate from "./FeatureGate.ts"
 
 /** Fails unless every node understands tombstones. */
 export const checkSupported = (
-  { ledger, peers }: CatalogNode["Service"]
+  { recordStore, peers }: CatalogNode["Service"]
 ): Effect.Effect<void, FeatureGate.FeatureUnavailable> =>
   Effect.flatMap(
     peers.view,
-    (view) => Effect.fromResult(FeatureGate.check({ view, state: ledger.state }, FeatureLevel.v1, "erasing a version"))
+    (view) =>
+      Effect.fromResult(FeatureGate.check({ view, state: recordStore.state }, FeatureLevel.v1, "erasing a version"))
   )
 
 /** Finds the version that starts with `prefix`. Erased versions also match, so that retrying an erase succeeds. */
@@ -73,7 +74,7 @@ export const erase = Effect.fnUntraced(function*(
         return yield* new NotFound({ name, unavailable: !node.sync.isCompared() })
       }
       version = yield* Effect.fromResult(find(before, prefix))
-      const usage = usageOf(node.ledger.state, before, version)
+      const usage = usageOf(node.recordStore.state, before, version)
       if (usage !== undefined) return yield* new NotErased({ reason: "in-use", detail: `${name}@${prefix} ${usage}` })
       const stamp = nextStamp()
       return Changes.keepRollbackTarget(before, Changes.erase(before, version, stamp), stamp)

@@ -28,7 +28,7 @@ const maxExtractedBytes = 8 * 1024 * 1024 * 1024
 export interface Dependencies {
   readonly cluster: ClusterManager["Service"]
   readonly peers: CatalogPeers["Service"]
-  readonly ledger: RecordStore
+  readonly recordStore: RecordStore
   readonly bundles: Bundles
   /** Required to run functions that have assets. */
   readonly folders: AssetCache["Service"] | undefined
@@ -216,13 +216,13 @@ export class ExtractedAssets {
       const isIdle = (bundle: string) => (this.#used.get(bundle)?.at ?? Infinity) < since
       const idle = new Set(this.#used.keys().filter(isIdle))
       if (idle.size === 0) return
-      const { cluster, ledger, peers } = this.#parts
+      const { cluster, recordStore, peers } = this.#parts
       const { bootId } = yield* peers.view
       const running = new Set(
         (yield* cluster.routesOf)
           .filter(({ nodes }) => nodes.some((node) => node.bootId === bootId)).map(({ version }) => version)
       )
-      for (const record of [...CatalogState.visibleIn(ledger.state)].flat()) {
+      for (const record of [...CatalogState.visibleIn(recordStore.state)].flat()) {
         const live = keepsLive ? CatalogState.targets(record)[Manifest.live] : undefined
         for (const { manifest: { bundle, version } } of record.versions) {
           const isKept = version === live && this.hasLarge(bundle)

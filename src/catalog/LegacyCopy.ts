@@ -17,11 +17,11 @@ const stored = new Set(["the change has failed or was taken already", staleChang
 
 /** Returns a function that copies a bundle and its assets to the target node and waits until they are stored. */
 export const make = (
-  { ledger, peers }: Census.Parts,
+  { recordStore, peers }: Census.Parts,
   target: { readonly id: string; readonly within: Duration.Input }
 ): (digest: string) => Effect.Effect<void, NoCopy | Unreachable> => {
   const manifests = new Map(
-    CatalogState.records(ledger.state).flatMap(({ versions }) =>
+    CatalogState.records(recordStore.state).flatMap(({ versions }) =>
       versions.map(({ manifest }) => [manifest.bundle, manifest] as const)
     )
   )

@@ -127,18 +127,21 @@ export class RecordStore {
     kinds?: Kind.Kinds
   ) => Effect.Effect<RecordStore, StoreError> = Effect.fnUntraced(
     function*(store: Store["Service"], kinds?: Kind.Kinds) {
-      const ledger = new RecordStore(store, kinds)
+      const recordStore = new RecordStore(store, kinds)
       const list = (prefixes: ReadonlyArray<string>) =>
         Effect.map(Effect.forEach(prefixes, (prefix) => store.list(prefix)), (paths) => paths.flat())
-      yield* ledger.load(yield* list(directories.records), (record) => CatalogState.apply(ledger.state, record))
-      yield* ledger.load(yield* list(directories.prepared), (change, path) => ledger.keep(path, change))
-      yield* ledger.settle()
-      yield* ledger.reportDamage()
-      yield* Metric.update(CatalogMetrics.functions, ledger.state.visible)
+      yield* recordStore.load(
+        yield* list(directories.records),
+        (record) => CatalogState.apply(recordStore.state, record)
+      )
+      yield* recordStore.load(yield* list(directories.prepared), (change, path) => recordStore.keep(path, change))
+      yield* recordStore.settle()
+      yield* recordStore.reportDamage()
+      yield* Metric.update(CatalogMetrics.functions, recordStore.state.visible)
       // Export these gauges from startup, so that alert rules have data before the first replication check.
       yield* Metric.update(CatalogMetrics.underReplicated, 0)
       yield* Metric.update(CatalogMetrics.unavailable, 0)
-      return ledger
+      return recordStore
     }
   )
 

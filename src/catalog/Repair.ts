@@ -61,11 +61,11 @@ export class Repair {
 
   constructor(parts: Parts) {
     this.parts = parts
-    this.isNew = parts.ledger.state.visible === 0
+    this.isNew = parts.recordStore.state.visible === 0
   }
 
   private get retained(): ReadonlyMap<string, number> {
-    return CatalogState.bundles(this.parts.ledger.state)
+    return CatalogState.bundles(this.parts.recordStore.state)
   }
 
   /** The retained bundles that are not on this disk. */
@@ -79,13 +79,13 @@ export class Repair {
   }
 
   private readonly survey = Effect.fnUntraced({ self: this }, function*(this: Repair, audit: boolean) {
-    const { bundles, ledger, peers } = this.parts
+    const { bundles, recordStore, peers } = this.parts
     const digests = [...this.retained.keys()]
     const census = digests.length === 0 ? [] : yield* Census.take(this.parts, digests, { audit })
     const view = yield* peers.view
     const { problem } = this
     const own: Census.Peer = { id: view.self, state: "staying", hasSameRecords: true, holds: bundles.holds, problem }
-    const report = Redundancy.assess({ state: ledger.state, view, census: [own, ...census], digests })
+    const report = Redundancy.assess({ state: recordStore.state, view, census: [own, ...census], digests })
     const wasUnavailable = this.latest?.unavailable ?? 0
     this.latest = report
     if (report.unavailable > wasUnavailable) {
@@ -110,7 +110,7 @@ export class Repair {
     census: Census.Census,
     share: ReadonlyArray<string>
   ): Effect.fn.Return<Round> {
-    const { bundles, ledger, peers } = this.parts
+    const { bundles, recordStore, peers } = this.parts
     const { self } = yield* peers.view
     const startedAt = yield* monotonicTime
     const isHeld = (digest: string) => census.some(({ holds }) => holds(digest))
@@ -120,7 +120,9 @@ export class Repair {
       Effect.gen({ self: this }, function*() {
         if (isStopped || !this.retained.has(digest)) return
         if (this.problem === undefined) {
-          ledger.feed.delay(`the node is fetching function code from its peers: ${copied} of ${share.length} bundles`)
+          recordStore.feed.delay(
+            `the node is fetching function code from its peers: ${copied} of ${share.length} bundles`
+          )
         }
         const [holder] = yield* Random.shuffle(census.filter(({ holds }) => holds(digest)))
         const result = yield* Effect.result(bundles.ensure(digest, holder?.id ?? self))
@@ -139,16 +141,16 @@ export class Repair {
   })
 
   private readonly round: Effect.Effect<Round> = Effect.gen({ self: this }, function*() {
-    const { bundles, ledger, peers } = this.parts
+    const { bundles, recordStore, peers } = this.parts
     const members = membersOf(yield* peers.view)
     const { census, digests, report, view } = yield* this.survey(false)
     const share = digests.filter((digest) =>
       !bundles.holds(digest) && (this.isOwed(view, digest) || Census.count(census, digest) < copies)
     )
-    const round = yield* this.copy(census, Census.liveFirst(ledger, share))
+    const round = yield* this.copy(census, Census.liveFirst(recordStore, share))
     const { copied, failure, missing } = round
     if (failure !== undefined) {
-      ledger.feed.delay(`the node cannot fetch function code from its peers: ${failure.detail}`)
+      recordStore.feed.delay(`the node cannot fetch function code from its peers: ${failure.detail}`)
       if (this.problem === undefined) {
         yield* Effect.logWarning("cannot fetch function code from peers; retrying").pipe(
           Effect.annotateLogs({ missing: missing.length, cause: failure.detail })
@@ -187,7 +189,7 @@ export class Repair {
    * operators take readiness to mean that an old node can be removed. A node that restarts with existing data gives up
    * if its disk is full or transfers stall, and serves the bundles that it has. */
   readonly fill: Effect.Effect<void> = Effect.gen({ self: this }, function*() {
-    const { ledger, peers } = this.parts
+    const { recordStore, peers } = this.parts
     let progressAt = yield* monotonicTime
     while (this.absent().length > 0 && CatalogPeers.others(yield* peers.view).length > 0) {
       const { census, copied, failure, missing } = yield* this.lock.withPermit(this.round)
@@ -203,6 +205,6 @@ export class Repair {
       if (!(this.isNew && isOnOffer) && (failure.disk === true || now - progressAt > stallTimeoutMs)) break
       yield* Effect.sleep(this.backoffMs)
     }
-    if (this.isNew) yield* ledger.flush
+    if (this.isNew) yield* recordStore.flush
   })
 }

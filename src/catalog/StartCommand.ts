@@ -49,20 +49,20 @@ const format = ({ command, cwd = "", entry, label, script }: Start): string | un
 /** Fails if some nodes cannot run the bundle's command. Returns a warning if the live version runs another one. */
 export const check = Effect.fnUntraced(
   function*(
-    { bundles, ledger, peers }: Pick<Dependencies, "bundles" | "ledger" | "peers">,
+    { bundles, recordStore, peers }: Pick<Dependencies, "bundles" | "recordStore" | "peers">,
     name: string,
     digest: string
   ) {
     const next = yield* read(bundles, digest)
     if (next?.script !== undefined && next.entry === undefined && next.command === undefined) {
       const gate = FeatureGate.check(
-        { view: yield* peers.view, state: ledger.state },
+        { view: yield* peers.view, state: recordStore.state },
         FeatureLevel.v2,
         "running a start script"
       )
       if (Result.isFailure(gate)) return yield* new Invalid({ detail: gate.failure.message })
     }
-    const record = CatalogState.get(ledger.state, name)
+    const record = CatalogState.get(recordStore.state, name)
     const version = record && CatalogState.current(record, Manifest.live)?.version
     const live = record?.versions.find(({ manifest }) => manifest.version === version)?.manifest
     if (live === undefined || live.bundle === digest) return []

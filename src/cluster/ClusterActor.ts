@@ -45,7 +45,7 @@ export class ClusterActor extends Context.Service<ClusterActor, {
   /** Enqueues a local event, waiting for space if the mailbox is full. */
   readonly post: (input: LocalEvent) => Effect.Effect<void>
   readonly tell: (input: Notification) => Effect.Effect<void, Busy>
-  readonly ask: (question: Request) => Effect.Effect<Answer, Busy>
+  readonly ask: (request: Request) => Effect.Effect<Answer, Busy>
   /** Reads the state once all earlier messages have been processed. */
   readonly read: <A>(f: (state: ClusterState.ClusterState) => A) => Effect.Effect<A, Busy>
   /** Reads the state immediately, bypassing the mailbox. `f` must not modify it. */
@@ -58,12 +58,12 @@ export class ClusterActor extends Context.Service<ClusterActor, {
   readonly replicaAnswer: Deadline.Deadline<Found>
   readonly homeAnswer: Deadline.Deadline<Found>
   readonly replication: Replication.Replication
-  /** Returns a fingerprint of each piece of state registered with `takesPart`. */
+  /** Returns a fingerprint of each part registered with `registerPart`. */
   readonly marks: Effect.Effect<Readonly<Record<string, string>>>
   readonly parts: ReadonlyMap<string, HandoverParts.Part>
   readonly tiers: Tiers
   /** Registers state that the next master must load during a handover. */
-  readonly takesPart: (part: HandoverParts.Part) => Effect.Effect<void>
+  readonly registerPart: (part: HandoverParts.Part) => Effect.Effect<void>
 }>()("shoal/cluster/ClusterActor") {}
 
 export interface Options {
@@ -171,7 +171,7 @@ export const make = Effect.fnUntraced(function*(options: Options) {
   const calls = yield* PeerCalls.make(directory)
   const replication = yield* Replication.make(directory, calls)
   const alarm = Alarm.make({ clock, scope, ring: () => mailbox.ring() })
-  const perform = (output: Output) => carryOut({ shell, alarm, calls, replication, post }, output)
+  const perform = (output: Output) => execute({ shell, alarm, calls, replication, post }, output)
   const feed = yield* FiberHandle.make()
   const follow = FiberHandle.run(feed, feedMembership(shell, post))
   // The message that failed may have been a membership change, so resubscribe to get a fresh snapshot.
@@ -185,7 +185,7 @@ export const make = Effect.fnUntraced(function*(options: Options) {
     self,
     post,
     tell: (input) => mailbox.tell(input),
-    ask: (question) => mailbox.ask(question),
+    ask: (request) => mailbox.ask(request),
     read: (f) => mailbox.read(f),
     peek: (f) => f(shell.state),
     view: Effect.sync(() => currentView(shell)),
@@ -197,7 +197,7 @@ export const make = Effect.fnUntraced(function*(options: Options) {
     marks: Effect.suspend(() => HandoverParts.marks(shell.parts)),
     parts: shell.parts,
     tiers,
-    takesPart: (part) => Effect.sync(() => void shell.parts.set(part.name, part))
+    registerPart: (part) => Effect.sync(() => void shell.parts.set(part.name, part))
   })
 })
 
@@ -369,7 +369,7 @@ interface OutputContext {
   readonly post: Post
 }
 
-const carryOut = (executor: OutputContext, output: Output): Effect.Effect<void> => {
+const execute = (executor: OutputContext, output: Output): Effect.Effect<void> => {
   const { alarm, calls, post, replication, shell } = executor
   switch (output._tag) {
     case "SetTimer":
@@ -392,23 +392,23 @@ const carryOut = (executor: OutputContext, output: Output): Effect.Effect<void> 
     case "Beat":
     case "Watch":
     case "Follow":
-      return replication.carryOut(output)
+      return replication.execute(output)
     case "Publish":
-      return replication.carryOut(output).pipe(
+      return replication.execute(output).pipe(
         Effect.andThen(Metric.update(Metrics.batches, 1)),
         Effect.andThen(Metric.update(Metrics.batchEntries, output.delta.entries.length))
       )
     case "Announce":
-      return inBackground(shell, afterHeadStart(shell, output.reign, calls.carryOut(output)))
+      return inBackground(shell, afterHeadStart(shell, output.reign, calls.execute(output)))
     case "SendVerdict":
     case "AskSupport":
     case "SendHandover":
-      return inBackground(shell, calls.carryOut(output), { startImmediately: true })
+      return inBackground(shell, calls.execute(output), { startImmediately: true })
     case "Contest":
     case "Greet":
     case "SendRegister":
     case "SendReregister":
-      return inBackground(shell, calls.carryOut(output))
+      return inBackground(shell, calls.execute(output))
     case "CloseParts":
       return inBackground(
         shell,
@@ -450,11 +450,11 @@ const inBackground = (
 
 const persist = (
   shell: Shell,
-  { calm, claim, floor, reign }: Extract<Output, { readonly _tag: "Persist" }>,
+  { claim, floor, reign, whenIdle }: Extract<Output, { readonly _tag: "Persist" }>,
   post: Post
 ): Effect.Effect<void> =>
   shell.store.save({ floor, reign }).pipe(
-    Effect.tap(() => calm === true ? HandoverParts.calm(shell.parts) : Effect.void),
+    Effect.tap(() => whenIdle === true ? HandoverParts.awaitIdle(shell.parts) : Effect.void),
     Effect.flatMap((ok) => claim === undefined ? Effect.void : post({ _tag: "Persisted", epoch: claim, ok }))
   )
 

@@ -172,7 +172,7 @@ const make = Effect.gen(function*() {
     tenure: Effect.sync(() => actor.peek((state) => state.election.masterSince)),
     handover: (to) => Effect.withSpan(handover(actor, own, to), "ClusterManager.handover", { attributes: { to } }),
     retire: Effect.withSpan(retire(actor, own), "ClusterManager.retire"),
-    takesPart: actor.takesPart,
+    takesPart: actor.registerPart,
     admit: (reign) => admit(actor, reign),
     learn: (reign) => Reign.isValid(reign) ? learn(actor, reign) : Effect.void,
     observeEpoch: (epoch) => actor.post({ _tag: "EpochSeen", epoch, written: true }),
@@ -250,7 +250,7 @@ const askReplicas =
         () => grantedHere
       )
     const [first, ...rest] = to
-    const client = first === undefined ? undefined : calls.atHand(first)
+    const client = first === undefined ? undefined : calls.cachedClient(first)
     if (first === undefined || client === undefined) return replicaAnswer.forked(oneOf(to))(done)
     let cancelRest: (() => void) | undefined
     const cancel = client.lookUp(payload, (answer) => {

@@ -129,11 +129,11 @@ const receiveReign = (
     (answer) => answer._tag === "Acknowledged" ? answer.reign : undefined
   )
 
-const unexpected = (question: string, answer: Answer): Effect.Effect<never> =>
-  Effect.die(new Error(`unexpected response to ${question}: ${answer._tag}`))
+const unexpected = (request: string, answer: Answer): Effect.Effect<never> =>
+  Effect.die(new Error(`unexpected response to ${request}: ${answer._tag}`))
 
-const failNotMaster = (question: string, answer: Answer): Effect.Effect<never, NotMaster> =>
-  answer._tag === "NotMaster" ? Effect.fail(new NotMaster({ reign: answer.reign })) : unexpected(question, answer)
+const failNotMaster = (request: string, answer: Answer): Effect.Effect<never, NotMaster> =>
+  answer._tag === "NotMaster" ? Effect.fail(new NotMaster({ reign: answer.reign })) : unexpected(request, answer)
 
 const beats = Effect.fnUntraced(function*(actor: Actor, reign: Reign.Reign, brief: boolean) {
   const from = yield* caller(actor, reign)

@@ -68,12 +68,12 @@ const heardOf = (name: string, answer: Answer | undefined): AnnounceOutcome => {
   return mark === undefined ? { _tag: "Answers" } : { _tag: "Obeys", mark }
 }
 
-/** Limits how long `calm` waits, so that continuous writes cannot block a handover. */
+/** Limits how long `awaitIdle` waits, so that continuous writes cannot block a handover. */
 const idleTimeout = "200 millis"
 
 /** Waits until no write is in progress. Otherwise, replicating the write would compete with the handover for CPU
  * time. */
-export const calm = (parts: Parts): Effect.Effect<void> =>
+export const awaitIdle = (parts: Parts): Effect.Effect<void> =>
   Effect.asVoid(Effect.timeoutOption(
     Effect.forEach(parts.values(), ({ calm }) => calm, { concurrency: "unbounded", discard: true }),
     idleTimeout

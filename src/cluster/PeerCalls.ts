@@ -63,8 +63,8 @@ export interface PeerCalls {
     use: Use<A, E>
   ) => Effect.Effect<A, E | Unavailable>
   /** Returns the cached client if the peer is already connected. */
-  readonly atHand: (to: Run) => Client | undefined
-  readonly carryOut: (output: Message) => Effect.Effect<void>
+  readonly cachedClient: (to: Run) => Client | undefined
+  readonly execute: (output: Message) => Effect.Effect<void>
   readonly clientOf: (peer: Peers.Peer) => ReturnType<Effect.Success<ReturnType<typeof makeClients>>>
   /** Waits for the connection to close, and returns whether the peer's process has exited. */
   readonly ended: (peer: Peers.Peer) => Effect.Effect<boolean, Peers.PeerUnavailable, Scope.Scope>
@@ -140,7 +140,7 @@ export const make = Effect.fnUntraced(function*(directory: Directory) {
         (cause) => mapFailure(to, cause)
       )
     })
-  const atHand: PeerCalls["atHand"] = (to) => {
+  const cachedClient: PeerCalls["cachedClient"] = (to) => {
     const peer = directory.peerOf(to)
     return peer === undefined ? undefined : held.find(peer)?.client
   }
@@ -149,7 +149,7 @@ export const make = Effect.fnUntraced(function*(directory: Directory) {
       duration: within,
       orElse: () => new Unavailable({ id: to.id, reason: "timeout" })
     })
-  const carryOut = (output: Message): Effect.Effect<void> => {
+  const execute = (output: Message): Effect.Effect<void> => {
     switch (output._tag) {
       case "SendHandover":
         return call(output.to, messageTimeout, (client) => client.ClusterHandover({ message: output.message })).pipe(
@@ -201,7 +201,7 @@ export const make = Effect.fnUntraced(function*(directory: Directory) {
       listeners.add(hear)
       return Effect.addFinalizer(() => Effect.sync(() => listeners.delete(hear)))
     })
-  const calls: PeerCalls = { call, reach, atHand, carryOut, clientOf, ended, listen }
+  const calls: PeerCalls = { call, reach, cachedClient, execute, clientOf, ended, listen }
   return calls
 })
 

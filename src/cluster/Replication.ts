@@ -46,7 +46,7 @@ export interface Replication {
   readonly feed: PubSub.PubSub<Changed | Resigned>
   /** The most recent heartbeat, for new subscribers. */
   readonly latest: () => Beat | Resigned | undefined
-  readonly carryOut: (output: Streamed) => Effect.Effect<void>
+  readonly execute: (output: Streamed) => Effect.Effect<void>
   /** Notifies all subscribers that another node is master. */
   readonly resign: (reign: Reign) => Effect.Effect<void>
 }
@@ -72,7 +72,7 @@ export const make = Effect.fnUntraced(function*(directory: PeerCalls.Directory, 
   const watching = yield* FiberHandle.make()
   const following = yield* FiberHandle.make()
   let latest: Beat | Resigned | undefined
-  const carryOut = (output: Streamed): Effect.Effect<unknown> => {
+  const execute = (output: Streamed): Effect.Effect<unknown> => {
     switch (output._tag) {
       case "Beat": {
         const same = latest?._tag === "Beat" && latest.reign === output.reign && latest.witnesses === output.witnesses
@@ -97,7 +97,7 @@ export const make = Effect.fnUntraced(function*(directory: PeerCalls.Directory, 
     listeners,
     feed,
     latest: () => latest,
-    carryOut: (output) => Effect.asVoid(carryOut(output)),
+    execute: (output) => Effect.asVoid(execute(output)),
     resign: (reign) =>
       Effect.suspend(() => {
         const resigned: Resigned = { _tag: "Resigned", reign }

@@ -136,7 +136,7 @@ export const make = Effect.fnUntraced(function*(
   const withPermit = yield* makeWithPermit
   const store = yield* JobStore
   const factory = yield* Effect.provideService(PersistedQueue.makeFactory, PersistedQueue.PersistedQueueStore, store)
-  const { ledger } = yield* CatalogNode
+  const { recordStore } = yield* CatalogNode
   const stalls = yield* Stalls.make
   const trusted = yield* TrustGate.make(TrustGate.runsJobs)
   const pools = new Map<string, Pool>()
@@ -153,7 +153,7 @@ export const make = Effect.fnUntraced(function*(
     const outcome = yield* isClusterWide ? withPermit({ name: pool.name, limit }, delivery) : delivery
     pool.running--
     const missing = outcome._tag === "Dead" ? outcome.missing : undefined
-    return missing === undefined || MissingFunction.isRemoved(ledger.get(pool.name), missing)
+    return missing === undefined || MissingFunction.isRemoved(recordStore.get(pool.name), missing)
       ? outcome
       : unknownFunction
   })

@@ -24,7 +24,7 @@ import type { ControlApi, GatewayApi, GatewayLink } from "../functions/LinkApi.t
 import { StartupChecks } from "../functions/StartupCheck.ts"
 import type * as Channel from "../os/Channel.ts"
 import * as LocalGateway from "../placement/LocalGateway.ts"
-import { FigureBook } from "../telemetry/stats/StatsRpc.ts"
+import { StatsStore } from "../telemetry/stats/StatsRpc.ts"
 import * as CrashLoops from "./CrashLoops.ts"
 import * as ResponseStreams from "./ResponseStreams.ts"
 
@@ -60,7 +60,7 @@ interface Services {
   readonly cluster: ClusterManager["Service"]
   readonly catalog: Catalog["Service"]
   readonly administration: AdminHandler["Service"]
-  readonly stats: FigureBook["Service"]
+  readonly stats: StatsStore["Service"]
   readonly gateway: LocalGateway.Connection
   /** Completes when the node starts leaving. */
   readonly leaving: Effect.Effect<void>
@@ -170,7 +170,7 @@ const make = Effect.gen(function*() {
     cluster: yield* ClusterManager,
     catalog: yield* Catalog,
     administration: yield* AdminHandler,
-    stats: yield* FigureBook,
+    stats: yield* StatsStore,
     gateway: yield* LocalGateway.current,
     leaving: Deferred.await(leaving)
   }
@@ -189,7 +189,7 @@ const make = Effect.gen(function*() {
   })
 })
 
-export const layer: Layer.Layer<LinkServer, never, ClusterManager | Catalog | AdminHandler | FigureBook> = Layer
+export const layer: Layer.Layer<LinkServer, never, ClusterManager | Catalog | AdminHandler | StatsStore> = Layer
   .effect(
     LinkServer,
     make

@@ -22,7 +22,7 @@ import { Placer } from "../placement/Placer.ts"
 import * as SealedBackup from "../secrets/SealedBackup.ts"
 import * as Secrets from "../secrets/Secrets.ts"
 import { Logs } from "../telemetry/logs/Logs.ts"
-import { Figures } from "../telemetry/stats/CallStats.ts"
+import { Stats } from "../telemetry/stats/CallStats.ts"
 import * as Tokens from "../tokens/Tokens.ts"
 import * as Machine from "./Machine.ts"
 import * as NodeCipher from "./NodeCipher.ts"
@@ -37,7 +37,7 @@ export interface Options extends Pick<Admin.Options, "leave" | "reigns" | "rollo
 export type Services =
   | Catalog
   | ClusterManager
-  | Figures
+  | Stats
   | Jobs
   | JobStore
   | Keys
@@ -76,7 +76,7 @@ export const make = Effect.fnUntraced(function*(
       (yield* Doctor.make({ certificates, jobs, secrets, tokens, keys, membership, requiresToken, probes })).checkup,
     placer: yield* Placer,
     logs: yield* Logs,
-    figures: yield* Figures
+    stats: yield* Stats
   })
   return Context.get(
     yield* Layer.build(Layer.provide(admin, Layer.succeed(AdminDomain, https.adminDomain))),

@@ -101,7 +101,7 @@ const watchRefusals = Effect.fnUntraced(function*(
 })
 
 const make = Effect.gen(function*() {
-  const { ledger, sync } = yield* CatalogNode
+  const { recordStore, sync } = yield* CatalogNode
   const keyring = Option.getOrUndefined(yield* Effect.serviceOption(Keyring))
   const handshakes = yield* Handshakes
   const hadPeers = !sync.isCompared() && (yield* SavedMembers.load)?.hasPeers === true
@@ -117,7 +117,7 @@ const make = Effect.gen(function*() {
       : next === "waiting" || next === "isolated"
       ? problems[next]
       : undefined
-    ledger.feed.reject(refusal && `${problem?.message}; restart the node with the cluster's current key`)
+    recordStore.feed.reject(refusal && `${problem?.message}; restart the node with the cluster's current key`)
     yield* SubscriptionRef.set(standing, next)
     yield* Problems.resolve("trust")
     if (problem !== undefined) yield* Problems.report("trust", problem)
@@ -134,7 +134,7 @@ const make = Effect.gen(function*() {
     yield* enter("current")
   }))
   if (keyring !== undefined && handshakes !== undefined) {
-    handshakes.serve((key) => RemovedKeys.findProof(ledger, key))
+    handshakes.serve((key) => RemovedKeys.findProof(recordStore, key))
     yield* Effect.forkScoped(watchRefusals({ handshakes, keyring }, state, publish))
   }
   return { standing: SubscriptionRef.get(standing), changes: SubscriptionRef.changes(standing) }

@@ -1,6 +1,6 @@
 /** The parts of the control loop that rollouts and upgrades share. */
 import * as Effect from "effect/Effect"
-import type { Figures } from "../telemetry/stats/CallStats.ts"
+import type { Stats } from "../telemetry/stats/CallStats.ts"
 import type * as CanaryAnalysis from "./CanaryAnalysis.ts"
 import * as RolloutRecord from "./RolloutRecord.ts"
 import type { RolloutState } from "./RolloutState.ts"
@@ -14,7 +14,7 @@ export const run = Effect.fnUntraced(function*<E>(step: Effect.Effect<boolean, E
 })
 
 /** Reads the call and error counts of the baseline and the canary for the current stage. */
-export const numbersOf = (stats: Figures["Service"], rollout: RolloutState): Effect.Effect<CanaryAnalysis.Numbers> => {
+export const numbersOf = (stats: Stats["Service"], rollout: RolloutState): Effect.Effect<CanaryAnalysis.Numbers> => {
   const [baseline, canary] = RolloutRecord.countsOf(RolloutRecord.stageOf(rollout))
   return Effect.map(stats.of([baseline, canary]), (sums) => {
     const countsOf = (name: string) => ({ calls: sums.get(name)?.total ?? 0, errors: sums.get(name)?.errors ?? 0 })

@@ -15,7 +15,7 @@ import * as Stamp from "../catalog/Stamp.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as Member from "../swim/Member.ts"
-import { Figures } from "../telemetry/stats/CallStats.ts"
+import { Stats } from "../telemetry/stats/CallStats.ts"
 import type * as CanaryAnalysis from "./CanaryAnalysis.ts"
 import * as Reconcile from "./Reconcile.ts"
 import * as RolloutRecord from "./RolloutRecord.ts"
@@ -86,11 +86,11 @@ const recordAbort = Effect.fnUntraced(
 const make = Effect.gen(function*() {
   const catalog = yield* Catalog
   const cluster = yield* ClusterManager
-  const figures = yield* Figures
+  const stats = yield* Stats
   /** The last state that all gateways confirmed, by function name. */
   const applied = new Map<string, string>()
 
-  const numbersOf = (release: RolloutState.RolloutState) => Reconcile.numbersOf(figures, release)
+  const numbersOf = (release: RolloutState.RolloutState) => Reconcile.numbersOf(stats, release)
 
   const observe = Effect.fnUntraced(function*(name: string, release: RolloutState.RolloutState) {
     const record = Option.getOrUndefined(yield* catalog.describe(name))
@@ -253,7 +253,7 @@ const report = (name: string, release: RolloutState.RolloutState): Effect.Effect
   })
 }
 
-export const layer: Layer.Layer<RolloutController, never, Catalog | ClusterManager | Figures> = Layer.effect(
+export const layer: Layer.Layer<RolloutController, never, Catalog | ClusterManager | Stats> = Layer.effect(
   RolloutController,
   make
 )

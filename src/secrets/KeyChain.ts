@@ -1,9 +1,9 @@
 /** The keys that encrypt secrets, and the format of an encrypted value.
  *
- * A sealing key is derived from each cluster key, and shares that key's fingerprint. Values are not re-encrypted when
- * the key changes, because rewriting a value could overwrite a concurrent update. Instead, the catalog stores links. A
- * link is an older sealing key encrypted with a newer sealing key. A node that has only the current cluster key follows
- * the links to decrypt everything.
+ * Values are encrypted with a sealing key, which is derived from a cluster key and identified by its fingerprint. A key
+ * rotation does not re-encrypt them, because rewriting a value could overwrite a concurrent update. Instead, it wraps
+ * the older sealing keys with the new one and stores the wrapped keys, called links, in the catalog. A node that has
+ * only the current cluster key can therefore unwrap every older sealing key.
  *
  * The gateway thread loads this module, so it must not import the Effect runtime. */
 import type { Aead } from "../membership/Cipher.ts"
@@ -37,8 +37,8 @@ const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
  * different link. */
 const purposes = { value: "shoal/1 value", link: (id: string): string => `shoal/1 link ${id}` }
 
-/** Holds the sealing keys that this process has derived from cluster keys or decrypted from links. A sealing key is
- * kept after its cluster key is removed from the keyring, so that a missing link to it can still be written. */
+/** Holds the sealing keys that this process has derived or unwrapped. A sealing key stays here after its cluster key is
+ * removed from the keyring, because it may still need to be wrapped with a newer key. */
 export class KeyChain {
   readonly #primitives: Primitives
   readonly #keys = new Map<string, Uint8Array>()
@@ -72,7 +72,7 @@ export class KeyChain {
     return this.#links.has(id)
   }
 
-  /** Lists the in-use keys in this chain that are unreachable by following links from `from`. */
+  /** Lists the keys in use that a node with only the key `from` could not unwrap. */
   unlinked(from: string): ReadonlyArray<string> {
     const reached = new Set([from])
     for (const id of reached) for (const next of Object.keys(this.#links.get(id) ?? {})) reached.add(next)

@@ -40,10 +40,10 @@ export const findProof = (records: RecordStore, id: string): string | undefined 
 
 /** Drops removed keys after the initial sync, and whenever a removal is recorded. */
 const follow = Effect.fnUntraced(function*(keyring: Keyring["Service"]) {
-  const { ledger, sync } = yield* CatalogNode
+  const { recordStore, sync } = yield* CatalogNode
   const { relink } = yield* Sealing
   const { ring } = keyring
-  const isRemoved = (id: string) => ring.get(id) !== undefined && findProof(ledger, id) !== undefined
+  const isRemoved = (id: string) => ring.get(id) !== undefined && findProof(recordStore, id) !== undefined
   const drop = Effect.fnUntraced(function*(id: string) {
     const successor = ring.keys().findLast((key) => !isRemoved(key.id))
     if (!isRemoved(id) || successor === undefined) return
@@ -56,7 +56,7 @@ const follow = Effect.fnUntraced(function*(keyring: Keyring["Service"]) {
   yield* sync.compared
   const pending = yield* Queue.sliding<string>(2 * maxKeys)
   const check = (id: string): void => void (isRemoved(id) && Queue.offerUnsafe(pending, id))
-  yield* Effect.acquireRelease(Effect.sync(() => ledger.feed.onChanged(check)), Effect.sync)
+  yield* Effect.acquireRelease(Effect.sync(() => recordStore.feed.onChanged(check)), Effect.sync)
   for (const { id } of ring.keys()) check(id)
   return yield* Effect.forever(Effect.flatMap(Queue.take(pending), (id) =>
     drop(id).pipe(
@@ -73,15 +73,15 @@ const make = Effect.gen(function*() {
   const keys = yield* Keys
   const keyring = Option.getOrUndefined(yield* Effect.serviceOption(Keyring))
   if (keyring === undefined) return keys
-  const [catalog, { ledger, peers }] = [yield* Catalog, yield* CatalogNode]
+  const [catalog, { recordStore, peers }] = [yield* Catalog, yield* CatalogNode]
   yield* Effect.forkScoped(follow(keyring))
   const write = (id: string, proof: string | null) =>
     catalog.update(kind, Manifest.FunctionName.make(id), () => Result.succeed({ proof }))
   const record = Effect.fnUntraced(function*(step: Step, proof: string | undefined) {
-    if (!FeatureGate.isOpen({ view: yield* peers.view, state: ledger.state }, FeatureLevel.v1)) return
+    if (!FeatureGate.isOpen({ view: yield* peers.view, state: recordStore.state }, FeatureLevel.v1)) return
     if (step._tag === "Install") {
       yield* catalog.refresh
-      for (const { id } of keyring.ring.keys()) if (findProof(ledger, id) !== undefined) yield* write(id, null)
+      for (const { id } of keyring.ring.keys()) if (findProof(recordStore, id) !== undefined) yield* write(id, null)
     } else if (proof !== undefined && keyring.ring.get(step.id) === undefined) yield* write(step.id, proof)
   })
   return Keys.of({

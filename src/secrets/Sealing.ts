@@ -76,7 +76,7 @@ const withoutKey = Sealing.of({ seal: () => Effect.fail(new KeyRequired()), open
 
 const make = Effect.fnUntraced(function*({ cipher, ring }: Keyring["Service"]) {
   const catalog = yield* Catalog
-  const { ledger, peers } = yield* CatalogNode
+  const { recordStore, peers } = yield* CatalogNode
   const chain = new KeyChain.KeyChain(cipher)
   const changed = Latch.makeUnsafe(false)
   const loadKeys = (): void => {
@@ -84,13 +84,13 @@ const make = Effect.fnUntraced(function*({ cipher, ring }: Keyring["Service"]) {
     changed.openUnsafe()
   }
   const loadLinks = (name: string): void => {
-    const text = ledger.state.values.get(`${kind.name}/${name}`)?.value?.text
+    const text = recordStore.state.values.get(`${kind.name}/${name}`)?.value?.text
     if (text === undefined) return
     chain.addLinks(name, Option.getOrElse(kind.decode(text), () => ({})))
     changed.openUnsafe()
   }
   yield* Effect.acquireRelease(Effect.sync(() => ring.onChanged(loadKeys)), Effect.sync)
-  yield* Effect.acquireRelease(Effect.sync(() => ledger.feed.onChanged(loadLinks)), Effect.sync)
+  yield* Effect.acquireRelease(Effect.sync(() => recordStore.feed.onChanged(loadLinks)), Effect.sync)
   loadKeys()
   for (const [name] of yield* catalog.values(kind)) loadLinks(name)
 
@@ -116,7 +116,7 @@ const make = Effect.fnUntraced(function*({ cipher, ring }: Keyring["Service"]) {
 
   return Sealing.of({
     seal: Effect.fn("Sealing.seal")(function*(text) {
-      const cluster = { view: yield* peers.view, state: ledger.state }
+      const cluster = { view: yield* peers.view, state: recordStore.state }
       yield* Effect.fromResult(FeatureGate.check(cluster, FeatureLevel.v1, "storing a secret or private key"))
       const { id } = ring.primary()
       if (!chain.isInUse(id)) yield* link(id)

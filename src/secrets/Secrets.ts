@@ -54,7 +54,7 @@ const stored = Effect.gen(function*() {
 
 /** Maps each secret to the functions whose live, aliased or canary versions use it. */
 const usage = Effect.gen(function*() {
-  const { state } = (yield* CatalogNode).ledger
+  const { state } = (yield* CatalogNode).recordStore
   const users = new Map<string, Set<string>>()
   for (const record of yield* (yield* Catalog).list) {
     if (record.versions.every(({ manifest }) => manifest.options?.secrets === undefined)) continue

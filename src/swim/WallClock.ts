@@ -1,5 +1,5 @@
-/** Uses the wall clock to reject implausible start times and incarnations. If the start times in a seed's member table
- * show that the local clock is behind, start times are no longer checked. PURE. */
+/** Rejects start times and incarnations that lie too far in the future. A member whose own clock is behind would reject
+ * valid start times, so it turns that check off once a seed's member table shows such a time. PURE. */
 
 const day = 86_400_000
 /** This many `Who` requests within a minute suggest that peers are rejecting our announcement. */
@@ -25,14 +25,13 @@ export const make = (startedAt: number, now: number): WallClock => ({
 export const isFuture = (self: WallClock, now: number, startedAt: number): boolean =>
   !self.isBehind && startedAt > now + self.offset + day
 
-/** Whether an incarnation is implausibly high. The limit is based on the Unix time in milliseconds, so it keeps rising.
- * If a forged incarnation right at the limit is accepted, the accused member can therefore still refute it with a
- * higher one. */
+/** Whether an incarnation exceeds the Unix time, in milliseconds, of one day from now. A fixed limit would let an
+ * attacker accuse a member at the highest incarnation, which it could never refute. This limit keeps rising. */
 export const isForged = (self: WallClock, now: number, incarnation: number): boolean =>
   incarnation > now + self.offset + day
 
-/** Compares a start time from a seed's table with our clock. Returns true the first time that this shows our clock to
- * be behind. */
+/** Adopts a seed's start time as the current time if it shows that our clock is behind. Returns true only the first time
+ * that this happens. */
 export const learn = (self: WallClock, now: number, startedAt: number): boolean => {
   if (!isFuture(self, now, startedAt)) return false
   self.offset = startedAt - now

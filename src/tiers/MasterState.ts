@@ -153,7 +153,7 @@ export const make = Effect.fnUntraced(function*<A, I>(name: string, options: Opt
   const holder = new Holder(actor, name, options)
   const mark = Effect.sync(() => holder.mark)
   // The part outlives this layer, because the master role is handed over when the cluster manager's layer closes.
-  yield* actor.takesPart({
+  yield* actor.registerPart({
     name,
     mark,
     close: mark,

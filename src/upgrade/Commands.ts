@@ -55,17 +55,17 @@ const maxEarlier = 16
 
 /** Records the start of an upgrade. */
 export const begin = (
-  platform: UpgradeRecord.UpgradeRecord,
-  program: Release.Release,
+  record: UpgradeRecord.UpgradeRecord,
+  release: Release.Release,
   { at, master, plan, running, size }: Omit<CommandContext, "numbers" | "canReturn">
 ): UpgradeRecord.UpgradeRecord => {
-  const before = platform.upgrade
-  const { found: _, ...rest } = platform
+  const before = record.upgrade
+  const { found: _, ...rest } = record
   const upgrade: Upgrade.Upgrade = {
-    program,
+    program: release,
     former: [before?.program, before?.former].find((one) => one?.version === running) ?? Release.installed(running),
     ...(before === undefined ? {} : { earlier: Upgrade.knownVersions(before).slice(-maxEarlier) }),
-    release: RolloutState.begin({ from: running, to: program.version, plan, before: before?.release, now: at }),
+    release: RolloutState.begin({ from: running, to: release.version, plan, before: before?.release, now: at }),
     launches: [],
     leaving: before?.leaving ?? [],
     size,
@@ -73,7 +73,7 @@ export const begin = (
     steps: [],
     final: false
   }
-  return { ...rest, upgrade: Upgrade.addStep(upgrade, at, `upgrading from ${running} to ${program.version}`) }
+  return { ...rest, upgrade: Upgrade.addStep(upgrade, at, `upgrading from ${running} to ${release.version}`) }
 }
 
 /** Extra time allowed per node, on top of the plan's deadline. */
@@ -89,21 +89,21 @@ export const extendDeadline = (
 
 /** Marks a release as failed so that it is not retried automatically. */
 export const markFailed = (
-  platform: UpgradeRecord.UpgradeRecord,
-  program: Release.Release,
+  record: UpgradeRecord.UpgradeRecord,
+  release: Release.Release,
   at: number,
   reason: string
 ) => ({
-  ...platform,
+  ...record,
   failed: [
-    ...platform.failed.filter(({ digest }) => digest !== program.digest),
-    { version: program.version, digest: program.digest, reason: reason.slice(0, 300), at }
+    ...record.failed.filter(({ digest }) => digest !== release.digest),
+    { version: release.version, digest: release.digest, reason: reason.slice(0, 300), at }
   ].slice(-UpgradeRecord.maxFailures)
 })
 
 /** Rolls back by starting an upgrade to the previous release, with no canary phase. */
 const reverse = (
-  platform: UpgradeRecord.UpgradeRecord,
+  record: UpgradeRecord.UpgradeRecord,
   upgrade: Upgrade.Upgrade,
   { at, master, numbers }: Pick<CommandContext, "at" | "master" | "numbers">,
   failure?: string
@@ -130,33 +130,33 @@ const reverse = (
   const text = failure === undefined
     ? `rolling back to ${from} at an operator's request`
     : `rolling back to ${from}: ${failure}`
-  const after = { ...platform, upgrade: Upgrade.addStep(next, at, text) }
+  const after = { ...record, upgrade: Upgrade.addStep(next, at, text) }
   return markFailed(after, program, at, failure ?? "an operator requested a rollback")
 }
 
 /** Rolls back a promoted release that kept crashing on a node. Fails with `settled` if there is nothing to roll
  * back, and with `unknown` if this node has not received the upgrade record yet. */
 export const fallBack = (
-  platform: UpgradeRecord.UpgradeRecord,
+  record: UpgradeRecord.UpgradeRecord,
   { name, version }: { readonly name: string; readonly version: string },
   now: Pick<CommandContext, "at" | "master">
 ): Result.Result<UpgradeRecord.UpgradeRecord, "settled" | "unknown"> => {
-  const { upgrade } = platform
+  const { upgrade } = record
   if (upgrade === undefined) return Result.fail("unknown")
   if (upgrade.final || upgrade.program.version !== version || Upgrade.targetVersion(upgrade) !== version) {
     return Result.fail("settled")
   }
   const failure = `${version} kept crashing on ${name}`
-  return Result.succeed(reverse(platform, upgrade, { ...now, numbers: CanaryAnalysis.none }, failure))
+  return Result.succeed(reverse(record, upgrade, { ...now, numbers: CanaryAnalysis.none }, failure))
 }
 
 const apply = (
-  platform: UpgradeRecord.UpgradeRecord,
+  record: UpgradeRecord.UpgradeRecord,
   version: string | undefined,
   now: CommandContext
 ): CommandResult => {
-  const { failed, found, upgrade } = platform
-  if (isRunning(platform)) return reject("running", `an upgrade to ${upgrade?.program.version} is already in progress`)
+  const { failed, found, upgrade } = record
+  if (isRunning(record)) return reject("running", `an upgrade to ${upgrade?.program.version} is already in progress`)
   if (found === undefined) {
     return reject("no-release", `no release ${version ?? `newer than ${now.running}`} found in the release source`)
   }
@@ -165,7 +165,7 @@ const apply = (
   }
   const failure = failed.find(({ digest }) => digest === found.digest)
   return failure === undefined
-    ? Result.succeed(begin(platform, found, now))
+    ? Result.succeed(begin(record, found, now))
     : reject(
       "decided",
       `${found.version} was rolled back: ${failure.reason}; run \`shoal upgrade retry\` to try again`
@@ -187,24 +187,24 @@ export const reopen = (upgrade: Upgrade.Upgrade, at: number): Upgrade.Upgrade =>
   }
 }
 
-const retry = (platform: UpgradeRecord.UpgradeRecord, now: CommandContext): CommandResult => {
-  const { failed, found, upgrade } = platform
+const retry = (record: UpgradeRecord.UpgradeRecord, now: CommandContext): CommandResult => {
+  const { failed, found, upgrade } = record
   if (upgrade !== undefined && RolloutState.isOver(upgrade.release) && (upgrade.left ?? 0) > 0) {
     const again = reopen(upgrade, now.at)
     return Result.succeed({
-      ...platform,
+      ...record,
       upgrade: Upgrade.addStep(again, now.at, "retrying the upgrade on the remaining nodes")
     })
   }
-  if (isRunning(platform)) return reject("running", `an upgrade to ${upgrade?.program.version} is already in progress`)
+  if (isRunning(record)) return reject("running", `an upgrade to ${upgrade?.program.version} is already in progress`)
   const last = failed.at(-1)
-  const program = [found, upgrade?.program, upgrade?.former].find((one) => one?.digest === last?.digest)
-  if (last === undefined || program === undefined) return reject("no-release", "there is no failed upgrade to retry")
-  const open = { ...platform, failed: failed.filter(({ digest }) => digest !== program.digest) }
-  return Result.succeed(begin(open, program, now))
+  const release = [found, upgrade?.program, upgrade?.former].find((one) => one?.digest === last?.digest)
+  if (last === undefined || release === undefined) return reject("no-release", "there is no failed upgrade to retry")
+  const open = { ...record, failed: failed.filter(({ digest }) => digest !== release.digest) }
+  return Result.succeed(begin(open, release, now))
 }
 
-const abort = (platform: UpgradeRecord.UpgradeRecord, upgrade: Upgrade.Upgrade, now: CommandContext): CommandResult => {
+const abort = (record: UpgradeRecord.UpgradeRecord, upgrade: Upgrade.Upgrade, now: CommandContext): CommandResult => {
   const { final, release } = upgrade
   if (release.phase === "returning" || release.verdict?.outcome === "returned") {
     return reject("decided", `the upgrade to ${release.to} was already aborted`)
@@ -212,12 +212,12 @@ const abort = (platform: UpgradeRecord.UpgradeRecord, upgrade: Upgrade.Upgrade, 
   if (final) return reject("decided", `${release.to} is finalized and can no longer be rolled back to ${release.from}`)
   const isDecided = release.verdict !== undefined
   return isDecided || !now.canReturn
-    ? Result.succeed(reverse(platform, upgrade, now))
-    : applyRolloutCommand(platform, upgrade, { _tag: "abort" }, now)
+    ? Result.succeed(reverse(record, upgrade, now))
+    : applyRolloutCommand(record, upgrade, { _tag: "abort" }, now)
 }
 
 const applyRolloutCommand = (
-  platform: UpgradeRecord.UpgradeRecord,
+  record: UpgradeRecord.UpgradeRecord,
   upgrade: Upgrade.Upgrade,
   command: RolloutState.Command,
   { at, numbers }: CommandContext
@@ -230,7 +230,7 @@ const applyRolloutCommand = (
         at,
         `${command._tag} requested by an operator`
       )
-      const after = { ...platform, upgrade: next }
+      const after = { ...record, upgrade: next }
       return command._tag === "abort"
         ? markFailed(after, upgrade.program, at, "an operator requested a rollback")
         : after
@@ -238,28 +238,28 @@ const applyRolloutCommand = (
   })
 
 const finalize = (
-  platform: UpgradeRecord.UpgradeRecord,
+  record: UpgradeRecord.UpgradeRecord,
   upgrade: Upgrade.Upgrade,
   now: CommandContext
 ): CommandResult => {
-  if (isRunning(platform)) return reject("running", `the upgrade to ${upgrade.program.version} is still in progress`)
+  if (isRunning(record)) return reject("running", `the upgrade to ${upgrade.program.version} is still in progress`)
   return Result.succeed({
-    ...platform,
+    ...record,
     upgrade: upgrade.final ? upgrade : Upgrade.addStep({ ...upgrade, final: true }, now.at, "finalized by an operator")
   })
 }
 
 /** Applies an operator's command, or returns the reason for rejecting it. */
 export const applyCommand = (
-  platform: UpgradeRecord.UpgradeRecord,
+  record: UpgradeRecord.UpgradeRecord,
   command: Command,
   now: CommandContext
 ): CommandResult => {
-  const { upgrade } = platform
-  if (command._tag === "apply") return apply(platform, command.version, now)
-  if (command._tag === "retry") return retry(platform, now)
+  const { upgrade } = record
+  if (command._tag === "apply") return apply(record, command.version, now)
+  if (command._tag === "retry") return retry(record, now)
   if (upgrade === undefined) return reject("no-release", nothing)
-  if (command._tag === "finalize") return finalize(platform, upgrade, now)
-  if (command._tag === "abort") return abort(platform, upgrade, now)
-  return applyRolloutCommand(platform, upgrade, command, now)
+  if (command._tag === "finalize") return finalize(record, upgrade, now)
+  if (command._tag === "abort") return abort(record, upgrade, now)
+  return applyRolloutCommand(record, upgrade, command, now)
 }

@@ -59,16 +59,16 @@ export const run = Effect.fnUntraced(function*(store: UpgradeStore) {
     )
 
   const step = Effect.gen(function*() {
-    const platform = yield* store.read
-    const { upgrade } = platform
+    const record = yield* store.read
+    const { upgrade } = record
     if (upgrade === undefined) return false
     const isGrowing = upgrade.release.verdict === undefined
-    const action = Planner.step(platform, {
+    const action = Planner.step(record, {
       at: yield* Clock.currentTimeMillis,
       self: own.name,
       nodes: yield* store.nodes,
       successor: infrastructure.successor,
-      numbers: isGrowing ? yield* store.numbersOf(platform) : CanaryAnalysis.none,
+      numbers: isGrowing ? yield* store.numbersOf(record) : CanaryAnalysis.none,
       canReturn: !isGrowing || (yield* store.answers(upgrade.release.from)),
       ids: yield* Effect.replicateEffect(id, maxIds),
       refusedAt
@@ -77,7 +77,7 @@ export const run = Effect.fnUntraced(function*(store: UpgradeStore) {
     if (action._tag === "HandOver") yield* handOver(action.to)
     else {
       yield* store.update((now) =>
-        now.revision === platform.revision ? Result.succeed(action.platform) : Result.fail("changed" as const)
+        now.revision === record.revision ? Result.succeed(action.record) : Result.fail("changed" as const)
       )
     }
     return action._tag === "Write"
@@ -109,7 +109,7 @@ export const pollSource = Effect.fnUntraced(function*(store: UpgradeStore, setti
   let failures = 0
   let waitMs: number | undefined
 
-  const recordRelease = Effect.fnUntraced(function*(program: Release | undefined) {
+  const recordRelease = Effect.fnUntraced(function*(release: Release | undefined) {
     const now = {
       ...settings,
       at: yield* Clock.currentTimeMillis,
@@ -117,10 +117,10 @@ export const pollSource = Effect.fnUntraced(function*(store: UpgradeStore, setti
       master: own.name,
       size: (yield* store.nodes).length
     }
-    if (Planner.recordRelease(yield* store.read, program, now) === undefined) return
+    if (Planner.recordRelease(yield* store.read, release, now) === undefined) return
     yield* Effect.ignore(
-      store.update((platform) =>
-        Result.fromNullishOr(Planner.recordRelease(platform, program, now), () => "known" as const)
+      store.update((record) =>
+        Result.fromNullishOr(Planner.recordRelease(record, release, now), () => "known" as const)
       )
     )
   })
@@ -138,7 +138,7 @@ export const pollSource = Effect.fnUntraced(function*(store: UpgradeStore, setti
           cause: message
         })
       }
-      return yield* Effect.ignore(store.update((platform) => Planner.recordSourceError(platform, message)))
+      return yield* Effect.ignore(store.update((record) => Planner.recordSourceError(record, message)))
     }
     failures = 0
     waitMs = undefined
@@ -157,4 +157,4 @@ export const pollSource = Effect.fnUntraced(function*(store: UpgradeStore, setti
   }))
 })
 
-const digestOf = (program: Option.Option<Release>): string | undefined => Option.getOrUndefined(program)?.digest
+const digestOf = (release: Option.Option<Release>): string | undefined => Option.getOrUndefined(release)?.digest

@@ -31,19 +31,19 @@ const isTransient = ({ reason }: SourceError): boolean => reason === "unreachabl
 const makeInstaller = Effect.gen(function*() {
   const source = yield* ReleaseSource
   const own = yield* LocalNode
-  return (program: Release.Release) => {
-    if (Release.isInstalled(program)) {
-      const { version } = own.installed.program
-      return version === program.version ? Effect.succeed(own.installed) : Effect.fail(
+  return (release: Release.Release) => {
+    if (Release.isInstalled(release)) {
+      const { version } = own.installed.release
+      return version === release.version ? Effect.succeed(own.installed) : Effect.fail(
         new SourceError({
           reason: "not-found",
-          message: `release ${program.version} is not installed on this machine (found ${version})`
+          message: `release ${release.version} is not installed on this machine (found ${version})`
         })
       )
     }
-    const install = Effect.suspend(() => source.install(program))
+    const install = Effect.suspend(() => source.install(release))
     // If the source cannot supply this version, use the copy that the operator installed on this machine.
-    return own.installed.program.version === program.version
+    return own.installed.release.version === release.version
       ? Effect.orElseSucceed(install, () => own.installed)
       : Effect.retry(install, { schedule: fetchBackoff, times: 7, while: isTransient })
   }
@@ -53,8 +53,8 @@ const recordState = (store: UpgradeStore, id: string, state: Upgrade.Launch["sta
   Effect.flatMap(
     Clock.currentTimeMillis,
     (at) =>
-      store.update((platform) =>
-        NodeTasks.recordLaunchState(platform, {
+      store.update((record) =>
+        NodeTasks.recordLaunchState(record, {
           id,
           state,
           at,
@@ -75,7 +75,7 @@ const recordFailure = (store: UpgradeStore, id: string, detail: string): Effect.
 const reportDraining = (store: UpgradeStore, id: string): Effect.Effect<never> =>
   Effect.sleep("30 seconds").pipe(
     Effect.andThen(Clock.currentTimeMillis),
-    Effect.flatMap((at) => store.update((platform) => NodeTasks.recordDraining(platform, { id, at }))),
+    Effect.flatMap((at) => store.update((record) => NodeTasks.recordDraining(record, { id, at }))),
     Effect.catch((error) =>
       error === "known"
         ? Effect.void
@@ -102,20 +102,20 @@ const makeLauncher = Effect.fnUntraced(function*(store: UpgradeStore) {
     return true
   })
 
-  const start = Effect.fnUntraced(function*(launch: Upgrade.Launch, program: Release.Release) {
+  const start = Effect.fnUntraced(function*(launch: Upgrade.Launch, release: Release.Release) {
     const { id, name, replaces } = launch
     const isKnown = (yield* infrastructure.list).some((one) => one.id === id)
     if (!isKnown) {
-      const installed = yield* fetch(program)
+      const installed = yield* fetch(release)
       yield* infrastructure.launch({ id, name, replaces, installed })
       if (name === own.name) return yield* Effect.andThen(own.leave, reportDraining(store, id))
     }
     while (!(yield* Effect.orElseSucceed(follow(launch), () => false))) yield* Effect.sleep(pollInterval)
   })
 
-  return (launch: Upgrade.Launch, program: Release.Release) =>
+  return (launch: Upgrade.Launch, release: Release.Release) =>
     Effect.catch(
-      start(launch, program),
+      start(launch, release),
       (error: SourceError | InfrastructureError) => recordFailure(store, launch.id, error.message)
     )
 })
@@ -142,7 +142,7 @@ export const run = Effect.fnUntraced(function*(store: UpgradeStore) {
   const execute = Effect.fnUntraced(function*(duty: NodeTasks.Task) {
     switch (duty._tag) {
       case "Launch":
-        return yield* FiberMap.run(started, duty.launch.id, start(duty.launch, duty.program), { onlyIfMissing: true })
+        return yield* FiberMap.run(started, duty.launch.id, start(duty.launch, duty.release), { onlyIfMissing: true })
       case "End":
         if (!ended.has(duty.id)) yield* FiberMap.run(started, `end ${duty.id}`, end(duty.id), { onlyIfMissing: true })
         return
@@ -160,21 +160,21 @@ export const run = Effect.fnUntraced(function*(store: UpgradeStore) {
   })
 
   const reconcile = Effect.gen(function*() {
-    const platform = yield* store.read
+    const record = yield* store.read
     const { bootId, role } = yield* cluster.view
     const view: NodeTasks.Observation = { at: yield* Clock.currentTimeMillis, by, nodes: yield* store.nodes }
     const { launch, name, version } = own
-    memory = NodeTasks.updateMemory(platform, { ...memory, launch, version }, view)
+    memory = NodeTasks.updateMemory(record, { ...memory, launch, version }, view)
     const state = { ...memory, name, run: bootId, version, launch, isInPlace, isMaster: role === "master" }
-    const eligible = own.launch === undefined || NodeTasks.isEligible(platform, state, view.at)
+    const eligible = own.launch === undefined || NodeTasks.isEligible(record, state, view.at)
     if (own.launch !== undefined && eligible !== isEligible) {
       yield* own.setEligible(eligible)
       isEligible = eligible
     }
-    for (const duty of NodeTasks.of(platform, state, view)) yield* execute(duty)
+    for (const duty of NodeTasks.of(record, state, view)) yield* execute(duty)
     const isServing = own.launch === undefined || memory.hasAddress
-    if (isServing) yield* cleanUp(platform)
-    return Commands.isRunning(platform) || !isServing
+    if (isServing) yield* cleanUp(record)
+    return Commands.isRunning(record) || !isServing
   }).pipe(
     Effect.catchCause((cause) => Effect.as(Effect.logError("failed to run this node's upgrade tasks", cause), false))
   )

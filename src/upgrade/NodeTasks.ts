@@ -39,7 +39,7 @@ export interface Observation {
 }
 
 export type Task =
-  | { readonly _tag: "Launch"; readonly launch: Upgrade.Launch; readonly program: Release }
+  | { readonly _tag: "Launch"; readonly launch: Upgrade.Launch; readonly release: Release }
   /** Record that this node is ready. */
   | { readonly _tag: "Ready"; readonly id: string }
   /** Start serving on the replaced node's address, then mark the launch as `serving`. */
@@ -71,13 +71,13 @@ export const start = (at: number): Memory => ({ hasAddress: false, unnamedSince:
 
 /** Updates the in-memory state from the latest record and member list. */
 export const updateMemory = (
-  platform: UpgradeRecord.UpgradeRecord,
+  record: UpgradeRecord.UpgradeRecord,
   own: Memory & Pick<LocalState, "launch" | "version">,
   { at, nodes }: Observation
 ): Memory => ({
   hasAddress: own.hasAddress,
-  unnamedSince: launchOf(platform, own) === undefined ? own.unnamedSince : at,
-  aloneSince: nodes.some(defersTo(platform, own)) ? undefined : own.aloneSince ?? at
+  unnamedSince: launchOf(record, own) === undefined ? own.unnamedSince : at,
+  aloneSince: nodes.some(defersTo(record, own)) ? undefined : own.aloneSince ?? at
 })
 
 /** Whether this node may take over, because all nodes with priority have been gone long enough (see `defersTo`). */
@@ -88,20 +88,20 @@ const isAlone = (
 ): boolean => aloneSince !== undefined && (at - aloneSince >= aloneForMs || (isInPlace && upgrade?.size === 1))
 
 /** Whether a node that was started by an upgrade may become master. */
-export const isEligible = (platform: UpgradeRecord.UpgradeRecord, own: LocalState, at: number): boolean =>
-  own.hasAddress || isAlone(platform, own, at)
+export const isEligible = (record: UpgradeRecord.UpgradeRecord, own: LocalState, at: number): boolean =>
+  own.hasAddress || isAlone(record, own, at)
 
 const reasonToLeave = (
-  platform: UpgradeRecord.UpgradeRecord,
+  record: UpgradeRecord.UpgradeRecord,
   own: LocalState,
   { at, nodes }: Observation
 ): string | undefined => {
-  const { upgrade } = platform
+  const { upgrade } = record
   if (upgrade?.leaving.some(({ name, run }) => name === own.name && run === own.run) === true) {
     return "this node's replacement is serving calls"
   }
   if (own.launch === undefined || own.isInPlace) return undefined
-  const launch = launchOf(platform, own)
+  const launch = launchOf(record, own)
   if (launch === undefined) {
     return !own.hasAddress && at - own.unnamedSince >= orphanTimeoutMs
       ? "this node is no longer part of the upgrade that started it"
@@ -131,7 +131,7 @@ const launchTasks = (
     ...asked.map((launch) => ({
       _tag: "Launch" as const,
       launch,
-      program: launch.version === program.version ? program : former
+      release: launch.version === program.version ? program : former
     })),
     ...stuck.map(({ id }) => ({ _tag: "End" as const, id }))
   ]
@@ -144,15 +144,15 @@ const isLate = (upgrade: Upgrade.Upgrade, { name, replaces, state, version }: Up
   version === (Upgrade.targetVersion(upgrade) ?? upgrade.program.version)
 
 /** Returns this node's current tasks. */
-export const of = (platform: UpgradeRecord.UpgradeRecord, own: LocalState, view: Observation): ReadonlyArray<Task> => {
-  const why = reasonToLeave(platform, own, view)
+export const of = (record: UpgradeRecord.UpgradeRecord, own: LocalState, view: Observation): ReadonlyArray<Task> => {
+  const why = reasonToLeave(record, own, view)
   if (why !== undefined) return [{ _tag: "Leave", why }]
-  const { upgrade } = platform
-  const launch = launchOf(platform, own)
-  const tasks = launchTasks(platform, own, view)
+  const { upgrade } = record
+  const launch = launchOf(record, own)
+  const tasks = launchTasks(record, own, view)
   if (upgrade === undefined || launch === undefined || launch.version !== own.version) return tasks
   if (launch.state === "asked" || isLate(upgrade, launch)) return [...tasks, { _tag: "Ready", id: launch.id }]
-  const isWanted = Upgrade.targetVersion(upgrade) === own.version || isAlone(platform, own, view.at)
+  const isWanted = Upgrade.targetVersion(upgrade) === own.version || isAlone(record, own, view.at)
   return launch.state === "ready" && isWanted ? [...tasks, { _tag: "Serve", id: launch.id }] : tasks
 }
 
@@ -160,10 +160,10 @@ const order = ["asked", "ready", "serving", "failed"] as const
 
 /** Records a launch's new state. Fails with `known` if the launch is not listed or has already reached that state. */
 export const recordLaunchState = (
-  platform: UpgradeRecord.UpgradeRecord,
+  record: UpgradeRecord.UpgradeRecord,
   news: Pick<Upgrade.Launch, "id" | "state" | "at" | "detail">
 ): Result.Result<UpgradeRecord.UpgradeRecord, "known"> => {
-  const { upgrade } = platform
+  const { upgrade } = record
   const launch = upgrade?.launches.find(({ id }) => id === news.id)
   if (upgrade === undefined || launch === undefined) return Result.fail("known")
   const isRevived = news.state === "ready" && isLate(upgrade, launch)
@@ -177,7 +177,7 @@ export const recordLaunchState = (
   const { detail: _, ...rest } = launch
   const launches = upgrade.launches.map((one) => one === launch ? { ...rest, ...news } : one)
   const next = { ...upgrade, launches, release: isRevived ? resume(upgrade.release, launch, news.at) : upgrade.release }
-  return Result.succeed({ ...platform, upgrade: Upgrade.addStep(next, news.at, `${launch.name} ${texts[news.state]}`) })
+  return Result.succeed({ ...record, upgrade: Upgrade.addStep(next, news.at, `${launch.name} ${texts[news.state]}`) })
 }
 
 /** Moves the deadline back by the time since the launch last changed. */
@@ -200,15 +200,15 @@ const resume = (release: RolloutState.RolloutState, launch: Upgrade.Launch, at: 
 /** Records that a node is still finishing its work before it restarts in place. The time spent so far counts toward
  * neither the launch's timeout nor the upgrade's deadline. */
 export const recordDraining = (
-  platform: UpgradeRecord.UpgradeRecord,
+  record: UpgradeRecord.UpgradeRecord,
   { at, id }: Pick<Upgrade.Launch, "id" | "at">
 ): Result.Result<UpgradeRecord.UpgradeRecord, "known"> => {
-  const { upgrade } = platform
+  const { upgrade } = record
   const launch = upgrade?.launches.find((one) => one.id === id && one.state === "asked")
   if (upgrade === undefined || launch === undefined) return Result.fail("known")
   const launches = upgrade.launches.map((one) => one === launch ? { ...one, at } : one)
   return Result.succeed({
-    ...platform,
+    ...record,
     upgrade: { ...upgrade, launches, release: postpone(upgrade.release, launch, at) }
   })
 }

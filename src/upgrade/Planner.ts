@@ -29,7 +29,7 @@ export interface Observation extends Replacement.Observation {
 export type Action =
   | { readonly _tag: "Wait" }
   /** Persist the record, unless it was modified concurrently. */
-  | { readonly _tag: "Write"; readonly platform: UpgradeRecord.UpgradeRecord }
+  | { readonly _tag: "Write"; readonly record: UpgradeRecord.UpgradeRecord }
   /** Hand over the master role to the node `to`. */
   | { readonly _tag: "HandOver"; readonly to: string }
 
@@ -48,12 +48,12 @@ const minRollbackMs = 300_000
 const wait: Action = { _tag: "Wait" }
 
 interface PlanContext extends Observation {
-  readonly platform: UpgradeRecord.UpgradeRecord
+  readonly record: UpgradeRecord.UpgradeRecord
 }
 
-const write = ({ at, platform }: PlanContext, upgrade: Upgrade.Upgrade, ...texts: ReadonlyArray<string>): Action => ({
+const write = ({ at, record }: PlanContext, upgrade: Upgrade.Upgrade, ...texts: ReadonlyArray<string>): Action => ({
   _tag: "Write",
-  platform: { ...platform, upgrade: texts.reduce((all, text) => Upgrade.addStep(all, at, text), upgrade) }
+  record: { ...record, upgrade: texts.reduce((all, text) => Upgrade.addStep(all, at, text), upgrade) }
 })
 
 const failureOf = (launch: Upgrade.Launch, view: PlanContext): string | undefined => {
@@ -68,8 +68,8 @@ const failureOf = (launch: Upgrade.Launch, view: PlanContext): string | undefine
 }
 
 /** Whether a launched node has fully replaced its predecessor. */
-const isFinished = ({ name, replaces, state }: Upgrade.Launch, { nodes, platform }: PlanContext): boolean =>
-  state === "serving" && platform.upgrade?.release.verdict !== undefined &&
+const isFinished = ({ name, replaces, state }: Upgrade.Launch, { nodes, record }: PlanContext): boolean =>
+  state === "serving" && record.upgrade?.release.verdict !== undefined &&
   (name === replaces || !nodes.some((node) => node.name === replaces))
 
 /** Whether a launch is no longer needed and can be dropped from the record. */
@@ -165,7 +165,7 @@ const recordTransition = (
   release: RolloutState.RolloutState,
   why?: string
 ): Action => {
-  const { at, numbers, platform } = view
+  const { at, numbers, record } = view
   const { from, paused, phase, to } = release
   if (phase === "promoting") {
     return write(
@@ -178,8 +178,8 @@ const recordTransition = (
     const reason = why ?? (release.verdict?.reason === "deadline"
       ? "the canary was not promoted by the deadline"
       : `${countsText(numbers.next)}; on ${from}, ${countsText(numbers.former)}`)
-    const given = Commands.markFailed(platform, upgrade.program, at, reason)
-    return write({ ...view, platform: given }, { ...upgrade, release }, `upgrade to ${to} aborted: ${reason}`)
+    const given = Commands.markFailed(record, upgrade.program, at, reason)
+    return write({ ...view, record: given }, { ...upgrade, release }, `upgrade to ${to} aborted: ${reason}`)
   }
   const texts = {
     "no-traffic": "paused: too few calls to evaluate the canary",
@@ -253,11 +253,11 @@ const finish = (
   version: string,
   others: ReadonlyArray<Replacement.Node>
 ): Action => {
-  const { at, numbers, platform } = view
+  const { at, numbers, record } = view
   const release = RolloutState.end(upgrade.release, at, numbers)
   // A rollback cannot itself be rolled back.
   const final = upgrade.final || release.verdict?.outcome !== "promoted" ||
-    platform.failed.some(({ digest }) => digest === upgrade.former.digest)
+    record.failed.some(({ digest }) => digest === upgrade.former.digest)
   const launches = upgrade.launches.filter(({ state }) => state === "failed")
   const { settledAt = at } = upgrade
   const skipped = view.nodes.filter((node) => node.version !== version).map((node) => `${node.name} (${node.version})`)
@@ -321,10 +321,10 @@ const stepFinished = (view: PlanContext, upgrade: Upgrade.Upgrade): Action => {
   )
 }
 
-export const step = (platform: UpgradeRecord.UpgradeRecord, observed: Observation): Action => {
-  const { upgrade } = platform
+export const step = (record: UpgradeRecord.UpgradeRecord, observed: Observation): Action => {
+  const { upgrade } = record
   if (upgrade === undefined) return wait
-  const view: PlanContext = { ...observed, platform }
+  const view: PlanContext = { ...observed, record }
   const { from, phase, to, until, verdict } = upgrade.release
   if (phase === "over") return stepFinished(view, upgrade)
   const tidy = pruneLaunches(upgrade, view)
@@ -336,25 +336,25 @@ export const step = (platform: UpgradeRecord.UpgradeRecord, observed: Observatio
 
 /** Records an error from the release source. Fails with `known` if it is already recorded. */
 export const recordSourceError = (
-  platform: UpgradeRecord.UpgradeRecord,
+  record: UpgradeRecord.UpgradeRecord,
   message: string
 ): Result.Result<UpgradeRecord.UpgradeRecord, "known"> => {
   const problem = message.slice(0, 300)
-  return platform.problem === problem ? Result.fail("known") : Result.succeed({ ...platform, problem })
+  return record.problem === problem ? Result.fail("known") : Result.succeed({ ...record, problem })
 }
 
 /** Records the release that polling found, and starts an upgrade to it if allowed. Returns undefined if nothing
  * changed. */
 export const recordRelease = (
-  platform: UpgradeRecord.UpgradeRecord,
-  program: Release | undefined,
+  record: UpgradeRecord.UpgradeRecord,
+  release: Release | undefined,
   now: Omit<Commands.CommandContext, "numbers" | "canReturn"> & { readonly announce: boolean }
 ): UpgradeRecord.UpgradeRecord | undefined => {
-  const { failed, found: before, problem, upgrade } = platform
-  const isGiven = failed.some(({ digest }) => digest === program?.digest)
-  const isKnown = program === undefined || program.digest === upgrade?.program.digest && !isGiven
-  const { found: _, problem: __, ...known } = platform
+  const { failed, found: before, problem, upgrade } = record
+  const isGiven = failed.some(({ digest }) => digest === release?.digest)
+  const isKnown = release === undefined || release.digest === upgrade?.program.digest && !isGiven
+  const { found: _, problem: __, ...known } = record
   if (isKnown) return before === undefined && problem === undefined ? undefined : known
-  if (!isGiven && !now.announce && !Commands.isRunning(platform)) return Commands.begin(known, program, now)
-  return before?.digest === program.digest && problem === undefined ? undefined : { ...known, found: program }
+  if (!isGiven && !now.announce && !Commands.isRunning(record)) return Commands.begin(known, release, now)
+  return before?.digest === release.digest && problem === undefined ? undefined : { ...known, found: release }
 }

@@ -25,7 +25,7 @@ export class SourceError extends Schema.TaggedError<SourceError>()("SourceError"
 
 /** A verified release that is ready to start on this machine. */
 export interface Installed {
-  readonly program: Release
+  readonly release: Release
   /** The path to `shoal.js`, or an image reference. */
   readonly entry: string
 }
@@ -40,7 +40,7 @@ export class ReleaseSource extends Context.Service<ReleaseSource, {
   /** Finds a specific version, ignoring the policy. */
   readonly find: (version: string) => Effect.Effect<Option.Option<Release>, SourceError>
   /** Downloads, verifies and installs a release, unless it is already cached. */
-  readonly install: (program: Release) => Effect.Effect<Installed, SourceError>
-  /** Deletes all cached releases except `programs`. Failed deletions are retried on the next call. */
-  readonly keep: (programs: ReadonlyArray<Release>) => Effect.Effect<void>
+  readonly install: (release: Release) => Effect.Effect<Installed, SourceError>
+  /** Deletes all cached releases except `releases`. Failed deletions are retried on the next call. */
+  readonly keep: (releases: ReadonlyArray<Release>) => Effect.Effect<void>
 }>()("shoal/upgrade/ReleaseSource") {}

@@ -39,6 +39,7 @@ export const Step = Schema.Struct({ at: Schema.Finite, text: Text })
 export type Step = typeof Step.Type
 
 export const Upgrade = Schema.Struct({
+  /** The release to upgrade to. */
   program: Release,
   former: Release,
   /** Versions from earlier upgrades. A node that still runs one of them is replaced too. */

@@ -6,7 +6,7 @@ import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import type { Catalog } from "../catalog/Catalog.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
-import type { Figures } from "../telemetry/stats/CallStats.ts"
+import type { Stats } from "../telemetry/stats/CallStats.ts"
 import * as Commands from "./Commands.ts"
 import * as Coordinator from "./Coordinator.ts"
 import type { Infrastructure } from "./Infrastructure.ts"
@@ -31,10 +31,10 @@ const make = Effect.fnUntraced(function*(settings: Settings) {
   yield* Effect.forkScoped(Coordinator.run(store))
   yield* Effect.forkScoped(Coordinator.pollSource(store, settings))
 
-  const statusOf = Effect.fnUntraced(function*(platform: UpgradeRecord.UpgradeRecord) {
-    const { failed, found, problem, upgrade } = platform
+  const statusOf = Effect.fnUntraced(function*(record: UpgradeRecord.UpgradeRecord) {
+    const { failed, found, problem, upgrade } = record
     const { policy } = settings
-    const numbers = yield* store.numbersOf(platform)
+    const numbers = yield* store.numbersOf(record)
     return { running: own.version, source: source.name, policy, found, problem, failed, upgrade, numbers }
   })
 
@@ -55,21 +55,21 @@ const make = Effect.fnUntraced(function*(settings: Settings) {
     status: Effect.flatMap(store.read, statusOf),
     tell: Effect.fn("Upgrades.tell")(function*(command) {
       yield* store.refresh
-      const platform = yield* store.read
-      const found = yield* wanted(command, platform)
+      const record = yield* store.read
+      const found = yield* wanted(command, record)
       const nodes = yield* store.nodes
       const now: Commands.CommandContext = {
         at: yield* Clock.currentTimeMillis,
-        numbers: yield* store.numbersOf(platform),
-        canReturn: platform.upgrade === undefined || (yield* store.answers(platform.upgrade.release.from)),
+        numbers: yield* store.numbersOf(record),
+        canReturn: record.upgrade === undefined || (yield* store.answers(record.upgrade.release.from)),
         running: own.version,
         plan: settings.plan,
         master: (yield* cluster.view).reign?.id,
         size: nodes.length
       }
-      const after = yield* store.update((platform) =>
+      const after = yield* store.update((record) =>
         Result.mapError(
-          Commands.applyCommand(found === undefined ? platform : { ...platform, found }, command, now),
+          Commands.applyCommand(found === undefined ? record : { ...record, found }, command, now),
           (refused) => new UpgradeRefused(refused)
         )
       ).pipe(
@@ -85,5 +85,5 @@ const make = Effect.fnUntraced(function*(settings: Settings) {
 
 export const layer = (
   settings: Settings
-): Layer.Layer<Upgrades, never, Catalog | ClusterManager | Figures | ReleaseSource | Infrastructure | LocalNode> =>
+): Layer.Layer<Upgrades, never, Catalog | ClusterManager | Stats | ReleaseSource | Infrastructure | LocalNode> =>
   Layer.effect(Upgrades, make(settings))

@@ -10,7 +10,7 @@ import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as CanaryAnalysis from "../rollout/CanaryAnalysis.ts"
 import * as Reconcile from "../rollout/Reconcile.ts"
 import * as Member from "../swim/Member.ts"
-import { Figures } from "../telemetry/stats/CallStats.ts"
+import { Stats } from "../telemetry/stats/CallStats.ts"
 import { LocalNode } from "./LocalNode.ts"
 import * as Metrics from "./Metrics.ts"
 import type * as Replacement from "./Replacement.ts"
@@ -19,7 +19,7 @@ import * as UpgradeRecord from "./UpgradeRecord.ts"
 export const make = Effect.gen(function*() {
   const catalog = yield* Catalog
   const cluster = yield* ClusterManager
-  const figures = yield* Figures
+  const stats = yield* Stats
   const own = yield* LocalNode
 
   const report = (before: UpgradeRecord.UpgradeRecord, { failed, upgrade }: UpgradeRecord.UpgradeRecord) => {
@@ -63,7 +63,7 @@ export const make = Effect.gen(function*() {
     refresh: catalog.refresh,
     /** `change` is called again if a concurrent write modified the record. */
     update: Effect.fnUntraced(function*<E>(
-      change: (platform: UpgradeRecord.UpgradeRecord) => Result.Result<UpgradeRecord.UpgradeRecord, E>
+      change: (record: UpgradeRecord.UpgradeRecord) => Result.Result<UpgradeRecord.UpgradeRecord, E>
     ) {
       const at = yield* Clock.currentTimeMillis
       let former = UpgradeRecord.empty
@@ -90,7 +90,7 @@ export const make = Effect.gen(function*() {
     ),
     /** Reads the call and error counts for the current stage. */
     numbersOf: ({ upgrade }: UpgradeRecord.UpgradeRecord) =>
-      upgrade === undefined ? Effect.succeed(CanaryAnalysis.none) : Reconcile.numbersOf(figures, upgrade.release),
+      upgrade === undefined ? Effect.succeed(CanaryAnalysis.none) : Reconcile.numbersOf(stats, upgrade.release),
     /** Whether any node on this version is responding. */
     answers: Effect.fnUntraced(function*(version: string) {
       const { members, self } = yield* cluster.view

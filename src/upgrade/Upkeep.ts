@@ -21,7 +21,7 @@ export const reportCrashLoop = Effect.fnUntraced(function*(store: UpgradeStore) 
   if (version === undefined) return
   while (true) {
     const now = { at: yield* Clock.currentTimeMillis, master: (yield* cluster.view).reign?.id }
-    const result = yield* Effect.result(store.update((platform) => Commands.fallBack(platform, { name, version }, now)))
+    const result = yield* Effect.result(store.update((record) => Commands.fallBack(record, { name, version }, now)))
     if (Result.isSuccess(result) || result.failure === "settled") return
     yield* Effect.sleep("500 millis")
   }

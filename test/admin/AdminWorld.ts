@@ -18,7 +18,7 @@ import * as RolloutController from "../../src/rollout/RolloutController.ts"
 import * as RolloutRecord from "../../src/rollout/RolloutRecord.ts"
 import { Secrets } from "../../src/secrets/Secrets.ts"
 import type { Logs } from "../../src/telemetry/logs/Logs.ts"
-import { Figures } from "../../src/telemetry/stats/CallStats.ts"
+import { Stats } from "../../src/telemetry/stats/CallStats.ts"
 import * as TokenRecord from "../../src/tokens/TokenRecord.ts"
 import * as Tokens from "../../src/tokens/Tokens.ts"
 import { CatalogCluster } from "../catalog/CatalogCluster.ts"
@@ -112,7 +112,7 @@ export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"], overrides:
         }))
     ).pipe(
       Layer.provide([RolloutController.layer, NodeCipher.layer, NodeCrypto.layerDigest]),
-      Layer.provide(Layer.succeed(Figures, { of: () => Effect.succeed(new Map()) })),
+      Layer.provide(Layer.succeed(Stats, { of: () => Effect.succeed(new Map()) })),
       Layer.provide(Layer.succeed(Catalog.Catalog, cluster.catalog(at))),
       Layer.provide(Layer.succeed(ClusterManager, cluster.manager(at)))
     )

@@ -551,8 +551,8 @@ describe("changes", () => {
 
   it("deliver the snapshot in batches, including concurrent updates", () => {
     const cluster = started(["a"])
-    const { ledger } = cluster.partsOf("a")
-    const learn = (n: number) => ledger.learn(recordOf(n))
+    const { recordStore } = cluster.partsOf("a")
+    const learn = (n: number) => recordStore.learn(recordOf(n))
     const count = 3 * CatalogFeed.batchSize
     cluster.get(Effect.forEach(Array.from({ length: count }, (_, n) => n), learn, { discard: true }))
     const { names, told } = follow(cluster, "a")

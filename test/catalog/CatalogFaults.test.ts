@@ -140,10 +140,10 @@ describe("a catalog under faults", () => {
       const { cluster } = scenario
       const { acknowledged } = scenario
       assert.isAbove(acknowledged.length, 3)
-      const digests = ids.map((id) => CatalogState.digest(cluster.partsOf(id).ledger.state))
+      const digests = ids.map((id) => CatalogState.digest(cluster.partsOf(id).recordStore.state))
       assert.lengthOf(new Set(digests), 1)
       for (const id of ids) {
-        assert.deepStrictEqual(cluster.partsOf(id).ledger.pending, [])
+        assert.deepStrictEqual(cluster.partsOf(id).recordStore.pending, [])
         for (const { bundle, name, version } of acknowledged) {
           assert.strictEqual(cluster.live(id, name), version, `${name} at ${id}`)
           cluster.get(Effect.asVoid(cluster.catalog(id).bundlePath(bundle)))

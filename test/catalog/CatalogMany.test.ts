@@ -43,7 +43,7 @@ const started = () => {
   return { cluster, reads }
 }
 
-const knownTo = (cluster: CatalogCluster, id: string): number => cluster.partsOf(id).ledger.state.visible
+const knownTo = (cluster: CatalogCluster, id: string): number => cluster.partsOf(id).recordStore.state.visible
 
 describe("a large catalog", () => {
   it("loads with one read per file", () => {

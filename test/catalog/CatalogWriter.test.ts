@@ -15,12 +15,12 @@ describe("a write", () => {
   it("waits until the master's epoch has caught up with the catalog", () => {
     const cluster = started()
     const before = cluster.get(cluster.deploy("a", "hello", "1"))
-    const record = cluster.partsOf("a").ledger.get("hello")
+    const record = cluster.partsOf("a").recordStore.get("hello")
     const manifest = record === undefined ? undefined : CatalogState.manifestOf(record, before)
     if (manifest === undefined) throw new Error("it was deployed")
     const stamp = { epoch: 7, sequence: 1, master: "z" }
     const foreign = CatalogState.deployment({ manifest, alias: "live", stamp, at: 1, over: undefined })
-    cluster.get(cluster.partsOf("a").ledger.learn(foreign))
+    cluster.get(cluster.partsOf("a").recordStore.learn(foreign))
     const deploying = cluster.fork(cluster.deploy("b", "hello", "2"))
     const removing = cluster.fork(cluster.catalog("c").remove("hello"))
     cluster.world.runFor(1000)
@@ -36,33 +36,33 @@ describe("a write", () => {
 
   it("keeps the writer busy until the caller has its response", () => {
     const cluster = started()
-    const { ledger, writer } = cluster.partsOf("a")
+    const { recordStore, writer } = cluster.partsOf("a")
     cluster.get(cluster.deploy("a", "hello", "1"))
-    const draft = ledger.get("hello")?.versions[0]?.manifest
+    const draft = recordStore.get("hello")?.versions[0]?.manifest
     if (draft === undefined) throw new Error("it was deployed")
-    assert.isTrue(Exit.isSuccess(cluster.run(writer.calm)))
+    assert.isTrue(Exit.isSuccess(cluster.run(writer.idle)))
     const deploying = cluster.fork(writer.deploy({ draft, alias: "next", holder: "a" }))
-    const calm = cluster.fork(writer.calm)
+    const idle = cluster.fork(writer.idle)
     let steps = 0
     while (deploying.pollUnsafe() === undefined && steps < 10_000) {
-      assert.isUndefined(calm.pollUnsafe())
+      assert.isUndefined(idle.pollUnsafe())
       cluster.world.runFor(0.1)
       steps++
     }
     assert.isAbove(steps, 1)
     assert.strictEqual(cluster.world.join(deploying)?._tag, "Success")
-    assert.isDefined(calm.pollUnsafe())
+    assert.isDefined(idle.pollUnsafe())
   })
 
   it("cannot be masked by an out-of-range stamp", () => {
     const cluster = started()
     const before = cluster.get(cluster.deploy("a", "hello", "1"))
-    const name = cluster.partsOf("a").ledger.get("hello")?.name
+    const name = cluster.partsOf("a").recordStore.get("hello")?.name
     if (name === undefined) throw new Error("it was deployed")
     for (const epoch of [2 ** 48, 2 ** 48 - 1, 1.5, -1]) {
       const removal = CatalogState.removal(name, { epoch, sequence: 1, master: "z" })
-      assert.isFalse(cluster.get(cluster.partsOf("a").ledger.learn(removal)))
-      assert.isFalse(cluster.get(cluster.partsOf("a").ledger.prepare(removal)))
+      assert.isFalse(cluster.get(cluster.partsOf("a").recordStore.learn(removal)))
+      assert.isFalse(cluster.get(cluster.partsOf("a").recordStore.prepare(removal)))
     }
     assert.strictEqual(cluster.live("a", "hello"), before)
     const version = cluster.get(cluster.deploy("a", "hello", "2"))
@@ -72,9 +72,9 @@ describe("a write", () => {
   it("is dropped if another node was master while it was queued", () => {
     const others = ["b", "c", "d"]
     const cluster = started(["a", ...others])
-    const { ledger, writer } = cluster.partsOf("a")
+    const { recordStore, writer } = cluster.partsOf("a")
     cluster.get(cluster.deploy("a", "hello", "1"))
-    const draft = ledger.get("hello")?.versions[0]?.manifest
+    const draft = recordStore.get("hello")?.versions[0]?.manifest
     if (draft === undefined) throw new Error("it was deployed")
     cluster.net.partition([cluster.node("a").ip], others.map((id) => cluster.node(id).ip))
     cluster.fork(cluster.deploy("a", "other", "1")) // Replication stalls, so the next write is queued.
@@ -105,7 +105,7 @@ describe("a write", () => {
     const cluster = started()
     const name = "hello"
     cluster.get(cluster.deploy("b", name, "1"))
-    const draft = cluster.partsOf("a").ledger.get(name)?.versions[0]?.manifest
+    const draft = cluster.partsOf("a").recordStore.get(name)?.versions[0]?.manifest
     if (draft === undefined) throw new Error("it was deployed")
     const ask = (epoch: number) =>
       cluster.partsOf("b").peers.call(
@@ -125,18 +125,18 @@ describe("a write", () => {
   it("that was prepared is resolved by its master or a successor, even in the same epoch", () => {
     const cluster = started()
     cluster.get(cluster.deploy("a", "hello", "1"))
-    const { ledger } = cluster.partsOf("c")
-    const manifest = ledger.get("hello")?.versions[0]?.manifest
+    const { recordStore } = cluster.partsOf("c")
+    const manifest = recordStore.get("hello")?.versions[0]?.manifest
     if (manifest === undefined) throw new Error("it was deployed")
     const prepare = (alias: string, master: string) => {
       const stamp = { epoch: 1, sequence: 50, master }
-      cluster.get(ledger.prepare(CatalogState.deployment({ manifest, alias, stamp, at: 1, over: undefined })))
+      cluster.get(recordStore.prepare(CatalogState.deployment({ manifest, alias, stamp, at: 1, over: undefined })))
       cluster.world.runFor(5000)
-      return Object.keys(cluster.partsOf("b").ledger.get("hello")?.aliases ?? {})
+      return Object.keys(cluster.partsOf("b").recordStore.get("hello")?.aliases ?? {})
     }
     assert.deepStrictEqual(prepare("begun", "a"), ["live"])
-    assert.lengthOf(ledger.pending, 1)
+    assert.lengthOf(recordStore.pending, 1)
     assert.sameMembers(prepare("left", "z"), ["live", "left"])
-    assert.lengthOf(ledger.pending, 1)
+    assert.lengthOf(recordStore.pending, 1)
   })
 })

@@ -153,7 +153,7 @@ describe("a catalog value", () => {
     cluster.reign(2, "a")
     cluster.get(add("a", 4))
     cluster.world.runFor(5000)
-    const kept = cluster.partsOf("e").ledger.get("counter/hello")?.value?.text
+    const kept = cluster.partsOf("e").recordStore.get("counter/hello")?.value?.text
     assert.strictEqual(kept, JSON.stringify({ count: 4, by: "a" }))
   })
 
@@ -162,7 +162,7 @@ describe("a catalog value", () => {
     cluster.old.add("e")
     cluster.tellMembers()
     cluster.get(add("a", 4))
-    const pushed = () => cluster.partsOf("e").ledger.get("counter/hello") !== undefined
+    const pushed = () => cluster.partsOf("e").recordStore.get("counter/hello") !== undefined
     cluster.world.runFor(100)
     assert.isFalse(pushed())
     const version = cluster.get(cluster.deploy("e", "hello", "1"))
@@ -210,14 +210,16 @@ describe("the disk", () => {
   it.effect("stores values in directories that 0.1.0 ignores", () =>
     Effect.gen(function*() {
       const files = new Map<string, Uint8Array>()
-      const ledger = yield* RecordStore.open(Store.makeMemory(files), new Map([["counter", counter]]))
-      const stamp = ledger.nextStamp(1, "a")
+      const recordStore = yield* RecordStore.open(Store.makeMemory(files), new Map([["counter", counter]]))
+      const stamp = recordStore.nextStamp(1, "a")
       const text = counter.encode({ count: 1, by: "a" })
-      yield* ledger.prepare(CatalogState.valueChange("counter", name, { stamp: ledger.nextStamp(1, "b"), text }))
-      yield* ledger.commit(CatalogState.valueChange("counter", name, { stamp, text }))
+      yield* recordStore.prepare(
+        CatalogState.valueChange("counter", name, { stamp: recordStore.nextStamp(1, "b"), text })
+      )
+      yield* recordStore.commit(CatalogState.valueChange("counter", name, { stamp, text }))
       assert.deepStrictEqual([...files.keys()].filter((path) => /^(records|prepared)\//.test(path)), [])
       const again = yield* RecordStore.open(Store.makeMemory(files))
       assert.strictEqual(again.get("counter/hello")?.value?.text, text)
-      assert.strictEqual(CatalogState.digest(again.state), CatalogState.digest(ledger.state))
+      assert.strictEqual(CatalogState.digest(again.state), CatalogState.digest(recordStore.state))
     }))
 })

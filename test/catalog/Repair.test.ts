@@ -192,6 +192,6 @@ describe("handover", () => {
     untilReady(join("d"))
     cluster.get(LegacyCopy.make(cluster.partsOf("b"), { id: "d", within: "1 second" })(site.bundle))
     assert.sameMembers(code("d"), all.slice(-2))
-    assert.isEmpty(cluster.partsOf("d").ledger.pending)
+    assert.isEmpty(cluster.partsOf("d").recordStore.pending)
   })
 })

@@ -311,7 +311,7 @@ export class ControlSim {
     const out: Array<Output> = []
     ClusterState.step(node.state, mutated, out)
     this.check(node, whole, before, out)
-    for (const output of out) this.carryOut(node, output)
+    for (const output of out) this.execute(node, output)
   }
 
   private check(node: SimNode, input: Input, before: string, out: ReadonlyArray<Output>): void {
@@ -343,7 +343,7 @@ export class ControlSim {
     } else node.applied = carried
   }
 
-  private carryOut(node: SimNode, output: Output): void {
+  private execute(node: SimNode, output: Output): void {
     const self = node.state.self
     switch (output._tag) {
       case "SetTimer": {

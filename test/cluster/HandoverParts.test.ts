@@ -39,8 +39,8 @@ describe("HandoverParts", () => {
   it.effect("waits a limited time for a gap between writes", () =>
     Effect.gen(function*() {
       const [calm, busy] = [partOf({}), partOf({ name: "busy", calm: Effect.never })]
-      yield* HandoverParts.calm(new Map([[calm.name, calm]]))
-      const waiting = yield* Effect.forkChild(HandoverParts.calm(new Map([[calm.name, calm], [busy.name, busy]])))
+      yield* HandoverParts.awaitIdle(new Map([[calm.name, calm]]))
+      const waiting = yield* Effect.forkChild(HandoverParts.awaitIdle(new Map([[calm.name, calm], [busy.name, busy]])))
       yield* TestClock.adjust("199 millis")
       assert.isUndefined(waiting.pollUnsafe())
       yield* TestClock.adjust("1 millis")

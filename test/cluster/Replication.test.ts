@@ -29,17 +29,17 @@ describe("Replication", () => {
       const calls: PeerCalls.PeerCalls = {
         call: () => Effect.never,
         reach: () => Effect.never,
-        atHand: () => undefined,
-        carryOut: () => Effect.void,
+        cachedClient: () => undefined,
+        execute: () => Effect.void,
         clientOf: () => stuck,
         ended: () => Effect.never,
         listen: () => Effect.void
       }
       const replication = yield* Replication.make(directory, calls)
       for (const _tag of ["Watch", "Follow"] as const) {
-        yield* replication.carryOut({ _tag, target: master, reign })
+        yield* replication.execute({ _tag, target: master, reign })
         yield* Effect.yieldNow
-        const stopping = yield* Effect.forkChild(replication.carryOut({ _tag, target: undefined, reign }))
+        const stopping = yield* Effect.forkChild(replication.execute({ _tag, target: undefined, reign }))
         for (let i = 0; i < 10; i++) yield* Effect.yieldNow
         assert.isDefined(stopping.pollUnsafe(), _tag)
       }
@@ -55,15 +55,15 @@ describe("Replication", () => {
       const calls: PeerCalls.PeerCalls = {
         call: () => Effect.never,
         reach: () => Effect.never,
-        atHand: () => undefined,
-        carryOut: () => Effect.void,
+        cachedClient: () => undefined,
+        execute: () => Effect.void,
         clientOf: () => Effect.succeed(client as never),
         ended: () => Effect.never,
         listen: () => Effect.void
       }
       const post: PeerCalls.Directory["post"] = ({ _tag }) => Effect.sync(() => void posted.push(_tag))
       const replication = yield* Replication.make({ ...directory, post }, calls)
-      yield* replication.carryOut({ _tag: "Follow", target: master, reign })
+      yield* replication.execute({ _tag: "Follow", target: master, reign })
       yield* TestClock.adjust("1 millis")
       assert.deepStrictEqual(posted, ["FollowEnded"])
     }))

@@ -5,7 +5,7 @@ import * as Option from "effect/Option"
 import { SimNet } from "../../src/testing/SimNet.ts"
 import { World } from "../../src/testing/World.ts"
 import { ReleaseSource } from "../../src/upgrade/ReleaseSource.ts"
-import { programOf } from "../upgrade/ReleaseCluster.ts"
+import { releaseOf } from "../upgrade/ReleaseCluster.ts"
 import type { Driver, Hardware } from "./Driver.ts"
 import type { Scenario } from "./Scenario.ts"
 import * as SimJobs from "./SimJobs.ts"
@@ -13,13 +13,13 @@ import { addressesOf, type Environment, SimMachine } from "./SimMachine.ts"
 
 const sourceOf = (versions: ReadonlyArray<string>): ReleaseSource["Service"] => {
   const lookUp = (find: () => string | undefined) =>
-    Effect.sync(() => Option.map(Option.fromUndefinedOr(find()), programOf))
+    Effect.sync(() => Option.map(Option.fromUndefinedOr(find()), releaseOf))
   return ReleaseSource.of({
     name: "releases",
     pauseMs: () => 2000,
     newest: (running) => lookUp(() => versions.slice(versions.indexOf(running) + 1).at(-1)),
     find: (wanted) => lookUp(() => versions.find((version) => version === wanted)),
-    install: (program) => Effect.succeed({ program, entry: "shoal.js" }),
+    install: (release) => Effect.succeed({ release, entry: "shoal.js" }),
     keep: () => Effect.void
   })
 }

@@ -21,7 +21,7 @@ import { Keyring, type Ring } from "../../src/membership/Keyring.ts"
 import * as Channel from "../../src/os/Channel.ts"
 import * as RolloutRecord from "../../src/rollout/RolloutRecord.ts"
 import { Sealing } from "../../src/secrets/Sealing.ts"
-import { FigureBook } from "../../src/telemetry/stats/StatsRpc.ts"
+import { StatsStore } from "../../src/telemetry/stats/StatsRpc.ts"
 import type { Credential } from "../../src/tokens/TokenRecord.ts"
 import * as TokenText from "../../src/tokens/TokenText.ts"
 import type { Request, Response } from "./Driver.ts"
@@ -74,7 +74,7 @@ export class SimGateway {
 
   handle(
     request: Request
-  ): Effect.Effect<Response, never, AdminHandler | Catalog | FigureBook | JobStore | Keyring | Sealing | Store> {
+  ): Effect.Effect<Response, never, AdminHandler | Catalog | StatsStore | JobStore | Keyring | Sealing | Store> {
     const { host, path } = request
     if (path.startsWith("/async-function/")) return enqueue(path.slice("/async-function/".length), request)
     if (path === "/readyz") return Effect.succeed({ status: this.isReady ? 200 : 503, body: "" })
@@ -112,16 +112,16 @@ export class SimGateway {
     }).pipe(Effect.catch((error) => Effect.succeed({ status: 502, body: error._tag })))
   }
 
-  #call(name: string, reference: string): Effect.Effect<Response, never, Catalog | FigureBook | Store> {
+  #call(name: string, reference: string): Effect.Effect<Response, never, Catalog | StatsStore | Store> {
     const split = reference === "" ? this.#splits.get(name) : undefined
     const isCanary = split !== undefined && this.#calls++ % 2 === 0
     return Effect.gen(function*() {
-      const [catalog, store, figures] = [yield* Catalog, yield* Store, yield* FigureBook]
+      const [catalog, store, stats] = [yield* Catalog, yield* Store, yield* StatsStore]
       const { bundle } = yield* catalog.resolve(name, isCanary ? `@${split.to}` : reference)
       const location = yield* catalog.bundlePath(bundle)
       const code = Option.getOrUndefined(yield* store.read(location.slice(store.location("").length)))
       if (split !== undefined) {
-        figures.add({ name: RolloutRecord.countsOf(split.stage)[isCanary ? 1 : 0], errors: 0, first: 0, counts: [1] })
+        stats.add({ name: RolloutRecord.countsOf(split.stage)[isCanary ? 1 : 0], errors: 0, first: 0, counts: [1] })
       }
       return { status: 200, body: /"(.*)"/.exec(new TextDecoder().decode(code))?.[1] ?? "" }
     }).pipe(

@@ -216,7 +216,7 @@ export class SimMachine {
     if (pending === undefined || process !== undefined) return
     slot.pending = undefined
     if (slot !== this.#active.slot) slot.storage.wipe()
-    this.#spawn(slot, pending.installed.program.version, pending.id)
+    this.#spawn(slot, pending.installed.release.version, pending.id)
   }
 
   #infrastructure(own: Slot): Infrastructure["Service"] {
@@ -231,7 +231,7 @@ export class SimMachine {
       successor: (name) => isInPlace ? name : name.endsWith(".b") ? name.slice(0, -2) : `${name}.b`,
       launch: (launch) =>
         Effect.suspend(() => {
-          const isBroken = brokenVersions.has(launch.installed.program.version)
+          const isBroken = brokenVersions.has(launch.installed.release.version)
           // An in-place upgrade tries the program before giving up its process.
           if (isBroken && isInPlace) {
             return Effect.fail(new InfrastructureError({ reason: "refused", message: "broken" }))

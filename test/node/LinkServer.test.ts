@@ -15,7 +15,7 @@ import type * as Link from "../../src/functions/protocol/Link.ts"
 import * as LinkServer from "../../src/node/LinkServer.ts"
 import * as Channel from "../../src/os/Channel.ts"
 import type { BootId, MemberId } from "../../src/swim/Member.ts"
-import { FigureBook } from "../../src/telemetry/stats/StatsRpc.ts"
+import { StatsStore } from "../../src/telemetry/stats/StatsRpc.ts"
 
 const id = "a" as MemberId
 const bootId: BootId = 1
@@ -48,7 +48,7 @@ const setup = Effect.gen(function*() {
   const tallies = new Histograms()
   const slow = yield* Deferred.make<void>()
   const layer = LinkServer.layer.pipe(Layer.provide([
-    Layer.succeed(FigureBook, tallies),
+    Layer.succeed(StatsStore, tallies),
     Layer.mock(ClusterManager, {
       views: SubscriptionRef.changes(views),
       locate: () => Effect.succeed({ nodes: [{ id, bootId }], lease: "none" }),

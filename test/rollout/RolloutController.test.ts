@@ -12,7 +12,7 @@ import * as Rollback from "../../src/rollout/Rollback.ts"
 import * as RolloutController from "../../src/rollout/RolloutController.ts"
 import * as RolloutRecord from "../../src/rollout/RolloutRecord.ts"
 import * as RolloutState from "../../src/rollout/RolloutState.ts"
-import { Figures } from "../../src/telemetry/stats/CallStats.ts"
+import { Stats } from "../../src/telemetry/stats/CallStats.ts"
 import { CatalogCluster } from "../catalog/CatalogCluster.ts"
 
 const ids = ["a", "b", "c", "d"]
@@ -23,7 +23,7 @@ const plan: RolloutState.Plan = { shares: [1000, 5000], holdMs: 2000, calls: 10,
 const started = (errors = 0) => {
   const cluster = new CatalogCluster({ seed: 1, ids, kinds: [RolloutRecord.kind] })
   const since = new Map<string, number>()
-  const figures = Figures.of({
+  const stats = Stats.of({
     of: (names) =>
       Effect.sync(() =>
         new Map(names.map((stage) => {
@@ -37,7 +37,7 @@ const started = (errors = 0) => {
   const services = new Map<string, RolloutController.RolloutController["Service"]>()
   const drive = (id: string) => {
     const layer = RolloutController.layer.pipe(Layer.provide([
-      Layer.succeed(Figures, figures),
+      Layer.succeed(Stats, stats),
       Layer.succeed(Catalog, cluster.catalog(id)),
       Layer.succeed(ClusterManager, cluster.manager(id))
     ]))

@@ -5,7 +5,7 @@ import { Infrastructure, InfrastructureError, type LaunchStatus } from "../../sr
 import type { Release } from "../../src/upgrade/Release.ts"
 import { complaint, suite } from "./InfrastructureSuite.ts"
 
-const program: Release = { version: "9.9.9", digest: `sha256:${"0".repeat(64)}`, location: "memory" }
+const release: Release = { version: "9.9.9", digest: `sha256:${"0".repeat(64)}`, location: "memory" }
 
 const all = new Map<string, LaunchStatus>()
 const starts: Array<string> = []
@@ -36,7 +36,7 @@ const launching = (entry: string) => (id: string, replaces: string) => ({
   id,
   replaces,
   name: `${replaces}.b`,
-  installed: { program, entry }
+  installed: { release, entry }
 })
 
 describe("an in-memory driver", () => {

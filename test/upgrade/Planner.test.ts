@@ -63,23 +63,23 @@ const withUpgrade = (
   change: (upgrade: Upgrade.Upgrade) => Upgrade.Upgrade,
   restore: (after: Upgrade.Upgrade, before: Upgrade.Upgrade) => Upgrade.Upgrade
 ): Step =>
-(platform, observed) => {
-  const { upgrade } = platform
-  if (upgrade === undefined) return Planner.step(platform, observed)
-  const action = Planner.step({ ...platform, upgrade: change(upgrade) }, observed)
-  if (action._tag !== "Write" || action.platform.upgrade === undefined) return action
-  return { _tag: "Write", platform: { ...action.platform, upgrade: restore(action.platform.upgrade, upgrade) } }
+(record, observed) => {
+  const { upgrade } = record
+  if (upgrade === undefined) return Planner.step(record, observed)
+  const action = Planner.step({ ...record, upgrade: change(upgrade) }, observed)
+  if (action._tag !== "Write" || action.record.upgrade === undefined) return action
+  return { _tag: "Write", record: { ...action.record, upgrade: restore(action.record.upgrade, upgrade) } }
 }
 
-const without = (isLeftOut: (duty: NodeTasks.Task) => boolean): Rules["duties"] => (platform, own, seen) =>
-  NodeTasks.of(platform, own, seen).filter((duty) => !isLeftOut(duty))
+const without = (isLeftOut: (duty: NodeTasks.Task) => boolean): Rules["duties"] => (record, own, seen) =>
+  NodeTasks.of(record, own, seen).filter((duty) => !isLeftOut(duty))
 
 /** Each mutant omits one rule and names the invariant and seed that catch it. */
 const mutants: Readonly<Record<string, readonly [by: RegExp, seed: number, rules: Partial<Rules>]>> = {
   "returns to nodes that do not answer": [
     /^D4/,
     17,
-    { step: (platform, observed) => Planner.step(platform, { ...observed, canReturn: true }) }
+    { step: (record, observed) => Planner.step(record, { ...observed, canReturn: true }) }
   ],
   "lets a node leave for one that does not serve yet": [/^P1/, 15, {
     step: withUpgrade(
@@ -122,11 +122,11 @@ const mutants: Readonly<Record<string, readonly [by: RegExp, seed: number, rules
   "does not end what hangs": [/^P5: .* hangs/, 51, { duties: without(({ _tag }) => _tag === "End") }],
   "lets a canary be master": [/^P6/, 49, { isEligible: () => true }],
   "tries again what has failed": [/^P7/, 60, {
-    found: (platform, program, now) => Planner.recordRelease({ ...platform, failed: [] }, program, now)
+    found: (record, program, now) => Planner.recordRelease({ ...record, failed: [] }, program, now)
   }],
   "leaves nodes behind that come back": [/^P8/, 12, {
-    step: (platform, observed) =>
-      platform.upgrade?.release.phase === "over" ? { _tag: "Wait" } : Planner.step(platform, observed)
+    step: (record, observed) =>
+      record.upgrade?.release.phase === "over" ? { _tag: "Wait" } : Planner.step(record, observed)
   }],
   "waits for a master where none can be": [/^P9/, 17, { isEligible: (_, own) => own.hasAddress }]
 }

@@ -10,7 +10,7 @@ import * as References from "effect/References"
 import { Catalog } from "../../src/catalog/Catalog.ts"
 import { ClusterManager } from "../../src/cluster/ClusterManager.ts"
 import type * as RolloutState from "../../src/rollout/RolloutState.ts"
-import { Figures } from "../../src/telemetry/stats/CallStats.ts"
+import { Stats } from "../../src/telemetry/stats/CallStats.ts"
 import type * as Commands from "../../src/upgrade/Commands.ts"
 import { Infrastructure, InfrastructureError, type Launch } from "../../src/upgrade/Infrastructure.ts"
 import { type Announcement, LocalNode } from "../../src/upgrade/LocalNode.ts"
@@ -21,7 +21,7 @@ import * as UpgradeRecord from "../../src/upgrade/UpgradeRecord.ts"
 import { type Status, type UpgradeRefused, Upgrades } from "../../src/upgrade/Upgrades.ts"
 import { CatalogCluster } from "../catalog/CatalogCluster.ts"
 
-export const programOf = (version: string): Release.Release => ({
+export const releaseOf = (version: string): Release.Release => ({
   version,
   digest: `sha256:${version.replaceAll(/\D/g, "").padStart(64, "a")}`,
   location: `releases/shoal-${version}.tgz`
@@ -126,7 +126,7 @@ export class ReleaseCluster {
   }
 
   private begin({ id, installed, name }: Launch): void {
-    const { version } = installed.program
+    const { version } = installed.release
     const begun = this.launches.get(id)
     if (begun === undefined || begun.ended !== undefined) return
     begun.isStarted = true
@@ -145,7 +145,7 @@ export class ReleaseCluster {
     if (step !== undefined) this.logged.push(step)
   })
 
-  private readonly figures = Figures.of({
+  private readonly stats = Stats.of({
     of: (names) =>
       Effect.sync(() =>
         new Map(names.map((stage) => {
@@ -171,7 +171,7 @@ export class ReleaseCluster {
       ),
     find: (version) =>
       Effect.sync(() => Option.filter(Option.fromUndefinedOr(this.offered), (one) => one.version === version)),
-    install: (program) => Effect.succeed({ program, entry: "shoal.js" }),
+    install: (release) => Effect.succeed({ release, entry: "shoal.js" }),
     keep: () => Effect.void
   })
 
@@ -183,7 +183,7 @@ export class ReleaseCluster {
       launch: (launch) =>
         Effect.suspend(() => {
           if (this.launches.has(launch.id)) return Effect.void
-          const isBroken = this.broken !== undefined && launch.installed.program.version !== "0.2.0"
+          const isBroken = this.broken !== undefined && launch.installed.release.version !== "0.2.0"
           if (this.broken === "slow") return Effect.never
           if (this.broken === "refused") {
             return Effect.fail(new InfrastructureError({ reason: "refused", message: "no room" }))
@@ -214,7 +214,7 @@ export class ReleaseCluster {
     return LocalNode.of({
       name: id,
       version,
-      installed: { program: Release.installed("0.2.0"), entry: "shoal.js" },
+      installed: { release: Release.installed("0.2.0"), entry: "shoal.js" },
       launch,
       isReady: Effect.sync(() => !this.isUnable),
       setEligible: (eligible) =>
@@ -231,7 +231,7 @@ export class ReleaseCluster {
           this.cluster.world.after(200, () => {
             this.end(id)
             const next = [...this.launches.values()].find(({ ended, isStarted, launch }) =>
-              launch.name === id && ended === undefined && !isStarted && launch.installed.program.version !== version
+              launch.name === id && ended === undefined && !isStarted && launch.installed.release.version !== version
             )
             if (this.isInPlace && next !== undefined) this.cluster.world.after(300, () => this.begin(next.launch))
           })
@@ -248,7 +248,7 @@ export class ReleaseCluster {
       Effect.scoped(Effect.gen({ self: this }, function*() {
         while (node.catalog === undefined) yield* Effect.sleep(1)
         const layer = UpgradeNode.layer(this.settings).pipe(Layer.provide([
-          Layer.succeed(Figures, this.figures),
+          Layer.succeed(Stats, this.stats),
           Layer.succeed(Catalog, node.catalog),
           Layer.succeed(ClusterManager, cluster.manager(id)),
           Layer.succeed(ReleaseSource, this.source),
@@ -285,7 +285,7 @@ export class ReleaseCluster {
   }
 
   /** The upgrade record on the first node. */
-  get platform(): UpgradeRecord.UpgradeRecord {
+  get record(): UpgradeRecord.UpgradeRecord {
     const [id = ""] = this.cluster.nodes.keys()
     return Option.getOrElse(
       this.cluster.get(this.cluster.catalog(id).value(UpgradeRecord.kind, UpgradeRecord.name)),
@@ -294,7 +294,7 @@ export class ReleaseCluster {
   }
 
   get steps(): ReadonlyArray<string> {
-    return (this.platform.upgrade?.steps ?? []).map(({ at, text }) => `${Math.round(at)} ${text}`)
+    return (this.record.upgrade?.steps ?? []).map(({ at, text }) => `${Math.round(at)} ${text}`)
   }
 
   get alive(): ReadonlyArray<string> {

@@ -6,10 +6,10 @@ import { toStatus } from "../../src/admin/UpgradeRoutes.ts"
 import * as UpgradeText from "../../src/admin/UpgradeText.ts"
 import * as Metrics from "../../src/upgrade/Metrics.ts"
 import * as Replacement from "../../src/upgrade/Replacement.ts"
-import { programOf, ReleaseCluster } from "./ReleaseCluster.ts"
+import { ReleaseCluster, releaseOf } from "./ReleaseCluster.ts"
 
 const ids = ["a", "b", "c"]
-const next = programOf("0.3.0")
+const next = releaseOf("0.3.0")
 
 /** Publishes a newer release and advances the clock. */
 const released = (cluster: ReleaseCluster, ms = 60_000): ReleaseCluster => {
@@ -25,14 +25,14 @@ describe("a cluster with a release source", () => {
     assert.strictEqual(cluster.serving.size, 3)
     assert.isAtLeast(cluster.leastServing, 3)
     assert.deepStrictEqual(cluster.gone.at(-1), "a")
-    assert.strictEqual(cluster.platform.upgrade?.release.verdict?.reason, "judged")
+    assert.strictEqual(cluster.record.upgrade?.release.verdict?.reason, "judged")
     // The rollback window is still open.
-    assert.isFalse(cluster.platform.upgrade?.final)
+    assert.isFalse(cluster.record.upgrade?.final)
   })
 
   it("reports each step as a log line, a metric and an event", () => {
     const cluster = released(new ReleaseCluster(ids))
-    const steps = (cluster.platform.upgrade?.steps ?? []).map(({ text }) => text)
+    const steps = (cluster.record.upgrade?.steps ?? []).map(({ text }) => text)
     const { count } = Effect.runSync(
       Effect.provideService(Metric.value(Metrics.steps), Metric.MetricRegistry, cluster.metrics)
     )
@@ -45,14 +45,14 @@ describe("a cluster with a release source", () => {
   it("upgrades only after two identical polls", () => {
     const cluster = new ReleaseCluster(ids)
     cluster.isFlickering = true
-    assert.isUndefined(released(cluster, 10_000).platform.upgrade)
+    assert.isUndefined(released(cluster, 10_000).record.upgrade)
     cluster.isFlickering = false
-    assert.isDefined(released(cluster, 3000).platform.upgrade)
+    assert.isDefined(released(cluster, 3000).record.upgrade)
   })
 
   it("only reports a release under the announce policy", () => {
     const cluster = released(new ReleaseCluster(ids, {}, { announce: true }))
-    assert.deepStrictEqual([cluster.platform.found, cluster.platform.upgrade], [next, undefined])
+    assert.deepStrictEqual([cluster.record.found, cluster.record.upgrade], [next, undefined])
     cluster.tell("b", { _tag: "apply" })
     cluster.runFor(60_000)
     assert.deepStrictEqual(cluster.alive, ["A 0.3.0", "B 0.3.0", "C 0.3.0"])
@@ -63,7 +63,7 @@ describe("a cluster with a release source", () => {
     cluster.errors = 0.3
     released(cluster)
     assert.deepStrictEqual(cluster.alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
-    assert.match(cluster.platform.failed[0]?.reason ?? "", /^\d+ of \d+ calls failed; on 0\.2\.0, 0 of/)
+    assert.match(cluster.record.failed[0]?.reason ?? "", /^\d+ of \d+ calls failed; on 0\.2\.0, 0 of/)
     const { steps } = cluster
     cluster.errors = 0
     cluster.runFor(60_000)
@@ -79,7 +79,7 @@ describe("a cluster with a release source", () => {
       cluster.broken = broken
       released(cluster)
       assert.deepStrictEqual(cluster.alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
-      assert.match(cluster.platform.failed[0]?.reason ?? "", /^[BC] failed: (SyntaxError|no room)/)
+      assert.match(cluster.record.failed[0]?.reason ?? "", /^[BC] failed: (SyntaxError|no room)/)
       assert.strictEqual(cluster.launches.size, broken === "refused" ? 0 : 3)
       const { release } = toStatus(cluster.status("a"))
       assert.isNotNull(release)
@@ -98,7 +98,7 @@ describe("a cluster with a release source", () => {
       cluster.broken = broken
       released(cluster, 40_000)
       assert.deepStrictEqual(cluster.alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
-      assert.strictEqual(cluster.platform.failed[0]?.reason, reason)
+      assert.strictEqual(cluster.record.failed[0]?.reason, reason)
     })
   }
 
@@ -106,7 +106,7 @@ describe("a cluster with a release source", () => {
     const cluster = new ReleaseCluster(ids, { deadlineMs: 30_000 })
     cluster.callsEveryMs = Infinity
     released(cluster)
-    assert.deepInclude(cluster.platform.upgrade?.release, { phase: "paused", paused: "no-traffic" })
+    assert.deepInclude(cluster.record.upgrade?.release, { phase: "paused", paused: "no-traffic" })
     assert.strictEqual(cluster.serving.size, 3)
     cluster.tell("a", { _tag: "abort" })
     cluster.runFor(10_000)
@@ -123,7 +123,7 @@ describe("a cluster with a release source", () => {
     unable.isUnable = true
     released(unable, 500_000)
     assert.deepStrictEqual(unable.alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
-    assert.match(unable.platform.failed[0]?.reason ?? "", /was not ready within 300 s/)
+    assert.match(unable.record.failed[0]?.reason ?? "", /was not ready within 300 s/)
   })
 
   it("upgrades a single node, and nodes that restart in place", () => {
@@ -137,7 +137,7 @@ describe("a cluster with a release source", () => {
   it("rolls back to the running release after an upgrade that failed in between", () => {
     const cluster = released(new ReleaseCluster(ids, {}, { isInPlace: true }), 25_000)
     for (const [version, errors] of [["0.4.0", 0.3], ["0.5.0", 0]] as const) {
-      cluster.offered = programOf(version)
+      cluster.offered = releaseOf(version)
       cluster.errors = errors
       cluster.runFor(25_000)
     }
@@ -149,9 +149,9 @@ describe("a cluster with a release source", () => {
 
   it("replaces a node that an earlier upgrade left behind, but not one that an operator upgraded", () => {
     const cluster = released(new ReleaseCluster(ids, {}, { isInPlace: true }), 25_000)
-    cluster.offered = programOf("0.4.0")
-    while (cluster.platform.upgrade?.program.version !== "0.4.0") cluster.runFor(10)
-    const { upgrade } = cluster.platform
+    cluster.offered = releaseOf("0.4.0")
+    while (cluster.record.upgrade?.program.version !== "0.4.0") cluster.runFor(10)
+    const { upgrade } = cluster.record
     const nodes = ["0.2.0", "0.4.0", "0.9.0"].map((version) => (
       { name: `on-${version}`, version, run: 1, eligible: true, isAlive: true }
     ))
@@ -166,7 +166,7 @@ describe("a cluster with a release source", () => {
     cluster.tell("a", { _tag: "abort" })
     cluster.runFor(3000)
     assert.include(cluster.alive, "B 0.3.0")
-    assert.strictEqual(cluster.platform.upgrade?.release.phase, "over")
+    assert.strictEqual(cluster.record.upgrade?.release.phase, "over")
     cluster.runFor(12_000)
     assert.deepStrictEqual(cluster.alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
   })
@@ -175,6 +175,6 @@ describe("a cluster with a release source", () => {
     const cluster = new ReleaseCluster(ids, {}, { isInPlace: true })
     cluster.errors = 0.3
     assert.deepStrictEqual(released(cluster).alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
-    assert.strictEqual(cluster.platform.upgrade?.release.phase, "over")
+    assert.strictEqual(cluster.record.upgrade?.release.phase, "over")
   })
 })

@@ -23,7 +23,7 @@ const run = ({ readyAt, reports, restartAt }: { restartAt: number; readyAt: numb
     const ids = [at === 0 ? id : at.toString(16).padStart(16, "0")]
     const view = { at, nodes, ids, self: "a", successor: (name: string) => name, numbers: CanaryAnalysis.none }
     const action = Planner.step(record, { ...view, canReturn: at < restartAt })
-    if (action._tag === "Write") [record, plannerWrites] = [action.platform, plannerWrites + 1]
+    if (action._tag === "Write") [record, plannerWrites] = [action.record, plannerWrites + 1]
     const keep = Result.getOrElse(() => record)
     if (reports && at < restartAt && at % 30_000 === 0) record = keep(NodeTasks.recordDraining(record, { id, at }))
     if (at < readyAt) continue

@@ -11,7 +11,7 @@ import * as Planner from "../../src/upgrade/Planner.ts"
 import type * as Replacement from "../../src/upgrade/Replacement.ts"
 import * as Upgrade from "../../src/upgrade/Upgrade.ts"
 import * as UpgradeRecord from "../../src/upgrade/UpgradeRecord.ts"
-import { programOf } from "./ReleaseCluster.ts"
+import { releaseOf } from "./ReleaseCluster.ts"
 import { type Mode, placeOf, type Process, UpgradeChecks, type World } from "./UpgradeChecks.ts"
 
 /** The rules that a mutant can override. */
@@ -57,7 +57,7 @@ interface Ghost {
 }
 
 const second = 1000
-const next = programOf("0.3.0")
+const next = releaseOf("0.3.0")
 const commands = ["apply", "retry", "promote", "pause", "resume", "abort", "finalize"] as const
 
 const none: CanaryAnalysis.Numbers = { former: { calls: 0, errors: 0 }, next: { calls: 0, errors: 0 } }
@@ -295,8 +295,8 @@ export class UpgradeTrial implements World {
   private person(command: Commands.Command, side: number): void {
     const { upgrade } = this.records[side] ?? UpgradeRecord.empty
     this.checks.isAsked = true
-    this.write(side, (platform) =>
-      Commands.applyCommand(platform, command, {
+    this.write(side, (record) =>
+      Commands.applyCommand(record, command, {
         at: this.now,
         numbers: this.counts,
         canReturn: upgrade === undefined || this.answers(side, upgrade.release.from),
@@ -339,29 +339,29 @@ export class UpgradeTrial implements World {
       size: this.nodesAt(process.side).length,
       announce: false
     }
-    this.write(process.side, (platform) => Result.fromNullishOr(this.rules.found(platform, found, now), () => "known"))
+    this.write(process.side, (record) => Result.fromNullishOr(this.rules.found(record, found, now), () => "known"))
   }
 
   private lead(process: Process): void {
     const { side } = process
-    const platform = this.records[side] ?? UpgradeRecord.empty
+    const record = this.records[side] ?? UpgradeRecord.empty
     const decided = process.decided
     process.decided = undefined
-    const action = decided?.action ?? this.rules.step(platform, {
+    const action = decided?.action ?? this.rules.step(record, {
       at: this.now,
       self: process.name,
       nodes: this.nodesAt(side),
       successor: this.successor,
-      numbers: platform.upgrade?.release.verdict === undefined ? this.counts : none,
-      canReturn: platform.upgrade === undefined || this.answers(side, platform.upgrade.release.from),
+      numbers: record.upgrade?.release.verdict === undefined ? this.counts : none,
+      canReturn: record.upgrade === undefined || this.answers(side, record.upgrade.release.from),
       ids: Array.from({ length: 8 }, () => (++this.ids).toString(16).padStart(16, "0")),
       refusedAt: process.refusedAt
     })
     if (action._tag === "Wait") return
-    const revision = decided?.revision ?? platform.revision
+    const revision = decided?.revision ?? record.revision
     if (this.chance(0.1)) process.decided = { action, revision }
     else if (action._tag === "HandOver") this.handOver(process, action.to)
-    else this.write(side, (now) => now.revision === revision ? Result.succeed(action.platform) : Result.fail("changed"))
+    else this.write(side, (now) => now.revision === revision ? Result.succeed(action.record) : Result.fail("changed"))
   }
 
   private handOver(process: Process, to: string): void {
@@ -379,8 +379,8 @@ export class UpgradeTrial implements World {
   private tell(process: Process, id: string, state: Upgrade.Launch["state"], detail?: string): void {
     this.write(
       process.side,
-      (platform) =>
-        NodeTasks.recordLaunchState(platform, { id, state, at: this.now, ...(detail === undefined ? {} : { detail }) })
+      (record) =>
+        NodeTasks.recordLaunchState(record, { id, state, at: this.now, ...(detail === undefined ? {} : { detail }) })
     )
   }
 

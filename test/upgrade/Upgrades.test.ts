@@ -2,9 +2,9 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Release from "../../src/upgrade/Release.ts"
 import * as Upgrade from "../../src/upgrade/Upgrade.ts"
-import { programOf, ReleaseCluster } from "./ReleaseCluster.ts"
+import { ReleaseCluster, releaseOf } from "./ReleaseCluster.ts"
 
-const program = programOf("0.3.0")
+const program = releaseOf("0.3.0")
 
 /** Starts a cluster that has announced a release without applying it. */
 const offered = () => {

@@ -124,7 +124,7 @@ const makePostponer = () => {
 /** Runs until interrupted. */
 export const run = Effect.fnUntraced(function*(options: Options) {
   const { adminDomain, directory } = options
-  const [cluster, { ledger }] = [yield* ClusterManager, yield* CatalogNode]
+  const [cluster, { recordStore }] = [yield* ClusterManager, yield* CatalogNode]
   const scope = yield* Effect.scope
   const clock = CaClock.make(options)
   const work = yield* makeWorker(options, clock)
@@ -136,9 +136,9 @@ export const run = Effect.fnUntraced(function*(options: Options) {
   let latest = yield* Inventory.read(adminDomain)
 
   const onRecord = (name: string): void => {
-    if (watchedKinds.some((kind) => ledger.state.values.has(`${kind.name}/${name}`))) changed.openUnsafe()
+    if (watchedKinds.some((kind) => recordStore.state.values.has(`${kind.name}/${name}`))) changed.openUnsafe()
   }
-  yield* Effect.acquireRelease(Effect.sync(() => ledger.feed.onChanged(onRecord)), Effect.sync)
+  yield* Effect.acquireRelease(Effect.sync(() => recordStore.feed.onChanged(onRecord)), Effect.sync)
   yield* Effect.forkScoped(Stream.runForEach(cluster.views, () => changed.open))
   yield* Effect.forkScoped(Effect.forever(Effect.delay(clock.recheck, maxSleepMs)))
 

@@ -224,7 +224,7 @@ export type Output =
     readonly reign: Reign | undefined
     readonly claim: number | undefined
     /** If set, the actor first waits briefly for in-flight writes to finish. */
-    readonly calm?: true
+    readonly whenIdle?: true
   }
   /** Publishes the reign through gossip. */
   | { readonly _tag: "SetItem"; readonly reign: Reign }

@@ -208,10 +208,10 @@ const feed = (parts: Parts, event: HandoverEvent.Event, now: number, out: Array<
     const attempt = "attempt" in phase ? phase.attempt : succession.hand.attempts
     out.push({ _tag: "Log", message: "handover phase changed", fields: { phase: after, former: before, attempt } })
   }
-  for (const output of outputs) carryOut(parts, output, now, out)
+  for (const output of outputs) execute(parts, output, now, out)
 }
 
-const carryOut = (parts: Parts, output: HandoverEvent.Output, now: number, out: Array<Output>): void => {
+const execute = (parts: Parts, output: HandoverEvent.Output, now: number, out: Array<Output>): void => {
   const { election, replica, succession, topology } = parts
   switch (output._tag) {
     case "Send":
@@ -224,7 +224,7 @@ const carryOut = (parts: Parts, output: HandoverEvent.Output, now: number, out: 
     case "Reserve": {
       const epoch = 1 + Math.max(election.floor, election.pending?.epoch ?? 0, election.supported?.epoch ?? 0)
       Election.observeEpoch(election, epoch)
-      return void out.push({ _tag: "Persist", floor: epoch, reign: election.reign, claim: epoch, calm: true })
+      return void out.push({ _tag: "Persist", floor: epoch, reign: election.reign, claim: epoch, whenIdle: true })
     }
     case "Close":
       succession.closing = { attempt: output.attempt, marks: undefined }

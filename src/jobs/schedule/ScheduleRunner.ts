@@ -104,10 +104,10 @@ const stalled = (message: string): Problems.Problem => ({
 
 /** Starts a function's due runs. Returns the time of the next pass, or undefined if the function has no schedules. */
 const reconcile = Effect.fnUntraced(function*(name: Manifest.FunctionName, aheadForMs: number) {
-  const { ledger } = yield* CatalogNode
+  const { recordStore } = yield* CatalogNode
   const jobs = yield* Jobs
-  const schedules = LiveSchedules.of(ledger.get(name))
-  const stored = ScheduleRecord.read(ledger.state, name) ?? ScheduleRecord.empty(name)
+  const schedules = LiveSchedules.of(recordStore.get(name))
+  const stored = ScheduleRecord.read(recordStore.state, name) ?? ScheduleRecord.empty(name)
   const now = Math.floor(yield* Clock.currentTimeMillis)
   const [invalid] = schedules.flatMap(({ timetable }) => Result.isFailure(timetable) ? [timetable.failure] : [])
   yield* invalid === undefined ? Problems.resolve(invalidKey(name)) : Problems.report(invalidKey(name), {
@@ -133,7 +133,7 @@ const reconcile = Effect.fnUntraced(function*(name: Manifest.FunctionName, ahead
 
 /** Runs a function's schedules until it has none. `changed` opens when the function or its record changes. */
 const follow = Effect.fnUntraced(function*(name: Manifest.FunctionName, changed: Latch.Latch) {
-  const { ledger } = yield* CatalogNode
+  const { recordStore } = yield* CatalogNode
   const key = `schedules/stalled/${name}`
   let retryMs = minRetryMs
   let aheadForMs = 0
@@ -160,7 +160,7 @@ const follow = Effect.fnUntraced(function*(name: Manifest.FunctionName, changed:
     if (dueAt === undefined) return
     retryMs = minRetryMs
     const now = yield* Clock.currentTimeMillis
-    const record = ScheduleRecord.read(ledger.state, name)
+    const record = ScheduleRecord.read(recordStore.state, name)
     const isAhead = record !== undefined && ScheduleState.isAhead(record, now)
     aheadForMs = isAhead ? aheadForMs + aheadPollMs : 0
     if (isAhead) yield* Effect.sleep(aheadPollMs)
@@ -170,24 +170,24 @@ const follow = Effect.fnUntraced(function*(name: Manifest.FunctionName, changed:
 
 /** Starts a `follow` fiber for each function that has a schedule, including functions that get one later. */
 const lead = Effect.fnUntraced(function*(reign: Reign.Reign) {
-  const { ledger, sync } = yield* CatalogNode
+  const { recordStore, sync } = yield* CatalogNode
   yield* Stalls.during("schedules/sync", () => stalled("schedules are waiting for the new master to sync its catalog"))(
     sync.complete(reign)
   )
-  const pending = new Set<string>(CatalogState.records(ledger.state).map(({ name }) => name))
+  const pending = new Set<string>(CatalogState.records(recordStore.state).map(({ name }) => name))
   const hasPending = yield* Latch.make(true)
   const touch = (name: string): void => {
     pending.add(name)
     hasPending.openUnsafe()
   }
-  yield* Effect.acquireRelease(Effect.sync(() => ledger.feed.onChanged(touch)), Effect.sync)
+  yield* Effect.acquireRelease(Effect.sync(() => recordStore.feed.onChanged(touch)), Effect.sync)
   const followers = new Map<string, Latch.Latch>()
   while (true) {
     yield* hasPending.await
     hasPending.closeUnsafe()
     for (const changed of pending) {
       pending.delete(changed)
-      const name = ScheduleRecord.ownerOf(ledger.state, changed)
+      const name = ScheduleRecord.ownerOf(recordStore.state, changed)
       if (name === undefined) continue
       const latch = followers.get(name) ?? Latch.makeUnsafe()
       latch.openUnsafe()

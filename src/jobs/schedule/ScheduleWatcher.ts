@@ -8,13 +8,13 @@ import * as ScheduleRecord from "./ScheduleRecord.ts"
 import type * as ScheduleRunner from "./ScheduleRunner.ts"
 
 const awaitSchedule = Effect.scoped(Effect.gen(function*() {
-  const { ledger } = yield* CatalogNode
+  const { recordStore } = yield* CatalogNode
   const found = yield* Latch.make()
   const check = (name: string): void => {
-    if (ScheduleRecord.ownerOf(ledger.state, name) !== undefined) found.openUnsafe()
+    if (ScheduleRecord.ownerOf(recordStore.state, name) !== undefined) found.openUnsafe()
   }
-  yield* Effect.acquireRelease(Effect.sync(() => ledger.feed.onChanged(check)), Effect.sync)
-  for (const { name } of CatalogState.records(ledger.state)) check(name)
+  yield* Effect.acquireRelease(Effect.sync(() => recordStore.feed.onChanged(check)), Effect.sync)
+  for (const { name } of CatalogState.records(recordStore.state)) check(name)
   yield* found.await
 }))
 

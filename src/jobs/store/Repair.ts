@@ -159,7 +159,7 @@ export const make = ({ damaged, disk, onWaiting, ready, replicator, roster, stal
 
   /** Repairs every group once. Returns whether nothing is left to do. `DiskHealth` reports errors. */
   const sweep = Effect.gen(function*() {
-    const isCalm = !roster.expire(yield* Clock.currentTimeMillis)
+    const isStable = !roster.expire(yield* Clock.currentTimeMillis)
     let isComplete = true
     const all = yield* groups
     for (const map of [synced, estranged]) for (const group of map.keys()) if (!all.has(group)) map.delete(group)
@@ -167,7 +167,7 @@ export const make = ({ damaged, disk, onWaiting, ready, replicator, roster, stal
     for (const group of all) if (!(yield* repairGroup(group))) isComplete = false
     if (isComplete) stalls.clear(stallKey)
     else stalls.note(stallKey, cannotReplicate(roster))
-    return isCalm && isComplete
+    return isStable && isComplete
   }).pipe(lock.withPermits(1), Effect.orElseSucceed(() => false))
 
   /** After a restart, waits briefly for the other holders of this node's jobs to respond. Until they do, this node

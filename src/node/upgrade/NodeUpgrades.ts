@@ -15,7 +15,7 @@ import type { Membership } from "../../membership/Membership.ts"
 import * as ServiceManager from "../../os/ServiceManager.ts"
 import type { Address } from "../../swim/Member.ts"
 import type { LogStore } from "../../telemetry/logs/LogStore.ts"
-import type { Figures } from "../../telemetry/stats/CallStats.ts"
+import type { Stats } from "../../telemetry/stats/CallStats.ts"
 import * as DataSlots from "../../upgrade/drivers/DataSlots.ts"
 import * as External from "../../upgrade/drivers/External.ts"
 import * as InPlace from "../../upgrade/drivers/InPlace.ts"
@@ -122,7 +122,7 @@ const makeLocalNode = (
   return LocalNode.of({
     name: config.name,
     version: program.version,
-    installed: { program: Release.installed(home.installed.version), entry: home.installed.entry },
+    installed: { release: Release.installed(home.installed.version), entry: home.installed.entry },
     launch: launched?.id,
     crashed: process.crashed,
     settle: ({ final }) =>
@@ -153,7 +153,7 @@ const stopTimeoutMs = ({ lingerMs = defaultLingerMs }: NodeConfig): number =>
 
 export type Make = (
   node: RunningNode
-) => Layer.Layer<Upgrades, SourceError, Catalog | ClusterManager | Figures>
+) => Layer.Layer<Upgrades, SourceError, Catalog | ClusterManager | Stats>
 
 /** Returns undefined if no release source is configured. */
 export const of = (config: NodeConfig, process: Process): Make | undefined => {

@@ -30,7 +30,7 @@ const maxQuietFailures = 10
 /** The timeout for asking a member where its log ends. If the request times out, the log is read from the beginning. */
 const cursorTimeout = "1 second"
 
-interface Piece {
+interface Chunk {
   /** Events other than log lines, which are emitted first. */
   readonly others: ReadonlyArray<Event.Event>
   readonly lines: ReadonlyArray<Line.Line>
@@ -58,17 +58,17 @@ type Arrival =
 export const make = Effect.fnUntraced(function*(options: Options) {
   const { cluster, filter } = options
   const arrivals = yield* Queue.bounded<Arrival>(maxBatches)
-  const ring = new RingBuffer<Piece>(bufferSize)
+  const ring = new RingBuffer<Chunk>(bufferSize)
   let more = Deferred.makeUnsafe<void>()
   yield* watchAll(options, arrivals)
   const next = ordered(arrivals, filter.function)
-  yield* Effect.forkScoped(Effect.forever(Effect.map(next, (piece) => {
-    const size = piece.lines.reduce((sum, line) => sum + Line.sizeOf(line), 0)
-    const count = piece.events.reduce(
+  yield* Effect.forkScoped(Effect.forever(Effect.map(next, (chunk) => {
+    const size = chunk.lines.reduce((sum, line) => sum + Line.sizeOf(line), 0)
+    const count = chunk.events.reduce(
       (sum, event) => sum + (event.event === "lost" ? event.lines : 0),
-      piece.lines.length
+      chunk.lines.length
     )
-    ring.push({ value: piece, size, count })
+    ring.push({ value: chunk, size, count })
     const waiting = more
     more = Deferred.makeUnsafe()
     Deferred.doneUnsafe(waiting, Exit.void)
@@ -99,7 +99,7 @@ export const make = Effect.fnUntraced(function*(options: Options) {
   return feed
 })
 
-const without = ({ events, lines, others }: Piece, isKnown: (line: Line.Line) => boolean): ReadonlyArray<Event.Event> =>
+const without = ({ events, lines, others }: Chunk, isKnown: (line: Line.Line) => boolean): ReadonlyArray<Event.Event> =>
   lines.some(isKnown) ? [...others, ...lines.filter((line) => !isKnown(line)).flatMap(Event.ofLine)] : events
 
 /** Streams the log of every member, including members that join later. */
@@ -158,7 +158,7 @@ const watchAll = Effect.fnUntraced(function*(
 })
 
 /** Waits for the next batch of events, with its log lines sorted by time. */
-const ordered = (arrivals: Queue.Dequeue<Arrival>, name: string | undefined): Effect.Effect<Piece> => {
+const ordered = (arrivals: Queue.Dequeue<Arrival>, name: string | undefined): Effect.Effect<Chunk> => {
   const ordering = new Ordering()
   return Effect.gen(function*() {
     while (true) {

@@ -1,13 +1,13 @@
 /** A ring buffer with independent read cursors. Invariants: M5 (total size is bounded, but the newest item is always
  * kept). PURE. */
-export interface Piece<A> {
+export interface Chunk<A> {
   readonly value: A
   readonly size: number
   /** The amount added to a reader's `missed` total if this item is evicted before it is read. */
   readonly count: number
 }
 
-interface Kept<A> extends Piece<A> {
+interface Kept<A> extends Chunk<A> {
   /** The sum of all earlier items' counts. */
   readonly before: number
 }
@@ -19,7 +19,7 @@ export interface Cursor {
 
 export class RingBuffer<A> {
   readonly #most: number
-  #pieces: Array<Kept<A>> = []
+  #chunks: Array<Kept<A>> = []
   /** The sequence number of the oldest retained item. */
   #first = 0
   #size = 0
@@ -31,15 +31,15 @@ export class RingBuffer<A> {
 
   /** The cursor after the newest item. */
   get end(): Cursor {
-    return { at: this.#first + this.#pieces.length, count: this.#count }
+    return { at: this.#first + this.#chunks.length, count: this.#count }
   }
 
-  push(piece: Piece<A>): void {
-    this.#pieces.push({ ...piece, before: this.#count })
-    this.#count += piece.count
-    this.#size += piece.size
-    while (this.#size > this.#most && this.#pieces.length > 1) {
-      this.#size -= this.#pieces.shift()?.size ?? 0
+  push(chunk: Chunk<A>): void {
+    this.#chunks.push({ ...chunk, before: this.#count })
+    this.#count += chunk.count
+    this.#size += chunk.size
+    while (this.#size > this.#most && this.#chunks.length > 1) {
+      this.#size -= this.#chunks.shift()?.size ?? 0
       this.#first++
     }
   }
@@ -48,9 +48,9 @@ export class RingBuffer<A> {
    * that were evicted before the reader reached them. */
   next({ at, count }: Cursor): { readonly value: A; readonly cursor: Cursor; readonly missed: number } | undefined {
     const from = Math.max(at, this.#first)
-    const piece = this.#pieces[from - this.#first]
-    if (piece === undefined) return undefined
-    const cursor = { at: from + 1, count: piece.before + piece.count }
-    return { value: piece.value, cursor, missed: piece.before - count }
+    const chunk = this.#chunks[from - this.#first]
+    if (chunk === undefined) return undefined
+    const cursor = { at: from + 1, count: chunk.before + chunk.count }
+    return { value: chunk.value, cursor, missed: chunk.before - count }
   }
 }

@@ -12,12 +12,12 @@ import * as PeerClient from "../../cluster/PeerClient.ts"
 import type * as ClusterView from "../../cluster/state/ClusterView.ts"
 import * as CallHistogram from "../../functions/protocol/CallHistogram.ts"
 import type * as Peers from "../../peers/Peers.ts"
-import { FigureBook, maxNames, StatsRpc } from "./StatsRpc.ts"
+import { maxNames, StatsRpc, StatsStore } from "./StatsRpc.ts"
 
-export class Figures extends Context.Service<Figures, {
+export class Stats extends Context.Service<Stats, {
   /** Returns statistics for the named functions, omitting those that were never called. */
   readonly of: (names: ReadonlyArray<string>) => Effect.Effect<ReadonlyMap<string, CallHistogram.Sum>>
-}>()("shoal/telemetry/stats/Figures") {}
+}>()("shoal/telemetry/stats/Stats") {}
 
 const requestTimeout = "1 second"
 /** How long to wait for peers before using cached values. */
@@ -31,7 +31,7 @@ interface PeerStats {
 
 const make = Effect.gen(function*() {
   const cluster = yield* ClusterManager
-  const local = yield* FigureBook
+  const local = yield* StatsStore
   const { call } = yield* PeerClient.make(StatsRpc)
   const scope = yield* Effect.scope
   const cache = new Map<string, PeerStats>()
@@ -78,7 +78,7 @@ const make = Effect.gen(function*() {
     }
     return new Map(all.read().map((tally) => [tally.name, CallHistogram.sum(tally)]))
   })
-  return Figures.of({ of })
+  return Stats.of({ of })
 })
 
-export const layer: Layer.Layer<Figures, never, ClusterManager | FigureBook | Peers.Peers> = Layer.effect(Figures, make)
+export const layer: Layer.Layer<Stats, never, ClusterManager | StatsStore | Peers.Peers> = Layer.effect(Stats, make)

@@ -12,7 +12,7 @@ import type { Histograms } from "../../functions/protocol/CallHistogram.ts"
 export const maxNames = 1000
 
 /** Statistics for the calls that entered the cluster through this node. */
-export class FigureBook extends Context.Service<FigureBook, Histograms>()("shoal/telemetry/stats/FigureBook") {}
+export class StatsStore extends Context.Service<StatsStore, Histograms>()("shoal/telemetry/stats/StatsStore") {}
 
 const Tally = Schema.Struct({
   name: Schema.String,
@@ -28,9 +28,9 @@ export class StatsRpc extends RpcGroup.make(
   })
 ) {}
 
-export const layer: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof StatsRpc>>, never, FigureBook> = StatsRpc.toLayer(
+export const layer: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof StatsRpc>>, never, StatsStore> = StatsRpc.toLayer(
   Effect.gen(function*() {
-    const book = yield* FigureBook
-    return StatsRpc.of({ CallFigures: ({ names }) => Effect.sync(() => book.read(names)) })
+    const store = yield* StatsStore
+    return StatsRpc.of({ CallFigures: ({ names }) => Effect.sync(() => store.read(names)) })
   })
 )

@@ -123,7 +123,7 @@ export const body = (
     actions.push(...kinds[Prng.below(random, kinds.length)]?.(random, nodes, begin, end) ?? [])
   }
   const last = Math.max(within, ...actions.map(({ at }) => at)) + second
-  actions.push(...calm(nodes, last))
+  actions.push(...recover(nodes, last))
   return { network: network(random), actions, duration: last, converges: true }
 }
 
@@ -165,11 +165,11 @@ export const deliveries = (
   }
   const duration = Math.max(...actions.map(({ at }) => at)) + second
   const network = { ...Plan.calm, loss: maybe(random, 0.5, between(random, 0, 0.15)), duplicate: 0.02, reorder: 0.1 }
-  return { network, actions: [...actions, ...calm(nodes, duration)], duration, converges: true, delivers: true }
+  return { network, actions: [...actions, ...recover(nodes, duration)], duration, converges: true, delivers: true }
 }
 
 /** Repairs any remaining faults and restarts crashed members. */
-const calm = (nodes: number, at: number): ReadonlyArray<Plan.Action> => {
+const recover = (nodes: number, at: number): ReadonlyArray<Plan.Action> => {
   const all = Array.from({ length: nodes }, (_, node) => node)
   return [
     { _tag: "Heal", at },

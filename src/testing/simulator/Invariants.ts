@@ -16,12 +16,12 @@ export interface Violation {
   readonly what: string
 }
 
-/** The latest state that one member has recorded for another member's process. */
+/** An observer's latest view of a peer. */
 interface ObservedState {
   readonly bootId: number
   readonly incarnation: number
   readonly rank: number
-  /** The time after which the recording member may forget this state, on that member's clock. */
+  /** When the observer may drop this entry, by its own clock. */
   readonly until: number
 }
 
@@ -30,12 +30,12 @@ interface ProcessState {
   readonly node: SimNode.SimNode
   readonly swim: Swim.Swim
   readonly held: Map<Member.MemberId, ObservedState>
-  own: number
-  /** The period in which each active peer was last probed, keyed by its row in the member table, oldest first. Only the
-   * first `maxProbers` members track this. */
+  incarnation: number
+  /** Maps each active peer's table row to the period of its last probe, oldest first. Undefined for all but the first
+   * `maxProbers` members. */
   readonly probed: Map<number, { period: number; readonly bootId: number }> | undefined
   period: number
-  most: number
+  maxPeers: number
   current: unknown
   steps: number
 }
@@ -77,10 +77,10 @@ export class Invariants implements Observer {
       node,
       swim,
       held: new Map(),
-      own: 0,
+      incarnation: 0,
       probed: node.index < maxProbers ? new Map() : undefined,
       period: 0,
-      most: 0,
+      maxPeers: 0,
       current: undefined,
       steps: 0
     }
@@ -89,10 +89,10 @@ export class Invariants implements Observer {
   readonly onStep = (node: SimNode.SimNode, swim: Swim.Swim): void => {
     const watch = this.watches[node.index]
     if (watch === undefined) return
-    if (swim.incarnation < watch.own) {
-      this.violate("M2", `${node.id} lowered its own incarnation from ${watch.own} to ${swim.incarnation}`)
+    if (swim.incarnation < watch.incarnation) {
+      this.violate("M2", `${node.id} lowered its own incarnation from ${watch.incarnation} to ${swim.incarnation}`)
     }
-    watch.own = swim.incarnation
+    watch.incarnation = swim.incarnation
     const { journal } = swim.table
     if (journal !== undefined && journal.length > 0) {
       for (const row of journal) this.onChange(watch, row)
@@ -142,7 +142,7 @@ export class Invariants implements Observer {
     if (probed.get(row)?.bootId === bootId) return
     probed.delete(row)
     probed.set(row, { period: watch.period, bootId })
-    watch.most = Math.max(watch.most, swim.table.active)
+    watch.maxPeers = Math.max(watch.maxPeers, swim.table.active)
   }
 
   /** At the start of a probe period, checks that no peer has gone too long without being probed (M3). */
@@ -151,18 +151,18 @@ export class Invariants implements Observer {
     const { current } = swim
     watch.current = current
     if (current === undefined || probed === undefined) return
-    // The table's journal records only changes, so it omits the initial members. Start tracking them here.
+    // The initial members never appear as changes, so start tracking them in the first period.
     if (watch.period === 0) Members.forEach(swim.table, (row) => this.onActivity(watch, row))
     watch.period++
     probed.delete(current.row)
     probed.set(current.row, { period: watch.period, bootId: current.bootId })
     for (const [row, { period }] of probed) {
       const waited = watch.period - period
-      if (waited > 2 * watch.most - 1) {
+      if (waited > 2 * watch.maxPeers - 1) {
         const { id } = Members.identity(swim.table, row)
         this.violate(
           "M3",
-          `${watch.node.id} has not probed ${id} for ${waited} periods, despite having at most ${watch.most} peers`
+          `${watch.node.id} has not probed ${id} for ${waited} periods, despite having at most ${watch.maxPeers} peers`
         )
         probed.delete(row)
       }

@@ -397,7 +397,7 @@ export class Simulation implements Pipes.World {
     this.onStep(swim, input, out)
     this.steps++
     this.fold(node.index * 16 + out.length)
-    for (const output of out) this.carryOut(node, swim, output)
+    for (const output of out) this.execute(node, swim, output)
     for (const observer of this.observers) observer.onStep?.(node, swim, input)
   }
 
@@ -405,7 +405,7 @@ export class Simulation implements Pipes.World {
     this.trace = Identities.mix(this.trace ^ reduce(this.now), value)
   }
 
-  private carryOut(node: SimNode.SimNode, swim: Swim.Swim, output: Swim.Output): void {
+  private execute(node: SimNode.SimNode, swim: Swim.Swim, output: Swim.Output): void {
     switch (output._tag) {
       case "Send":
         return this.send(node, output.to, output.messages)

@@ -184,17 +184,17 @@ export class Trial {
       }
       return this.end()
     }
-    const calm = simulation.isConverged()
-    if (!calm) this.convergedSince = -1
+    const isConverged = simulation.isConverged()
+    if (!isConverged) this.convergedSince = -1
     else if (this.convergedSince < 0) this.convergedSince = simulation.now
-    const missing = calm ? this.delivery.missing() : undefined
-    if (calm && missing === undefined && (!this.drains || this.queued() === 0)) {
+    const missing = isConverged ? this.delivery.missing() : undefined
+    if (isConverged && missing === undefined && (!this.drains || this.queued() === 0)) {
       this.measures.sample("converged", this.convergedSince - this.over)
       return this.end()
     }
     if (simulation.now < this.bound) return
     const { agreed, views } = this.look()
-    if (!calm) {
+    if (!isConverged) {
       const share = (100 * agreed).toFixed(1)
       this.invariants.violate(
         "M4",

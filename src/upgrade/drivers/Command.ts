@@ -113,7 +113,7 @@ const make = (own: Options): Infrastructure["Service"] => {
   const launch = (launch: Launch) =>
     Effect.gen(function*() {
       if ((yield* list).some(({ id }) => id === launch.id)) return
-      const { entry, program } = launch.installed
+      const { entry, release } = launch.installed
       yield* invoke("launch", {
         ...LaunchEnv.variables(own, launch),
         ...(own.ring === undefined ? {} : { SHOAL_KEY: ClusterKey.format(own.ring.primary().secret) }),
@@ -121,7 +121,7 @@ const make = (own: Options): Infrastructure["Service"] => {
         SHOAL_LAUNCH_ID: launch.id,
         SHOAL_REPLACES: launch.replaces,
         SHOAL_PROGRAM: entry,
-        SHOAL_VERSION: program.version
+        SHOAL_VERSION: release.version
       })
     })
   return LaunchEnv.infrastructure({

@@ -56,14 +56,14 @@ export const imageOf = (
   own: string,
   kind: string
 ): Effect.Effect<string, InfrastructureError> => {
-  const { entry, program } = installed
+  const { entry, release } = installed
   if (entry !== "" && !isFile(entry)) return Effect.succeed(entry)
-  if (Release.isInstalled(program)) return Effect.succeed(own)
+  if (Release.isInstalled(release)) return Effect.succeed(own)
   return Effect.fail(
     new InfrastructureError({
       reason: "unsupported",
       message:
-        `release ${program.version} is not a container image, but ${kind} can only run images: point --releases to an OCI image repository`
+        `release ${release.version} is not a container image, but ${kind} can only run images: point --releases to an OCI image repository`
     })
   )
 }

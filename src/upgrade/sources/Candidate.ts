@@ -8,7 +8,7 @@ export interface Candidate {
   /** If true, the release is installed only when an operator requests this exact version. */
   readonly isManual?: boolean
   /** Resolves the digest and location, which may require network or disk access. */
-  readonly program: Effect.Effect<Release, SourceError>
+  readonly release: Effect.Effect<Release, SourceError>
 }
 
 export interface Offers {

@@ -15,11 +15,11 @@ const digestMismatch = ({ digest, version }: Release, place: string, found: stri
   })
 
 const inspect = (
-  program: Release,
+  release: Release,
   access: NpmSource.Access
 ): Effect.Effect<Package.Package | { readonly image: string }, SourceError> =>
   Effect.gen(function*() {
-    const { digest, location } = program
+    const { digest, location } = release
     const image = OciSource.parse(location)
     if (image !== undefined) {
       const archive = yield* OciSource.fetchArchive({ ...image, environment: access.environment }, digest)
@@ -33,21 +33,21 @@ const inspect = (
       const found = yield* Package.digestOf(bytes)
       return found === digest
         ? yield* Package.unpack(bytes, `${place.origin}${place.pathname}`)
-        : yield* digestMismatch(program, `${place.origin}${place.pathname}`, found)
+        : yield* digestMismatch(release, `${place.origin}${place.pathname}`, found)
     }
     const local = yield* LocalSource.read(location)
-    return local.digest === digest ? local.package : yield* digestMismatch(program, location, local.digest)
+    return local.digest === digest ? local.package : yield* digestMismatch(release, location, local.digest)
   })
 
 /** Returns the release's files or image reference after verifying its digest. */
 export const fetch = (
-  program: Release,
+  release: Release,
   access: NpmSource.Access
 ): Effect.Effect<Package.Package | { readonly image: string }, SourceError> =>
   Effect.tap(
-    inspect(program, access),
+    inspect(release, access),
     (found) =>
-      "image" in found || found.version === program.version ? Effect.void : Effect.fail(Package.malformed(
-        `the package listed as release ${program.version} contains version ${found.version}: correct the version in the release source`
+      "image" in found || found.version === release.version ? Effect.void : Effect.fail(Package.malformed(
+        `the package listed as release ${release.version} contains version ${found.version}: correct the version in the release source`
       ))
   )

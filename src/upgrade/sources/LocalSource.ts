@@ -74,16 +74,16 @@ export const read = (
 
 interface Archive {
   readonly state: string
-  readonly release: Result.Result<Candidate, SourceError>
+  readonly candidate: Result.Result<Candidate, SourceError>
 }
 
 /** Attaches the signature from `PATH.sig`, if that file exists. */
-const attachSignature = (program: Release): Effect.Effect<Release> =>
+const attachSignature = (release: Release): Effect.Effect<Release> =>
   Effect.promise(async () => {
-    const bytes = await readSmall(`${program.location}.sig`, maxSignatureBytes)
+    const bytes = await readSmall(`${release.location}.sig`, maxSignatureBytes)
     return bytes === undefined
-      ? program
-      : { ...program, signature: Signature.textOf(bytes) }
+      ? release
+      : { ...release, signature: Signature.textOf(bytes) }
   })
 
 export const make = (source: string): List => {
@@ -94,7 +94,7 @@ export const make = (source: string): List => {
     if (former?.state === state) return Effect.succeed(former)
     return Effect.map(Effect.result(identify(path)), (result) => ({
       state,
-      release: Result.map(result, (program) => ({ version: program.version, program: attachSignature(program) }))
+      candidate: Result.map(result, (release) => ({ version: release.version, release: attachSignature(release) }))
     }))
   }
 
@@ -105,8 +105,8 @@ export const make = (source: string): List => {
         const manifest = await readSmall(Path.join(own, "package.json"), Package.maxManifest)
         const version = manifest === undefined ? undefined : Package.describe(manifest)?.version
         if (version === undefined) continue
-        const program = Effect.flatMap(read(own), ({ digest }) => attachSignature({ version, digest, location: own }))
-        return { version, program }
+        const release = Effect.flatMap(read(own), ({ digest }) => attachSignature({ version, digest, location: own }))
+        return { version, release }
       }
       return undefined
     })
@@ -132,13 +132,13 @@ export const make = (source: string): List => {
     for (const path of paths) {
       const stat = yield* Effect.promise(() => Fs.stat(path).catch(() => undefined))
       if (stat?.isDirectory() === true) {
-        const release = yield* folder(path)
-        if (release !== undefined) offers.push(release)
+        const candidate = yield* folder(path)
+        if (candidate !== undefined) offers.push(candidate)
       } else if (stat?.isFile() === true && (isArchive(path) || path === source)) {
         const inspected = yield* archive(path, `${stat.ino} ${stat.size} ${stat.mtimeMs}`)
         seen.set(path, inspected)
-        if (inspected.release._tag === "Success") offers.push(inspected.release.success)
-        else problems.push(inspected.release.failure)
+        if (inspected.candidate._tag === "Success") offers.push(inspected.candidate.success)
+        else problems.push(inspected.candidate.failure)
       }
     }
     archives = seen

@@ -54,7 +54,7 @@ export const make = (url: string, network: Network): List => {
     const moved = response.url === url ? releases : Result.getOrElse(read(response.bytes, response.url), () => releases)
     const offers = releases.map(({ digest, signature, url, version }, index) => ({
       version,
-      program: Effect.map(
+      release: Effect.map(
         locate({ configured: url, redirected: moved[index]?.url }, network),
         (location) => ({ version, digest, location, ...(signature === undefined ? {} : { signature }) })
       )

@@ -116,7 +116,7 @@ const resolveRelease = (
 export const make = (name: string, environment: NpmConfig.Environment): List => {
   const access = { environment, npmPackage: name }
   const ask = Http.makeCachingClient()
-  const programs = new Map<string, Release>()
+  const releases = new Map<string, Release>()
   return Effect.gen(function*() {
     const config = yield* loadConfig(environment)
     const registry = NpmConfig.registryOf(config, name)
@@ -149,17 +149,17 @@ export const make = (name: string, environment: NpmConfig.Environment): List => 
     ))
     const offers = published.map((one) => {
       const key = `${one.version} ${one.integrity} ${one.tarball}`
-      const program = Effect.suspend(() => {
-        const known = programs.get(key)
+      const release = Effect.suspend(() => {
+        const known = releases.get(key)
         return known === undefined
           ? Effect.tap(resolveRelease(one, access), (found) =>
             Effect.sync(() => {
-              if (programs.size >= maxCached) programs.clear()
-              programs.set(key, found)
+              if (releases.size >= maxCached) releases.clear()
+              releases.set(key, found)
             }))
           : Effect.succeed(known)
       })
-      return { version: one.version, isManual: one.isStaged, program }
+      return { version: one.version, isManual: one.isStaged, release }
     })
     return { offers, problems: [] }
   })

@@ -84,7 +84,7 @@ export const make = (place: OciRegistry.Place): List => {
       const version = Policy.textOf(tag)
       return Option.isNone(version) ? [] : [{
         version: version.value,
-        program: Effect.map(digestOf(registry, repository, tag), (digest): Release => ({
+        release: Effect.map(digestOf(registry, repository, tag), (digest): Release => ({
           version: version.value,
           digest,
           location: `oci://${host}/${repository}@${digest}`

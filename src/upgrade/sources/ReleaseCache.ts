@@ -29,12 +29,12 @@ const attempt = <A>(folder: string, run: () => Promise<A>): Effect.Effect<A, Sou
   })
 
 /** Returns the release if it is already installed. */
-export const find = (folder: string, program: Release): Effect.Effect<Installed | undefined> =>
+export const find = (folder: string, release: Release): Effect.Effect<Installed | undefined> =>
   Effect.promise(async () => {
-    const own = Path.join(folder, nameOf(program))
+    const own = Path.join(folder, nameOf(release))
     const manifest = await Fs.readFile(Path.join(own, "package.json")).catch(() => undefined)
     const described = manifest === undefined ? undefined : Package.describe(manifest)
-    return described === undefined ? undefined : { program, entry: Path.join(own, described.entry) }
+    return described === undefined ? undefined : { release, entry: Path.join(own, described.entry) }
   })
 
 const write = async (folder: string, files: ReadonlyArray<Package.File>): Promise<void> => {
@@ -65,12 +65,12 @@ const remove = (folder: string): Promise<void> => Fs.rm(folder, { recursive: tru
 
 export const install = (
   folder: string,
-  program: Release,
+  release: Release,
   { entry, files }: Package.Package
 ): Effect.Effect<Installed, SourceError> =>
   Effect.gen(function*() {
     const now = yield* Clock.currentTimeMillis
-    const target = Path.join(folder, nameOf(program))
+    const target = Path.join(folder, nameOf(release))
     const temporary = Path.join(folder, `${unfinished}${randomBytes(8).toString("hex")}`)
     yield* attempt(folder, async () => {
       await DataDirectory.make(folder)
@@ -82,14 +82,14 @@ export const install = (
       })
       await DataDirectory.sync(folder)
     }).pipe(Effect.uninterruptible, Effect.ensuring(Effect.promise(() => remove(temporary).catch(() => undefined))))
-    return { program, entry: Path.join(target, entry) }
+    return { release, entry: Path.join(target, entry) }
   })
 
-/** Deletes all cached releases except `programs`. Releases are matched by version, because a node does not know the
+/** Deletes all cached releases except `releases`. Releases are matched by version, because a node does not know the
  * digest of the release that it runs. */
-export const keep = (folder: string, programs: ReadonlyArray<Release>): Effect.Effect<void> =>
+export const keep = (folder: string, releases: ReadonlyArray<Release>): Effect.Effect<void> =>
   Effect.promise(async () => {
-    const kept = new Set(programs.map(({ version }) => version))
+    const kept = new Set(releases.map(({ version }) => version))
     for (const name of await Fs.readdir(folder).catch((): ReadonlyArray<string> => [])) {
       const version = /^(\d.*)-[0-9a-f]{16}$/.exec(name)?.[1]
       if (version !== undefined && !kept.has(version)) await remove(Path.join(folder, name)).catch(() => undefined)

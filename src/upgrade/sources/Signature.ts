@@ -35,9 +35,9 @@ export const textOf = (bytes: Uint8Array): string =>
 
 const refuse = (text: string) => Result.fail(new SourceError({ reason: "signature", message: text }))
 
-export const check = (program: Release, key: KeyObject | undefined): Result.Result<Release, SourceError> => {
-  if (key === undefined) return Result.succeed(program)
-  const { signature, version } = program
+export const check = (release: Release, key: KeyObject | undefined): Result.Result<Release, SourceError> => {
+  if (key === undefined) return Result.succeed(release)
+  const { signature, version } = release
   if (signature === undefined) {
     return refuse(
       `release ${version} is not signed, but --release-key requires a signature: sign the release (npm and OCI releases need a release.json to hold the signature), ` +
@@ -45,8 +45,8 @@ export const check = (program: Release, key: KeyObject | undefined): Result.Resu
     )
   }
   const bytes = Buffer.from(signature, "base64")
-  const isSigned = ["\n", ""].some((end) => verify(null, Buffer.from(message(program) + end), key, bytes))
-  return isSigned ? Result.succeed(program) : refuse(
+  const isSigned = ["\n", ""].some((end) => verify(null, Buffer.from(message(release) + end), key, bytes))
+  return isSigned ? Result.succeed(release) : refuse(
     `the signature of release ${version} does not match its version and digest, or was made with another key: sign the release again, ` +
       "or correct --release-key"
   )

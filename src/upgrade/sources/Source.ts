@@ -100,22 +100,22 @@ const make = (settings: Settings): Effect.Effect<ReleaseSource["Service"], Sourc
     const { environment = process.env, folder, key, policy } = settings
     const { isRemote, list, name } = formOf(settings)
     const publicKey = key === undefined ? undefined : yield* keyOf(key)
-    const verify = (program: Release) => Effect.fromResult(Signature.check(program, publicKey))
+    const verify = (release: Release) => Effect.fromResult(Signature.check(release, publicKey))
 
     const choose = (pick: (offers: ReadonlyArray<Candidate>) => ReadonlyArray<Candidate>) =>
       Effect.flatMap(
         list,
-        ({ offers, problems }) => firstOf(pick(offers).map(({ program }) => Effect.flatMap(program, verify)), problems)
+        ({ offers, problems }) => firstOf(pick(offers).map(({ release }) => Effect.flatMap(release, verify)), problems)
       )
 
-    const install = Effect.fnUntraced(function*(program: Release): Effect.fn.Return<Installed, SourceError> {
-      yield* verify(program)
-      const installed = yield* ReleaseCache.find(folder, program)
+    const install = Effect.fnUntraced(function*(release: Release): Effect.fn.Return<Installed, SourceError> {
+      yield* verify(release)
+      const installed = yield* ReleaseCache.find(folder, release)
       if (installed !== undefined) return installed
-      const found = yield* Download.fetch(program, { environment, npmPackage: npmPackageOf(settings.source) })
+      const found = yield* Download.fetch(release, { environment, npmPackage: npmPackageOf(settings.source) })
       return "image" in found
-        ? { program, entry: found.image }
-        : yield* ReleaseCache.install(folder, program, found)
+        ? { release, entry: found.image }
+        : yield* ReleaseCache.install(folder, release, found)
     })
 
     return ReleaseSource.of({
@@ -125,7 +125,7 @@ const make = (settings: Settings): Effect.Effect<ReleaseSource["Service"], Sourc
         choose((offers) => Policy.allowed(offers.filter(({ isManual }) => isManual !== true), { policy, running })),
       find: (version) => choose((offers) => Policy.named(offers, version)),
       install,
-      keep: (programs) => ReleaseCache.keep(folder, programs)
+      keep: (releases) => ReleaseCache.keep(folder, releases)
     })
   })
 

@@ -113,7 +113,7 @@ const start = () => {
           options: schedules.length > 0 ? { schedules } : {}
         })
       ),
-    progress: () => ScheduleRecord.read(cluster.partsOf("c").ledger.state, "report")?.schedules
+    progress: () => ScheduleRecord.read(cluster.partsOf("c").recordStore.state, "report")?.schedules
   }
 }
 

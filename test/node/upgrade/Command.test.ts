@@ -70,7 +70,7 @@ const launching = (entry: string) => (id: string, replaces: string): Launch => (
   id,
   replaces,
   name: `${replaces}.b`,
-  installed: { entry, program: { version: "9.9.9", digest: `sha256:${"0".repeat(64)}`, location: "here" } }
+  installed: { entry, release: { version: "9.9.9", digest: `sha256:${"0".repeat(64)}`, location: "here" } }
 })
 
 describe("nodes that a command starts", () => {

@@ -78,7 +78,7 @@ const launching = (entry: string) => (id: string, replaces: string): Launch => (
   id,
   replaces,
   name: `${replaces}.b`,
-  installed: { entry, program: { version: "9.9.9", digest: `sha256:${"0".repeat(64)}`, location: "oci://here/shoal" } }
+  installed: { entry, release: { version: "9.9.9", digest: `sha256:${"0".repeat(64)}`, location: "oci://here/shoal" } }
 })
 
 const replicas = (name: string): unknown => server?.deployments.get(name)?.spec.replicas

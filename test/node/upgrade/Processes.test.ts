@@ -82,7 +82,7 @@ const launching = (entry: string) => (id: string, replaces: string): Launch => (
   name: Processes.successor(replaces),
   installed: {
     entry,
-    program: { version: "9.9.9", digest: `sha256:${"0".repeat(64)}`, location: "here" }
+    release: { version: "9.9.9", digest: `sha256:${"0".repeat(64)}`, location: "here" }
   }
 })
 

@@ -210,7 +210,7 @@ class ControlTrial {
   }
 
   private liveIn({ services }: Process, name: string): string | undefined {
-    const record = services?.parts.ledger.get(name)
+    const record = services?.parts.recordStore.get(name)
     return record === undefined ? undefined : CatalogState.current(record, "live")?.version
   }
 
@@ -329,7 +329,7 @@ class ControlTrial {
   }
 
   private has({ services }: Process, { name, version }: Deploy): boolean {
-    const record = services?.parts.ledger.get(name)
+    const record = services?.parts.recordStore.get(name)
     return record !== undefined && version !== undefined && CatalogState.manifestOf(record, version) !== undefined
   }
 
@@ -356,10 +356,10 @@ class ControlTrial {
     const [wrong] = checks.wrongRoutes()
     if (wrong !== undefined) return `R5: the master does not know that ${wrong}`
     const digests = this.ready().map(({ id, services }) =>
-      `${id} ${services === undefined ? "" : CatalogState.digest(services.parts.ledger.state).slice(0, 8)}`
+      `${id} ${services === undefined ? "" : CatalogState.digest(services.parts.recordStore.state).slice(0, 8)}`
     )
     if (new Set(digests.map((text) => text.split(" ")[1])).size > 1) return `R4: catalogs differ: ${digests.join(", ")}`
-    const pending = this.ready().find(({ services }) => (services?.parts.ledger.pending.length ?? 0) > 0)
+    const pending = this.ready().find(({ services }) => (services?.parts.recordStore.pending.length ?? 0) > 0)
     return pending === undefined ? undefined : `R4: ${pending.id} has changes prepared that nobody ends`
   }
 

@@ -173,10 +173,10 @@ export const manager = (
 })
 
 /** Injects the `no-stamp` mutant. */
-export const stamps = (ledger: RecordStore, mutant: Mutant | undefined): void => {
+export const stamps = (recordStore: RecordStore, mutant: Mutant | undefined): void => {
   if (mutant !== "no-stamp") return
   let sequence = 1_000_000
-  ledger.nextStamp = (epoch, master) => ({ epoch, sequence: --sequence, master })
+  recordStore.nextStamp = (epoch, master) => ({ epoch, sequence: --sequence, master })
 }
 
 /** Injects the `no-fsync` mutant. */

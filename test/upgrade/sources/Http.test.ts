@@ -26,8 +26,8 @@ const started = Effect.gen(function*() {
     const source = yield* Sources.of(`${server.origin}/release.json`, root, {
       environment: { HOME: root, ...environment }
     })
-    const { program } = yield* source.install(Option.getOrThrow(yield* source.newest("1.0.0")))
-    return new URL(program.location).pathname
+    const { release } = yield* source.install(Option.getOrThrow(yield* source.newest("1.0.0")))
+    return new URL(release.location).pathname
   })
   return { server, archive, list, pages, install }
 })

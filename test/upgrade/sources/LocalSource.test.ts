@@ -21,10 +21,10 @@ describe("a local source", () => {
       assert.strictEqual(Sources.versionIn(yield* source.newest("1.0.0")), "1.10.0")
       assert.strictEqual(Sources.versionIn(yield* source.newest("1.10.0")), "none")
       for (const version of ["1.2.0", "1.9.0", "1.10.0"]) {
-        const program = Option.getOrThrow(yield* source.find(version))
-        const { entry } = yield* source.install(program)
+        const release = Option.getOrThrow(yield* source.find(version))
+        const { entry } = yield* source.install(release)
         assert.strictEqual(spawnSync(process.execPath, [entry], { encoding: "utf8" }).stdout, `${version}\n`)
-        assert.deepStrictEqual(yield* source.install(program), { program, entry })
+        assert.deepStrictEqual(yield* source.install(release), { release, entry })
       }
     }))
 
@@ -35,11 +35,11 @@ describe("a local source", () => {
       const bytes = yield* Packed.pack(Packed.filesOf("1.1.0"))
       Fs.writeFileSync(file, bytes)
       const source = yield* Sources.of(file, root)
-      const program = Option.getOrThrow(yield* source.newest("1.0.0"))
-      assert.strictEqual(program.digest, Packed.digestOf(bytes))
+      const release = Option.getOrThrow(yield* source.newest("1.0.0"))
+      assert.strictEqual(release.digest, Packed.digestOf(bytes))
       Fs.writeFileSync(file, yield* Packed.pack(Packed.filesOf("1.1.0", { description: "another one" })))
       assert.match(
-        yield* Sources.troubleOf(source.install(program)),
+        yield* Sources.troubleOf(source.install(release)),
         /^digest: .*copy the same file to every machine$/
       )
       assert.deepStrictEqual(Fs.readdirSync(root), ["new.tgz"])

@@ -31,12 +31,12 @@ describe("a release.json source", () => {
       pages["/a/release.json"] = {
         body: `\uFEFF${list([{ ...entry, version: "0.9.0" }, entry, { ...entry, version: "3.0.0" }])}`
       }
-      const program = Option.getOrThrow(yield* source.newest("1.0.0"))
-      assert.strictEqual(program.location, `${server.origin}/a/files/new.tgz`)
-      const installed = yield* source.install(program)
+      const release = Option.getOrThrow(yield* source.newest("1.0.0"))
+      assert.strictEqual(release.location, `${server.origin}/a/files/new.tgz`)
+      const installed = yield* source.install(release)
       assert.strictEqual(spawnSync(process.execPath, [installed.entry], { encoding: "utf8" }).stdout, "1.1.0\n")
       const before = server.asked.length
-      assert.deepStrictEqual(yield* source.install(program), installed)
+      assert.deepStrictEqual(yield* source.install(release), installed)
       assert.strictEqual(server.asked.length, before)
     }))
 
@@ -78,9 +78,9 @@ describe("a release.json source", () => {
   it.live("rejects an archive with the wrong digest or version", () =>
     Effect.gen(function*() {
       const { archive, entry, list, pages, root, source } = yield* started
-      const program = Option.getOrThrow(yield* source.newest("1.0.0"))
+      const release = Option.getOrThrow(yield* source.newest("1.0.0"))
       pages["/a/files/new.tgz"] = { body: archive.subarray(1) }
-      assert.match(yield* Sources.troubleOf(source.install(program)), /^digest: /)
+      assert.match(yield* Sources.troubleOf(source.install(release)), /^digest: /)
       pages["/a/files/new.tgz"] = { body: archive }
       pages["/a/release.json"] = { body: list([{ ...entry, version: "1.2.0" }]) }
       const other = Option.getOrThrow(yield* source.newest("1.0.0"))
@@ -115,8 +115,8 @@ describe("a release.json source", () => {
       const { entry, list, server, source } = yield* started
       server.answer = ({ url }) =>
         url === "/there" ? { body: list([entry]) } : { status: 302, headers: { location: "/there" } }
-      const program = Option.getOrThrow(yield* source.newest("1.0.0"))
-      assert.strictEqual(program.location, `${server.origin}/a/files/new.tgz`, "relative to the address that was given")
+      const release = Option.getOrThrow(yield* source.newest("1.0.0"))
+      assert.strictEqual(release.location, `${server.origin}/a/files/new.tgz`, "relative to the address that was given")
       server.asked.length = 0
       server.answer = ({ url }) => ({ status: 302, headers: { location: `${url}x` } })
       assert.match(yield* Sources.troubleOf(source.newest("1.0.0")), /redirects more than 5 times/)

@@ -24,26 +24,26 @@ const view: ClusterView = {
   members: []
 }
 
-const program = Release.installed("1.0.0")
+const release = Release.installed("1.0.0")
 const plan = { shares: [1000], holdMs: 1000, calls: 10, byHand: false, deadlineMs: 60_000 }
 
 export interface Master {
-  readonly platform: () => UpgradeRecord.UpgradeRecord
+  readonly record: () => UpgradeRecord.UpgradeRecord
   /** The skipped delays, in milliseconds. */
   readonly pauses: ReadonlyArray<number>
 }
 
 /** Runs a master on version 1.0.0 until the scope closes. */
 export const of = Effect.fnUntraced(function*(source: ReleaseSource["Service"]) {
-  let platform = UpgradeRecord.empty
+  let record = UpgradeRecord.empty
   const pauses: Array<number> = []
   const book: UpgradeStore = {
-    read: Effect.sync(() => platform),
+    read: Effect.sync(() => record),
     refresh: Effect.void,
     update: (change) =>
       Effect.suspend(() => {
-        const after = change(platform)
-        if (Result.isSuccess(after)) platform = after.success
+        const after = change(record)
+        if (Result.isSuccess(after)) record = after.success
         return Effect.fromResult(after)
       }),
     nodes: Effect.succeed([]),
@@ -56,10 +56,10 @@ export const of = Effect.fnUntraced(function*(source: ReleaseSource["Service"]) 
   }
   yield* Effect.forkScoped(Effect.provide(Coordinator.pollSource(book, { announce: false, plan }), [
     Layer.mock(ClusterManager, { view: Effect.succeed(view) }),
-    Layer.mock(LocalNode, { name: "a", version: "1.0.0", installed: { program, entry: "" }, launch: undefined }),
+    Layer.mock(LocalNode, { name: "a", version: "1.0.0", installed: { release, entry: "" }, launch: undefined }),
     Layer.succeed(ReleaseSource, { ...source, pauseMs }),
     Logger.layer([])
   ]))
-  const master: Master = { platform: () => platform, pauses }
+  const master: Master = { record: () => record, pauses }
   return master
 })

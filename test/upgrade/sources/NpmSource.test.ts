@@ -43,11 +43,11 @@ describe("releases in an npm registry", () => {
     Effect.gen(function*() {
       const { archive, published, server, source, versions } = yield* started
       versions["1.11.0"] = { ...published, deprecated: "does not start" }
-      const program = Option.getOrThrow(yield* source.newest("1.0.0"))
-      assert.deepStrictEqual([program.version, program.digest], ["1.10.0", Packed.digestOf(archive)])
-      assert.deepStrictEqual(yield* source.newest("1.0.0"), Option.some(program))
+      const release = Option.getOrThrow(yield* source.newest("1.0.0"))
+      assert.deepStrictEqual([release.version, release.digest], ["1.10.0", Packed.digestOf(archive)])
+      assert.deepStrictEqual(yield* source.newest("1.0.0"), Option.some(release))
       assert.deepStrictEqual(server.asked.map(({ url }) => url), ["/npm/shoal", "/npm/shoal/-/shoal.tgz", "/npm/shoal"])
-      assert.isTrue(Fs.existsSync((yield* source.install(program)).entry))
+      assert.isTrue(Fs.existsSync((yield* source.install(release)).entry))
     }))
 
   it.live("are rejected on an integrity mismatch", () =>

@@ -55,15 +55,15 @@ describe("releases in an OCI registry", () => {
   it.live("are chosen after the last page, looked up without being fetched, and installed by digest", () =>
     Effect.gen(function*() {
       const { digest, paths, server, source } = yield* started
-      const program = Option.getOrThrow(yield* source.newest("1.0.0"))
-      assert.deepStrictEqual(program, {
+      const release = Option.getOrThrow(yield* source.newest("1.0.0"))
+      assert.deepStrictEqual(release, {
         version: "1.10.0",
         digest,
         location: `oci://${server.host}/team/shoal@${digest}`
       })
       const list = "GET /v2/team/shoal/tags/list"
       assert.deepStrictEqual(paths(), [list, list, list, "HEAD /v2/team/shoal/manifests/1.10.0"])
-      const { entry } = yield* source.install(program)
+      const { entry } = yield* source.install(release)
       assert.strictEqual(spawnSync(process.execPath, [entry], { encoding: "utf8" }).stdout, "1.10.0\n")
     }))
 
@@ -73,19 +73,19 @@ describe("releases in an OCI registry", () => {
       state.heads = false
       state.manifest = bytesOf({ config: { mediaType: "application/vnd.oci.image.config.v1+json" }, layers: [] })
       const digest = Packed.digestOf(state.manifest)
-      const program = Option.getOrThrow(yield* source.newest("1.0.0"))
-      assert.strictEqual(program.digest, digest)
-      assert.strictEqual((yield* source.install(program)).entry, `${server.host}/team/shoal@${digest}`)
+      const release = Option.getOrThrow(yield* source.newest("1.0.0"))
+      assert.strictEqual(release.digest, digest)
+      assert.strictEqual((yield* source.install(release)).entry, `${server.host}/team/shoal@${digest}`)
     }))
 
   it.live("are rejected on a digest mismatch", () =>
     Effect.gen(function*() {
       const { root, source, state } = yield* started
-      const program = Option.getOrThrow(yield* source.newest("1.0.0"))
+      const release = Option.getOrThrow(yield* source.newest("1.0.0"))
       state.archive = yield* Packed.pack(Packed.filesOf("1.10.0", { description: "another one" }))
-      assert.match(yield* Sources.troubleOf(source.install(program)), /^digest: .* sent content that does not match/)
+      assert.match(yield* Sources.troubleOf(source.install(release)), /^digest: .* sent content that does not match/)
       state.manifest = bytesOf({})
-      assert.match(yield* Sources.troubleOf(source.install(program)), /^digest: .* sent content that does not match/)
+      assert.match(yield* Sources.troubleOf(source.install(release)), /^digest: .* sent content that does not match/)
       assert.deepStrictEqual(Fs.readdirSync(root), [])
     }))
 

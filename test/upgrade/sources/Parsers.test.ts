@@ -102,8 +102,8 @@ const parsers: Readonly<Record<string, readonly [corpus: ReadonlyArray<unknown>,
     (text) => {
       const key = Signature.keyOf(text)
       if (key === undefined) return "refused"
-      const program = { version: "1.0.0", digest: `sha256:${sha256}`, location: "", signature: text.slice(0, 88) }
-      assert.strictEqual(Signature.check(program, key)._tag, "Failure")
+      const release = { version: "1.0.0", digest: `sha256:${sha256}`, location: "", signature: text.slice(0, 88) }
+      assert.strictEqual(Signature.check(release, key)._tag, "Failure")
       return "taken"
     }
   ]

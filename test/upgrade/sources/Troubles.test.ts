@@ -74,16 +74,16 @@ for (const kind of Object.keys(kinds) as ReadonlyArray<keyof typeof kinds>) {
           server.answer = answer
           const master = yield* Master.of(source)
           yield* Effect.promise(() => waitUntil("four looks", () => master.pauses.length >= 4))
-          assert.match(master.platform().problem ?? "", reason)
-          assert.isUndefined(master.platform().upgrade)
+          assert.match(master.record().problem ?? "", reason)
+          assert.isUndefined(master.record().upgrade)
           const [first = 0, ...later] = master.pauses.slice(0, 4)
           assert.isAtLeast(first, Math.max(60_000, least))
           if (least === 0) assert.isTrue(later.every((pause, i) => pause > 1.5 * (master.pauses[i] ?? 0)))
           assert.deepStrictEqual(Fs.readdirSync(root), [])
           server.answer = healthy
-          const begun = () => master.platform().upgrade?.program.version
+          const begun = () => master.record().upgrade?.program.version
           assert.strictEqual(yield* Effect.promise(() => waitUntil("the release", begun)), "1.1.0")
-          assert.isUndefined(master.platform().problem)
+          assert.isUndefined(master.record().problem)
         }))
     }
 
