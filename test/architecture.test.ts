@@ -62,6 +62,24 @@ const examples: ReadonlyArray<Example> = [
     ]
   },
   {
+    rule: Architecture.cycles,
+    holds: "no imports form a cycle",
+    bad: [
+      { "src/swim/A.ts": `import "./B.ts"`, "src/swim/B.ts": `import "./A.ts"` },
+      { "src/swim/A.ts": `import "./B.ts"`, "src/swim/B.ts": `import type { A } from "./A.ts"` },
+      { "src/swim/A.ts": `import "./B.ts"`, "src/swim/B.ts": `type A = import("./A.ts").A` },
+      {
+        "src/swim/A.ts": `const b = () => import("./B.ts")`,
+        "src/swim/B.ts": `export * from "./C.ts"`,
+        "src/swim/C.ts": `import "./A.ts"`
+      }
+    ],
+    good: [
+      { "src/swim/A.ts": `import "./B.ts"\nimport "./C.ts"`, "src/swim/B.ts": `import "./C.ts"`, "src/swim/C.ts": "" },
+      { "src/os/A.ts": `new URL("./AMain.ts", import.meta.url)`, "src/os/AMain.ts": `import "./A.ts"` }
+    ]
+  },
+  {
     rule: Architecture.knownFolders,
     holds: "src contains only known directories",
     bad: [{ "src/extra/Noun.ts": "" }, { "src/Noun.ts": "" }],

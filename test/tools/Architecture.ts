@@ -98,6 +98,26 @@ export const direction: Rule = eachImport(({ file, lazy, specifier }) => {
   return to === "" || folders.indexOf(to) > folders.indexOf(from) ? `${from} comes before ${to}` : undefined
 })
 
+/** Forbids import cycles, including those that exist only in types or through `import()`. A module may still refer to
+ * the `*Main.ts` file of a thread or process that it starts. */
+export const cycles: Rule = (files) => {
+  const found: Array<string> = []
+  const visited = new Set<string>()
+  const visit = (file: string, path: ReadonlyArray<string>): void => {
+    if (path.includes(file)) {
+      found.push(`${file}: an import cycle: ${[...path.slice(path.indexOf(file)), file].join(" -> ")}`)
+    }
+    if (visited.has(file)) return
+    visited.add(file)
+    const targets = parse(files.get(file) ?? "").imports
+      .filter(({ lazy, specifier }) => !(lazy && specifier.endsWith("Main.ts")))
+      .flatMap(({ specifier }) => resolve(file, specifier) ?? [])
+    for (const target of new Set(targets)) visit(target, [...path, file])
+  }
+  for (const [file] of inSrc(files)) visit(file, [])
+  return found
+}
+
 export const knownFolders: Rule = (files) =>
   inSrc(files).flatMap(([file]) => {
     const folder = folderOf(file)
