@@ -4,6 +4,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
 import * as Rpc from "effect/rpc/Rpc"
+import type { RpcClientError } from "effect/rpc/RpcClientError"
 import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
@@ -68,7 +69,9 @@ const run = <A, E>(use: (client: Client, net: SimNet) => Effect.Effect<A, E>): A
 
 const failure = (id: string, tag: "Ping" | "Reject" | "Die" | "Interrupt" | "Hang" | "Added") =>
   run(({ call }) =>
-    Effect.flip(call({ id, within: "1 second" }, (client): Effect.Effect<unknown, unknown> => client[tag]()))
+    Effect.flip(
+      call({ id, within: "1 second" }, (client): Effect.Effect<unknown, Rejected | RpcClientError> => client[tag]())
+    )
   )
 
 describe("PeerClient", () => {
@@ -95,12 +98,10 @@ describe("PeerClient", () => {
   })
 
   it("reports a connection that closes during a call", () => {
-    const error = run(({ call }, net) =>
-      Effect.flip(Effect.raceFirst(
-        call({ id: "old" }, (client) => client.Hang()),
-        Effect.sleep(100).pipe(Effect.map(() => net.kill("10.0.0.1")), Effect.andThen(Effect.never))
-      ))
-    )
+    const error = run(({ call }, net) => {
+      net.world.after(100, () => net.kill("10.0.0.1"))
+      return Effect.flip(call({ id: "old" }, (client) => client.Hang()))
+    })
     assert.strictEqual(error.reason, "Closed")
   })
 
