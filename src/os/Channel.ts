@@ -123,7 +123,7 @@ export class Channel<Remote, Local> {
     const id = ++this.#lastId
     const post = isBatched ? this.#postBatched : this.#post
     const call: Call<Remote[Name]> = {
-      cancel: (reason) => void (this.#remove(id) && post(["cancel", id, reason])),
+      cancel: (reason) => this.#remove(id) && post(["cancel", id, reason]),
       stop: () => void (this.#pending.has(id) && post(["cancel", id, undefined]))
     }
     const isFull = isBatched ? this.#batched >= maxBatched : this.#pending.size - this.#batched >= maxPending

@@ -115,7 +115,7 @@ export type Action =
   /** Start the version locally and queue the call. This normally requires a start lease, unless peers have repeatedly
    * refused the call. */
   | { readonly _tag: "Start" }
-  /** Look up warm nodes and, if `lease` is set, request a start lease. */
+  /** Look up warm nodes. `lease` is set if this node would start the version. A lease that goes unused is released. */
   | { readonly _tag: "Locate"; readonly lease: boolean }
   /** Repeat the lookup shortly, because another node is starting the version. */
   | { readonly _tag: "Wait" }

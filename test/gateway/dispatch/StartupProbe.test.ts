@@ -78,7 +78,7 @@ describe("StartupProbe", () => {
     // The third deploy is canceled while queued, so it never starts.
     checks[2]?.end()
     gate.resolve()
-    await Promise.all([0, 1, 3].map((at) => checks[at]?.result))
+    await Promise.all(checks.toSpliced(2, 1).map(({ result }) => result))
     assert.deepStrictEqual(
       executor.started.map(({ version }) => version),
       [0, 1, 3].map((at) => manifests[at]?.version)
