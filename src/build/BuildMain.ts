@@ -179,14 +179,8 @@ const complete = (): void => {
   Fs.copyFileSync(Path.join(root, Entries.launcher), launcher)
   Fs.writeFileSync(Path.join(dist, "package.json"), Published.manifestText(root, "."))
   Fs.writeFileSync(Path.join(dist, Licenses.fileName), Licenses.text())
-  for (
-    const [name, from] of [["LICENSE", "LICENSE"], ["CHANGELOG.md", "CHANGELOG.md"], [
-      "README.md",
-      "docs/package.md"
-    ]] as const
-  ) {
-    Fs.copyFileSync(Path.join(root, from), Path.join(dist, name))
-  }
+  for (const name of ["LICENSE", "CHANGELOG.md", Published.jsonSchema]) Fs.cpSync(inRoot(name), Path.join(dist, name))
+  Fs.copyFileSync(inRoot("docs/package.md"), Path.join(dist, "README.md"))
 }
 
 /** Checks that a function that imports `shoal` bundles into one small file, as `shoal deploy` requires. */
@@ -215,8 +209,9 @@ const judge = async (): Promise<void> => {
   if (messages.some(({ type }) => type !== "suggestion")) throw new Error("publint found mistakes")
 }
 
-Fs.rmSync(dist, { recursive: true, force: true })
-Fs.mkdirSync(dist)
+// Replacing the directory itself would modify the checkout's root, and fail a `tar` that is reading it.
+Fs.mkdirSync(dist, { recursive: true })
+for (const name of Fs.readdirSync(dist)) Fs.rmSync(Path.join(dist, name), { recursive: true })
 await programs()
 indexes()
 for (

@@ -13,6 +13,9 @@ export interface Manifest {
 export const source = (root: string): Manifest =>
   JSON.parse(Fs.readFileSync(Path.join(root, "package.json"), "utf8")) as Manifest
 
+/** The JSON Schema of `function.json`, which has the same path in the checkout and the package. */
+export const jsonSchema = "docs/function.schema.json"
+
 const kept = [
   "name",
   "version",
@@ -59,12 +62,13 @@ export const manifestText = (root: string, builtIn: "." | "dist"): string => {
     ...Object.fromEntries(kept.map((key) => [key, manifest[key]])),
     exports: { ...Object.fromEntries(exports), "./package.json": "./package.json" },
     bin: { shoal: builtIn === "." ? `./${outputName(Entries.launcher)}.js` : `./${Entries.launcher}` },
-    files: builtIn === "." ? ["**/*.js", "**/*.d.ts", "CHANGELOG.md", Licenses.fileName] : [
+    files: builtIn === "." ? ["**/*.js", "**/*.d.ts", "CHANGELOG.md", Licenses.fileName, jsonSchema] : [
       `${builtIn}/**/*.js`,
       `${builtIn}/**/*.d.ts`,
       `${builtIn}/${Licenses.fileName}`,
       Entries.launcher,
-      "CHANGELOG.md"
+      "CHANGELOG.md",
+      jsonSchema
     ]
   }
   return JSON.stringify(published, null, 2) + "\n"

@@ -61,6 +61,7 @@ const install = async (name: string, source: string): Promise<Project> => {
   const project = new Project(Path.join(folder, name))
   await project.install(source, Path.join(import.meta.dirname, name))
   expectVersion(await project.run("npx", ["shoal", "--version"]))
+  Fs.accessSync(Path.join(project.folder, "node_modules/shoal/docs/function.schema.json"))
   project.writePrograms(page)
   return project
 }
