@@ -1,46 +1,33 @@
-/** The test projects. `unit` runs with `npm test`, and `long` takes minutes. `clusters` starts real nodes, one file
- * at a time, and `browser` also opens their dashboard in Chromium. `platforms` uses systemd and containers.
- * `packages` needs the dependencies from `test/packages/run.sh`, and `apps` builds real web frameworks.
- * `suites.ts` runs all of those, while `trials` tests full upgrades with `npm run test:release`.
+/** The test projects. A file's path selects its project:
  *
- * A file's path selects its project: `test/e2e` is `clusters`, `test/browser` is `browser`, `test/platforms` is
- * `platforms`, `*.long.test.ts` and a few slow files are `long`, and the rest are `unit`.
+ * - `smoke` deploys and calls a function on real nodes. `npm test` runs it along with `unit`.
+ * - `clusters` (`test/e2e`) starts real nodes, and `browser` also opens their dashboard in Chromium.
+ * - `alone` has the tests of real nodes that need the CPU to themselves.
+ * - `platforms` uses systemd and containers, and `trials` tests full upgrades on them with `npm run test:release`.
+ * - `packages` needs the dependencies from `test/packages/run.sh`, and `apps` builds real web frameworks.
+ * - Elsewhere, `io` (`*.io.test.ts`) starts processes or opens sockets, `long` (`*.long.test.ts`) runs long
+ *   simulations, and `unit` has the rest.
  *
  * Files in a worker share their modules, so tests must undo any global changes. Each long test file gets its own
  * process, because hundreds of simulated clusters would exhaust the memory of one. */
 import * as Path from "node:path"
-import process from "node:process"
-import { configDefaults, defineConfig, type TestProjectInlineConfiguration } from "vitest/config"
+import { defineConfig, type TestProjectInlineConfiguration } from "vitest/config"
 
 const root = Path.resolve(import.meta.dirname, "..")
 
 /** Catches hung tests only. Wall time is too unreliable on a busy machine to enforce speed. */
 const hangs = 600_000
 
+const smoke = ["test/e2e/Deploy.test.ts"]
+const alone = ["test/e2e/Spin.test.ts"]
 const clusters = ["test/e2e/**/*.test.ts"]
 const browser = ["test/browser/**/*.test.ts"]
 const platforms = ["test/platforms/**/*.test.ts"]
 const packages = ["test/packages/**/*.test.ts"]
 const apps = ["test/apps/*.test.ts"]
 const trials = ["test/platforms/releases/*.trial.ts"]
-const long = [
-  "test/**/*.long.test.ts",
-  "test/cluster/leader/Voters.test.ts",
-  "test/cluster/state/HandoverState.test.ts",
-  "test/examples/Examples.test.ts",
-  "test/executor/Faults.test.ts",
-  "test/fuzz/Fuzz.test.ts",
-  "test/sim/Control.test.ts",
-  "test/upgrade/Releases.test.ts"
-]
-
-/** Slow tests that mostly wait for real timeouts. CI omits them, and `npm run test:all` includes them. */
-const extended = [
-  "test/browser/Memory.test.ts",
-  "test/e2e/{Handover,Leaving,Network,Spin,Struck}.test.ts",
-  "test/platforms/{Container,Systemd}.test.ts"
-]
-const omitted = process.env["SHOAL_EXTENDED_TESTS"] === "off" ? extended : []
+const io = ["test/**/*.io.test.ts"]
+const long = ["test/**/*.long.test.ts"]
 
 const project = (
   name: string,
@@ -54,7 +41,6 @@ const project = (
     testTimeout: hangs,
     hookTimeout: hangs,
     sequence: { groupOrder },
-    exclude: [...configDefaults.exclude, ...omitted],
     ...test
   }
 })
@@ -68,10 +54,14 @@ export default defineConfig({
     projects: [
       project("unit", 0, {
         include: ["test/**/*.test.ts"],
-        exclude: [...clusters, ...browser, ...platforms, ...long, ...packages, ...apps]
+        exclude: [...clusters, ...browser, ...platforms, ...io, ...long, ...packages, ...apps],
+        setupFiles: ["test/tools/NoIo.ts"]
       }),
+      project("smoke", 0, { include: smoke }),
+      project("io", 1, { include: io }),
       project("long", 1, { include: long, isolate: true }),
-      project("clusters", 2, { include: clusters, fileParallelism: false }),
+      project("clusters", 2, { include: clusters, exclude: [...smoke, ...alone], fileParallelism: false }),
+      project("alone", 2, { include: alone, fileParallelism: false }),
       project("browser", 3, { include: browser }),
       project("platforms", 4, { include: platforms, fileParallelism: false }),
       project("packages", 5, { include: packages }),

@@ -1,4 +1,4 @@
-/** The programs of docs/library/tutorial.md are those in `examples`. Their commands are run by `Embedding.long.test.ts`, and in a project with the
+/** The programs of docs/library/tutorial.md are those in `examples`. Their commands are run by `Embedding.io.test.ts`, and in a project with the
  * installed package by `test/install`. */
 import { assert, describe, it } from "@effect/vitest"
 import { readdirSync, readFileSync } from "node:fs"

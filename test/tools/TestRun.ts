@@ -10,11 +10,12 @@ import * as Leftovers from "./Leftovers.ts"
 const root = Path.resolve(import.meta.dirname, "../..")
 
 export interface TestRun {
+  /** A process that is started with these variables belongs to the run. */
+  readonly env: Record<string, string>
   /** Kills and returns the processes that do not exit on their own. */
   readonly leftovers: () => Promise<ReadonlyArray<Leftovers.Process>>
 }
 
-/** Starts a run. Every process spawned from now on belongs to it. */
 export const begin = (): TestRun => {
   const folder = Fs.mkdtempSync(Path.join(Fs.realpathSync(Os.tmpdir()), "shoal-"))
   const guard = spawn(process.execPath, [Path.join(import.meta.dirname, "GuardMain.ts"), folder], {
@@ -22,12 +23,12 @@ export const begin = (): TestRun => {
     stdio: ["pipe", "ignore", "inherit"]
   })
   guard.unref()
-  process.env["TMPDIR"] = folder
   // keep the compile cache between runs
-  process.env["NODE_COMPILE_CACHE"] ??= Path.join(root, "node_modules/.cache/compiled")
+  const compileCache = process.env["NODE_COMPILE_CACHE"] ?? Path.join(root, "node_modules/.cache/compiled")
   // vitest's workers are children of this process and exit later
   const isExpected = ({ parent, pid }: Leftovers.Process) => parent === process.pid || pid === guard.pid
   return {
+    env: { TMPDIR: folder, NODE_COMPILE_CACHE: compileCache },
     leftovers: async () => {
       const left = await Leftovers.wait(folder, isExpected)
       Leftovers.end(left)
@@ -41,6 +42,7 @@ export const render = ({ command, pid }: Leftovers.Process): string => `left beh
 /** The vitest hook, which fails the run if a test leaked a process. */
 export default (): () => Promise<void> => {
   const run = begin()
+  Object.assign(process.env, run.env)
   return async () => {
     const left = await run.leftovers()
     if (left.length > 0) throw new Error(left.map(render).join("\n"))

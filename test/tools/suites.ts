@@ -1,9 +1,13 @@
 /** Runs the named test suites, or all of them: `node test/tools/suites.ts [NAME ...]`.
  *
- * The last line of output is the total: `N passed, N failed`. */
+ * Two lanes run at once, one suite at a time each. The output ends with the failures, the time of each suite, and
+ * the total: `N passed, N failed`. */
 import { spawn } from "node:child_process"
+import * as Fs from "node:fs"
+import * as Os from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
+import { stripVTControlCharacters } from "node:util"
 import * as Summary from "./Summary.ts"
 import * as TestRun from "./TestRun.ts"
 
@@ -11,16 +15,24 @@ interface Suite {
   readonly name: string
   readonly command: string
   readonly args: ReadonlyArray<string>
+  /** The suite does not depend on real time, so it runs at a lower priority than the other lane. */
+  readonly yields?: boolean
+}
+
+interface Result {
+  readonly name: string
+  readonly counts: Summary.Counts
+  readonly seconds: number
+  readonly output: string
 }
 
 const root = Path.resolve(import.meta.dirname, "../..")
 
+const node = (name: string, ...args: ReadonlyArray<string>): Suite => ({ name, command: process.execPath, args })
+
 /** A project in `vitest.config.ts`. */
-const vitest = (name: string): Suite => ({
-  name,
-  command: process.execPath,
-  args: ["node_modules/vitest/vitest.mjs", "run", "--config", "test/vitest.config.ts", "--project", name]
-})
+const vitest = (name: string): Suite =>
+  node(name, "node_modules/vitest/vitest.mjs", "run", "--config", "test/vitest.config.ts", "--project", name)
 
 /** An npm script, counted as one test. */
 const npm = (name: string): Suite => ({ name, command: "npm", args: ["run", name] })
@@ -28,27 +40,36 @@ const npm = (name: string): Suite => ({ name, command: "npm", args: ["run", name
 /** A bash script, counted as one test unless it prints its own summary line. */
 const bash = (name: string, file: string): Suite => ({ name, command: "bash", args: [file] })
 
-const suites: ReadonlyArray<Suite> = [
-  npm("check"),
-  npm("lint"),
-  npm("unused"),
-  { name: "unit", command: "npm", args: ["test"] },
-  vitest("long"),
-  vitest("clusters"),
-  { name: "lifecycle", command: process.execPath, args: ["test/lifecycle/main.ts"] },
-  { name: "lifecycle-real", command: process.execPath, args: ["test/lifecycle/main.ts", "--real"] },
-  vitest("browser"),
-  vitest("platforms"),
-  bash("packages", "test/packages/run.sh"),
-  vitest("apps"),
-  bash("compat-api", "test/compat/api.sh"),
-  bash("compat-cli", "test/compat/cli.sh"),
-  bash("compat-data", "test/compat/data.sh"),
-  bash("compat-old-node", "test/install/old-node.sh"),
-  bash("compat-0.2.0", "test/compat/0.2.0/all.sh"),
-  bash("compat-0.3.0", "test/compat/0.3.0/all.sh"),
-  { name: "install", command: process.execPath, args: ["test/install/main.ts"] }
+const yielding = (suite: Suite): Suite => ({ ...suite, yields: true })
+
+/** The first lane mostly waits for real nodes. It has every suite that builds `dist`, because they share it. */
+const lanes: ReadonlyArray<ReadonlyArray<Suite>> = [
+  [
+    vitest("clusters"),
+    node("lifecycle-real", "test/lifecycle/main.ts", "--real"),
+    vitest("platforms"),
+    vitest("browser"),
+    node("install", "test/install/main.ts")
+  ],
+  [
+    ...[npm("check"), npm("lint"), npm("unused")].map(yielding),
+    yielding({ name: "test", command: "npm", args: ["test"] }),
+    yielding(vitest("long")),
+    yielding(node("lifecycle", "test/lifecycle/main.ts")),
+    vitest("io"),
+    bash("compat-api", "test/compat/api.sh"),
+    bash("compat-cli", "test/compat/cli.sh"),
+    bash("compat-data", "test/compat/data.sh"),
+    bash("compat-old-node", "test/install/old-node.sh"),
+    bash("compat-0.2.0", "test/compat/0.2.0/all.sh"),
+    bash("compat-0.3.0", "test/compat/0.3.0/all.sh"),
+    bash("packages", "test/packages/run.sh"),
+    vitest("apps")
+  ]
 ]
+
+/** Runs once both lanes have finished. */
+const last: ReadonlyArray<Suite> = [vitest("alone")]
 
 /** Scales up the compatibility scripts' timeouts, so that only a hang reaches them. */
 const compatEnv = { SHOAL_COMPAT_PATIENCE: "10" }
@@ -56,48 +77,73 @@ const compatEnv = { SHOAL_COMPAT_PATIENCE: "10" }
 /** The timeout for a hung suite, far above what the slowest one needs. */
 const hangs = 3_600_000
 
-const run = ({ args, command }: Suite): Promise<readonly [end: string, code: number | null]> =>
-  new Promise((resolve) => {
-    const child = spawn(command, args, {
-      cwd: root,
-      stdio: ["ignore", "pipe", "inherit"],
-      env: { ...process.env, ...compatEnv }
-    })
-    const limit = setTimeout(() => child.kill("SIGKILL"), hangs)
-    let end = ""
-    child.stdout.on("data", (part: Buffer) => {
-      process.stdout.write(part)
-      end = (end + part.toString("latin1")).slice(-1000)
-    })
-    child.on("error", (error) => process.stderr.write(`${error.message}\n`))
-    child.on("close", (code) => {
-      clearTimeout(limit)
-      resolve([end, code])
-    })
-  })
+const mostOutput = 4_000_000
+const failureLines = 80
+
+const print = (text: string): void => void process.stdout.write(`${text}\n`)
 
 const named = process.argv.slice(2)
-const unknown = named.filter((name) => !suites.some((suite) => suite.name === name))
+const isNamed = ({ name }: Suite): boolean => named.length === 0 || named.includes(name)
+
+/** With two lanes, a suite's output is held until it ends. */
+const isLive = !lanes.every((lane) => lane.some(isNamed))
+
+const run = async ({ args, command, name, yields }: Suite, testRun: TestRun.TestRun): Promise<Result> => {
+  print(`\n==== ${name}${isLive ? "" : " started"}`)
+  const began = performance.now()
+  const env = { ...process.env, ...compatEnv, ...testRun.env }
+  const child = spawn(command, args, { cwd: root, stdio: ["ignore", "pipe", "pipe"], env })
+  if (yields === true && child.pid !== undefined) Os.setPriority(child.pid, Os.constants.priority.PRIORITY_BELOW_NORMAL)
+  let output = ""
+  let stdoutEnd = ""
+  const record = (text: string): void => {
+    if (isLive) process.stdout.write(text)
+    output = (output + text).slice(-mostOutput)
+  }
+  child.stderr.setEncoding("utf8").on("data", record)
+  child.stdout.setEncoding("utf8").on("data", record).on("data", (text) => stdoutEnd = (stdoutEnd + text).slice(-1000))
+  child.on("error", (error) => record(`${error.message}\n`))
+  const limit = setTimeout(() => child.kill("SIGKILL"), hangs)
+  const code = await new Promise<number | null>((resolve) => child.on("close", resolve))
+  clearTimeout(limit)
+  const left = await testRun.leftovers()
+  for (const one of left) record(`${TestRun.render(one)}\n`)
+  if (!isLive) print(`\n==== ${name}\n${output}`)
+  const counts = Summary.judge(stdoutEnd, left.length > 0 ? 1 : code)
+  return { name, counts, output, seconds: (performance.now() - began) / 1000 }
+}
+
+const runLane = async (lane: ReadonlyArray<Suite>): Promise<ReadonlyArray<Result>> => {
+  const testRun = TestRun.begin()
+  const results: Array<Result> = []
+  for (const suite of lane.filter(isNamed)) results.push(await run(suite, testRun))
+  return results
+}
+
+/** The start of vitest's list of failures, or else the end of the output. */
+const failureOf = (output: string): string => {
+  const lines = stripVTControlCharacters(output).trimEnd().split("\n")
+  const first = lines.findIndex((line) => /^ FAIL |^FAILED/.test(line))
+  return (first < 0 ? lines.slice(-failureLines) : lines.slice(first, first + failureLines)).join("\n")
+}
+
+const names = [...lanes.flat(), ...last].map(({ name }) => name)
+const unknown = named.filter((name) => !names.includes(name))
 if (unknown.length > 0) {
-  process.stderr.write(
-    `suites: no suite ${unknown.join(", ")}; there are ${suites.map(({ name }) => name).join(", ")}\n`
-  )
+  process.stderr.write(`suites: no suite ${unknown.join(", ")}; there are ${names.join(", ")}\n`)
   process.exit(2)
 }
-const testRun = TestRun.begin()
-const results: Array<readonly [name: string, counts: Summary.Counts, seconds: number]> = []
-for (const suite of suites.filter(({ name }) => named.length === 0 || named.includes(name))) {
-  process.stdout.write(`\n==== ${suite.name}\n`)
-  const began = performance.now()
-  const [end, code] = await run(suite)
-  const left = await testRun.leftovers()
-  for (const one of left) process.stdout.write(`${TestRun.render(one)}\n`)
-  results.push([suite.name, Summary.judge(end, left.length > 0 ? 1 : code), (performance.now() - began) / 1000])
+// One lane must not change the checkout's root while the other copies it.
+Fs.mkdirSync(Path.join(root, "dist"), { recursive: true })
+const results = [...(await Promise.all(lanes.map(runLane))).flat(), ...await runLane(last)]
+for (const { counts, name, output } of results) {
+  if (counts.failed > 0) print(`\n==== ${name} failed\n${failureOf(output)}`)
 }
-process.stdout.write("\n")
-for (const [name, counts, seconds] of results) {
-  process.stdout.write(`${name.padEnd(12)} ${seconds.toFixed(0).padStart(5)} s  ${Summary.render(counts)}\n`)
+print("")
+for (const { counts, name, seconds } of results) {
+  print(`${name.padEnd(16)} ${seconds.toFixed(0).padStart(5)} s  ${Summary.render(counts)}`)
 }
-const sum = results.map(([, counts]) => counts).reduce(Summary.add)
-process.stdout.write(`${Summary.render(sum)}\n`)
+print(`${"elapsed".padEnd(16)} ${(performance.now() / 1000).toFixed(0).padStart(5)} s`)
+const sum = results.map(({ counts }) => counts).reduce(Summary.add)
+print(Summary.render(sum))
 process.exitCode = sum.failed === 0 ? 0 : 1
