@@ -15,6 +15,7 @@ import * as Metric from "effect/Metric"
 import * as Option from "effect/Option"
 import * as Queue from "effect/Queue"
 import * as Result from "effect/Result"
+import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
@@ -410,7 +411,13 @@ const put = Effect.fnUntraced(function*(parts: Dependencies, { kind, name, over,
  * retries with that peer. */
 const makeDiskFailover = ({ cluster, recordStore, peers, sync }: Dependencies) => {
   const lock = Semaphore.makeUnsafe(1)
+  const transfer = (to: HandoverNeeded["to"]) =>
+    Effect.retry(Effect.andThen(cluster.mastership, cluster.handover(to)), {
+      while: (error) => error._tag === "HandoverRefused" && (error.reason === "busy" || error.reason === "aborted"),
+      schedule: Schedule.upTo(Schedule.exponential("100 millis"), { duration: "2 seconds", times: 4 })
+    })
   const handOver = Effect.fnUntraced(function*({ failure, id, to }: HandoverNeeded) {
+    let { detail } = failure
     if (Result.isSuccess(yield* Effect.result(cluster.mastership))) {
       yield* Effect.logWarning("cannot write to disk; handing over the master role to another node").pipe(
         Effect.annotateLogs({ to, cause: failure.detail })
@@ -418,10 +425,14 @@ const makeDiskFailover = ({ cluster, recordStore, peers, sync }: Dependencies) =
       // Push the abort marker first. Otherwise the next master would commit its prepared copy of the change.
       const record = recordStore.get(id)
       if (record !== undefined) yield* Effect.timeoutOption(sync.spread([record]), pushTimeout)
-      yield* Effect.ignore(cluster.handover(to), { log: "Warn" })
+      yield* transfer(to).pipe(
+        Effect.tapError(({ message }) => Effect.sync(() => detail += `; the handover to ${to} failed: ${message}`)),
+        Effect.ignore({ log: "Warn" })
+      )
     }
     const still = yield* Effect.result(cluster.mastership)
-    return yield* Result.isSuccess(still) ? failure : new NotMaster({ reign: (yield* peers.view).reign })
+    if (Result.isFailure(still)) return yield* new NotMaster({ reign: (yield* peers.view).reign })
+    return yield* new NotDurable({ name: failure.name, copies: failure.copies, needed: failure.needed, detail })
   })
   return <A, E>(write: Effect.Effect<A, E>) =>
     Effect.catchIf(write, isHandoverNeeded<E>, (error) => lock.withPermit(handOver(error)))

@@ -329,7 +329,18 @@ export class CatalogCluster {
     this.world.runFor(0)
   }
 
-  private handOver(to: MemberId): Effect.Effect<{ readonly reign: Reign.Reign; readonly closedMs: number }> {
+  /** The number of handovers to abort before one succeeds. */
+  abortedHandovers = 0
+
+  private handOver(to: MemberId): ReturnType<ClusterManager["Service"]["handover"]> {
+    return Effect.suspend(() =>
+      this.abortedHandovers-- > 0
+        ? Effect.fail(new ClusterError.HandoverRefused({ reason: "aborted", detail: "the process was paused" }))
+        : this.commitHandover(to)
+    )
+  }
+
+  private commitHandover(to: MemberId): Effect.Effect<{ readonly reign: Reign.Reign; readonly closedMs: number }> {
     const successor = this.node(to)
     const epochs = [...this.nodes.values()].map(({ view }) => SubscriptionRef.getUnsafe(view).reign?.epoch ?? 0)
     const reign = reignOf(Math.max(...epochs) + 1, successor)

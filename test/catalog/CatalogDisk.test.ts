@@ -64,6 +64,22 @@ describe("a master whose disk is full", () => {
     for (const id of four) assert.isUndefined(cluster.live(id, "hello"))
   })
 
+  it("retries an aborted handover", () => {
+    const { cluster } = started(["a"])
+    cluster.abortedHandovers = 2
+    const version = cluster.get(cluster.deploy("c", "hello", "1"))
+    assert.notStrictEqual(cluster.viewOf("a").reign?.id, "a")
+    assert.strictEqual(cluster.live("c", "hello"), version)
+  })
+
+  it("reports why the handover failed if every attempt is aborted", () => {
+    const { cluster } = started(["a"])
+    cluster.abortedHandovers = Infinity
+    const error = cluster.error(cluster.deploy("c", "hello", "1"))
+    if (error._tag !== "NotDurable") throw new Error(error._tag)
+    assert.match(error.message, /no space left.*; the handover to \w failed: the process was paused$/)
+  })
+
   it("stays master when all disks are full, and reports each node's error", () => {
     const { cluster, free } = started(four)
     const error = cluster.error(cluster.deploy("c", "hello", "1"))
