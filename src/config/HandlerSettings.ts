@@ -13,7 +13,7 @@ export const handler = (form: Handler.Handler["form"]) => (text: string): Result
   if (at === -1 && form === "serf") return handler(form)(`*=${text}`)
   const command = text.slice(at + 1).trim()
   if (at < 1 || command === "") {
-    return Result.fail(`"${text}" is not EVENT=COMMAND, such as member-failed=./alert.sh`)
+    return Result.fail(`expected EVENT=COMMAND, such as member-failed=./alert.sh, but got "${text}"`)
   }
   const events = new Set<Events.Name>()
   const messages = new Set<string>()
