@@ -12,6 +12,7 @@ import * as TextFile from "../os/TextFile.ts"
 import * as ConfigurationFile from "./ConfigurationFile.ts"
 import * as KeySettings from "./KeySettings.ts"
 import * as NodeSettings from "./NodeSettings.ts"
+import { headersVariable } from "./PublicSettings.ts"
 import { SettingsError } from "./SettingsError.ts"
 import * as SettingTable from "./SettingTable.ts"
 
@@ -35,6 +36,7 @@ const settings: ReadonlyArray<Pick<SettingTable.Setting, "env" | "separator">> =
   { env: "SHOAL_CONFIG" },
   { env: "SHOAL_KEY" },
   { env: "SHOAL_KEY_FILE" },
+  { env: headersVariable },
   ...Object.values(SettingTable.settings)
 ]
 

@@ -8,7 +8,7 @@ import * as JsonText from "../os/JsonText.ts"
 import type { Endpoint } from "./Endpoint.ts"
 import type { Acme, NodeConfig, Releases } from "./NodeConfig.ts"
 import * as PublicSettings from "./PublicSettings.ts"
-import type { Context, Row } from "./Setting.ts"
+import { type Context, each, oneOf, type Row } from "./Setting.ts"
 import { type Key, type logLevels, rows, settings } from "./SettingTable.ts"
 import * as UpgradeSettings from "./UpgradeSettings.ts"
 
@@ -81,6 +81,7 @@ export const resolve = (input: Input): Result.Result<UpConfig, string> =>
       dataDir: fields.dataDir ?? (yield* defaultDataDir(input, name)),
       tags: fields.tags ?? {},
       release: fields.release ?? input.version,
+      ...yield* addProxyHeaders(input, fields),
       ...yield* readHandlers(input),
       ...yield* readAcme(input),
       ...yield* readReleases(input)
@@ -190,6 +191,19 @@ const checkPublic = (input: Input): Result.Result<void, string> => {
   return listener !== undefined && auth?.texts.at(-1) === "optional"
     ? Result.fail(`${auth.from}: must be "required" on a node with a public listener (${listener})`)
     : Result.void
+}
+
+/** Has no effect without --trust-proxy, because the public listeners then trust no proxy. */
+const addProxyHeaders = (
+  { env }: Input,
+  { trustProxy }: Fields
+): Result.Result<Pick<NodeConfig, "trustProxy">, string> => {
+  const from = PublicSettings.headersVariable
+  const names = (env[from] ?? "").toLowerCase().split(/[\s,]+/).filter((name) => name !== "")
+  return Result.mapBoth(each(oneOf(PublicSettings.proxyHeaders))(names, { from }), {
+    onFailure: (why) => `${from}: ${why}`,
+    onSuccess: (headers) => trustProxy === undefined ? {} : { trustProxy: [...trustProxy, ...headers] }
+  })
 }
 
 /** Rejects a wildcard address, which can be bound but not advertised. */

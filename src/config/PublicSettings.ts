@@ -22,7 +22,12 @@ export const tlsAddress: Parser<Endpoint> = (text, context) =>
     ? address(text, context)
     : Result.fail(`certificates are stored encrypted, so the node needs a cluster key; ${keyAdvice}`)
 
-const proxyKeywords = ["loopback", "none", "x-forwarded-host", "x-forwarded-prefix"]
+/** Adds headers to --trust-proxy. It has no flag or file key, because 0.3.0 would refuse to start with either. */
+export const headersVariable = "SHOAL_TRUST_PROXY_HEADERS"
+
+export const proxyHeaders = ["x-forwarded-host", "x-forwarded-prefix"]
+
+const proxyKeywords = ["loopback", "none", ...proxyHeaders]
 
 export const proxy: Parser<string> = (text) =>
   proxyKeywords.includes(text) || isNetwork(text)

@@ -157,6 +157,7 @@ const openPublic = async (options: Options, parts: Parts): Promise<Public> => {
     ...options.public,
     bootId: options.self.bootId,
     trustProxy: options.clients?.trustProxy,
+    log: options.log,
     isReady: () => parts.known.catalog,
     handshakeMs: options.tuning?.handshakeMs ?? tuning.handshakeMs,
     holdMs

@@ -20,6 +20,8 @@ export interface Trust {
   readonly host: boolean
   /** Whether the forwarded path prefix is trusted too. */
   readonly prefix: boolean
+  /** Called when a trusted proxy sends an untrusted header that would have changed the result. */
+  readonly onIgnored?: (header: "x-forwarded-host" | "x-forwarded-prefix") => void
 }
 
 export interface Request {
@@ -114,7 +116,9 @@ const locate = (request: Request, trust: Trust): Caller | undefined => {
   /** Picks the outermost trusted proxy's value. There may be fewer values than proxies if one overwrote the header. */
   const first = (values: ReadonlyArray<string>) => values[Math.max(0, values.length - Math.max(1, proxies))]
   const scheme = (first(chain.proto)?.toLowerCase() ?? request.scheme) === "https" ? "https" : "http"
-  const named = trust.host ? first(chain.host) : undefined
+  const host = first(chain.host)
+  if (!trust.host && host && host.toLowerCase() !== request.host.toLowerCase()) trust.onIgnored?.("x-forwarded-host")
+  const named = trust.host ? host : undefined
   const origin = (named === undefined ? undefined : originOf(scheme, named)) ?? originOf(scheme, request.host)
   return origin === undefined ? undefined : { origin, client }
 }
@@ -122,6 +126,9 @@ const locate = (request: Request, trust: Trust): Caller | undefined => {
 /** Identifies the caller, or returns undefined if the host is invalid. */
 export const of = (request: Request, trust: Trust): Caller | undefined => {
   const caller = locate(request, trust)
-  const prefix = trust.prefix ? request.headers["x-forwarded-prefix"] : undefined
-  return caller && typeof prefix === "string" && trust.proxy(request.peer) ? { ...caller, prefix } : caller
+  const prefix = request.headers["x-forwarded-prefix"]
+  if (caller === undefined || typeof prefix !== "string" || !trust.proxy(request.peer)) return caller
+  if (trust.prefix) return { ...caller, prefix }
+  if (prefix !== "" && prefix !== "/") trust.onIgnored?.("x-forwarded-prefix")
+  return caller
 }

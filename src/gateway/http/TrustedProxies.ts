@@ -1,6 +1,7 @@
 /** Matches addresses against the list of trusted proxies. */
 import * as Net from "node:net"
 import { isLoopback } from "../../membership/Loopback.ts"
+import type { Log } from "../Log.ts"
 import type * as Caller from "./Caller.ts"
 
 /** `loopback`, `none`, an address, a network such as `10.0.0.0/8`, or the name of a header to trust on the public
@@ -40,9 +41,23 @@ export const trust = (trusted: Trusted | undefined): Caller.Trust => {
 
 /** Returns the trust for the public listeners. Loopback is not trusted by default, because TCP proxies and tunnels relay
  * headers unchecked. The host and prefix are trusted only on request, because managed load balancers cannot remove
- * them from a visitor's request. */
-export const trustPublic = (trusted: Trusted = []): Caller.Trust => ({
-  proxy: trust(trusted).proxy,
-  host: trusted.includes("x-forwarded-host"),
-  prefix: trusted.includes("x-forwarded-prefix")
-})
+ * them from a visitor's request. Each ignored header is logged once, without its value, which a visitor may control. */
+export const trustPublic = (trusted: Trusted | undefined, log: Log): Caller.Trust => {
+  const entries = trusted ?? []
+  const logged = new Set<string>()
+  return {
+    proxy: trust(entries).proxy,
+    host: entries.includes("x-forwarded-host"),
+    prefix: entries.includes("x-forwarded-prefix"),
+    onIgnored: (header) => {
+      if (logged.has(header)) return
+      logged.add(header)
+      const remedy = `only if your proxy always sets or removes this header, add ${header} to SHOAL_TRUST_PROXY_HEADERS`
+      log({
+        level: "warn",
+        message: "a public listener ignored a header from a trusted proxy",
+        fields: { header, remedy }
+      })
+    }
+  }
+}

@@ -11,6 +11,8 @@ import { Connection } from "../http/Connection.ts"
 import type { ConnectionLimit } from "../http/ConnectionLimit.ts"
 import * as HttpServer from "../http/HttpServer.ts"
 import * as Listeners from "../http/Listeners.ts"
+import * as TrustedProxies from "../http/TrustedProxies.ts"
+import type { Log } from "../Log.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import type { Router } from "../Router.ts"
 import type { Unsealer } from "../Unsealer.ts"
@@ -33,6 +35,7 @@ export interface Options extends Settings {
   readonly dispatcher: { readonly draining: boolean }
   readonly bootId: number
   readonly trustProxy: ReadonlyArray<string> | undefined
+  readonly log: Log
   readonly isReady: () => boolean
   readonly handshakeMs: number
   /** How long to hold connections at startup while the node waits for its domains and certificates. */
@@ -58,7 +61,8 @@ export class PublicListeners implements Listeners.Group {
     this.#options = options
     const { adminDomain, bootId, connectionLimit, dispatcher, metrics, router, unsealer } = options
     const certificates = new CertificateStore(router.values, unsealer)
-    const routing = { ...options, certificates, tlsPort: () => this.bound.publicTls?.port }
+    const trust = TrustedProxies.trustPublic(options.trustProxy, options.log)
+    const routing = { ...options, certificates, trust, tlsPort: () => this.bound.publicTls?.port }
     const serveHttp1 = (socket: Net.Socket, ingress: PublicRouter): void => {
       router.server.emit("connection", socket)
       const connection = Connection.of(socket)

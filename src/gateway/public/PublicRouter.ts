@@ -4,7 +4,6 @@ import type { CertificateStore } from "../certificates/CertificateStore.ts"
 import * as Caller from "../http/Caller.ts"
 import { type Exchange, type Ingress, Response, type ResponseSink } from "../http/Exchange.ts"
 import * as Headers from "../http/Headers.ts"
-import * as TrustedProxies from "../http/TrustedProxies.ts"
 import { hostName } from "../ingress/RouteTable.ts"
 import type { GatewayMetrics, PublicProtocol } from "../metrics/GatewayMetrics.ts"
 import type { Router } from "../Router.ts"
@@ -15,7 +14,7 @@ export interface Options {
   readonly certificates: Pick<CertificateStore, "has" | "challenge">
   readonly metrics: GatewayMetrics
   readonly adminDomain?: string | undefined
-  readonly trustProxy: TrustedProxies.Trusted | undefined
+  readonly trust: Caller.Trust
   /** The port of the TLS listener, if there is one. */
   readonly tlsPort: () => number | undefined
 }
@@ -43,7 +42,7 @@ export class PublicRouter implements Ingress {
     this.#options = options
     this.#protocol = protocol
     this.#scheme = protocol === "http" ? "http" : "https"
-    this.#trust = TrustedProxies.trustPublic(options.trustProxy)
+    this.#trust = options.trust
   }
 
   accept(exchange: Exchange<ResponseSink>): void {
