@@ -263,10 +263,11 @@ const execute = (parts: Parts, output: HandoverEvent.Output, now: number, out: A
   }
 }
 
-/** Handles the result of persisting the successor's epoch. */
+/** Continues even if the successor's epoch could not be saved, because a master whose disk has failed must be able to
+ * give up its role. At worst, it claims the same epoch after a restart, as both sides of a partition can. */
 export const persisted = (parts: Parts, input: Of<"Persisted">, out: Array<Output>): void => {
   const { phase } = parts.succession.hand
   if (phase._tag !== "Preparing" || !phase.reserving) return
-  const { epoch, now, ok } = input
-  feed(parts, { _tag: "Reserved", attempt: phase.attempt, epoch, ok }, now, out)
+  const { epoch, now } = input
+  feed(parts, { _tag: "Reserved", attempt: phase.attempt, epoch }, now, out)
 }

@@ -11,8 +11,8 @@ export type Event =
   /** The target has loaded the required state. */
   | { readonly _tag: "Loaded"; readonly attempt: number; readonly sealed: boolean }
   | { readonly _tag: "LoadFailed"; readonly attempt: number; readonly reason: string }
-  /** Reports whether the successor's epoch was persisted. */
-  | { readonly _tag: "Reserved"; readonly attempt: number; readonly epoch: number; readonly ok: boolean }
+  /** The master has tried to persist the successor's epoch. */
+  | { readonly _tag: "Reserved"; readonly attempt: number; readonly epoch: number }
   /** The master's in-flight writes have finished. */
   | { readonly _tag: "Drained"; readonly attempt: number; readonly need: Need }
   /** A member died, left or restarted. */

@@ -276,8 +276,8 @@ const reserved = (
 ): Handover => {
   const { phase } = self
   if (phase._tag !== "Preparing" || !phase.reserving || phase.attempt !== event.attempt) return self
-  if (!event.ok || event.epoch <= phase.reign.epoch || event.epoch >= Reign.limit) {
-    return abort(self, "the master could not save the new epoch", out)
+  if (event.epoch <= phase.reign.epoch || event.epoch >= Reign.limit) {
+    return abort(self, "the master has no valid epoch to grant", out)
   }
   out.push({ _tag: "Close", attempt: phase.attempt })
   const { attempt, reign, target } = phase

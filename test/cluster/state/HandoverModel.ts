@@ -252,7 +252,7 @@ const progress = (state: State, using: Rules): Array<Action> => {
     add("the epoch is on disk", () => {
       const epoch = state.O.reign.epoch + 1 + state.starts - 1
       const done = { ...state, reserving: undefined }
-      return feed(done, "O", { _tag: "Reserved", attempt: reserving, epoch, ok: true }, using)
+      return feed(done, "O", { _tag: "Reserved", attempt: reserving, epoch }, using)
     })
   }
   if (draining !== undefined && using.drains(state)) {

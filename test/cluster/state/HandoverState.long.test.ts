@@ -142,7 +142,7 @@ describe("Handover, step by step", () => {
     assert.deepStrictEqual(tags(b.give({ _tag: "Loaded", attempt: 1, sealed: false })), ["Ready"])
     assert.deepStrictEqual(tags(a.hear(target, { _tag: "Ready", reign, attempt: 1 })), ["Reserve"])
     assert.isTrue(a.open())
-    assert.deepStrictEqual(tags(a.give({ _tag: "Reserved", attempt: 1, epoch: 5, ok: true })), ["Close"])
+    assert.deepStrictEqual(tags(a.give({ _tag: "Reserved", attempt: 1, epoch: 5 })), ["Close"])
     assert.isFalse(a.open())
     const [commit] = a.give({ _tag: "Drained", attempt: 1, need })
     assert.isTrue(commit?._tag === "Send" && commit.message._tag === "Commit")
@@ -171,7 +171,7 @@ describe("Handover, step by step", () => {
     const a = drive(old)
     a.give({ _tag: "Start", target, need })
     a.hear(target, { _tag: "Ready", reign, attempt: 1 })
-    a.give({ _tag: "Reserved", attempt: 1, epoch: 5, ok: true })
+    a.give({ _tag: "Reserved", attempt: 1, epoch: 5 })
     const late = a.give({ _tag: "Drained", attempt: 1, need }, HandoverState.defaults.closeWithin)
     assert.deepStrictEqual(tags(late), ["Abort", "Open", "Ended"])
     assert.isTrue(a.open())
@@ -184,7 +184,7 @@ describe("Handover, step by step", () => {
     b.hear(old, { _tag: "Prepare", reign, attempt: 1, need })
     b.give({ _tag: "Loaded", attempt: 1, sealed: false })
     a.hear(target, { _tag: "Ready", reign, attempt: 1 })
-    a.give({ _tag: "Reserved", attempt: 1, epoch: 5, ok: true })
+    a.give({ _tag: "Reserved", attempt: 1, epoch: 5 })
     const [commit] = a.give({ _tag: "Drained", attempt: 1, need })
     if (commit?._tag !== "Send") throw new Error("no commit")
     for (let now = 0; now < HandoverState.defaults.closeWithin; now += 100) b.hear(old, commit.message, now)
@@ -197,11 +197,11 @@ describe("Handover, step by step", () => {
     assert.deepStrictEqual(tags(b.hear(old, commit.message)), ["Abort"])
   })
 
-  it("does not pause writes if the new epoch cannot be saved", () => {
+  it("does not pause writes if the reserved epoch is not higher", () => {
     const a = drive(old)
     a.give({ _tag: "Start", target, need })
     a.hear(target, { _tag: "Ready", reign, attempt: 1 })
-    assert.deepStrictEqual(tags(a.give({ _tag: "Reserved", attempt: 1, epoch: 5, ok: false })), ["Abort", "Ended"])
+    assert.deepStrictEqual(tags(a.give({ _tag: "Reserved", attempt: 1, epoch: reign.epoch })), ["Abort", "Ended"])
   })
 
   it("rejects concurrent attempts, non-masters and handovers to itself", () => {
