@@ -21,6 +21,7 @@ import type * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import { NotMaster } from "../cluster/ClusterError.ts"
 import type { ClusterManager } from "../cluster/ClusterManager.ts"
+import * as MasterFailures from "../cluster/MasterFailures.ts"
 import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as Reign from "../cluster/state/Reign.ts"
 import * as Manifest from "../functions/Manifest.ts"
@@ -197,6 +198,7 @@ const detailOf = (error: { readonly _tag: string; readonly detail?: string }): s
 const abort = Effect.fnUntraced(function*(parts: Dependencies, { record, reign }: Change, failure: NotDurable) {
   const stamp = CatalogState.stampOf(record)
   yield* Metric.update(Metric.withAttributes(CatalogMetrics.writes, { outcome: "not-durable" }), 1)
+  yield* MasterFailures.note
   if (stamp !== undefined) {
     const mark = CatalogState.abortMarker(record.name, stamp, record.kind)
     yield* parts.recordStore.merge(mark)

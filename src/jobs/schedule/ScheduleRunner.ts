@@ -16,6 +16,7 @@ import { Catalog } from "../../catalog/Catalog.ts"
 import { CatalogNode } from "../../catalog/CatalogNode.ts"
 import * as CatalogState from "../../catalog/CatalogState.ts"
 import { ClusterManager } from "../../cluster/ClusterManager.ts"
+import * as MasterFailures from "../../cluster/MasterFailures.ts"
 import * as Problems from "../../cluster/Problems.ts"
 import * as Reign from "../../cluster/state/Reign.ts"
 import * as Trust from "../../cluster/Trust.ts"
@@ -144,6 +145,7 @@ const follow = Effect.fnUntraced(function*(name: Manifest.FunctionName, changed:
     Effect.tapError(Effect.fnUntraced(function*(failure) {
       cause = Cause.prettyErrors(failure)[0]?.message ?? cause
       yield* Metric.update(ScheduleMetrics.errors, 1)
+      yield* MasterFailures.note
       if (retryMs === minRetryMs) {
         yield* Effect.annotateLogs(Effect.logWarning("cannot start a scheduled run; retrying"), { cause })
       }

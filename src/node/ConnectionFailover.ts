@@ -1,0 +1,83 @@
+/** Hands over the master role if the master has lost a connection that another node still has.
+ *
+ * Gossip and heartbeats do not notice a single broken link, or a lost job database, but either can stop every write or
+ * schedule. The role moves only to a node that has just used the missing connections, so an outage that affects all
+ * nodes does not pass it around. */
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Rpc from "effect/rpc/Rpc"
+import * as RpcGroup from "effect/rpc/RpcGroup"
+import * as Schema from "effect/Schema"
+import { ClockRpc } from "../admin/doctor/ClockRpc.ts"
+import { ClusterManager } from "../cluster/ClusterManager.ts"
+import * as MasterFailures from "../cluster/MasterFailures.ts"
+import * as PeerAddress from "../cluster/PeerAddress.ts"
+import type { MemberView } from "../cluster/state/ClusterView.ts"
+import { JobStore } from "../jobs/store/JobStore.ts"
+import * as Peers from "../peers/Peers.ts"
+
+const maxMembers = 16
+const maxCandidates = 3
+const probeMs = 2000
+const pause = "5 seconds"
+
+const Connections = Schema.Struct({ members: Schema.Array(Schema.String), database: Schema.Boolean })
+type Connections = typeof Connections.Type
+
+export class ConnectionRpc extends RpcGroup.make(
+  /** Returns whether the node can use all of these connections. Since 0.4.0. */
+  Rpc.make("ConnectionProbe", { payload: Connections, success: Schema.Boolean })
+) {}
+
+const isEmpty = ({ database, members }: Connections): boolean => !database && members.length === 0
+
+/** Older nodes reject unknown requests with a defect. */
+const succeeds = <E, R>(probe: Effect.Effect<unknown, E, R>, withinMs: number) =>
+  probe.pipe(Effect.scoped, Effect.timeout(withinMs), Effect.catchDefect(Effect.fail), Effect.isSuccess)
+
+/** Creates a function that returns those of the connections that do not work. */
+const makeFindBroken = Effect.gen(function*() {
+  const [cluster, store, clients] = [yield* ClusterManager, yield* JobStore, yield* Peers.clientsOf(ClockRpc)]
+  const ping = Effect.fnUntraced(function*(id: string) {
+    const member = (yield* cluster.view).members.find((each) => each.id === id)
+    yield* (yield* clients(yield* Effect.fromNullishOr(member && PeerAddress.peerOf(member)))).ClockRead()
+  })
+  const fails = <E, R>(probe: Effect.Effect<unknown, E, R>) => Effect.map(succeeds(probe, probeMs), (ok) => !ok)
+  return ({ database, members }: Connections): Effect.Effect<Connections> =>
+    Effect.all({
+      members: Effect.filter(members.slice(0, maxMembers), (id) => fails(ping(id)), { concurrency: maxMembers }),
+      database: database ? fails(store.get("probe")) : Effect.succeed(false)
+    }, { concurrency: 2 })
+})
+
+export const layerRpc = ConnectionRpc.toLayer(Effect.map(
+  makeFindBroken,
+  (findBroken) => ConnectionRpc.of({ ConnectionProbe: (wanted) => Effect.map(findBroken(wanted), isEmpty) })
+))
+
+export const layer = Layer.effectDiscard(Effect.gen(function*() {
+  const [cluster, { kind }, failures] = [yield* ClusterManager, yield* JobStore, yield* MasterFailures.Pending]
+  const [findBroken, clients] = [yield* makeFindBroken, yield* Peers.clientsOf(ConnectionRpc)]
+  const ask = Effect.fnUntraced(function*(member: MemberView, broken: Connections) {
+    const client = yield* clients(yield* Effect.fromNullishOr(PeerAddress.peerOf(member)))
+    yield* Effect.filterOrFail(client.ConnectionProbe(broken), Boolean)
+  })
+  const check = Effect.gen(function*() {
+    const { members, role, self } = yield* cluster.view
+    if (role !== "master") return
+    const others = members.filter(({ id, meta, status }) => id !== self && meta !== undefined && status === "alive")
+    const broken = yield* findBroken({ members: others.map(({ id }) => id), database: kind === "postgres" })
+    const candidates = isEmpty(broken)
+      ? []
+      : others.filter(({ id, meta }) => meta?.eligible && !broken.members.includes(id))
+    for (const member of candidates.slice(0, maxCandidates)) {
+      if (!(yield* succeeds(ask(member, broken), 2 * probeMs))) continue
+      yield* Effect.annotateLogs(Effect.logWarning("lost a connection; handing over the master role to another node"), {
+        to: member.id,
+        unreachable: [...broken.members, ...broken.database ? ["the job database"] : []].join(", ")
+      })
+      return yield* Effect.ignore(cluster.handover(member.id), { log: "Warn" })
+    }
+  })
+  yield* Effect.forkScoped(Effect.forever(Effect.all([failures.await, failures.close, check, Effect.sleep(pause)])))
+}))
