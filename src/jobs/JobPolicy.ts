@@ -24,14 +24,15 @@ export const concurrency = ({ limits, options }: Settings): number => {
 
 export const attempts = ({ options }: Settings): number => options?.jobs?.attempts ?? defaults.attempts
 
-/** Even a job that allows only one attempt survives the failure of its node, but not if it keeps happening. */
-const minInterruptedAttempts = 3
+/** A job survives the failure of its node even during its last attempt, but not this many times in a row. */
+const maxInterruptions = 3
 
-/** Whether a job must not start again. An attempt that ends with its node has no outcome, so `onFailure` never sees it. */
-export const isExhausted = (settings: Settings, attempt: number): boolean =>
-  attempt > Math.max(attempts(settings), minInterruptedAttempts)
+/** Whether a job must not start again. From the last attempt on, any failure is final, so the job can only have come
+ * this far through attempts that ended with their node. `versions` are those that may have run it. */
+export const isExhausted = (versions: ReadonlyArray<Settings>, attempt: number): boolean =>
+  versions.every((settings) => attempt >= attempts(settings) + maxInterruptions)
 
-export const exhausted = "the job has no attempts left: its node stopped during the last one, or the limit was lowered"
+export const exhausted = `the job has no attempts left, and its node stopped during the last ${maxInterruptions}`
 
 export interface Attempt {
   /** Starts at 1. */

@@ -105,7 +105,7 @@ export class JobDelivery {
         message: `${manifest.name} is now a static site, so it cannot run jobs`
       })
     }
-    if (JobPolicy.isExhausted(manifest, delivery.attempt)) {
+    if (JobPolicy.isExhausted([manifest], delivery.attempt) && this.#isExhaustedOnEveryVersion(resolved)) {
       const detail = { message: JobPolicy.exhausted, begun: true }
       return this.#finish(resolved, { _tag: "Failed", reason: "host-crash", detail }, this.#options.dispatcher.now())
     }
@@ -114,6 +114,13 @@ export class JobDelivery {
     if (this.#tryStart(resolved)) return
     this.#waiting.set(manifest.version, new Set([resolved]))
     this.#timer ??= setInterval(this.#resume, recheckMs).unref()
+  }
+
+  /** A job that was retried under a higher limit than today's still gets its next attempt. */
+  #isExhaustedOnEveryVersion({ delivery: { attempt, job }, request: { deployedAt = 0 } }: Resolved): boolean {
+    const manifests = this.#options.dispatcher.directory.entries.get(job.function)?.function.manifests ?? []
+    const since = Math.max(0, ...manifests.map(({ createdAt }) => createdAt).filter((time) => time <= deployedAt))
+    return JobPolicy.isExhausted(manifests.filter(({ createdAt }) => createdAt >= since), attempt)
   }
 
   readonly #resume = (): void => {

@@ -132,10 +132,21 @@ describe("job delivery", () => {
     const once = { ...Fakes.manifestOf("once"), options: { jobs: { attempts: 1 } } }
     await using cluster = await Nodes.start({ handler, functions: [work, once] })
     const dead = { _tag: "Dead", message: expect.stringContaining("its node stopped") }
-    expect([await deliver(cluster.first, "work", {}, 11), await deliver(cluster.first, "once", {}, 4)])
+    expect([await deliver(cluster.first, "work", {}, 13), await deliver(cluster.first, "once", {}, 4)])
       .toEqual([dead, dead])
     expect(cluster.first.executor.started).toEqual([])
     expect(await deliver(cluster.first, "once", {}, 3)).toEqual({ _tag: "Done" })
+    expect(await deliver(cluster.first, "work", {}, 12)).toEqual({ _tag: "Done" })
+  })
+
+  it("gives a job its next attempt after the limit was lowered", async () => {
+    const before = { ...work, createdAt: 100 }
+    const after = { ...work, version: "f".repeat(64), createdAt: 200, options: { jobs: { attempts: 1 } } }
+    await using cluster = await Nodes.start({ handler, functions: [work] })
+    const functions = [{ name: work.name, aliases: { live: after.version }, manifests: [before, after] }]
+    cluster.first.control.link.notify("catalog", { whole: true, functions, removed: [] })
+    expect(await deliver(cluster.first, "work", { deployedAt: 200 }, 8)).toMatchObject({ _tag: "Dead" })
+    expect(await deliver(cluster.first, "work", { deployedAt: 100 }, 8)).toEqual({ _tag: "Done" })
   })
 
   it("forwards a job with a large body to a warm peer", async () => {
