@@ -66,7 +66,10 @@ export const make = <A, I>(options: {
   const json = Schema.fromJsonString(schema)
   const decodeJson = Schema.decodeResult(json)
   const encodeJson = Schema.encodeResult(json)
-  const decode = (text: string): Option.Option<A> => Result.getSuccess(decodeJson(text))
+  // Control loops read the same value several times a second.
+  let last: { readonly text: string; readonly value: Option.Option<A> } | undefined
+  const decode = (text: string): Option.Option<A> =>
+    (last?.text === text ? last : last = { text, value: Result.getSuccess(decodeJson(text)) }).value
   const encode = (value: A): string => Result.getOrThrow(encodeJson(value))
   return {
     name,
