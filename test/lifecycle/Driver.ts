@@ -1,4 +1,5 @@
 /** The machines that a scenario runs on, simulated or real. A driver offers only what an operator has: power, disks, cables and HTTP. */
+import type { Authority } from "./Authority.ts"
 import type { Fault } from "./Faults.ts"
 
 export interface Request {
@@ -54,11 +55,12 @@ export interface Hardware {
   readonly runsFile: string
   /** Every run so far, oldest first. */
   runs(): ReadonlyArray<Run>
+  readonly authority: Authority
 }
 
 /** Machines are numbered from 1. */
 export interface Driver {
-  /** Real machines have this only in scenarios with faults. */
+  /** Set only in scenarios with faults. */
   readonly hardware: Hardware | undefined
   /** Gives a new or stopped machine an empty disk. */
   provision(machine: number, image: Image): Promise<void>

@@ -58,8 +58,10 @@ export class FaultOperator {
     if (this.#serial++ === 0) await this.#workload.deploy(this.#contact, "task")
     // Simulating months of missed runs, or minutes of real ones, would take most of the test's time.
     await this.#workload.schedule(this.#contact, fault.kind !== "absence" && fault.kind !== "long-job")
+    await this.#workload.renew(this.#contact, fault.kind !== "long-job")
     await this.#dispatch(fault, await this.#select(fault))
     await Checks.membership(this.#client, this.#routine.cluster)
+    await this.#workload.renew(this.#contact, true)
     await this.#workload.checkProgress(this.#all)
     this.#workload.checkSafety()
   }
@@ -247,7 +249,7 @@ export class FaultOperator {
     const ids = await this.#workload.enqueue([from, to], { delaySeconds: 5 })
     this.#hardware.cut(from, to)
     await this.#driver.sleep(settleMs)
-    await this.#workload.checkProgress(this.#all, { mayStall: true })
+    await this.#workload.checkProgress(this.#all)
     this.#driver.isolate([])
     await this.#workload.finish(ids)
   }
@@ -314,8 +316,8 @@ export class FaultOperator {
   async #splitDatabase(machines: Machines, rest: Machines, { variant }: Fault<"split-database">): Promise<void> {
     if (variant === "no-database") {
       this.#hardware.blockDatabase(machines)
-      await this.#workload.checkProgress(rest, { mayStall: true })
-      await this.#workload.checkHonesty(machines, /database/)
+      await this.#workload.checkProgress(rest)
+      await this.#workload.checkHonesty(machines, /database|PostgreSQL/)
       return this.#hardware.blockDatabase([])
     }
     this.#driver.isolate(machines)

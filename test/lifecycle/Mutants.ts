@@ -179,7 +179,7 @@ export const all: ReadonlyArray<Mutant> = [
   {
     name: "crashes-not-counted",
     file: "src/jobs/JobPolicy.ts",
-    original: "attempt > Math.max(attempts(settings), minInterruptedAttempts)",
+    original: "attempt >= attempts(settings) + maxInterruptions",
     replacement: "false",
     violates: "safety",
     args: ["--only=poison-job", "--seeds=20"]
@@ -191,6 +191,28 @@ export const all: ReadonlyArray<Mutant> = [
     replacement: "standing !== \"rejected\"",
     violates: "safety",
     args: ["--only=restart-order", "--seed=7", "--seeds=20"]
+  },
+  {
+    name: "wrong-clock-postpones-renewal",
+    file: "src/certificates/Renewal.ts",
+    original: "time <= now + maxMs + 2 * maxSkewMs",
+    replacement: "true",
+    also: {
+      file: "src/certificates/acme/AcmeClient.ts",
+      original: "Math.abs(skewMs) > Renewal.maxSkewMs",
+      replacement: "false"
+    },
+    violates: "progress",
+    args: ["--only=clock-jump", "--seeds=20"]
+  },
+  {
+    name: "master-keeps-broken-link",
+    file: "src/catalog/CatalogWriter.ts",
+    original: "yield* MasterFailures.note",
+    replacement: "",
+    also: { file: "src/jobs/schedule/ScheduleRunner.ts", original: "yield* MasterFailures.note", replacement: "" },
+    violates: "progress",
+    args: ["--only=one-way-link", "--seeds=20"]
   },
   {
     name: "long-job-wedges-upgrade",
@@ -223,6 +245,7 @@ export const mutate = (mutant: Mutant): ReadonlyMap<string, string> => {
 const runIn = (project: string, args: ReadonlyArray<string>) =>
   spawnSync(process.execPath, [Path.join(project, "test/lifecycle/main.ts"), ...args], {
     encoding: "utf8",
+    maxBuffer: 2 ** 28,
     stdio: ["ignore", "pipe", "inherit"]
   })
 
@@ -232,7 +255,8 @@ const isCaught = (mutant: Mutant): boolean => {
     for (const path of copied) Fs.cpSync(Path.join(root, path), Path.join(copy, path), { recursive: true })
     Fs.symlinkSync(Path.join(root, "node_modules"), Path.join(copy, "node_modules"))
     for (const [file, source] of mutate(mutant)) Fs.writeFileSync(Path.join(copy, file), source)
-    const { stdout } = runIn(copy, mutant.args)
+    // `--verbose` skips shrinking, which would take most of the time.
+    const { stdout } = runIn(copy, [...mutant.args, "--verbose"])
     console.log(/^FAILED[^]*(?=\nReplay these)/m.exec(stdout)?.[0] ?? stdout)
     const [, scenario] = /--scenario '(.*)'/.exec(stdout) ?? []
     if (scenario === undefined || !stdout.includes(`FAILED [${mutant.violates}]`)) return false

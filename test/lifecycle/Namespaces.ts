@@ -15,6 +15,11 @@ const ip = (command: string): void => void execFileSync("ip", command.split(" ")
 
 export const hostOf = (machine: number): string => `10.78.0.${machine}`
 
+/** The address of the test itself. */
+export const hubHost = hostOf(254)
+/** The machine number of a second address of the test, for the database. */
+export const database = 253
+
 /** Returns the arguments that make `ip` run a command on a machine. */
 export const exec = (machine: number): ReadonlyArray<string> => ["netns", "exec", `n${machine}`]
 
@@ -24,7 +29,8 @@ export const createBridge = (): void => {
   execFileSync("mount", ["-t", "tmpfs", "shoal", "/run/netns"])
   ip("link set lo up")
   ip("link add hub address 02:00:00:00:00:01 type bridge")
-  ip(`addr add ${hostOf(254)}/24 dev hub`)
+  ip(`addr add ${hubHost}/24 dev hub`)
+  ip(`addr add ${hostOf(database)}/24 dev hub`)
   ip("link set hub up")
 }
 

@@ -11,12 +11,16 @@ import * as Package from "../e2e/UpgradePackage.ts"
 import * as Leftovers from "../tools/Leftovers.ts"
 import type { Driver, Image, Request, Response } from "./Driver.ts"
 import * as Namespaces from "./Namespaces.ts"
+import { RealDatabase } from "./RealDatabase.ts"
 import { RealHardware } from "./RealHardware.ts"
-import type { Scenario } from "./Scenario.ts"
+import { hasFaults, type Scenario } from "./Scenario.ts"
 
 const ports = { bind: 7946, rpc: 7947, data: 7948, http: 8080 }
 /** After an upgrade with `processes`, a node gossips on the first port after its configured ones. */
 const gossipPorts = [ports.bind, 7949]
+
+/** Has the PostgreSQL driver. */
+const modules = Path.resolve(import.meta.dirname, "../../node_modules")
 
 const installations = new Map<string, Promise<string>>()
 
@@ -34,17 +38,20 @@ export class RealDriver implements Driver {
   readonly #startedAt = performance.now()
   readonly #machines = new Map<number, { readonly entry: string; readonly key: string }>()
   readonly #infrastructure: Scenario["infrastructure"]
+  readonly #database: RealDatabase | undefined
   #cuts: ReadonlyArray<() => void> = []
 
-  constructor({ infrastructure, steps }: Scenario) {
-    this.hardware = !steps.some(({ op }) => op === "fault") ? undefined : new RealHardware({
+  constructor(scenario: Scenario) {
+    this.#database = scenario.queue && new RealDatabase()
+    this.hardware = !hasFaults(scenario) ? undefined : new RealHardware({
       root: this.#root,
+      database: this.#database,
       homeOf: (machine) => this.#homeOf(machine),
       configureKey: (machine, key) =>
         this.#machines.set(machine, { entry: this.#machines.get(machine)?.entry ?? "", key }),
       cut: (from, to) => this.#cuts = [...this.#cuts, Namespaces.cut(from, to)]
     })
-    this.#infrastructure = infrastructure
+    this.#infrastructure = scenario.infrastructure
     Fs.mkdirSync(this.#releases)
   }
 
@@ -59,6 +66,7 @@ export class RealDriver implements Driver {
 
   async provision(machine: number, { key, version }: Image): Promise<void> {
     Namespaces.attach(machine)
+    await this.#database?.start()
     if (this.hardware === undefined) {
       Fs.rmSync(this.#homeOf(machine), { recursive: true, force: true })
       Fs.mkdirSync(this.#homeOf(machine))
@@ -91,6 +99,7 @@ export class RealDriver implements Driver {
         TMPDIR: home,
         NODE_COMPILE_CACHE: cache,
         SHOAL_KEY: key,
+        ...this.#database && { SHOAL_QUEUE: this.#database.url, NODE_PATH: modules },
         ...this.hardware?.environmentOf(machine)
       },
       stdio: ["ignore", log, log]
@@ -159,9 +168,10 @@ export class RealDriver implements Driver {
       .map((machine) => `==== n${machine}\n${Fs.readFileSync(this.#logOf(machine), "utf8")}`).join("\n")
   }
 
-  close(): Promise<void> {
+  async close(): Promise<void> {
     this.isolate([])
     this.hardware?.close()
-    return Leftovers.sweep(this.#root)
+    await Leftovers.sweep(this.#root)
+    await this.#database?.close()
   }
 }

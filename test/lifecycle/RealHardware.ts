@@ -1,10 +1,17 @@
 /** Injects faults into real machines. Each machine's home directory is a tmpfs, so that it can be resized. */
 import { execFileSync } from "node:child_process"
 import * as Fs from "node:fs"
+import * as Https from "node:https"
 import * as Path from "node:path"
+import { text } from "node:stream/consumers"
+import * as TestCertificates from "../certificates/TestCertificates.ts"
+import { Authority, email } from "./Authority.ts"
 import type { DiskCondition, Hardware, Run } from "./Driver.ts"
 import type { Fault } from "./Faults.ts"
+import * as Namespaces from "./Namespaces.ts"
+import type { RealDatabase } from "./RealDatabase.ts"
 
+const caHost = Namespaces.hubHost
 const mib = 2 ** 20
 const diskBytes = 4096 * mib
 const pageBytes = 4096
@@ -20,15 +27,19 @@ Date.now = () => {
 
 export interface Options extends Pick<Hardware, "configureKey" | "cut"> {
   readonly root: string
+  readonly database: RealDatabase | undefined
   readonly homeOf: (machine: number) => string
 }
 
 export class RealHardware implements Hardware {
+  readonly authority = new Authority(`https://${caHost}`, () => Date.now() + this.#commonOffset)
   readonly runsFile: string
   readonly configureKey: Hardware["configureKey"]
   readonly cut: Hardware["cut"]
   readonly #options: Options
   readonly #offsets = new Map<number, number>()
+  readonly #caCertificate = TestCertificates.create([caHost])
+  readonly #caServer: Https.Server
   #commonOffset = 0
 
   constructor(options: Options) {
@@ -37,11 +48,24 @@ export class RealHardware implements Hardware {
     this.cut = options.cut
     this.runsFile = Path.join(options.root, "runs")
     Fs.writeFileSync(this.runsFile, "")
+    const { chain: cert, key } = this.#caCertificate
+    this.#caServer = Https.createServer({ cert, key }, async (request, response) => {
+      const body = await text(request).catch(() => undefined)
+      if (body === undefined) return // the node crashed
+      const { method = "", url } = request
+      const { data, headers, status } = this.authority.respond({
+        method,
+        url: `https://${caHost}${url}`,
+        data: JSON.parse(body || "null")
+      })
+      response.writeHead(status, headers as Record<string, string>)
+      response.end(typeof data === "string" ? data : JSON.stringify(data))
+    }).listen(443, caHost)
   }
 
-  /** A file system cannot be remounted as read-only while a node has files open, and there is no shared database. */
+  /** A file system cannot be remounted as read-only while a node has files open. */
   supports({ kind, variant }: Fault): boolean {
-    return kind !== "split-database" && variant !== "read-only"
+    return kind === "split-database" ? this.#options.database !== undefined : variant !== "read-only"
   }
 
   /** Gives a machine an empty disk and the correct time. */
@@ -55,7 +79,12 @@ export class RealHardware implements Hardware {
   }
 
   environmentOf(machine: number): Record<string, string> {
-    return { NODE_OPTIONS: `--require=${this.#clockOf(machine)}.cjs` }
+    return {
+      NODE_OPTIONS: `--require=${this.#clockOf(machine)}.cjs`,
+      SHOAL_ACME_EMAIL: email,
+      SHOAL_ACME_DIRECTORY: this.authority.directory,
+      SHOAL_ACME_CA: this.#caCertificate.chain
+    }
   }
 
   #clockOf(machine: number): string {
@@ -103,7 +132,8 @@ export class RealHardware implements Hardware {
 
   /** Zeroes the first page of the table of requests, which SQLite does not read while it opens the file. */
   #damageDatabase(file: string): void {
-    const database = new (process.getBuiltinModule("node:sqlite").DatabaseSync)(file)
+    // The threads of a killed node can hold the lock for a moment longer.
+    const database = new (process.getBuiltinModule("node:sqlite").DatabaseSync)(file, { timeout: 20_000 })
     const page = Number(
       database.prepare("SELECT rootpage FROM sqlite_master WHERE name = 'elements'").get()?.["rootpage"]
     )
@@ -121,8 +151,8 @@ export class RealHardware implements Hardware {
     }
   }
 
-  blockDatabase(): void {
-    throw new Error("real machines have no shared database")
+  blockDatabase(machines: ReadonlyArray<number>): void {
+    this.#options.database?.block(machines)
   }
 
   runs(): ReadonlyArray<Run> {
@@ -130,6 +160,7 @@ export class RealHardware implements Hardware {
   }
 
   close(): void {
+    this.#caServer.close().closeAllConnections()
     for (const machine of this.#offsets.keys()) execFileSync("umount", ["--lazy", this.#options.homeOf(machine)])
   }
 }

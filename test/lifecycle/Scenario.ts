@@ -61,6 +61,8 @@ export interface Scenario {
   readonly steps: ReadonlyArray<Step>
 }
 
+export const hasFaults = ({ steps }: Scenario): boolean => steps.some(({ op }) => op === "fault")
+
 const functionNames = ["api", "web"] as const
 export const maxMachines = 5
 

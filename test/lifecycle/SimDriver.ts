@@ -6,8 +6,9 @@ import { SimNet } from "../../src/testing/SimNet.ts"
 import { World } from "../../src/testing/World.ts"
 import { ReleaseSource } from "../../src/upgrade/ReleaseSource.ts"
 import { releaseOf } from "../upgrade/ReleaseCluster.ts"
+import { Authority } from "./Authority.ts"
 import type { Driver, Hardware } from "./Driver.ts"
-import type { Scenario } from "./Scenario.ts"
+import { hasFaults, type Scenario } from "./Scenario.ts"
 import * as SimJobs from "./SimJobs.ts"
 import { addressesOf, type Environment, SimMachine } from "./SimMachine.ts"
 
@@ -24,7 +25,12 @@ const sourceOf = (versions: ReadonlyArray<string>): ReleaseSource["Service"] => 
   })
 }
 
-const hardwareOf = (machines: ReadonlyMap<number, SimMachine>, environment: Environment): Hardware => ({
+const hardwareOf = (
+  machines: ReadonlyMap<number, SimMachine>,
+  environment: Environment,
+  authority: Authority
+): Hardware => ({
+  authority,
   supports: ({ kind }) => kind !== "split-database" || environment.connect !== undefined,
   configureKey: (machine, key) => machines.get(machine)?.configureKey(key),
   shiftClocks: (shifted, byMs) => {
@@ -44,12 +50,16 @@ const hardwareOf = (machines: ReadonlyMap<number, SimMachine>, environment: Envi
   runs: () => environment.runs
 })
 
-export const make = ({ infrastructure, queue, seed }: Scenario): Driver => {
+export const make = (scenario: Scenario): Driver => {
+  const { infrastructure, queue, seed } = scenario
   const world = new World({ seed, mostEvents: 100_000 })
   const net = new SimNet(world, { latency: [0.2, 3] })
   const versions: Array<string> = []
   const brokenVersions = new Set<string>()
+  const now = (): number => world.epoch + world.now + environment.clockOffset
+  const authority = hasFaults(scenario) ? new Authority("https://ca.example.org", now) : undefined
   const environment: Environment = {
+    authority,
     net,
     infrastructure,
     brokenVersions,
@@ -62,7 +72,7 @@ export const make = ({ infrastructure, queue, seed }: Scenario): Driver => {
   }
   const machines = new Map<number, SimMachine>()
   return {
-    hardware: hardwareOf(machines, environment),
+    hardware: authority && hardwareOf(machines, environment, authority),
     provision: async (machine, image) => void machines.set(machine, new SimMachine(machine, image, environment)),
     start: (machine, peers) => machines.get(machine)?.start(peers),
     stop: (machine) => machines.get(machine)?.stop(),

@@ -40,6 +40,7 @@ export const makeDatabase = (world: World): (isBlocked: () => boolean) => Servic
     const connect = Effect.suspend(() => isBlocked() ? Effect.fail(error) : Effect.void)
     return {
       ...shared,
+      kind: "postgres",
       handOver: Effect.void,
       enqueue: (job) => Effect.andThen(connect, shared.enqueue(job)),
       get: (id) => Effect.andThen(connect, shared.get(id)),
@@ -56,7 +57,7 @@ const makeDeliver = ({ resolve }: Catalog["Service"], { onRun }: Options): JobRu
     if (Result.isFailure(found)) {
       return found.failure.unavailable ? JobLink.shed : { _tag: "Dead", message: "no such function", missing: {} }
     }
-    if (JobPolicy.isExhausted(found.success, attempt)) return { _tag: "Dead", message: JobPolicy.exhausted }
+    if (JobPolicy.isExhausted([found.success], attempt)) return { _tag: "Dead", message: JobPolicy.exhausted }
     onRun(job)
     yield* Effect.sleep(Number(atob(JobLink.decodeRequest(job.request)?.body ?? "")) || 100)
     return { _tag: "Done" }

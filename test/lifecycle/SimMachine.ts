@@ -20,6 +20,7 @@ import { TestProcess } from "../../src/testing/TestProcess.ts"
 import type { Skew } from "../../src/testing/World.ts"
 import { Infrastructure, InfrastructureError, type Launch } from "../../src/upgrade/Infrastructure.ts"
 import { ReleaseSource } from "../../src/upgrade/ReleaseSource.ts"
+import type { Authority } from "./Authority.ts"
 import type { DiskCondition, Image, Request, Response, Run } from "./Driver.ts"
 import type { Scenario } from "./Scenario.ts"
 import type * as SimJobs from "./SimJobs.ts"
@@ -35,6 +36,7 @@ export interface Environment {
   readonly brokenVersions: ReadonlySet<string>
   /** Connects a node to the shared database, if there is one. */
   readonly connect: ReturnType<typeof SimJobs.makeDatabase> | undefined
+  readonly authority: Authority | undefined
   readonly servers: Map<string, SimTls.Server>
   /** How far all wall clocks have been advanced. */
   clockOffset: number
@@ -158,7 +160,7 @@ export class SimMachine {
   }
 
   #spawn(slot: Slot, version: string, launch: string | undefined): void {
-    const { connect, log, net, net: { world }, runs, servers, source } = this.#environment
+    const { authority, connect, log, net, net: { world }, runs, servers, source } = this.#environment
     const { ip, name, storage } = slot
     const process: Process = { runtime: new TestProcess(world), shutdown: Deferred.makeUnsafe(), launch }
     const record = (text: string) => log.push(`${(world.now / 1000).toFixed(3)} ${name} ${text}`)
@@ -171,6 +173,7 @@ export class SimMachine {
       ip,
       version,
       launch,
+      authority,
       image: this.#image,
       tls: { ip, net, servers },
       jobs: {

@@ -52,6 +52,7 @@ const report = async (scenario: Scenario.Scenario, failure: Operator.Failure, op
 export const run = async (scenarios: Iterable<Scenario.Scenario>, options: Options): Promise<boolean> => {
   const counts = { passed: 0, failed: 0, skipped: 0 }
   const showsSteps = options.real || options.verbose
+  const injected: Array<Faults.Kind> = []
   let reportedAt = performance.now()
   for (const scenario of scenarios) {
     if (showsSteps || performance.now() - reportedAt > progressEveryMs) {
@@ -60,13 +61,18 @@ export const run = async (scenarios: Iterable<Scenario.Scenario>, options: Optio
     }
     const driver = options.makeDriver(scenario)
     const failure = await Operator.run(scenario, driver, (step) => {
-      if (showsSteps) console.log(`${(driver.now() / 1000).toFixed(1).padStart(7)} s  ${Scenario.formatStep(step)}`)
+      const isSkipped = step.op === "fault" && driver.hardware?.supports(step) !== true
+      if (step.op === "fault" && !isSkipped) injected.push(step.kind)
+      const text = `${isSkipped ? "(not supported) " : ""}${Scenario.formatStep(step)}`
+      if (showsSteps) console.log(`${(driver.now() / 1000).toFixed(1).padStart(7)} s  ${text}`)
     })
     counts[failure === undefined ? "passed" : "failed"]++
     if (failure === undefined) continue
     await report(scenario, failure, options)
     if (!options.keepGoing) break
   }
+  const tally = Faults.kinds.map((kind) => `${injected.filter((each) => each === kind).length} ${kind}`)
+  if (injected.length > 0) console.log(`Faults: ${tally.join(", ")}`)
   console.log(Summary.render(counts))
   return counts.failed === 0
 }

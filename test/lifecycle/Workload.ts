@@ -1,9 +1,11 @@
-/** Keeps jobs and a schedule running during faults, and checks what became of them. It trusts only the runs that the
+/** Keeps jobs, a schedule and certificate renewals running during faults, and checks what became of them. It trusts only the runs that the
  * functions themselves record.
  *
  * - Progress: due work happens whenever a healthy node can do it.
  * - Honesty: once work has been stalled for a minute, `doctor` fails and names the cause. */
 import type * as Schemas from "../../src/admin/Schemas.ts"
+import type { Listed } from "../../src/certificates/CertificateSchemas.ts"
+import { shortLivedHost } from "./Authority.ts"
 import { type Client, Violation } from "./Client.ts"
 import type { Hardware, Run } from "./Driver.ts"
 
@@ -33,6 +35,7 @@ export class Workload {
   readonly #hardware: Hardware
   readonly #cancelled = new Set<string>()
   #isScheduled = false
+  #isRenewing = false
 
   constructor(client: Client, hardware: Hardware) {
     this.#client = client
@@ -41,6 +44,15 @@ export class Workload {
 
   get runs(): ReadonlyArray<Run> {
     return this.#hardware.runs()
+  }
+
+  /** Starts or stops the renewals. */
+  async renew(machine: number, isRenewing: boolean): Promise<void> {
+    const body = { domain: shortLivedHost, ...isRenewing && { function: "task" } }
+    if (isRenewing !== this.#isRenewing) {
+      await this.#client.send(machine, isRenewing ? "POST" : "DELETE", "/system/domains", body)
+    }
+    this.#isRenewing = isRenewing
   }
 
   async deploy(machine: number, name: string, options: object = {}): Promise<void> {
@@ -101,9 +113,9 @@ export class Workload {
     return this.#client.eventually("progress", ids, findProblem, stallMs + seconds * 1000)
   }
 
-  /** Checks that each machine accepts a job, that those jobs run, and that the schedule fires. If `mayStall` is set,
-   * it is enough that `doctor` admits to the stall on every machine. */
-  async checkProgress(machines: ReadonlyArray<number>, { mayStall = false } = {}): Promise<void> {
+  /** Checks that each machine accepts a job, that those jobs run, that the schedule fires, and that each machine gets
+   * a new certificate. A stall that `doctor` does not admit to is the worse violation. */
+  async checkProgress(machines: ReadonlyArray<number>): Promise<void> {
     const earlier = new Set(this.runs.map(({ id }) => id))
     const ids = new Map<number, string>()
     const findStall = async (): Promise<string | undefined> => {
@@ -118,13 +130,31 @@ export class Workload {
       const beats = new Set(this.runs.filter(({ id, name }) => name === "beat" && !earlier.has(id)).map(({ id }) => id))
       return this.#isScheduled && beats.size < 2 ? "the schedule has stopped" : undefined
     }
-    const stall = await this.#client.poll([undefined], findStall, stallMs)
+    const issued = this.#hardware.authority.expiries.length
+    const findProblem = async () => await findStall() ?? await this.#findUnrenewed(machines, issued)
+    const stall = await this.#client.poll([undefined], findProblem, stallMs)
     if (stall === undefined) return
     for (const machine of machines) {
-      if ((await this.#complaintsOf(machine)).length > 0) continue
+      // An expiring certificate does not explain why jobs have stopped.
+      const complaints = await this.#complaintsOf(machine)
+      if (complaints.some((text) => stall.includes("certificate") || !text.includes("certificate"))) continue
       throw new Violation("honesty", `after a minute, ${stall}, but doctor passes on n${machine}`)
     }
-    if (!mayStall) throw new Violation("progress", `after a minute, ${stall}`)
+    throw new Violation("progress", `after a minute, ${stall}`)
+  }
+
+  /** Looks for a machine whose certificate is still one of the first `issued`. */
+  async #findUnrenewed(machines: ReadonlyArray<number>, issued: number): Promise<string | undefined> {
+    const renewed = this.#hardware.authority.expiries.slice(issued)
+    if (renewed.length === 0) return "the certificate has not been renewed"
+    for (const machine of machines) {
+      const all = await this.#client.read<ReadonlyArray<Listed>>(machine, "/system/certificates")
+      const listed = all?.find(({ host }) => host === shortLivedHost)
+      if (listed?.status === "unreadable" || !renewed.includes(Date.parse(listed?.expiresAt ?? ""))) {
+        return `n${machine} lacks the renewed certificate: ${JSON.stringify(listed)}`
+      }
+    }
+    return undefined
   }
 
   /** What `shoal doctor` would print as failures. */

@@ -11,6 +11,8 @@ import * as AcmeTransport from "./AcmeTransport.ts"
 
 export interface Settings extends AcmeTransport.Settings {
   readonly email: string
+  /** Replaces HTTP, for a simulated CA. */
+  readonly send?: (request: AcmeTransport.Request) => Effect.Effect<AcmeError.Response, AcmeError.AcmeError>
 }
 
 export interface Account {
@@ -76,7 +78,7 @@ const sign = (account: Account, header: object, payload: object | undefined): ob
 
 /** Fetches the directory. Closing the scope aborts any request in progress. */
 export const connect = Effect.fnUntraced(function*(settings: Settings) {
-  const send = yield* AcmeTransport.make(settings)
+  const send = settings.send ?? (yield* AcmeTransport.make(settings))
   const read = Effect.fnUntraced(function*<A>(url: string, response: AcmeError.Response, schema: Schema.Codec<A>) {
     const { data, headers, status } = response
     const now = yield* Clock.currentTimeMillis

@@ -1,5 +1,6 @@
 /** Adds and removes domains. Every node must route exactly the current ones. */
 import type * as DomainSchemas from "../../../src/admin/DomainSchemas.ts"
+import { shortLivedHost } from "../Authority.ts"
 import { compareKeys, type Feature, pickToRemove, removed } from "../Feature.ts"
 
 const path = "/system/domains"
@@ -23,6 +24,6 @@ export const domains: Feature = {
       const { body, status } = await client.driver.request(machine, { method: "GET", path: "/", host, token: "" })
       if (owner === removed ? status !== 404 : body !== `${owner}-v0`) return `${host} returned ${status} ${body}`
     }
-    return compareKeys(listed?.map(({ domain }) => domain), state)
+    return compareKeys(listed?.map(({ domain }) => domain).filter((domain) => domain !== shortLivedHost), state)
   }
 }
