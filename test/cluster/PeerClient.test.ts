@@ -70,7 +70,9 @@ const run = <A, E>(use: (client: Client, net: SimNet) => Effect.Effect<A, E>): A
 const failure = (id: string, tag: "Ping" | "Reject" | "Die" | "Interrupt" | "Hang" | "Added") =>
   run(({ call }) =>
     Effect.flip(
-      call({ id, within: "1 second" }, (client): Effect.Effect<unknown, Rejected | RpcClientError> => client[tag]())
+      Effect.asVoid(
+        call({ id, within: "1 second" }, (client): Effect.Effect<unknown, Rejected | RpcClientError> => client[tag]())
+      )
     )
   )
 
