@@ -135,6 +135,9 @@ export const make = ({ dist, entries, isPeer, plugins, root }: Options): Vendor 
     renderChunk: (code, { facadeModuleId, fileName }, _, { chunks }) => {
       if (!loadedBy(entries, Object.values(chunks)).has(fileName)) return null
       for (const [module, name] of importsOf(code)) {
+        if (name === "*" && module.startsWith("effect/")) {
+          throw new Error(`${fileName} would bundle all of ${module}; use its exports by name, without destructuring`)
+        }
         if (isPeer(module)) used.set(module, (used.get(module) ?? new Set<string>()).add(name))
       }
       return entries.includes(facadeModuleId ?? "")

@@ -26,8 +26,9 @@ const field = <S extends Schema.Top>(
   return Schema.optionalKey(schema.annotateKey({ description, flag, keywords, ...annotations }))
 }
 
-const { Array: List, Boolean: Toggle, NonEmptyString, String: Text, Struct, Union } = Schema
-const TextOrList = Union([Text, List(Text)])
+const List = Schema.Array
+const Text = Schema.String
+const TextOrList = Schema.Union([Text, List(Text)])
 const Domain = Text.check(
   Schema.makeFilter((text: string) => Result.getOrUndefined(Result.flip(DomainPattern.parse(text))))
 )
@@ -40,7 +41,7 @@ const { cron, missed, missedWindowMs, overlap, path, timezone } = Schedules.Sche
 const { bodyBytes, concurrency, idleMs, instances, memoryMb, minInstances, timeoutMs } = Manifest.Limits.fields
 const defaults = { ...Manifest.defaults, ...Schedules.defaults }
 
-const Limits = Struct(
+const Limits = Schema.Struct(
   {
     timeoutMs: field(timeoutMs, "The timeout per call.", "timeout", defaults.timeoutMs),
     memoryMb: field(memoryMb, "Memory per instance, in MiB.", "memory", { text: "128, or 512 for a process" }),
@@ -52,17 +53,17 @@ const Limits = Struct(
   } satisfies Record<keyof Manifest.PartialLimits, Schema.Top>
 )
 
-const Connections = Struct({
+const Connections = Schema.Struct({
   max: field(open.max, "Maximum open connections per node.", "maxConnections", 10_000),
   idleMs: field(open.idleMs, "The idle timeout of a connection.", "connectionIdle", 600_000),
   drainMs: field(open.drainMs, "The grace period during a deploy or node shutdown.", "connectionDrain", {
     text: "30000, or 0 with `singleInstance`"
   }),
-  streams: field(Toggle, "Treats streaming responses as connections.", "longStreams", false)
+  streams: field(Schema.Boolean, "Treats streaming responses as connections.", "longStreams", false)
 })
 
 const Hosts = jobs.callbackHosts.annotateKey({ normalize: (host: string) => host.toLowerCase() })
-const Jobs = Struct({
+const Jobs = Schema.Struct({
   attempts: field(jobs.attempts, "Maximum attempts before a job is marked as dead.", "jobAttempts", 10),
   backoffMs: field(jobs.backoffMs, "The delay before the first retry. It then doubles.", "jobBackoff", 1000),
   concurrency: field(jobs.concurrency, "Maximum concurrent jobs across the cluster.", "jobConcurrency", {
@@ -73,7 +74,7 @@ const Jobs = Struct({
 
 /** The fields that are stored as the option of the same name. `DeployOption.applyFlags` applies their flags, so they
  * need no code of their own. */
-export const Direct = Struct(
+export const Direct = Schema.Struct(
   {
     health: field(stored.health, "The URL path of the [health check](runtimes.md#health-checks).", "health"),
     startupMs: field(
@@ -89,14 +90,24 @@ export const Direct = Struct(
     }),
     connections: field(Connections, "The limits of [WebSockets and long streams](websockets.md#connection-limits)."),
     affinity: field(stored.affinity, "Pins [sessions](websockets.md#session-affinity) to an instance.", "affinity"),
-    singleInstance: field(Toggle, "Runs a [single instance](websockets.md#single-instance).", "singleInstance", false),
+    singleInstance: field(
+      Schema.Boolean,
+      "Runs a [single instance](websockets.md#single-instance).",
+      "singleInstance",
+      false
+    ),
     jobs: field(Jobs, "The settings of [background jobs](jobs.md#retries-and-dead-letters)."),
-    keepPrefix: field(Toggle, "Passes on the [full path](domains.md#what-the-function-sees).", "keepPrefix", false)
+    keepPrefix: field(
+      Schema.Boolean,
+      "Passes on the [full path](domains.md#what-the-function-sees).",
+      "keepPrefix",
+      false
+    )
   } satisfies { readonly [Name in keyof Options]?: Schema.Top }
 )
 
 /** The settings of one schedule. Their flags apply to every schedule. */
-export const ScheduleSettings = Struct({
+export const ScheduleSettings = Schema.Struct({
   timezone: field(timezone, "An IANA time zone.", "timezone", { text: "the top-level `timezone`" }),
   path: field(path, "The URL path to POST to.", "schedulePath", defaults.path),
   missed: field(missed, "The [missed runs](schedules.md#missed-runs) to catch up on.", "missed", defaults.missed),
@@ -104,24 +115,24 @@ export const ScheduleSettings = Struct({
   overlap: field(overlap, "What to do if runs [overlap](schedules.md#overlapping-runs).", "overlap", defaults.overlap)
 })
 const Cron = cron.annotateKey({ description: "A [cron expression](schedules.md#expressions)." })
-const Schedule = Union([Text, Struct({ cron: Cron, ...ScheduleSettings.fields })])
+const Schedule = Schema.Union([Text, Schema.Struct({ cron: Cron, ...ScheduleSettings.fields })])
 
-const Release = Union([
+const Release = Schema.Union([
   Tasks.Command,
-  Struct({
+  Schema.Struct({
     command: Tasks.Command.annotateKey({ description: "The shell command to run." }),
     timeoutMs: field(Tasks.ReleaseTimeoutMs, "The time limit.", "releaseTimeout", Tasks.defaultReleaseTimeoutMs)
   })
 ])
-const Process = Struct({
+const Process = Schema.Struct({
   command: field(Tasks.Command, "The shell command.", "process", { text: "its line in the `Procfile`" }),
   count: field(Tasks.Count, "The number of copies across the cluster.", "scale", 1)
 })
-const Processes = Schema.Record(Text, Union([Tasks.Command, Process]))
-const Variables = Schema.Record(Text, Union([Text, Schema.Finite, Toggle]))
-const Command = Union([NonEmptyString, Schema.NonEmptyArray(Text)])
+const Processes = Schema.Record(Text, Schema.Union([Tasks.Command, Process]))
+const Variables = Schema.Record(Text, Schema.Union([Text, Schema.Finite, Schema.Boolean]))
+const Command = Schema.Union([Schema.NonEmptyString, Schema.NonEmptyArray(Text)])
 
-export const FunctionJson = Struct({
+export const FunctionJson = Schema.Struct({
   $schema: field(Text, "The location of the JSON Schema, for editors."),
   name: field(Manifest.FunctionName, "The function's [name](deploying.md#names).", "name", { text: "from the path" }),
   main: field(Text, "The entry file, in place of the `Procfile` and the start script."),
@@ -132,33 +143,43 @@ export const FunctionJson = Struct({
   runtime: field(Runtime, "Forces a [runtime](runtimes.md).", "runtime", { text: "detected" }),
   command: field(Command, "[Any server](runtimes.md#other-languages), in place of the `Procfile` and start script."),
   spa: field(
-    Toggle,
+    Schema.Boolean,
     "Turns a static site's [single-page fallback](static-sites.md#single-page-apps) on or off.",
     "spa"
   ),
   static: field(
-    NonEmptyString,
+    Schema.NonEmptyString,
     "A [directory](static-sites.md#static-files-of-a-server) to serve before the function."
   ),
   files: field(TextOrList, "[Paths or globs](deploying.md#adding-and-excluding-files) to deploy. `!` excludes files."),
   secrets: field(List(Text), "[Secrets](secrets.md#secrets) to expose, as `NAME` or `VARIABLE=@NAME`.", "secret"),
   domains: field(List(Domain), "The function's own [domains](domains.md).", "domain"),
   ...Direct.fields,
-  schedule: field(Union([Schedule, List(Schedule)]), "Up to 10 [schedules](schedules.md#settings).", "schedule"),
+  schedule: field(Schema.Union([Schedule, List(Schedule)]), "Up to 10 [schedules](schedules.md#settings).", "schedule"),
   timezone: field(timezone, "The time zone of schedules that set none.", "timezone", defaults.timezone),
   release: field(Release, "A [command](processes.md#release-command) to run before the version goes live.", "release"),
   processes: field(Processes, "[Background processes](processes.md#background-processes) by name.", "process"),
-  procfile: field(Toggle, "Also runs the [other lines](processes.md#procfile) of the `Procfile`.", "procfile", false),
-  web: field(Toggle, "Whether the app [serves requests](processes.md#apps-without-a-web-server).", "noWeb", true)
+  procfile: field(
+    Schema.Boolean,
+    "Also runs the [other lines](processes.md#procfile) of the `Procfile`.",
+    "procfile",
+    false
+  ),
+  web: field(
+    Schema.Boolean,
+    "Whether the app [serves requests](processes.md#apps-without-a-web-server).",
+    "noWeb",
+    true
+  )
 })
 
-const AnySchedule = Union([Text, Schema.Record(Text, Schema.Unknown)])
+const AnySchedule = Schema.Union([Text, Schema.Record(Text, Schema.Unknown)])
 
 /** The fields as they are decoded. Numbers and booleans in `env` have become strings by then, and schedules are
  * validated later, after their flags are applied. */
-export const Decoded = Struct({
+export const Decoded = Schema.Struct({
   ...FunctionJson.fields,
   env: Schema.optionalKey(Manifest.Environment),
-  schedule: Schema.optionalKey(Union([AnySchedule, List(AnySchedule)]))
+  schedule: Schema.optionalKey(Schema.Union([AnySchedule, List(AnySchedule)]))
 })
 export type Decoded = { readonly [Name in keyof typeof Decoded.Type]?: typeof Decoded.Type[Name] | undefined }
