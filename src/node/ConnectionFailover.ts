@@ -76,7 +76,9 @@ export const layer = Layer.effectDiscard(Effect.gen(function*() {
         to: member.id,
         unreachable: [...broken.members, ...broken.database ? ["the job database"] : []].join(", ")
       })
-      return yield* Effect.ignore(cluster.handover(member.id), { log: "Warn" })
+      // A write that is waiting for the lost member can outlast several attempts.
+      const handOver = Effect.retry(cluster.handover(member.id), { times: 4 })
+      return yield* Effect.ignore(handOver, { log: "Warn" })
     }
   })
   yield* Effect.forkScoped(Effect.forever(Effect.all([failures.await, failures.close, check, Effect.sleep(pause)])))
