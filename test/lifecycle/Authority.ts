@@ -13,6 +13,8 @@ const lifetimeOf = (host: string): number => host === shortLivedHost ? 15_000 : 
 
 interface Order {
   readonly host: string
+  /** As with a real CA, an order expires before its certificate does. */
+  readonly expiresAt: number
   chain?: string
 }
 
@@ -67,7 +69,11 @@ export class Authority {
     }
     if (resource === "nonce" || resource === "account") return reply({}, `${origin}/account/1`)
     const payload = JSON.parse(Buffer.from((data as { payload: string }).payload, "base64url").toString() || "{}")
-    const index = id === undefined ? this.#orders.push({ host: payload.identifiers[0].value }) - 1 : Number(id)
+    if (id === undefined) {
+      const host: string = payload.identifiers[0].value
+      this.#orders.push({ host, expiresAt: now + lifetimeOf(host) / 2 })
+    }
+    const index = id === undefined ? this.#orders.length - 1 : Number(id)
     const order = this.#orders[index]
     if (order === undefined) return { ...reply({}), status: 404 }
     if (resource === "certificate") return reply(order.chain)
@@ -78,7 +84,11 @@ export class Authority {
       }
     }
     return reply({
-      status: order.chain === undefined ? "ready" : "valid",
+      status: resource === "order" && now > order.expiresAt
+        ? "invalid"
+        : order.chain === undefined
+        ? "ready"
+        : "valid",
       authorizations: [],
       finalize: `${origin}/finalize/${index}`,
       certificate: `${origin}/certificate/${index}`

@@ -69,7 +69,8 @@ export const run = async (scenarios: Iterable<Scenario.Scenario>, options: Optio
     counts[failure === undefined ? "passed" : "failed"]++
     if (failure === undefined) continue
     await report(scenario, failure, options)
-    if (!options.keepGoing) break
+    // A real cluster that cannot even be set up would fail the same way for every seed.
+    if (!options.keepGoing || (options.real && failure.steps === 0 && failure.violation.property === "defect")) break
   }
   const tally = Faults.kinds.map((kind) => `${injected.filter((each) => each === kind).length} ${kind}`)
   if (injected.length > 0) console.log(`Faults: ${tally.join(", ")}`)
