@@ -11,10 +11,8 @@ import * as Schema from "effect/Schema"
 import { ClockRpc } from "../admin/doctor/ClockRpc.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as MasterFailures from "../cluster/MasterFailures.ts"
-import * as PeerAddress from "../cluster/PeerAddress.ts"
-import type { MemberView } from "../cluster/state/ClusterView.ts"
+import * as PeerClient from "../cluster/PeerClient.ts"
 import { JobStore } from "../jobs/store/JobStore.ts"
-import * as Peers from "../peers/Peers.ts"
 
 const maxMembers = 16
 const maxCandidates = 3
@@ -31,22 +29,14 @@ export class ConnectionRpc extends RpcGroup.make(
 
 const isEmpty = ({ database, members }: Connections): boolean => !database && members.length === 0
 
-/** Older nodes reject unknown requests with a defect. */
-const succeeds = <E, R>(probe: Effect.Effect<unknown, E, R>, withinMs: number) =>
-  probe.pipe(Effect.scoped, Effect.timeout(withinMs), Effect.catchDefect(Effect.fail), Effect.isSuccess)
-
 /** Creates a function that returns those of the connections that do not work. */
 const makeFindBroken = Effect.gen(function*() {
-  const [cluster, store, clients] = [yield* ClusterManager, yield* JobStore, yield* Peers.clientsOf(ClockRpc)]
-  const ping = Effect.fnUntraced(function*(id: string) {
-    const member = (yield* cluster.view).members.find((each) => each.id === id)
-    yield* (yield* clients(yield* Effect.fromNullishOr(member && PeerAddress.peerOf(member)))).ClockRead()
-  })
-  const fails = <E, R>(probe: Effect.Effect<unknown, E, R>) => Effect.map(succeeds(probe, probeMs), (ok) => !ok)
+  const [store, { call }] = [yield* JobStore, yield* PeerClient.make(ClockRpc)]
+  const isSilent = (id: string) => Effect.isFailure(call({ id, within: probeMs }, (_) => _.ClockRead()))
   return ({ database, members }: Connections): Effect.Effect<Connections> =>
     Effect.all({
-      members: Effect.filter(members.slice(0, maxMembers), (id) => fails(ping(id)), { concurrency: maxMembers }),
-      database: database ? fails(store.get("probe")) : Effect.succeed(false)
+      members: Effect.filter(members.slice(0, maxMembers), isSilent, { concurrency: maxMembers }),
+      database: database ? Effect.isFailure(Effect.timeout(store.get("probe"), probeMs)) : Effect.succeed(false)
     }, { concurrency: 2 })
 })
 
@@ -57,11 +47,7 @@ export const layerRpc = ConnectionRpc.toLayer(Effect.map(
 
 export const layer = Layer.effectDiscard(Effect.gen(function*() {
   const [cluster, { kind }, failures] = [yield* ClusterManager, yield* JobStore, yield* MasterFailures.Pending]
-  const [findBroken, clients] = [yield* makeFindBroken, yield* Peers.clientsOf(ConnectionRpc)]
-  const ask = Effect.fnUntraced(function*(member: MemberView, broken: Connections) {
-    const client = yield* clients(yield* Effect.fromNullishOr(PeerAddress.peerOf(member)))
-    yield* Effect.filterOrFail(client.ConnectionProbe(broken), Boolean)
-  })
+  const [findBroken, { call }] = [yield* makeFindBroken, yield* PeerClient.make(ConnectionRpc)]
   const check = Effect.gen(function*() {
     const { members, role, self } = yield* cluster.view
     if (role !== "master") return
@@ -71,7 +57,8 @@ export const layer = Layer.effectDiscard(Effect.gen(function*() {
       ? []
       : others.filter(({ id, meta }) => meta?.eligible && !broken.members.includes(id))
     for (const member of candidates.slice(0, maxCandidates)) {
-      if (!(yield* succeeds(ask(member, broken), 2 * probeMs))) continue
+      const probe = call({ member, within: 2 * probeMs }, (_) => _.ConnectionProbe(broken))
+      if (!(yield* Effect.orElseSucceed(probe, () => false))) continue
       yield* Effect.annotateLogs(Effect.logWarning("lost a connection; handing over the master role to another node"), {
         to: member.id,
         unreachable: [...broken.members, ...broken.database ? ["the job database"] : []].join(", ")
