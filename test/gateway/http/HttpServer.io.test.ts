@@ -17,11 +17,11 @@ const start = (clients = {}) =>
     }
   })
 
-/** Sends a request with `Connection: close` and returns everything received. */
+/** Sends a request, half-closes the connection, and returns the response without the probes that precede a slow one. */
 const exchange = async (node: Nodes.Node, lines: ReadonlyArray<string>, body = ""): Promise<string> => {
   const wire = new Wires.Wire(node).request(lines, body).half()
   await wire.ended
-  return wire.text
+  return wire.text.replace(/^(HTTP\/1\.1 100 Continue\r\n\r\n)+/, "")
 }
 
 describe("HttpServer", () => {
