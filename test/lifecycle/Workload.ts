@@ -3,6 +3,7 @@
  *
  * - Progress: due work happens whenever a healthy node can do it.
  * - Honesty: once work has been stalled for a minute, `doctor` fails and names the cause. */
+import type { Job } from "../../src/admin/JobSchemas.ts"
 import type * as Schemas from "../../src/admin/Schemas.ts"
 import type { Listed } from "../../src/certificates/CertificateSchemas.ts"
 import { shortLivedHost } from "./Authority.ts"
@@ -96,8 +97,9 @@ export class Workload {
 
   async cancel(machine: number, ids: ReadonlyArray<string>): Promise<void> {
     for (const id of ids) {
-      await this.#client.send(machine, "POST", `/system/jobs/${id}/cancel`, {})
-      // The job may have started just before, which a cancellation does not undo.
+      const { attempts } = await this.#client.send<Job>(machine, "POST", `/system/jobs/${id}/cancel`, {})
+      // A cancellation does not undo an attempt that has started, and a cold start can delay its record by seconds.
+      if (attempts > 0) continue
       await this.#client.driver.sleep(200)
       if (!this.#hasRun(id)) this.#cancelled.add(id)
     }
