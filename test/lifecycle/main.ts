@@ -15,7 +15,7 @@ const usage = `Usage: npm run test:lifecycle -- [OPTIONS]
 Runs seeded sequences of routine operations and partial failures, and checks the cluster against a model.
 Each seed has one scenario of each type.
 
-  --seeds N        run N seeds (default: 10, which covers every kind of fault)
+  --seeds N        run N seeds (default: 15 routine scenarios and 10 with faults)
   --seed S         start at seed S; on its own, run only that seed
   --only TYPE      run only "routine" scenarios, only "faults", or one kind of fault:
                    ${Faults.kinds.join(", ")}
@@ -71,11 +71,12 @@ if (only !== undefined && only !== "routine" && only !== "faults" && kind === un
 function* scenarios(): Generator<Scenario.Scenario, void> {
   if (flags.scenario !== undefined) return yield JSON.parse(flags.scenario) as Scenario.Scenario
   if (flags.real && (seed ?? seeds ?? minutes ?? only) === undefined) return yield Scenario.smoke
-  const count = seeds ?? (minutes !== undefined ? Infinity : seed === undefined ? Faults.kinds.length : 1)
+  const count = seeds ?? (minutes !== undefined ? Infinity : seed === undefined ? 15 : 1)
   const deadline = performance.now() + (minutes ?? Infinity) * 60_000
   for (let i = 0; i < count && performance.now() < deadline; i++) {
     if (only === undefined || only === "routine") yield Scenario.generate((seed ?? 1) + i)
-    if (only !== "routine") yield Faults.generate((seed ?? 1) + i, kind)
+    const isExtra = (seed ?? seeds ?? minutes) === undefined && i >= Faults.kinds.length
+    if (only !== "routine" && !isExtra) yield Faults.generate((seed ?? 1) + i, kind)
   }
 }
 
