@@ -84,6 +84,11 @@ const read = Effect.gen(function*() {
     keyed: keys.length > 0
   })
   return Result.isSuccess(resolved)
-    ? { ...resolved.success, keys, logs: env["SHOAL_LOG_LEVEL"] !== undefined }
+    ? {
+      ...resolved.success,
+      keys,
+      hiddenPaths: KeySettings.privateFiles({}, env, file),
+      logs: env["SHOAL_LOG_LEVEL"] !== undefined
+    }
     : yield* new SettingsError({ reason: "usage", message: resolved.failure })
 })

@@ -65,6 +65,13 @@ export const inspect = (flags: Flags, env: Env, file: File = {}): Effect.Effect<
   )
 }
 
+/** Lists the key file and the configuration file, which may also contain credentials. */
+export const privateFiles = (
+  flags: Flags,
+  env: Env,
+  file: { readonly path: string; readonly values: File } | undefined
+): ReadonlyArray<string> => [fileOf(flags, env, file?.values ?? {})?.text ?? [], file?.path ?? []].flat()
+
 const fileOf = (flags: Flags, env: Env, file: File) =>
   first(flags.keyFile, env["SHOAL_KEY_FILE"], file["key-file"], "key-file", "SHOAL_KEY_FILE")
 

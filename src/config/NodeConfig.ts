@@ -72,6 +72,17 @@ export interface NodeConfig {
    * over loopback need no token. With `required`, which is recommended in production, every request needs a token,
    * and the node stores a token in the `admin-token` file in its data directory. */
   readonly adminAuth?: "optional" | "required" | undefined
+  /** With `required`, each function runs in its own sandbox, and `adminAuth` is `required` too. This needs Linux,
+   * bubblewrap and a cluster key. The node does not start without them. Default: `off`. */
+  readonly isolation?: "off" | "required" | undefined
+  /** Host paths that isolated functions may use. Default: none. */
+  readonly grants?: ReadonlyArray<PathGrant> | undefined
+  /** With `delegated`, the node manages the cgroup that it runs in, so that the kernel limits each sandbox's memory and
+   * processes. This needs cgroup v2, and a service manager that delegates the cgroup. Default: `off`. */
+  readonly cgroup?: "off" | "delegated" | undefined
+  /** Files and directories to hide from isolated functions, such as a key file under /etc. The data directory is always
+   * hidden. Default: none. */
+  readonly hiddenPaths?: ReadonlyArray<string> | undefined
   /** The `postgres://` URL of a database to store jobs in. Using a database requires the `pg` package. By default, jobs
    * are stored on the nodes' own disks. */
   readonly queue?: Redacted.Redacted | undefined
@@ -79,6 +90,16 @@ export interface NodeConfig {
   readonly acme?: Acme | undefined
   /** Enables cluster upgrades. Default: disabled. The node must run in its own process, as it does with `shoal up`. */
   readonly releases?: Releases | undefined
+}
+
+/** Makes a host file or directory visible to one isolated function, at the same path. */
+export interface PathGrant {
+  /** The function's name. */
+  readonly function: string
+  /** An absolute path, which must exist when the node starts. */
+  readonly path: string
+  /** Default: false. */
+  readonly writable?: boolean | undefined
 }
 
 /** Settings for automatic certificates. By enabling them, you accept the certificate authority's terms of service. */

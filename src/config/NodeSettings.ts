@@ -70,6 +70,7 @@ export const resolve = (input: Input): Result.Result<UpConfig, string> =>
     yield* checkPublic(input)
     const fields = yield* readFields(input)
     yield* checkAdvertise(input, fields)
+    yield* checkIsolation(input, fields)
     const name = fields.name ?? (yield* defaultName(input, fields.bind))
     const peerDefault = { ...fields.bind, port: 0 }
     const config: UpConfig = {
@@ -204,6 +205,20 @@ const addProxyHeaders = (
     onFailure: (why) => `${from}: ${why}`,
     onSuccess: (headers) => trustProxy === undefined ? {} : { trustProxy: [...trustProxy, ...headers] }
   })
+}
+
+const checkIsolation = (input: Input, { grants, isolation }: Fields): Result.Result<void, string> => {
+  if (isolation === undefined) {
+    return grants === undefined
+      ? Result.void
+      : Result.fail(`${sourceOf(input, "grant")}: this setting requires --isolation required`)
+  }
+  const auth = lookUp(input, "adminAuth")
+  return auth?.texts.at(-1) === "optional"
+    ? Result.fail(
+      `${auth.from}: must be "required" on a node that isolates functions (${sourceOf(input, "isolation")})`
+    )
+    : Result.void
 }
 
 /** Rejects a wildcard address, which can be bound but not advertised. */

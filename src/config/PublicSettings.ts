@@ -44,7 +44,9 @@ export const parseAdminDomain = (text: string): Result.Result<string, string> =>
         : Result.succeed(host)
   )
 
-/** Makes admin tokens mandatory on a node that has a public listener. Otherwise, loopback requests would need no token,
- * and a visitor could trick a function into calling the admin API (SSRF). */
+/** Makes admin tokens mandatory on a node that has a public listener or isolates functions. Otherwise, loopback
+ * requests would need no token, so a function could call the admin API, or a visitor could trick it into doing so. */
 export const secure = <C extends NodeConfig>(config: C): C =>
-  config.public === undefined && config.publicTls === undefined ? config : { ...config, adminAuth: "required" }
+  config.public === undefined && config.publicTls === undefined && config.isolation !== "required"
+    ? config
+    : { ...config, adminAuth: "required" }

@@ -4,6 +4,7 @@
 import * as Record from "effect/Record"
 import * as AcmeSettings from "./AcmeSettings.ts"
 import * as HandlerSettings from "./HandlerSettings.ts"
+import * as IsolationSettings from "./IsolationSettings.ts"
 import * as MemberSettings from "./MemberSettings.ts"
 import { maxLingerMs, type NodeConfig } from "./NodeConfig.ts"
 import * as PublicSettings from "./PublicSettings.ts"
@@ -90,6 +91,29 @@ export const rows = {
     default: "optional",
     parse: choice({ optional: undefined, required: "required" }),
     inherit: ({ adminAuth }) => adminAuth === "required" ? adminAuth : undefined
+  },
+  isolation: {
+    usage: "--isolation MODE",
+    description:
+      "Whether each function runs in its own sandbox: off or required (needs Linux, bubblewrap and a cluster key; " +
+      "implies --admin-auth required)",
+    default: "off",
+    parse: choice({ off: undefined, required: "required" }),
+    inherit: ({ isolation }) => isolation === "required" ? isolation : undefined
+  },
+  grant: {
+    usage: "--grant FUNCTION=PATH[:rw]",
+    description: "Let an isolated function read a host path, or also write to it with :rw; repeatable",
+    separator: ",",
+    field: "grants",
+    parse: each(IsolationSettings.grant),
+    inherit: ({ grants }) => grants?.map(IsolationSettings.formatGrant)
+  },
+  cgroup: {
+    usage: "--cgroup off|delegated",
+    description: "Whether the node may use its own cgroup to limit the memory and processes of isolated functions",
+    default: "off",
+    parse: choice({ off: undefined, delegated: "delegated" })
   },
   keepAlive: {
     usage: "--keep-alive DURATION",

@@ -5,6 +5,7 @@ import type * as Scope from "effect/Scope"
 import type { NodeConfig } from "../config/NodeConfig.ts"
 import type { GatewayLink } from "../functions/LinkApi.ts"
 import * as Executor from "../functions/protocol/Executor.ts"
+import type { Isolation } from "../functions/protocol/Isolation.ts"
 import type * as Gateway from "../gateway/Gateway.ts"
 import { GatewayThread } from "../gateway/GatewayThread.ts"
 import * as KeyringMirror from "../gateway/KeyringMirror.ts"
@@ -45,6 +46,7 @@ export const make = Effect.fnUntraced(function*(options: {
   readonly config: NodeConfig
   readonly bootId: number
   readonly security: Pick<NodeSecurity.Security, "keyring" | "developmentKeyring" | "onRefused">
+  readonly isolation?: Isolation | undefined
   readonly thread: GatewayThread
   readonly logStore: LogStore["Service"]
   readonly sockets?: Sockets | undefined
@@ -55,6 +57,7 @@ export const make = Effect.fnUntraced(function*(options: {
   readonly homeDir?: string | undefined
 }): Effect.fn.Return<DataPlane, GatewayNotOpened | NodeSecurity.KeyNeeded | NodeSecurity.TokenFileError, Scope.Scope> {
   const { logStore, bootId, config, pageToken, security, thread } = options
+  if (options.isolation !== undefined) return yield* new GatewayNotOpened({ message: "this build has no sandbox" })
   const context = yield* Effect.context<never>()
   const runFork = Effect.runForkWith(context)
   const localToken = yield* NodeSecurity.localToken(config, {

@@ -83,7 +83,8 @@ const forEachPart = <E, E2>(
       ), { discard: true })
   })
 
-const modeOf = ({ executable }: AssetIndex.File): number => executable === true ? 0o500 : 0o400
+const modeOf = ({ executable }: AssetIndex.File, isWritable = false): number =>
+  (executable === true ? 0o500 : 0o400) | (isWritable ? 0o200 : 0)
 
 /** Whether two files consist of the same bytes of the same parts, and have the same mode. */
 const isSame = (
@@ -135,8 +136,8 @@ const withFile = async <A>(path: string, flags: number, use: (file: Fs.FileHandl
   return use(file).finally(() => file.close())
 }
 
-const write = async (path: string, { bytes, file, offset }: Chunk): Promise<void> => {
-  if (file.slices.length <= 1) return writeFile(path, bytes, { mode: modeOf(file), flag: "wx" })
+const write = async (path: string, { bytes, file, offset }: Chunk, isWritable: boolean): Promise<void> => {
+  if (file.slices.length <= 1) return writeFile(path, bytes, { mode: modeOf(file, isWritable), flag: "wx" })
   await withFile(path, Fs.constants.O_WRONLY | Fs.constants.O_CREAT, async (handle) => {
     for (let at = 0; at < bytes.length;) {
       at += (await handle.write(bytes, at, bytes.length - at, offset + at)).bytesWritten
@@ -150,7 +151,7 @@ const matches = (path: string, { bytes, file, offset }: Chunk): Promise<boolean>
     return buffer.equals(bytes) && (await handle.stat()).size === AssetIndex.sizeOf(file)
   }).catch(() => false)
 
-const make = (root: string): AssetCache["Service"] => {
+const make = (root: string, isWritable: boolean): AssetCache["Service"] => {
   const location = (name: string, path: string) => Path.join(root, name, ...path.split("/"))
   const extract = Effect.fnUntraced(
     function*<E>(name: string, index: AssetIndex.Index, read: ReadPart<E>, base?: Base) {
@@ -170,10 +171,10 @@ const make = (root: string): AssetCache["Service"] => {
       yield* forEachPart(
         { ...index, files },
         read,
-        (chunks) => attempt(name, () => inParallel(chunks, (chunk) => write(at(chunk.file.path), chunk)))
+        (chunks) => attempt(name, () => inParallel(chunks, (chunk) => write(at(chunk.file.path), chunk, isWritable)))
       )
       const split = files.filter(({ slices }) => slices.length > 1)
-      yield* attempt(name, () => inParallel(split, (file) => Fs.chmod(at(file.path), modeOf(file))))
+      yield* attempt(name, () => inParallel(split, (file) => Fs.chmod(at(file.path), modeOf(file, isWritable))))
     }
   )
   return AssetCache.of({
@@ -208,12 +209,15 @@ const clear = async (root: string): Promise<void> => {
   remove(trash).catch(() => {})
 }
 
-/** The caller must hold the lock on the data directory. */
-export const layer = (options: { readonly dir: string }): Layer.Layer<AssetCache, StoreError> =>
+/** The caller must hold the lock on the data directory. Files are read-only unless `isWritable` is set. Sandboxes need
+ * that, because an overlay keeps a file's mode, and an app may change its own view of a file. */
+export const layer = (
+  options: { readonly dir: string; readonly isWritable?: boolean }
+): Layer.Layer<AssetCache, StoreError> =>
   Layer.effect(
     AssetCache,
     Effect.suspend(() => {
       const root = Path.resolve(options.dir, "folders")
-      return Effect.as(attempt(root, () => clear(root)), make(root))
+      return Effect.as(attempt(root, () => clear(root)), make(root, options.isWritable === true))
     })
   )

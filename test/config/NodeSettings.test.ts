@@ -74,6 +74,9 @@ describe("NodeSettings", () => {
       SHOAL_RELEASE_CALLS: "30",
       SHOAL_RELEASE_DEADLINE: "3h",
       SHOAL_INFRASTRUCTURE: "command: ./launch.sh",
+      SHOAL_ISOLATION: "required",
+      SHOAL_GRANT: "shop=/srv/shop:rw",
+      SHOAL_CGROUP: "delegated",
       SHOAL_QUEUE: "embedded",
       SHOAL_LOG_LEVEL: "debug"
     }
@@ -101,6 +104,9 @@ describe("NodeSettings", () => {
         label: "test",
         membersFile: "/run/members.json",
         acme: { email: "ops@example.com", directory: "https://ca.test/dir", ca },
+        isolation: "required" as const,
+        grants: [{ function: "shop", path: "/srv/shop", writable: true }],
+        cgroup: "delegated" as const,
         keepAliveMs: 75_000,
         fastHttp: false,
         adminAuth: "required" as const,

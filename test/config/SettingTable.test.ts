@@ -30,6 +30,9 @@ const samples: Required<Values> = {
   acmeDirectory: "https://ca.test/",
   acmeCa: "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----",
   adminAuth: "required",
+  isolation: "required",
+  grant: ["shop=/srv/shop:rw", "blog=/srv/my media"],
+  cgroup: "delegated",
   keepAlive: "75s",
   fastHttp: "off",
   trustProxy: ["loopback", "10.0.0.0/8"],
@@ -61,6 +64,7 @@ const samples: Required<Values> = {
 /** Returns the settings without which `key` is rejected or has no effect. */
 const prerequisites = (key: Key): Values => {
   if (key === "adminDomain") return { publicTls: samples.publicTls }
+  if (key === "grant") return { isolation: samples.isolation }
   if (key === "handlerTimeout") return { on: samples.on }
   if (/^acme(?!Email)/.test(key)) return { acmeEmail: samples.acmeEmail }
   return /^release[A-Z]|^infrastructure$/.test(key) ? { releases: samples.releases } : {}

@@ -7,6 +7,7 @@ import * as Logger from "effect/Logger"
 import * as References from "effect/References"
 import * as Result from "effect/Result"
 import * as ConfigurationFile from "../../config/ConfigurationFile.ts"
+import * as KeySettings from "../../config/KeySettings.ts"
 import * as NodeSettings from "../../config/NodeSettings.ts"
 import * as Interfaces from "../../os/Interfaces.ts"
 import * as TextFile from "../../os/TextFile.ts"
@@ -44,7 +45,8 @@ export const up = Effect.fn("Up.up")(function*(flags: UpFlags) {
     keyed: keys.length > 0
   })
   if (Result.isFailure(resolved)) return yield* new UsageError({ message: resolved.failure })
-  const config = { ...resolved.success, keys, program: { version, entry: session.entry } }
+  const hiddenPaths = KeySettings.privateFiles(flags, env, file)
+  const config = { ...resolved.success, keys, hiddenPaths, program: { version, entry: session.entry } }
   yield* session.forget(["SHOAL_KEY"], flags.key !== undefined)
   const node = yield* session.loadNode(config.dataDir)
   yield* session.serving
