@@ -26,7 +26,8 @@ const field = <S extends Schema.Top>(
   return Schema.optionalKey(schema.annotateKey({ description, flag, keywords, ...annotations }))
 }
 
-const { Array: List, Boolean: Toggle, NonEmptyString, String: Text, Struct, Union } = Schema
+const [List, Toggle, Text] = [Schema.Array, Schema.Boolean, Schema.String]
+const [NonEmptyString, Struct, Union] = [Schema.NonEmptyString, Schema.Struct, Schema.Union]
 const TextOrList = Union([Text, List(Text)])
 const Domain = Text.check(
   Schema.makeFilter((text: string) => Result.getOrUndefined(Result.flip(DomainPattern.parse(text))))
