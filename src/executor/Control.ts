@@ -95,11 +95,19 @@ export type FromWorker =
   /** A child process started or exited. */
   | { readonly _tag: "Child"; readonly pid: number; readonly runs: boolean }
 
-const isLine = (value: unknown): value is Line =>
-  typeof value === "object" && value !== null && "text" in value && typeof value.text === "string"
-  && "level" in value && typeof value.level === "string" && "at" in value && typeof value.at === "number"
-  && "dropped" in value && typeof value.dropped === "number"
-  && (!("callId" in value) || value.callId === undefined || typeof value.callId === "string")
+const levels = ["debug", "info", "warn", "error"] as const
+
+const parseLine = (value: object): Line | undefined => {
+  const { at, callId, dropped, level: given, text }: Readonly<Record<string, unknown>> = { ...value }
+  const level = levels.find((known) => known === given)
+  if (level === undefined || typeof text !== "string" || typeof at !== "number" || !Number.isFinite(at)) {
+    return undefined
+  }
+  if (typeof dropped !== "number" || dropped !== dropped >>> 0) return undefined
+  // A truncated line is one character longer, because it ends in an ellipsis.
+  const cut = text.slice(0, MaxLine + 1)
+  return { at, callId: typeof callId === "string" ? callId.slice(0, 128) : undefined, dropped, level, text: cut }
+}
 
 /** Validates a worker's message and drops unknown fields. */
 export const parse = (message: unknown): FromWorker | undefined => {
@@ -110,9 +118,9 @@ export const parse = (message: unknown): FromWorker | undefined => {
   if (_tag === "Child" && typeof pid === "number" && Number.isInteger(pid) && pid > 1) {
     return { _tag, pid, runs: runs === true }
   }
-  if (_tag !== "Line" || !isLine(line)) return undefined
-  const { at, callId, dropped, level, text } = line
-  return { _tag, line: { at, callId, dropped, level, text } }
+  if (_tag !== "Line" || typeof line !== "object" || line === null) return undefined
+  const parsed = parseLine(line)
+  return parsed && { _tag, line: parsed }
 }
 
 /** Updates the set of a function's running child processes. */

@@ -1,6 +1,7 @@
 /** Reads the pipes of an app's process. Invariants: F2 (excessive output slows only the app that writes it), M5. */
 import type { Readable } from "node:stream"
 import * as Control from "../Control.ts"
+import * as HostMessages from "../HostMessages.ts"
 import * as LogCapture from "../LogCapture.ts"
 
 const PauseMs = 10
@@ -23,14 +24,17 @@ const readLines = (pipe: Readable, maxLength: number, onLine: (line: string) => 
 }
 
 /** Reads the control messages of a Node.js app, one JSON value per line. */
-export const readMessages = (pipe: Readable, onMessage: (message: unknown) => void): void =>
+export const readMessages = (pipe: Readable, onMessage: (message: Control.FromWorker) => void): void => {
+  const admit = HostMessages.limit()
   readLines(pipe, MaxMessage, (line) => {
     try {
-      onMessage(JSON.parse(line))
+      const message = admit(Control.parse(JSON.parse(line)))
+      if (message !== undefined) onMessage(message)
     } catch {
       // The line is not a control message, so the app's own code must have written it.
     }
   })
+}
 
 /** Many programs write their whole log to standard error. A line is an error unless it states another level near its
  * start, or is an access log entry. */
