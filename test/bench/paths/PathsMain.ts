@@ -1,0 +1,107 @@
+/** Compares the paths that app traffic takes with nginx and Caddy in front of the same server. Requires `wrk`,
+ * `h2load`, `nginx`, `caddy` and `go`.
+ *
+ *     npm run bench:paths [-- --only REGEXP --rounds N --seconds N --proxies nginx,Caddy --beside RELEASE|NAME=FILE]
+ *
+ * `--only` matches row names. `--beside` adds a recorded release such as 0.3.0, or another build's `cli/main.js`. */
+import * as Fs from "node:fs"
+import * as Os from "node:os"
+import * as Path from "node:path"
+import process from "node:process"
+import { parseArgs } from "node:util"
+import * as Builds from "../Builds.ts"
+import * as ProcessTree from "../functions/ProcessTree.ts"
+import { machine, median } from "../Row.ts"
+import * as Proxies from "./Proxies.ts"
+import * as Workloads from "./Workloads.ts"
+
+type Workload = keyof typeof Workloads.all
+
+const rowsOf = (server: Proxies.Server, ...workloads: ReadonlyArray<Workload>) =>
+  workloads.flatMap((workload) =>
+    (["local", "forwarded"] as const).map((route) => ({
+      name: `${server}, ${workload}, ${route}`,
+      server,
+      workload,
+      route
+    }))
+  )
+
+const { values } = parseArgs({
+  options: {
+    only: { type: "string", default: "" },
+    rounds: { type: "string", default: "5" },
+    seconds: { type: "string", default: "1" },
+    proxies: { type: "string", default: "nginx,Caddy" },
+    beside: { type: "string", multiple: true, default: [] }
+  }
+})
+
+const rows = [
+  ...rowsOf("worker", "small"),
+  ...rowsOf("app", "small"),
+  ...rowsOf("command", "small"),
+  ...rowsOf("go", "small"),
+  ...rowsOf("app", "64 KiB", "1 MiB", "1 MiB upload", "HTTPS", "HTTP/2", "WebSocket")
+].filter(({ name }) => new RegExp(values.only).test(name))
+if (rows.length === 0) throw new Error(`no row matches "${values.only}"; rows have names such as "app, 1 MiB, local"`)
+
+await using stack = new AsyncDisposableStack()
+const folder = Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-paths-"))
+stack.defer(() => Fs.rmSync(folder, { recursive: true, force: true }))
+const context = { stack, folder, servers: [...new Set(rows.map(({ server }) => server))] }
+Proxies.prepare(context)
+const contestants = [await Proxies.shoal(context, "Shoal", Builds.current())]
+for (const build of values.beside) {
+  const [name = "", file = Builds.recorded(name)] = build.split("=")
+  contestants.push(await Proxies.shoal(context, name, Path.resolve(file)))
+}
+for (const name of ["nginx", "Caddy"] as const) {
+  if (values.proxies.includes(name)) contestants.push(await Proxies.proxy(context, name))
+}
+
+/** A proxy treats all Node.js servers alike, so their rows share its measurements. */
+const cells = new Map<string, ReturnType<typeof makeCell>>()
+const makeCell = ({ pids }: Proxies.Contestant, target: Workloads.Target, workload: Workload) => {
+  const cpuTime = () => pids.reduce((sum, pid) => sum + ProcessTree.threadTime(pid), 0)
+  const rates: Array<number> = []
+  const costs: Array<number> = []
+  const measure = async (isWarmup: boolean) => {
+    const before = cpuTime()
+    const { calls, perSecond } = await Workloads.all[workload](target, Number(values.seconds))
+    if (isWarmup) return
+    rates.push(perSecond)
+    costs.push((cpuTime() - before) / calls)
+  }
+  return { rates, costs, measure }
+}
+const table = rows.map(({ name, route, server, workload }) => ({
+  name,
+  cells: contestants.map((contestant) => {
+    const target = contestant.target(server, route)
+    const key = JSON.stringify([target, workload])
+    const cell = cells.get(key) ?? makeCell(contestant, target, workload)
+    cells.set(key, cell)
+    return cell
+  })
+}))
+
+// Round 0 is the warmup.
+for (let round = 0; round <= Number(values.rounds); round++) {
+  process.stderr.write(`round ${round} of ${values.rounds}: ${cells.size * Number(values.seconds)} s\n`)
+  const order = [...cells.values()]
+  for (const cell of round % 2 === 0 ? order : order.toReversed()) await cell.measure(round === 0)
+}
+
+const print = (columns: ReadonlyArray<string>) => process.stdout.write(`| ${columns.join(" | ")} |\n`)
+const whole = (samples: ReadonlyArray<number>) => Math.round(median(samples)).toLocaleString("en-US")
+const names = contestants.map(({ name }) => name)
+const titles = ["Path", ...names, ...names.slice(1).map((name) => `Relative to ${name}`)]
+process.stdout.write(`${machine}\nCalls per second, and CPU time per call of all processes but the load generator\n\n`)
+print(titles)
+print(titles.map(() => "---"))
+for (const { cells, name } of table) {
+  const [own = 0, ...others] = cells.map(({ rates }) => median(rates))
+  const figures = cells.map(({ costs, rates }) => `${whole(rates)} (${whole(costs)} µs)`)
+  print([name, ...figures, ...others.map((rate) => (own / rate).toFixed(2))])
+}
