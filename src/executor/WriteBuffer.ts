@@ -3,6 +3,7 @@
 import type * as Net from "node:net"
 import process from "node:process"
 import type * as Mux from "../functions/protocol/Mux.ts"
+import { writeChunks } from "../os/SocketWrite.ts"
 
 /** Batching starts above this many in-flight calls. */
 const batchThreshold = 2
@@ -21,11 +22,7 @@ export class WriteBuffer {
     this.#mux = mux
   }
 
-  readonly write = (chunks: ReadonlyArray<Uint8Array>): void => {
-    if (chunks.length > 1) this.#socket.cork()
-    for (const chunk of chunks) this.#socket.write(chunk)
-    if (chunks.length > 1) this.#socket.uncork()
-  }
+  readonly write: Mux.Options["write"] = (chunks, release) => writeChunks(this.#socket, chunks, release)
 
   readonly onPending = (isWhole: boolean): void => {
     if (this.#scheduled) return

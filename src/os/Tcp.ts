@@ -13,18 +13,34 @@ import * as Tls from "node:tls"
 import type { Address } from "../swim/Member.ts"
 import { lookup } from "./Dns.ts"
 
+type OnRead = (chunk: Uint8Array) => void
+
 export interface Tcp {
   /** Creates a server without starting it. `onConnection` runs only after a successful handshake. */
   readonly createServer: (onConnection: (socket: Net.Socket) => void) => Net.Server
-  /** Starts connecting. Writes are buffered until the connection is ready and `onOpen` is called. */
-  readonly connect: (to: Address, onOpen?: () => void) => Net.Socket
+  /** Starts connecting. Writes are buffered until the connection is ready and `onOpen` is called. `onRead`
+   * replaces the `data` event with a cheaper callback, whose chunk is valid only until it returns. */
+  readonly connect: (to: Address, onOpen?: () => void, onRead?: OnRead) => Net.Socket
   /** The primary key's fingerprint. Callers should replace idle connections when it changes. */
   readonly identity: () => string
 }
 
+/** Creates the socket options that read into one buffer. Sockets cannot share it, because a write to a TLS socket may
+ * read from that socket synchronously. */
+const reading = (bytes: number, onRead: OnRead | undefined): { readonly onread?: Net.OnReadOpts } => {
+  if (onRead === undefined) return {}
+  const buffer = Buffer.allocUnsafeSlow(bytes)
+  const callback = (length: number): boolean => {
+    onRead(buffer.subarray(0, length))
+    return true
+  }
+  return { onread: { buffer, callback } }
+}
+
 export const plain: Tcp = {
   createServer: (onConnection) => Net.createServer({ noDelay: true }, onConnection),
-  connect: ({ host, port }, onOpen) => Net.connect({ host, port, noDelay: true, lookup }, onOpen),
+  connect: ({ host, port }, onOpen, onRead) =>
+    Net.connect({ host, port, noDelay: true, lookup, ...reading(64 * 1024, onRead) }, onOpen),
   identity: () => ""
 }
 
@@ -48,6 +64,8 @@ export interface Refused {
   readonly remote: string
 }
 
+/** TLS delivers one record at a time. */
+const recordBytes = 16 * 1024
 const handshakeTimeout = 3000
 export const lingerMs = 5000
 
@@ -109,9 +127,10 @@ export const secured = (options: {
       })
       return server
     },
-    connect: ({ host, port }, onOpen) => {
+    connect: ({ host, port }, onOpen, onRead) => {
       const socket = Tls.connect({
         ...tlsOptions,
+        ...reading(recordBytes, onRead),
         host,
         port,
         lookup,

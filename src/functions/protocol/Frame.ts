@@ -4,13 +4,13 @@
  * Layout, big-endian: version u8, type u8, stream ID u48, payload length u32, payload.
  *
  * Invariants: M5 (a decoder buffers at most one frame of `MaxPayload` bytes). */
+import type { BufferPool, Lease, Release } from "../../os/BufferPool.ts"
 
 /** The frame format version. Receiving a frame with any other version closes the connection. */
 export const Version = 1
 export const HeaderBytes = 12
-/** Maximum payload size in bytes. Bodies are split into smaller frames of `DataBytes`. */
+/** Maximum payload size in bytes. */
 export const MaxPayload = 128 * 1024
-export const DataBytes = 64 * 1024
 /** Stream IDs have 48 bits, so a connection never runs out of them. */
 export const MaxStream = 2 ** 48 - 1
 
@@ -40,8 +40,8 @@ export type Type =
   | typeof Whole
   | typeof Load
 
-/** Receives a frame. `payload` is a view into the input unless the frame spanned several chunks. */
-export type OnFrame = (type: Type, stream: number, payload: Uint8Array) => void
+/** Receives a frame. The receiver owns `payload`. */
+export type OnFrame = (type: Type, stream: number, payload: Uint8Array, release?: Release) => void
 
 const high = 2 ** 32
 const nothing = new Uint8Array(0)
@@ -110,16 +110,27 @@ export const readParts = (payload: Uint8Array): Parts | undefined => {
 /** A fatal decoding error. */
 export type FrameError = "frame-version" | "frame-type" | "frame-size"
 
-/** An incremental frame decoder. It must not be reused after returning an error. */
+/** Without a pool, larger `Data` frames are delivered in pieces as they arrive, which avoids a copy. */
+export const JoinedBytes = 16 * 1024
+
+/** An incremental frame decoder. It must not be reused after returning an error.
+ *
+ * With a pool, every payload is a copy, so the caller may reuse its read buffer. Otherwise, payloads may be views. */
 export class Decoder {
+  readonly #pool: BufferPool | undefined
   readonly #header = new Uint8Array(HeaderBytes)
   #headerFill = 0
-  #payload: Uint8Array | undefined
-  #payloadFill = 0
+  #payload: Lease | undefined
+  /** The bytes of the current payload that have not arrived yet. */
+  #missing = 0
   #type: Type = Head
   #stream = 0
   #length = 0
   #stopped = false
+
+  constructor(pool?: BufferPool) {
+    this.#pool = pool
+  }
 
   /** Discards all further input, including the rest of the current chunk. */
   stop(): void {
@@ -130,12 +141,10 @@ export class Decoder {
   push(chunk: Uint8Array, onFrame: OnFrame): FrameError | undefined {
     let offset = 0
     while (offset < chunk.length && !this.#stopped) {
-      if (this.#payload !== undefined) {
-        offset += this.#fill(this.#payload, chunk, offset)
-        if (this.#payloadFill < this.#length) return undefined
-        const payload = this.#payload
-        this.#payload = undefined
-        onFrame(this.#type, this.#stream, payload)
+      if (this.#missing > 0) {
+        const piece = chunk.subarray(offset, offset + this.#missing)
+        offset += piece.length
+        this.#fill(piece, onFrame)
         continue
       }
       if (this.#headerFill === 0 && chunk.length - offset >= HeaderBytes) {
@@ -152,23 +161,24 @@ export class Decoder {
         const broken = this.#read(this.#header, 0)
         if (broken !== undefined) return broken
       }
-      if (chunk.length - offset >= this.#length) {
-        const payload = this.#length === 0 ? nothing : chunk.subarray(offset, offset + this.#length)
-        offset += this.#length
-        onFrame(this.#type, this.#stream, payload)
-      } else {
-        this.#payload = new Uint8Array(this.#length)
-        this.#payloadFill = 0
+      this.#missing = this.#length
+      if (this.#length === 0) onFrame(this.#type, this.#stream, nothing)
+      else if (this.#pool !== undefined) this.#payload = this.#pool.take(this.#length)
+      else if (chunk.length - offset < this.#length && (this.#type !== Data || this.#length <= JoinedBytes)) {
+        this.#payload = { bytes: new Uint8Array(this.#length), release: undefined }
       }
     }
     return undefined
   }
 
-  #fill(into: Uint8Array, chunk: Uint8Array, offset: number): number {
-    const take = Math.min(this.#length - this.#payloadFill, chunk.length - offset)
-    into.set(chunk.subarray(offset, offset + take), this.#payloadFill)
-    this.#payloadFill += take
-    return take
+  #fill(piece: Uint8Array, onFrame: OnFrame): void {
+    const payload = this.#payload
+    payload?.bytes.set(piece, this.#length - this.#missing)
+    this.#missing -= piece.length
+    if (payload === undefined) return onFrame(this.#type, this.#stream, piece)
+    if (this.#missing > 0) return
+    this.#payload = undefined
+    onFrame(this.#type, this.#stream, payload.bytes, payload.release)
   }
 
   #read(bytes: Uint8Array, offset: number): FrameError | undefined {

@@ -8,10 +8,12 @@
  * handles sockets and timeouts.
  *
  * Invariants: M5 (streams, windows and frames are bounded), F1 (every stream finishes exactly once on each side). */
+import type { BufferPool, Release } from "../../os/BufferPool.ts"
 import * as Frame from "./Frame.ts"
 import { type MuxStream, type Role, Stream, type StreamError, type TextMessage, WholeChars } from "./MuxStream.ts"
 import { StreamTable } from "./StreamTable.ts"
 
+export type { Release }
 export { makeNullStream, type MuxStream, type Role, Window } from "./MuxStream.ts"
 
 /** Default limit on concurrent streams per connection. */
@@ -24,8 +26,11 @@ export type ProtocolError = Frame.FrameError | StreamError | "stream-unknown" | 
 
 export interface Options {
   readonly role: Role
-  /** Writes chunks to the connection in order. The chunks must not be modified. */
-  readonly write: (chunks: ReadonlyArray<Uint8Array>) => void
+  /** Writes chunks to the connection in order. The chunks must not be modified. `release` may be called once all of
+   * them have been written. */
+  readonly write: (chunks: ReadonlyArray<Uint8Array>, release?: Release) => void
+  /** If set, `receive` only borrows its chunk, and large payloads arrive in reusable buffers. */
+  readonly buffers?: BufferPool
   /** Called when the client opens a stream. Assign the stream's callbacks here. */
   readonly onOpen?: (stream: MuxStream, head: Uint8Array) => void
   /** Called after a protocol violation has failed all streams with `broken`. The owner should close the connection. */
@@ -50,7 +55,7 @@ export class Mux {
   readonly #options: Options
   readonly #maxStreams: number
   readonly #streams = new StreamTable<Stream>()
-  readonly #decoder = new Frame.Decoder()
+  readonly #decoder: Frame.Decoder
   readonly #onFrame: Frame.OnFrame
   readonly #pongs: Array<{ readonly token: number; readonly done: () => void }> = []
   #lastId = 0
@@ -65,13 +70,15 @@ export class Mux {
   #arenaStart = 0
   #arenaEnd = 0
   #chunks: Array<Uint8Array> = []
+  #releases: Array<Release> | undefined
   #pending = 0
   #late = 0
 
   constructor(options: Options) {
     this.#options = options
     this.#maxStreams = options.maxStreams ?? MaxStreams
-    this.#onFrame = (type, id, payload) => this.#frame(type, id, payload)
+    this.#decoder = new Frame.Decoder(options.buffers)
+    this.#onFrame = (type, id, payload, release) => this.#frame(type, id, payload, release)
   }
 
   /** Number of open streams. */
@@ -138,9 +145,11 @@ export class Mux {
     this.#sentId = this.#lastId
     this.#sealArena()
     const chunks = this.#chunks
+    const releases = this.#releases
     this.#chunks = []
+    this.#releases = undefined
     this.#pending = 0
-    this.#options.write(chunks)
+    this.#options.write(chunks, releases && ((error) => releases.forEach((release) => release(error))))
   }
 
   /** Stops all I/O and fails every stream with `code`. A stream whose request was never flushed fails with the code in
@@ -156,8 +165,10 @@ export class Mux {
   }
 
   /** Queues one frame on behalf of a stream. */
-  send(type: Frame.Type, id: number, payload: Uint8Array): void {
+  send(type: Frame.Type, id: number, payload: Uint8Array, release?: Release): void {
     if (this.#closed) return
+    // Wait for the write even if this payload is copied, because earlier frames may be views of the same buffer.
+    if (release !== undefined) (this.#releases ??= []).push(release)
     const copied = payload.length <= CopyBytes
     const start = this.#reserve(Frame.HeaderBytes + (copied ? payload.length : 0))
     Frame.writeHeader(this.#arena, start, { type, stream: id, length: payload.length })
@@ -224,14 +235,17 @@ export class Mux {
     this.#options.onBroken(reason)
   }
 
-  #frame(type: Frame.Type, id: number, payload: Uint8Array): void {
+  #frame(type: Frame.Type, id: number, payload: Uint8Array, release: Release | undefined): void {
     if (this.#closed) return
-    if (type === Frame.Ping) return this.#pinged(payload)
+    if (type === Frame.Ping) {
+      // Workers never ping, and one that did could fill the write queue by not reading the pongs.
+      return this.#options.onLoad || payload.length > 4 ? this.#break("frame-type") : this.#pinged(payload)
+    }
     if (type === Frame.Pong) return this.#pong(Frame.readU32(payload, 0))
     if (type === Frame.Load) return this.#options.onLoad ? this.#options.onLoad(payload) : this.#break("frame-type")
     const stream = this.#streams.get(id)
     if (stream !== undefined) {
-      const broken = stream.accept(type, payload)
+      const broken = stream.accept(type, payload, release)
       if (broken !== undefined) this.#break(broken)
       return
     }

@@ -2,12 +2,15 @@
  *
  * Flow control is per stream and direction: a sender may have `Window` bytes outstanding until the receiver calls
  * `consumed`. Stream callbacks must not throw, and must be assigned in `onOpen` or right after `open`. */
+import type { Release } from "../../os/BufferPool.ts"
 import * as Frame from "./Frame.ts"
 
 /** Maximum unacknowledged bytes per stream and direction. */
 export const Window = 256 * 1024
 /** Maximum length of a message sent as a single `Whole` frame. */
 export const WholeChars = 4096
+/** Smaller response chunks are copied. While a slow client waits, a view would keep a much larger buffer alive. */
+const ViewBytes = 1024
 const MaxErrorText = 4096
 /** Received bytes are acknowledged in batches of this size, so small bodies need no `Credit` frames. */
 const CreditStep = Window / 4
@@ -18,7 +21,7 @@ export type StreamError = "frame-parts" | "credit-exceeded" | "credit-overflow" 
 
 /** The part of `Mux` that its streams use. */
 interface Connection {
-  send(type: Frame.Type, id: number, payload: Uint8Array): void
+  send(type: Frame.Type, id: number, payload: Uint8Array, release?: Release): void
   sendWhole(id: number, message: TextMessage): void
   forget(stream: Stream): void
 }
@@ -34,8 +37,9 @@ export interface MuxStream {
   readonly id: number
   /** Sends the response head. Only the server calls this, once, before any data. */
   head(bytes: Uint8Array): void
-  /** Sends or queues data. Returns false if the window is exhausted, in which case wait for `onWritable`. */
-  write(chunk: Uint8Array): boolean
+  /** Sends or queues data. Returns false if the window is exhausted, in which case wait for `onWritable`.
+   * `release` may be called once the chunk has been sent. */
+  write(chunk: Uint8Array, release?: Release): boolean
   end(trailer?: Uint8Array): void
   /** Sends a complete response, using a single frame if the response is short. The client must run the same Shoal
    * release. */
@@ -51,7 +55,8 @@ export interface MuxStream {
   /** True if the peer's message arrived in one frame. In that case, `onData` and `onEnd` fire right after the head. */
   readonly isWhole: boolean
   onHead: ((head: Uint8Array) => void) | undefined
-  onData: ((chunk: Uint8Array) => void) | undefined
+  /** The receiver owns the chunk. See `BufferPool` for when to call `release`. */
+  onData: ((chunk: Uint8Array, release?: Release) => void) | undefined
   onEnd: ((trailer: Uint8Array) => void) | undefined
   onError: ((code: string, message: string) => void) | undefined
   onCancel: (() => void) | undefined
@@ -88,7 +93,7 @@ export class Stream implements MuxStream {
   readonly #role: Role
   nextInBucket: Stream | undefined = undefined
   onHead: ((head: Uint8Array) => void) | undefined = undefined
-  onData: ((chunk: Uint8Array) => void) | undefined = undefined
+  onData: MuxStream["onData"] = undefined
   onEnd: ((trailer: Uint8Array) => void) | undefined = undefined
   onError: ((code: string, message: string) => void) | undefined = undefined
   onCancel: (() => void) | undefined = undefined
@@ -102,7 +107,7 @@ export class Stream implements MuxStream {
   #endSent = false
   #trailer: Uint8Array = nothing
   #credit = Window
-  #queue: Array<Uint8Array> | undefined
+  #queue: Array<{ bytes: Uint8Array; readonly release: Release | undefined }> | undefined
   #starved = false
   #allowance = Window
   #owed = 0
@@ -132,14 +137,14 @@ export class Stream implements MuxStream {
     this.#mux.send(Frame.Head, this.id, bytes)
   }
 
-  write(chunk: Uint8Array): boolean {
+  write(chunk: Uint8Array, release?: Release): boolean {
     if (this.#finished || this.#ended) return true
     if (!this.#headSent) this.head(nothing)
     if (chunk.length === 0) return !this.#starved
-    if (this.#queue === undefined && chunk.length <= this.#credit) this.#data(chunk)
+    if (this.#queue === undefined && chunk.length <= this.#credit) this.#data(chunk, release)
     else {
       this.#queue ??= []
-      this.#queue.push(chunk)
+      this.#queue.push({ bytes: chunk, release })
       this.#drain()
     }
     this.#starved = this.#credit === 0 || this.#queue !== undefined
@@ -197,7 +202,7 @@ export class Stream implements MuxStream {
   }
 
   /** Handles an incoming frame. */
-  accept(type: Frame.Type, payload: Uint8Array): StreamError | undefined {
+  accept(type: Frame.Type, payload: Uint8Array, release?: Release): StreamError | undefined {
     switch (type) {
       case Frame.Head:
         if (this.#headReceived) return "stream-order"
@@ -208,7 +213,8 @@ export class Stream implements MuxStream {
         if (!this.#headReceived || this.#endReceived || payload.length === 0) return "stream-order"
         if (payload.length > this.#allowance) return "credit-exceeded"
         this.#allowance -= payload.length
-        this.onData?.(payload)
+        if (this.#role === "client" && payload.length < ViewBytes) this.onData?.(new Uint8Array(payload))
+        else this.onData?.(payload, release)
         return undefined
       case Frame.End:
         if (!this.#headReceived || this.#endReceived) return "stream-order"
@@ -275,27 +281,29 @@ export class Stream implements MuxStream {
     const queue = this.#queue
     if (queue === undefined) return
     let taken = 0
-    while (taken < queue.length && this.#credit > 0) {
-      const chunk = queue[taken] ?? nothing
-      if (chunk.length <= this.#credit) {
-        this.#data(chunk)
+    for (const chunk of queue) {
+      const { bytes, release } = chunk
+      if (this.#credit === 0) break
+      if (bytes.length <= this.#credit) {
+        this.#data(bytes, release)
         taken++
       } else {
-        const part = this.#credit
-        this.#data(chunk.subarray(0, part))
-        queue[taken] = chunk.subarray(part)
+        chunk.bytes = bytes.subarray(this.#credit)
+        this.#data(bytes.subarray(0, this.#credit), undefined)
+        break
       }
     }
     if (taken === queue.length) this.#queue = undefined
     else if (taken > 0) queue.splice(0, taken)
   }
 
-  #data(chunk: Uint8Array): void {
+  #data(chunk: Uint8Array, release: Release | undefined): void {
     this.#credit -= chunk.length
-    if (chunk.length <= Frame.DataBytes) return this.#mux.send(Frame.Data, this.id, chunk)
-    for (let at = 0; at < chunk.length; at += Frame.DataBytes) {
-      this.#mux.send(Frame.Data, this.id, chunk.subarray(at, at + Frame.DataBytes))
+    let rest = chunk
+    for (; rest.length > Frame.MaxPayload; rest = rest.subarray(Frame.MaxPayload)) {
+      this.#mux.send(Frame.Data, this.id, rest.subarray(0, Frame.MaxPayload))
     }
+    this.#mux.send(Frame.Data, this.id, rest, release)
   }
 
   #sendEnd(): void {

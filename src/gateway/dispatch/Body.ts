@@ -53,8 +53,9 @@ export class Body {
     this.#kept = undefined
   }
 
-  /** Appends a chunk. Returns false if the body exceeds its size limit. */
-  push(chunk: Uint8Array): boolean {
+  /** Appends a chunk. Returns false if the body exceeds its size limit. A chunk that is kept for a retry is never
+   * released. */
+  push(chunk: Uint8Array, release?: Mux.Release): boolean {
     this.#received += chunk.length
     if (this.#received > this.#limit) return false
     const stream = this.#stream
@@ -66,7 +67,7 @@ export class Body {
     if (stream === undefined) {
       this.#owed += chunk.length
       if (this.#keptBytes >= DispatchState.replayBytes) this.#pause()
-    } else if (stream.write(chunk)) this.#source.took(chunk.length)
+    } else if (stream.write(chunk, this.#kept === undefined ? release : undefined)) this.#source.took(chunk.length)
     else {
       this.#owed += chunk.length
       this.#pause()

@@ -132,10 +132,10 @@ export abstract class Call {
 
   /** Writes response data. While the destination's buffer is full, acknowledgments are withheld to slow down the
    * sender. */
-  deliver(chunk: Uint8Array): void {
+  deliver(chunk: Uint8Array, release?: Mux.Release): void {
     if (this.done) return
     this.deliveredBytes += chunk.length
-    if (this.data(chunk)) this.upstream?.consumed(chunk.length)
+    if (this.data(chunk, release)) this.upstream?.consumed(chunk.length)
     else this.#owed += chunk.length
   }
 
@@ -151,7 +151,7 @@ export abstract class Call {
   /** Handles a response head from a peer. Returns false if it is invalid. */
   abstract remoteHead(raw: Uint8Array): boolean
   /** Returns false to signal backpressure, which lasts until `drained` is called. */
-  protected abstract data(chunk: Uint8Array): boolean
+  protected abstract data(chunk: Uint8Array, release?: Mux.Release): boolean
   abstract finish(trailer: Uint8Array): void
   /** Responds with a platform error, or aborts the response if it has already started. */
   abstract fail(reason: CallError.Reason, detail: CallError.Detail): void

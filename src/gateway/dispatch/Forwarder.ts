@@ -118,7 +118,7 @@ export class Forwarder {
     if (stream === undefined) return this.#onPeerLost(call, node, { sent: false })
     call.upstream = stream
     stream.onHead = (raw) => this.#onHead(call, raw)
-    stream.onData = (chunk) => call.deliver(chunk)
+    stream.onData = (chunk, release) => call.deliver(chunk, release)
     stream.onEnd = (trailer) => this.#lifecycle.complete(call, trailer)
     stream.onCancel = () => this.#onPeerLost(call, node, { sent: true })
     stream.onError = (code, message) => this.#onError(call, node, { code, message })
@@ -136,7 +136,7 @@ export class Forwarder {
       if (read === "more") return stream.consumed(chunk.length)
       if (read === "broken") return this.#lifecycle.fail(call, "bad-reply")
       stream.consumed(chunk.length - read.rest.length)
-      stream.onData = (next) => call.deliver(next)
+      stream.onData = (next, release) => call.deliver(next, release)
       this.#onHead(call, read.head)
       if (read.rest.length > 0) call.deliver(read.rest)
     }

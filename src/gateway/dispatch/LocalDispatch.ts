@@ -80,7 +80,7 @@ export class LocalDispatch implements Owner<Call> {
     })
     call.upstream = stream
     stream.onHead = (raw) => this.#onHead(call, raw)
-    stream.onData = (chunk) => call.deliver(chunk)
+    stream.onData = (chunk, release) => call.deliver(chunk, release)
     stream.onEnd = (trailer) => this.#lifecycle.complete(call, trailer)
     stream.onError = (code, message) => this.#onError(call, slot, { code, message })
     call.sendBody(stream)

@@ -6,6 +6,8 @@ import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import type * as Net from "node:net"
 import * as Mux from "../../functions/protocol/Mux.ts"
+import * as BufferPool from "../../os/BufferPool.ts"
+import { writeChunks } from "../../os/SocketWrite.ts"
 import * as Hello from "../../peers/Hello.ts"
 
 /** The error code that open streams receive when their connection closes. */
@@ -60,7 +62,8 @@ export class DataSocket {
     this.mux = new Mux.Mux({
       role: options.role,
       maxStreams: options.isLegacy === true ? 4096 : Mux.MaxCallStreams,
-      write: (chunks) => this.#write(chunks),
+      buffers: BufferPool.shared,
+      write: (chunks, release) => writeChunks(socket, chunks, release),
       onOpen: (stream, head) => {
         if (this.#from !== undefined) options.onOpen?.(stream, head, this.#from)
       },
@@ -68,7 +71,7 @@ export class DataSocket {
       onPending: () => this.#pending()
     })
     this.#timer = setTimeout(() => this.close("hello-timeout"), options.helloMs)
-    socket.on("data", (chunk: Uint8Array) => this.#received(chunk))
+    socket.on("data", (chunk: Uint8Array) => this.receive(chunk))
     socket.on("error", () => this.#end(false, undefined))
     // Do not wait for `close`, which fires later. Anything written in between would be lost.
     socket.on("end", () => this.#end(false, undefined))
@@ -94,13 +97,14 @@ export class DataSocket {
     this.#options.onClosed({ ready: this.#from !== undefined, local, broken, detail })
   }
 
-  #received(chunk: Uint8Array): void {
+  /** Handles input from the socket. The caller may reuse the chunk afterward. */
+  receive(chunk: Uint8Array): void {
     if (this.#closed) return
     if (this.#from !== undefined) {
       this.#options.onHeard?.()
       return this.mux.receive(chunk)
     }
-    const bytes = this.#held === undefined ? chunk : Buffer.concat([this.#held, chunk])
+    const bytes = Buffer.concat(this.#held === undefined ? [chunk] : [this.#held, chunk])
     const read = Hello.read(bytes)
     if (Result.isFailure(read)) return this.close("hello")
     if (Option.isNone(read.success)) {
@@ -133,17 +137,5 @@ export class DataSocket {
       this.#flushing = false
       this.mux.flush()
     })
-  }
-
-  #write(chunks: ReadonlyArray<Uint8Array>): void {
-    const { socket } = this.#options
-    if (socket.destroyed) return
-    if (chunks.length === 1 && chunks[0] !== undefined) {
-      socket.write(chunks[0])
-      return
-    }
-    socket.cork()
-    for (const chunk of chunks) socket.write(chunk)
-    socket.uncork()
   }
 }

@@ -137,23 +137,23 @@ const readReplyHead = (read: unknown, upgrade: boolean): ReplyHead | undefined =
 /** Wraps an instance's raw response head with execution details. The result is valid only until the next head is
  * encoded. */
 export const encodeReply = (told: ExecutionInfo, replyHead: Uint8Array, load?: Load): Uint8Array => {
-  const start = write(`{"told":${JSON.stringify(told)},${load === undefined ? "" : encodeLoad(load)}"reply":`, 0)
+  const start = write(`{"reply":`, 0)
   const end = start + replyHead.length
-  if (scratch.length <= end) {
-    const larger = new Uint8Array(end + 1)
+  if (scratch.length < end) {
+    const larger = new Uint8Array(end)
     larger.set(scratch.subarray(0, start))
     scratch = larger
   }
   scratch.set(replyHead, start)
-  scratch[end] = 0x7d
-  return written(end + 1)
+  // Our fields come last, so that they override any that a malicious head adds.
+  return written(write(`,"told":${JSON.stringify(told)},"load":${load === undefined ? null : encodeLoad(load)}}`, end))
 }
 
 /** Encodes the load as integers, which convert to text much faster than fractions. Nodes older than 0.3.0 neither send
  * nor read this field. */
 const encodeLoad = ({ calls, costMs, instances, saturated, utilization, waiting }: Load): string => {
   const [micros, percent] = [Math.round(costMs * 1000), Math.round(utilization * 100)]
-  return `"load":[${instances},${calls},${waiting},${micros},${percent},${Number(saturated)}],`
+  return `[${instances},${calls},${waiting},${micros},${percent},${Number(saturated)}]`
 }
 
 const readLoad = (value: unknown): Load | undefined => {

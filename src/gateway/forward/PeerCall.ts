@@ -33,8 +33,8 @@ export class PeerCall extends Call {
       { limit: request.upgrade === true ? Infinity : pool.manifest.limits.bodyBytes, announced: undefined }
     )
     this.body = body
-    stream.onData = (chunk) => {
-      if (!this.done && !body.push(chunk)) driver.fail(this, "body-too-large")
+    stream.onData = (chunk, release) => {
+      if (!this.done && !body.push(chunk, release)) driver.fail(this, "body-too-large")
     }
     stream.onEnd = () => {
       if (!this.done) body.end()
@@ -65,8 +65,8 @@ export class PeerCall extends Call {
     return false
   }
 
-  protected data(chunk: Uint8Array): boolean {
-    return this.#stream.write(chunk)
+  protected data(chunk: Uint8Array, release?: Mux.Release): boolean {
+    return this.#stream.write(chunk, release)
   }
 
   finish(trailer: Uint8Array): void {

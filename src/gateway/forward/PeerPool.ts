@@ -299,7 +299,7 @@ export class PeerPool {
     if (typeof address === "string" || address.port === 0) return this.#unreachable(peer, this.#options.skipMs)
     peer.identity = this.#options.tcp.identity()
     peer.liveness = PeerLiveness.make(this.#clock.now)
-    const socket = this.#options.tcp.connect(address)
+    const socket = this.#options.tcp.connect(address, undefined, (chunk) => connection.receive(chunk))
     const connection: DataSocket.DataSocket = new DataSocket.DataSocket({
       socket,
       role: "client",

@@ -2,6 +2,7 @@
 import type * as Http from "node:http"
 import type * as Net from "node:net"
 import type { Writable } from "node:stream"
+import type { Release } from "../../os/BufferPool.ts"
 import { NodeHttp } from "../../os/NodeHttp.ts"
 import type { Call } from "../dispatch/Call.ts"
 import * as CallError from "../dispatch/CallError.ts"
@@ -61,9 +62,11 @@ export interface ResponseSink {
   writeHead(status: number, fields: Array<string>): unknown
   /** Not available on the fast path. */
   writeContinue?(): void
-  /** Returns the stream to write the body to, or undefined if the connection has closed. Call it before `writeHead`. */
+  /** Returns the stream to write the body to, or undefined if the connection has closed. Call it before `writeHead`.
+   * A second call, after `writeHead`, may return a more direct stream. */
   parts(): Writable | undefined
-  end(chunk?: Uint8Array): unknown
+  /** `release` may be called once the chunk has been sent. */
+  end(chunk?: Uint8Array, release?: Release): unknown
   end(text: string, encoding: "latin1"): unknown
   destroy(): unknown
   on(event: "close" | "drain", listener: (this: ResponseSink) => void): unknown

@@ -8,6 +8,7 @@
 import { EventEmitter } from "node:events"
 import type * as Http from "node:http"
 import type * as Net from "node:net"
+import type { Release } from "../../os/BufferPool.ts"
 import { NodeHttp } from "../../os/NodeHttp.ts"
 import type { Call } from "../dispatch/Call.ts"
 import { Connection } from "./Connection.ts"
@@ -116,7 +117,7 @@ class FastResponse implements Exchange.ResponseSink {
     this.headersSent = true
   }
 
-  end(body: Uint8Array | string = ""): void {
+  end(body: Uint8Array | string = "", release?: Release | "latin1"): void {
     const { socket } = this
     const { length } = body
     this.writableEnded = true
@@ -125,7 +126,7 @@ class FastResponse implements Exchange.ResponseSink {
     else {
       socket.cork()
       socket.write(this.#head, "latin1")
-      socket.write(body)
+      socket.write(body, release === "latin1" ? undefined : release)
       socket.uncork()
     }
     this.#connection.answered()

@@ -2,12 +2,14 @@
  *
  * Invariants: F1 (the client gets a complete response, a JSON error, or an aborted response). */
 import type { Writable } from "node:stream"
+import type { Lease, Release } from "../../os/BufferPool.ts"
+import * as BufferPool from "../../os/BufferPool.ts"
 import { Body } from "../dispatch/Body.ts"
 import * as Call from "../dispatch/Call.ts"
 import type * as CallError from "../dispatch/CallError.ts"
 import * as Hop from "../forward/Hop.ts"
 import * as Cors from "./Cors.ts"
-import type * as Exchange from "./Exchange.ts"
+import * as Exchange from "./Exchange.ts"
 import * as ResponseHeadCache from "./ResponseHeadCache.ts"
 
 export interface Driver {
@@ -35,6 +37,19 @@ const joinedBytes = 8 * 1024
 const latin1 = ({ buffer, byteLength, byteOffset }: Uint8Array): string =>
   Buffer.from(buffer, byteOffset, byteLength).toString("latin1")
 
+/** Concatenates chunks, and releases them if they were copied. */
+const join = (chunks: ReadonlyArray<Lease>): Lease => {
+  if (chunks.length === 1 && chunks[0] !== undefined) return chunks[0]
+  const whole = BufferPool.shared.take(chunks.reduce((sum, { bytes }) => sum + bytes.length, 0))
+  let at = 0
+  for (const { bytes, release } of chunks) {
+    whole.bytes.set(bytes, at)
+    at += bytes.length
+    release?.()
+  }
+  return whole
+}
+
 /** Formats a duration with up to two decimals. It uses integers, which convert to strings much faster than
  * fractions. */
 const formatMs = (milliseconds: number): string => {
@@ -52,7 +67,7 @@ export class HttpCall extends Call.Call {
   readonly #grants: Cors.Grants
   #head: ResponseHeadCache.Head | undefined
   #execution: Hop.ExecutionInfo | undefined
-  #held: Array<Uint8Array> = []
+  #held: Array<Lease> = []
   #sent = false
   /** Set once the response is streaming. */
   #parts: Writable | undefined
@@ -114,9 +129,9 @@ export class HttpCall extends Call.Call {
     return true
   }
 
-  protected data(chunk: Uint8Array): boolean {
-    if (this.#sent) return this.#write(chunk)
-    this.#held.push(chunk)
+  protected data(chunk: Uint8Array, release?: Release): boolean {
+    if (this.#sent) return this.#write(chunk, release)
+    this.#held.push({ bytes: chunk, release })
     return true
   }
 
@@ -127,20 +142,19 @@ export class HttpCall extends Call.Call {
       else response.end()
       return
     }
-    const whole = this.#held.length === 1 ? this.#held[0] : Buffer.concat(this.#held)
-    const length = whole?.length ?? 0
+    const { bytes: whole, release } = join(this.#held)
+    const { length } = whole
     if (!this.#sendHead(length, Hop.decodeTrailer(trailer))) return
-    if (whole === undefined || length === 0) response.end()
+    if (length === 0) response.end()
     // A string body is sent in the same write as the headers, which is cheaper than writing two buffers.
     else if (length <= joinedBytes) response.end(latin1(whole), "latin1")
-    else response.end(whole)
+    else response.end(whole, release)
   }
 
   /** Starts streaming a response that is not complete yet. */
   flush(): void {
     if (this.#sent || this.done || this.#head === undefined) return
-    const response = this.#parts = this.#exchange.response.parts()
-    if (response === undefined) return this.#driver.abandon(this)
+    if (this.#exchange.response.parts() === undefined) return this.#driver.abandon(this)
     const held = this.#held
     this.#held = []
     if (!this.#sendHead(undefined, undefined)) return
@@ -150,10 +164,12 @@ export class HttpCall extends Call.Call {
       this.upstream?.cancel()
       return this.#driver.settle(this, "ok")
     }
+    const response = this.#parts = this.#exchange.response.parts()
+    if (response === undefined) return this.#driver.abandon(this)
     response.on("drain", () => this.drained())
     // Ignore backpressure here. These chunks have already been acknowledged, and they total at most one flow control
     // window.
-    for (const chunk of held) this.#write(chunk)
+    for (const { bytes, release } of held) this.#write(bytes, release)
     // Flush the head as Latin-1, because `flushHeaders` would encode it as UTF-8.
     if (held.length === 0) response.write("", "latin1")
   }
@@ -162,19 +178,18 @@ export class HttpCall extends Call.Call {
     return this.#exchange.request.method === "HEAD" || status === 204 || status === 304
   }
 
-  #write(chunk: Uint8Array): boolean {
+  #write(chunk: Uint8Array, release: Release | undefined): boolean {
     const response = this.#parts
     if (response === undefined) return true
-    if (this.#left === undefined) return response.write(chunk)
-    const fitting = chunk.length <= this.#left ? chunk : chunk.subarray(0, this.#left)
     // The client would read bytes beyond `Content-Length` as the next response.
-    if (fitting.length < chunk.length) {
+    if (this.#left !== undefined && chunk.length > this.#left) {
       this.#driver.abandon(this)
       this.#exchange.response.destroy()
       return true
     }
-    this.#left -= fitting.length
-    return response.write(fitting)
+    if (this.#left !== undefined) this.#left -= chunk.length
+    // Compressors and HTTP/2 streams may still read a chunk after its write callback.
+    return response.write(chunk, response instanceof Exchange.Response ? release : undefined)
   }
 
   /** Writes the response head. If it is invalid, sends an error instead and returns false. */

@@ -8,6 +8,7 @@
 import type * as Net from "node:net"
 import { Writable } from "node:stream"
 import * as Zlib from "node:zlib"
+import type { Release } from "../../os/BufferPool.ts"
 import type { Call } from "../dispatch/Call.ts"
 import * as Exchange from "../http/Exchange.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
@@ -139,6 +140,10 @@ class CompressedResponse implements Exchange.ResponseSink {
   parts(): Writable | undefined {
     this.#output ??= this.#client.response.parts()
     if (this.#output === undefined) return undefined
+    if (this.#held === undefined && this.headersSent) {
+      this.#input = undefined // The response is not compressed, so it can bypass this wrapper.
+      return this.#output
+    }
     if (this.#input !== undefined) return this.#input
     const input = this.#input = new Writable({
       // Compressing the queued chunks together gives a better ratio than flushing each one.
@@ -154,16 +159,19 @@ class CompressedResponse implements Exchange.ResponseSink {
         done(null)
       }
     })
-    this.#output.once("close", () => input.destroy())
+    this.#output.once("close", () => this.#input?.destroy())
     return input
   }
 
-  end(body?: Uint8Array | string): void {
+  end(body?: Uint8Array | string, release?: Release | "latin1"): void {
     const bytes = () => typeof body === "string" ? Buffer.from(body, "latin1") : body
     const { response } = this.#client
     const held = this.#held
     if (this.#input !== undefined) return void this.#input.end(bytes())
-    if (held === undefined) return void (typeof body === "string" ? response.end(body, "latin1") : response.end(body))
+    if (held === undefined) {
+      if (typeof body === "string") return void response.end(body, "latin1")
+      return void response.end(body, release === "latin1" ? undefined : release)
+    }
     const whole = bytes() ?? new Uint8Array()
     if (whole.length > maxSyncBytes) {
       const input = this.parts()
