@@ -19,7 +19,7 @@ const portsOf = async (node: Node): Promise<Ports> => {
   return { plain: Number(ready.public.split(":")[1]), tls: Number(ready.publicTls.split(":")[1]) }
 }
 
-/** Each of `names` gets a certificate for `NAME.test`. The caller must stop the cluster. */
+/** Each of `names` is served at `NAME.test`, and over HTTPS at `tls.NAME.test`. The caller must stop the cluster. */
 export const start = async (names: ReadonlyArray<string>, options: StartOptions = {}) => {
   const env = { ...options.env, SHOAL_KEY: randomBytes(32).toString("base64") }
   const run = async (...args: ReadonlyArray<string>): Promise<string> => {
@@ -33,8 +33,8 @@ export const start = async (names: ReadonlyArray<string>, options: StartOptions 
   const [first, second] = [cluster.node("n1"), cluster.node("n2")]
   const files = { chain: Path.join(cluster.folder, "chain.pem"), key: Path.join(cluster.folder, "key.pem") }
   const deploy = async (name: string, path: string, flags: ReadonlyArray<string> = []): Promise<Routes> => {
-    const domain = `--domain=${name}.test`
-    await run("deploy", path, `--name=${name}`, domain, "--single-instance", ...flags, "--server", first.http)
+    const domains = [`--domain=${name}.test`, `--domain=tls.${name}.test`]
+    await run("deploy", path, `--name=${name}`, ...domains, "--single-instance", ...flags, "--server", first.http)
     const { body, headers, status } = await persist(() => first.call(`/function/${name}`))
     if (status !== 200) throw new Error(`${name} responded with ${status}: ${body}`)
     await waitUntil(`${name} to reach n2`, async () => (await second.call(`/function/${name}`)).status === 200)
@@ -42,7 +42,7 @@ export const start = async (names: ReadonlyArray<string>, options: StartOptions 
     return { local: await portsOf(local), forwarded: await portsOf(forwarded) }
   }
   try {
-    const { chain, key } = TestCertificates.create(names.map((name) => `${name}.test`))
+    const { chain, key } = TestCertificates.create(names.map((name) => `tls.${name}.test`))
     Fs.writeFileSync(files.chain, chain)
     Fs.writeFileSync(files.key, key)
     await run("cert", "add", files.chain, files.key, "--server", first.http)

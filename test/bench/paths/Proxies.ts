@@ -40,7 +40,7 @@ export const prepare = ({ folder, servers }: Context): void => {
   write("go/function.json", JSON.stringify({ command: ["./server"] }))
   const source = Path.join(import.meta.dirname, "go/main.go")
   if (servers.includes("go")) execFileSync("go", ["build", "-o", Path.join(folder, "go/server"), source])
-  const { chain, key } = TestCertificates.create(["proxy.test"])
+  const { chain, key } = TestCertificates.create(["tls.proxy.test"])
   write("chain.pem", chain)
   write("key.pem", key)
 }
@@ -102,7 +102,7 @@ const caddyConfig = (folder: string, hops: ReadonlyArray<Hop>): string =>
     const proxy =
       `bind 127.0.0.1\nreverse_proxy 127.0.0.1:${to} {\ntransport http {\nkeepalive_idle_conns_per_host 128\n}\n}`
     const certificate = `tls ${folder}/chain.pem ${folder}/key.pem`
-    return [`http://:${plain} {\n${proxy}\n}`, `https://proxy.test:${tls} {\n${certificate}\n${proxy}\n}`]
+    return [`http://:${plain} {\n${proxy}\n}`, `https://tls.proxy.test:${tls} {\n${certificate}\n${proxy}\n}`]
   })).join("\n")
 
 /** Starts a proxy with its own servers. A forwarded call passes through the proxy twice, without encryption. */

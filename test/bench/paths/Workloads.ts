@@ -3,6 +3,7 @@ import { execFile } from "node:child_process"
 import * as Http from "node:http"
 import type { Duplex } from "node:stream"
 import { promisify } from "node:util"
+import { request } from "../../e2e/LocalCluster.ts"
 import type { Ports } from "../../e2e/TwoNodes.ts"
 
 export interface Target extends Ports {
@@ -26,8 +27,14 @@ const browser = [
 ].flatMap((header) => ["-H", header])
 
 const wrk = (path: string, ...flags: ReadonlyArray<string>): Workload => async ({ host, plain }, seconds) => {
+  const url = `http://127.0.0.1:${plain}${path}`
+  // `wrk` counts redirects as successes, and ignores the body.
+  const { body, status } = await request(url, { headers: { host } })
+  if (status !== 200 || body.length !== (Number(path.slice(1)) || "hello".length)) {
+    throw new Error(`${host} responded with status ${status} and ${body.length} bytes`)
+  }
   const args = ["-t1", `-d${seconds}s`, "--timeout=30s", ...flags, "-H", `Host: ${host}`, ...browser]
-  const { stdout } = await promisify(execFile)("wrk", [...args, `http://127.0.0.1:${plain}${path}`])
+  const { stdout } = await promisify(execFile)("wrk", [...args, url])
   if (/Non-2xx|Socket errors/.test(stdout)) throw new Error(`requests to ${host} failed:\n${stdout}`)
   return {
     calls: Number(/(\d+) requests in/.exec(stdout)?.[1]),
@@ -36,7 +43,7 @@ const wrk = (path: string, ...flags: ReadonlyArray<string>): Workload => async (
 }
 
 const h2load = (...flags: ReadonlyArray<string>): Workload => async ({ host, tls }, seconds) => {
-  const args = [...flags, `-D${seconds}`, ...browser, `--connect-to=127.0.0.1:${tls}`, `https://${host}:${tls}/`]
+  const args = [...flags, `-D${seconds}`, ...browser, `--connect-to=127.0.0.1:${tls}`, `https://tls.${host}:${tls}/`]
   const { stdout } = await promisify(execFile)("h2load", args)
   if (!stdout.includes(" 0 failed, 0 errored") || !stdout.includes(" 0 3xx, 0 4xx, 0 5xx")) {
     throw new Error(`requests to ${host} failed:\n${stdout}`)
