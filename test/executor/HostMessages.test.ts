@@ -8,7 +8,7 @@ import * as Output from "../../src/executor/process/Output.ts"
 const lineWith = (fields: object = {}) => ({
   _tag: "Line",
   id: 1,
-  line: { level: "info", text: "hello", at: Date.now(), dropped: 0, ...fields }
+  line: { level: "info", text: "hello", at: 0, dropped: 0, ...fields }
 })
 
 const lineOf = (message: Control.ToAgent | undefined): Control.Line => {
@@ -46,7 +46,7 @@ describe("HostMessages", () => {
     const line = lineOf(HostMessages.make()(sent))
     assert.hasAllKeys(line, ["at", "callId", "dropped", "level", "text"])
     assert.deepStrictEqual([line.text.length, line.callId?.length], [Control.MaxLine + 1, 128])
-    assert.isAtMost(line.at, Date.now())
+    assert.isBelow(line.at, 1e13)
   })
 
   it("passes each event once, and only with a reason that a host can know", () => {

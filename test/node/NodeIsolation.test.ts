@@ -1,0 +1,48 @@
+import { afterAll, assert, describe, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Result from "effect/Result"
+import * as Fs from "node:fs"
+import { tmpdir } from "node:os"
+import * as Path from "node:path"
+import type { PathGrant } from "../../src/config/NodeConfig.ts"
+import * as ProgramSettings from "../../src/config/ProgramSettings.ts"
+import * as NodeIsolation from "../../src/node/NodeIsolation.ts"
+
+const root = Fs.realpathSync(Fs.mkdtempSync(Path.join(tmpdir(), "shoal-grants-")))
+afterAll(() => Fs.rmSync(root, { recursive: true }))
+const at = (path: string) => Path.resolve(root, path)
+for (const path of ["var/data/records", "var/database", "keys", "srv/inner"]) {
+  Fs.mkdirSync(at(path), { recursive: true })
+}
+Fs.writeFileSync(at("keys/cluster.key"), "")
+Fs.symlinkSync(at("var/data"), at("to-data"))
+Fs.symlinkSync(at("srv"), at("to-srv"))
+
+const prepare = (grants: ReadonlyArray<PathGrant>, hasKey = true) => {
+  const settings = { name: "a", dataDir: at("var/data"), hiddenPaths: [at("keys/cluster.key")], grants }
+  return NodeIsolation.prepare(Result.getOrThrow(ProgramSettings.resolve(settings)), { hasKey, homeDir: undefined })
+}
+const grant = (path: string, writable = false) => ({ function: "shop", path: at(path), writable })
+const refusalOf = (...args: Parameters<typeof prepare>) => Effect.runSync(Effect.flip(prepare(...args))).message
+
+describe("NodeIsolation", () => {
+  it("resolves grants, including one beside the data directory", () => {
+    const { grants, hidden } = Effect.runSync(prepare([grant("to-srv", true), grant("var/database")]))
+    assert.deepStrictEqual(grants.map(({ source }) => source), [at("srv"), at("var/database")])
+    assert.includeMembers([...hidden], [at("var/data"), at("keys/cluster.key")])
+  })
+
+  it("needs a cluster key", () => assert.include(refusalOf([], false), "shoal key generate"))
+
+  it.each([
+    ["is missing", [grant("missing")], "create the path"],
+    ["contains the data directory", [grant("var")], "private to the node"],
+    ["is inside the data directory", [grant("var/data/records")], "private to the node"],
+    ["links to the data directory", [grant("to-data")], "private to the node"],
+    ["contains the key file", [grant("keys")], "cluster.key"],
+    ["is the root", [grant("/")], "private to the node"],
+    ["contains the devices", [grant("/dev")], "other programs"],
+    ["could change Node.js", [grant(Path.dirname(process.execPath), true)], "which the node runs"],
+    ["another function could swap", [grant("srv/inner"), { ...grant("srv", true), function: "blog" }], "blog can write"]
+  ])("refuses a path that %s", (_, grants, reason) => assert.include(refusalOf(grants), reason))
+})
