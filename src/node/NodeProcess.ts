@@ -3,6 +3,7 @@
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import process from "node:process"
+import * as IsolationSettings from "../config/IsolationSettings.ts"
 import type { NodeConfig } from "../config/NodeConfig.ts"
 import type { GatewayThread } from "../gateway/GatewayThread.ts"
 import type * as Handler from "../hooks/Handler.ts"
@@ -43,6 +44,7 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
       ...resumed.home,
       ...(launchInfo?.installed === undefined ? {} : { installed: launchInfo.installed })
     }
+    yield* checkInstalled(config, home.installed.version)
     InstalledPackage.setInstallation(home.installed.entry)
     // A replacement node cannot become master until it has proved healthy.
     const own = launched === undefined ? resumed.config : {
@@ -114,6 +116,13 @@ const awaitUnlocked = (folder: string): Effect.Effect<void> =>
     Effect.retry({ while: ({ pid }) => pid !== undefined, schedule: Schedule.spaced(pollInterval) }),
     Effect.ignore // the node reports other errors when it opens the directory
   )
+
+/** The installed release starts first, and runs the node itself if the upgraded release keeps crashing. */
+const checkInstalled = (config: NodeConfig, version: string): Effect.Effect<void, Node.NodeError> => {
+  const reason = IsolationSettings.explainUnsupported(config, version)
+  const message = `${reason}, and it is the installed release that this node falls back to; install the current release`
+  return reason === undefined ? Effect.void : Effect.fail(new Node.NodeError({ reason: "configuration", message }))
+}
 
 const releaseFlagConflict = ({ release }: NodeConfig) =>
   new Node.NodeError({

@@ -13,6 +13,7 @@ import type { Infrastructure } from "./Infrastructure.ts"
 import { LocalNode } from "./LocalNode.ts"
 import * as NodeReconciler from "./NodeReconciler.ts"
 import { ReleaseSource } from "./ReleaseSource.ts"
+import * as Upgrade from "./Upgrade.ts"
 import type * as UpgradeRecord from "./UpgradeRecord.ts"
 import { UpgradeRefused, Upgrades } from "./Upgrades.ts"
 import * as UpgradeStore from "./UpgradeStore.ts"
@@ -21,6 +22,18 @@ export interface Settings extends Coordinator.Settings {
   /** The release policy, formatted for display. */
   readonly policy: string
 }
+
+/** Rejects a command that would move the cluster to a release that this node must not run. Each node checks again
+ * before it is replaced. */
+const checkTarget =
+  ({ veto }: LocalNode["Service"], { _tag }: Commands.Command) =>
+  (record: UpgradeRecord.UpgradeRecord): Result.Result<UpgradeRecord.UpgradeRecord, Commands.Rejection> => {
+    const { upgrade } = record
+    const detail = upgrade !== undefined && ["apply", "retry", "abort"].includes(_tag)
+      ? veto?.(Upgrade.targetVersion(upgrade) ?? upgrade.program.version)
+      : undefined
+    return detail === undefined ? Result.succeed(record) : Result.fail({ reason: "decided", detail })
+  }
 
 const make = Effect.fnUntraced(function*(settings: Settings) {
   const cluster = yield* ClusterManager
@@ -68,9 +81,9 @@ const make = Effect.fnUntraced(function*(settings: Settings) {
         size: nodes.length
       }
       const after = yield* store.update((record) =>
-        Result.mapError(
-          Commands.applyCommand(found === undefined ? record : { ...record, found }, command, now),
-          (refused) => new UpgradeRefused(refused)
+        Commands.applyCommand(found === undefined ? record : { ...record, found }, command, now).pipe(
+          Result.flatMap(checkTarget(own, command)),
+          Result.mapError((refused) => new UpgradeRefused(refused))
         )
       ).pipe(
         Effect.catchTags({

@@ -35,6 +35,8 @@ interface Begun {
 
 export class ReleaseCluster {
   readonly cluster: CatalogCluster
+  /** The reasons why nodes refuse versions, keyed by `NODE VERSION`. */
+  readonly vetoes = new Map<string, string>()
   readonly services = new Map<string, Upgrades["Service"]>()
   readonly versions = new Map<string, string>()
   /** The nodes that are serving on their client address. */
@@ -216,6 +218,7 @@ export class ReleaseCluster {
       version,
       installed: { release: Release.installed("0.2.0"), entry: "shoal.js" },
       launch,
+      veto: (target) => this.vetoes.get(`${id} ${target}`),
       isReady: Effect.sync(() => !this.isUnable),
       setEligible: (eligible) =>
         Effect.sync(() =>

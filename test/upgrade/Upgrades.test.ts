@@ -29,6 +29,26 @@ describe("an upgrade", () => {
     assert.strictEqual(cluster.refused("a", { _tag: "apply" }).reason, "running")
   })
 
+  it("is refused with the reason if the node must not run the release that it would move to", () => {
+    const cluster = offered()
+    cluster.vetoes.set("a 0.3.0", "too new").set("a 0.2.0", "too old")
+    assert.strictEqual(cluster.refused("a", { _tag: "apply" }).message, "too new")
+    assert.isUndefined(cluster.status("a").upgrade)
+    cluster.tell("c", { _tag: "apply" })
+    assert.strictEqual(cluster.refused("a", { _tag: "abort" }).message, "too old")
+    assert.isUndefined(cluster.status("a").upgrade?.release.verdict)
+  })
+
+  it("does not replace a node that must not run the release, even if another node accepted it", () => {
+    const cluster = offered()
+    for (const id of ["a", "b"]) cluster.vetoes.set(`${id} 0.3.0`, "no sandbox")
+    cluster.tell("c", { _tag: "apply" })
+    cluster.vetoes.set("c 0.3.0", "no sandbox")
+    cluster.runFor(10_000)
+    assert.match(cluster.status("c").upgrade?.steps.map(({ text }) => text).join() ?? "", /failed: no sandbox/)
+    assert.deepStrictEqual([...new Set(cluster.versions.values())], ["0.2.0"])
+  })
+
   it("that was aborted requires a manual retry", () => {
     const cluster = offered()
     cluster.tell("c", { _tag: "apply" })

@@ -7,6 +7,7 @@ import type { Catalog } from "../../catalog/Catalog.ts"
 import { maxHandoverMs } from "../../catalog/Departure.ts"
 import type { ClusterManager } from "../../cluster/ClusterManager.ts"
 import * as NodeMetadata from "../../cluster/NodeMetadata.ts"
+import * as IsolationSettings from "../../config/IsolationSettings.ts"
 import { defaultLingerMs, type NodeConfig, type Releases } from "../../config/NodeConfig.ts"
 import * as Manifest from "../../functions/Manifest.ts"
 import type * as Gateway from "../../gateway/Gateway.ts"
@@ -125,6 +126,10 @@ const makeLocalNode = (
     installed: { release: Release.installed(home.installed.version), entry: home.installed.entry },
     launch: launched?.id,
     crashed: process.crashed,
+    veto: (version) => {
+      const reason = IsolationSettings.explainUnsupported(config, version)
+      return reason && `${reason}; to run that release, first restart the nodes without isolation`
+    },
     settle: ({ final }) =>
       Effect.andThen(node.saveMembers, LocalState.settle(home, served, { final, slotRoot, adopt: node.adoptJobs })),
     isReady: Effect.suspend(() => isReady(node.gateway.served())),
