@@ -66,6 +66,10 @@ export const make = (input: NodeSettings.Input, command: ReadonlyArray<string>):
           "install Node.js system-wide, and Shoal with `sudo npm install --global`"
       )
     }
+    const grant = config.grants?.find(({ path }) => hidden.test(`${path}/`))
+    if (grant !== undefined) {
+      return yield* Result.fail(`--grant: the service has no access to ${grant.path}; use a directory under /srv`)
+    }
     const { "data-dir": _, ...given } = collect(input)
     // The service may be unable to read these files, so their contents are stored instead.
     const contents = {

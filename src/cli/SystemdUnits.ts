@@ -14,12 +14,30 @@ export const sockets = [
   { unit: "shoal-public-tls.socket", setting: "publicTls", name: "public-tls" }
 ] as const
 
-type Listeners = Pick<NodeConfig, typeof sockets[number]["setting"]>
+type Settings = Pick<NodeConfig, typeof sockets[number]["setting"] | "isolation" | "grants">
 
 /** Quotes an `ExecStart` argument and escapes `%` and `$`, which systemd would otherwise expand. */
 const quote = (word: string): string => /^[\w./@+-]+$/.test(word) ? word : JSON.stringify(word).replace(/[%$]/g, "$&$&")
 
-const serviceUnit = (command: ReadonlyArray<string>): string =>
+const isolationOverrides = `
+# Lets bubblewrap build a sandbox for each function, for --isolation required.
+RestrictNamespaces=user mnt pid ipc uts cgroup
+SystemCallFilter=@mount
+# These cover parts of /proc, so the kernel would refuse a sandbox its own /proc. The user has no privileges there.
+ProtectHostname=no
+ProtectKernelLogs=no
+ProtectKernelTunables=no
+# Lets the node limit each sandbox's memory and processes, for --cgroup delegated.
+Delegate=memory pids
+ProtectControlGroups=no
+`
+
+/** The rest of the file system is read-only for the service. Unlike in `ExecStart`, `$` has no special meaning. */
+const writablePaths = ({ grants = [] }: Settings): string =>
+  grants.filter(({ writable }) => writable === true)
+    .map(({ path }) => `ReadWritePaths=${JSON.stringify(`-${path}`).replaceAll("%", "%%")}\n`).join("")
+
+const serviceUnit = (command: ReadonlyArray<string>, settings: Settings): string =>
   `# Runs one node. \`systemctl restart\` waits until it is ready, so you can restart machines one after another.
 [Unit]
 Description=Shoal node
@@ -77,7 +95,7 @@ SystemCallArchitectures=native
 SystemCallFilter=@system-service
 SystemCallErrorNumber=EPERM
 UMask=0077
-
+${settings.isolation === "required" ? isolationOverrides + writablePaths(settings) : ""}
 [Install]
 WantedBy=multi-user.target
 `
@@ -97,11 +115,11 @@ RequiredBy=${service}
 `
 
 /** Returns the contents of each unit file, keyed by unit name. `command` is the command line that starts the CLI. */
-export const render = (command: ReadonlyArray<string>, listeners: Listeners): ReadonlyMap<string, string> =>
+export const render = (command: ReadonlyArray<string>, settings: Settings): ReadonlyMap<string, string> =>
   new Map([
-    [service, serviceUnit(command)],
+    [service, serviceUnit(command, settings)],
     ...sockets.flatMap(({ name, setting, unit }) => {
-      const address = listeners[setting]
+      const address = settings[setting]
       return address === undefined ? [] : [[unit, socketUnit(name, address)] as const]
     })
   ])

@@ -39,6 +39,14 @@ describe("ServicePlan", () => {
       })
   })
 
+  it("allows sandboxes and writable grants only with isolation", () => {
+    const flags = { isolation: "required", grant: ["a=/srv/read", "a=/srv/my 100%:rw"] }
+    const unit = Result.getOrThrow(plan({ flags })).units.get("shoal.service")
+    const overrides = example("isolation.conf").split("[Service]")[1]
+    expect(unit).toContain(`${overrides}ReadWritePaths="-/srv/my 100%%"\n\n`)
+    expect(example("shoal.service")).not.toContain("@mount")
+  })
+
   it("quotes unusual paths", () => {
     expect(Result.getOrThrow(plan({}, ["/opt/my 100%/node", "/opt/$a.js"])).units.get("shoal.service"))
       .toContain("ExecStart=\"/opt/my 100%%/node\" \"/opt/$$a.js\" up ")
@@ -47,6 +55,7 @@ describe("ServicePlan", () => {
   it.each([
     [{ public: ":0" }, "fixed port"],
     [{ public: ":80", publicTls: "80" }, "already used for --public"],
+    [{ isolation: "required", grant: ["a=/home"] }, "no access to /home"],
     [{ profile: "fast" }, "--profile"]
   ])("rejects %j", (flags, problem) => expect(Result.merge(plan({ flags }))).toContain(problem))
 
