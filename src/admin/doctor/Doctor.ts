@@ -27,8 +27,10 @@ import * as ConflictCheck from "./ConflictCheck.ts"
 import * as DomainCheck from "./DomainCheck.ts"
 import type * as Facts from "./Facts.ts"
 import * as Findings from "./Findings.ts"
+import * as IsolationCheck from "./IsolationCheck.ts"
 import * as JobCheck from "./JobCheck.ts"
 import * as PeerProbe from "./PeerProbe.ts"
+import { Exposure } from "./ProbeRpc.ts"
 import * as ProblemCheck from "./ProblemCheck.ts"
 import * as SecretCheck from "./SecretCheck.ts"
 import * as TokenCheck from "./TokenCheck.ts"
@@ -171,9 +173,10 @@ export const make = Effect.fnUntraced(
       })
       // A silent peer already fails the connection check.
       const nodes = [
-        { id: view.self, problems: yield* Problems.list },
+        { id: view.self, problems: yield* Problems.list, exposure: yield* Exposure },
         ...peers.filter(({ silent }) => silent === undefined)
       ]
+      const listed = tokens ? yield* tokens.list : []
       return {
         node: view.self,
         findings: ProblemCheck.merge([
@@ -181,7 +184,8 @@ export const make = Effect.fnUntraced(
           yield* conflicts,
           ...CertificateCheck.examine(certificates ? yield* certificates.list : []),
           ...SecretCheck.examine(secrets ? yield* secrets.list : []),
-          ...TokenCheck.examine(tokens ? yield* tokens.list : [], yield* Clock.currentTimeMillis),
+          ...TokenCheck.examine(listed, yield* Clock.currentTimeMillis),
+          ...IsolationCheck.examine(nodes, listed),
           ...jobs ? yield* JobCheck.examine(jobs) : [],
           ...yield* domains
         ], nodes)

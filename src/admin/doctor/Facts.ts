@@ -3,6 +3,12 @@ import type { Problem } from "../../cluster/state/Problem.ts"
 import type { Status } from "../../swim/Member.ts"
 import type { Replication } from "../Schemas.ts"
 
+/** Whether a node isolates its functions, and whether it has a public listener. */
+export interface Exposure {
+  readonly isIsolated: boolean
+  readonly isPublic: boolean
+}
+
 export interface Peer {
   readonly id: string
   /** The reason the control connection failed, if it did. */
@@ -17,6 +23,7 @@ export interface Peer {
   readonly freeDisk?: number | undefined
   /** The ongoing failures that the peer reports about itself. */
   readonly problems?: ReadonlyArray<Problem> | undefined
+  readonly exposure?: Exposure | undefined
   /** The peer's unreachable listeners, such as `data 10.0.0.2:7948`. */
   readonly closed: ReadonlyArray<string>
 }

@@ -17,7 +17,7 @@ export const minDescriptors = 1024
 const pass = (check: string, text: string): Finding => ({ check, isWell: true, text, remedy: null })
 const fail = (check: string, text: string, remedy: string): Finding => ({ check, isWell: false, text, remedy })
 
-const formatList = (names: ReadonlyArray<string>): string =>
+export const formatList = (names: ReadonlyArray<string>): string =>
   names.length <= 4 ? names.join(", ") : `${names.slice(0, 3).join(", ")} and ${names.length - 3} more`
 const idsOf = (peers: ReadonlyArray<Peer>): string => formatList(peers.map(({ id }) => id))
 const pluralize = (count: number, what: string): string => `${count} ${what}${count === 1 ? "" : "s"}`

@@ -8,11 +8,11 @@ import type { Problem } from "../../cluster/Problems.ts"
 import type { MemberView } from "../../cluster/state/ClusterView.ts"
 import type * as Peers from "../../peers/Peers.ts"
 import type * as Facts from "./Facts.ts"
-import { echoBytes, ProbeRpc } from "./ProbeRpc.ts"
+import { echoBytes, notExposed, ProbeRpc } from "./ProbeRpc.ts"
 
 const timeout = "3 seconds"
 
-type Measured = Pick<Facts.Peer, "dropsFullPackets" | "freeDisk" | "problems">
+type Measured = Pick<Facts.Peer, "dropsFullPackets" | "freeDisk" | "problems" | "exposure">
 
 /** An older node rejects a newer RPC as unknown, which still shows that the whole request arrived. */
 const hasFailed = (result: Result.Result<unknown, PeerClient.Unreachable>): boolean =>
@@ -32,15 +32,17 @@ export const make: Effect.Effect<Probe, never, ClusterManager | Peers.Peers> = E
     Effect.fnUntraced(function*(member) {
       const target = { member, within: timeout } as const
       const padding = "x".repeat(echoBytes)
-      const [disk, problems, echo] = yield* Effect.all([
+      const [disk, problems, exposure, echo] = yield* Effect.all([
         call(target, (client) => client.ProbeDisk()),
         call(target, (client) => client.ProbeProblems()),
+        call(target, (client) => client.ProbeExposure()),
         // Use a separate connection. If the echo's packets were dropped, they would stall heartbeats on a shared one.
         call({ ...target, lane: "probe" }, (client) => client.ProbeEcho({ padding }))
-      ], { concurrency: 3, mode: "result" })
+      ], { concurrency: 4, mode: "result" })
       return {
         freeDisk: Result.getOrUndefined(disk) ?? undefined,
         problems: Result.getOrElse(problems, () => hasFailed(problems) ? [unreadable] : []),
+        exposure: Result.getOrElse(exposure, () => hasFailed(exposure) ? undefined : notExposed),
         dropsFullPackets: hasFailed(echo)
       }
     })

@@ -1,13 +1,21 @@
 /** The RPCs that `shoal doctor` uses to examine another node. Nodes older than 0.3.0 do not support them. */
+import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
 import * as Problems from "../../cluster/Problems.ts"
+import type * as Facts from "./Facts.ts"
 
 /** The size of the echo payload, which is large enough to fill several packets even on a network with jumbo frames. */
 export const echoBytes = 32 * 1024
+
+export const notExposed: Facts.Exposure = { isIsolated: false, isPublic: false }
+
+export const Exposure = Context.Reference<Facts.Exposure>("shoal/admin/doctor/Exposure", {
+  defaultValue: () => notExposed
+})
 
 export class ProbeRpc extends RpcGroup.make(
   /** Echoes `padding` back to the caller, so that full-size packets travel in both directions. */
@@ -18,7 +26,8 @@ export class ProbeRpc extends RpcGroup.make(
   /** Returns the free bytes in the data directory, or null if the operating system does not report them. */
   Rpc.make("ProbeDisk", { success: Schema.NullOr(Schema.Finite) }),
   /** Returns the node's ongoing failures. Since 0.4.0. */
-  Rpc.make("ProbeProblems", { success: Schema.Array(Problems.Problem) })
+  Rpc.make("ProbeProblems", { success: Schema.Array(Problems.Problem) }),
+  Rpc.make("ProbeExposure", { success: Schema.Struct({ isIsolated: Schema.Boolean, isPublic: Schema.Boolean }) })
 ) {}
 
 export const layer = (
@@ -27,5 +36,6 @@ export const layer = (
   ProbeRpc.toLayer(ProbeRpc.of({
     ProbeEcho: ({ padding }) => Effect.succeed(padding),
     ProbeDisk: () => freeBytes,
-    ProbeProblems: () => Problems.list
+    ProbeProblems: () => Problems.list,
+    ProbeExposure: () => Exposure
   }))
