@@ -2,6 +2,7 @@
  * is called first). */
 import type * as Executor from "../functions/protocol/Executor.ts"
 import type * as Mux from "../functions/protocol/Mux.ts"
+import * as HttpText from "./adapters/HttpText.ts"
 import { type Enqueue, enqueue } from "./Enqueue.ts"
 import * as LogCapture from "./LogCapture.ts"
 import { RequestBody } from "./RequestBody.ts"
@@ -49,7 +50,7 @@ export class Call {
     this.stream = stream
     this.head = head
     this.context = new CallContext(this)
-    this.body = hasBody(head) ? new RequestBody(stream) : undefined
+    this.body = HttpText.hasBody(head) ? new RequestBody(stream) : undefined
     stream.onCancel = () => this.#abort("the call was aborted")
     stream.onError = (_, message) => this.#abort(message)
   }
@@ -96,9 +97,7 @@ export class Call {
   }
 
   #trailer(): string {
-    const micros = Math.round((performance.now() - this.#started) * 1000)
-    const rest = micros % 1000
-    return `{"execMs":${(micros - rest) / 1000}.${rest < 10 ? "00" : rest < 100 ? "0" : ""}${rest}}`
+    return HttpText.trailer(performance.now() - this.#started)
   }
 
   fail(error: unknown): void {
@@ -176,8 +175,3 @@ class CallContext implements Context {
       })
   }
 }
-
-/** GET and HEAD requests have a body only if they declare a length. */
-const hasBody = (head: Executor.CallHead): boolean =>
-  (head.method !== "GET" && head.method !== "HEAD")
-  || head.hasBody !== false && head.headers.some(([name, value]) => name === "content-length" && value !== "0")

@@ -51,6 +51,8 @@ export type ToHost =
   | Spawn
   /** Starts enforcing the memory limit of a worker that has been assigned a function. */
   | { readonly _tag: "Assign"; readonly id: number; readonly memoryMb: number }
+  /** Asks for the `Load` of an app that has received `started` calls on its port. */
+  | { readonly _tag: "Measure"; readonly id: number; readonly started: number }
   | { readonly _tag: "Kill"; readonly id: number; readonly graceMs: number }
 
 export interface Line {
@@ -64,8 +66,12 @@ export interface Line {
 /** Sent by a host to the node process. */
 export type ToAgent =
   | { readonly _tag: "Ready"; readonly id: number }
-  /** A start script is waiting for `Assign`. It reports `Ready` later, once a process can serve the instance. */
+  /** A start script or command is waiting for `Assign`. `Ready` or `Listening` follows. */
   | { readonly _tag: "Prepared"; readonly id: number }
+  /** The port that the supervisor assigned to an app is open, and takes the app's calls. */
+  | { readonly _tag: "Listening"; readonly id: number; readonly host: string; readonly port: number }
+  /** The bytes of a `LoadMeter` report. */
+  | { readonly _tag: "Load"; readonly id: number; readonly report: ReadonlyArray<number> }
   /** An app's process group, which the node kills if the supervisor dies. */
   | { readonly _tag: "Group"; readonly id: number; readonly pid: number }
   /** The host has run out of threads or file descriptors. */

@@ -11,6 +11,7 @@ import { fileURLToPath } from "node:url"
 import * as Lifecycle from "../functions/Lifecycle.ts"
 import type * as Executor from "../functions/protocol/Executor.ts"
 import * as Mux from "../functions/protocol/Mux.ts"
+import type { Upstream } from "./adapters/Upstream.ts"
 import * as Control from "./Control.ts"
 import * as ProcessGroup from "./process/ProcessGroup.ts"
 import type { SocketDirectory } from "./SocketDirectory.ts"
@@ -63,6 +64,9 @@ export class ExecutorWorker {
   /** How long the worker may take to exit once it is killed. */
   graceMs = 0
   onLoad: ((payload: Uint8Array) => void) | undefined
+  /** Set if calls go directly to the app's port. `mux` then stays unconnected. */
+  upstream: Upstream | undefined
+  onListening: (() => void) | undefined
   readonly #socket: Net.Socket
   readonly #resolve: (reason: Executor.ExitReason) => void
   readonly #retire: (reason: Executor.ExitReason) => void
@@ -107,13 +111,30 @@ export class ExecutorWorker {
     this.#latePath = undefined
   }
 
+  get inflight(): number {
+    return this.upstream?.calls.size ?? this.mux.inflight
+  }
+
+  /** Sends the worker's calls to the port on which its app listens. */
+  async useServer({ host, port }: { readonly host: string; readonly port: number }): Promise<void> {
+    const { Upstream } = await import("./adapters/Upstream.ts")
+    if (this.reason !== undefined) return
+    this.upstream = new Upstream({ host, port, onUnresponsive: (message) => this.kill({ kind: "crashed", message }) })
+    this.onListening?.()
+  }
+
+  #failCalls({ kind, message }: Executor.ExitReason): void {
+    this.mux.closeAll(kind, message)
+    this.upstream?.close(kind, message)
+  }
+
   /** Terminates the thread. If an exit reason has already been recorded, `reason` is ignored. */
   kill(reason: Executor.ExitReason): void {
     if (this.#gone) return
     this.reason ??= reason
     clearTimeout(this.#timer)
     this.host.killWorker(this.id, this.graceMs)
-    this.mux.closeAll(this.reason.kind, this.reason.message)
+    this.#failCalls(this.reason)
     this.#timer = setTimeout(() => this.host.killFor(this), this.graceMs + runtimes[this.host.runtime].killMarginMs)
   }
 
@@ -122,7 +143,7 @@ export class ExecutorWorker {
     if (this.reason !== undefined) return
     this.#retire(reason)
     const poll = setInterval(() => {
-      if (this.mux.inflight === 0) this.kill(reason)
+      if (this.inflight === 0) this.kill(reason)
       if (this.reason !== undefined) clearInterval(poll)
     }, DrainPollMs)
   }
@@ -133,7 +154,7 @@ export class ExecutorWorker {
     this.#gone = true
     clearTimeout(this.#timer)
     this.reason ??= reason
-    this.mux.closeAll(this.reason.kind, this.reason.message)
+    this.#failCalls(this.reason)
     this.#socket.destroy()
     this.#resolve(this.reason)
     this.#retire(this.reason)
@@ -235,6 +256,11 @@ export class ExecutorHost {
     this.#send({ _tag: "Assign", id, memoryMb })
   }
 
+  /** Requests a load report for an app whose calls go directly to its port. */
+  measure(id: number, started: number): void {
+    this.#send({ _tag: "Measure", id, started })
+  }
+
   killWorker(id: number, graceMs = 0): void {
     this.#send({ _tag: "Kill", id, graceMs })
   }
@@ -290,6 +316,15 @@ export class ExecutorHost {
         socket.cork()
         return this.#finishBoot(message.id, socket)
       }
+      case "Listening": {
+        // A worker host runs user code, which must not choose where the node connects.
+        const worker = this.runtime === "process" ? this.#workers.get(message.id) : undefined
+        return void worker?.useServer(message).catch((error: Error) => worker.kill({ ...lost, message: error.message }))
+      }
+      case "Load":
+        return this.runtime === "process"
+          ? this.#workers.get(message.id)?.onLoad?.(Uint8Array.from(message.report))
+          : undefined
       case "Group":
         return void this.#groups.set(message.id, message.pid)
       case "Full":

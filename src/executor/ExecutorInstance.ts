@@ -26,6 +26,7 @@ export class ExecutorInstance implements Executor.Instance {
   #sent = 0
   #report: LoadMeter.Report = { started: 0, costMs: 0, utilization: 0 }
   #reportedAt = 0
+  #measuredAt = -Infinity
   onLoad: (() => void) | undefined
 
   constructor(made: {
@@ -53,7 +54,7 @@ export class ExecutorInstance implements Executor.Instance {
   }
 
   get inflight(): number {
-    return this.#worker.mux.inflight
+    return this.#worker.inflight
   }
 
   get isClosed(): boolean {
@@ -61,6 +62,8 @@ export class ExecutorInstance implements Executor.Instance {
   }
 
   get backlog(): number {
+    // A server's own queue is not visible.
+    if (this.#worker.upstream !== undefined) return 0
     return Math.min(this.inflight, (this.#sent - this.#report.started) >>> 0)
   }
 
@@ -96,9 +99,11 @@ export class ExecutorInstance implements Executor.Instance {
     )
     stream.onError = (code, message) => {
       clearTimeout(timer)
-      fail(Executor.isStartReason(code) ? code : "crashed", message)
+      // An instance may blame only itself. A reason such as `capacity` would make the node evict other functions.
+      const claimed = code === "no-handler" || code === "import-failed" ? code : "crashed"
+      fail(this.#worker.reason?.kind ?? claimed, message.slice(0, Control.MaxMessage))
     }
-    stream.onEnd = () => {
+    stream.onEnd = this.#worker.onListening = () => {
       clearTimeout(timer)
       this.#initMs = performance.now() - how.began
       resolve()
@@ -112,6 +117,12 @@ export class ExecutorInstance implements Executor.Instance {
   }
 
   call(head: Executor.CallHead): Mux.MuxStream {
+    const { upstream } = this.#worker
+    if (upstream !== undefined && !this.isClosed) {
+      const stream = upstream.call(head)
+      this.#measure()
+      return stream
+    }
     const stream = this.#worker.mux.open(CallText.encode(head), head.hasBody === false)
     if (stream !== undefined) {
       this.#sent++
@@ -123,7 +134,18 @@ export class ExecutorInstance implements Executor.Instance {
       : failedStream(reason.kind, reason.message)
   }
 
+  /** Counts a call that went directly to the app's port. Only the supervisor can measure the app's CPU time. */
+  #measure(): void {
+    const now = performance.now()
+    this.#sent++
+    if (now - this.#measuredAt <= LoadMeter.SampleMs) return
+    this.#measuredAt = now
+    this.#worker.host.measure(this.#worker.id, this.#sent)
+  }
+
   ping(timeoutMs?: number): Promise<boolean> {
+    // HTTP has no ping. `Upstream` detects a hung server by its timeouts instead.
+    if (this.#worker.upstream !== undefined) return Promise.resolve(!this.isClosed)
     const { promise, resolve } = Promise.withResolvers<boolean>()
     const failed = (): void => settle(false)
     const timer = timeoutMs === undefined ? undefined : setTimeout(failed, timeoutMs)
@@ -140,6 +162,7 @@ export class ExecutorInstance implements Executor.Instance {
   isIdle(withinMs: number): Promise<boolean> {
     const { promise, resolve } = Promise.withResolvers<boolean>()
     if (this.inflight > 0) return Promise.resolve(false)
+    if (this.#worker.upstream !== undefined) return Promise.resolve(!this.isClosed)
     const stream = this.#worker.mux.open(Buffer.from(Control.isIdle))
     if (stream === undefined) return Promise.resolve(false)
     const timer = setTimeout(() => {

@@ -16,8 +16,6 @@ import { WriteBuffer } from "./WriteBuffer.ts"
 export interface Options {
   readonly load: (head: Control.StartHead) => Promise<Handler.Handler>
   readonly hasBackgroundWork: () => boolean
-  /** The instance's total busy time. Default: the active time of this thread's event loop. */
-  readonly busyMs?: () => number
   /** How long a batch of calls may occupy the event loop. See `CallBatcher`. */
   readonly turnMs?: number
   /** Called when the gateway disconnects or violates the protocol. */
@@ -61,12 +59,6 @@ export class InstanceServer {
     this.#socket?.ref()
   }
 
-  close(): void {
-    this.#server.close()
-    this.#socket?.destroy()
-    this.#mux?.closeAll("stopped", "the instance has stopped")
-  }
-
   /** Reports a startup failure. Returns false if the function has already loaded. */
   readonly failStart = (error: unknown): boolean => {
     const reason = error instanceof HandlerDetection.NoHandler ? "no-handler" : "import-failed"
@@ -91,7 +83,7 @@ export class InstanceServer {
 
   #serve(socket: Net.Socket): void {
     this.#server.close() // unlinks the socket file
-    const { busyMs, hasBackgroundWork, onClose, turnMs } = this.#options
+    const { hasBackgroundWork, onClose, turnMs } = this.#options
     const outgoing = new WriteBuffer(socket, () => mux)
     let meter: LoadMeter | undefined
     const batcher = new CallBatcher.CallBatcher((started, queued) => {
@@ -105,7 +97,7 @@ export class InstanceServer {
       const text = decode(head)
       if (text === Control.isIdle) return stream.end(Buffer.from(hasBackgroundWork() ? "" : Control.idle))
       if (this.#handler !== undefined) {
-        meter ??= new LoadMeter(busyMs)
+        meter ??= new LoadMeter()
         meter.resume()
         return Handler.call(this.#handler, stream, CallText.decode(text), batcher)
       }

@@ -5,7 +5,7 @@
  * thousandths. */
 import * as Frame from "../functions/protocol/Frame.ts"
 
-const SampleMs = 25
+export const SampleMs = 25
 /** The weight of earlier samples is multiplied by this factor whenever a sample is added. */
 const Decay = 0.7
 

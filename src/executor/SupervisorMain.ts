@@ -23,6 +23,7 @@ const send = (message: Control.ToAgent): void => {
 const receive = (message: Control.ToHost): void => {
   if (message._tag === "Kill") return apps.get(message.id)?.stop()
   if (message._tag === "Assign") return apps.get(message.id)?.assign()
+  if (message._tag === "Measure") return apps.get(message.id)?.measure(message.started)
   if (message.app === undefined) return
   socketDirectory = Path.dirname(message.path)
   const app = new App({ ...message, ...message.app, main, directories, send })

@@ -1,11 +1,14 @@
 /** Fuzzes every decoder: `npm run test:fuzz [-- --count N --seed S --only NAME --json]`.
  *
- * Defaults to 1,000,000 inputs per decoder, 200,000 for the protocol, 10,000,000 single HTTP requests and 1,000,000
- * requests on full connections. On failure, prints the seed and case and exits with code 1. */
+ * Defaults to 1,000,000 inputs per decoder, 200,000 for the protocol, 10,000,000 single HTTP requests, 1,000,000
+ * requests on full connections and 1,000,000 responses.
+ *
+ * On failure, prints the seed and case and exits with code 1. */
 import process from "node:process"
 import { parseArgs } from "node:util"
 import { fuzz } from "./Fuzz.ts"
 import * as Readers from "./Readers.ts"
+import * as Responses from "./Responses.ts"
 import { targets } from "./Targets.ts"
 
 const { values } = parseArgs({
@@ -19,7 +22,8 @@ const { values } = parseArgs({
 /** The differential HTTP fuzzers. */
 const readers = [
   { name: "requests", run: Readers.requests, times: 10 },
-  { name: "connections", run: Readers.connections, times: 1 }
+  { name: "connections", run: Readers.connections, times: 1 },
+  { name: "responses", run: Responses.responses, times: 1 }
 ]
 const count = Number(values.count)
 const seed = Number(values.seed)

@@ -4,30 +4,16 @@
  * Invariants: F1 (`answered` settles when the response completes or fails). */
 import { Duplex } from "node:stream"
 import { isMainThread } from "node:worker_threads"
-import type * as Executor from "../../functions/protocol/Executor.ts"
 import type { Call } from "../Call.ts"
 import { RequestBody } from "../RequestBody.ts"
 import * as ResponseWriter from "../ResponseWriter.ts"
 import * as StackTraces from "../StackTraces.ts"
+import * as HttpText from "./HttpText.ts"
 import { ResponseParser } from "./ResponseParser.ts"
 
 type Done = (error?: Error | null) => void
 
 const maxTimerMs = 2 ** 31 - 1
-const end = Buffer.from("0\r\n\r\n")
-
-/** Serializes the request line and headers, taking the host from the client's origin. */
-const headOf = ({ head }: Call, chunked: boolean): Buffer => {
-  const origin = head.origin === undefined ? undefined : URL.parse(head.origin)
-  let text = `${head.method} ${head.url} HTTP/1.1\r\n`
-  let host = origin?.host
-  for (const [name, value] of head.headers) {
-    if (name === "host") host ??= value
-    else text += `${name}: ${value}\r\n`
-  }
-  text += `host: ${host ?? "function"}\r\n${chunked ? "transfer-encoding: chunked\r\n" : ""}\r\n`
-  return Buffer.from(text, "latin1")
-}
 
 export class CallSocket extends Duplex {
   /** Resolves when the response is complete. */
@@ -63,11 +49,10 @@ export class CallSocket extends Duplex {
     this.remoteAddress = client
     this.remoteFamily = client === undefined ? undefined : client.includes(":") ? "IPv6" : "IPv4"
     this.#parser = new ResponseParser(call.head.method, {
-      onHead: (head) => call.stream.head(Buffer.from(JSON.stringify(this.#withPublicLocation(head)))),
+      onHead: (head) => call.stream.head(HttpText.replyHead(head, origin, this.assignedPort)),
       onData: (chunk) => {
         this.#hasCredit = call.stream.write(chunk)
       },
-      onEnd: resolve,
       onUpgrade: () => this.#upgrade()
     })
     call.stream.onWritable = () => this.#writable()
@@ -97,28 +82,17 @@ export class CallSocket extends Duplex {
   /** Feeds the request to the server. */
   async begin(): Promise<void> {
     const { body, head } = this.#call
-    const isSized = head.headers.some(([name]) => name === "content-length")
+    const isSized = HttpText.headerOf(head, "content-length") !== undefined
     // Apps assume that a chunked request has a body to parse, so use chunked encoding only if the body is not empty.
     this.#chunked = !isSized && body !== undefined && await body.hasData()
-    this.push(headOf(this.#call, this.#chunked))
+    this.push(Buffer.from(HttpText.requestHead(head, { addsScheme: false, isChunked: this.#chunked }), "latin1"))
     this.#begun = true
     this._read()
   }
 
-  /** Some frameworks, such as Next.js, build redirects from the address that they listen on. */
-  #withPublicLocation(head: Executor.ReplyHead): Executor.ReplyHead {
-    const { origin } = this.#call.head
-    if (head.status < 300 || head.status > 399 || this.assignedPort === undefined || origin === undefined) return head
-    const own = new RegExp(`^https?://(?:0\\.0\\.0\\.0|127\\.0\\.0\\.1|localhost|\\[::1?\\]):${this.assignedPort}\\b`)
-    const headers = head.headers.map(([name, value]) =>
-      [name, name.toLowerCase() === "location" ? value.replace(own, () => origin) : value] as const
-    )
-    return { ...head, headers }
-  }
-
   #upgrade(): boolean {
     const { head, stream } = this.#call
-    if (!head.headers.some(([name]) => name === "upgrade")) return false
+    if (HttpText.headerOf(head, "upgrade") === undefined) return false
     this.#upgraded = new RequestBody(stream)
     this._read()
     return true
@@ -135,7 +109,7 @@ export class CallSocket extends Duplex {
         if (chunk !== undefined) this.push(chunk)
       } else if (chunk === undefined) {
         this.#chunked = false
-        this.push(end)
+        this.push(Buffer.from(HttpText.lastChunk))
       } else this.push(Buffer.concat([Buffer.from(`${chunk.length.toString(16)}\r\n`), chunk, Buffer.from("\r\n")]))
     })
   }
@@ -148,6 +122,7 @@ export class CallSocket extends Duplex {
       this.#settle.reject(mistake)
       return done(mistake)
     }
+    if (this.#parser.isDone) this.#settle.resolve()
     if (this.#hasCredit || this.#parser.isDone) done()
     else this.#resume = done
   }
@@ -207,8 +182,8 @@ export class CallSocket extends Duplex {
   }
 
   #close(): void {
-    if (this.#parser.end()) return
-    this.#settle.reject(new StackTraces.UsageError("the app closed the connection before sending a complete response"))
+    if (this.#parser.end()) this.#settle.resolve()
+    else this.#settle.reject(new StackTraces.UsageError(HttpText.truncated))
   }
 
   /** Completes the pending write asynchronously, as a real socket would. `node:http` assumes that a write never

@@ -1,7 +1,7 @@
 /** Supervises one instance in the process runtime, from creating its working directory to removing it.
  *
- * A Node.js server serves the gateway's connection itself (see `AppServer`). For any other server, the supervisor serves
- * that connection and proxies calls to the app's port. Invariants: F2 (the process group never outlives the instance). */
+ * A Node.js server serves the gateway's connection itself (see `AppServer`). The gateway sends the calls of any
+ * other server directly to its port. Invariants: F2 (the process group never outlives the instance). */
 import { once } from "node:events"
 import type * as Net from "node:net"
 import * as Path from "node:path"
@@ -11,8 +11,7 @@ import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promi
 import type { Launch } from "../../functions/Launch.ts"
 import * as Lifecycle from "../../functions/Lifecycle.ts"
 import * as Control from "../Control.ts"
-import type { Handler } from "../Handler.ts"
-import type { InstanceServer } from "../InstanceServer.ts"
+import { LoadMeter } from "../LoadMeter.ts"
 import * as Command from "./Command.ts"
 import * as CommandLine from "./CommandLine.ts"
 import * as LaunchFile from "./LaunchFile.ts"
@@ -47,7 +46,7 @@ export class App {
   #root: string | undefined
   #port = 0
   #group: Supervised | undefined
-  #server: InstanceServer | undefined
+  #meter: LoadMeter | undefined
   #kind: "entry" | "script" | "command" = "entry"
   #claims: Net.Server | undefined
   /** Resolves once the last message from the process that claimed the instance has been read. */
@@ -71,6 +70,14 @@ export class App {
     this.#assigned.resolve()
   }
 
+  /** Reports the CPU load of an app that has received `started` calls on its port. */
+  measure(started: number): void {
+    const { id, send } = this.#options
+    this.#meter ??= new LoadMeter(() => this.#group?.cpuMs ?? 0)
+    this.#meter.resume()
+    send({ _tag: "Load", id, report: [...this.#meter.report(started, true) ?? []] })
+  }
+
   #end(message: string, kind: Exit["kind"] = "crashed"): void {
     this.#exit.resolve({ kind, message })
     this.#stopping.abort()
@@ -85,7 +92,6 @@ export class App {
     await this.#terminate()
     this.#output.writer.reportDropped()
     send({ _tag: "Exit", id, ...exit })
-    this.#server?.close()
     this.#claims?.close()
     Ports.release(this.#port)
     if (this.#root !== undefined) await directories.release(this.#root)
@@ -103,7 +109,7 @@ export class App {
     const cwd = Path.join(root, launch.cwd ?? "")
     this.#kind = script !== undefined ? "script" : command !== undefined ? "command" : "entry"
     if (script !== undefined) return this.#startScript(script, root, cwd)
-    if (command !== undefined) return this.#serve((head) => this.#startCommand(command, { launch, root, cwd }, head))
+    if (command !== undefined) return this.#startCommand(command, { launch, root, cwd })
     const args = [process.execPath, ...CommandLine.nodeFlags(memoryMb), main, JSON.stringify(this.#processData(root))]
     this.#spawn({ args, cwd, env })
   }
@@ -113,21 +119,14 @@ export class App {
     return { root, path, port: this.#port, listenMs, graceMs, deadline: Date.now() + listenMs }
   }
 
-  async #serve(load: (head: Control.StartHead) => Promise<Handler>): Promise<void> {
-    const { id, path, send } = this.#options
-    const { InstanceServer } = await import("../InstanceServer.ts")
-    this.#server = new InstanceServer({
-      load,
-      hasBackgroundWork: () => false,
-      busyMs: () => this.#group?.cpuMs ?? 0,
-      onClose: () => this.stop()
-    })
-    await this.#server.listen(path)
-    send({ _tag: "Ready", id })
+  /** Waits until the node is ready for the app's output. */
+  async #awaitNode(): Promise<void> {
+    this.#options.send({ _tag: "Prepared", id: this.#options.id })
+    await Promise.race([this.#assigned.promise, this.#exit.promise])
   }
 
   async #startScript(command: string, root: string, cwd: string): Promise<void> {
-    const { env, id, memoryMb, path, send, variables } = this.#options
+    const { env, memoryMb, path, variables } = this.#options
     const claimed = new AbortController()
     const claimPath = path.replace(/s$/, "c")
     const claims = this.#claims = await StartScript.acceptClaim(claimPath, (socket) => {
@@ -135,8 +134,7 @@ export class App {
       this.#claimClosed = once(socket, "close").catch(() => {})
       Output.readMessages(socket, (message) => this.#receive(message))
     })
-    send({ _tag: "Prepared", id })
-    await Promise.race([this.#assigned.promise, this.#exit.promise])
+    await this.#awaitNode()
     this.#spawn(StartScript.prepare(
       { root, cwd, command, memoryMb, env: { ...variables, NODE_OPTIONS: "", ...env } },
       { ...this.#processData(root), claimPath }
@@ -145,23 +143,22 @@ export class App {
     await nextTurn() // A Node.js process sends its claim before it opens the port.
     if (host === undefined || claimed.signal.aborted) return
     claims.close()
-    await this.#serve(() => this.#proxyTo(host))
+    await this.#announce(host)
   }
 
   async #startCommand(
     command: Command.Command,
-    { cwd, launch, root }: { readonly launch: Launch; readonly root: string; readonly cwd: string },
-    head: Control.StartHead
-  ): Promise<Handler> {
+    { cwd, launch, root }: { readonly launch: Launch; readonly root: string; readonly cwd: string }
+  ): Promise<void> {
+    const { variables } = this.#options
     const defaults = { HOME: CommandLine.homeOr(root), HOST: Ports.loopback, PYTHONUNBUFFERED: "1" }
     const bins = (launch.path ?? []).map((directory) => Path.join(root, directory))
-    const PATH = [...bins, head.env["PATH"] ?? process.env["PATH"]].join(":")
-    const env = { ...defaults, ...head.env, PATH, PORT: String(this.#port) }
+    const PATH = [...bins, variables["PATH"] ?? process.env["PATH"]].join(":")
+    const env = { ...defaults, ...variables, PATH, PORT: String(this.#port) }
+    await this.#awaitNode()
     this.#spawn({ args: Command.argumentsOf(command, env), cwd, env })
     const host = await this.#awaitPort(this.#stopping.signal)
-    if (host !== undefined) return this.#proxyTo(host)
-    await this.done // The exit message reports the cause, after the app's last log lines.
-    throw new Error("the app has exited")
+    if (host !== undefined) await this.#announce(host)
   }
 
   async #awaitPort(signal: AbortSignal): Promise<string | undefined> {
@@ -173,11 +170,11 @@ export class App {
     return Ports.waitUntilOpen(this.#port, signal).finally(() => clearTimeout(timer))
   }
 
-  async #proxyTo(host: string): Promise<Handler> {
+  async #announce(host: string): Promise<void> {
+    const { id, send } = this.#options
     this.#isReady = true
-    const Proxy = await import("../adapters/Proxy.ts")
     if (await Ports.isExposed(this.#port)) this.#output.writer.line("warn", Lifecycle.warningPrefix + exposed)
-    return Proxy.make({ host, port: this.#port, onUnresponsive: (cause) => this.#end(cause) })
+    if (!this.#stopping.signal.aborted) send({ _tag: "Listening", id, host, port: this.#port })
   }
 
   #spawn({ args, cwd, env }: CommandLine.Prepared): void {

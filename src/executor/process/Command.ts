@@ -14,7 +14,8 @@ export const argumentsOf = (
     )
 
 const install = "Install it in Shoal's PATH on every node, include it in the app's dependencies, or fix the command"
-const rebuild = "Make the file executable (chmod +x), and build it for the node's operating system and CPU"
+const rebuild = "Make the file executable (chmod +x), and build it for the node's operating system and CPU. " +
+  "The data directory must not be mounted noexec"
 
 export const slowStartRemedy =
   "If the app needs more time, raise --startup-timeout. If it serves no HTTP, deploy it with --no-web."

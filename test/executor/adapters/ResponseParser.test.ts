@@ -7,19 +7,19 @@ const Parts = Schema.Array(Schema.Array(Schema.Int.check(Schema.isBetween({ mini
 
 /** Parses a response in chunks of these sizes. */
 const read = (bytes: Uint8Array, sizes: ReadonlyArray<number>, method = "GET") => {
-  const seen = { status: 0, headers: Array<readonly [string, string]>(), body: Array<number>(), ends: 0 }
+  const seen = { status: 0, headers: Array<readonly [string, string]>(), body: Array<number>() }
   const answer = new ResponseParser(method, {
     onHead: ({ headers, status }) => void Object.assign(seen, { status, headers }),
     onData: (chunk) => void seen.body.push(...chunk),
-    onEnd: () => void seen.ends++
+    onUpgrade: () => false
   })
   let wrong: string | undefined
   for (let at = 0, index = 0; at < bytes.length && wrong === undefined; index++) {
     const size = sizes.length === 0 ? bytes.length : sizes[index % sizes.length] ?? 1
-    wrong = answer.push(bytes.subarray(at, at + size))
+    wrong = answer.push(Buffer.from(bytes.subarray(at, at + size)))
     at += size
   }
-  return { ...seen, wrong, answer }
+  return { ...seen, wrong, answer, isDone: answer.isDone }
 }
 
 const latin1 = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, "latin1"))
@@ -50,16 +50,16 @@ describe("ResponseParser", () => {
       const { answer, ...seen } = read(bytes, sizes)
       assert.deepStrictEqual([seen.wrong, seen.status, seen.body], [undefined, 200, body])
       assert.deepStrictEqual(seen.headers.slice(0, 2), [["X-One", "é"], ["x-one", "2"]])
-      assert.deepStrictEqual([seen.ends, answer.isDone], index === 2 ? [0, false] : [1, true])
+      assert.deepStrictEqual([seen.isDone, answer.keepsAlive], [index !== 2, index === 1])
       assert.isTrue(answer.end())
     }
   })
 
   it("expects no body for HEAD or a bodiless status", () => {
     const length = "content-length: 5\r\n\r\n"
-    assert.deepInclude(read(join("HTTP/1.1 200 OK\r\n", length), [], "HEAD"), { ends: 1, status: 200 })
+    assert.deepInclude(read(join("HTTP/1.1 200 OK\r\n", length), [], "HEAD"), { isDone: true, status: 200 })
     for (const status of [204, 304]) {
-      assert.deepInclude(read(join(`HTTP/1.1 ${status} OK\r\n`, length), []), { ends: 1, status })
+      assert.deepInclude(read(join(`HTTP/1.1 ${status} OK\r\n`, length), []), { isDone: true, status })
     }
   })
 
@@ -73,6 +73,31 @@ describe("ResponseParser", () => {
       read(join("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\nzz\r\n"), []).wrong ?? "",
       /invalid chunked encoding/
     )
+  })
+
+  it.each(["5.5", "-1", "five", "5, 6", "5\r\ncontent-length: 6", "1e99"])("rejects the length %j", (length) => {
+    const { wrong } = read(join(`HTTP/1.1 200 OK\r\ncontent-length: ${length}\r\n\r\nhello!`), [])
+    assert.include(wrong, "Content-Length")
+  })
+
+  it("rejects endless interim responses and trailers", () => {
+    assert.include(read(join("HTTP/1.1 100 Continue\r\n\r\n".repeat(10_000)), []).wrong, "too large")
+    const trailers = join("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n0\r\n", "a: b\r\n".repeat(30_000))
+    assert.include(read(trailers, []).wrong, "too large")
+  })
+
+  it.each([
+    [true, "GET", "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n"],
+    [true, "GET", "HTTP/1.1 304 OK\r\n\r\n"],
+    [false, "GET", "HTTP/1.1 204 OK\r\ncontent-length: 5\r\n\r\n"],
+    [false, "GET", "HTTP/1.0 200 OK\r\ncontent-length: 0\r\n\r\n"],
+    [false, "GET", "HTTP/1.1 200 OK\r\nConnection: Close\r\ncontent-length: 0\r\n\r\n"],
+    [false, "GET", "HTTP/1.1 200 OK\r\ncontent-length: 0x0\r\n\r\n"],
+    [false, "GET", "HTTP/1.1 200 OK\r\ncontent-length: 5\r\ntransfer-encoding: chunked\r\n\r\n0\r\n\r\n"],
+    [false, "HEAD", "HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\n"]
+  ])("reports reuse as %s after %s gets %j", (keepsAlive, method, text) => {
+    const { answer } = read(join(text), [], method)
+    assert.deepStrictEqual([answer.isDone, answer.keepsAlive], [true, keepsAlive])
   })
 
   it.prop("never throws on arbitrary bytes", [Schema.Uint8Array, Schema.Array(Size)], ([bytes, sizes]) => {

@@ -1,0 +1,181 @@
+import { afterEach, assert, describe, it } from "@effect/vitest"
+import { once } from "node:events"
+import * as Http from "node:http"
+import * as Net from "node:net"
+import { setImmediate as nextTurn } from "node:timers/promises"
+import { Upstream } from "../../../src/executor/adapters/Upstream.ts"
+import type * as Executor from "../../../src/functions/protocol/Executor.ts"
+import * as Mux from "../../../src/functions/protocol/Mux.ts"
+import * as Prng from "../../../src/swim/Prng.ts"
+import { waitUntil } from "../../tools/Waiting.ts"
+import * as Calls from "../Calls.ts"
+
+const cleanups: Array<() => void> = []
+afterEach(() => cleanups.splice(0).forEach((cleanup) => cleanup()))
+
+const connectTo = async (server: Net.Server) => {
+  const sockets: Array<Net.Socket> = []
+  const causes: Array<string> = []
+  server.on("connection", (socket) => sockets.push(socket.on("error", () => {})))
+  await once(server.listen(0, "127.0.0.1"), "listening")
+  const { port } = server.address() as Net.AddressInfo
+  const upstream = new Upstream({ host: "127.0.0.1", port, onUnresponsive: (cause) => causes.push(cause) })
+  cleanups.push(() => {
+    upstream.close("stopped", "tested")
+    server.close()
+  })
+  const open = (url: string, changes: Partial<Executor.CallHead> = {}) =>
+    upstream.call({ callId: "id", method: "GET", url, headers: [], timeoutMs: 30_000, depth: 0, ...changes })
+  const call = (url: string, changes: Partial<Executor.CallHead> = {}, body = "") => {
+    const stream = open(url, changes)
+    stream.write(Buffer.from(body))
+    stream.end()
+    return Calls.read(stream)
+  }
+  return { call, causes, open, port, sockets, upstream }
+}
+
+/** Starts a server that passes each read to `respond`. */
+const raw = (respond: (socket: Net.Socket, request: string) => unknown) =>
+  connectTo(Net.createServer((socket) => socket.on("data", (bytes) => respond(socket, bytes.toString("latin1")))))
+
+const ok = (body: string) => `HTTP/1.1 200 OK\r\ncontent-length: ${body.length}\r\n\r\n${body}`
+const post = (length: number) => ({ method: "POST", headers: [["content-length", String(length)]] as const })
+
+describe("Upstream", () => {
+  it("frames requests, and reuses a connection only after a body of declared length", async () => {
+    const { call, sockets } = await raw((socket, request) => socket.write(ok(request)))
+    assert.strictEqual(
+      (await call("/a", { origin: "https://shop.test", headers: [["host", "node"], ["x", "1\nget: 2"]] })).body,
+      "GET /a HTTP/1.1\r\nx-forwarded-proto: https\r\nx: 1 get: 2\r\nhost: shop.test\r\n\r\n"
+    )
+    assert.match((await call("/", { method: "POST" })).body, /host: function\r\n\r\n$/)
+    assert.match((await call("/", post(2), "ab")).body, /\r\n\r\nab$/)
+    assert.match((await call("/", { method: "POST" }, "ab")).body, /chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n$/)
+    assert.lengthOf(sockets, 1)
+    assert.match((await call("/", post(2), "abGET /hidden")).body, /\r\n\r\nab$/)
+    await call("/", post(9), "short")
+    await call("/")
+    assert.lengthOf(sockets, 4)
+  })
+
+  it("never passes excess bytes to another call", async () => {
+    const { call, sockets } = await raw((socket, request) =>
+      socket.write(request.startsWith("GET /twice") ? ok("first") + ok("secret") : ok("own"))
+    )
+    assert.deepStrictEqual([(await call("/twice")).body, (await call("/")).body], ["first", "own"])
+    sockets[1]?.write(ok("secret"))
+    await waitUntil("the idle connection to close", () => sockets[1]?.destroyed)
+    assert.strictEqual((await call("/")).body, "own")
+  })
+
+  it("repeats only a GET when a reused connection closes", async () => {
+    const seen: Array<string> = []
+    const { call } = await raw((socket, request) => {
+      seen.push(request.split(" ", 2).join(" "))
+      if (socket.bytesWritten > 0 || request.includes("/never")) socket.destroy()
+      else socket.write(ok("fine"))
+    })
+    await call("/first")
+    assert.strictEqual((await call("/again")).body, "fine")
+    assert.strictEqual((await call("/once", post(1), "x")).error?.code, "handler-error")
+    assert.strictEqual((await call("/never")).error?.code, "handler-error")
+    assert.deepStrictEqual(seen, ["GET /first", "GET /again", "GET /again", "POST /once", "GET /never"])
+  })
+
+  it("fails on a malformed or truncated response, and reads others until the close", async () => {
+    const replies = ["nonsense\r\n\r\n", ok("cut").slice(0, -1), "HTTP/1.0 200 OK\r\n\r\nall"]
+    const { call } = await raw((socket) => socket.end(replies.shift() ?? ""))
+    assert.include((await call("/")).error?.message, "invalid HTTP response")
+    assert.include((await call("/")).error?.message, "before sending a complete response")
+    assert.deepInclude(await call("/"), { body: "all", error: undefined })
+  })
+
+  it("points a redirect to the app's own port at the client's origin", async () => {
+    const { call } = await raw((socket) =>
+      socket.end(`HTTP/1.1 302 Found\r\nLocation: http://localhost:${socket.localPort}/next\r\n\r\n`)
+    )
+    assert.deepStrictEqual((await call("/", { origin: "http://a.test" })).headers, [["Location", "http://a.test/next"]])
+  })
+
+  it("stops reading an endless response until it is consumed, and closes it on cancellation", async () => {
+    const flood = (socket: Net.Socket): unknown =>
+      socket.write(Buffer.alloc(1 << 20), (error) => error || flood(socket))
+    const { call, open, sockets } = await raw((socket, request) =>
+      request.startsWith("GET /other")
+        ? socket.write(ok("other"))
+        : socket.write("HTTP/1.1 200 OK\r\n\r\n") && flood(socket)
+    )
+    const stream = open("/")
+    let received = 0
+    stream.onData = (chunk) => received += chunk.length
+    await waitUntil("a full window", () => received >= Mux.Window)
+    for (let calls = 0; calls < 20; calls++) assert.strictEqual((await call("/other")).body, "other")
+    assert.isAtMost(received, 2 * Mux.Window)
+    const before = received
+    stream.consumed(received)
+    await waitUntil("more data", () => received > before)
+    stream.cancel()
+    await waitUntil("the close", () => sockets[0]?.destroyed)
+  })
+
+  it("carries raw bytes both ways after a handshake", async () => {
+    const { open } = await raw((socket, text) =>
+      socket.write(text.startsWith("GET") ? "HTTP/1.1 101 \r\n\r\nhi " : text)
+    )
+    const stream = open("/", { headers: [["upgrade", "websocket"]], hasBody: true })
+    const reply = Calls.read(stream)
+    stream.onHead = () => {
+      stream.write(Buffer.from("echo"))
+      stream.end()
+    }
+    assert.deepInclude(await reply, { body: "hi echo", error: undefined })
+  })
+
+  it("reports three timeouts in a row, and fails its calls when it is closed", async () => {
+    const { call, causes, open, upstream } = await raw((socket, text) => text.includes("/ok") && socket.write(ok("")))
+    const timeOut = () => open("/", { timeoutMs: 0 }).cancel()
+    for (const step of [timeOut, timeOut, () => call("/ok"), timeOut, timeOut, () => open("/").cancel()]) await step()
+    assert.isEmpty(causes)
+    timeOut()
+    await nextTurn()
+    assert.lengthOf(causes, 1)
+    const pending = call("/")
+    upstream.close("crashed", "it exited")
+    assert.deepStrictEqual((await pending).error, { code: "crashed", message: "it exited" })
+  })
+
+  it("keeps concurrent bodies apart while buffers are reused (seed 7)", async () => {
+    const random = Prng.make(7)
+    const { open } = await connectTo(Http.createServer((request, response) => {
+      if (request.url === "/sized") response.setHeader("content-length", request.headers["content-length"] ?? 0)
+      request.pipe(response)
+    }))
+    const echo = async (id: number): Promise<void> => {
+      const body = Buffer.alloc(Prng.below(random, 2 ** (4 + id % 17)), `${id},`)
+      const stream = open(id % 2 === 0 ? "/sized" : "/", post(body.length))
+      const reply = Calls.read(stream)
+      const checks: Array<Promise<void>> = []
+      let at = 0
+      stream.onData = (chunk, release) => {
+        const expected = body.subarray(at, at += chunk.length)
+        checks.push(
+          nextTurn().then(() => {
+            assert.isTrue(expected.equals(chunk), `call ${id}`)
+            release?.()
+            stream.consumed(chunk.length)
+          })
+        )
+        if (id % 7 === 0) stream.error("aborted", "")
+      }
+      stream.write(body)
+      stream.end()
+      const { error } = await reply
+      await Promise.all(checks)
+      if (error?.code !== "aborted") assert.deepStrictEqual([error, at], [undefined, body.length])
+    }
+    await Promise.all(Array.from({ length: 30 }, async (_, first) => {
+      for (let id = first; id < 600; id += 30) await echo(id)
+    }))
+  })
+})
