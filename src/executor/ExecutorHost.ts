@@ -11,6 +11,7 @@ import { fileURLToPath } from "node:url"
 import * as Lifecycle from "../functions/Lifecycle.ts"
 import type * as Executor from "../functions/protocol/Executor.ts"
 import * as Mux from "../functions/protocol/Mux.ts"
+import * as BufferPool from "../os/BufferPool.ts"
 import type { Upstream } from "./adapters/Upstream.ts"
 import * as Control from "./Control.ts"
 import * as ProcessGroup from "./process/ProcessGroup.ts"
@@ -50,6 +51,8 @@ const ExitReasonTimeoutMs = 2000
 const shortages: ReadonlySet<unknown> = new Set(["EMFILE", "ENFILE", "EAGAIN", "ENOMEM"])
 
 let sockets = 0
+/** All connections read into this buffer, and each `Mux` copies its frames out. */
+const readBuffer = Buffer.allocUnsafeSlow(256 * 1024)
 
 /** A connection to one worker thread. */
 export class ExecutorWorker {
@@ -91,13 +94,13 @@ export class ExecutorWorker {
     this.mux = new Mux.Mux({
       role: "client",
       maxStreams: Control.MaxStreams,
+      buffers: BufferPool.shared,
       write: outgoing.write,
       onPending: outgoing.onPending,
       onLoad: (payload) => this.onLoad?.(payload),
       onBroken: (broken) =>
         this.kill({ kind: "crashed", message: `the worker thread sent an invalid message: ${broken}` })
     })
-    socket.on("data", (chunk) => typeof chunk === "string" ? undefined : this.mux.receive(chunk))
     socket.on("error", () => {})
     socket.on("close", () => {
       // Wait for the host to report why the worker exited, which usually takes only a moment.
@@ -312,7 +315,7 @@ export class ExecutorHost {
       case "Ready":
         return this.#connect(message.id)
       case "Prepared": {
-        const socket = new Net.Socket()
+        const socket = this.#makeSocket(message.id)
         socket.cork()
         return this.#finishBoot(message.id, socket)
       }
@@ -347,11 +350,19 @@ export class ExecutorHost {
     }
   }
 
+  #makeSocket(id: number): Net.Socket {
+    const callback = (length: number): boolean => {
+      this.#workers.get(id)?.mux.receive(readBuffer.subarray(0, length))
+      return true
+    }
+    return new Net.Socket({ onread: { buffer: readBuffer, callback } })
+  }
+
   #connect(id: number): void {
     const booting = this.#booting.get(id)
     if (booting === undefined) return this.#workers.get(id)?.connect()
     if (booting.socket !== undefined) return
-    const socket = Net.connect(booting.path)
+    const socket = this.#makeSocket(id).connect(booting.path)
     booting.socket = socket
     socket.once("error", (error) => this.#failBoot(id, { kind: "crashed", message: error.message }))
     socket.once("connect", () => this.#finishBoot(id, socket))

@@ -14,6 +14,8 @@ import { ResponseParser } from "./ResponseParser.ts"
 type Done = (error?: Error | null) => void
 
 const maxTimerMs = 2 ** 31 - 1
+/** Writes whose chunks are this large on average are sent without a copy. */
+const lentBytes = 4096
 
 export class CallSocket extends Duplex {
   /** Resolves when the response is complete. */
@@ -36,6 +38,10 @@ export class CallSocket extends Duplex {
   #begun = false
   #hasCredit = true
   #resume: Done | undefined
+  #isLending = false
+  /** The number of the app's buffers that the stream has not sent yet. The app may reuse them once its write is done. */
+  #lent = 0
+  #isClosing = false
   #idleTimer: NodeJS.Timeout | undefined
 
   constructor(call: Call) {
@@ -51,11 +57,15 @@ export class CallSocket extends Duplex {
     this.#parser = new ResponseParser(call.head.method, {
       onHead: (head) => call.stream.head(HttpText.replyHead(head, origin, this.assignedPort)),
       onData: (chunk) => {
-        this.#hasCredit = call.stream.write(chunk)
+        if (this.#isLending) this.#lent++
+        this.#hasCredit = call.stream.write(chunk, this.#isLending ? () => this.#onSent() : undefined)
       },
       onUpgrade: () => this.#upgrade()
     })
-    call.stream.onWritable = () => this.#writable()
+    call.stream.onWritable = () => {
+      this.#hasCredit = true
+      this.#continue()
+    }
     call.onAbort(() => this.destroy())
     // Socket errors are already reported as call failures. This listener keeps them from being thrown when the server
     // has no error listener attached.
@@ -114,21 +124,21 @@ export class CallSocket extends Duplex {
     })
   }
 
-  override _write(chunk: Buffer, _encoding: BufferEncoding, done: Done): void {
+  override _writev(writes: ReadonlyArray<{ readonly chunk: Buffer }>, done: Done): void {
     this.#idleTimer?.refresh()
-    const problem = this.#parser.push(chunk)
-    if (problem !== undefined) {
+    const chunks = writes.map(({ chunk }) => chunk)
+    const size = chunks.reduce((sum, { length }) => sum + length, 0)
+    this.#isLending = size >= lentBytes * chunks.length
+    for (const chunk of this.#isLending ? chunks : [Buffer.concat(chunks, size)]) {
+      const problem = this.#parser.push(chunk)
+      if (problem === undefined) continue
       const mistake = new StackTraces.UsageError(problem)
       this.#settle.reject(mistake)
       return done(mistake)
     }
     if (this.#parser.isDone) this.#settle.resolve()
-    if (this.#hasCredit || this.#parser.isDone) done()
-    else this.#resume = done
-  }
-
-  override _writev(chunks: ReadonlyArray<{ readonly chunk: Buffer }>, done: Done): void {
-    this._write(Buffer.concat(chunks.map(({ chunk }) => chunk)), "latin1", done)
+    if (this.#isBlocked) this.#resume = done
+    else done()
   }
 
   override _final(done: Done): void {
@@ -140,6 +150,7 @@ export class CallSocket extends Duplex {
     this.#close()
     clearTimeout(this.#idleTimer)
     this.#resume?.()
+    this.#resume = undefined
     this.#call.body?.drop()
     this.#upgraded?.drop()
     done(error)
@@ -181,17 +192,33 @@ export class CallSocket extends Duplex {
     this.end(() => this.destroy())
   }
 
+  /** Closes the socket once the response has been sent, and the server has finished its own cleanup. */
+  closeWhenSent(): void {
+    this.#isClosing = true
+    if (this.#resume === undefined) setImmediate(() => this.destroy())
+  }
+
   #close(): void {
     if (this.#parser.end()) this.#settle.resolve()
     else this.#settle.reject(new StackTraces.UsageError(HttpText.truncated))
   }
 
+  get #isBlocked(): boolean {
+    return !this.#call.stream.finished && (this.#lent > 0 || !(this.#hasCredit || this.#parser.isDone))
+  }
+
+  #onSent(): void {
+    this.#lent--
+    this.#continue()
+  }
+
   /** Completes the pending write asynchronously, as a real socket would. `node:http` assumes that a write never
    * completes in the same tick. */
-  #writable(): void {
+  #continue(): void {
     const resume = this.#resume
-    this.#hasCredit = true
+    if (resume === undefined || this.#isBlocked) return
     this.#resume = undefined
-    if (resume !== undefined) setImmediate(resume)
+    setImmediate(resume)
+    if (this.#isClosing) this.closeWhenSent()
   }
 }

@@ -108,7 +108,6 @@ export const find = async (app: unknown): Promise<Handler | undefined> => {
     server.emit("connection", socket)
     void socket.begin()
     await socket.answered
-    // Let the server finish its own cleanup first.
-    setImmediate(() => socket.destroy())
+    socket.closeWhenSent()
   }
 }

@@ -1,0 +1,41 @@
+import { afterAll, assert, describe, it } from "@effect/vitest"
+import * as ExecutorPool from "../../../src/executor/ExecutorPool.ts"
+import * as Calls from "../Calls.ts"
+
+const log = Calls.lines()
+const pool = ExecutorPool.make({ spares: 0, onLog: log.onLog })
+const folder = Calls.folder()
+afterAll(async () => {
+  await pool.close()
+  folder.remove()
+})
+
+const started = pool.start(folder.write(`
+  export default async (req, res) => {
+    const [, size, framing] = req.url.split("/")
+    const buffer = Buffer.alloc(Number(size))
+    if (framing === "sized") res.setHeader("content-length", 4 * buffer.length)
+    req.socket.on("close", () => console.log("closed " + req.url + "."))
+    for (const letter of "abc") await new Promise((done) => res.write(buffer.fill(letter), done))
+    res.end(buffer.fill("d"), () => buffer.fill("!"))
+  }`))
+
+describe("CallSocket", () => {
+  it.each([100, 5000, 100_000, 1_000_000])(
+    "lets an app reuse a buffer of %i bytes once it is written",
+    async (size) => {
+      const expected = ["a", "b", "c", "d"].map((letter) => letter.repeat(size)).join("")
+      for (const url of [`/${size}/sized`, `/${size}/chunked`]) {
+        assert.isTrue((await Calls.call(await started, url)).body === expected, url)
+        await log.find(`closed ${url}.`)
+      }
+    }
+  )
+
+  it("closes when the call is canceled during a large write", async () => {
+    const stream = Calls.open(await started, "/2000000/canceled")
+    stream.onData = () => stream.cancel()
+    stream.end()
+    assert.strictEqual((await log.find("canceled")).text, "closed /2000000/canceled.")
+  })
+})
