@@ -3,9 +3,8 @@
  *
  * The host inherits no environment variables. It runs in its own process group, so Ctrl-C does not reach it, and the
  * node can kill the host and its children together. Invariants: F2. */
-import { type ChildProcess, spawn } from "node:child_process"
+import type { ChildProcess } from "node:child_process"
 import * as Net from "node:net"
-import * as Path from "node:path"
 import process from "node:process"
 import { fileURLToPath } from "node:url"
 import * as Lifecycle from "../functions/Lifecycle.ts"
@@ -14,14 +13,14 @@ import * as Mux from "../functions/protocol/Mux.ts"
 import * as BufferPool from "../os/BufferPool.ts"
 import type { Upstream } from "./adapters/Upstream.ts"
 import * as Control from "./Control.ts"
+import * as HostMessages from "./HostMessages.ts"
+import type * as Launcher from "./Launcher.ts"
 import * as ProcessGroup from "./process/ProcessGroup.ts"
-import type { SocketDirectory } from "./SocketDirectory.ts"
 import { WriteBuffer } from "./WriteBuffer.ts"
 
 export interface Options {
   readonly runtime: keyof typeof runtimes
-  /** The socket directory. The node process removes it on shutdown, and the host removes it if the node dies. */
-  readonly folder: SocketDirectory
+  readonly launcher: Launcher.Launcher
   readonly env: Readonly<Record<string, string>>
   readonly onLine: (worker: ExecutorWorker, line: Control.Line) => void
   /** Called when the process exits, just before its workers are marked as ended. */
@@ -50,7 +49,6 @@ const ExitReasonTimeoutMs = 2000
 
 const shortages: ReadonlySet<unknown> = new Set(["EMFILE", "ENFILE", "EAGAIN", "ENOMEM"])
 
-let sockets = 0
 /** All connections read into this buffer, and each `Mux` copies its frames out. */
 const readBuffer = Buffer.allocUnsafeSlow(256 * 1024)
 
@@ -110,7 +108,10 @@ export class ExecutorWorker {
 
   /** Connects a worker that was created before its socket existed, and sends the buffered messages. */
   connect(): void {
-    if (this.reason === undefined && this.#latePath !== undefined) this.#socket.connect(this.#latePath).uncork()
+    if (this.reason === undefined && this.#latePath !== undefined) {
+      this.host.launcher.connect(this.#socket, this.#latePath)
+      this.#socket.uncork()
+    }
     this.#latePath = undefined
   }
 
@@ -177,6 +178,7 @@ interface Booting {
 export class ExecutorHost {
   readonly #options: Options
   readonly #child: ChildProcess
+  readonly #send: (message: Control.ToHost) => void
   readonly #workers = new Map<number, ExecutorWorker>()
   /** The process group of each app, by worker ID. */
   readonly #groups = new Map<number, number>()
@@ -192,12 +194,10 @@ export class ExecutorHost {
     this.#options = options
     const { promise, resolve } = Promise.withResolvers<Executor.ExitReason>()
     this.exited = promise
-    this.#child = spawn(process.execPath, [fileURLToPath(runtimes[options.runtime].main)], {
-      stdio: ["ignore", "ignore", "ignore", "ipc"],
-      env: { ...options.env },
-      detached: true
-    })
-    this.#child.on("message", (message: Control.ToAgent) => this.#receive(message))
+    const main = fileURLToPath(runtimes[options.runtime].main)
+    const { child, send } = options.launcher.launch(main, options.env, (message) => this.#receive(message))
+    this.#child = child
+    this.#send = send
     this.#child.on("error", (error) => {
       const lacksRoom = "code" in error && shortages.has(error.code)
       this.#ended({ message: `the function process could not be started: ${error.message}`, lacksRoom }, resolve)
@@ -210,6 +210,10 @@ export class ExecutorHost {
 
   get runtime(): Options["runtime"] {
     return this.#options.runtime
+  }
+
+  get launcher(): Launcher.Launcher {
+    return this.#options.launcher
   }
 
   get pid(): number | undefined {
@@ -240,7 +244,7 @@ export class ExecutorHost {
     const { promise, reject, resolve } = Promise.withResolvers<ExecutorWorker>()
     let path: string
     try {
-      path = Path.join(this.#options.folder.path, `${++sockets}.s`)
+      path = this.launcher.socketPath()
     } catch (error) {
       reject({ kind: "crashed", message: error instanceof Error ? error.message : String(error) })
       return promise
@@ -306,10 +310,6 @@ export class ExecutorHost {
     return this.#culprit
   }
 
-  #send(message: Control.ToHost): void {
-    if (this.#child.connected) this.#child.send(message, () => {})
-  }
-
   #receive(message: Control.ToAgent): void {
     switch (message._tag) {
       case "Ready":
@@ -352,20 +352,23 @@ export class ExecutorHost {
 
   #makeSocket(id: number): Net.Socket {
     const callback = (length: number): boolean => {
-      this.#workers.get(id)?.mux.receive(readBuffer.subarray(0, length))
+      const mux = this.#workers.get(id)?.mux
+      mux?.receive(readBuffer.subarray(0, length))
+      HostMessages.throttle(socket, mux?.inflight ?? 0)
       return true
     }
-    return new Net.Socket({ onread: { buffer: readBuffer, callback } })
+    const socket = new Net.Socket({ onread: { buffer: readBuffer, callback } })
+    return socket
   }
 
   #connect(id: number): void {
     const booting = this.#booting.get(id)
     if (booting === undefined) return this.#workers.get(id)?.connect()
     if (booting.socket !== undefined) return
-    const socket = this.#makeSocket(id).connect(booting.path)
-    booting.socket = socket
+    const socket = booting.socket = this.#makeSocket(id)
     socket.once("error", (error) => this.#failBoot(id, { kind: "crashed", message: error.message }))
     socket.once("connect", () => this.#finishBoot(id, socket))
+    this.launcher.connect(socket, booting.path)
   }
 
   #finishBoot(id: number, socket: Net.Socket): void {
@@ -391,7 +394,7 @@ export class ExecutorHost {
   #ended(end: Omit<Executor.ExitReason, "kind">, resolve: (reason: Executor.ExitReason) => void): void {
     if (this.#gone) return
     this.#gone = true
-    const reason: Executor.ExitReason = this.#reason ?? { kind: "host-crash", ...end }
+    const reason: Executor.ExitReason = this.#reason ?? { kind: "host-crash", ...end, ...this.launcher.explainExit?.() }
     this.#reason = reason
     for (const leader of this.#groups.values()) ProcessGroup.signal(leader, "SIGKILL")
     for (const id of this.#booting.keys()) this.#failBoot(id, reason)
@@ -399,6 +402,6 @@ export class ExecutorHost {
     this.#workers.clear()
     this.#options.onExit(reason)
     for (const worker of workers) worker.ended(reason)
-    resolve(reason)
+    void Promise.resolve(this.launcher.close?.()).then(() => resolve(reason))
   }
 }

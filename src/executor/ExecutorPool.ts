@@ -15,7 +15,9 @@ import * as ExecutorHost from "./ExecutorHost.ts"
 import { ExecutorInstance } from "./ExecutorInstance.ts"
 import * as HealthCheck from "./HealthCheck.ts"
 import * as HostEnvironment from "./HostEnvironment.ts"
+import * as Launcher from "./Launcher.ts"
 import * as NodeCheck from "./NodeCheck.ts"
+import type { Sandboxes } from "./sandbox/Sandboxes.ts"
 import { SocketDirectory } from "./SocketDirectory.ts"
 
 export interface Options {
@@ -42,6 +44,8 @@ export interface Options {
   readonly nice?: number
   /** The parent of the socket directory, which must have a short path. Default: the system's temporary directory. */
   readonly folder?: string
+  /** Runs every instance and task in a sandbox of its own. */
+  readonly sandboxes?: Sandboxes | undefined
   readonly onLog?: (log: Executor.Log) => void
 }
 
@@ -82,6 +86,7 @@ export const make = (options: Options = {}): ExecutorPool => new ExecutorPool(op
 export class ExecutorPool implements Executor.Executor {
   readonly #settings: Settings
   readonly #folder: SocketDirectory
+  readonly #sandboxes: Sandboxes | undefined
   readonly #instances = new Map<ExecutorHost.ExecutorWorker, ExecutorInstance>()
   readonly #hosts = new Set<ExecutorHost.ExecutorHost>()
   readonly #suspects = new Map<string, number>()
@@ -124,6 +129,7 @@ export class ExecutorPool implements Executor.Executor {
       nice: options.nice ?? 10,
       onLog: options.onLog ?? (() => {})
     }
+    this.#sandboxes = options.sandboxes
     this.#folder = new SocketDirectory(options.folder)
     this.#refill()
   }
@@ -183,7 +189,8 @@ export class ExecutorPool implements Executor.Executor {
   }
 
   async run(spec: Executor.TaskSpec): Promise<Executor.Task> {
-    return (await import("./tasks/Task.ts")).run(spec, { ...this.#settings, ...this.#timesOf(spec) })
+    const settings = { ...this.#settings, ...this.#timesOf(spec), profile: this.#sandboxes?.profile }
+    return (await import("./tasks/Task.ts")).run(spec, settings)
   }
 
   async close(): Promise<void> {
@@ -241,7 +248,7 @@ export class ExecutorPool implements Executor.Executor {
   async #start(spec: Executor.StartSpec, began: number): Promise<Executor.Instance> {
     const warnings = new Set<string>()
     const { start, worker } = await this.#worker(spec, warnings).finally(() => this.#acquiring--)
-    const instance = new ExecutorInstance({ worker, spec, start })
+    const instance = new ExecutorInstance({ worker, spec: provide(worker, spec), start })
     this.#instances.set(worker, instance)
     void worker.exited.then(() => this.#instances.delete(worker))
     for (const text of warnings) {
@@ -291,11 +298,13 @@ export class ExecutorPool implements Executor.Executor {
     warnings: Set<string>
   ): Promise<{ readonly worker: ExecutorHost.ExecutorWorker; readonly start: "prewarmed" | "cold" }> {
     const { memoryMb } = spec.limits
-    const env = HostEnvironment.resolve(spec.env, (text) => warnings.add(text))
+    const sandboxes = this.#sandboxes
+    const isVisible = (path: string): boolean => sandboxes?.isVisible(spec.name, path) ?? true
+    const env = HostEnvironment.resolve(spec.env, (text) => warnings.add(text), isVisible)
     try {
       if (isApp(spec)) return { worker: await this.#spawnApp(spec, env), start: "cold" }
-      if (this.#isSuspect(spec.version)) {
-        return { worker: await spawnDedicated(this.#host(env), memoryMb), start: "cold" }
+      if (sandboxes === undefined ? this.#isSuspect(spec.version) : !this.#fitsSpare(spec, env)) {
+        return { worker: await this.#spawnAlone(memoryMb, { env, spec }), start: "cold" }
       }
       if (env !== undefined) return { worker: await spawnDedicated(this.#hostWith(env), memoryMb), start: "cold" }
       if (memoryMb > this.#settings.spareMemoryMb) {
@@ -311,7 +320,9 @@ export class ExecutorPool implements Executor.Executor {
       return { worker: await promise, start: "cold" }
     } catch (reason) {
       if (!isReason(reason)) throw reason
-      const cause = env === undefined || this.#closed ? undefined : await NodeCheck.environment(env)
+      const cause = env === undefined || this.#closed
+        ? undefined
+        : await (sandboxes?.checkEnvironment(spec.name, env).catch(() => undefined) ?? NodeCheck.environment(env))
       if (cause !== undefined && env?.["NODE_OPTIONS"] !== undefined) {
         warnings.add(`NODE_OPTIONS is ignored: ${cause}`)
         return this.#worker({ ...spec, env: { ...spec.env, NODE_OPTIONS: "" } }, warnings)
@@ -321,10 +332,37 @@ export class ExecutorPool implements Executor.Executor {
     }
   }
 
+  #fitsSpare(spec: Executor.StartSpec, env: Launcher.Environment | undefined): boolean {
+    return env === undefined && spec.limits.memoryMb <= this.#settings.spareMemoryMb &&
+      this.#sandboxes?.fitsSpare(spec) === true
+  }
+
+  /** Spawns a worker in a new host, which is sandboxed if the node isolates functions. A spare has no `spec`. */
+  async #spawnAlone(
+    memoryMb: number,
+    { env, nice, spec }: {
+      readonly env?: Launcher.Environment | undefined
+      readonly spec?: Executor.StartSpec
+      readonly nice?: number | undefined
+    }
+  ): Promise<ExecutorHost.ExecutorWorker> {
+    if (this.#closed) throw startError("closed", "the function executor has shut down")
+    try {
+      return spawnDedicated(
+        this.#host(env, "worker", this.#sandboxes?.handler(this.#folder, memoryMb, spec)),
+        memoryMb,
+        nice
+      )
+    } catch (error) {
+      throw sandboxFailure(error)
+    }
+  }
+
   #spawnApp(spec: Executor.StartSpec, env: Control.AppSpec["env"] = {}): Promise<ExecutorHost.ExecutorWorker> {
     if (this.#closed) throw startError("closed", "the function executor has shut down")
     if (this.#supervisor?.alive !== true) {
-      this.#supervisor = this.#host({ PATH: process.env["PATH"] ?? "/usr/local/bin:/usr/bin:/bin" }, "process")
+      const PATH = process.env["PATH"] ?? "/usr/local/bin:/usr/bin:/bin"
+      this.#supervisor = this.#host({ PATH }, "process", this.#sandboxes?.supervisor(this.#folder))
     }
     const { graceMs, startupMs: listenMs } = this.#timesOf(spec)
     const app = { name: spec.name, source: Path.dirname(spec.bundlePath), env, variables: spec.env, listenMs, graceMs }
@@ -350,6 +388,7 @@ export class ExecutorPool implements Executor.Executor {
 
   /** Spawns a worker in the shared host. If the shared host is full, starts a new host first. */
   async #spawn(memoryMb: number, nice?: number): Promise<ExecutorHost.ExecutorWorker> {
+    if (this.#sandboxes !== undefined) return this.#spawnAlone(memoryMb, { nice })
     const host = this.#sharedHost()
     try {
       const worker = await host.spawnWorker(memoryMb, nice)
@@ -368,21 +407,22 @@ export class ExecutorPool implements Executor.Executor {
 
   #host(
     env?: Readonly<Record<string, string>>,
-    runtime: ExecutorHost.Options["runtime"] = "worker"
+    runtime: ExecutorHost.Options["runtime"] = "worker",
+    launcher = Launcher.plain(this.#folder)
   ): ExecutorHost.ExecutorHost {
     const host: ExecutorHost.ExecutorHost = new ExecutorHost.ExecutorHost({
       runtime,
-      folder: this.#folder,
+      launcher,
       env: env ?? {},
       onLine: (worker, line) => this.#log(worker, line),
       onExit: (reason) => this.#hostEnded(host, reason)
     })
     this.#hosts.add(host)
+    void host.exited.then(() => this.#hosts.delete(host))
     return host
   }
 
   #hostEnded(host: ExecutorHost.ExecutorHost, reason: Executor.ExitReason): void {
-    this.#hosts.delete(host)
     const before = this.#spares.length
     this.#spares = this.#spares.filter((spare) => spare.host !== host)
     if (host === this.#shared || this.#spares.length < before) this.#retryLater()
@@ -467,7 +507,7 @@ export class ExecutorPool implements Executor.Executor {
     const instance = this.#instances.get(worker)
     if (instance === undefined) return
     const { id, name, version } = instance
-    const log = { instance: id, name, version, ...line }
+    const log = { ...line, instance: id, name, version }
     instance.log(log)
     this.#settings.onLog(log)
   }
@@ -478,16 +518,34 @@ const isApp = ({ bundlePath }: Executor.StartSpec): boolean => Launch.isLaunchFi
 const startError = (reason: Executor.StartReason, message: string): Executor.StartError =>
   new Executor.StartError({ reason, message })
 
+const sandboxFailure = (error: unknown): Executor.ExitReason => ({
+  kind: "host-crash",
+  message: `its sandbox could not be created: ${error instanceof Error ? error.message : String(error)}`
+})
+
+/** Returns the spec with the path at which the worker's host finds the bundle. */
+const provide = (worker: ExecutorHost.ExecutorWorker, spec: Executor.StartSpec): Executor.StartSpec => {
+  try {
+    return { ...spec, bundlePath: worker.host.launcher.provide?.(spec.bundlePath) ?? spec.bundlePath }
+  } catch (error) {
+    const reason = sandboxFailure(error)
+    worker.kill(reason)
+    // As with any bundle that cannot be read, the gateway then restores the files.
+    throw startError("import-failed", reason.message)
+  }
+}
+
 /** Spawns a worker in a dedicated host, and stops the host when its last worker exits. */
 const spawnDedicated = async (
   host: ExecutorHost.ExecutorHost,
-  memoryMb: number
+  memoryMb: number,
+  nice?: number
 ): Promise<ExecutorHost.ExecutorWorker> => {
   const end = (): void => {
     if (host.size === 0) host.kill({ kind: "stopped", message: "the host process has no remaining instances" })
   }
   try {
-    const worker = await host.spawnWorker(memoryMb)
+    const worker = await host.spawnWorker(memoryMb, nice)
     void worker.exited.then(end)
     return worker
   } catch (reason) {

@@ -10,11 +10,15 @@ import * as IdleHeap from "../os/IdleHeap.ts"
 import * as Control from "./Control.ts"
 import { App } from "./process/App.ts"
 import { WorkDirectories } from "./process/WorkDirectories.ts"
+import type { Profile } from "./sandbox/Sandbox.ts"
 
 const main = fileURLToPath(new URL("./ProcessMain.ts", import.meta.url))
 const apps = new Map<number, App>()
 const directories = new WorkDirectories()
 let socketDirectory: string | undefined
+/** Set if the node isolates functions. */
+const profile: Profile | undefined = process.argv[2] === undefined ? undefined : JSON.parse(process.argv[2])
+const Sandboxed = profile && await import("./sandbox/AppSandbox.ts")
 
 const send = (message: Control.ToAgent): void => {
   if (process.connected) process.send?.(message, () => {})
@@ -25,8 +29,10 @@ const receive = (message: Control.ToHost): void => {
   if (message._tag === "Assign") return apps.get(message.id)?.assign()
   if (message._tag === "Measure") return apps.get(message.id)?.measure(message.started)
   if (message.app === undefined) return
-  socketDirectory = Path.dirname(message.path)
-  const app = new App({ ...message, ...message.app, main, directories, send })
+  const sockets = Path.dirname(message.path)
+  const sandbox = profile && Sandboxed && new Sandboxed.AppSandbox(profile, directories, sockets)
+  socketDirectory = sandbox === undefined ? sockets : Path.dirname(sockets)
+  const app = new App({ ...message, ...message.app, main, directories: sandbox ?? directories, sandbox, send })
   apps.set(message.id, app)
   void app.done.then(() => apps.delete(message.id))
 }
@@ -44,3 +50,5 @@ for (const signal of Control.ignoredSignals) process.on(signal, () => {})
 process.on("message", receive)
 process.title = "shoal supervisor"
 IdleHeap.shrink()
+// The node may have exited before the disconnect listener was attached.
+if (!process.connected) void shutDown()

@@ -7,6 +7,7 @@
 import type { Worker } from "node:worker_threads"
 import type { GatewayLink } from "../functions/LinkApi.ts"
 import type * as Executor from "../functions/protocol/Executor.ts"
+import type { Isolation } from "../functions/protocol/Isolation.ts"
 import type { Ring } from "../membership/Keyring.ts"
 import { Channel } from "../os/Channel.ts"
 import type * as Tcp from "../os/Tcp.ts"
@@ -61,6 +62,13 @@ export class GatewayThread {
   prepare(): void {
     this.#opened = true
     this.#thread.notify("prepare", undefined)
+  }
+
+  /** Makes every function run in a sandbox, or rejects with the cause and the remedy. Call it before `open`. */
+  async isolate(isolation: Isolation): Promise<void> {
+    this.#opened = true
+    const result = await this.#thread.ask("isolate", isolation)
+    if (result !== true) throw new Error(result?.error ?? this.#cause)
   }
 
   /** Opens the gateway, or rejects with a descriptive error. Call it only once. */

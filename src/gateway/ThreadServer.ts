@@ -6,9 +6,11 @@ import * as Os from "node:os"
 import process from "node:process"
 import type { MessagePort } from "node:worker_threads"
 import * as ExecutorPool from "../executor/ExecutorPool.ts"
+import type { Sandboxes } from "../executor/sandbox/Sandboxes.ts"
 import { SocketDirectoryError } from "../executor/SocketDirectory.ts"
 import type { ControlLink } from "../functions/LinkApi.ts"
 import type * as Executor from "../functions/protocol/Executor.ts"
+import type { Isolation } from "../functions/protocol/Isolation.ts"
 import type * as Link from "../functions/protocol/Link.ts"
 import { Channel, type Handlers, type Message, type Notification, type Request } from "../os/Channel.ts"
 import * as IdleHeap from "../os/IdleHeap.ts"
@@ -39,6 +41,8 @@ type Opened = Pick<Gateway.Gateway, "addresses" | "publicListeners"> & { readonl
 export interface ThreadApi {
   /** Starts the executor early. Optional. */
   readonly prepare: Notification
+  /** Makes the executor run every function in a sandbox. It must precede `open`. */
+  readonly isolate: Request<Isolation, true | Link.Failure>
   readonly open: Request<Settings, Opened | Link.Failure>
   readonly keys: Notification<ReadonlyArray<KeyCopy>>
   readonly link: Notification<Message>
@@ -74,11 +78,14 @@ class ThreadServer {
   readonly #masks = new LogMasks()
   #keys: KeyringMirror | undefined
   #executor: ExecutorPool.ExecutorPool | undefined
+  #sandboxes: Sandboxes | undefined
   #gateway: Gateway.Gateway | undefined
   #telemetry: Telemetry | undefined
 
   readonly handlers: Handlers<ThreadApi> = {
     prepare: () => this.#prepare(),
+    isolate: (isolation, { end }) =>
+      void this.#isolate(isolation).then(() => end(true), (error: Error) => end({ error: error.message })),
     open: (settings, reply) => void this.#open(settings).then(reply.end),
     keys: (keys) => this.#keys?.update(keys),
     link: this.#link.receive,
@@ -98,6 +105,7 @@ class ThreadServer {
     return ExecutorPool.make({
       spares,
       maxInstances,
+      sandboxes: this.#sandboxes,
       onLog: (line) => this.#parent.notify("functionLog", this.#masks.output(line))
     })
   }
@@ -108,6 +116,13 @@ class ThreadServer {
     } catch (error) {
       if (!(error instanceof SocketDirectoryError)) throw error // `#open` will report this error.
     }
+  }
+
+  async #isolate(isolation: Isolation): Promise<void> {
+    // The executor from `prepare` has run no function yet.
+    await this.#executor?.close()
+    this.#executor = undefined
+    this.#sandboxes = await (await import("../executor/sandbox/Sandboxes.ts")).open(isolation)
   }
 
   async #open(

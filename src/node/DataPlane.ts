@@ -3,6 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import type { NodeConfig } from "../config/NodeConfig.ts"
+import { SettingsError } from "../config/SettingsError.ts"
 import type { GatewayLink } from "../functions/LinkApi.ts"
 import * as Executor from "../functions/protocol/Executor.ts"
 import type { Isolation } from "../functions/protocol/Isolation.ts"
@@ -42,6 +43,13 @@ export const acquireThread = (started: GatewayThread | undefined): Effect.Effect
     (thread) => Effect.promise(() => thread.close())
   )
 
+const isolate = (thread: GatewayThread, isolation: Isolation): Effect.Effect<void, SettingsError> =>
+  Effect.tryPromise({
+    try: () => thread.isolate(isolation),
+    catch: (error) =>
+      new SettingsError({ reason: "usage", message: `--isolation required: ${(error as Error).message}` })
+  })
+
 export const make = Effect.fnUntraced(function*(options: {
   readonly config: NodeConfig
   readonly bootId: number
@@ -55,9 +63,13 @@ export const make = Effect.fnUntraced(function*(options: {
   readonly pageToken?: string | undefined
   /** The directory that stores the admin token. Default: the data directory. */
   readonly homeDir?: string | undefined
-}): Effect.fn.Return<DataPlane, GatewayNotOpened | NodeSecurity.KeyNeeded | NodeSecurity.TokenFileError, Scope.Scope> {
+}): Effect.fn.Return<
+  DataPlane,
+  GatewayNotOpened | SettingsError | NodeSecurity.KeyNeeded | NodeSecurity.TokenFileError,
+  Scope.Scope
+> {
   const { logStore, bootId, config, pageToken, security, thread } = options
-  if (options.isolation !== undefined) return yield* new GatewayNotOpened({ message: "this build has no sandbox" })
+  if (options.isolation !== undefined) yield* isolate(thread, options.isolation)
   const context = yield* Effect.context<never>()
   const runFork = Effect.runForkWith(context)
   const localToken = yield* NodeSecurity.localToken(config, {

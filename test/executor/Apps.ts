@@ -9,12 +9,13 @@ import * as Calls from "./Calls.ts"
 export const write = (
   cache: string,
   launch: Launch.Launch,
-  files: Readonly<Record<string, string>> = {}
+  files: Readonly<Record<string, string>> = {},
+  mode = 0o400
 ): Executor.StartSpec => {
   const root = Fs.mkdtempSync(Path.join(cache, "app-"))
   for (const [path, text] of Object.entries({ ...files, [Launch.fileName]: JSON.stringify(launch) })) {
     Fs.mkdirSync(Path.dirname(Path.join(root, path)), { recursive: true })
-    Fs.writeFileSync(Path.join(root, path), text, { mode: 0o400 })
+    Fs.writeFileSync(Path.join(root, path), text, { mode })
   }
   return Calls.spec(Path.basename(root), { bundlePath: Path.join(root, Launch.fileName) })
 }

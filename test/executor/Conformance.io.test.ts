@@ -1,21 +1,33 @@
 /** The behavior that the gateway relies on, checked against every way of running a function. */
 import { afterAll, assert, describe, it } from "@effect/vitest"
 import * as ExecutorPool from "../../src/executor/ExecutorPool.ts"
+import * as Sandboxes from "../../src/executor/sandbox/Sandboxes.ts"
 import { waitUntil } from "../tools/Waiting.ts"
 import * as Apps from "./Apps.ts"
 import * as Calls from "./Calls.ts"
 
-const pool = ExecutorPool.make({ listenMs: 120_000, initTimeoutMs: 120_000 })
 const folder = Calls.folder()
+const times = { listenMs: 120_000, initTimeoutMs: 120_000 }
+const pool = ExecutorPool.make(times)
+const isolated = process.platform === "linux"
+  ? ExecutorPool.make({
+    ...times,
+    sandboxes: await Sandboxes.open({ dataDir: folder.path, cgroup: false, grants: [], hidden: [] })
+  })
+  : undefined
+const pools = [["without", pool] as const, ...isolated ? [["with", isolated] as const] : []]
+const each = (...names: ReadonlyArray<keyof typeof runtimes>) =>
+  pools.flatMap(([mode, pool]) => names.map((runtime) => [runtime, mode, pool] as const))
 afterAll(async () => {
-  await pool.close()
+  await Promise.all(pools.map(([, pool]) => pool.close()))
   folder.remove()
 })
 
 const runtimes = {
   worker: (code: string) => folder.write(code),
-  process: (code: string) => Apps.write(folder.path, { entry: "app.mjs" }, { "app.mjs": code }),
-  command: (code: string) => Apps.write(folder.path, { command: [process.execPath, "app.mjs"] }, { "app.mjs": code })
+  process: (code: string) => Apps.write(folder.path, { entry: "app.mjs" }, { "app.mjs": code }, 0o600),
+  command: (code: string) =>
+    Apps.write(folder.path, { command: [process.execPath, "app.mjs"] }, { "app.mjs": code }, 0o600)
 }
 
 const server = `
@@ -37,7 +49,7 @@ const server = `
   process.on("SIGTERM", () => server.close((error) => setTimeout(() => console.log("closed", error), 1)))
 `
 
-describe.each(["worker", "process", "command"] as const)("A server in the %s runtime", (runtime) => {
+describe.each(each("worker", "process", "command"))("A server in the %s runtime, %s isolation", (runtime, _, pool) => {
   const spec = runtimes[runtime](server)
 
   it("serves calls, logs, reports its load and shuts down gracefully", async () => {
@@ -87,7 +99,7 @@ describe.each(["worker", "process", "command"] as const)("A server in the %s run
   })
 })
 
-describe.each(["worker", "process"] as const)("A handler in the %s runtime", (runtime) => {
+describe.each(each("worker", "process"))("A handler in the %s runtime, %s isolation", (runtime, _, pool) => {
   it.each([
     `export default (request, env, context) => new Response(context.callId)`,
     `export const GET = () => new Response("ok")`,
@@ -113,7 +125,7 @@ describe.each(["worker", "process"] as const)("A handler in the %s runtime", (ru
   })
 })
 
-describe("A handler from another platform", () => {
+describe.each(pools)("A handler from another platform, %s isolation", (_, pool) => {
   it("gets Vercel's helpers", async () => {
     const instance = await pool.start(
       folder.write(`export default (req, res) => res.status(201).json([req.query, req.body])`)

@@ -18,13 +18,14 @@ import * as LaunchFile from "./LaunchFile.ts"
 import * as Output from "./Output.ts"
 import * as Ports from "./Ports.ts"
 import * as StartScript from "./StartScript.ts"
-import { type Ending, Supervised } from "./Supervised.ts"
+import { type Confinement, type Ending, Supervised } from "./Supervised.ts"
 import type * as WorkDirectories from "./WorkDirectories.ts"
 
 export interface Options extends Control.AppSpec, Omit<Control.Spawn, "app"> {
   /** The path of `ProcessMain`. */
   readonly main: string
-  readonly directories: WorkDirectories.WorkDirectories
+  readonly directories: Pick<WorkDirectories.WorkDirectories, "take" | "prepare" | "release">
+  readonly sandbox?: Confinement | undefined
   readonly send: (message: Control.ToAgent) => void
 }
 
@@ -186,6 +187,7 @@ export class App {
       env: { PATH: process.env["PATH"], ...env },
       memoryMb,
       nice,
+      sandbox: this.#options.sandbox,
       isNode: this.#kind !== "command",
       hasMessagePipe: this.#kind === "entry"
     })

@@ -23,16 +23,22 @@ const readLines = (pipe: Readable, maxLength: number, onLine: (line: string) => 
   pipe.on("end", () => partial === "" || onLine(partial))
 }
 
-/** Reads the control messages of a Node.js app, one JSON value per line. */
-export const readMessages = (pipe: Readable, onMessage: (message: Control.FromWorker) => void): void => {
-  const admit = HostMessages.limit()
+/** Reads one JSON value per line. */
+export const readJson = (pipe: Readable, onValue: (value: unknown) => void): void =>
   readLines(pipe, MaxMessage, (line) => {
     try {
-      const message = admit(Control.parse(JSON.parse(line)))
-      if (message !== undefined) onMessage(message)
+      onValue(JSON.parse(line))
     } catch {
-      // The line is not a control message, so the app's own code must have written it.
+      // The line is not a control message, so the function's own code must have written it.
     }
+  })
+
+/** Reads the valid control messages of a Node.js app. */
+export const readMessages = (pipe: Readable, onMessage: (message: Control.FromWorker) => void): void => {
+  const admit = HostMessages.limit()
+  readJson(pipe, (value) => {
+    const message = admit(Control.parse(value))
+    if (message !== undefined) onMessage(message)
   })
 }
 

@@ -32,16 +32,43 @@ const statOf = (pid: number): ReadonlyArray<string> => {
 
 const sum = (values: ReadonlyArray<number>): number => values.reduce((total, value) => total + (value || 0), 0)
 
+/** The init process of each group that is a sandbox, by leader. The start time tells it from a later process with the
+ * same ID. */
+const inits = new Map<number, { readonly pid: number; readonly startTime: string | undefined }>()
+
+/** Marks a group as a sandbox. Its members are then all descendants of `init`, even those that have left the group. */
+export const enclose = (leader: number, init: number): void =>
+  void inits.set(leader, { pid: init, startTime: statOf(init)[19] })
+
+/** Kills a sandbox's init process. Returns false once that has exited, which it does after all of its descendants. */
+export const killEnclosed = (leader: number): boolean => {
+  const init = inits.get(leader)
+  const stat = init === undefined ? [] : statOf(init.pid)
+  try {
+    if (init?.startTime !== undefined && stat[19] === init.startTime && stat[0] !== "Z") {
+      return process.kill(init.pid, "SIGKILL")
+    }
+  } catch {
+    // It has just exited.
+  }
+  inits.delete(leader)
+  return false
+}
+
 let scan = { at: -Infinity, groups: new Map<number, Array<number>>() }
 
 /** Lists a group's running processes. All groups share one scan of the process table. */
-const membersOf = (leader: number, maxAgeMs = 2000): ReadonlyArray<number> => {
+export const membersOf = (leader: number, maxAgeMs = 2000): ReadonlyArray<number> => {
   if (hasProc && performance.now() - scan.at >= maxAgeMs) {
     const pids = Fs.readdirSync("/proc").map(Number).filter(Number.isInteger)
-    const groups = Map.groupBy(pids, (pid) => {
-      const [state, , group] = statOf(pid)
-      return state === "Z" ? 0 : Number(group)
-    })
+    const stats = new Map(pids.map((pid) => [pid, statOf(pid)]))
+    const groups = Map.groupBy(pids, (pid) => stats.get(pid)?.[0] === "Z" ? 0 : Number(stats.get(pid)?.[2]))
+    const children = Map.groupBy(inits.size > 0 ? pids : [], (pid) => Number(stats.get(pid)?.[1]))
+    for (const [group, init] of inits) {
+      const descendants = new Set(children.get(init.pid))
+      for (const pid of descendants) children.get(pid)?.forEach((child) => descendants.add(child))
+      groups.set(group, [...descendants])
+    }
     scan = { at: performance.now(), groups }
   }
   return scan.groups.get(leader) ?? []
@@ -51,7 +78,8 @@ const withLeader = (leader: number): ReadonlyArray<number> => [...new Set([leade
 
 /** Checks whether any process in the group is still running. Zombies do not count, because they are never reaped in a
  * container without an init process. */
-export const isRunning = (leader: number): boolean => signal(leader, 0) && (!hasProc || membersOf(leader, 0).length > 0)
+export const isRunning = (leader: number): boolean =>
+  signal(leader, 0) && (!hasProc || membersOf(leader, 0).some((pid) => Number(statOf(pid)[2]) === leader))
 
 /** Returns the group's total CPU time, or 0 outside Linux. */
 export const cpuMs = (leader: number): number =>

@@ -11,10 +11,20 @@ const orElse = <A>(read: () => A, missing: A): A => {
   }
 }
 
+/** If `root` is the upper layer of an overlay, a symlink at this path leads to the app's unchanged files. Only the
+ * supervisor needs it, because a sandbox sees the layers merged. */
+export const lowerLayer = (root: string): string => `${root}.lower`
+
+const layersOf = (root: string, path: string): ReadonlyArray<string> =>
+  `${path}/`.startsWith(`${root}/`) ? [path, lowerLayer(root) + path.slice(root.length)] : []
+
 /** Hides everything outside `root`, so that an app never picks up the machine's own packages. */
 export const filesIn = (root: string): Scripts.Files => ({
-  read: (path) => path.startsWith(`${root}/`) ? orElse(() => Fs.readFileSync(path, "utf8"), undefined) : undefined,
-  list: (path) => `${path}/`.startsWith(`${root}/`) ? orElse(() => Fs.readdirSync(path), []) : []
+  read: (path) =>
+    layersOf(root, path).values().map((each) => orElse(() => Fs.readFileSync(each, "utf8"), undefined)).find((text) =>
+      text !== undefined
+    ),
+  list: (path) => [...new Set(layersOf(root, path).flatMap((each) => orElse(() => Fs.readdirSync(each), [])))]
 })
 
 /** Lists the directories that npm adds to `PATH`. */

@@ -1,14 +1,17 @@
 /** Runs a program in its own process group, and enforces the group's memory limit.
  *
  * Invariants: F2 (no process of the group is left once `ended` or `stop` has resolved). */
-import { type ChildProcess, spawn } from "node:child_process"
+import { type ChildProcess, type IOType, spawn } from "node:child_process"
 import { setTimeout as sleep } from "node:timers/promises"
 import * as SystemError from "../../os/SystemError.ts"
 import * as Control from "../Control.ts"
 import * as MemoryWatch from "../MemoryWatch.ts"
 import * as Priority from "../Priority.ts"
+import type { Sandbox } from "../sandbox/Sandbox.ts"
 import * as Command from "./Command.ts"
 import * as ProcessGroup from "./ProcessGroup.ts"
+
+export type Confinement = Pick<Sandbox, "spawn" | "kill" | "isOutOfMemory">
 
 export interface Options {
   /** The program and its arguments. */
@@ -23,6 +26,7 @@ export interface Options {
   readonly hasMessagePipe?: boolean
   /** Whether the program writes directly to this process's standard output and standard error. */
   readonly inheritsOutput?: boolean
+  readonly sandbox?: Confinement | undefined
 }
 
 export interface Ending {
@@ -50,6 +54,7 @@ export class Supervised {
   readonly ended: Promise<Ending>
   /** Descendants that may lead process groups of their own. */
   readonly #children = new Set<number>()
+  readonly #sandbox: Confinement | undefined
   #stopping: Promise<"exited" | "killed"> | undefined
   #memoryError: string | undefined
   #isRunning = true
@@ -57,12 +62,10 @@ export class Supervised {
   constructor(options: Options) {
     const { args: [program = "", ...args], cwd, env, hasMessagePipe, nice } = options
     const output = options.inheritsOutput === true ? "inherit" : "pipe"
-    const child = this.child = spawn(program, args, {
-      cwd,
-      env,
-      stdio: ["ignore", output, output, hasMessagePipe === true ? "pipe" : "ignore"],
-      detached: true
-    })
+    const stdio: Array<IOType> = ["ignore", output, output, hasMessagePipe === true ? "pipe" : "ignore"]
+    this.#sandbox = options.sandbox
+    const child = this.child = options.sandbox?.spawn({ ...options, stdio }) ??
+      spawn(program, args, { cwd, env, stdio, detached: true })
     const pid = this.pid = child.pid
     const failed = new Promise<Ending>((resolve) =>
       child.on("error", (error) => {
@@ -80,9 +83,10 @@ export class Supervised {
     return this.pid === undefined ? 0 : ProcessGroup.cpuMs(this.pid)
   }
 
-  /** Records a descendant, so that it is killed even if it has left the group. */
+  /** Records a descendant, so that it is killed even if it has left the group. A sandbox kills all of its processes
+   * anyway, and the IDs that it reports would name unrelated processes outside. */
   track(child: { readonly pid: number; readonly runs: boolean }): void {
-    Control.trackChild(this.#children, child)
+    if (this.#sandbox === undefined) Control.trackChild(this.#children, child)
   }
 
   /** Sends SIGTERM to the group, then SIGKILL after `graceMs`. Resolves to `killed` if SIGKILL was needed. */
@@ -110,7 +114,8 @@ export class Supervised {
     this.#isRunning = false
     await this.#stopping
     for (const leader of [pid, ...this.#children]) ProcessGroup.signal(leader, "SIGKILL")
-    await Promise.race([closed, sleep(FlushMs)])
+    await Promise.race([Promise.all([closed, this.#sandbox?.kill()]), sleep(FlushMs)])
+    if (this.#sandbox?.isOutOfMemory === true) this.#memoryError ??= "the kernel enforced its memory limit"
     const { exitCode: code, signalCode: signal } = this.child
     if (this.#memoryError !== undefined) return { kind: "out-of-memory", code, signal, message: this.#memoryError }
     const message = signal === null ? `it exited with code ${code}` : `it was killed by ${signal}`

@@ -32,11 +32,19 @@ interface Spare extends Origin {
 const remove = (root: string): Promise<void> =>
   Fs.promises.rm(Path.dirname(root), { recursive: true, force: true, maxRetries: 2 }).catch(() => {})
 
+/** Creates the directories and symlinks that the launch file in `root` lists. */
+export const addLinks = (root: string): void => {
+  const { cwd = "", directories = [], links = {} } = LaunchFile.read(root)
+  for (const path of new Set([cwd, ...directories, ...Object.keys(links).map((link) => Path.dirname(link))])) {
+    Fs.mkdirSync(Path.join(root, path), { recursive: true })
+  }
+  for (const [link, target] of Object.entries(links)) Fs.symlinkSync(Path.join(root, target), Path.join(root, link))
+}
+
 /** Makes a copy in a new directory, with the files of `used` if it is given. `used` is always removed. */
 const create = async ({ name, source }: Origin, used?: Copy): Promise<Copy> => {
   let root: string | undefined
   try {
-    const { cwd = "", directories = [], links = {} } = LaunchFile.read(source)
     const parent = Fs.realpathSync(Fs.mkdtempSync(Path.join(Path.dirname(source), ".work-")))
     Fs.mkdirSync(root = Path.join(parent, "app"))
     // Node.js searches parent directories for a package.json. This empty one prevents an unrelated package.json from
@@ -50,10 +58,7 @@ const create = async ({ name, source }: Origin, used?: Copy): Promise<Copy> => {
       }
     }
     const prints = await WorkCopy.update(source, root, used?.prints ?? new Map())
-    for (const path of new Set([cwd, ...directories, ...Object.keys(links).map((link) => Path.dirname(link))])) {
-      Fs.mkdirSync(Path.join(root, path), { recursive: true })
-    }
-    for (const [link, target] of Object.entries(links)) Fs.symlinkSync(Path.join(root, target), Path.join(root, link))
+    addLinks(root)
     return { name, source, root, prints }
   } catch (error) {
     if (root !== undefined) await remove(root)

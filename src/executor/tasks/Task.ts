@@ -11,16 +11,20 @@ import type * as Executor from "../../functions/protocol/Executor.ts"
 import * as TaskLink from "../../functions/protocol/TaskLink.ts"
 import { Output } from "../process/Output.ts"
 import * as ProcessGroup from "../process/ProcessGroup.ts"
+import type { Profile } from "../sandbox/Sandbox.ts"
 
 export interface Settings {
   readonly graceMs: number
   readonly nice: number
+  /** Set if the node isolates functions. */
+  readonly profile?: Profile | undefined
   readonly onLog: (log: Executor.Log) => void
 }
 
 export interface Start extends Omit<Settings, "onLog">, TaskLink.Invocation, Executor.Limits {
   /** The directory with the app's cached files. */
   readonly source: string
+  readonly name: string
   readonly env: Executor.TaskSpec["env"]
 }
 
@@ -44,7 +48,7 @@ const drain = async (pipe: Readable, ended: Promise<unknown>, use: (data: Buffer
   }
 }
 
-export const run = (spec: Executor.TaskSpec, { graceMs, nice, onLog }: Settings): Executor.Task => {
+export const run = (spec: Executor.TaskSpec, { graceMs, nice, onLog, profile }: Settings): Executor.Task => {
   const { command, env, label, limits: { memoryMb }, name, onOutput, timeoutMs, version } = spec
   const child = spawn(process.execPath, [fileURLToPath(new URL("./TaskMain.ts", import.meta.url))], {
     stdio: ["ignore", "pipe", "pipe", "ipc"],
@@ -64,7 +68,7 @@ export const run = (spec: Executor.TaskSpec, { graceMs, nice, onLog }: Settings)
     ended.resolve(TaskLink.failed("lost its supervisor process"))
   })
   const send = (message: Start | "stop"): void => void (child.connected && child.send(message, () => {}))
-  send({ source: Path.dirname(spec.bundlePath), command, env, graceMs, memoryMb, nice, timeoutMs })
+  send({ source: Path.dirname(spec.bundlePath), command, env, graceMs, memoryMb, name, nice, profile, timeoutMs })
   const logs = { stdout: new PassThrough(), stderr: new PassThrough() }
   const instance = `task-${child.pid}`
   const output = new Output((line) =>

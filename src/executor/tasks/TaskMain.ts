@@ -10,7 +10,7 @@ import * as Control from "../Control.ts"
 import * as CommandLine from "../process/CommandLine.ts"
 import * as LaunchFile from "../process/LaunchFile.ts"
 import * as ProcessGroup from "../process/ProcessGroup.ts"
-import { type Ending, Supervised } from "../process/Supervised.ts"
+import { type Confinement, type Ending, Supervised } from "../process/Supervised.ts"
 import { WorkDirectories } from "../process/WorkDirectories.ts"
 import type { FromSupervisor, Start } from "./Task.ts"
 
@@ -39,13 +39,13 @@ const toExit = ({ code, kind, message, signal }: Ending, memoryMb: number): Task
     : { kind, code: 128 + constants.signals[signal], message: `was killed by ${signal}` }
 }
 
-const supervise = async (root: string, start: Start): Promise<TaskLink.Exit> => {
+const supervise = async (root: string, start: Start, sandbox?: Confinement): Promise<TaskLink.Exit> => {
   const { env, graceMs, memoryMb, nice, timeoutMs } = start
   const { command: own, entry, script } = LaunchFile.read(root)
   const command = start.command ?? script ?? own ?? (entry && ["node", Path.join(root, entry)])
   if (!command) return TaskLink.failed("could not start: the app has no start command")
   const prepared = CommandLine.prepare({ root, command, env, memoryMb })
-  const group = new Supervised({ ...prepared, memoryMb, nice, inheritsOutput: true })
+  const group = new Supervised({ ...prepared, memoryMb, nice, sandbox, inheritsOutput: true })
   running = { group, graceMs }
   if (group.pid !== undefined) void send({ pid: group.pid })
   if (timeoutMs !== undefined) {
@@ -58,12 +58,13 @@ const supervise = async (root: string, start: Start): Promise<TaskLink.Exit> => 
 
 const run = async (start: Start): Promise<TaskLink.Exit> => {
   const directories = new WorkDirectories()
-  const root = await directories.take(start.source, "task")
+  const sandbox = start.profile && new (await import("../sandbox/AppSandbox.ts")).AppSandbox(start.profile, directories)
+  const root = await (sandbox ?? directories).take(start.source, start.name)
   try {
-    return reason ?? await supervise(root, start)
+    return reason ?? await supervise(root, start, sandbox)
   } finally {
     await directories.close() // Otherwise, the copy would be kept as a spare.
-    await directories.release(root)
+    await (sandbox ?? directories).release(root)
   }
 }
 

@@ -1,0 +1,53 @@
+/** What `ExecutorPool` needs to run every function in a sandbox. Only a node with isolation loads this directory. */
+import process from "node:process"
+import type * as Executor from "../../functions/protocol/Executor.ts"
+import type { Isolation } from "../../functions/protocol/Isolation.ts"
+import * as Launcher from "../Launcher.ts"
+import type { SocketDirectory } from "../SocketDirectory.ts"
+import * as Bubblewrap from "./Bubblewrap.ts"
+import * as HandlerSandbox from "./HandlerSandbox.ts"
+import { type Profile, Sandbox } from "./Sandbox.ts"
+import * as Sockets from "./Sockets.ts"
+import * as SystemMounts from "./SystemMounts.ts"
+
+/** Rejects with the cause and the remedy if this machine cannot isolate functions. */
+export const open = async (isolation: Isolation): Promise<Sandboxes> => new Sandboxes(await Bubblewrap.probe(isolation))
+
+export class Sandboxes {
+  readonly profile: Profile
+  readonly #system = SystemMounts.paths()
+
+  constructor(profile: Profile) {
+    this.profile = profile
+  }
+
+  fitsSpare(spec: Executor.StartSpec): boolean {
+    return HandlerSandbox.fitsSpare(this.profile, spec)
+  }
+
+  /** Whether a function sees the host's file at `path`. */
+  isVisible(name: string, path: string): boolean {
+    const granted = this.profile.grants.filter((grant) => grant.function === name).map((grant) => grant.path)
+    return [...this.#system, ...granted].some((each) => SystemMounts.contains(each, path))
+  }
+
+  /** Like `NodeCheck.environment`. The variables can load code, so the check needs a sandbox too. */
+  async checkEnvironment(name: string, env: Launcher.Environment): Promise<string | undefined> {
+    const output = await Bubblewrap.attempt(new Sandbox(this.profile, name), [process.execPath, "--eval", "0"], env)
+    return output?.replace(/^\S*node\S*: /, "")
+  }
+
+  /** Without a `spec`, the sandbox is a spare. */
+  handler(folder: SocketDirectory, memoryMb: number, spec?: Executor.StartSpec): Launcher.Launcher {
+    return new HandlerSandbox.HandlerSandbox(this.profile, folder, memoryMb, spec)
+  }
+
+  /** The supervisor runs no user code, so it stays outside and creates a sandbox for each app. */
+  supervisor(folder: SocketDirectory): Launcher.Launcher {
+    return {
+      ...Launcher.plain(folder, [JSON.stringify(this.profile)]),
+      socketPath: () => Sockets.makePath(folder),
+      connect: Sockets.connect
+    }
+  }
+}
