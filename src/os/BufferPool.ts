@@ -42,5 +42,14 @@ export class BufferPool {
   }
 }
 
+/** Returns a `Release` that frees a chunk which Node.js allocated for one read, and which only the caller references.
+ * Left to the garbage collector, such chunks cause a full collection every few dozen megabytes. */
+export const disposer = ({ buffer, length }: Uint8Array): Release | undefined => {
+  if (length < minBytes || length !== buffer.byteLength || !(buffer instanceof ArrayBuffer)) return undefined
+  return (error) => {
+    if (!error && !buffer.detached) buffer.transfer(0)
+  }
+}
+
 /** This thread's pool. */
 export const shared = new BufferPool()

@@ -1,5 +1,5 @@
 import { expect, it } from "@effect/vitest"
-import { BufferPool } from "../../src/os/BufferPool.ts"
+import { BufferPool, disposer } from "../../src/os/BufferPool.ts"
 
 it("reuses a buffer only after it has been released", () => {
   const pool = new BufferPool()
@@ -33,4 +33,15 @@ it("keeps a bounded number of free buffers", () => {
   for (const { release } of leases) release?.()
   const known = new Set(leases.map(({ bytes }) => bytes.buffer))
   expect(take().filter(({ bytes }) => known.has(bytes.buffer)).length).toBe(32)
+})
+
+it("frees only a chunk that fills its buffer", () => {
+  const chunk = new Uint8Array(40_000)
+  expect(disposer(chunk.subarray(1))).toBeUndefined()
+  const release = disposer(chunk)
+  release?.(new Error("EPIPE"))
+  expect(chunk.length).toBe(40_000)
+  release?.()
+  release?.()
+  expect(chunk.length).toBe(0)
 })

@@ -101,6 +101,7 @@ export class Forwarder {
       hops: hops + 1,
       path: [...path, self],
       large: call.offered,
+      empty: (call.body === undefined && upgrade !== true) || undefined,
       origin,
       base,
       client,

@@ -22,6 +22,8 @@ export interface Request {
    * Because `accepted` takes the place of the stream's head, the function's response head is sent at the start of the
    * response data, prefixed with its length (u32, big-endian). */
   readonly large: boolean
+  /** True if the request has no body, which makes the call cheaper. Nodes older than 0.4.0 ignore this field. */
+  readonly empty?: boolean | undefined
   /** See `Executor.CallHead`. Not sent by 0.1.0 nodes. */
   readonly origin?: string | undefined
   readonly base?: string | undefined
@@ -119,6 +121,7 @@ export const decodeRequest = (bytes: Uint8Array): Request | undefined => {
   if (!isOptionalText(origin, 1024) || !isOptionalText(base, 1024) || !isOptionalText(client, 64)) return undefined
   const common = { callId, version, method, url, headers, timeoutMs, depth, hops, path, large, origin, base, client }
   if (read["upgrade"] === true) return { ...common, starts: starts === true, upgrade: true }
+  if (read["empty"] === true && !large) return Object.assign(common, { starts: starts === true, empty: true })
   return starts === true ? { ...common, starts } : common
 }
 

@@ -28,6 +28,9 @@ export class PeerCall extends Call {
     super({ ...request, entry: false }, pool, { arrivedAt: now, deadline: now + left })
     this.#stream = stream
     this.#large = request.large
+    stream.onCancel = stream.onError = () => driver.abandon(this)
+    stream.onWritable = () => this.drained()
+    if (request.empty === true) return
     const body = new Body(
       { took: (bytes) => stream.consumed(bytes), pause: () => {}, resume: () => {} },
       { limit: request.upgrade === true ? Infinity : pool.manifest.limits.bodyBytes, announced: undefined }
@@ -39,9 +42,6 @@ export class PeerCall extends Call {
     stream.onEnd = () => {
       if (!this.done) body.end()
     }
-    stream.onCancel = () => driver.abandon(this)
-    stream.onError = () => driver.abandon(this)
-    stream.onWritable = () => this.drained()
   }
 
   /** Known only for WebSocket handshakes, because other response heads are relayed without being parsed. */

@@ -4,6 +4,7 @@
 import type { Writable } from "node:stream"
 import type { Lease, Release } from "../../os/BufferPool.ts"
 import * as BufferPool from "../../os/BufferPool.ts"
+import { NodeHttp } from "../../os/NodeHttp.ts"
 import { Body } from "../dispatch/Body.ts"
 import * as Call from "../dispatch/Call.ts"
 import type * as CallError from "../dispatch/CallError.ts"
@@ -101,8 +102,10 @@ export class HttpCall extends Call.Call {
       return body.end()
     }
     this.#exchange.sendContinue()
+    // `node:http` copies each chunk, whereas HTTP/2 chunks are views of the connection's buffer.
+    const ownsChunks = request instanceof NodeHttp.IncomingMessage
     request.on("data", (chunk: Uint8Array) => {
-      if (!this.done && !body.push(chunk)) this.#driver.fail(this, "body-too-large")
+      if (!this.done && !body.push(chunk, ownsChunks ? BufferPool.disposer(chunk) : undefined)) this.#driver.fail(this, "body-too-large")
     })
     request.on("end", () => {
       if (!this.done) body.end()

@@ -39,6 +39,17 @@ describe("Hop", () => {
     }
   })
 
+  it("does not let a response head forge the node or its load", () => {
+    const fields = JSON.stringify({ told: { ...told, node: "other" }, load: [9, 0, 0, 0, 0, 0] }).slice(1, -1)
+    const forged = new TextEncoder().encode(`{"status":200,"headers":[]},${fields}`)
+    assert.deepStrictEqual(Hop.decodeReply(Hop.encodeReply(told, forged)), { told, head: { status: 200, headers: [] } })
+  })
+
+  it("marks a request as empty, unless it has a large body or is a WebSocket", () => {
+    const isEmpty = (change: object) => Hop.decodeRequest(bytes({ ...request, empty: true, ...change }))?.empty
+    assert.deepStrictEqual([{}, { large: true }, { upgrade: true }].map(isEmpty), [true, undefined, undefined])
+  })
+
   it("allocates a separate buffer for large heads", () => {
     const large = Hop.encodeRequest({ ...request, url: `/${"ü".repeat(20_000)}` })
     const before = large.slice()
