@@ -105,7 +105,9 @@ export class HttpCall extends Call.Call {
     // `node:http` copies each chunk, whereas HTTP/2 chunks are views of the connection's buffer.
     const ownsChunks = request instanceof NodeHttp.IncomingMessage
     request.on("data", (chunk: Uint8Array) => {
-      if (!this.done && !body.push(chunk, ownsChunks ? BufferPool.disposer(chunk) : undefined)) this.#driver.fail(this, "body-too-large")
+      if (!this.done && !body.push(chunk, ownsChunks ? BufferPool.disposer(chunk) : undefined)) {
+        this.#driver.fail(this, "body-too-large")
+      }
     })
     request.on("end", () => {
       if (!this.done) body.end()
