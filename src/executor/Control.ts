@@ -144,6 +144,7 @@ export interface ProcessData extends Pick<AppSpec, "listenMs" | "graceMs"> {
   readonly port: number
   /** When `listenMs` ends, in milliseconds since the Unix epoch. */
   readonly deadline: number
+  readonly isSandboxed: boolean
 }
 
 /** The startup data passed to `PreloadMain`. */

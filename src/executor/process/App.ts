@@ -16,7 +16,9 @@ import * as Command from "./Command.ts"
 import * as CommandLine from "./CommandLine.ts"
 import * as LaunchFile from "./LaunchFile.ts"
 import * as Output from "./Output.ts"
+import * as PortOwner from "./PortOwner.ts"
 import * as Ports from "./Ports.ts"
+import * as ProcessGroup from "./ProcessGroup.ts"
 import * as StartScript from "./StartScript.ts"
 import { type Confinement, type Ending, Supervised } from "./Supervised.ts"
 import type * as WorkDirectories from "./WorkDirectories.ts"
@@ -116,8 +118,9 @@ export class App {
   }
 
   #processData(root: string): Control.ProcessData {
-    const { graceMs, listenMs, path } = this.#options
-    return { root, path, port: this.#port, listenMs, graceMs, deadline: Date.now() + listenMs }
+    const { graceMs, listenMs, path, sandbox } = this.#options
+    const isSandboxed = sandbox !== undefined
+    return { root, path, port: this.#port, listenMs, graceMs, deadline: Date.now() + listenMs, isSandboxed }
   }
 
   /** Waits until the node is ready for the app's output. */
@@ -172,7 +175,10 @@ export class App {
   }
 
   async #announce(host: string): Promise<void> {
-    const { id, send } = this.#options
+    const { id, sandbox, send } = this.#options
+    const leader = this.#group?.pid
+    // Without a sandbox, a command may have another program open the port, as `docker run` does.
+    if (sandbox !== undefined) await PortOwner.verify(this.#port, leader ? ProcessGroup.membersOf(leader, 0) : [])
     this.#isReady = true
     if (await Ports.isExposed(this.#port)) this.#output.writer.line("warn", Lifecycle.warningPrefix + exposed)
     if (!this.#stopping.signal.aborted) send({ _tag: "Listening", id, host, port: this.#port })

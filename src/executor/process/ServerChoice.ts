@@ -45,8 +45,9 @@ const awaitPort = async ({ deadline, launch, port }: Options): Promise<void> => 
   }
 }
 
-const proxyTo = async (host: string | undefined, port: number): Promise<Handler | undefined> => {
+const proxyTo = async (host: string | undefined, { isSandboxed, port }: Options): Promise<Handler | undefined> => {
   if (host === undefined || ListenInterceptor.hasAssigned()) return undefined
+  if (isSandboxed) await (await import("./PortOwner.ts")).verify(port)
   ListenInterceptor.release() // The process behind the port may depend on this one's servers.
   return (await import("../adapters/Proxy.ts")).make({ host, port })
 }
@@ -55,7 +56,7 @@ const proxyTo = async (host: string | undefined, port: number): Promise<Handler 
 const preferPort = async (options: Options): Promise<Handler | undefined> => {
   if (options.launch.readsPort !== true || options.launch.imports === true) return undefined
   await awaitPort(options)
-  return ListenInterceptor.hasAssigned() ? undefined : proxyTo(await Ports.findOpen(options.port), options.port)
+  return ListenInterceptor.hasAssigned() ? undefined : proxyTo(await Ports.findOpen(options.port), options)
 }
 
 const findHandler = async (options: Options): Promise<Handler> => {
@@ -80,7 +81,7 @@ const findHandler = async (options: Options): Promise<Handler> => {
   const host = await Promise.race(waits)
   found.abort()
   const handler = await preferPort(options) ?? await HandlerDetection.detect(undefined, about) ??
-    await proxyTo(host, port)
+    await proxyTo(host, options)
   if (handler !== undefined) return handler
   // The app has already printed its reason, so let it exit as it would under Node.js.
   if (Number(process.exitCode ?? 0) !== 0 && Date.now() < deadline) process.exit()
