@@ -192,6 +192,8 @@ const receive = (message: Control.ToHost): void => {
       isWatching = true
       return undefined
     }
+    case "Measure": // Only the supervisor is asked.
+      return undefined
     case "Kill": {
       const entry = workers.get(message.id)
       return entry === undefined ? undefined : stop(entry, message.graceMs)
