@@ -45,8 +45,8 @@ it.each([1, 2, 3, 4, 5])("keeps the bytes of relayed streams apart (seed %i)", (
   const random = Prng.make(seed)
   const buffers = new PoisonedPool()
   const sizes = Array.from(
-    { length: 20 },
-    () => Array.from({ length: 8 }, () => 1 + Prng.below(random, 2 ** (10 + Prng.below(random, 9))))
+    { length: 10 },
+    () => Array.from({ length: 24 }, () => 1 + Prng.below(random, 2 ** (10 + Prng.below(random, 9))))
   )
   const respond = (stream: Mux.MuxStream, [id = 0]: Uint8Array) => {
     for (const size of sizes[id] ?? []) stream.write(new Uint8Array(size).fill(id + 1))
@@ -75,7 +75,8 @@ it.each([1, 2, 3, 4, 5])("keeps the bytes of relayed streams apart (seed %i)", (
     stream.onEnd = ([trailer = -1]) => result.trailer = trailer
     return result
   })
-  const steps = [...front.steps, ...back.steps]
+  // The back connection is faster, so that the relay runs out of credit and has to split chunks.
+  const steps = [...front.steps, ...back.steps, ...back.steps, ...back.steps]
   while (steps[Prng.below(random, steps.length)]?.() === true || steps.some((step) => step())) continue
   expect(results).toEqual(sizes.map((chunks, id) =>
     id % 5 === 0
