@@ -347,13 +347,12 @@ export class ExecutorPool implements Executor.Executor {
     }
   ): Promise<ExecutorHost.ExecutorWorker> {
     if (this.#closed) throw startError("closed", "the function executor has shut down")
+    let launcher: Launcher.Launcher | undefined
     try {
-      return spawnDedicated(
-        this.#host(env, "worker", this.#sandboxes?.handler(this.#folder, memoryMb, spec)),
-        memoryMb,
-        nice
-      )
+      launcher = this.#sandboxes?.handler(this.#folder, memoryMb, spec)
+      return spawnDedicated(this.#host(env, "worker", launcher), memoryMb, nice)
     } catch (error) {
+      await launcher?.close?.()
       throw sandboxFailure(error)
     }
   }

@@ -32,8 +32,8 @@ export class AppSandbox {
   }
 
   async take(source: string, name: string): Promise<string> {
-    const sandbox = this.#sandbox = new Sandbox(this.#profile, name)
     try {
+      const sandbox = this.#sandbox = new Sandbox(this.#profile, name)
       // An overlay keeps a file's mode, so the app could not write a file that is read-only in the cache.
       this.#isCopy = !this.#profile.hasOverlay || (Fs.statSync(Path.join(source, Launch.fileName)).mode & 0o200) === 0
       const root = this.#isCopy ? await this.#copies.take(source, name) : overlay(sandbox, source)
@@ -41,7 +41,7 @@ export class AppSandbox {
       if (this.#sockets !== undefined) sandbox.mounts.push("--bind", this.#sockets, this.#sockets)
       return root
     } catch (error) {
-      await sandbox.close()
+      await this.#close()
       throw error
     }
   }
@@ -64,8 +64,12 @@ export class AppSandbox {
   }
 
   async release(root: string): Promise<void> {
-    await this.#sandbox?.close()
+    await this.#close()
     if (this.#isCopy) await this.#copies.release(root)
+  }
+
+  async #close(): Promise<void> {
+    await this.#sandbox?.close()
     if (this.#sockets !== undefined) await Sockets.remove(this.#sockets)
   }
 }

@@ -58,7 +58,9 @@ const supervise = async (root: string, start: Start, sandbox?: Confinement): Pro
 
 const run = async (start: Start): Promise<TaskLink.Exit> => {
   const directories = new WorkDirectories()
-  const sandbox = start.profile && new (await import("../sandbox/AppSandbox.ts")).AppSandbox(start.profile, directories)
+  // An overlay would lose its files, because the cache keeps a version only while it has instances.
+  const profile = start.profile && { ...start.profile, hasOverlay: false }
+  const sandbox = profile && new (await import("../sandbox/AppSandbox.ts")).AppSandbox(profile, directories)
   const root = await (sandbox ?? directories).take(start.source, start.name)
   try {
     return reason ?? await supervise(root, start, sandbox)

@@ -157,10 +157,12 @@ describe.runIf(process.platform === "linux")("With isolation", async () => {
       for (const _ of [1, 2]) assert.strictEqual(await answer(spec, own), `fresh ${mode === "an overlay"}`)
     })
 
-    it("a task runs, and reports its output and exit code", async () => {
+    it("a task runs, and keeps its files when they leave the cache", async () => {
+      const spec = Apps.write(cache, { script: "npm start", links }, files, 0o700)
+      const onStarted = () => Fs.rmSync(Path.dirname(spec.bundlePath), { recursive: true })
       let text = ""
       const onOutput = async ({ data }: { data: Uint8Array }) => void (text += Buffer.from(data).toString())
-      const task = await own.run({ ...spec, command: "npm run seed; exit 7", onStarted: () => {}, onOutput })
+      const task = await own.run({ ...spec, command: "npm run seed; exit 7", onStarted, onOutput })
       assert.deepStrictEqual([(await task.exited).code, text], [7, "fresh/tmp\n"])
     })
   })
