@@ -2,6 +2,7 @@
  * and aborts.
  *
  * Invariants: F1 (`answered` settles when the response completes or fails). */
+import { AsyncResource } from "node:async_hooks"
 import { Duplex } from "node:stream"
 import { isMainThread } from "node:worker_threads"
 import type { Call } from "../Call.ts"
@@ -137,8 +138,14 @@ export class CallSocket extends Duplex {
       return done(mistake)
     }
     if (this.#parser.isDone) this.#settle.resolve()
-    if (this.#isBlocked) this.#resume = done
-    else done()
+    if (!this.#isBlocked) return done()
+    // Calls share the gateway's connection, so the event that resumes this write may have another call's context.
+    const scope = new AsyncResource("CallSocket")
+    this.#resume = () =>
+      scope.runInAsyncScope(() => {
+        done()
+        if (this.#isClosing) this.closeWhenSent()
+      })
   }
 
   override _final(done: Done): void {
@@ -149,8 +156,9 @@ export class CallSocket extends Duplex {
   override _destroy(error: Error | null, done: Done): void {
     this.#close()
     clearTimeout(this.#idleTimer)
-    this.#resume?.()
+    const resume = this.#resume
     this.#resume = undefined
+    resume?.()
     this.#call.body?.drop()
     this.#upgraded?.drop()
     done(error)
@@ -219,6 +227,5 @@ export class CallSocket extends Duplex {
     if (resume === undefined || this.#isBlocked) return
     this.#resume = undefined
     setImmediate(resume)
-    if (this.#isClosing) this.closeWhenSent()
   }
 }

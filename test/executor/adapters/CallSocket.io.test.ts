@@ -15,6 +15,7 @@ const started = pool.start(folder.write(`
     const [, size, framing] = req.url.split("/")
     const buffer = Buffer.alloc(Number(size))
     if (framing === "sized") res.setHeader("content-length", 4 * buffer.length)
+    res.on("finish", () => console.log("finished " + req.url + "."))
     req.socket.on("close", () => console.log("closed " + req.url + "."))
     for (const letter of "abc") await new Promise((done) => res.write(buffer.fill(letter), done))
     res.end(buffer.fill("d"), () => buffer.fill("!"))
@@ -32,10 +33,21 @@ describe("CallSocket", () => {
     }
   )
 
+  it("logs the end of a large response under its own call's ID", async () => {
+    const instance = await started
+    await Promise.all([20_000, 20_001, 20_002, 900_000].map(async (size) => {
+      const callId = `id-${size}`
+      await Calls.call(instance, `/${size}/sized`, { callId })
+      for (const event of ["finished", "closed"]) {
+        assert.strictEqual((await log.find(`${event} /${size}/sized.`)).callId, callId)
+      }
+    }))
+  })
+
   it("closes when the call is canceled during a large write", async () => {
     const stream = Calls.open(await started, "/2000000/canceled")
     stream.onData = () => stream.cancel()
     stream.end()
-    assert.strictEqual((await log.find("canceled")).text, "closed /2000000/canceled.")
+    assert.strictEqual((await log.find("closed /2000000")).text, "closed /2000000/canceled.")
   })
 })
