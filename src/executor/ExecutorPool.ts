@@ -299,8 +299,8 @@ export class ExecutorPool implements Executor.Executor {
   ): Promise<{ readonly worker: ExecutorHost.ExecutorWorker; readonly start: "prewarmed" | "cold" }> {
     const { memoryMb } = spec.limits
     const sandboxes = this.#sandboxes
-    const isVisible = (path: string): boolean => sandboxes?.isVisible(spec.name, path) ?? true
-    const env = HostEnvironment.resolve(spec.env, (text) => warnings.add(text), isVisible)
+    const locate = (path: string) => sandboxes === undefined ? path : sandboxes.locate(spec.name, path)
+    const env = HostEnvironment.resolve(spec.env, (text) => warnings.add(text), locate)
     try {
       if (isApp(spec)) return { worker: await this.#spawnApp(spec, env), start: "cold" }
       if (sandboxes === undefined ? this.#isSuspect(spec.version) : !this.#fitsSpare(spec, env)) {

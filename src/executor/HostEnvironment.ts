@@ -9,13 +9,14 @@ type Environment = Readonly<Record<string, string>>
 export const resolve = (
   env: Environment,
   warn: (text: string) => void,
-  isVisible: (path: string) => boolean
+  locate: (path: string) => string | undefined
 ): Environment | undefined => {
   for (const warning of ProcessVariables.warnings(env)) warn(warning)
   const usable = { ...env }
   for (const [name, path] of ProcessVariables.files(env)) {
-    if (isVisible(path) && Fs.existsSync(path)) continue
-    const cause = isVisible(path) ? "does not exist on this node" : "is outside the sandbox; allow it with --grant"
+    const file = locate(path)
+    if (file !== undefined && Fs.existsSync(file)) continue
+    const cause = file !== undefined ? "does not exist on this node" : "is outside the sandbox; allow it with --grant"
     warn(`ignoring ${name}: the file ${cause}`)
     delete usable[name]
   }

@@ -25,10 +25,11 @@ export class Sandboxes {
     return HandlerSandbox.fitsSpare(this.profile, spec)
   }
 
-  /** Whether a function sees the host's file at `path`. */
-  isVisible(name: string, path: string): boolean {
-    const granted = this.profile.grants.filter((grant) => grant.function === name).map((grant) => grant.path)
-    return [...this.#system, ...granted].some((each) => SystemMounts.contains(each, path))
+  /** Returns the host's path for a path in a function's sandbox, or undefined if the host shares nothing there. */
+  locate(name: string, path: string): string | undefined {
+    const grant = this.profile.grants.find((each) => each.function === name && SystemMounts.contains(each.path, path))
+    if (grant !== undefined) return grant.source + path.slice(grant.path.length)
+    return this.#system.some((each) => SystemMounts.contains(each, path)) ? path : undefined
   }
 
   /** Like `NodeCheck.environment`. The variables can load code, so the check needs a sandbox too. */

@@ -3,6 +3,7 @@ import { afterAll, assert, describe, it } from "@effect/vitest"
 import { randomUUID } from "node:crypto"
 import { once } from "node:events"
 import * as Fs from "node:fs"
+import * as Https from "node:https"
 import * as Net from "node:net"
 import * as Path from "node:path"
 import * as ExecutorPool from "../../../src/executor/ExecutorPool.ts"
@@ -182,6 +183,27 @@ describe.runIf(process.platform === "linux")("With isolation", async () => {
     await log.find("[a] waiting")
     await task.stop("done")
     await log.find("[a] cleaned up")
+  })
+
+  it("a Python server passes its health check", async () => {
+    const command = ["/usr/bin/python3", "-m", "http.server", "$PORT", "--bind", "$HOST"]
+    const spec = Apps.write(cache, { command }, { "index.html": "python" }, 0o600)
+    assert.strictEqual(await answer({ ...spec, options: { health: "/" } }), "python")
+  })
+
+  it("a handler resolves a name and trusts a granted certificate", async () => {
+    const source = Path.resolve(import.meta.dirname, "../../fixtures/tls/cert.pem")
+    const key = Fs.readFileSync(Path.join(source, "../key.pem"))
+    const server = Https.createServer({ cert: Fs.readFileSync(source), key }, (_, response) => response.end())
+    await once(server.listen(0, "127.0.0.1"), "listening")
+    const { port } = server.address() as Net.AddressInfo
+    // The certificate has no host name, so only its signature is checked.
+    const code = handler(`await import("node:https").then(({ get }) => new Promise((resolve, reject) =>
+      get({ host: "localhost", port: ${port}, checkServerIdentity() {} }, (_) => resolve(_.statusCode)).on("error", reject)))`)
+    const spec = folder.write(code, { env: { NODE_EXTRA_CA_CERTS: "/srv/ca.pem" } })
+    const own = makePool({ grants: [{ function: spec.name, path: "/srv/ca.pem", source, writable: false }] })
+    const status = await answer(spec, own).finally(() => own.close()).finally(() => server.close())
+    assert.strictEqual(status, "200")
   })
 
   it("a missing program is reported as such", async () => {
