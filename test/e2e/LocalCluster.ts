@@ -1,6 +1,7 @@
 /** Runs real node processes on loopback for tests and benchmarks, using only the CLI and HTTP API. Stops only the
  * PIDs it started. */
 import { type ChildProcess, spawn } from "node:child_process"
+import { readFileSync } from "node:fs"
 import { mkdtemp, rm } from "node:fs/promises"
 import * as Http from "node:http"
 import * as Os from "node:os"
@@ -13,6 +14,11 @@ export { waitUntil }
 
 /** Node's default compile cache, shared even though each cluster has its own temporary directory. */
 const compiled = Path.join(Os.tmpdir(), "node-compile-cache")
+
+/** With SHOAL_TEST_ISOLATION=1, every node isolates its functions. */
+const isolation = process.env["SHOAL_TEST_ISOLATION"] === "1"
+  ? { SHOAL_ISOLATION: "required", SHOAL_KEY: Buffer.alloc(32, 9).toString("base64"), SHOAL_ADMIN_AUTH: "required" }
+  : undefined
 
 export interface Answer {
   readonly status: number
@@ -71,7 +77,9 @@ export class Node {
       readonly timeoutMs?: number
     } = {}
   ): Promise<Answer> {
-    const headers = { ...this.headers, ...options.headers }
+    const token = isolation && path.startsWith("/system/") &&
+      readFileSync(Path.join(this.dataDir, "admin-token"), "utf8")
+    const headers = { ...token && { authorization: `Bearer ${token.trim()}` }, ...this.headers, ...options.headers }
     return request(`${this.http}${path}`, { ...options, headers, agent: this.agent })
   }
 
@@ -236,6 +244,7 @@ export class LocalCluster {
       env: {
         NODE_COMPILE_CACHE: compiled,
         SHOAL_LINGER: "1s", // Most tests have no load balancer to wait for.
+        ...isolation,
         ...process.env,
         TMPDIR: this.folder,
         ...env,
