@@ -3,6 +3,8 @@ import * as Endpoint from "../config/Endpoint.ts"
 import type { NodeConfig } from "../config/NodeConfig.ts"
 
 export const service = "shoal.service"
+/** The system user of a node that isolates functions. The name `shoal` belongs to the dynamic user while it runs. */
+export const user = "shoal-node"
 export const configFile = "/etc/shoal/node.json"
 export const keyFile = "/etc/shoal/cluster.key"
 
@@ -23,6 +25,13 @@ const isolationOverrides = `
 # Lets bubblewrap build a sandbox for each function, for --isolation required.
 RestrictNamespaces=user mnt pid ipc uts cgroup
 SystemCallFilter=@mount
+# DynamicUser always blocks openat2, which bubblewrap 0.12 needs, so use a system user with the same protections.
+DynamicUser=no
+User=${user}
+NoNewPrivileges=yes
+PrivateTmp=yes
+ProtectSystem=strict
+RemoveIPC=yes
 # These cover parts of /proc, so the kernel would refuse a sandbox its own /proc. The user has no privileges there.
 ProtectHostname=no
 ProtectKernelLogs=no

@@ -19,7 +19,7 @@ import * as KeyOption from "../KeyOption.ts"
 import * as SecretInput from "../SecretInput.ts"
 import * as ServicePlan from "../ServicePlan.ts"
 import { Session } from "../Session.ts"
-import { configFile, keyFile, service, sockets } from "../SystemdUnits.ts"
+import { configFile, keyFile, service, sockets, user } from "../SystemdUnits.ts"
 import { configuration, type UpFlags } from "./Up.ts"
 
 const dataDir = "/var/lib/shoal"
@@ -137,6 +137,7 @@ export const install = Effect.fn("Service.install")(function*(flags: Omit<UpFlag
     (message) => new UsageError({ message })
   )
   const keys = yield* readKeys(flags, file)
+  if (plan.config.isolation === "required") yield* run("systemd-sysusers", ["--inline", `u ${user}`])
   const installed = installedUnits()
   // Only stop the socket units if their addresses change. Open sockets queue requests while the node restarts.
   if (installed.some((unit) => unit !== service && TextFile.readSync(pathOf(unit)) !== plan.units.get(unit))) {
