@@ -14,7 +14,7 @@ const attempts = Fs.readFileSync(Path.join(import.meta.dirname, "isolation/attem
 const allowed = ["read a read-only grant", "use its own /tmp", "run a system program"]
 const kinds = ["handler", "app", "script", "command", "release", "background", "run"]
 
-const serve = `require("node:http").createServer((_, response) => response.end("ok")).listen(process.env.PORT)`
+const serve = `require("node:http").createServer((_, response) => response.end("ok")).listen(process.env.PORT, "127.0.0.1")`
 const recordThen = (next: string) => `require("./attempts.cjs").record(process.argv[2] ?? "app").then(() => ${next})`
 const handler = (kind: string) => ({
   "attempts.cjs": attempts,
@@ -217,7 +217,7 @@ const checkOrdinaryWork = async ({ deploy, node }: Site, origin: string): Promis
         dns: await resolver.resolve4("shop.test"),
         tls: await require("node:stream/consumers").text(secure)
       }))
-    }).listen(process.env.PORT)`
+    }).listen(process.env.PORT, "127.0.0.1")`
   await deploy({
     client: {
       "client.cjs": client,

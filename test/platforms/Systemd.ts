@@ -26,6 +26,7 @@ export const start = async (
   const target = "[Unit]\nDefaultDependencies=no\n"
   const all = {
     "usr/local/bin/shoal": command,
+    "etc/tmpfiles.d/tmp.conf": "", // Emptying the overlay of a large /tmp takes minutes.
     "etc/systemd/system/shoal-test.target": target,
     "etc/systemd/system/sysinit.target": target, // The stock target would initialize a whole machine.
     ...files
@@ -52,7 +53,7 @@ export const start = async (
   const run = (name: string, ...args: ReadonlyArray<string>): Promise<string> =>
     new Promise((resolve, reject) => {
       const pid = Fs.readFileSync(`/proc/${boot.pid}/task/${boot.pid}/children`, "utf8").trim()
-      const inside = ["-t", pid, "-m", "-n", "-p", "-u", "-i", "-C", "--root", "--wd=/", name, ...args]
+      const inside = ["-t", pid, "-m", "-n", "-p", "-u", "-i", "-C", "--root", "--wd", name, ...args]
       execFile("nsenter", inside, (error, stdout, stderr) => {
         if (error === null) resolve(stdout + stderr)
         else reject(new Error(`${name} ${args.join(" ")}: ${stdout}${stderr}`))

@@ -27,7 +27,9 @@ exec unshare --mount --pid --cgroup --uts --ipc --fork --kill-child=KILL sh -eu 
   mount --bind "$0/disk" var/lib/private
   mount --bind "$1" opt/shoal
   cp -r "$0/files/." .
-  mount --make-rshared .
+  # A process in a plain chroot may not create user namespaces.
+  mount --move . /
+  mount --no-canonicalize --make-rshared .
   exec env -i container=shoal-test PATH=/usr/sbin:/usr/bin chroot . \
     /lib/systemd/systemd --unit=shoal-test.target --log-target=null --show-status=no
 ' "$1" "$2"
