@@ -14,7 +14,8 @@ const attempts = Fs.readFileSync(Path.join(import.meta.dirname, "isolation/attem
 const allowed = ["read a read-only grant", "use its own /tmp", "run a system program"]
 const kinds = ["handler", "app", "script", "command", "release", "background", "run"]
 
-const serve = `require("node:http").createServer((_, response) => response.end("ok")).listen(process.env.PORT, "127.0.0.1")`
+const serve =
+  `require("node:http").createServer((_, response) => response.end("ok")).listen(process.env.PORT, "127.0.0.1")`
 const recordThen = (next: string) => `require("./attempts.cjs").record(process.argv[2] ?? "app").then(() => ${next})`
 const handler = (kind: string) => ({
   "attempts.cjs": attempts,
@@ -76,7 +77,10 @@ const start = async (isIsolated: boolean) => {
     assert.strictEqual(run.code, 0, run.stderr + run.stdout)
     return run.stdout
   }
-  const deploy = (all: Record<string, { "function.json": object; [file: string]: unknown }>, variables: Record<string, string> = {}) =>
+  const deploy = (
+    all: Record<string, { "function.json": object; [file: string]: unknown }>,
+    variables: Record<string, string> = {}
+  ) =>
     cli(
       "deploy",
       ...Object.entries(all).map(([name, files]) =>

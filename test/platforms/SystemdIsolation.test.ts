@@ -34,7 +34,6 @@ describe("a service with --isolation required", () => {
     await Package.pack(disk, next)
     Fs.copyFileSync(Path.join(Built.root, "test/compat/0.3.0/recorded/shoal-0.3.0.tgz"), `${disk}/shoal-0.3.0.tgz`)
     await using systemd = await Systemd.start(folder, {
-
       "etc/systemd/system/shoal.service.d/log.conf": "[Service]\nStandardOutput=append:/var/lib/private/log\n",
       "srv/key": Buffer.alloc(32, 7).toString("base64"),
       "srv/handler/handler.mjs": `${report}export default () => new Response(report())`,
