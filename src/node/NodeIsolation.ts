@@ -19,6 +19,8 @@ const resolveExisting = (paths: ReadonlyArray<string | undefined>): ReadonlyArra
   ...new Set(paths.flatMap((path) => path !== undefined && Fs.existsSync(path) ? Fs.realpathSync(path) : []))
 ]
 
+const servicePaths = (): ReadonlyArray<string | undefined> => [process.env["CREDENTIALS_DIRECTORY"], "/etc/shoal"]
+
 const toMount = (grant: PathGrant): Effect.Effect<Mount, SettingsError> =>
   Effect.try({
     try: () => ({
@@ -60,7 +62,7 @@ export const prepare = Effect.fnUntraced(function*(
     dataDir: Path.resolve(dataDir),
     cgroup: cgroup === "delegated",
     grants: yield* Effect.forEach(grants, toMount),
-    hidden: resolveExisting([dataDir, homeDir, process.env["CREDENTIALS_DIRECTORY"], "/etc/shoal", ...hiddenPaths])
+    hidden: resolveExisting([dataDir, homeDir, ...servicePaths(), ...hiddenPaths])
   }
   for (const mount of isolation.grants) {
     const escape = findEscape(mount, isolation)
