@@ -51,6 +51,8 @@ export type ToHost =
   | Spawn
   /** Starts enforcing the memory limit of a worker that has been assigned a function. */
   | { readonly _tag: "Assign"; readonly id: number; readonly memoryMb: number }
+  /** Asks for the `Load` of an app that has received `started` calls on its port. */
+  | { readonly _tag: "Measure"; readonly id: number; readonly started: number }
   | { readonly _tag: "Kill"; readonly id: number; readonly graceMs: number }
 
 export interface Line {
@@ -64,8 +66,12 @@ export interface Line {
 /** Sent by a host to the node process. */
 export type ToAgent =
   | { readonly _tag: "Ready"; readonly id: number }
-  /** A start script is waiting for `Assign`. It reports `Ready` later, once a process can serve the instance. */
+  /** A start script or command is waiting for `Assign`. `Ready` or `Listening` follows. */
   | { readonly _tag: "Prepared"; readonly id: number }
+  /** The port that the supervisor assigned to an app is open, and takes the app's calls. */
+  | { readonly _tag: "Listening"; readonly id: number; readonly host: string; readonly port: number }
+  /** The bytes of a `LoadMeter` report. */
+  | { readonly _tag: "Load"; readonly id: number; readonly report: ReadonlyArray<number> }
   /** An app's process group, which the node kills if the supervisor dies. */
   | { readonly _tag: "Group"; readonly id: number; readonly pid: number }
   /** The host has run out of threads or file descriptors. */
@@ -95,11 +101,19 @@ export type FromWorker =
   /** A child process started or exited. */
   | { readonly _tag: "Child"; readonly pid: number; readonly runs: boolean }
 
-const isLine = (value: unknown): value is Line =>
-  typeof value === "object" && value !== null && "text" in value && typeof value.text === "string"
-  && "level" in value && typeof value.level === "string" && "at" in value && typeof value.at === "number"
-  && "dropped" in value && typeof value.dropped === "number"
-  && (!("callId" in value) || value.callId === undefined || typeof value.callId === "string")
+const levels = ["debug", "info", "warn", "error"] as const
+
+const parseLine = (value: object): Line | undefined => {
+  const { at, callId, dropped, level: given, text }: Readonly<Record<string, unknown>> = { ...value }
+  const level = levels.find((known) => known === given)
+  if (level === undefined || typeof text !== "string" || typeof at !== "number" || !Number.isFinite(at)) {
+    return undefined
+  }
+  if (typeof dropped !== "number" || dropped !== dropped >>> 0) return undefined
+  // A truncated line is one character longer, because it ends in an ellipsis.
+  const cut = text.slice(0, MaxLine + 1)
+  return { at, callId: typeof callId === "string" ? callId.slice(0, 128) : undefined, dropped, level, text: cut }
+}
 
 /** Validates a worker's message and drops unknown fields. */
 export const parse = (message: unknown): FromWorker | undefined => {
@@ -110,9 +124,9 @@ export const parse = (message: unknown): FromWorker | undefined => {
   if (_tag === "Child" && typeof pid === "number" && Number.isInteger(pid) && pid > 1) {
     return { _tag, pid, runs: runs === true }
   }
-  if (_tag !== "Line" || !isLine(line)) return undefined
-  const { at, callId, dropped, level, text } = line
-  return { _tag, line: { at, callId, dropped, level, text } }
+  if (_tag !== "Line" || typeof line !== "object" || line === null) return undefined
+  const parsed = parseLine(line)
+  return parsed && { _tag, line: parsed }
 }
 
 /** Updates the set of a function's running child processes. */
@@ -130,6 +144,7 @@ export interface ProcessData extends Pick<AppSpec, "listenMs" | "graceMs"> {
   readonly port: number
   /** When `listenMs` ends, in milliseconds since the Unix epoch. */
   readonly deadline: number
+  readonly isSandboxed: boolean
 }
 
 /** The startup data passed to `PreloadMain`. */

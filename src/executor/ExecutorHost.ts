@@ -3,23 +3,24 @@
  *
  * The host inherits no environment variables. It runs in its own process group, so Ctrl-C does not reach it, and the
  * node can kill the host and its children together. Invariants: F2. */
-import { type ChildProcess, spawn } from "node:child_process"
+import type { ChildProcess } from "node:child_process"
 import * as Net from "node:net"
-import * as Path from "node:path"
 import process from "node:process"
 import { fileURLToPath } from "node:url"
 import * as Lifecycle from "../functions/Lifecycle.ts"
 import type * as Executor from "../functions/protocol/Executor.ts"
 import * as Mux from "../functions/protocol/Mux.ts"
+import * as BufferPool from "../os/BufferPool.ts"
+import type { Upstream } from "./adapters/Upstream.ts"
 import * as Control from "./Control.ts"
+import * as HostMessages from "./HostMessages.ts"
+import type * as Launcher from "./Launcher.ts"
 import * as ProcessGroup from "./process/ProcessGroup.ts"
-import type { SocketDirectory } from "./SocketDirectory.ts"
 import { WriteBuffer } from "./WriteBuffer.ts"
 
 export interface Options {
   readonly runtime: keyof typeof runtimes
-  /** The socket directory. The node process removes it on shutdown, and the host removes it if the node dies. */
-  readonly folder: SocketDirectory
+  readonly launcher: Launcher.Launcher
   readonly env: Readonly<Record<string, string>>
   readonly onLine: (worker: ExecutorWorker, line: Control.Line) => void
   /** Called when the process exits, just before its workers are marked as ended. */
@@ -48,7 +49,8 @@ const ExitReasonTimeoutMs = 2000
 
 const shortages: ReadonlySet<unknown> = new Set(["EMFILE", "ENFILE", "EAGAIN", "ENOMEM"])
 
-let sockets = 0
+/** All connections read into this buffer, and each `Mux` copies its frames out. */
+const readBuffer = Buffer.allocUnsafeSlow(256 * 1024)
 
 /** A connection to one worker thread. */
 export class ExecutorWorker {
@@ -63,6 +65,9 @@ export class ExecutorWorker {
   /** How long the worker may take to exit once it is killed. */
   graceMs = 0
   onLoad: ((payload: Uint8Array) => void) | undefined
+  /** Set if calls go directly to the app's port. `mux` then stays unconnected. */
+  upstream: Upstream | undefined
+  onListening: (() => void) | undefined
   readonly #socket: Net.Socket
   readonly #resolve: (reason: Executor.ExitReason) => void
   readonly #retire: (reason: Executor.ExitReason) => void
@@ -87,13 +92,13 @@ export class ExecutorWorker {
     this.mux = new Mux.Mux({
       role: "client",
       maxStreams: Control.MaxStreams,
+      buffers: BufferPool.shared,
       write: outgoing.write,
       onPending: outgoing.onPending,
       onLoad: (payload) => this.onLoad?.(payload),
       onBroken: (broken) =>
         this.kill({ kind: "crashed", message: `the worker thread sent an invalid message: ${broken}` })
     })
-    socket.on("data", (chunk) => typeof chunk === "string" ? undefined : this.mux.receive(chunk))
     socket.on("error", () => {})
     socket.on("close", () => {
       // Wait for the host to report why the worker exited, which usually takes only a moment.
@@ -103,8 +108,28 @@ export class ExecutorWorker {
 
   /** Connects a worker that was created before its socket existed, and sends the buffered messages. */
   connect(): void {
-    if (this.reason === undefined && this.#latePath !== undefined) this.#socket.connect(this.#latePath).uncork()
+    if (this.reason === undefined && this.#latePath !== undefined) {
+      this.host.launcher.connect(this.#socket, this.#latePath)
+      this.#socket.uncork()
+    }
     this.#latePath = undefined
+  }
+
+  get inflight(): number {
+    return this.upstream?.calls.size ?? this.mux.inflight
+  }
+
+  /** Sends the worker's calls to the port on which its app listens. */
+  async useServer({ host, port }: { readonly host: string; readonly port: number }): Promise<void> {
+    const { Upstream } = await import("./adapters/Upstream.ts")
+    if (this.reason !== undefined) return
+    this.upstream = new Upstream({ host, port, onUnresponsive: (message) => this.kill({ kind: "crashed", message }) })
+    this.onListening?.()
+  }
+
+  #failCalls({ kind, message }: Executor.ExitReason): void {
+    this.mux.closeAll(kind, message)
+    this.upstream?.close(kind, message)
   }
 
   /** Terminates the thread. If an exit reason has already been recorded, `reason` is ignored. */
@@ -113,7 +138,7 @@ export class ExecutorWorker {
     this.reason ??= reason
     clearTimeout(this.#timer)
     this.host.killWorker(this.id, this.graceMs)
-    this.mux.closeAll(this.reason.kind, this.reason.message)
+    this.#failCalls(this.reason)
     this.#timer = setTimeout(() => this.host.killFor(this), this.graceMs + runtimes[this.host.runtime].killMarginMs)
   }
 
@@ -122,7 +147,7 @@ export class ExecutorWorker {
     if (this.reason !== undefined) return
     this.#retire(reason)
     const poll = setInterval(() => {
-      if (this.mux.inflight === 0) this.kill(reason)
+      if (this.inflight === 0) this.kill(reason)
       if (this.reason !== undefined) clearInterval(poll)
     }, DrainPollMs)
   }
@@ -133,7 +158,7 @@ export class ExecutorWorker {
     this.#gone = true
     clearTimeout(this.#timer)
     this.reason ??= reason
-    this.mux.closeAll(this.reason.kind, this.reason.message)
+    this.#failCalls(this.reason)
     this.#socket.destroy()
     this.#resolve(this.reason)
     this.#retire(this.reason)
@@ -153,6 +178,7 @@ interface Booting {
 export class ExecutorHost {
   readonly #options: Options
   readonly #child: ChildProcess
+  readonly #send: (message: Control.ToHost) => void
   readonly #workers = new Map<number, ExecutorWorker>()
   /** The process group of each app, by worker ID. */
   readonly #groups = new Map<number, number>()
@@ -168,12 +194,10 @@ export class ExecutorHost {
     this.#options = options
     const { promise, resolve } = Promise.withResolvers<Executor.ExitReason>()
     this.exited = promise
-    this.#child = spawn(process.execPath, [fileURLToPath(runtimes[options.runtime].main)], {
-      stdio: ["ignore", "ignore", "ignore", "ipc"],
-      env: { ...options.env },
-      detached: true
-    })
-    this.#child.on("message", (message: Control.ToAgent) => this.#receive(message))
+    const main = fileURLToPath(runtimes[options.runtime].main)
+    const { child, send } = options.launcher.launch(main, options.env, (message) => this.#receive(message))
+    this.#child = child
+    this.#send = send
     this.#child.on("error", (error) => {
       const lacksRoom = "code" in error && shortages.has(error.code)
       this.#ended({ message: `the function process could not be started: ${error.message}`, lacksRoom }, resolve)
@@ -186,6 +210,10 @@ export class ExecutorHost {
 
   get runtime(): Options["runtime"] {
     return this.#options.runtime
+  }
+
+  get launcher(): Launcher.Launcher {
+    return this.#options.launcher
   }
 
   get pid(): number | undefined {
@@ -216,7 +244,7 @@ export class ExecutorHost {
     const { promise, reject, resolve } = Promise.withResolvers<ExecutorWorker>()
     let path: string
     try {
-      path = Path.join(this.#options.folder.path, `${++sockets}.s`)
+      path = this.launcher.socketPath()
     } catch (error) {
       reject({ kind: "crashed", message: error instanceof Error ? error.message : String(error) })
       return promise
@@ -233,6 +261,11 @@ export class ExecutorHost {
   /** Starts enforcing a worker's memory limit. */
   assign(id: number, memoryMb: number): void {
     this.#send({ _tag: "Assign", id, memoryMb })
+  }
+
+  /** Requests a load report for an app whose calls go directly to its port. */
+  measure(id: number, started: number): void {
+    this.#send({ _tag: "Measure", id, started })
   }
 
   killWorker(id: number, graceMs = 0): void {
@@ -277,19 +310,24 @@ export class ExecutorHost {
     return this.#culprit
   }
 
-  #send(message: Control.ToHost): void {
-    if (this.#child.connected) this.#child.send(message, () => {})
-  }
-
   #receive(message: Control.ToAgent): void {
     switch (message._tag) {
       case "Ready":
         return this.#connect(message.id)
       case "Prepared": {
-        const socket = new Net.Socket()
+        const socket = this.#makeSocket(message.id)
         socket.cork()
         return this.#finishBoot(message.id, socket)
       }
+      case "Listening": {
+        // A worker host runs user code, which must not choose where the node connects.
+        const worker = this.runtime === "process" ? this.#workers.get(message.id) : undefined
+        return void worker?.useServer(message).catch((error: Error) => worker.kill({ ...lost, message: error.message }))
+      }
+      case "Load":
+        return this.runtime === "process"
+          ? this.#workers.get(message.id)?.onLoad?.(Uint8Array.from(message.report))
+          : undefined
       case "Group":
         return void this.#groups.set(message.id, message.pid)
       case "Full":
@@ -312,14 +350,25 @@ export class ExecutorHost {
     }
   }
 
+  #makeSocket(id: number): Net.Socket {
+    const callback = (length: number): boolean => {
+      const mux = this.#workers.get(id)?.mux
+      mux?.receive(readBuffer.subarray(0, length))
+      HostMessages.throttle(socket, mux?.inflight ?? 0)
+      return true
+    }
+    const socket = new Net.Socket({ onread: { buffer: readBuffer, callback } })
+    return socket
+  }
+
   #connect(id: number): void {
     const booting = this.#booting.get(id)
     if (booting === undefined) return this.#workers.get(id)?.connect()
     if (booting.socket !== undefined) return
-    const socket = Net.connect(booting.path)
-    booting.socket = socket
+    const socket = booting.socket = this.#makeSocket(id)
     socket.once("error", (error) => this.#failBoot(id, { kind: "crashed", message: error.message }))
     socket.once("connect", () => this.#finishBoot(id, socket))
+    this.launcher.connect(socket, booting.path)
   }
 
   #finishBoot(id: number, socket: Net.Socket): void {
@@ -345,7 +394,7 @@ export class ExecutorHost {
   #ended(end: Omit<Executor.ExitReason, "kind">, resolve: (reason: Executor.ExitReason) => void): void {
     if (this.#gone) return
     this.#gone = true
-    const reason: Executor.ExitReason = this.#reason ?? { kind: "host-crash", ...end }
+    const reason: Executor.ExitReason = this.#reason ?? { kind: "host-crash", ...end, ...this.launcher.explainExit?.() }
     this.#reason = reason
     for (const leader of this.#groups.values()) ProcessGroup.signal(leader, "SIGKILL")
     for (const id of this.#booting.keys()) this.#failBoot(id, reason)
@@ -353,6 +402,6 @@ export class ExecutorHost {
     this.#workers.clear()
     this.#options.onExit(reason)
     for (const worker of workers) worker.ended(reason)
-    resolve(reason)
+    void Promise.resolve(this.launcher.close?.()).then(() => resolve(reason))
   }
 }

@@ -1,6 +1,7 @@
 /** Reads the pipes of an app's process. Invariants: F2 (excessive output slows only the app that writes it), M5. */
 import type { Readable } from "node:stream"
 import * as Control from "../Control.ts"
+import * as HostMessages from "../HostMessages.ts"
 import * as LogCapture from "../LogCapture.ts"
 
 const PauseMs = 10
@@ -22,15 +23,24 @@ const readLines = (pipe: Readable, maxLength: number, onLine: (line: string) => 
   pipe.on("end", () => partial === "" || onLine(partial))
 }
 
-/** Reads the control messages of a Node.js app, one JSON value per line. */
-export const readMessages = (pipe: Readable, onMessage: (message: unknown) => void): void =>
+/** Reads one JSON value per line. */
+export const readJson = (pipe: Readable, onValue: (value: unknown) => void): void =>
   readLines(pipe, MaxMessage, (line) => {
     try {
-      onMessage(JSON.parse(line))
+      onValue(JSON.parse(line))
     } catch {
-      // The line is not a control message, so the app's own code must have written it.
+      // The line is not a control message, so the function's own code must have written it.
     }
   })
+
+/** Reads the valid control messages of a Node.js app. */
+export const readMessages = (pipe: Readable, onMessage: (message: Control.FromWorker) => void): void => {
+  const admit = HostMessages.limit()
+  readJson(pipe, (value) => {
+    const message = admit(Control.parse(value))
+    if (message !== undefined) onMessage(message)
+  })
+}
 
 /** Many programs write their whole log to standard error. A line is an error unless it states another level near its
  * start, or is an access log entry. */

@@ -28,20 +28,20 @@ export class PeerCall extends Call {
     super({ ...request, entry: false }, pool, { arrivedAt: now, deadline: now + left })
     this.#stream = stream
     this.#large = request.large
+    stream.onCancel = stream.onError = () => driver.abandon(this)
+    stream.onWritable = () => this.drained()
+    if (request.empty === true) return
     const body = new Body(
       { took: (bytes) => stream.consumed(bytes), pause: () => {}, resume: () => {} },
       { limit: request.upgrade === true ? Infinity : pool.manifest.limits.bodyBytes, announced: undefined }
     )
     this.body = body
-    stream.onData = (chunk) => {
-      if (!this.done && !body.push(chunk)) driver.fail(this, "body-too-large")
+    stream.onData = (chunk, release) => {
+      if (!this.done && !body.push(chunk, release)) driver.fail(this, "body-too-large")
     }
     stream.onEnd = () => {
       if (!this.done) body.end()
     }
-    stream.onCancel = () => driver.abandon(this)
-    stream.onError = () => driver.abandon(this)
-    stream.onWritable = () => this.drained()
   }
 
   /** Known only for WebSocket handshakes, because other response heads are relayed without being parsed. */
@@ -65,8 +65,8 @@ export class PeerCall extends Call {
     return false
   }
 
-  protected data(chunk: Uint8Array): boolean {
-    return this.#stream.write(chunk)
+  protected data(chunk: Uint8Array, release?: Mux.Release): boolean {
+    return this.#stream.write(chunk, release)
   }
 
   finish(trailer: Uint8Array): void {
