@@ -45,9 +45,9 @@ const yielding = (suite: Suite): Suite => ({ ...suite, yields: true })
 /** The first lane mostly waits for real nodes. It has every suite that builds `dist`, because they share it. */
 const lanes: ReadonlyArray<ReadonlyArray<Suite>> = [
   [
+    vitest("platforms"),
     vitest("clusters"),
     node("lifecycle-real", "test/lifecycle/main.ts", "--real"),
-    vitest("platforms"),
     vitest("browser"),
     node("install", "test/install/main.ts")
   ],
