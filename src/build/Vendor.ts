@@ -96,6 +96,9 @@ const withoutCiphers: Plugin = {
 /** Each thread loads its own copy of a module, so `Schema` or `Effect` would cost every node time and memory twice. */
 const gatewayPeers = new Set(["effect/Option", "effect/Redacted", "effect/Result"])
 
+/** Only the library's `client` functions use these, so the CLI gets empty modules. */
+const libraryOnly = new Set(["effect/http-api/HttpApiClient"])
+
 const prefix = "vendor:"
 
 export interface Vendor {
@@ -112,6 +115,7 @@ const facades = (used: ReadonlyMap<string, ReadonlySet<string>>): Plugin => ({
     const module = id.slice(prefix.length)
     const names = id.startsWith(prefix) ? used.get(module) : undefined
     if (names === undefined) return null
+    if (libraryOnly.has(module)) return "export {}"
     return `export ${names.has("*") ? "*" : `{ ${[...names].toSorted().join()} }`} from "${module}"`
   }
 })
