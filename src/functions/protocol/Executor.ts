@@ -188,5 +188,4 @@ export const loss = { level: "warn", text: "" } as const
 /** The log messages under which a node records function output and function errors. */
 export const logged = { line: "a function wrote a line", failure: "a function failed" } as const
 
-export const isStartReason = (value: unknown): value is StartReason => startReasons.some((reason) => reason === value)
 export const isStartError = (value: unknown): value is StartError => value instanceof StartError
