@@ -6,21 +6,13 @@
  * and never give them to user code. PURE.
  *
  * Invariants: M5 (at most `maxFreeBytes` per size, until the next full garbage collection). */
-
-/** Returns a buffer to its pool. It can serve as a write callback: after an error, the buffer is not reused. */
-export type Release = (error?: Error | null) => void
-
-export interface Lease {
-  readonly bytes: Uint8Array
-  /** Undefined if the buffer is too small or too large to be reused. */
-  readonly release: Release | undefined
-}
+import type { Allocator, Lease, Release } from "./BufferLease.ts"
 
 const minBytes = 16 * 1024
 const maxBytes = 256 * 1024
 const maxFreeBytes = 4 * 1024 * 1024
 
-export class BufferPool {
+export class BufferPool implements Allocator {
   /** The free buffers, by the base-2 logarithm of their size. They are held weakly, so an idle pool uses no memory. */
   readonly #free: Array<WeakRef<Array<Buffer>> | undefined> = []
 

@@ -1,6 +1,6 @@
 /** Vectored socket writes. */
 import type * as Net from "node:net"
-import type { Release } from "./BufferPool.ts"
+import type { Release } from "./BufferLease.ts"
 
 /** Writes chunks in one system call, and calls `release` after the last one. */
 export const writeChunks = (socket: Net.Socket, chunks: ReadonlyArray<Uint8Array>, release?: Release): void => {

@@ -7,6 +7,7 @@ import type * as Net from "node:net"
 import process from "node:process"
 import type * as Executor from "../../functions/protocol/Executor.ts"
 import * as Mux from "../../functions/protocol/Mux.ts"
+import type { Lease } from "../../os/BufferLease.ts"
 import * as BufferPool from "../../os/BufferPool.ts"
 import * as HttpText from "./HttpText.ts"
 import { type Head, ResponseParser, type Sink } from "./ResponseParser.ts"
@@ -35,7 +36,7 @@ const maxChunks = 1024
 const uncork = (socket: Net.Socket): void => socket.uncork()
 
 /** Moves the pieces of one read out of the read buffer. Many small chunks then cost no more than a large one. */
-const join = (pieces: Array<Buffer>): BufferPool.Lease | undefined => {
+const join = (pieces: Array<Buffer>): Lease | undefined => {
   if (pieces.length === 0) return undefined
   const lease = BufferPool.shared.take(pieces.reduce((sum, { length }) => sum + length, 0))
   let at = 0
@@ -179,7 +180,7 @@ export class UpstreamCall implements Mux.MuxStream {
     return this.finished || !this.#isPaused
   }
 
-  #deliver({ bytes: chunk, release }: BufferPool.Lease): void {
+  #deliver({ bytes: chunk, release }: Lease): void {
     const isFirstWindow = this.#delivered < Mux.Window
     this.#delivered += chunk.length
     this.#unacknowledged += chunk.length

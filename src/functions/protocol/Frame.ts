@@ -4,7 +4,7 @@
  * Layout, big-endian: version u8, type u8, stream ID u48, payload length u32, payload.
  *
  * Invariants: M5 (a decoder buffers at most one frame of `MaxPayload` bytes). */
-import type { BufferPool, Lease, Release } from "../../os/BufferPool.ts"
+import type { Allocator, Lease, Release } from "../../os/BufferLease.ts"
 
 /** The frame format version. Receiving a frame with any other version closes the connection. */
 export const Version = 1
@@ -117,7 +117,7 @@ export const JoinedBytes = 16 * 1024
  *
  * With a pool, every payload is a copy, so the caller may reuse its read buffer. Otherwise, payloads may be views. */
 export class Decoder {
-  readonly #pool: BufferPool | undefined
+  readonly #pool: Allocator | undefined
   readonly #header = new Uint8Array(HeaderBytes)
   #headerFill = 0
   #payload: Lease | undefined
@@ -128,7 +128,7 @@ export class Decoder {
   #length = 0
   #stopped = false
 
-  constructor(pool?: BufferPool) {
+  constructor(pool?: Allocator) {
     this.#pool = pool
   }
 

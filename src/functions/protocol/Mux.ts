@@ -8,7 +8,7 @@
  * handles sockets and timeouts.
  *
  * Invariants: M5 (streams, windows and frames are bounded), F1 (every stream finishes exactly once on each side). */
-import type { BufferPool, Release } from "../../os/BufferPool.ts"
+import type { Allocator, Release } from "../../os/BufferLease.ts"
 import * as Frame from "./Frame.ts"
 import { type MuxStream, type Role, Stream, type StreamError, type TextMessage, WholeChars } from "./MuxStream.ts"
 import { StreamTable } from "./StreamTable.ts"
@@ -30,7 +30,7 @@ export interface Options {
    * them have been written. */
   readonly write: (chunks: ReadonlyArray<Uint8Array>, release?: Release) => void
   /** If set, `receive` only borrows its chunk, and large payloads arrive in reusable buffers. */
-  readonly buffers?: BufferPool
+  readonly buffers?: Allocator
   /** Called when the client opens a stream. Assign the stream's callbacks here. */
   readonly onOpen?: (stream: MuxStream, head: Uint8Array) => void
   /** Called after a protocol violation has failed all streams with `broken`. The owner should close the connection. */

@@ -2,7 +2,7 @@
  *
  * Flow control is per stream and direction: a sender may have `Window` bytes outstanding until the receiver calls
  * `consumed`. Stream callbacks must not throw, and must be assigned in `onOpen` or right after `open`. */
-import type { Release } from "../../os/BufferPool.ts"
+import type { Release } from "../../os/BufferLease.ts"
 import * as Frame from "./Frame.ts"
 
 /** Maximum unacknowledged bytes per stream and direction. */

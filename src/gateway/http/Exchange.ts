@@ -2,7 +2,7 @@
 import type * as Http from "node:http"
 import type * as Net from "node:net"
 import type { Writable } from "node:stream"
-import type { Release } from "../../os/BufferPool.ts"
+import type { Release } from "../../os/BufferLease.ts"
 import { NodeHttp } from "../../os/NodeHttp.ts"
 import type { Call } from "../dispatch/Call.ts"
 import * as CallError from "../dispatch/CallError.ts"

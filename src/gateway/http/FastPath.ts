@@ -8,7 +8,7 @@
 import { EventEmitter } from "node:events"
 import type * as Http from "node:http"
 import type * as Net from "node:net"
-import type { Release } from "../../os/BufferPool.ts"
+import type { Release } from "../../os/BufferLease.ts"
 import { NodeHttp } from "../../os/NodeHttp.ts"
 import type { Call } from "../dispatch/Call.ts"
 import { Connection } from "./Connection.ts"

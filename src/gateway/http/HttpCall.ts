@@ -2,7 +2,7 @@
  *
  * Invariants: F1 (the client gets a complete response, a JSON error, or an aborted response). */
 import type { Writable } from "node:stream"
-import type { Lease, Release } from "../../os/BufferPool.ts"
+import type { Lease, Release } from "../../os/BufferLease.ts"
 import * as BufferPool from "../../os/BufferPool.ts"
 import { NodeHttp } from "../../os/NodeHttp.ts"
 import { Body } from "../dispatch/Body.ts"

@@ -1,7 +1,8 @@
 /** Relays streams from one connection to another with reused buffers, which are overwritten as early as allowed. */
 import { expect, it } from "@effect/vitest"
 import * as Mux from "../../../src/functions/protocol/Mux.ts"
-import { BufferPool, type Lease } from "../../../src/os/BufferPool.ts"
+import type { Lease } from "../../../src/os/BufferLease.ts"
+import { BufferPool } from "../../../src/os/BufferPool.ts"
 import * as Prng from "../../../src/swim/Prng.ts"
 
 class PoisonedPool extends BufferPool {
