@@ -1,6 +1,6 @@
 /** Runs the named test suites, or all of them: `node test/tools/suites.ts [NAME ...]`.
  *
- * Two lanes run at once, one suite at a time each. The output ends with the failures, the time of each suite, and
+ * Three lanes run at once, one suite at a time each. The output ends with the failures, the time of each suite, and
  * the total: `N passed, N failed`. */
 import { spawn } from "node:child_process"
 import * as Fs from "node:fs"
@@ -15,7 +15,7 @@ interface Suite {
   readonly name: string
   readonly command: string
   readonly args: ReadonlyArray<string>
-  /** The suite does not depend on real time, so it runs at a lower priority than the other lane. */
+  /** The suite does not depend on real time, so it runs at a lower priority than the other lanes. */
   readonly yields?: boolean
 }
 
@@ -40,9 +40,7 @@ const npm = (name: string): Suite => ({ name, command: "npm", args: ["run", name
 /** A bash script, counted as one test unless it prints its own summary line. */
 const bash = (name: string, file: string): Suite => ({ name, command: "bash", args: [file] })
 
-const yielding = (suite: Suite): Suite => ({ ...suite, yields: true })
-
-/** The first lane mostly waits for real nodes. It has every suite that builds `dist`, because they share it. */
+/** The first two lanes mostly wait for real processes. The suites that build `dist` must all be in the first. */
 const lanes: ReadonlyArray<ReadonlyArray<Suite>> = [
   [
     vitest("platforms"),
@@ -52,10 +50,7 @@ const lanes: ReadonlyArray<ReadonlyArray<Suite>> = [
     node("install", "test/install/main.ts")
   ],
   [
-    ...[npm("check"), npm("lint"), npm("unused")].map(yielding),
-    yielding({ name: "test", command: "npm", args: ["test"] }),
-    yielding(vitest("long")),
-    yielding(node("lifecycle", "test/lifecycle/main.ts")),
+    { name: "test", command: "npm", args: ["test"] },
     vitest("io"),
     bash("compat-api", "test/compat/api.sh"),
     bash("compat-cli", "test/compat/cli.sh"),
@@ -65,10 +60,17 @@ const lanes: ReadonlyArray<ReadonlyArray<Suite>> = [
     bash("compat-0.3.0", "test/compat/0.3.0/all.sh"),
     bash("packages", "test/packages/run.sh"),
     vitest("apps")
-  ]
+  ],
+  [
+    npm("check"),
+    npm("lint"),
+    npm("unused"),
+    vitest("long"),
+    node("lifecycle", "test/lifecycle/main.ts")
+  ].map((suite) => ({ ...suite, yields: true }))
 ]
 
-/** Runs once both lanes have finished. */
+/** Runs once all lanes have finished. */
 const last: ReadonlyArray<Suite> = [vitest("alone")]
 
 /** Scales up the compatibility scripts' timeouts, so that only a hang reaches them. */
@@ -76,6 +78,9 @@ const compatEnv = { SHOAL_COMPAT_PATIENCE: "10" }
 
 /** The timeout for a hung suite, far above what the slowest one needs. */
 const hangs = 3_600_000
+
+/** Low enough to favor the other lanes, but not to starve a simulation until it times out. */
+const yieldingNiceness = 5
 
 const mostOutput = 4_000_000
 const failureLines = 80
@@ -85,15 +90,15 @@ const print = (text: string): void => void process.stdout.write(`${text}\n`)
 const named = process.argv.slice(2)
 const isNamed = ({ name }: Suite): boolean => named.length === 0 || named.includes(name)
 
-/** With two lanes, a suite's output is held until it ends. */
-const isLive = !lanes.every((lane) => lane.some(isNamed))
+/** With several lanes, a suite's output is held until it ends. */
+const isLive = lanes.filter((lane) => lane.some(isNamed)).length < 2
 
 const run = async ({ args, command, name, yields }: Suite, testRun: TestRun.TestRun): Promise<Result> => {
   print(`\n==== ${name}${isLive ? "" : " started"}`)
   const began = performance.now()
   const env = { ...process.env, ...compatEnv, ...testRun.env }
   const child = spawn(command, args, { cwd: root, stdio: ["ignore", "pipe", "pipe"], env })
-  if (yields === true && child.pid !== undefined) Os.setPriority(child.pid, Os.constants.priority.PRIORITY_BELOW_NORMAL)
+  if (yields === true && child.pid !== undefined) Os.setPriority(child.pid, yieldingNiceness)
   let output = ""
   let stdoutEnd = ""
   const record = (text: string): void => {
@@ -133,7 +138,7 @@ if (unknown.length > 0) {
   process.stderr.write(`suites: no suite ${unknown.join(", ")}; there are ${names.join(", ")}\n`)
   process.exit(2)
 }
-// One lane must not change the checkout's root while the other copies it.
+// One lane must not change the checkout's root while another copies it.
 Fs.mkdirSync(Path.join(root, "dist"), { recursive: true })
 const results = [...(await Promise.all(lanes.map(runLane))).flat(), ...await runLane(last)]
 for (const { counts, name, output } of results) {
