@@ -11,7 +11,7 @@ import type { CodeSplittingGroup, PluginContext } from "rolldown"
 /** The modules that each use starts from. */
 export type Uses = Readonly<Record<string, ReadonlyArray<string>>>
 
-/** What the CLI loads at startup, relative to `src`. */
+/** The modules that the CLI loads at startup, relative to `src`. */
 export const command: Uses = {
   first: ["gateway/GatewayWorker.ts"],
   command: ["cli/Program.ts"],
@@ -21,7 +21,7 @@ export const command: Uses = {
   prepare: ["cli/Program.ts", "cli/commands/Up.ts", "node/NodeProgram.ts"]
 }
 
-/** What the gateway thread loads at startup. */
+/** The modules that the gateway thread loads at startup. */
 export const gateway: Uses = { gateway: ["gateway/ThreadServer.ts"] }
 
 /** The parts of the library that programs use without running a node. None may pull in the rest of a node. */

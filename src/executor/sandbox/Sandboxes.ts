@@ -1,4 +1,4 @@
-/** What `ExecutorPool` needs to run every function in a sandbox. Only a node with isolation loads this directory. */
+/** Creates the sandboxes in which `ExecutorPool` runs functions. Only a node with isolation loads this directory. */
 import process from "node:process"
 import type * as Executor from "../../functions/protocol/Executor.ts"
 import type { Isolation } from "../../functions/protocol/Isolation.ts"
