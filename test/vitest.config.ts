@@ -38,6 +38,10 @@ const project = (
   test: {
     name,
     isolate: false,
+    // The simulations allocate heavily, and a larger young generation makes them about 20% faster.
+    execArgv: ["--max-semi-space-size=64"],
+    // Node.js runs the TypeScript itself, as it does in a clone.
+    experimental: { viteModuleRunner: false, nodeLoader: false },
     testTimeout: hangs,
     hookTimeout: hangs,
     sequence: { groupOrder },

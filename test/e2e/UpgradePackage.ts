@@ -4,8 +4,8 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
 import { promisify } from "node:util"
+import * as Built from "../platforms/Built.ts"
 
-const root = Path.resolve(import.meta.dirname, "../..")
 const run = promisify(execFile)
 
 /** Replacements to apply to the built files. Each pattern must match. */
@@ -29,13 +29,6 @@ export const brokenBy = (file: string): Changes => [[
   `(process.getBuiltinModule("fs").existsSync(${JSON.stringify(file)})?process.exit(1):$&)`
 ]]
 
-let built: Promise<string> | undefined
-
-const build = async (): Promise<string> => {
-  await run(process.execPath, [Path.join(root, "src/build/BuildMain.ts"), "--runs"], { cwd: root })
-  return Path.join(root, "dist")
-}
-
 const versionIn = (folder: string): string =>
   (JSON.parse(Fs.readFileSync(Path.join(folder, "package.json"), "utf8")) as { readonly version: string }).version
 
@@ -58,13 +51,12 @@ const change = (folder: string, changes: Changes): void => {
 
 /** Installs the CLI without the library and returns its entry point. */
 export const install = async (folder: string, version: string, changes: Changes = []): Promise<string> => {
-  built ??= build()
+  await Built.build()
   const target = Path.join(folder, "package")
   const kept = /^(|chunks|cli|dashboard|executor|gateway|hooks|node|vendor|package\.json)(\/|$)/
-  const from = await built
-  await Fs.promises.cp(from, target, {
+  await Fs.promises.cp(Built.dist, target, {
     recursive: true,
-    filter: (path) => kept.test(Path.relative(from, path)) && !path.endsWith(".d.ts")
+    filter: (path) => kept.test(Path.relative(Built.dist, path)) && !path.endsWith(".d.ts")
   })
   const own = versionIn(target)
   // Feature levels keep the release that introduced them, or every upgrade would close the feature gate.

@@ -9,6 +9,7 @@ import * as Os from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
 import manifest from "../../package.json" with { type: "json" }
+import * as Built from "../platforms/Built.ts"
 import * as Summary from "../tools/Summary.ts"
 import * as EmbeddingPage from "./EmbeddingPage.ts"
 import * as Frames from "./Frames.ts"
@@ -45,7 +46,7 @@ const mostBytes = 1024 * 1024
 
 const pack = async (): Promise<string> => {
   const checkout = new Project(root)
-  await checkout.run("node", ["src/build/BuildMain.ts"])
+  await Built.build()
   const packed = await checkout.run("npm", ["pack", "./dist", "--pack-destination", folder])
   const file = Path.join(folder, packed.trim().split("\n").at(-1) ?? "")
   const { size } = Fs.statSync(file)

@@ -1,4 +1,4 @@
-/** Builds the package once for all platform tests. Its `dist` needs only Node.js. */
+/** Builds the package once for all tests. Its `dist` needs only Node.js. */
 import { execFile } from "node:child_process"
 import * as Path from "node:path"
 import process from "node:process"
@@ -7,7 +7,10 @@ import { promisify } from "node:util"
 export const root = Path.resolve(import.meta.dirname, "../..")
 export const dist = Path.join(root, "dist")
 
-let building: Promise<unknown> | undefined
+/** The variables that tell a suite that `dist` is up to date, so that suites can share it. */
+export const reused = { SHOAL_TEST_BUILT: "1" }
+
+let building: Promise<unknown> | undefined = "SHOAL_TEST_BUILT" in process.env ? Promise.resolve() : undefined
 
 /** Skips the build in a child process whose parent has already run it. */
 export const reuse = (): void => {

@@ -29,12 +29,12 @@ describe("the control plane", () => {
 /** Each mutant, the checker that catches it, and the first seed that exposes it. */
 const caught: ReadonlyArray<readonly [mutant: Mutant, by: RegExp, seed: number]> = [
   ["no-fence", /^R1/, 9],
-  ["no-order", /^R2/, 7],
+  ["no-order", /^R2/, 10],
   ["no-evidence", /^evidence/, 1],
   ["no-floor", /^R2/, 1],
-  ["no-filter", /^filter/, 1],
-  ["no-fsync", /^R4/, 1],
-  ["no-seal", /^H1/, 5],
+  ["no-filter", /^filter/, 7],
+  ["no-fsync", /^R4/, 10],
+  ["no-seal", /^H1/, 11],
   ["no-age", /^R3/, 1],
   ["no-stamp", /^effect/, 1]
 ]

@@ -1,6 +1,6 @@
 /** Runs the named test suites, or all of them: `node test/tools/suites.ts [NAME ...]`.
  *
- * Three lanes run at once, one suite at a time each. The output ends with the failures, the time of each suite, and
+ * Three lanes take suites from a shared queue. The output ends with the failures, the time of each suite, and
  * the total: `N passed, N failed`. */
 import { spawn } from "node:child_process"
 import * as Fs from "node:fs"
@@ -8,6 +8,7 @@ import * as Os from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
 import { stripVTControlCharacters } from "node:util"
+import * as Built from "../platforms/Built.ts"
 import * as Summary from "./Summary.ts"
 import * as TestRun from "./TestRun.ts"
 
@@ -17,6 +18,8 @@ interface Suite {
   readonly args: ReadonlyArray<string>
   /** The suite does not depend on real time, so it runs at a lower priority than the other lanes. */
   readonly yields?: boolean
+  /** The suite uses `dist`, which is built once for all suites. */
+  readonly needsBuild?: boolean
 }
 
 interface Result {
@@ -40,35 +43,35 @@ const npm = (name: string): Suite => ({ name, command: "npm", args: ["run", name
 /** A bash script, counted as one test unless it prints its own summary line. */
 const bash = (name: string, file: string): Suite => ({ name, command: "bash", args: [file] })
 
-/** The first two lanes mostly wait for real processes. The suites that build `dist` must all be in the first. */
-const lanes: ReadonlyArray<ReadonlyArray<Suite>> = [
-  [
-    vitest("platforms"),
-    vitest("clusters"),
-    node("lifecycle-real", "test/lifecycle/main.ts", "--real"),
-    vitest("browser"),
-    node("install", "test/install/main.ts")
-  ],
-  [
-    { name: "test", command: "npm", args: ["test"] },
-    vitest("io"),
-    bash("compat-api", "test/compat/api.sh"),
-    bash("compat-cli", "test/compat/cli.sh"),
-    bash("compat-data", "test/compat/data.sh"),
-    bash("compat-old-node", "test/install/old-node.sh"),
-    bash("compat-0.2.0", "test/compat/0.2.0/all.sh"),
-    bash("compat-0.3.0", "test/compat/0.3.0/all.sh"),
-    bash("packages", "test/packages/run.sh"),
-    vitest("apps")
-  ],
-  [
-    npm("check"),
-    npm("lint"),
-    npm("unused"),
-    vitest("long"),
-    node("lifecycle", "test/lifecycle/main.ts")
-  ].map((suite) => ({ ...suite, yields: true }))
+const withBuild = (suite: Suite): Suite => ({ ...suite, needsBuild: true })
+
+/** These mostly wait for real processes. The longest come first, so that the lanes finish together. */
+const waiting: ReadonlyArray<Suite> = [
+  withBuild(vitest("clusters")),
+  withBuild(vitest("platforms")),
+  bash("packages", "test/packages/run.sh"),
+  bash("compat-0.3.0", "test/compat/0.3.0/all.sh"),
+  vitest("io"),
+  bash("compat-0.2.0", "test/compat/0.2.0/all.sh"),
+  bash("compat-old-node", "test/install/old-node.sh"),
+  withBuild(node("install", "test/install/main.ts")),
+  { name: "test", command: "npm", args: ["test"] },
+  withBuild(node("lifecycle-real", "test/lifecycle/main.ts", "--real")),
+  withBuild(vitest("browser")),
+  bash("compat-cli", "test/compat/cli.sh"),
+  vitest("apps"),
+  bash("compat-data", "test/compat/data.sh"),
+  bash("compat-api", "test/compat/api.sh")
 ]
+
+/** These only compute, so they share one lane. */
+const computing: ReadonlyArray<Suite> = [
+  npm("check"),
+  npm("lint"),
+  npm("unused"),
+  vitest("long"),
+  node("lifecycle", "--max-semi-space-size=64", "test/lifecycle/main.ts")
+].map((suite) => ({ ...suite, yields: true }))
 
 /** Runs once all lanes have finished. */
 const last: ReadonlyArray<Suite> = [vitest("alone")]
@@ -90,13 +93,15 @@ const print = (text: string): void => void process.stdout.write(`${text}\n`)
 const named = process.argv.slice(2)
 const isNamed = ({ name }: Suite): boolean => named.length === 0 || named.includes(name)
 
-/** With several lanes, a suite's output is held until it ends. */
-const isLive = lanes.filter((lane) => lane.some(isNamed)).length < 2
+/** With several suites, a suite's output is held until it ends. */
+const isLive = named.length === 1
 
-const run = async ({ args, command, name, yields }: Suite, testRun: TestRun.TestRun): Promise<Result> => {
+const run = async ({ args, command, name, needsBuild, yields }: Suite, testRun: TestRun.TestRun): Promise<Result> => {
   print(`\n==== ${name}${isLive ? "" : " started"}`)
   const began = performance.now()
-  const env = { ...process.env, ...compatEnv, ...testRun.env }
+  // If the build fails, the suite builds again and reports the error.
+  const built = needsBuild === true ? await Built.build().then(() => Built.reused, () => ({})) : {}
+  const env = { ...process.env, ...compatEnv, ...built, ...testRun.env }
   const child = spawn(command, args, { cwd: root, stdio: ["ignore", "pipe", "pipe"], env })
   if (yields === true && child.pid !== undefined) Os.setPriority(child.pid, yieldingNiceness)
   let output = ""
@@ -118,10 +123,13 @@ const run = async ({ args, command, name, yields }: Suite, testRun: TestRun.Test
   return { name, counts, output, seconds: (performance.now() - began) / 1000 }
 }
 
-const runLane = async (lane: ReadonlyArray<Suite>): Promise<ReadonlyArray<Result>> => {
+/** Empties each queue in turn. */
+const runLane = async (...queues: ReadonlyArray<Array<Suite>>): Promise<ReadonlyArray<Result>> => {
   const testRun = TestRun.begin()
   const results: Array<Result> = []
-  for (const suite of lane.filter(isNamed)) results.push(await run(suite, testRun))
+  for (const queue of queues) {
+    for (let suite = queue.shift(); suite !== undefined; suite = queue.shift()) results.push(await run(suite, testRun))
+  }
   return results
 }
 
@@ -132,7 +140,7 @@ const failureOf = (output: string): string => {
   return (first < 0 ? lines.slice(-failureLines) : lines.slice(first, first + failureLines)).join("\n")
 }
 
-const names = [...lanes.flat(), ...last].map(({ name }) => name)
+const names = [...waiting, ...computing, ...last].map(({ name }) => name)
 const unknown = named.filter((name) => !names.includes(name))
 if (unknown.length > 0) {
   process.stderr.write(`suites: no suite ${unknown.join(", ")}; there are ${names.join(", ")}\n`)
@@ -140,7 +148,9 @@ if (unknown.length > 0) {
 }
 // One lane must not change the checkout's root while another copies it.
 Fs.mkdirSync(Path.join(root, "dist"), { recursive: true })
-const results = [...(await Promise.all(lanes.map(runLane))).flat(), ...await runLane(last)]
+const shared = waiting.filter(isNamed)
+const lanes = [runLane(computing.filter(isNamed), shared), runLane(shared), runLane(shared)]
+const results = [...(await Promise.all(lanes)).flat(), ...await runLane(last.filter(isNamed))]
 for (const { counts, name, output } of results) {
   if (counts.failed > 0) print(`\n==== ${name} failed\n${failureOf(output)}`)
 }
