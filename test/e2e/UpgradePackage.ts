@@ -2,7 +2,6 @@
 import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import process from "node:process"
 import { promisify } from "node:util"
 import * as Built from "../platforms/Built.ts"
 
