@@ -3,6 +3,7 @@
  * Flags take precedence over environment variables, which take precedence over the current context. A saved token is
  * only used with the address that it was saved for. */
 import * as Effect from "effect/Effect"
+import type { Context, Machine } from "./Contexts.ts"
 import { Credentials } from "./Credentials.ts"
 import { type CommandError, UsageError } from "./Failure.ts"
 import type * as KeyOption from "./KeyOption.ts"
@@ -25,6 +26,8 @@ export const tokenFromEnv = (env: Env): Effect.Effect<string | undefined, UsageE
     new UsageError({ message: "SHOAL_TOKEN does not contain a token: set it to the output of `shoal token create`" })
   )
 }
+
+const loadContexts = Effect.promise(() => import("./Contexts.ts"))
 
 const tokenFromKey = (flags: Flags, env: Env) =>
   Effect.flatMap(Effect.promise(() => import("./KeyToken.ts")), ({ tokenOf }) => tokenOf(flags, env))
@@ -49,30 +52,58 @@ const withToken = Effect.fnUntraced(function*<A, E, R>(token: string, command: E
   return yield* Effect.provideService(command, Credentials, { token, beforeSend })
 })
 
-const select = Effect.fnUntraced(function*(flags: Flags) {
-  const session = yield* Session
-  const Contexts = yield* Effect.promise(() => import("./Contexts.ts"))
-  const context = yield* Contexts.select(flags)
-  // Commands read the context's address from SHOAL_SERVER.
-  const server = context?.server ?? (flags.context === undefined ? session.env["SHOAL_SERVER"] : undefined)
-  return { session: { ...session, env: { ...session.env, SHOAL_SERVER: server } }, saved: context?.token }
+/** Opens a tunnel to the machines of an SSH login. A machine that was skipped moves back, so that the next command does
+ * not wait for it. */
+const openTunnel = Effect.fnUntraced(function*(context: Context, machines: ReadonlyArray<Machine>) {
+  const { open, pool } = yield* Effect.promise(() => import("./machine/Tunnel.ts"))
+  const { saveMachines } = yield* loadContexts
+  const { route, url } = yield* open(machines, yield* pool)
+  const machine = () => route().machine.name
+  if (route().machine !== machines[0]) {
+    const isUsed = ({ name }: Machine) => Number(name === machine())
+    // The order is only an optimization, and the file may be read-only.
+    yield* Effect.ignore(saveMachines(context, (saved) => saved.toSorted((a, b) => isUsed(b) - isUsed(a))))
+  }
+  return { url, machine }
 })
 
-/** Runs a command that needs a node but no credentials. */
+const select = Effect.fnUntraced(function*(flags: Flags) {
+  const session = yield* Session
+  const Contexts = yield* loadContexts
+  const context = yield* Contexts.select(flags)
+  const machines = context === undefined ? [] : Contexts.machinesOf(context)
+  const tunnel = context === undefined || machines.length === 0 ? undefined : yield* openTunnel(context, machines)
+  // Commands read the context's address from SHOAL_SERVER.
+  const server = tunnel?.url.origin ?? context?.server ??
+    (flags.context === undefined ? session.env["SHOAL_SERVER"] : undefined)
+  const env = { ...session.env, SHOAL_SERVER: server }
+  return { session: { ...session, env, tunnel }, saved: context?.token }
+})
+
+/** Runs a command that calls a function. That needs no credentials, except on the admin domain, which uses HTTPS. */
 export const provideServer = <A, E, R>(
   flags: Flags,
   command: Effect.Effect<A, E, R>
 ): Effect.Effect<A, E | CommandError | UsageError, R | Session> =>
-  Effect.flatMap(select(flags), ({ session }) => Effect.provideService(command, Session, session))
+  Effect.scoped(Effect.gen(function*() {
+    const { saved, session } = yield* select(flags)
+    const isSecure = (flags.server ?? session.env.SHOAL_SERVER)?.startsWith("https:") === true
+    // An invalid key or token must not fail a call that does not need it. The admin domain reports a missing token.
+    const token = isSecure
+      ? yield* Effect.orElseSucceed(chooseToken(flags, session.env, saved), () => saved)
+      : undefined
+    const connected = Effect.provideService(command, Session, session)
+    return yield* token === undefined ? connected : withToken(token, connected)
+  }))
 
 /** Runs a command that uses the admin API. */
 export const provide = <A, E, R>(
   flags: Flags,
   command: Effect.Effect<A, E, R>
 ): Effect.Effect<A, E | CommandError | UsageError, R | Session> =>
-  Effect.gen(function*() {
+  Effect.scoped(Effect.gen(function*() {
     const { saved, session } = yield* select(flags)
     const token = yield* chooseToken(flags, session.env, saved)
     const connected = Effect.provideService(command, Session, session)
     return yield* token === undefined ? connected : withToken(token, connected)
-  })
+  }))

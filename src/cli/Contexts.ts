@@ -10,16 +10,26 @@ import * as SystemError from "../os/SystemError.ts"
 import * as TextFile from "../os/TextFile.ts"
 import * as Client from "./Client.ts"
 import { CommandError, UsageError } from "./Failure.ts"
+import { isDestination } from "./machine/SshText.ts"
 import { Session } from "./Session.ts"
 
 /** The built-in context, which connects to a node on this machine without a saved token. */
 export const local = "local"
 
+const Machine = Schema.Struct({
+  name: Schema.String,
+  destination: Schema.String.check(Schema.makeFilter(isDestination)),
+  /** The node's HTTP address, as seen from the machine. */
+  http: Schema.String
+})
+export type Machine = typeof Machine.Type
+
 const Context = Schema.Struct({
   name: Schema.String,
-  /** The origin of the cluster's admin API. */
+  /** The origin of the cluster's admin API, or the first machine as an `ssh://` URL, which 0.3.0 refuses to use. */
   server: Schema.String,
-  token: Schema.String.check(Schema.isPattern(/^[\w-]{1,100}$/))
+  token: Schema.String.check(Schema.isPattern(/^[\w-]{1,100}$/)),
+  machines: Schema.optionalKey(Schema.Array(Machine))
 })
 export type Context = typeof Context.Type
 
@@ -28,11 +38,14 @@ export type Contexts = typeof Contexts.Type
 
 const none: Contexts = { current: local, contexts: [] }
 
-const locate = Effect.map(Effect.service(Session), ({ env, home }) => {
-  const configured = env["XDG_CONFIG_HOME"] ?? ""
-  const base = Path.isAbsolute(configured) ? configured : home && Path.join(home, ".config")
-  return base === undefined ? undefined : Path.join(base, "shoal", "contexts.json")
-})
+const fileName = "contexts.json"
+
+const locate = (name: string) =>
+  Effect.map(Effect.service(Session), ({ env, home }) => {
+    const configured = env["XDG_CONFIG_HOME"] ?? ""
+    const base = Path.isAbsolute(configured) ? configured : home && Path.join(home, ".config")
+    return base === undefined ? undefined : Path.join(base, "shoal", name)
+  })
 
 /** Treats any error as a missing file, because a service account's home directory is often missing or owned by another
  * user. */
@@ -47,7 +60,7 @@ const explainInvalid = (text: string | undefined): string => {
 }
 
 export const read: Effect.Effect<Contexts, CommandError, Session> = Effect.gen(function*() {
-  const file = yield* locate
+  const file = yield* locate(fileName)
   if (file === undefined || (yield* Effect.promise(() => isAbsent(file)))) return none
   const bytes = yield* Effect.tryPromise({
     try: () => Fs.readFile(file),
@@ -66,21 +79,45 @@ export const read: Effect.Effect<Contexts, CommandError, Session> = Effect.gen(f
   )
 })
 
-/** Replaces the file atomically, and returns its path. */
-export const write = Effect.fnUntraced(function*(contexts: Contexts) {
-  const file = yield* locate
+/** Atomically replaces a private file in the directory of the saved logins, and returns its path. */
+export const writeFile = Effect.fnUntraced(function*(name: string, text: string) {
+  const file = yield* locate(name)
   if (file === undefined) {
     return yield* new CommandError({
       message: "cannot save the login because no home directory was found",
       remedy: "Set XDG_CONFIG_HOME, or use SHOAL_SERVER and SHOAL_TOKEN instead."
     })
   }
-  const text = `${Formatter.formatJson(contexts, { space: 2 })}\n`
   yield* Effect.tryPromise({
     try: () => DataDirectory.make(Path.dirname(file)).then(() => DataDirectory.put(file, text)),
     catch: (cause) => new CommandError({ message: `cannot write ${file}: ${SystemError.explainFile(cause, file)}` })
   })
   return file
+})
+
+export const write = (contexts: Contexts) => writeFile(fileName, `${Formatter.formatJson(contexts, { space: 2 })}\n`)
+
+/** Returns the machines through which a context connects over SSH, if any. When 0.3.0 rewrites the file, it drops the
+ * list, and only the machine in `server` remains. */
+export const machinesOf = ({ machines, server }: Context): ReadonlyArray<Machine> => {
+  const destination = /:\d+$/.test(server) ? server : server.slice("ssh://".length)
+  const isSsh = server.startsWith("ssh://") && isDestination(destination)
+  return machines ?? (isSsh ? [{ name: destination, destination, http: "127.0.0.1:8080" }] : [])
+}
+
+/** Changes the machines of a context, and returns them. `use` also makes it the current context. */
+export const saveMachines = Effect.fnUntraced(function*(
+  { name, token }: Pick<Context, "name" | "token">,
+  change: (machines: ReadonlyArray<Machine>) => ReadonlyArray<Machine>,
+  { use = false } = {}
+) {
+  const { contexts, current } = yield* read
+  const before = contexts.find((each) => each.name === name)
+  const machines = change(before === undefined ? [] : machinesOf(before))
+  const after = { name, server: `ssh://${machines[0]?.destination.replace("ssh://", "")}`, token, machines }
+  const all = before === undefined ? [...contexts, after] : contexts.map((each) => each === before ? after : each)
+  yield* write({ current: use ? name : current, contexts: all })
+  return machines
 })
 
 /** Looks up a context by name. Returns undefined for the built-in `local` context. */

@@ -1,20 +1,25 @@
 /** Finds a node to fail over to when a long-running command loses its connection. */
 import * as Effect from "effect/Effect"
-import type * as Option from "effect/Option"
+import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Schemas from "../admin/Schemas.ts"
 import * as AdminClient from "./AdminClient.ts"
 import * as Client from "./Client.ts"
 import { pick } from "./Responses.ts"
+import { Session } from "./Session.ts"
 
 const Addresses = Schema.Array(Schema.Struct({
   status: Schema.String,
   metadata: Schema.NullOr(pick(Schemas.Member.fields.metadata.members[0], "http"))
 }))
 
+/** A tunnel fails over by itself, and the nodes' addresses mean nothing on this side of it. */
+const isTunneled = Effect.map(Effect.serviceOption(Session), Option.exists(({ tunnel }) => tunnel !== undefined))
+
 /** Lists the URLs of the other live nodes known to `server`. */
 export const discover = (server: URL) =>
   Effect.gen(function*() {
+    if (yield* isTunneled) return []
     const members = yield* AdminClient.call(server, "GET /system/members", { reads: Addresses, timeout: "2 seconds" })
     return members.flatMap(({ metadata, status }) => {
       const address = `${server.protocol}//${metadata?.http ?? ""}`
@@ -27,7 +32,9 @@ export const findReady = (servers: ReadonlyArray<URL>): Effect.Effect<Option.Opt
   Effect.findFirst(servers, isReady)
 
 const isReady = (server: URL) =>
-  Effect.match(Client.call(server, { method: "GET", path: "/readyz" }, "2 seconds"), {
-    onFailure: () => false,
-    onSuccess: ({ status }) => status === 200
-  })
+  isTunneled.pipe(
+    Effect.flatMap((isSlow) =>
+      Client.call(server, { method: "GET", path: "/readyz" }, isSlow ? "1 minute" : "2 seconds")
+    ),
+    Effect.match({ onFailure: () => false, onSuccess: ({ status }) => status === 200 })
+  )

@@ -21,6 +21,7 @@ import { event, join, query, tags } from "./definitions/Gossip.ts"
 import { init } from "./definitions/Init.ts"
 import { jobs } from "./definitions/Jobs.ts"
 import { key } from "./definitions/Keys.ts"
+import { machine } from "./definitions/Machine.ts"
 import { agent, dev, simulate, up } from "./definitions/Nodes.ts"
 import { schedules } from "./definitions/Schedules.ts"
 import { secret } from "./definitions/Secrets.ts"
@@ -33,6 +34,7 @@ const command = Command.make("shoal").pipe(
   Command.withSubcommands([
     up,
     service,
+    machine,
     agent,
     init,
     dev,

@@ -57,6 +57,8 @@ export class Session extends Context.Service<Session, {
   readonly env: Readonly<Record<string, string | undefined>>
   /** Unsets secret environment variables. If `inArguments` is set, also hides the arguments from process lists. */
   readonly forget: (variables: ReadonlyArray<string>, inArguments: boolean) => Effect.Effect<void>
+  /** Set if the command reaches the cluster over SSH, through a local port that closes when the command ends. */
+  readonly tunnel?: { readonly machine: () => string } | undefined
   readonly hostname: string
   readonly home: string | undefined
   readonly terminal: {

@@ -2,7 +2,7 @@
 import * as Net from "node:net"
 import * as Os from "node:os"
 
-type Interfaces = ReturnType<typeof Os.networkInterfaces>
+type Interfaces = NodeJS.Dict<ReadonlyArray<{ address: string; family: string; scopeid?: number | undefined }>>
 
 /** Returns the first address on an interface (`eth0`) or in a subnet (`10.0.0.0/8`). Prefers IPv4 and skips scoped
  * IPv6 addresses. */

@@ -14,6 +14,8 @@ import * as Lifecycle from "../../functions/Lifecycle.ts"
 import * as Manifest from "../../functions/Manifest.ts"
 import type * as Options from "../../functions/options/Options.ts"
 import * as AdminClient from "../AdminClient.ts"
+import * as AdminDomain from "../AdminDomain.ts"
+import * as CertificateWait from "../CertificateWait.ts"
 import * as DeployPath from "../DeployPath.ts"
 import * as DeployReport from "../DeployReport.ts"
 import * as DeployValues from "../DeployValues.ts"
@@ -346,7 +348,9 @@ const deployAndReport = Effect.fnUntraced(function*(server: URL, request: Deploy
   const sending = send(server, { ...request, onProgress: (text) => step = text })
   const { deployed, sent, uploaded, value } = yield* Progress.unless(json, () => step, sending)
   if (!json) {
-    yield* session.print(describe(server, deployed, sent, uploaded))
+    const isDirect = session.tunnel === undefined && !(yield* AdminDomain.is(server))
+    yield* session.print(describe(isDirect ? server : undefined, deployed, sent, uploaded))
+    if (!isDirect) yield* CertificateWait.forUrls(server, deployed.urls ?? [])
     if (request.steps !== undefined) yield* session.print(`${describeRollout(deployed, Inspect.style(session))}\n`)
   }
   yield* DeployReport.advise({ ...request.bundle, domains: deployed.domains ?? [] }, resolveSettings(request))
@@ -399,9 +403,10 @@ const describeRollout = ({ name, rollout, version }: Deployed, style: Table.Styl
     : Rollout.describe(rollout, style)
 }
 
-/** Formats a successful deploy, with the function's URL on the last line. */
+/** Formats a successful deploy, with the function's URL on the last line. Without a `server` that serves functions to
+ * this computer, that line is the command that calls the function. */
 const describe = (
-  server: URL,
+  server: URL | undefined,
   { domains = [], name, schedules, started, urls = [], version }: Deployed,
   { assets, code, options }: Bundle,
   uploaded: number
@@ -410,8 +415,9 @@ const describe = (
     ? `${code.byteLength} bytes`
     : `${DeployReport.countFiles(assets.files, assets.bytes)}, ${DeployReport.size(uploaded)} uploaded`
   const where = started === undefined ? "" : `, started on ${started.node} in ${StartupReport.duration(started.tookMs)}`
-  const own = urls.length > 0 ? urls : domains.map((domain) => Domains.urlOf(server, domain))
-  const lines = options.web === false ? [] : [...own, new URL(`/function/${name}`, server).href]
+  const own = urls.length > 0 || server === undefined ? urls : domains.map((domain) => Domains.urlOf(server, domain))
+  const direct = server === undefined ? `call it with: shoal invoke ${name}` : new URL(`/function/${name}`, server).href
+  const lines = options.web === false ? [] : [...own, direct]
   const runs = ScheduleOption.describe(schedules)
   return `deployed ${name} (${Report.shortVersion(version)}, ${content})${where}\n${runs}${
     lines.map((line) => `${line}\n`).join("")

@@ -6,6 +6,7 @@ import { basename, join, resolve } from "node:path"
 import * as Entry from "../../bundler/Entry.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import { defaultServer } from "../Client.ts"
+import * as Contexts from "../Contexts.ts"
 import { CommandError } from "../Failure.ts"
 import { Session } from "../Session.ts"
 
@@ -59,11 +60,12 @@ export const init = Effect.fn("Init.init")(
       yield* attempt(() => writeFile(join(directory, file), text, { flag: "wx" }))
     }
     const files = Object.keys(contents).map((file) => join(directory, file))
+    const { current } = yield* Effect.orElseSucceed(Contexts.read, () => ({ current: Contexts.local }))
     const steps = [
       `created ${files.join(" and ")}${hasApp ? " for the existing app" : ""}`,
       `Run the function locally, reloading on every change:\n  shoal dev ${quote(directory)}`,
       `Call it from another terminal:\n  curl ${defaultServer}/function/${name}`,
-      `Deploy it to a cluster:\n  shoal deploy ${quote(directory)} --server URL`
+      `Deploy it to a cluster:\n  shoal deploy ${quote(directory)}${current === Contexts.local ? " --server URL" : ""}`
     ]
     return yield* session.print(`${flags.json ? Formatter.formatJson({ name, files }) : steps.join("\n\n")}\n`)
   }

@@ -7,6 +7,7 @@ import * as Schema from "effect/Schema"
 import type { IncomingMessage } from "node:http"
 import * as Target from "../../functions/protocol/Target.ts"
 import * as DurationText from "../../os/DurationText.ts"
+import * as AdminDomain from "../AdminDomain.ts"
 import * as CallBody from "../CallBody.ts"
 import * as Client from "../Client.ts"
 import { CommandError, UsageError } from "../Failure.ts"
@@ -32,7 +33,9 @@ export const invoke = Effect.fn("Invoke.invoke")(function*(flags: InvokeFlags) {
   const session = yield* Session
   const server = yield* Client.serverUrl(flags.server, session.env)
   const request = yield* buildRequest(flags)
-  const reply = yield* Client.open(server, request)
+  const reply = yield* (yield* AdminDomain.is(server))
+    ? AdminDomain.call(server, request)
+    : Client.open(server, request)
   const status = reply.statusCode ?? 0
   if (flags.json) {
     const { body } = yield* Client.read(reply, maxBufferedBytes)

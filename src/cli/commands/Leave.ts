@@ -12,6 +12,6 @@ export const leave = Effect.fn("Leave.leave")(function*(flags: Flags) {
   yield* session.print(
     flags.json
       ? `${Formatter.formatJson({ server: server.origin, leaving: true })}\n`
-      : `the node at ${server.host} is leaving\n`
+      : `the node at ${session.tunnel?.machine() ?? server.host} is leaving\n`
   )
 })

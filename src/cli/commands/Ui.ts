@@ -52,7 +52,13 @@ export const ui = Effect.fn("Ui.ui")(function*(flags: Inspect.Flags & { readonly
   )
   const url = new URL("/ui", server)
   const opened = !flags.noOpen && (yield* openBrowser(url, env))
-  if (flags.json) return yield* Inspect.printJson({ url: url.href, token, opened })
+  // The URL of a tunnel only works while this command runs.
+  const hold = session.tunnel === undefined ? Effect.void : Effect.all([
+    session.printError("forwarding the dashboard over SSH; press Ctrl-C to stop\n"),
+    session.serving,
+    Effect.never
+  ], { discard: true })
+  if (flags.json) return yield* Effect.andThen(Inspect.printJson({ url: url.href, token, opened }), hold)
   const note = TokenText.isToken(token)
     ? "this is your access token, so the dashboard has the same permissions"
     : "it expires when the node stops or the cluster key is removed"
@@ -61,4 +67,5 @@ export const ui = Effect.fn("Ui.ui")(function*(flags: Inspect.Flags & { readonly
     `${dim("url  ")}  ${url.href}${opened ? "" : dim("   open this URL in a browser")}\n` +
       `${dim("token")}  ${token}${dim(`   paste this token into the dashboard; ${note}`)}\n`
   )
+  yield* hold
 })

@@ -1,7 +1,7 @@
 /** Flags and help for the commands that deploy, call and manage functions. */
 import { Argument, Command, Flag, optionalArgument, text, texts, toggle } from "../Cli.ts"
 import * as OptionFlags from "../options/OptionFlags.ts"
-import { client, runAnonymous, runClient } from "./Shared.ts"
+import { client, loadAndRun, runAnonymous, runClient } from "./Shared.ts"
 
 export const functions = Command.make(
   "functions",
@@ -111,7 +111,11 @@ export const deploy = Command.make("deploy", {
     default: "1h, 24h with --by-hand"
   }),
   ...client
-}, (flags) => runClient(flags, () => import("../commands/Deploy.ts"), (_) => _.deploy(flags))).pipe(
+}, (flags) => {
+  const load = () => import("../commands/Deploy.ts")
+  // A dry run does not contact the cluster, so it must not wait for an SSH connection.
+  return flags.dryRun ? loadAndRun(load, (_) => _.deploy(flags)) : runClient(flags, load, (_) => _.deploy(flags))
+}).pipe(
   Command.withDescription("Deploy functions after checking that they start"),
   Command.withExamples([
     { command: "shoal deploy hello.ts", description: "Serve /function/hello on every node" },

@@ -1,11 +1,12 @@
 /** Flags and help for `shoal service` and its subcommands. */
+import * as Struct from "effect/Struct"
 import { Command } from "../Cli.ts"
 import { upFlags } from "./Nodes.ts"
 import { client, loadAndRun } from "./Shared.ts"
 
 const load = () => import("../commands/Service.ts")
 
-const { dataDir: _, dieWithParent: __, ...nodeFlags } = upFlags
+export const nodeFlags = Struct.omit(upFlags, ["dataDir", "dieWithParent", "json"])
 
 const install = Command.make(
   "install",

@@ -1,4 +1,5 @@
-/** Calls a function on behalf of the sandboxed dashboard, which cannot read function responses directly.
+/** Calls a function on behalf of the sandboxed dashboard, which cannot read function responses directly, or of
+ * `shoal invoke` on the admin domain, which serves no functions.
  *
  * The node sends the request to itself, then returns the status and headers as one line of JSON, followed by the body.
  * Wrapping the response stops the browser from acting on it, for example by following a redirect and sending the token
@@ -21,9 +22,11 @@ const isText = (value: unknown): value is string => typeof value === "string"
 
 const methods = new Set(["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"])
 
-/** Checks that a path is under `/function/`, both as written and after resolving `..` segments. */
+const callPath = /^\/(?:async-)?function\/[!-~]*$/
+
+/** Checks that a path calls a function, both as written and after resolving `..` segments. */
 const isOfFunction = (path: string): boolean =>
-  /^\/function\/[!-~]*$/.test(path) && new URL(path, "http://node").pathname.startsWith("/function/")
+  callPath.test(path) && callPath.test(new URL(path, "http://node").pathname)
 
 /** Parses the request body, or returns an error message. */
 const parse = (body: Uint8Array | undefined): Request | string => {
@@ -35,7 +38,7 @@ const parse = (body: Uint8Array | undefined): Request | string => {
   }
   if (typeof value !== "object" || value === null) return "expected JSON such as { \"path\": \"/function/hello\" }"
   const { body: sent = "", headers = {}, method = "GET", path } = value as Readonly<Record<string, unknown>>
-  if (!isText(path) || !isOfFunction(path)) return "path: must start with /function/"
+  if (!isText(path) || !isOfFunction(path)) return "path: must start with /function/ or /async-function/"
   if (!isText(method) || !methods.has(method)) return `method: expected one of ${[...methods].join(", ")}`
   if (!isText(sent)) return "body: expected base64"
   if (typeof headers !== "object" || headers === null) return "headers: expected an object"
@@ -73,7 +76,8 @@ export interface Options {
 /** Calling a function requires the same access as deploying it, because a call can change the function's data and can
  * reach versions that are not public. */
 const mayCall = (grant: Grant.Grant | undefined, { pathname }: URL): boolean =>
-  Grant.hasScope(grant, "deploy") && Grant.covers(grant, "functions", Target.parse(pathname)?.name ?? "")
+  Grant.hasScope(grant, "deploy") &&
+  Grant.covers(grant, "functions", Target.parse(pathname.replace(/^\/async-/, "/"))?.name ?? "")
 
 export const run = (exchange: Exchange.Exchange, { body, grant, server }: Options): void => {
   const request = parse(body)

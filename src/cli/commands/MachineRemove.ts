@@ -1,0 +1,124 @@
+/** `shoal machine remove` and `shoal machine list`. Removal never deletes a node's data: it is only moved aside, and
+ * only after the remaining members have confirmed that they do not need it. */
+import * as Effect from "effect/Effect"
+import * as NodeCipher from "../../node/NodeCipher.ts"
+import * as AdminClient from "../AdminClient.ts"
+import * as Contexts from "../Contexts.ts"
+import { CommandError, usage } from "../Failure.ts"
+import * as Cluster from "../machine/Cluster.ts"
+import * as Scripts from "../machine/Scripts.ts"
+import * as Ssh from "../machine/Ssh.ts"
+import * as Tunnel from "../machine/Tunnel.ts"
+import * as Report from "../Report.ts"
+import { Session } from "../Session.ts"
+import * as Table from "../Table.ts"
+import * as Inspect from "./Inspect.ts"
+
+interface Flags extends Cluster.Flags {
+  readonly name: string
+  readonly force: boolean
+}
+
+export const list = Effect.fn("MachineRemove.list")(function*(flags: Omit<Cluster.Flags, "dryRun">) {
+  const { context } = yield* Cluster.findLogin(flags)
+  const machines = context === undefined ? [] : Contexts.machinesOf(context)
+  const rows = machines.map(({ destination, name }) => [name, destination]).sort()
+  const table = Table.render(["MACHINE", "DESTINATION"], rows, Inspect.style(yield* Session))
+  yield* Inspect.report(flags, machines, rows.length > 0 ? table : "no machines; run `shoal machine add USER@HOST`")
+})
+
+const inspect = Effect.fnUntraced(function*({ force, name, ...flags }: Flags, connect: Tunnel.Connect) {
+  const { context } = yield* Cluster.findLogin(flags)
+  const machines = context === undefined ? [] : Contexts.machinesOf(context)
+  const machine = machines.find((each) => each.name === name)
+  if (context === undefined || machine === undefined) {
+    return yield* usage(`the login has no machine named "${name}"; \`shoal machine list\` shows its machines`)
+  }
+  const others = machines.filter((each) => each !== machine)
+  const refusal = new CommandError({
+    reason: "last-machine",
+    message: `${name} is the last running machine, so its data has nowhere to go; nothing was changed`,
+    remedy: "Add another machine first. To shut down the cluster, run `sudo shoal service uninstall` on the machine."
+  })
+  if (others.length === 0) return yield* refusal
+  const cluster = yield* Cluster.open(context, others, connect)
+  const members = yield* Cluster.eventually(cluster.members)
+  const member = members.find(({ id }) => id === name)
+  const found = { context, others, cluster, members, member, destination: machine.destination }
+  if (force && member?.status !== "alive") return { ...found, target: undefined }
+  const link = yield* Effect.mapError(connect(machine.destination), ({ message, reason = "failed", remedy }) => {
+    const advice = "If the machine is gone for good, pass --force once the cluster has noticed."
+    return new CommandError({ reason, message, remedy: `${remedy} ${advice}` })
+  })
+  const [own, peer] = [yield* Cluster.survey(link), yield* Cluster.survey(cluster.route().link)]
+  if (own.keys.length > 0 && !own.keys.some((key) => peer.keys.includes(key))) {
+    return yield* new CommandError({
+      reason: "other-cluster",
+      message: `${machine.destination} now belongs to another cluster; nothing was changed`,
+      remedy: "Pass --force to forget the machine without touching it."
+    })
+  }
+  return { ...found, target: { link, own } }
+})
+type Found = Effect.Success<ReturnType<typeof inspect>>
+
+/** Counts the function versions whose code no reachable node has. */
+const countLost = ({ cluster }: Found) =>
+  Effect.map(
+    cluster.authorized(AdminClient.call(cluster.url, "GET /system/status", { reads: Report.Status })),
+    ({ replication }) => replication?.unavailable ?? 0
+  )
+
+/** Waits until the members have seen the node go. A node that failed instead of leaving is forgotten. */
+const confirm = Effect.fnUntraced(function*(name: string, found: Found) {
+  const { cluster, destination, target } = found
+  const failed = (problem: string) =>
+    new CommandError({
+      reason: "not-removed",
+      retryable: true,
+      message: `${problem}; the data of ${name} is still in place`,
+      remedy: `Run this command again, or \`shoal machine add ${destination}\` to bring the node back. ` +
+        "With --force, the machine is forgotten anyway."
+    })
+  const status = (yield* cluster.members).find(({ id }) => id === name)?.status ?? "left"
+  if (status === "alive" || status === "suspect") return yield* failed(`the cluster still sees ${name} as ${status}`)
+  // Nodes count the copies within two seconds of a membership change.
+  const lost = target === undefined ? 0 : yield* Effect.delay(countLost(found), "3 seconds")
+  if (lost > 0) return yield* failed(`the code of ${lost} function versions is on no other node (see \`shoal doctor\`)`)
+  if (status === "left") return
+  yield* cluster.authorized(AdminClient.perform(cluster.url, "POST /system/forget", { payload: { name } }))
+})
+
+export const remove = Effect.fn("MachineRemove.remove")(
+  function*(flags: Flags) {
+    const { dryRun, name } = flags
+    const connect = yield* Tunnel.pool
+    const found = yield* Cluster.step(flags, "inspect the cluster", inspect(flags, connect))
+    const { context, destination, member, members, others, target } = found
+    const summary = { name, destination, context: context.name, uninstalled: target !== undefined }
+    if (dryRun) {
+      const action = target === undefined ? "forget" : "hand over the data of, and uninstall,"
+      return yield* Inspect.report(flags, { dryRun, ...summary }, `would ${action} ${name}; nothing was changed`)
+    }
+    if (target?.own.node !== undefined && target.own.entry !== undefined) {
+      const script = Scripts.uninstall([target.own.node.path, target.own.entry])
+      yield* Cluster.step(flags, "hand over the data and leave", Ssh.run(target.link, script))
+    }
+    yield* Cluster.step(flags, "confirm with the other members", Cluster.eventually(confirm(name, found)))
+    const seeds = { add: [], remove: member === undefined ? [] : [member.address] }
+    for (const { link, node } of yield* Cluster.reach(others, members, connect)) {
+      yield* Ssh.run(link, Scripts.changeSeeds(node, seeds))
+    }
+    const kept = target && (yield* Cluster.step(flags, "delete Shoal", Ssh.run(target.link, Scripts.clear)))
+    const dataDir = String(kept ?? "").trim() || undefined
+    yield* Contexts.saveMachines(context, (saved) => saved.filter((each) => each.name !== name))
+    const note = dataDir === undefined ? "" : `; its old data, which includes the cluster key, is in ${dataDir} there`
+    yield* Inspect.report(
+      flags,
+      { ...summary, dataDir },
+      `${target === undefined ? "forgot" : "removed"} ${name}${note}`
+    )
+  },
+  Effect.scoped,
+  Effect.provide(NodeCipher.layer)
+)

@@ -1,0 +1,172 @@
+/** Decides the settings and the Node.js build of a machine that is being added. PURE. */
+import * as Equal from "effect/Equal"
+import * as Result from "effect/Result"
+import * as Struct from "effect/Struct"
+import * as Endpoint from "../../config/Endpoint.ts"
+import * as NodeSettings from "../../config/NodeSettings.ts"
+import { CommandError, usage, type UsageError } from "../Failure.ts"
+import * as ServicePlan from "../ServicePlan.ts"
+import { root } from "./Scripts.ts"
+import { isNewer, type Survey } from "./Survey.ts"
+
+type Values = NodeSettings.File["values"]
+
+export interface Member {
+  readonly id: string
+  readonly address: string
+  readonly status: string
+}
+
+export interface Input {
+  readonly destination: string
+  /** The user's flags, variables and configuration file. */
+  readonly given: Pick<NodeSettings.Input, "flags" | "env" | "file" | "textOf" | "addressOn">
+  readonly own: Survey
+  /** A running member, unless the machine creates the cluster. It may be the machine itself. */
+  readonly peer: Survey | undefined
+  readonly members: ReadonlyArray<Member>
+}
+
+export interface Plan {
+  readonly values: Values
+  readonly config: NodeSettings.UpConfig
+  /** The gossip address that other members use. */
+  readonly address: string
+  /** Whether the node must restart to use the settings. */
+  readonly isChanged: boolean
+}
+
+const defaults: Values = { public: ":80", "public-tls": ":443", isolation: "required" }
+const perMachine = ["name", "bind", "advertise", "join", "rpc", "data", "tag", "grant", "members-file"] as const
+const maxSeeds = 8
+
+const isAny = (host: string): boolean => /^(?:0\.0\.0\.0|[0:]*|\*)$/.test(host)
+const portOf = (address: Values[string] | undefined): string | undefined => /:\d+$/.exec(String(address))?.[0]
+
+/** Keeps the ports of a member's listeners, but not the addresses that only that member has. */
+const shared = (settings: Values): Values => {
+  const values = { ...Struct.omit(settings, perMachine) }
+  for (const [name, fallback] of [["http", "127.0.0.1"], ["public", ""], ["public-tls", ""]] as const) {
+    const [, host, port] = /^\[?(.*?)\]?(:\d+)$/.exec(String(values[name])) ?? []
+    if (host !== undefined && !isAny(host) && !Endpoint.isLoopback(host)) values[name] = `${fallback}${port}`
+  }
+  return values
+}
+
+const isPrivate = (address: string): boolean =>
+  /^(?:10\.|192\.168\.|172\.(?:1[6-9]|2\d|3[01])\.|100\.(?:6[4-9]|[7-9]\d|1[01]\d|12[0-7])\.|f[cd])/.test(address)
+
+/** Prefers the route to the cluster, and then a private network. Container bridges are local to the machine, and so is
+ * a private address that some providers add to the public interface. */
+const chooseHost = ({ addresses, source }: Survey): string | undefined => {
+  const usable = addresses.filter(({ device }) => !/^(?:lo$|docker|br-|virbr|podman|cni|lx[cd]br)/.test(device))
+  const ipv4 = usable.filter(({ address }) => Endpoint.isIPv4(address))
+  const isInternal = (device: string) => ipv4.every((each) => each.device !== device || isPrivate(each.address))
+  return source ?? (ipv4.find(({ device }) => isInternal(device)) ?? ipv4[0] ?? usable[0])?.address
+}
+
+const chooseName = (hostname: string, isTaken: (name: string) => boolean): string => {
+  const base = /[A-Za-z0-9][\w-]{0,56}/.exec(hostname)?.[0] ?? "node"
+  let name = base
+  for (let count = 2; isTaken(name); count++) name = `${base}-${count}`
+  return name
+}
+
+/** The settings to which the user's are added: a node's own, or else the cluster's. */
+const baseOf = ({ given, members, own, peer }: Input): Values => {
+  if (own.keys.length > 0) {
+    const isMoved = NodeSettings.isGiven(given, "bind") && portOf(own.settings["bind"]) !== undefined
+    return isMoved ? Struct.omit(own.settings, ["rpc", "data"]) : own.settings
+  }
+  const host = chooseHost(own)
+  const port = Number(portOf(peer?.settings["bind"])?.slice(1) ?? 7946)
+  const bind = host === undefined ? undefined : Endpoint.format({ host, port })
+  const others = members.filter(({ address, status }) => status !== "left" && address !== bind)
+  return {
+    ...peer === undefined ? defaults : shared(peer.settings),
+    name: chooseName(own.hostname, (name) => others.some(({ id }) => id === name)),
+    ...bind === undefined ? {} : { bind }
+  }
+}
+
+/** Resolves the settings. `none` turns off a public listener. */
+const resolve = ({ given, own }: Input, base: Values) => {
+  const file = { path: given.file?.path ?? "the machine's settings", values: { ...base, ...given.file?.values } }
+  const input = { ...given, file, hostname: own.hostname, home: "/", version: "0" }
+  const off = (["public", "publicTls"] as const).filter((key) => given.flags[key] === "none")
+  const values = Struct.omit(file.values, off.map((key) => key === "public" ? key : "public-tls"))
+  const flags = Struct.omit(given.flags, off)
+  return Result.flatMap(
+    ServicePlan.make({ ...input, flags, file: { ...file, values } }, []),
+    // The plan's own configuration lacks the ports that it assigned.
+    ({ values }) => ServicePlan.make({ ...input, flags: {}, env: {}, file: { ...file, values } }, [])
+  )
+}
+
+const findConflict = ({ destination, members, own }: Input, { address, config }: Omit<Plan, "isChanged">) => {
+  const twin = members.find((each) => each.id === config.name && each.address !== address && each.status !== "left")
+  if (twin !== undefined && own.keys.length === 0) {
+    return usage(`--name: the member at ${twin.address} is already named ${twin.id}`)
+  }
+  const ours = own.entry === undefined ? [] : [":8080", ...Object.values(own.settings).map(portOf)]
+  for (const wanted of [config.public, config.publicTls, config.http, config.bind, config.rpc, config.data]) {
+    const user = own.listening.find(({ host, port }) =>
+      port === wanted?.port && !ours.includes(`:${port}`) && (isAny(host) || isAny(wanted.host) || host === wanted.host)
+    )
+    if (user === undefined) continue
+    return new CommandError({
+      reason: "port-in-use",
+      message: `port ${user.port} on ${destination} is in use by ${user.owner}`,
+      remedy: "Stop that program, or choose other ports with --public, --public-tls, --http or --bind."
+    })
+  }
+  return undefined
+}
+
+export const make = (input: Input): Result.Result<Plan, CommandError | UsageError> =>
+  Result.gen(function*() {
+    const { destination, members, own, peer } = input
+    if (peer !== undefined && own.keys.length > 0 && !own.keys.some((key) => peer.keys.includes(key))) {
+      return yield* Result.fail(
+        new CommandError({
+          reason: "other-cluster",
+          message: `${destination} belongs to another cluster, or has missed a key rotation; nothing was changed`,
+          remedy: "Run `shoal machine remove` with the login of its cluster, or log in to that cluster by passing " +
+            "--context with a new name."
+        })
+      )
+    }
+    const { config, values } = yield* Result.mapError(resolve(input, baseOf(input)), usage)
+    if (values["bind"] === undefined && own.keys.length === 0) {
+      return yield* Result.fail(usage(`--bind: \`ip address\` shows no address on ${destination}; specify one`))
+    }
+    const address = Endpoint.format(config.advertise ?? config.bind)
+    const conflict = findConflict(input, { values, config, address })
+    if (conflict !== undefined) return yield* Result.fail(conflict)
+    const seeds = members.filter((each) => each.status === "alive" && each.address !== address).slice(0, maxSeeds)
+    const join = [...new Set([...config.join, ...seeds.map((each) => each.address)])].slice(-64)
+    const isChanged = !Equal.equals(values, own.settings)
+    return { values: join.length === 0 ? values : { ...values, join }, config, address, isChanged }
+  })
+
+export const isSupportedNode = (version: string): boolean => !isNewer("22.19.0", version) && !version.startsWith("23.")
+
+export const nodeFolder = (version: string): string => `${root}/node/v${version}`
+
+/** Chooses a machine's Node.js. Unless the user names a version, a private build only moves forward within its major
+ * version, because deployed native add-ons are built for one. `local` is the version that runs the CLI. */
+export const chooseNode = (
+  { own, peer }: Pick<Input, "own" | "peer">,
+  { local, wanted }: { readonly local: string; readonly wanted: string | undefined }
+): { readonly path: string; readonly version: string } => {
+  const { node } = own
+  const isSystem = node !== undefined && /^\/(?:usr|opt)\//.test(node.path) && !node.path.startsWith(`${root}/`)
+  if (wanted === undefined && isSystem && isSupportedNode(node.version)) return node
+  const base = [node, peer?.node].find((each) => each !== undefined && isSupportedNode(each.version))?.version ?? local
+  const version = wanted ?? (parseInt(base) === parseInt(local) && isNewer(local, base) ? local : base)
+  return { path: `${nodeFolder(version)}/bin/node`, version }
+}
+
+/** The address at which a program on the machine reaches the node's HTTP listener. */
+export const httpOf = ({ http }: NodeSettings.UpConfig): string =>
+  Endpoint.format(isAny(http.host) ? { ...http, host: "127.0.0.1" } : http)
