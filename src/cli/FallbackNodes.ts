@@ -13,13 +13,13 @@ const Addresses = Schema.Array(Schema.Struct({
   metadata: Schema.NullOr(pick(Schemas.Member.fields.metadata.members[0], "http"))
 }))
 
-/** A tunnel fails over by itself, and the nodes' addresses mean nothing on this side of it. */
+/** The nodes' addresses mean nothing on this side of a tunnel. Instead, each new connection to it reaches a ready node. */
 const isTunneled = Effect.map(Effect.serviceOption(Session), Option.exists(({ tunnel }) => tunnel !== undefined))
 
 /** Lists the URLs of the other live nodes known to `server`. */
 export const discover = (server: URL) =>
   Effect.gen(function*() {
-    if (yield* isTunneled) return []
+    if (yield* isTunneled) return [server]
     const members = yield* AdminClient.call(server, "GET /system/members", { reads: Addresses, timeout: "2 seconds" })
     return members.flatMap(({ metadata, status }) => {
       const address = `${server.protocol}//${metadata?.http ?? ""}`
@@ -31,10 +31,11 @@ export const discover = (server: URL) =>
 export const findReady = (servers: ReadonlyArray<URL>): Effect.Effect<Option.Option<URL>> =>
   Effect.findFirst(servers, isReady)
 
+/** Closes its connection, which may be an old one to a node that is leaving. */
+const readiness = { method: "GET", path: "/readyz", headers: { connection: "close" } } as const
+
 const isReady = (server: URL) =>
   isTunneled.pipe(
-    Effect.flatMap((isSlow) =>
-      Client.call(server, { method: "GET", path: "/readyz" }, isSlow ? "1 minute" : "2 seconds")
-    ),
+    Effect.flatMap((isSlow) => Client.call(server, readiness, isSlow ? "1 minute" : "2 seconds")),
     Effect.match({ onFailure: () => false, onSuccess: ({ status }) => status === 200 })
   )

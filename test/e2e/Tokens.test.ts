@@ -99,6 +99,8 @@ describe("access tokens", { concurrent: false }, () => {
     assert.strictEqual(await call(tokens.deploy, "/function/bank"), 200)
     assert.strictEqual(await call(tokens.ci, "/function/shop/../bank"), 403)
     assert.strictEqual(await call(tokens.read, "/function/shop"), 403)
+    assert.strictEqual(await call(tokens.ci, "/async-function/bank"), 403)
+    assert.strictEqual(await call(tokens.ci, "/function/../async-function/bank"), 403)
   })
 
   it("cannot reach the jobs of a function that they do not cover", async () => {

@@ -66,6 +66,16 @@ const findPeer = Effect.fnUntraced(function*(context: Contexts.Context, destinat
   return { link, members, survey: yield* Cluster.survey(link), host: Result.getOrUndefined(address)?.host }
 })
 
+const chooseKeys = Effect.fnUntraced(
+  function*(given: ReadonlyArray<ClusterKey.Secret>, current: ReadonlyArray<string>) {
+    const keys = given.map(ClusterKey.format)
+    if (current.length === 0) return keys.length > 0 ? keys : [yield* KeyToken.generate(32)]
+    return keys.length === 0 || keys.some((key) => current.includes(key))
+      ? current
+      : yield* usage("the given key is not one of the cluster's; omit it, because machines inherit the current keys")
+  }
+)
+
 /** Looks at the machine and the cluster, and decides what to do. Changes nothing. */
 const inspect = Effect.fnUntraced(function*(flags: Flags, connect: Tunnel.Connect) {
   const { destination } = flags
@@ -94,16 +104,18 @@ const inspect = Effect.fnUntraced(function*(flags: Flags, connect: Tunnel.Connec
   )
   const addressOn = (place: string) => Interfaces.find(place, interfaces)
   const given = { flags, env, file, addressOn, textOf: TextFile.readSync }
-  const input = { destination, given, own, peer: peer?.survey, members: peer?.members ?? [] }
+  // A machine that is only stopped has left, but keeps its name.
+  const stopped = login.context?.machines?.filter((each) => each.destination !== destination) ?? []
+  const members = (peer?.members ?? []).map((each) =>
+    each.status === "left" && stopped.some(({ name }) => name === each.id) ? { ...each, status: "dead" } : each
+  )
+  const input = { destination, given, own, peer: peer?.survey, members }
   const plan = yield* Effect.fromResult(MachinePlan.make(input))
   const node = MachinePlan.chooseNode(input, { local: process.versions.node, wanted })
   if (!MachinePlan.isSupportedNode(node.version)) {
     return yield* usage(`--node-version: required, because nodes cannot use this computer's Node.js ${node.version}`)
   }
-  const existing = peer?.survey.keys ?? own.keys
-  const supplied = existing.length > 0 ? [] : yield* KeyOption.read(flags, env, file?.values)
-  const keys = [...existing, ...supplied.map(ClusterKey.format)]
-  if (keys.length === 0) keys.push(yield* KeyToken.generate(32))
+  const keys = yield* chooseKeys(yield* KeyOption.read(flags, env, file?.values), peer?.survey.keys ?? own.keys)
   return { flags, connect, login, link, peer, own, plan, node, keys }
 })
 type Found = Effect.Success<ReturnType<typeof inspect>>

@@ -43,6 +43,8 @@ const inspect = Effect.fnUntraced(function*({ force, name, ...flags }: Flags, co
   if (others.length === 0) return yield* refusal
   const cluster = yield* Cluster.open(context, others, connect)
   const members = yield* Cluster.eventually(cluster.members)
+  const { link: peerLink, machine: { http } } = cluster.route()
+  if (!(yield* Ssh.isReady(peerLink, http))) return yield* refusal
   const member = members.find(({ id }) => id === name)
   const found = { context, others, cluster, members, member, destination: machine.destination }
   if (force && member?.status !== "alive") return { ...found, target: undefined }
@@ -50,12 +52,19 @@ const inspect = Effect.fnUntraced(function*({ force, name, ...flags }: Flags, co
     const advice = "If the machine is gone for good, pass --force once the cluster has noticed."
     return new CommandError({ reason, message, remedy: `${remedy} ${advice}` })
   })
-  const [own, peer] = [yield* Cluster.survey(link), yield* Cluster.survey(cluster.route().link)]
+  const [own, peer] = [yield* Cluster.survey(link), yield* Cluster.survey(peerLink)]
   if (own.keys.length > 0 && !own.keys.some((key) => peer.keys.includes(key))) {
     return yield* new CommandError({
       reason: "other-cluster",
       message: `${machine.destination} now belongs to another cluster; nothing was changed`,
       remedy: "Pass --force to forget the machine without touching it."
+    })
+  }
+  if (own.isSettled && member?.status !== "alive") {
+    return yield* new CommandError({
+      reason: "not-removed",
+      message: `${name} is running but cut off from the cluster, so it cannot hand over its data; nothing was changed`,
+      remedy: "Restore the network first, or pass --force to forget the machine without touching it."
     })
   }
   return { ...found, target: { link, own } }

@@ -131,8 +131,8 @@ export const make = (input: Input): Result.Result<Plan, CommandError | UsageErro
         new CommandError({
           reason: "other-cluster",
           message: `${destination} belongs to another cluster, or has missed a key rotation; nothing was changed`,
-          remedy: "Run `shoal machine remove` with the login of its cluster, or log in to that cluster by passing " +
-            "--context with a new name."
+          remedy: "Remove it with the login of that cluster, or run `sudo shoal service uninstall` there and move " +
+            "/var/lib/shoal away. To log in to that cluster instead, pass --context with a new name."
         })
       )
     }

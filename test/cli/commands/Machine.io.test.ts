@@ -1,0 +1,280 @@
+import * as Effect from "effect/Effect"
+import { execFileSync } from "node:child_process"
+import { hash } from "node:crypto"
+import * as Fs from "node:fs"
+import * as Net from "node:net"
+import { tmpdir } from "node:os"
+import * as Path from "node:path"
+import { afterEach, beforeEach, describe, expect, it, vi } from "vitest"
+import * as Inspect from "../../../src/cli/commands/Inspect.ts"
+import { add } from "../../../src/cli/commands/MachineAdd.ts"
+import { remove } from "../../../src/cli/commands/MachineRemove.ts"
+import * as Connection from "../../../src/cli/Connection.ts"
+import { toJson } from "../../../src/cli/Failure.ts"
+import * as KeyToken from "../../../src/cli/KeyToken.ts"
+import { Session } from "../../../src/cli/Session.ts"
+import * as ClusterKey from "../../../src/membership/ClusterKey.ts"
+import { answering } from "../fixtures/Answering.ts"
+import * as Sessions from "../fixtures/Sessions.ts"
+import * as FakeMachines from "../machine/FakeMachines.ts"
+
+const { key, running, survey } = FakeMachines
+const token = `shoal_${"t".repeat(43)}`
+const archive = `node-${process.version}-linux-x64.tar.gz`
+const sums = `${hash("sha256", "node")}  ${archive}\n`
+const member = (id: string, address: string, release = "0.4.0") => ({
+  id,
+  address,
+  release,
+  status: "alive",
+  metadata: null,
+  incarnation: 0,
+  startedAt: 0
+})
+
+let folder = ""
+let machine: ReturnType<typeof FakeMachines.install>
+let served: Record<string, unknown> = {}
+const node = answering(({ url }) => {
+  const body = served[url]
+  return { status: body === undefined ? 404 : 200, body: typeof body === "function" ? body() : body ?? {} }
+})
+const port = () => new URL(node.url).port
+const put = (path: string, text: string | Uint8Array) => {
+  Fs.mkdirSync(Path.dirname(Path.join(folder, path)), { recursive: true })
+  Fs.writeFileSync(Path.join(folder, path), text)
+}
+const release = (path: string, version: string) => {
+  put(`${path}/package.json`, JSON.stringify({ version, bin: { shoal: "./cli/shoal.js" } }))
+  for (const name of ["shoal", "main"]) put(`${path}/cli/${name}.js`, "")
+}
+const saved = () => JSON.parse(Fs.readFileSync(Path.join(folder, "shoal/contexts.json"), "utf8")).contexts[0]
+const logIn = (...names: Array<string>) => {
+  const machines = names.map((name) => ({ name, destination: `root@${name}`, http: "127.0.0.1:8080" }))
+  const contexts = [{ name: "default", server: `ssh://root@${names[0]}`, token, machines }]
+  put("shoal/contexts.json", JSON.stringify({ current: "default", contexts }))
+}
+
+beforeEach(() => {
+  folder = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-machines-"))
+  machine = FakeMachines.install(folder)
+  vi.stubEnv("PATH", `${folder}/bin:${process.env.PATH}`)
+  release("cli", "0.4.0")
+  served = {
+    "/readyz": {},
+    "/system/members": [member("web", "10.0.0.1:7946")],
+    [`/${process.version}/SHASUMS256.txt`]: sums,
+    [`/${process.version}/${archive}`]: "node"
+  }
+})
+afterEach(() => {
+  vi.unstubAllEnvs()
+  Fs.rmSync(folder, { recursive: true })
+})
+
+/** Runs a command, and returns its JSON output or error along with stderr. */
+const run = async (command: Effect.Effect<void, Parameters<typeof toJson>[0], Session>) => {
+  const { printed, session } = Sessions.make()
+  const env = { XDG_CONFIG_HOME: folder, SHOAL_NODE_MIRROR: node.url }
+  const entry = Path.join(folder, "cli/cli/main.js")
+  const result = await Effect.runPromise(command.pipe(
+    Effect.match({ onFailure: toJson, onSuccess: () => JSON.parse(printed.stdout) }),
+    Effect.provideService(Session, { ...session, version: "0.4.0", entry, env })
+  ))
+  return { ...result, stderr: printed.stderr }
+}
+const shared = { context: undefined, dryRun: false, json: true }
+const unset = { config: undefined, key: undefined, keyFile: undefined }
+const source = { nodeVersion: undefined, nodeMirror: undefined, nodeArchive: undefined }
+const adding = (destination: string, flags = {}) => run(add({ ...shared, ...unset, ...source, destination, ...flags }))
+const removing = (name: string, flags = {}) => run(remove({ ...shared, name, force: false, ...flags }))
+
+const first = {
+  name: "web",
+  bind: "10.0.0.1:7946",
+  rpc: "10.0.0.1:7947",
+  data: "10.0.0.1:7948",
+  public: ":80",
+  "public-tls": ":443",
+  isolation: "required"
+}
+const fresh = (files = {}, facts = {}) => machine("root@new", { survey: survey(facts), token, port: port(), ...files })
+const existing = (name: string, facts: Record<string, string | Uint8Array> = running({ ...first, name })) =>
+  machine(`root@${name}`, { survey: survey(facts), port: port() })
+
+describe("shoal machine add", { concurrent: false }, () => {
+  it("creates a cluster, keeps secrets out of arguments, and changes nothing the second time", async () => {
+    const own = fresh({ "install.survey": survey(running(first)) })
+    expect(await adding("root@new", { dryRun: true })).toMatchObject({ dryRun: true, created: true })
+    expect([own.changes(), Fs.existsSync(Path.join(folder, "shoal"))]).toEqual([[], false])
+    const { keyFile, ...result } = await adding("root@new")
+    expect(result).toMatchObject({ name: "web", address: "10.0.0.1:7946", created: true, members: 1 })
+    expect(own.changes()).toEqual(["packages", "unpack", "unpack", "install", "token"])
+    const secret = Fs.readFileSync(keyFile, "utf8").trim()
+    expect(Fs.statSync(keyFile).mode & 0o777).toBe(0o600)
+    expect(own.read("install.script")).toContain(secret)
+    for (const text of [secret, token]) expect(Fs.readFileSync(`${folder}/arguments`, "utf8")).not.toContain(text)
+    expect(saved()).toMatchObject({ server: "ssh://root@new", token, machines: [{ name: "web" }] })
+    expect(await adding("root@new")).toMatchObject({ changed: false, steps: [] })
+    expect(own.changes()).toEqual([])
+  })
+
+  it("gives a later machine the cluster's current keys and release", async () => {
+    logIn("web")
+    const primary = await Effect.runPromise(
+      Effect.flatMap(Effect.fromResult(ClusterKey.parse(key(2))), KeyToken.fingerprint)
+    )
+    const upgraded = JSON.stringify({ version: "0.5.0", entry: "/var/lib/shoal/programs/0.5.0-ab/cli/shoal.js" })
+    release("next", "0.5.0")
+    const web = existing("web", { ...running(first, { keys: [key(1), key(2)], primary }), served: upgraded })
+    web.write({ pack: execFileSync("tar", ["-czf", "-", "-C", `${folder}/next`, "."]) })
+    const own = fresh({}, { route: "10.0.0.1 dev eth1 src 10.0.0.2 uid 0" })
+    served["/system/members"] = () => [
+      member("web", "10.0.0.1:7946", "0.5.0"),
+      ...Fs.existsSync(own.path("install.script")) ? [member("web-2", "10.0.0.2:7946", "0.5.0")] : []
+    ]
+    expect(await adding("root@new")).toMatchObject({ name: "web-2", release: "0.5.0", members: 2 })
+    expect(web.read("pack.script")).toContain("/var/lib/shoal/programs/0.5.0-ab'")
+    expect(own.read("install.script")).toContain(`'${key(2)}\n${key(1)}'`)
+    expect(own.read("install.script")).toContain("/opt/shoal/releases/0.5.0/cli/main.js")
+    expect(web.read("seeds.script")).toContain(`"add":["10.0.0.2:7946"]`)
+  })
+
+  it.each(["a; reboot", "-oProxyCommand=x", "$(id)@a", "a`id`", "a b", "root@-a", "", "a\nb", "a:22"])(
+    "rejects the destination %j without running ssh",
+    async (destination) => {
+      expect(await adding(destination)).toMatchObject({ reason: "usage" })
+      expect(Fs.existsSync(`${folder}/arguments`)).toBe(false)
+    }
+  )
+
+  const nginx = `LISTEN 0      511    0.0.0.0:80   0.0.0.0:*    users:(("nginx",pid=7,fd=6))`
+  it.each([
+    ["unreachable", "timed out", { "connect.fail": "255\nssh: connect to host new port 22: Connection timed out" }, {}],
+    ["host-key", "ssh-keygen -R", {
+      "connect.fail": "255\n@ WARNING: REMOTE HOST IDENTIFICATION HAS CHANGED! @\nHost key verification failed."
+    }, {}],
+    ["ssh-denied", "publickey", { "connect.fail": "255\nroot@new: Permission denied (publickey)." }, {}],
+    ["not-root", "without a password", { "survey.fail": "1\nsudo: a password is required" }, {}],
+    ["not-root", "as root", { "survey.fail": "127\nbash: line 1: sudo: command not found" }, {}],
+    ["unsupported-machine", "Darwin", {}, { system: "Darwin arm64" }],
+    ["unsupported-machine", "armv7l", {}, { system: "Linux armv7l" }],
+    ["unsupported-machine", "no systemd", {}, { systemd: "" }],
+    ["port-in-use", "port 80 on root@new is in use by nginx", {}, { listening: nginx }]
+  ])("fails with %s and mentions %s", async (reason, text, files, facts) => {
+    const own = fresh(files, facts)
+    const error = await adding("root@new")
+    expect([error.reason, own.changes()]).toEqual([reason, []])
+    expect(error.message + error.remedy).toContain(text)
+  })
+
+  it("installs nothing from a mirror or an archive with a wrong checksum", async () => {
+    const own = fresh()
+    served[`/${process.version}/${archive}`] = "other"
+    expect(await adding("root@new")).toMatchObject({ reason: "bad-checksum" })
+    put(archive, "other")
+    put("SHASUMS256.txt", Buffer.from(`\uFEFF${sums.replace("\n", "\r\n")}`, "utf16le"))
+    const flags = { nodeArchive: Path.join(folder, archive) }
+    expect([(await adding("root@new", flags)).reason, own.changes()]).toEqual(["bad-checksum", []])
+    put(archive, "node")
+    expect(await adding("root@new", flags)).toMatchObject({ created: true })
+  })
+
+  it("leaves a member of another cluster alone", async () => {
+    logIn("web")
+    existing("web")
+    const own = fresh({}, running(first, { keys: [key(9)] }))
+    expect([(await adding("root@new")).reason, own.changes()]).toEqual(["other-cluster", []])
+  })
+
+  it("finishes the work after a dropped connection, with the key that the node already has", async () => {
+    const own = fresh({ "install.fail": "255\nclient_loop: send disconnect: Broken pipe" })
+    expect(await adding("root@new")).toMatchObject({ reason: "unreachable", retryable: true })
+    Fs.rmSync(own.path("install.fail"))
+    own.write({ log: "", survey: survey({ ...running(first), files: "/etc/shoal/pending.json /usr/local/bin/shoal" }) })
+    const { keyFile } = await adding("root@new")
+    expect([own.changes(), Fs.readFileSync(keyFile, "utf8")]).toEqual([["packages", "install", "token"], `${key(1)}\n`])
+  })
+
+  it("names the blocked ports before it starts the node", async () => {
+    const servers = await Promise.all([0, 1, 2, 3].map(() =>
+      new Promise<Net.Server>((done) => {
+        const server = Net.createServer((socket) => socket.destroy()).listen(0, "127.0.0.1", () => done(server))
+      })
+    ))
+    const [peer, bind, rpc, data] = servers.map((server) => `127.0.0.1:${(server.address() as Net.AddressInfo).port}`)
+    await using _ = servers[0]!
+    for (const server of servers.slice(1)) server.close()
+    logIn("web")
+    existing("web").write({ "real-ports": "" })
+    served["/system/members"] = [member("web", peer!)]
+    const own = fresh({ "real-ports": "" })
+    const { message, reason } = await adding("root@new", { name: "new", bind, rpc, data })
+    expect([reason, ...message.split("\n").slice(1)])
+      .toEqual(["ports-blocked", `UDP ${peer!.split(":")[1]} from new to web (127.0.0.1)`])
+    expect(own.changes()).not.toContain("install")
+  })
+})
+
+describe("a login over SSH", { concurrent: false }, () => {
+  const flags = { ...unset, server: undefined, json: true }
+  const members = () => run(Connection.provide(flags, Inspect.members({ ...flags, name: [], status: [], tag: [] })))
+
+  it("moves on from a machine that is down, and tries it last from then on", async () => {
+    logIn("a", "b")
+    existing("a").write({ "connect.fail": "255\nNo route to host" })
+    existing("b")
+    expect(await members()).toMatchObject({ 0: { id: "web" }, stderr: expect.stringContaining("root@a") })
+    expect(await members()).toMatchObject({ 0: { id: "web" }, stderr: "" })
+  })
+
+  it("still works after 0.3.0 has dropped the list of machines", async () => {
+    put(
+      "shoal/contexts.json",
+      JSON.stringify({ current: "c", contexts: [{ name: "c", server: "ssh://root@a", token }] })
+    )
+    existing("a")
+    expect(await members()).toMatchObject({ 0: { id: "web" } })
+  })
+})
+
+describe("shoal machine remove", { concurrent: false }, () => {
+  it("refuses the last machine, even with --force", async () => {
+    logIn("web")
+    const web = existing("web")
+    expect([(await removing("web", { force: true })).reason, web.changes()]).toEqual(["last-machine", []])
+  })
+
+  it("does not stop a node if no other machine responds", async () => {
+    logIn("a", "b")
+    const a = existing("a")
+    existing("b").write({ "connect.fail": "255\nNo route to host" })
+    expect([(await removing("a")).reason, a.changes()]).toEqual(["unreachable", []])
+  })
+
+  it("does not stop a node that the others cannot reach, or whose successor is not ready", async () => {
+    logIn("a", "b")
+    const a = existing("a")
+    existing("b")
+    served["/system/members"] = [{ ...member("a", "10.0.0.1:7946"), status: "dead" }, member("b", "10.0.0.2:7946")]
+    expect(await removing("a")).toMatchObject({ reason: "not-removed" })
+    served["/readyz"] = undefined
+    expect([(await removing("a")).reason, a.changes()]).toEqual(["last-machine", []])
+  })
+
+  it("forgets an unreachable machine only with --force", async () => {
+    logIn("a", "b")
+    existing("a").write({ "connect.fail": "255\nNo route to host" })
+    const b = existing("b")
+    const forget = vi.fn(() => ({}))
+    served["/system/forget"] = forget
+    served["/system/members"] = [{ ...member("a", "10.0.0.1:7946"), status: "dead" }, member("b", "10.0.0.2:7946")]
+    expect(await removing("a")).toMatchObject({ reason: "unreachable", remedy: expect.stringContaining("--force") })
+    expect(await removing("a", { force: true, dryRun: true })).toMatchObject({ dryRun: true })
+    expect(forget).not.toHaveBeenCalled()
+    expect(await removing("a", { force: true })).toMatchObject({ uninstalled: false })
+    expect(forget).toHaveBeenCalledOnce()
+    expect(b.read("seeds.script")).toContain(`"remove":["10.0.0.1:7946"]`)
+    expect(saved()).toMatchObject({ server: "ssh://root@b", machines: [{ name: "b" }] })
+  })
+})
