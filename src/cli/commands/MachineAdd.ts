@@ -38,7 +38,7 @@ interface Flags extends Omit<UpFlags, "dieWithParent">, Cluster.Flags, Archives.
 /** Returns the Node.js version that the user asked for, if any. */
 const checkFlags = Effect.fnUntraced(function*({ destination, nodeArchive, nodeVersion }: Flags) {
   if (!SshText.isDestination(destination)) {
-    return yield* usage(`${JSON.stringify(destination)} is not USER@HOST, an SSH alias or ssh://USER@HOST:PORT`)
+    return yield* usage(`"${destination}" is not USER@HOST, an SSH alias or ssh://USER@HOST:PORT`)
   }
   const archived = /^node-v(.+)-linux-\w+\.tar\.gz$/.exec(Path.basename(nodeArchive ?? ""))?.[1]
   if (nodeArchive !== undefined && archived === undefined) {

@@ -22,7 +22,7 @@ interface Flags extends Cluster.Flags {
 export const list = Effect.fn("MachineRemove.list")(function*(flags: Omit<Cluster.Flags, "dryRun">) {
   const { context } = yield* Cluster.findLogin(flags)
   const machines = context === undefined ? [] : Contexts.machinesOf(context)
-  const rows = machines.map(({ destination, name }) => [name, destination]).sort()
+  const rows = machines.toSorted((a, b) => a.name.localeCompare(b.name)).map((each) => [each.name, each.destination])
   const table = Table.render(["MACHINE", "DESTINATION"], rows, Inspect.style(yield* Session))
   yield* Inspect.report(flags, machines, rows.length > 0 ? table : "no machines; run `shoal machine add USER@HOST`")
 })

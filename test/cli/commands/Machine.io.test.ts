@@ -202,16 +202,18 @@ describe("shoal machine add", { concurrent: false }, () => {
         const server = Net.createServer((socket) => socket.destroy()).listen(0, "127.0.0.1", () => done(server))
       })
     ))
-    const [peer, bind, rpc, data] = servers.map((server) => `127.0.0.1:${(server.address() as Net.AddressInfo).port}`)
-    await using _ = servers[0]!
+    const [peer = "", bind, rpc, data] = servers.map((server) =>
+      `127.0.0.1:${(server.address() as Net.AddressInfo).port}`
+    )
+    await using _ = servers[0]
     for (const server of servers.slice(1)) server.close()
     logIn("web")
     existing("web").write({ "real-ports": "" })
-    served["/system/members"] = [member("web", peer!)]
+    served["/system/members"] = [member("web", peer)]
     const own = fresh({ "real-ports": "" })
     const { message, reason } = await adding("root@new", { name: "new", bind, rpc, data })
     expect([reason, ...message.split("\n").slice(1)])
-      .toEqual(["ports-blocked", `UDP ${peer!.split(":")[1]} from new to web (127.0.0.1)`])
+      .toEqual(["ports-blocked", `UDP ${peer.split(":")[1]} from new to web (127.0.0.1)`])
     expect(own.changes()).not.toContain("install")
   })
 })
