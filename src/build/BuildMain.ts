@@ -108,6 +108,8 @@ const bundleWithEffect = (
   vendor: Vendor.Vendor
 ): Promise<void> => {
   const { external, plugins } = carried(folder)
+  // Effect's spans name the functions in a stack trace, but the gateway has none.
+  const keepNames = { class: true, function: library === undefined }
   return bundle(entries, {
     external: (id) => external(id) || isPeer(id),
     // Only the ES module builds of dependencies can be tree-shaken.
@@ -115,13 +117,11 @@ const bundleWithEffect = (
     treeshake: { moduleSideEffects: (id, isExternal) => (isExternal ? isPeer(id) : isAsn1(id)) ? false : undefined },
     plugins: [...plugins, portableRequire, lineBreaks, vendor.record(inSource(startup))]
   }, {
-    chunkFileNames: ({ facadeModuleId, moduleIds }) =>
-      `${folder}/${/\w+/.exec(Path.basename(facadeModuleId ?? moduleIds.at(-1) ?? ""))?.[0] ?? "shared"}-[hash].js`,
+    chunkFileNames: `${folder}/chunk-[hash].js`,
     codeSplitting: { groups: Chunks.groups(inSource(startup), library) },
-    // Function names are kept for stack traces.
     minify: {
-      compress: { keepNames: { function: true, class: true } },
-      mangle: { keepNames: true }
+      compress: { keepNames },
+      mangle: { keepNames }
     },
     // Editors read JSDoc from the declaration files, and only the library is bundled again.
     comments: { jsdoc: false, legal: true, annotation: library !== undefined }

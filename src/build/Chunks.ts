@@ -132,10 +132,7 @@ export const rename = (dist: string): void => {
   const chunks = new Map(files.filter(({ name }) => hashed.test(name)).map(({ code, name }) => [name, code]))
   const hash = Crypto.hash("sha256", [...chunks.keys()].join(), "hex").slice(0, 8)
   const names = new Map(
-    bySimilarity(chunks).map((name, index) => [
-      name,
-      `${String(index).padStart(3, "0")}-${name.replace(hashed, `-${hash}.js`)}`
-    ])
+    bySimilarity(chunks).map((name, index) => [name, `${String(index).padStart(3, "0")}-${hash}.js`])
   )
   const renamed = (name: string): string => names.get(name) ?? name
   for (const { code, file, name } of files) {
