@@ -14,4 +14,4 @@ if ! cmp -s "$here/package-lock.json" "$room/node_modules/.installed.json"; then
 fi
 rm -rf "$room/functions" "$room/sockets"
 cp -r "$here/functions" "$here/sockets" "$room"
-exec node_modules/.bin/node node_modules/vitest/vitest.mjs run --config test/vitest.config.ts --project packages
+exec node_modules/.bin/node node_modules/vitest/vitest.mjs run --config test/vitest.config.ts --project packages "$@"
