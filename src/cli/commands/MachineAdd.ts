@@ -140,9 +140,11 @@ const prepare = Effect.fnUntraced(function*(found: Found) {
   const release = yield* fetchRelease(found)
   const folder = `${Scripts.root}/releases/${release?.version}`
   const program: Scripts.Program = [node.path, release === undefined ? own.entry ?? "" : `${folder}/${release.entry}`]
-  const needsNode = node.path !== own.node?.path
-  const pg = String(plan.values["queue"]).startsWith("postgres") && !own.hasPg ? yield* Archives.pg : undefined
-  const restarts = needsNode || release !== undefined || pg !== undefined || plan.isChanged || !own.isSettled
+  const isNewNode = node.path !== own.node?.path
+  const needsNode = isNewNode && !own.files.includes(node.path)
+  const hasPg = own.files.includes(`${Scripts.root}/node_modules/pg`)
+  const pg = String(plan.values["queue"]).startsWith("postgres") && !hasPg ? yield* Archives.pg : undefined
+  const restarts = isNewNode || release !== undefined || pg !== undefined || plan.isChanged || !own.isSettled
   const unpack = (to: string, { bytes, sha256 }: Archives.Archive, test?: string) =>
     Ssh.run(link, Scripts.unpack(to, { sha256, test }), bytes)
   const build = yield* Effect.cached(Archives.node(node.version, own.arch, flags))

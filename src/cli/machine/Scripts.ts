@@ -33,7 +33,7 @@ say installed manifest "$2"
 say served cat ${dataDir}/served.json
 say keyring cat ${dataDir}/membership/keyring
 say settings cat ${configFile}
-say files ls -d ${pendingFile} ${launcher} ${root}/node_modules/pg
+say files ls -d ${pendingFile} ${launcher} ${root}/node_modules/pg ${root}/node/v*/bin/node
 say addresses ip -o address show scope global
 say listening ss -Hltnp
 ${peer === undefined ? "" : `say route ip -o route get ${quote(peer)}`}`

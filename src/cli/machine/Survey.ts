@@ -25,7 +25,8 @@ export interface Survey {
   readonly release: Release | undefined
   /** Whether the service is running, and its last installation finished. */
   readonly isSettled: boolean
-  readonly hasPg: boolean
+  /** The Node.js executables and the PostgreSQL driver that have been uploaded, among other paths. */
+  readonly files: ReadonlyArray<string>
   /** The node's current keys, primary first. Empty if no node has run here. */
   readonly keys: ReadonlyArray<string>
   readonly settings: NodeSettings.File["values"]
@@ -94,7 +95,7 @@ export const parse = (
     entry: release === undefined ? undefined : fact("entry"),
     release,
     isSettled: fact("active") === "active" && !files.includes("pending") && files.includes("bin/shoal"),
-    hasPg: files.includes("/pg"),
+    files: files.split("\n"),
     keys,
     settings: file.success.values,
     addresses: Array.from(

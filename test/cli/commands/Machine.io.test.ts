@@ -196,6 +196,12 @@ describe("shoal machine add", { concurrent: false }, () => {
     expect([own.changes(), Fs.readFileSync(keyFile, "utf8")]).toEqual([["packages", "install", "token"], `${key(1)}\n`])
   })
 
+  it("does not upload Node.js again after a late failure", async () => {
+    const own = fresh({}, { files: `/opt/shoal/node/${process.version}/bin/node` })
+    expect(await adding("root@new")).toMatchObject({ created: true })
+    expect(own.changes()).toEqual(["packages", "unpack", "install", "token"])
+  })
+
   it("names the blocked ports before it starts the node", async () => {
     const servers = await Promise.all([0, 1, 2, 3].map(() =>
       new Promise<Net.Server>((done) => {
