@@ -71,6 +71,16 @@ const inspect = Effect.fnUntraced(function*({ force, name, ...flags }: Flags, co
 })
 type Found = Effect.Success<ReturnType<typeof inspect>>
 
+/** Stops and uninstalls the service, and returns the node's own warnings about its handover. */
+const leave = Effect.fnUntraced(function*(flags: Flags, { target }: Found) {
+  if (target?.own.node === undefined || target.own.entry === undefined) return []
+  const script = Scripts.uninstall([target.own.node.path, target.own.entry])
+  const log = yield* Cluster.step(flags, "hand over the data and leave", Ssh.run(target.link, script))
+  const warnings = String(log).split("\n").filter((line) => line !== "")
+  for (const line of warnings) yield* Cluster.warn(`the handover was incomplete, so keep the old data: ${line}`)
+  return warnings
+})
+
 /** Counts the function versions whose code no reachable node has. */
 const countLost = ({ cluster }: Found) =>
   Effect.map(
@@ -109,10 +119,7 @@ export const remove = Effect.fn("MachineRemove.remove")(
       const action = target === undefined ? "forget" : "hand over the data of, and uninstall,"
       return yield* Inspect.report(flags, { dryRun, ...summary }, `would ${action} ${name}; nothing was changed`)
     }
-    if (target?.own.node !== undefined && target.own.entry !== undefined) {
-      const script = Scripts.uninstall([target.own.node.path, target.own.entry])
-      yield* Cluster.step(flags, "hand over the data and leave", Ssh.run(target.link, script))
-    }
+    const warnings = yield* leave(flags, found)
     yield* Cluster.step(flags, "confirm with the other members", Cluster.eventually(confirm(name, found)))
     const seeds = { add: [], remove: member === undefined ? [] : [member.address] }
     for (const { link, node } of yield* Cluster.reach(others, members, connect)) {
@@ -124,7 +131,7 @@ export const remove = Effect.fn("MachineRemove.remove")(
     const note = dataDir === undefined ? "" : `; its old data, which includes the cluster key, is in ${dataDir} there`
     yield* Inspect.report(
       flags,
-      { ...summary, dataDir },
+      { ...summary, dataDir, warnings },
       `${target === undefined ? "forgot" : "removed"} ${name}${note}`
     )
   },

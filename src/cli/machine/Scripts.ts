@@ -120,8 +120,15 @@ fs.renameSync(file + ".new", file)`,
     { ...change, file: configFile }
   )
 
-/** Stops the node, which hands over its data and leaves. */
-export const uninstall = (program: Program): string => `# uninstall\n${shoal(program, "service", "uninstall")}`
+/** Stops the node, which hands over its data and leaves. Prints the log lines about anything that it left behind,
+ * because the other members cannot know of a job that they never received. */
+export const uninstall = (program: Program): string =>
+  `# uninstall
+since=$(date +%s)
+${shoal(program, "service", "uninstall")} >/dev/null
+journalctl --sync || :
+journalctl -q -o cat -u ${service} --since "@$since" |
+grep -E 'could not be handed over|cannot hand over this node|skipped a shutdown step' | head -n 3`
 
 /** Deletes Shoal, and moves the data to where no new node would use it. Prints that location. */
 export const clear = `# clear

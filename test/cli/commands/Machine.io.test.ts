@@ -270,6 +270,31 @@ describe("shoal machine remove", { concurrent: false }, () => {
     expect([(await removing("a")).reason, a.changes()]).toEqual(["last-machine", []])
   })
 
+  it("repeats the node's warning about jobs that it left behind", async () => {
+    logIn("a", "b")
+    const line = `level=INFO message="some jobs could not be handed over" jobs=2`
+    const a = existing("a")
+    a.write({ uninstall: `${line}\n` })
+    existing("b")
+    served["/system/status"] = {
+      self: "b",
+      role: "master",
+      replicas: [],
+      members: { alive: 1, suspect: 0, dead: 0, left: 1 },
+      functions: 0,
+      routes: 0,
+      releases: true
+    }
+    served["/system/members"] = () => [
+      { ...member("a", "10.0.0.1:7946"), status: a.changes().includes("uninstall") ? "left" : "alive" },
+      member("b", "10.0.0.2:7946")
+    ]
+    expect(await removing("a")).toMatchObject({
+      warnings: [line],
+      stderr: expect.stringContaining("keep the old data")
+    })
+  })
+
   it("forgets an unreachable machine only with --force", async () => {
     logIn("a", "b")
     existing("a").write({ "connect.fail": "255\nNo route to host" })
