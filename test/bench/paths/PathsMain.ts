@@ -1,7 +1,8 @@
 /** Compares the paths that app traffic takes with nginx and Caddy in front of the same server. Requires `wrk`,
  * `h2load`, `nginx`, `caddy` and `go`.
  *
- *     npm run bench:paths [-- --only REGEXP --rounds N --seconds N --proxies nginx,Caddy --beside RELEASE|NAME=FILE]
+ *     npm run bench:paths [-- --only REGEXP --rounds N --seconds N --warmup SECONDS --proxies nginx,Caddy]
+ *                         [--beside RELEASE|NAME=FILE]
  *
  * `--only` matches row names. `--beside` adds a recorded release such as 0.3.0, or another build's `cli/main.js`. */
 import * as Fs from "node:fs"
@@ -32,6 +33,7 @@ const { values } = parseArgs({
     only: { type: "string", default: "" },
     rounds: { type: "string", default: "5" },
     seconds: { type: "string", default: "1" },
+    warmup: { type: "string", default: "8" },
     proxies: { type: "string", default: "nginx,Caddy" },
     beside: { type: "string", multiple: true, default: [] }
   }
@@ -60,37 +62,11 @@ for (const name of ["nginx", "Caddy"] as const) {
   if (values.proxies.includes(name)) contestants.push(await Proxies.proxy(context, name))
 }
 
-/** A proxy treats all Node.js servers alike, so their rows share its measurements. */
-const cells = new Map<string, ReturnType<typeof makeCell>>()
-const makeCell = ({ pids }: Proxies.Contestant, target: Workloads.Target, workload: Workload) => {
+const measure = async ({ pids, target }: Proxies.Contestant, row: typeof rows[number], seconds: string) => {
   const cpuTime = () => pids.reduce((sum, pid) => sum + ProcessTree.threadTime(pid), 0)
-  const rates: Array<number> = []
-  const costs: Array<number> = []
-  const measure = async (isWarmup: boolean) => {
-    const before = cpuTime()
-    const { calls, perSecond } = await Workloads.all[workload](target, Number(values.seconds))
-    if (isWarmup) return
-    rates.push(perSecond)
-    costs.push((cpuTime() - before) / calls)
-  }
-  return { rates, costs, measure }
-}
-const table = rows.map(({ name, route, server, workload }) => ({
-  name,
-  cells: contestants.map((contestant) => {
-    const target = contestant.target(server, route)
-    const key = JSON.stringify([target, workload])
-    const cell = cells.get(key) ?? makeCell(contestant, target, workload)
-    cells.set(key, cell)
-    return cell
-  })
-}))
-
-// Round 0 is the warmup.
-for (let round = 0; round <= Number(values.rounds); round++) {
-  process.stderr.write(`round ${round} of ${values.rounds}: ${cells.size * Number(values.seconds)} s\n`)
-  const order = [...cells.values()]
-  for (const cell of round % 2 === 0 ? order : order.toReversed()) await cell.measure(round === 0)
+  const before = cpuTime()
+  const { calls, perSecond } = await Workloads.all[row.workload](target(row.server, row.route), Number(seconds))
+  return { rate: perSecond, cost: (cpuTime() - before) / calls }
 }
 
 const print = (columns: ReadonlyArray<string>) => process.stdout.write(`| ${columns.join(" | ")} |\n`)
@@ -100,8 +76,19 @@ const titles = ["Path", ...names, ...names.slice(1).map((name) => `Relative to $
 process.stdout.write(`${machine}\nCalls per second, and CPU time per call of all processes but the load generator\n\n`)
 print(titles)
 print(titles.map(() => "---"))
-for (const { cells, name } of table) {
+// V8 takes several seconds to optimize a path, and discards optimized code in an idle process. So each row is measured
+// right after its own warmup.
+for (const row of rows) {
+  const cells = contestants.map((contestant) => ({ contestant, rates: Array.of<number>(), costs: Array.of<number>() }))
+  for (const { contestant } of cells) await measure(contestant, row, values.warmup)
+  for (let round = 0; round < Number(values.rounds); round++) {
+    for (const { contestant, costs, rates } of round % 2 === 0 ? cells : cells.toReversed()) {
+      const { cost, rate } = await measure(contestant, row, values.seconds)
+      rates.push(rate)
+      costs.push(cost)
+    }
+  }
   const [own = 0, ...others] = cells.map(({ rates }) => median(rates))
   const figures = cells.map(({ costs, rates }) => `${whole(rates)} (${whole(costs)} µs)`)
-  print([name, ...figures, ...others.map((rate) => (own / rate).toFixed(2))])
+  print([row.name, ...figures, ...others.map((rate) => (own / rate).toFixed(2))])
 }
