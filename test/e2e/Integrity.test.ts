@@ -1,6 +1,6 @@
 /** Verifies every byte of thousands of concurrent bodies, on every path through the gateway. Buffers are reused, so a
  * mistake in their ownership would put the bytes of one call into another. Replay a failure with `SHOAL_SEED=N`. */
-import { afterAll, beforeAll, expect, it } from "@effect/vitest"
+import { afterEach, expect, it } from "@effect/vitest"
 import { once } from "node:events"
 import * as Fs from "node:fs"
 import * as Http from "node:http"
@@ -11,31 +11,32 @@ import { setTimeout as sleep } from "node:timers/promises"
 import * as Tls from "node:tls"
 import * as Zlib from "node:zlib"
 import * as Prng from "../../src/swim/Prng.ts"
+import * as Builds from "../bench/Builds.ts"
 import * as Bodies from "./Bodies.ts"
 import * as TwoNodes from "./TwoNodes.ts"
 
 const seed = Number(process.env["SHOAL_SEED"] ?? 1)
-const callsPerKind = 700
 const { pattern } = Bodies
 
-let nodes: Awaited<ReturnType<typeof TwoNodes.start>>
+let nodes: Awaited<ReturnType<typeof TwoNodes.start>> | undefined
 let secureContext: Tls.SecureContext
 const routes = new Map<Bodies.Kind, TwoNodes.Routes>()
 const agents = { plain: new Http.Agent({ keepAlive: true }), tls: new Https.Agent({ keepAlive: true }) }
 const sessions = new Map<string, Http2.ClientHttp2Session>()
 
-beforeAll(async () => {
-  nodes = await TwoNodes.start(Bodies.kinds)
-  secureContext = Tls.createSecureContext({ ca: Fs.readFileSync(nodes.files.chain) })
-  const flags = [`--concurrency=${callsPerKind}`, "--memory=1024", "--timeout=5m"]
+const start = async (entries: Readonly<Record<string, string>>): Promise<void> => {
+  const { cluster, deploy, files } = nodes = await TwoNodes.start(Bodies.kinds, { entries })
+  secureContext = Tls.createSecureContext({ ca: Fs.readFileSync(files.chain) })
+  const flags = ["--concurrency=1000", "--memory=1024", "--timeout=5m"]
   await Promise.all(Bodies.kinds.map(async (kind) => {
-    routes.set(kind, await nodes.deploy(kind, Bodies.write(nodes.cluster.folder, kind), flags))
+    routes.set(kind, await deploy(kind, Bodies.write(cluster.folder, kind), flags))
   }))
-})
+}
 
-afterAll(async () => {
+afterEach(async () => {
   for (const each of [agents.plain, agents.tls, ...sessions.values()]) each.destroy()
-  await nodes.cluster.stop()
+  sessions.clear()
+  await nodes?.cluster.stop()
 })
 
 const makePlan = (random: Prng.Prng, kind: Bodies.Kind) => {
@@ -161,9 +162,12 @@ const run = async (plan: Plan): Promise<void> => {
   await verify(headers["content-encoding"] === "gzip" ? pipeline(body, Zlib.createGunzip(), () => {}) : body, plan)
 }
 
-it("delivers every byte to the right call, despite slow readers and aborts", async () => {
+const makePlans = (callsPerKind: number): ReadonlyArray<Plan> => {
   const random = Prng.make(seed)
-  const plans = Array.from({ length: callsPerKind }, () => Bodies.kinds.map((kind) => makePlan(random, kind))).flat()
+  return Array.from({ length: callsPerKind }, () => Bodies.kinds.map((kind) => makePlan(random, kind))).flat()
+}
+
+const runAll = async (plans: ReadonlyArray<Plan>): Promise<void> => {
   const failures: Array<string> = []
   const calls: Array<Promise<unknown>> = []
   for (const plan of plans) {
@@ -173,4 +177,17 @@ it("delivers every byte to the right call, despite slow readers and aborts", asy
   }
   await Promise.all(calls)
   expect(failures.slice(0, 5), `${failures.length} calls failed with SHOAL_SEED=${seed}`).toEqual([])
+}
+
+it("delivers every byte to the right call, despite slow readers and aborts", async () => {
+  await start({})
+  await runAll(makePlans(700))
+})
+
+it.each([["to", "n1"], ["from", "n2"]])("delivers every byte of calls forwarded %s a 0.3.0 node", async (_, old) => {
+  await start({ [old]: Builds.recorded("0.3.0") })
+  for (const kind of Bodies.kinds) {
+    expect((await nodes?.cluster.node("n2").call(`/function/${kind}`))?.headers["x-shoal-node"]).toBe("n1")
+  }
+  await runAll(makePlans(100).map((plan) => ({ ...plan, route: "forwarded" })))
 })

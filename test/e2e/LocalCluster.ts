@@ -169,6 +169,8 @@ export interface StartOptions {
   readonly headers?: Record<string, string>
   /** The CLI entry point. Defaults to the bundle. */
   readonly entry?: string
+  /** Entry points that replace `entry`, by node name. */
+  readonly entries?: Readonly<Record<string, string>>
   /** Node.js flags, such as `--cpu-prof`. */
   readonly execArgv?: ReadonlyArray<string>
   /** Gives a node its own listen address and command prefix. */
@@ -237,7 +239,7 @@ export class LocalCluster {
       dataDir
     ]
     for (const seed of join) args.push("--join", seed)
-    const entry = this.options.entry ?? await bundled()
+    const entry = this.options.entries?.[name] ?? this.options.entry ?? await bundled()
     const whole = [process.execPath, ...execArgv, entry, ...args, ...extra, ...options.args ?? []]
     const [command, ...rest] = place === undefined ? whole : [...place.command, ...whole]
     const child = spawn(command ?? process.execPath, rest, {

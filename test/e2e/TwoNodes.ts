@@ -1,5 +1,5 @@
 /** Starts two nodes with a cluster key and public listeners. Each function has a single instance, so a call is either
- * local or forwarded depending on the node that receives it. */
+ * local or forwarded depending on the node that receives it. The instance runs on `n1`, the older node. */
 import { randomBytes } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
