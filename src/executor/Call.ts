@@ -2,6 +2,7 @@
  * is called first). */
 import type * as Executor from "../functions/protocol/Executor.ts"
 import type * as Mux from "../functions/protocol/Mux.ts"
+import { young } from "../os/Closures.ts"
 import * as HttpText from "./adapters/HttpText.ts"
 import { type Enqueue, enqueue } from "./Enqueue.ts"
 import * as LogCapture from "./LogCapture.ts"
@@ -51,8 +52,8 @@ export class Call {
     this.head = head
     this.context = new CallContext(this)
     this.body = HttpText.hasBody(head) ? new RequestBody(stream) : undefined
-    stream.onCancel = () => this.#abort("the call was aborted")
-    stream.onError = (_, message) => this.#abort(message)
+    stream.onCancel = young(() => this.#abort("the call was aborted"))
+    stream.onError = young((_, message) => this.#abort(message))
   }
 
   get hasTimedOut(): boolean {

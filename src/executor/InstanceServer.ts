@@ -4,6 +4,8 @@
 import * as Net from "node:net"
 import * as Frame from "../functions/protocol/Frame.ts"
 import * as Mux from "../functions/protocol/Mux.ts"
+import { readInto } from "../os/SocketRead.ts"
+import * as TickShape from "../os/TickShape.ts"
 import * as CallBatcher from "./CallBatcher.ts"
 import * as CallText from "./CallText.ts"
 import * as Control from "./Control.ts"
@@ -43,6 +45,7 @@ export class InstanceServer {
 
   constructor(options: Options) {
     this.#options = options
+    TickShape.retain()
   }
 
   /** Accepts a single connection on a Unix socket. */
@@ -114,7 +117,9 @@ export class InstanceServer {
     })
     this.#socket = socket
     this.#mux = mux
-    socket.on("data", (chunk) => typeof chunk === "string" ? undefined : mux.receive(chunk))
+    // Payloads are views of the read buffer, so `RequestBody` copies what it keeps.
+    const receive = (chunk: Buffer): void => mux.receive(chunk)
+    readInto(socket.on("data", receive), Buffer.allocUnsafeSlow(Mux.Window), receive)
     socket.on("error", () => {})
     socket.on("end", onClose)
     socket.on("close", onClose)

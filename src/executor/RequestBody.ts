@@ -3,11 +3,15 @@
  *
  * Invariants: M5 (at most one flow control window of data is buffered). */
 import type * as Mux from "../functions/protocol/Mux.ts"
+import { young } from "../os/Closures.ts"
 
 /** Receives the next chunk, or undefined at the end of the body. */
 export type Reader = (chunk: Uint8Array | undefined) => void
 
 export class RequestBody {
+  /** May consume a chunk as it arrives, which avoids a copy. It must keep no reference to the chunk, and returns false
+   * to have it buffered instead. */
+  borrow: ((chunk: Uint8Array) => boolean) | undefined
   readonly #stream: Mux.MuxStream
   readonly #chunks: Array<Uint8Array> = []
   #ended = false
@@ -19,15 +23,15 @@ export class RequestBody {
 
   constructor(stream: Mux.MuxStream) {
     this.#stream = stream
-    stream.onData = (chunk) => {
-      if (!this.#wanted) return stream.consumed(chunk.length)
-      this.#chunks.push(chunk)
+    stream.onData = young((chunk) => {
+      if (!this.#wanted || (this.#chunks.length === 0 && this.borrow?.(chunk))) return stream.consumed(chunk.length)
+      this.#chunks.push(Buffer.from(chunk))
       this.#wake()
-    }
-    stream.onEnd = () => {
+    })
+    stream.onEnd = young(() => {
       this.#ended = true
       this.#wake()
-    }
+    })
   }
 
   /** Passes the next chunk to `reader`, unless the call has failed. Only one read may be pending. */
@@ -35,7 +39,7 @@ export class RequestBody {
     if (this.#failed !== undefined) return
     const chunk = this.#chunks.shift()
     if (chunk === undefined && !this.#ended) {
-      this.#waiting = () => this.read(reader)
+      this.#waiting = young(() => this.read(reader))
       return
     }
     if (chunk !== undefined) this.#stream.consumed(chunk.length)

@@ -3,6 +3,7 @@
  * Response-like values, such as plain objects or responses from node-fetch or another copy of undici, are first
  * converted to a native `Response`. */
 import type * as Executor from "../functions/protocol/Executor.ts"
+import { young } from "../os/Closures.ts"
 import type { Call } from "./Call.ts"
 import * as FetchedResponse from "./FetchedResponse.ts"
 import * as LazyResponse from "./LazyResponse.ts"
@@ -46,7 +47,7 @@ const sendBody = async (call: Call, body: ReadableStream<unknown>): Promise<void
     reader.cancel(error).catch(() => {})
     resume?.()
   })
-  stream.onWritable = () => resume?.()
+  stream.onWritable = young(() => resume?.())
   while (!stream.finished) {
     const { done, value } = await reader.read()
     if (done) return

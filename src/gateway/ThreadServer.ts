@@ -16,6 +16,7 @@ import { Channel, type Handlers, type Message, type Notification, type Request }
 import * as IdleHeap from "../os/IdleHeap.ts"
 import * as OpenFiles from "../os/OpenFiles.ts"
 import * as Tcp from "../os/Tcp.ts"
+import * as TickShape from "../os/TickShape.ts"
 import type * as Otel from "../telemetry/otel/OtelSettings.ts"
 import * as Gateway from "./Gateway.ts"
 import * as ConnectionLimit from "./http/ConnectionLimit.ts"
@@ -67,6 +68,7 @@ export const serve = (port: MessagePort): void => {
   // Only Linux supports per-thread priorities.
   if (process.platform === "linux") Os.setPriority(0, Math.min(19, Os.getPriority(0) + niceness))
   IdleHeap.shrink()
+  TickShape.retain()
   const parent = new Channel<ParentApi, ThreadApi>((message) => port.postMessage(message))
   parent.handle(new ThreadServer(parent).handlers)
   port.on("message", parent.receive)

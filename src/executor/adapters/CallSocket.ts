@@ -5,6 +5,8 @@
 import { AsyncResource } from "node:async_hooks"
 import { Duplex } from "node:stream"
 import { isMainThread } from "node:worker_threads"
+import { young } from "../../os/Closures.ts"
+import { feedsParser } from "../../os/SocketRead.ts"
 import type { Call } from "../Call.ts"
 import { RequestBody } from "../RequestBody.ts"
 import * as ResponseWriter from "../ResponseWriter.ts"
@@ -63,10 +65,10 @@ export class CallSocket extends Duplex {
       },
       onUpgrade: () => this.#upgrade()
     })
-    call.stream.onWritable = () => {
+    call.stream.onWritable = young(() => {
       this.#hasCredit = true
       this.#continue()
-    }
+    })
     call.onAbort(() => this.destroy())
     // Socket errors are already reported as call failures. This listener keeps them from being thrown when the server
     // has no error listener attached.
@@ -98,7 +100,19 @@ export class CallSocket extends Duplex {
     this.#chunked = !isSized && body !== undefined && await body.hasData()
     this.push(Buffer.from(HttpText.requestHead(head, { addsScheme: false, isChunked: this.#chunked }), "latin1"))
     this.#begun = true
+    if (body !== undefined) body.borrow = young((chunk) => this.#parse(chunk))
     this._read()
+  }
+
+  #parse(chunk: Uint8Array): boolean {
+    if (!feedsParser(this)) return false
+    this.#idleTimer?.refresh()
+    for (const part of this.#frame(chunk)) this.emit("data", part)
+    return true
+  }
+
+  #frame(chunk: Uint8Array): ReadonlyArray<Uint8Array> {
+    return this.#chunked ? [Buffer.from(`${chunk.length.toString(16)}\r\n`), chunk, Buffer.from("\r\n")] : [chunk]
   }
 
   #upgrade(): boolean {
@@ -121,7 +135,7 @@ export class CallSocket extends Duplex {
       } else if (chunk === undefined) {
         this.#chunked = false
         this.push(Buffer.from(HttpText.lastChunk))
-      } else this.push(Buffer.concat([Buffer.from(`${chunk.length.toString(16)}\r\n`), chunk, Buffer.from("\r\n")]))
+      } else this.push(Buffer.concat(this.#frame(chunk)))
     })
   }
 
@@ -141,11 +155,12 @@ export class CallSocket extends Duplex {
     if (!this.#isBlocked) return done()
     // Calls share the gateway's connection, so the event that resumes this write may have another call's context.
     const scope = new AsyncResource("CallSocket")
-    this.#resume = () =>
+    this.#resume = young(() =>
       scope.runInAsyncScope(() => {
         done()
         if (this.#isClosing) this.closeWhenSent()
       })
+    )
   }
 
   override _final(done: Done): void {

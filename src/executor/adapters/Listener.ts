@@ -1,6 +1,7 @@
 /** Runs `node:http` listeners, servers and frameworks such as Express, giving each call its own in-memory
  * connection. */
 import * as Http from "node:http"
+import { young } from "../../os/Closures.ts"
 import type { Handler } from "../Handler.ts"
 import * as ListenInterceptor from "../ListenInterceptor.ts"
 import * as ResponseWriter from "../ResponseWriter.ts"
@@ -104,7 +105,7 @@ export const find = async (app: unknown): Promise<Handler | undefined> => {
     socket.localPort = local?.port
     socket.assignedPort = assignedPort
     call.awaits = "response.end()"
-    call.onLost = (error) => setTimeout(() => socket.hasBegun || socket.fail(error), rejectionGraceMs)
+    call.onLost = young((error) => setTimeout(() => socket.hasBegun || socket.fail(error), rejectionGraceMs))
     server.emit("connection", socket)
     void socket.begin()
     await socket.answered

@@ -6,6 +6,7 @@
 import * as Net from "node:net"
 import type * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Mux from "../../functions/protocol/Mux.ts"
+import { StreamTable } from "../../functions/protocol/StreamTable.ts"
 import { type Connection, type Pool, UpstreamCall } from "./UpstreamCall.ts"
 
 export interface Options {
@@ -25,7 +26,7 @@ const readBuffer = Buffer.allocUnsafeSlow(256 * 1024)
 
 export class Upstream implements Pool {
   readonly port: number
-  readonly calls = new Set<UpstreamCall>()
+  readonly calls = new StreamTable<UpstreamCall>()
   readonly #options: Options
   /** Oldest first. Using them in turn gives each the most time to reveal stray bytes or a close. */
   readonly #idle: Array<Connection> = []
@@ -45,7 +46,7 @@ export class Upstream implements Pool {
   /** Fails every call and closes every connection. */
   close(code: string, message: string): void {
     this.#expire(Infinity)
-    for (const call of this.calls) call.error(code, message)
+    for (const call of this.calls.takeAll()) call.error(code, message)
   }
 
   takeIdle(now: number): Connection | undefined {

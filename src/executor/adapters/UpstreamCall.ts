@@ -7,6 +7,7 @@ import type * as Net from "node:net"
 import process from "node:process"
 import type * as Executor from "../../functions/protocol/Executor.ts"
 import * as Mux from "../../functions/protocol/Mux.ts"
+import type { StreamTable } from "../../functions/protocol/StreamTable.ts"
 import type { Lease } from "../../os/BufferLease.ts"
 import * as BufferPool from "../../os/BufferPool.ts"
 import * as HttpText from "./HttpText.ts"
@@ -20,7 +21,7 @@ export interface Connection {
 
 export interface Pool {
   readonly port: number
-  readonly calls: Set<UpstreamCall>
+  readonly calls: StreamTable<UpstreamCall>
   takeIdle(now: number): Connection | undefined
   connect(): Connection
   release(connection: Connection, now: number): void
@@ -48,8 +49,11 @@ const join = (pieces: Array<Buffer>): Lease | undefined => {
   return lease
 }
 
+let lastId = 0
+
 export class UpstreamCall implements Mux.MuxStream {
-  readonly id = 0
+  readonly id = ++lastId
+  nextInBucket: UpstreamCall | undefined
   finished = false
   isWhole = false
   onHead: Mux.MuxStream["onHead"]
@@ -246,7 +250,7 @@ export class UpstreamCall implements Mux.MuxStream {
 
   #finish(): void {
     this.finished = true
-    this.#pool.calls.delete(this)
+    this.#pool.calls.remove(this)
     if (this.#connection === undefined) return
     this.#connection.socket.destroy()
     this.#connection.call = undefined

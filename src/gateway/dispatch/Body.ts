@@ -3,6 +3,7 @@
  * Invariants: M5 (buffers at most one flow control window before a stream is attached, and at most `replayBytes`
  * afterward). */
 import type * as Mux from "../../functions/protocol/Mux.ts"
+import { young } from "../../os/Closures.ts"
 import * as DispatchState from "./DispatchState.ts"
 
 export interface Source {
@@ -83,7 +84,7 @@ export class Body {
   /** Sends the buffered chunks and all future ones to a stream. The body must still be replayable. */
   attach(stream: Mux.MuxStream): void {
     this.#stream = stream
-    stream.onWritable = () => this.#resume()
+    stream.onWritable = young(() => this.#resume())
     let writable = true
     for (const chunk of this.#kept ?? []) writable = stream.write(chunk)
     if (this.#keptBytes > DispatchState.replayBytes) this.#kept = undefined

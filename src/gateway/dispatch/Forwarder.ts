@@ -1,6 +1,7 @@
 /** Chooses peers, forwards calls to them, and retries calls that a peer refuses or loses. */
 import type * as Link from "../../functions/protocol/Link.ts"
 import type * as Mux from "../../functions/protocol/Mux.ts"
+import { young } from "../../os/Closures.ts"
 import { unsentCode } from "../forward/DataSocket.ts"
 import * as Hop from "../forward/Hop.ts"
 import type { PeerPool } from "../forward/PeerPool.ts"
@@ -118,11 +119,11 @@ export class Forwarder {
     }
     if (stream === undefined) return this.#onPeerLost(call, node, { sent: false })
     call.upstream = stream
-    stream.onHead = (raw) => this.#onHead(call, raw)
-    stream.onData = (chunk, release) => call.deliver(chunk, release)
-    stream.onEnd = (trailer) => this.#lifecycle.complete(call, trailer)
-    stream.onCancel = () => this.#onPeerLost(call, node, { sent: true })
-    stream.onError = (code, message) => this.#onError(call, node, { code, message })
+    stream.onHead = young((raw) => this.#onHead(call, raw))
+    stream.onData = young((chunk, release) => call.deliver(chunk, release))
+    stream.onEnd = young((trailer) => this.#lifecycle.complete(call, trailer))
+    stream.onCancel = young(() => this.#onPeerLost(call, node, { sent: true }))
+    stream.onError = young((code, message) => this.#onError(call, node, { code, message }))
     if (call.offered) this.#offer(call, stream)
     else call.sendBody(stream)
   }
@@ -130,8 +131,8 @@ export class Forwarder {
   /** Holds back a large body until the peer accepts the call. See `Hop.Request.large`. */
   #offer(call: Call, stream: Mux.MuxStream): void {
     const reader = new Hop.PrefixReader()
-    stream.onHead = () => call.body?.attach(stream)
-    stream.onData = (chunk) => {
+    stream.onHead = young(() => call.body?.attach(stream))
+    stream.onData = young((chunk) => {
       if (call.done) return
       const read = reader.push(chunk)
       if (read === "more") return stream.consumed(chunk.length)
@@ -140,7 +141,7 @@ export class Forwarder {
       stream.onData = (next, release) => call.deliver(next, release)
       this.#onHead(call, read.head)
       if (read.rest.length > 0) call.deliver(read.rest)
-    }
+    })
   }
 
   #onHead(call: Call, raw: Uint8Array): void {

@@ -3,6 +3,7 @@ import type { ControlLink } from "../../functions/LinkApi.ts"
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import { LogThrottle } from "../../membership/LogThrottle.ts"
+import { young } from "../../os/Closures.ts"
 import * as Hop from "../forward/Hop.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import type { Tracing } from "../metrics/Telemetry.ts"
@@ -79,10 +80,10 @@ export class LocalDispatch implements Owner<Call> {
       hasBody: call.body !== undefined || call.info.upgrade === true
     })
     call.upstream = stream
-    stream.onHead = (raw) => this.#onHead(call, raw)
-    stream.onData = (chunk, release) => call.deliver(chunk, release)
-    stream.onEnd = (trailer) => this.#lifecycle.complete(call, trailer)
-    stream.onError = (code, message) => this.#onError(call, slot, { code, message })
+    stream.onHead = young((raw) => this.#onHead(call, raw))
+    stream.onData = young((chunk, release) => call.deliver(chunk, release))
+    stream.onEnd = young((trailer) => this.#lifecycle.complete(call, trailer))
+    stream.onError = young((code, message) => this.#onError(call, slot, { code, message }))
     call.sendBody(stream)
   }
 

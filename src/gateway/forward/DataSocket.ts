@@ -7,6 +7,7 @@ import * as Result from "effect/Result"
 import type * as Net from "node:net"
 import * as Mux from "../../functions/protocol/Mux.ts"
 import * as BufferPool from "../../os/BufferPool.ts"
+import { readInto } from "../../os/SocketRead.ts"
 import { writeChunks } from "../../os/SocketWrite.ts"
 import * as Hello from "../../peers/Hello.ts"
 
@@ -17,6 +18,7 @@ export const unsentCode = "unsent"
 
 /** Maximum length of peer-supplied text in the log. */
 const maxDetail = 200
+const readBytes = 64 * 1024
 
 export interface Options {
   readonly socket: Net.Socket
@@ -72,6 +74,7 @@ export class DataSocket {
     })
     this.#timer = setTimeout(() => this.close("hello-timeout"), options.helloMs)
     socket.on("data", (chunk: Uint8Array) => this.receive(chunk))
+    if (options.role === "server") readInto(socket, Buffer.allocUnsafeSlow(readBytes), (chunk) => this.receive(chunk))
     socket.on("error", () => this.#end(false, undefined))
     // Do not wait for `close`, which fires later. Anything written in between would be lost.
     socket.on("end", () => this.#end(false, undefined))

@@ -1,5 +1,6 @@
 /** A call forwarded by a peer. It either runs locally or is refused, and is never forwarded again. */
 import type * as Mux from "../../functions/protocol/Mux.ts"
+import { young } from "../../os/Closures.ts"
 import { Body } from "../dispatch/Body.ts"
 import { Call, clearCallbacks, type Pool } from "../dispatch/Call.ts"
 import type * as CallError from "../dispatch/CallError.ts"
@@ -28,20 +29,20 @@ export class PeerCall extends Call {
     super({ ...request, entry: false }, pool, { arrivedAt: now, deadline: now + left })
     this.#stream = stream
     this.#large = request.large
-    stream.onCancel = stream.onError = () => driver.abandon(this)
-    stream.onWritable = () => this.drained()
+    stream.onCancel = stream.onError = young(() => driver.abandon(this))
+    stream.onWritable = young(() => this.drained())
     if (request.empty === true) return
     const body = new Body(
       { took: (bytes) => stream.consumed(bytes), pause: () => {}, resume: () => {} },
       { limit: request.upgrade === true ? Infinity : pool.manifest.limits.bodyBytes, announced: undefined }
     )
     this.body = body
-    stream.onData = (chunk, release) => {
+    stream.onData = young((chunk, release) => {
       if (!this.done && !body.push(chunk, release)) driver.fail(this, "body-too-large")
-    }
-    stream.onEnd = () => {
+    })
+    stream.onEnd = young(() => {
       if (!this.done) body.end()
-    }
+    })
   }
 
   /** Known only for WebSocket handshakes, because other response heads are relayed without being parsed. */

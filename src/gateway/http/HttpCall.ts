@@ -11,6 +11,7 @@ import type * as CallError from "../dispatch/CallError.ts"
 import * as Hop from "../forward/Hop.ts"
 import * as Cors from "./Cors.ts"
 import * as Exchange from "./Exchange.ts"
+import * as LargeReads from "./LargeReads.ts"
 import * as ResponseHeadCache from "./ResponseHeadCache.ts"
 
 export interface Driver {
@@ -104,6 +105,7 @@ export class HttpCall extends Call.Call {
     this.#exchange.sendContinue()
     // `node:http` copies each chunk, whereas HTTP/2 chunks are views of the connection's buffer.
     const ownsChunks = request instanceof NodeHttp.IncomingMessage
+    if (ownsChunks && body.large) LargeReads.enable(request.socket)
     request.on("data", (chunk: Uint8Array) => {
       if (!this.done && !body.push(chunk, ownsChunks ? BufferPool.disposer(chunk) : undefined)) {
         this.#driver.fail(this, "body-too-large")

@@ -132,7 +132,8 @@ export const createServer = ({ accept, acceptCall, bootId, metrics, read, state,
   server.on("checkContinue", onRequest)
   server.on("checkExpectation", (request, response) => exchangeOf(request, response).error("expectation-failed"))
   server.on("upgrade", (request, _, rest) => {
-    const response = WebSocketUpgrade.makeResponse(request, rest)
+    // `rest` may be a view of the buffer in `LargeReads`.
+    const response = WebSocketUpgrade.makeResponse(request, Buffer.from(rest))
     if (response !== undefined) onRequest(request, response)
   })
   server.on("connect", ({ socket }) => {

@@ -15,11 +15,16 @@ const isAccepted = (header: string, encoding: Encoding): boolean =>
     return name.trim() === encoding && !/^\s*q=0(?:\.0*)?\s*$/.test(weight)
   })
 
+/** Caches the last result, since browsers all send the same header. */
+let last: { readonly header: string; readonly encoding: Encoding | undefined } = { header: "", encoding: undefined }
+
 /** Picks an encoding that an `Accept-Encoding` header names explicitly. */
 export const negotiate = (header: string | undefined): Encoding | undefined => {
   if (header === undefined || header.length > 256) return undefined
+  if (header === last.header) return last.encoding
   const lower = header.toLowerCase()
-  return isAccepted(lower, "br") ? "br" : isAccepted(lower, "gzip") ? "gzip" : undefined
+  last = { header, encoding: isAccepted(lower, "br") ? "br" : isAccepted(lower, "gzip") ? "gzip" : undefined }
+  return last.encoding
 }
 
 /** Whether a response is worth compressing. `fields` alternates header names and values. */

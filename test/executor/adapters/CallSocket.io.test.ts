@@ -44,6 +44,19 @@ describe("CallSocket", () => {
     }))
   })
 
+  it.each(["req", "req.socket"])("lets an app keep the chunks that it reads from %s", async (source) => {
+    const instance = await pool.start(folder.write(`
+      export default (req, res) => {
+        const chunks = []
+        ${source}.on("data", (chunk) => chunks.push(chunk))
+        req.resume().on("end", () => setImmediate(() => res.end(Buffer.concat(chunks))))
+      }`))
+    const text = Array.from({ length: 150_000 }, (_, at) => at).join()
+    const headers = [["content-length", String(text.length)]] as const
+    const { body } = await Calls.call(instance, "/", { method: "POST", headers, body: Buffer.from(text) })
+    assert.isTrue(body === text)
+  })
+
   it("closes when the call is canceled during a large write", async () => {
     const stream = Calls.open(await started, "/2000000/canceled")
     stream.onData = () => stream.cancel()

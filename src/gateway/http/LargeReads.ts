@@ -1,0 +1,26 @@
+/** Makes uploads cheaper by reading them in larger chunks. `node:http` reads at most 64 KiB at a time, and each chunk
+ * has a fixed cost on every hop. */
+import type * as Net from "node:net"
+import { Window } from "../../functions/protocol/Mux.ts"
+import { feedsParser, readInto } from "../../os/SocketRead.ts"
+
+/** All connections read into this buffer. Its bytes are copied before the next read. */
+const readBuffer = Buffer.allocUnsafeSlow(Window)
+const enabled = new WeakSet<Net.Socket>()
+
+const ignore = (): void => {}
+
+/** Applies to the rest of the connection. TLS connections are skipped, because they deliver one record at a time. */
+export const enable = (socket: Net.Socket): void => {
+  if (enabled.has(socket) || "encrypted" in socket) return
+  enabled.add(socket)
+  // A `data` listener makes `node:http` stop reading from the socket's handle itself.
+  socket.on("data", ignore).off("data", ignore)
+  // It also stops undoing a `resume` while too many responses are queued. Its parser would throw on input then.
+  socket.on("resume", () => Reflect.get(socket, "_paused") === true && socket.pause())
+  readInto(
+    socket,
+    readBuffer,
+    (chunk) => feedsParser(socket) ? socket.emit("data", chunk) : socket.push(Buffer.from(chunk))
+  )
+}
