@@ -1,6 +1,7 @@
 /** Sends mixed calls at a fixed rate and records losses: refused connections, resets, timeouts, wrong responses and
  * platform errors. */
 import * as Http from "node:http"
+import * as Https from "node:https"
 import { setTimeout as sleep } from "node:timers/promises"
 import { stopwatch } from "../tools/Waiting.ts"
 
@@ -58,10 +59,17 @@ interface Answer {
 const lostOn = (body: string): string | undefined =>
   /the connection to ([^\s,]+)(?:, which had the call,)? was lost/.exec(body)?.[1]
 
-const send = (url: string, agent: Http.Agent | false, kind: Kind): Promise<Answer> =>
+/** The domain to request from a public listener, and the CA of its certificate if the URLs use HTTPS. */
+export interface Site {
+  readonly host: string
+  readonly ca?: string
+}
+
+const send = (url: string, agent: Http.Agent | false, kind: Kind, site: Site | undefined): Promise<Answer> =>
   new Promise((done, failed) => {
     const method = "body" in kind ? "POST" : "GET"
-    const request = Http.request(`${url}/${kind.path}`, { agent, method }, (response) => {
+    const options = { agent, method, ...site && { headers: { host: site.host }, ca: site.ca } }
+    const request = (site?.ca === undefined ? Http : Https).request(`${url}/${kind.path}`, options, (response) => {
       let body = ""
       response.setEncoding("utf8").on("data", (text: string) => (body += text))
       const { headers, statusCode: status = 0 } = response
@@ -90,13 +98,17 @@ export class Load {
   #urls: ReadonlyArray<string>
   private isRunning = true
   #open = 0
-  /** Setting a timeout makes the agent honor the server's keep-alive hint. */
-  readonly #agent = new Http.Agent({ keepAlive: true, maxSockets: 200, timeout: patienceMs })
+  readonly #agent: Http.Agent
+  readonly #site: Site | undefined
   readonly #watch = stopwatch()
   readonly #ended: Promise<void>
 
-  constructor(urls: ReadonlyArray<string>, perSecond: number) {
+  constructor(urls: ReadonlyArray<string>, perSecond: number, site?: Site) {
     this.#urls = urls
+    this.#site = site
+    // Setting a timeout makes the agent honor the server's keep-alive hint.
+    const { Agent } = site?.ca === undefined ? Http : Https
+    this.#agent = new Agent({ keepAlive: true, maxSockets: 200, timeout: patienceMs })
     this.#ended = this.#run(perSecond)
   }
 
@@ -133,7 +145,8 @@ export class Load {
       const { body, node, release, status, timing } = await send(
         url,
         Math.floor(n / kinds.length) % 2 === 0 ? this.#agent : false,
-        kind
+        kind,
+        this.#site
       )
       // A deliberately failing release still returns the expected body.
       if (body !== kind.answer) lose(`${status} ${body.slice(0, 200)}`, node)

@@ -43,7 +43,11 @@ exec podman ${options.join(" ")} "$@"
     )
     machine.start("haproxy", "-f", Path.join(folder, "haproxy.cfg"))
     const containers = async () => (await sh("docker ps --quiet")).trim().split("\n").length
-    const trial = new Trial.Trial(machine, { key, urls: ["http://127.0.0.1:8080"] })
+    const trial = new Trial.Trial(machine, {
+      key,
+      urls: ["http://127.0.0.1:8080"],
+      public: { http: "http://127.0.0.1:8000", https: "https://127.0.0.1:8443" }
+    })
     await trial.whole(containers)
     await trial.deploy()
     await trial.forth(() => images.push("next", `registry.example/team/shoal:${Images.versions.next}`))

@@ -51,8 +51,10 @@ describe("a cluster on Kubernetes that finds a newer release", () => {
     await sh(`kubectl set env deployment/shoal ${Trial.quick}`)
     await sh("kubectl rollout status deployment/shoal")
 
-    const url = `http://${await sh("kubectl get service shoal --output jsonpath={.spec.clusterIP}")}`
-    const trial = new Trial.Trial(machine, { key, urls: [url] })
+    const addressOf = (service: string) => sh(`kubectl get service ${service} --output jsonpath={.spec.clusterIP}`)
+    const [internal, balancer] = [await addressOf("shoal"), await addressOf("shoal-public")]
+    const listeners = { http: `http://${balancer}`, https: `https://${balancer}` }
+    const trial = new Trial.Trial(machine, { key, urls: [`http://${internal}`], public: listeners })
     await trial.deploy()
     const pods = async () => (await sh("kubectl get pods --output name")).trim().split("\n").length
     await trial.forth(() => images.push("next", `registry.example/team/shoal:${Images.versions.next}`))

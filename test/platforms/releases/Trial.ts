@@ -4,13 +4,28 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
 import type { ReleaseStatus } from "../../../src/admin/Schemas.ts"
+import * as TestCertificates from "../../certificates/TestCertificates.ts"
 import * as Load from "../../e2e/UpgradeLoad.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
 import * as Built from "../Built.ts"
 import * as Images from "./Images.ts"
 import type { Host } from "./Machine.ts"
 
+export interface Target {
+  readonly urls: ReadonlyArray<string>
+  readonly site?: Load.Site
+}
+
+interface Options {
+  readonly key: string
+  /** These must cover all nodes. */
+  readonly urls: ReadonlyArray<string>
+  /** The URLs of a load balancer in front of the public listeners. */
+  readonly public?: { readonly http: string; readonly https: string }
+}
+
 interface Calls {
+  readonly answered: number
   readonly losses: ReadonlyArray<Load.Loss>
   readonly releases: ReadonlyArray<string>
 }
@@ -36,9 +51,12 @@ export class Trial {
   readonly #machine: Host
   readonly #urls: ReadonlyArray<string>
   readonly #key: string
+  readonly #public: Options["public"]
+  readonly #targets: Array<Target>
 
-  /** `urls` must cover all nodes. */
-  constructor(machine: Host, { key, urls }: { readonly key: string; readonly urls: ReadonlyArray<string> }) {
+  constructor(machine: Host, { key, public: listeners, urls }: Options) {
+    this.#public = listeners
+    this.#targets = [{ urls: urls.map((url) => `${url}/function/work`) }]
     this.#machine = machine
     this.#urls = urls
     this.#key = Path.join(machine.folder, "trial.key")
@@ -62,13 +80,24 @@ export class Trial {
     const file = Path.join(this.#machine.folder, "work.js")
     Fs.writeFileSync(file, Load.source)
     await this.shoal("deploy", file)
+    if (this.#public !== undefined) await this.#publish(this.#public)
   }
 
-  /** Applies a change under load and returns the call results. */
-  async calling(change: () => Promise<void>): Promise<Calls> {
+  /** Adds a domain for each public listener, because a domain with a certificate is not served over plain HTTP. */
+  async #publish({ http, https }: NonNullable<Options["public"]>): Promise<void> {
+    const [plain, secure] = ["plain.example.com", "secure.example.com"]
+    const { chain, key } = TestCertificates.create([secure])
+    const file = Path.join(this.#machine.folder, "site.pem")
+    Fs.writeFileSync(file, chain + key)
+    await this.shoal("cert", "add", file)
+    for (const host of [plain, secure]) await this.shoal("domains", "add", host, "work")
+    this.#targets.push({ urls: [http], site: { host: plain } }, { urls: [https], site: { host: secure, ca: chain } })
+  }
+
+  /** Applies a change under load and returns the call results for each listener. */
+  async calling(change: () => Promise<void>): Promise<ReadonlyArray<Calls>> {
     const main = Path.join(import.meta.dirname, "LoadMain.ts")
-    const urls = this.#urls.map((url) => `${url}/function/work`)
-    const child = this.#machine.start(process.execPath, main, String(perSecond), ...urls)
+    const child = this.#machine.start(process.execPath, main, String(perSecond), JSON.stringify(this.#targets))
     let text = ""
     child.stdout?.setEncoding("utf8").on("data", (part: string) => (text += part))
     const ended = new Promise((resolve) => child.once("close", resolve))
@@ -81,11 +110,16 @@ export class Trial {
     return JSON.parse(text)
   }
 
-  /** Applies a change under load, requires that no call is lost, and returns the releases that responded. */
-  async underCalls(change: () => Promise<void>): Promise<ReadonlyArray<string>> {
-    const { losses, releases } = await this.calling(change)
-    assert.deepStrictEqual(losses, [])
-    return releases
+  /** Applies a change under load, and requires that no call is lost and that both releases respond on each listener. */
+  async underCalls(change: () => Promise<void>): Promise<void> {
+    const results = await this.calling(change)
+    console.log(`calls answered on each listener: ${results.map(({ answered }) => answered).join(", ")}`)
+    const lost = results.flatMap(({ losses }) => losses).toSorted((a, b) => a.startedAt - b.startedAt)
+    const lines = lost.map(({ endedAt, startedAt, url, why }) =>
+      `${Math.round(startedAt)}-${Math.round(endedAt)} ms ${url} ${why.slice(0, 100)}`
+    )
+    assert.strictEqual(lost.length, 0, `lost calls:\n${lines.join("\n")}`)
+    for (const { releases } of results) assert.sameMembers([...releases], ["first", Images.next])
   }
 
   /** Waits until every node runs `version`, timing out only when progress stops. */
@@ -106,12 +140,11 @@ export class Trial {
 
   /** Publishes the next release and waits until every node runs it. */
   async forth(offer: () => Promise<void>): Promise<void> {
-    const releases = await this.underCalls(async () => {
+    await this.underCalls(async () => {
       await offer()
       await this.shoal("release", "apply", Images.versions.next).catch(() => "it has begun by itself")
       await this.settled(Images.versions.next)
     })
-    assert.sameMembers([...releases], ["first", Images.next])
   }
 
   async back(): Promise<void> {
