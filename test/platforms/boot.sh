@@ -1,18 +1,24 @@
 #!/bin/sh
-# Boots systemd in private namespaces, on an overlay of the host's file system: boot.sh FOLDER PROGRAM
-# Writes stay in memory, except for service data, which persists in FOLDER/disk. FOLDER/files is copied into the root, and PROGRAM
-# is mounted at /opt/shoal. Exits when its parent does.
+# Boots systemd in private namespaces, on an overlay that FOLDER/files is copied into. Exits when the system shuts down or the parent exits.
+#   boot.sh FOLDER image ROOT    boots the whole system in ROOT. Its writes persist in FOLDER.
+#   boot.sh FOLDER host PROGRAM  boots no services, on the host's file system, with PROGRAM at /opt/shoal. Its writes stay in memory.
+# Service data persists in FOLDER/disk either way, because systemd treats it differently on an overlay.
 set -eu
 cgroups=$(awk '$3 == "cgroup2" { print $2; exit }' /proc/mounts)
 group=$cgroups/shoal-test-$$
 mkdir "$group"
 echo $$ > "$group/cgroup.procs"
-exec unshare --mount --pid --cgroup --uts --ipc --fork --kill-child=KILL sh -eu -c '
+exec setpriv --pdeathsig KILL unshare --mount --pid --cgroup --uts --ipc --fork --kill-child=KILL sh -eu -c '
   mkdir -p "$0/mount"
-  mount -t tmpfs tmpfs "$0/mount"
+  if [ "$1" = host ]; then
+    lower=/ target=shoal-test.target
+    mount -t tmpfs tmpfs "$0/mount"
+  else
+    lower=$2 target=multi-user.target
+  fi
   cd "$0/mount"
-  mkdir upper work root
-  mount -t overlay -o lowerdir=/,upperdir=upper,workdir=work overlay root
+  mkdir -p upper work root
+  mount -t overlay -o "lowerdir=$lower,upperdir=upper,workdir=work" overlay root
   cd root
   mount -t proc proc proc
   mount --bind proc/sys proc/sys
@@ -20,16 +26,23 @@ exec unshare --mount --pid --cgroup --uts --ipc --fork --kill-child=KILL sh -eu 
   mount -t sysfs -o ro sysfs sys
   mount -t tmpfs tmpfs sys/fs/cgroup
   mount -t cgroup2 cgroup2 sys/fs/cgroup
-  mount -t tmpfs tmpfs run
-  mount --rbind /dev dev
-  mkdir -p opt/shoal usr/local/bin
+  mount -t tmpfs -o mode=755 tmpfs run
+  # The system gets no console and no disks of the host.
+  mount -t tmpfs -o mode=755 tmpfs dev
+  cp -a /dev/null /dev/zero /dev/full /dev/random /dev/urandom /dev/tty dev
+  mkdir dev/pts
+  mount -t devpts -o newinstance,ptmxmode=666,mode=620,gid=5 devpts dev/pts
+  ln -s pts/ptmx dev/ptmx
   mkdir -p -m 700 var/lib/private "$0/disk"
   mount --bind "$0/disk" var/lib/private
-  mount --bind "$1" opt/shoal
+  if [ "$1" = host ]; then
+    mkdir -p opt/shoal
+    mount --bind "$2" opt/shoal
+  fi
   cp -r "$0/files/." .
   # A process in a plain chroot may not create user namespaces.
   mount --move . /
   mount --no-canonicalize --make-rshared .
-  exec env -i container=shoal-test PATH=/usr/sbin:/usr/bin chroot . \
-    /lib/systemd/systemd --unit=shoal-test.target --log-target=null --show-status=no
-' "$1" "$2"
+  exec env -i container=shoal-test PATH=/usr/sbin:/usr/bin setpriv --bounding-set -sys_module,-sys_time,-sys_rawio,-syslog \
+    chroot . /lib/systemd/systemd --unit=$target --log-target=journal --show-status=no
+' "$@"
