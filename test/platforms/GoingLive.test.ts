@@ -7,17 +7,20 @@ import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
 import { text } from "node:stream/consumers"
+import { beforeAll } from "vitest"
 import * as Package from "../e2e/UpgradePackage.ts"
 import * as Debian from "./Debian.ts"
 import * as Images from "./releases/Images.ts"
 
 describe("the going-live guide", () => {
+  beforeAll(() => Debian.build())
+
   it("leads to an HTTPS site that survives an upgrade, a reboot and a replacement", async ({ signal }) => {
     using folder = Fs.mkdtempDisposableSync(Path.join(tmpdir(), "shoal-going-live-"))
-    await Promise.all([Debian.build(), Package.pack(folder.path, Images.versions.next)])
+    await Package.pack(folder.path, Images.versions.next)
     const main = [process.execPath, Path.join(import.meta.dirname, "GoingLiveMain.ts"), folder.path]
     const child = spawn("unshare", ["--mount", "--net", ...main], { signal, stdio: ["ignore", "inherit", "pipe"] })
     const [stderr, [code]] = await Promise.all([text(child.stderr), once(child, "close")])
     expect(code, stderr).toBe(0)
-  }, 1_200_000)
+  })
 })
