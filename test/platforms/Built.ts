@@ -12,11 +12,6 @@ export const reused = { SHOAL_TEST_BUILT: "1" }
 
 let building: Promise<unknown> | undefined = "SHOAL_TEST_BUILT" in process.env ? Promise.resolve() : undefined
 
-/** Skips the build in a child process whose parent has already run it. */
-export const reuse = (): void => {
-  building = Promise.resolve()
-}
-
 export const build = async (): Promise<void> => {
   building ??= promisify(execFile)(process.execPath, [Path.join(root, "src/build/BuildMain.ts")], { cwd: root })
   await building
