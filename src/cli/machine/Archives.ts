@@ -119,6 +119,9 @@ export const shoal = Effect.gen(function*() {
 /** Validates and repacks a release that was copied from a member. */
 export const copied = (bytes: Uint8Array, name: string) => toRelease(Package.unpack(bytes, name))
 
+const dependenciesOf = (manifest: string): ReadonlyArray<string> =>
+  Object.keys((JSON.parse(Fs.readFileSync(manifest, "utf8")) as { dependencies?: object }).dependencies ?? {})
+
 /** Packs `pg` and its dependencies as the contents of a `node_modules` directory. */
 export const pg = Effect.flatMap(Effect.service(Session), ({ entry }) =>
   Effect.flatMap(
@@ -130,8 +133,7 @@ export const pg = Effect.flatMap(Effect.service(Session), ({ entry }) =>
           const places = createRequire(user).resolve.paths(name) ?? []
           const found = places.map((place) => Path.join(place, name, "package.json")).find(Fs.existsSync)
           const manifest = Fs.realpathSync(found ?? name)
-          const { dependencies = {} } = JSON.parse(Fs.readFileSync(manifest, "utf8")) as { dependencies?: object }
-          for (const each of Object.keys(dependencies)) if (!users.has(each)) users.set(each, manifest)
+          for (const each of dependenciesOf(manifest)) if (!users.has(each)) users.set(each, manifest)
           const folder = Path.dirname(manifest)
           for (const path of Fs.readdirSync(folder, { recursive: true, encoding: "utf8" })) {
             if (!/\.(?:[cm]?js|json)$/.test(path)) continue
