@@ -25,7 +25,8 @@ it("numbers similar chunks consecutively and updates their importers", () => {
     "main.js": `import("./A-aaaa-aaa.js"); import("./other.js")`
   })
   const names = Object.keys(files)
-  assert.deepStrictEqual(names.map((name) => name.replace(/-\w{8}\.js$/, "")), ["000-A", "001-C", "002-B", "main.js"])
+  assert.deepStrictEqual(names.map((name) => name.replace(/-\w{8}\.js$/, "")), ["000", "001", "002", "main.js"])
+  assert.deepStrictEqual(Object.values(files).slice(0, 3), ["gossip(members)", "members.gossip()", "render(template)"])
   assert.strictEqual(files["main.js"], `import("./${names[0]}"); import("./other.js")`)
 })
 
