@@ -6,6 +6,11 @@ import { buffer } from "node:stream/consumers"
 import type { Pebble } from "./Pebble.ts"
 import * as TestCertificates from "./TestCertificates.ts"
 
+const forward = async (target: Https.RequestOptions, body: Buffer) => {
+  const [upstream] = await once(Https.request(target).end(body), "response")
+  return { upstream, text: (await buffer(upstream)).toString() }
+}
+
 export const start = async (pebble: Pebble) => {
   const { chain, key } = TestCertificates.create(["127.0.0.1"])
   const state = {
@@ -43,8 +48,10 @@ export const start = async (pebble: Pebble) => {
     }
     const { port } = new URL(state.pebble.args.find((arg) => arg.startsWith("https:")) ?? "")
     const target = { host: "127.0.0.1", port, path: url, method, headers, agent: false, rejectUnauthorized: false }
-    const [upstream] = await once(Https.request(target).end(body), "response")
-    const text = (await buffer(upstream)).toString()
+    const forwarded = await forward(target, body).catch((error: Error) => error)
+    // A test may stop Pebble while the node is still talking to it.
+    if (forwarded instanceof Error) return answer(502, { detail: forwarded.message })
+    const { text, upstream } = forwarded
     if (url === "/dir") return answer(200, { ...JSON.parse(text), renewalInfo: `https://${headers.host}/renewal` })
     const isProcessing = url.startsWith("/finalize-order/") && text.includes("processing")
     if (isProcessing) finalizedAt = performance.now()

@@ -34,7 +34,7 @@ describe.runIf(process.platform === "linux")("rolling restarts under load", () =
   }
 
   it("lose calls if a node closes before the balancer notices (negative control)", async () => {
-    const played = await play({ linger: "0s", signal: "node", nodes: 1 })
+    const played = await play({ linger: "0s", signal: "node", nodes: 1, isBlind: true })
     assert.isAbove(played.failures, 0, JSON.stringify(played))
   })
 })

@@ -15,6 +15,8 @@ export interface Settings {
   readonly signal: "node" | "group"
   /** How many of the five nodes are restarted. */
   readonly nodes: number
+  /** The balancer never notices that a node has stopped being ready. */
+  readonly isBlind?: boolean
 }
 
 export interface Played {
@@ -74,8 +76,10 @@ class Balancer {
   open = 0
   #next = 0
   readonly #checking: NodeJS.Timeout
+  readonly #isBlind: boolean
 
-  constructor() {
+  constructor(isBlind: boolean) {
+    this.#isBlind = isBlind
     this.#checking = setInterval(() => this.backends.forEach((backend) => this.#check(backend)), checkMs)
   }
 
@@ -90,7 +94,7 @@ class Balancer {
   #check(backend: Backend): void {
     const { agent, url } = backend
     const become = (isReady: boolean) => {
-      if (backend.url === url) backend.isReady = isReady
+      if (backend.url === url && (isReady || !this.#isBlind)) backend.isReady = isReady
     }
     Http.get(`${url}/readyz`, { agent }, (response) => {
       response.resume()
@@ -201,10 +205,10 @@ const restart = async (cluster: LocalCluster, balancer: Balancer, { name, signal
   return { exit: node.exit, inflight }
 }
 
-const play = async ({ linger, nodes, signal }: Settings): Promise<Played> => {
+const play = async ({ isBlind = false, linger, nodes, signal }: Settings): Promise<Played> => {
   const perSecond = Math.max(50, Math.min(500, Math.round(await control() / 10)))
   const cluster = await LocalCluster.start(size, { args: ["--profile", "local", "--linger", linger] })
-  const balancer = new Balancer()
+  const balancer = new Balancer(isBlind)
   let load: NodeJS.Timeout | undefined
   try {
     const bundle = Buffer.from(code).toString("base64")

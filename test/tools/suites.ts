@@ -58,7 +58,6 @@ const waiting: ReadonlyArray<Suite> = [
   { name: "test", command: "npm", args: ["test"] },
   withBuild(node("lifecycle-real", "test/lifecycle/main.ts", "--real")),
   withBuild(vitest("browser")),
-  bash("compat-cli", "test/compat/cli.sh"),
   vitest("apps"),
   bash("compat-data", "test/compat/data.sh"),
   bash("compat-api", "test/compat/api.sh")
@@ -73,8 +72,8 @@ const computing: ReadonlyArray<Suite> = [
   node("lifecycle", "--max-semi-space-size=64", "test/lifecycle/main.ts")
 ].map((suite) => ({ ...suite, yields: true }))
 
-/** Runs once all lanes have finished. */
-const last: ReadonlyArray<Suite> = [vitest("alone")]
+/** These need idle CPUs, so they run once all lanes have finished. The CLI script assumes that no failover happens. */
+const last: ReadonlyArray<Suite> = [vitest("alone"), bash("compat-cli", "test/compat/cli.sh")]
 
 /** Scales up the compatibility scripts' timeouts, so that only a hang reaches them. */
 const compatEnv = { SHOAL_COMPAT_PATIENCE: "10" }
