@@ -70,7 +70,7 @@ describe("a machine's Node.js", () => {
     ["a suitable system build", system("22.19.0"), undefined, undefined, "/usr/bin/node"],
     ["this computer's, if the system's is old", system("20.19.2"), undefined, undefined, "v26.2.0"],
     ["this computer's, if the system's is 23", system("23.11.0"), undefined, undefined, "v26.2.0"],
-    ["never one in a home directory", system("26.2.0", "/root/.nvm/node"), undefined, undefined, "/opt/shoal"],
+    ["never one in a home directory", system("26.2.0", "/home/ada/.nvm/node"), undefined, undefined, "/opt/shoal"],
     ["the cluster's major version", facts(), own("24.1.0"), undefined, "v24.1.0"],
     ["an update within the major version", own("26.1.0"), undefined, undefined, "v26.2.0"],
     ["no downgrade", own("26.10.0"), undefined, undefined, "v26.10.0"],
