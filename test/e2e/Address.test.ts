@@ -95,7 +95,11 @@ describe.skipIf(process.platform === "win32")("a socket handover", () => {
     using _next = await successor(nodes.first.gateway.served().descriptor)
     const agent = new Http.Agent({ keepAlive: true, maxSockets: 1 })
     const ready = () => Nodes.call(nodes.first, "/readyz", { agent })
-    await ready()
+    // Either process may accept a new connection.
+    await waitUntil("a connection to the former one", async () => {
+      agent.destroy()
+      return (await Nodes.call(nodes.first, path, { agent })).text === "old"
+    })
     nodes.first.gateway.yieldAddress()
     const draining = nodes.first.gateway.drain(60_000)
     await waitUntil("an answer ends the connection", async () => {

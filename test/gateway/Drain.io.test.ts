@@ -60,7 +60,8 @@ describe("A draining gateway", () => {
     })
     const agent = new Http.Agent({ keepAlive: true, maxSockets: 1 })
     const response = await Nodes.open(nodes.first, `${path}/hold`, { agent })
-    const draining = nodes.first.gateway.drain(1)
+    // The delay is also how long the client has to reuse the connection.
+    const draining = nodes.first.gateway.drain(1000)
     await Nodes.until(() => nodes.first.log.length > 0)
     const next = Nodes.call(nodes.first, path, { agent }) // Queued until the connection is free.
     held.forEach((stream) => stream.end())
