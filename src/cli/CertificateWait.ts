@@ -19,11 +19,14 @@ export const forUrls = Effect.fnUntraced(function*(server: URL, urls: ReadonlyAr
     Effect.repeat({
       while: (all) => all.some(({ status }) => status === "pending"),
       schedule: Schedule.passthrough(Schedule.upTo(Schedule.spaced("500 millis"), { duration: "20 seconds" }))
-    }),
-    // The deploy has succeeded, and a token that is limited to a function may not list certificates.
-    Effect.orElseSucceed(() => [])
+    })
   )
-  for (const { error, host } of yield* Progress.during("waiting for the certificate", missing)) {
+  // The deploy has already succeeded, and a token that is limited to a function may not list certificates.
+  const found = yield* Effect.result(Progress.during("waiting for the certificate", missing))
+  if (found._tag === "Failure") {
+    return yield* DeployReport.warn(`could not check the certificate of ${hosts.join(", ")}: ${found.failure.message}`)
+  }
+  for (const { error, host } of found.success) {
     const cause = error === null ? "" : ` (${error})`
     yield* DeployReport.warn(
       `${host} has no certificate yet${cause}. Check its DNS records, and see \`shoal cert list\``
