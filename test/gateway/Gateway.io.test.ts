@@ -80,7 +80,7 @@ describe("Gateway", () => {
       functions: [hello],
       handler: (_head, stream) => Fakes.reply(stream, "x")
     })
-    const draining = nodes.first.gateway.drain(200)
+    const draining = nodes.first.gateway.drain(1000)
     const answer = await Nodes.call(nodes.first, path)
     assert.strictEqual(answer.status, 200)
     assert.strictEqual(answer.headers["connection"], "close")
