@@ -9,8 +9,9 @@ export const dist = Path.join(root, "dist")
 
 /** The variables that tell a suite that `dist` is up to date, so that suites can share it. */
 export const reused = { SHOAL_TEST_BUILT: "1" }
+export const isReused = "SHOAL_TEST_BUILT" in process.env
 
-let building: Promise<unknown> | undefined = "SHOAL_TEST_BUILT" in process.env ? Promise.resolve() : undefined
+let building: Promise<unknown> | undefined = isReused ? Promise.resolve() : undefined
 
 export const build = async (): Promise<void> => {
   building ??= promisify(execFile)(process.execPath, [Path.join(root, "src/build/BuildMain.ts")], { cwd: root })

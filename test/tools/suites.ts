@@ -38,7 +38,11 @@ const vitest = (name: string): Suite =>
   node(name, "node_modules/vitest/vitest.mjs", "run", "--config", "test/vitest.config.ts", "--project", name)
 
 /** An npm script, counted as one test. */
-const npm = (name: string): Suite => ({ name, command: "npm", args: ["run", name] })
+const npm = (name: string, ...args: ReadonlyArray<string>): Suite => ({
+  name,
+  command: "npm",
+  args: ["run", name, "--", ...args]
+})
 
 /** A bash script, counted as one test unless it prints its own summary line. */
 const bash = (name: string, file: string): Suite => ({ name, command: "bash", args: [file] })
@@ -49,23 +53,23 @@ const withBuild = (suite: Suite): Suite => ({ ...suite, needsBuild: true })
 const waiting: ReadonlyArray<Suite> = [
   withBuild(vitest("clusters")),
   withBuild(vitest("platforms")),
-  bash("packages", "test/packages/run.sh"),
+  withBuild(bash("packages", "test/packages/run.sh")),
   bash("compat-0.3.0", "test/compat/0.3.0/all.sh"),
-  vitest("io"),
+  withBuild(vitest("io")),
   bash("compat-0.2.0", "test/compat/0.2.0/all.sh"),
   bash("compat-old-node", "test/install/old-node.sh"),
   withBuild(node("install", "test/install/main.ts")),
   { name: "test", command: "npm", args: ["test"] },
   withBuild(node("lifecycle-real", "test/lifecycle/main.ts", "--real")),
   withBuild(vitest("browser")),
-  vitest("apps"),
+  withBuild(vitest("apps")),
   bash("compat-data", "test/compat/data.sh"),
   bash("compat-api", "test/compat/api.sh")
 ]
 
 /** These only compute, so they share one lane. */
 const computing: ReadonlyArray<Suite> = [
-  npm("check"),
+  npm("check", "--checkers", "1"), // Parallel checkers repeat much of each other's work.
   npm("lint"),
   npm("unused"),
   vitest("long"),
@@ -73,7 +77,7 @@ const computing: ReadonlyArray<Suite> = [
 ].map((suite) => ({ ...suite, yields: true }))
 
 /** These need idle CPUs, so they run once all lanes have finished. The CLI script assumes that no failover happens. */
-const last: ReadonlyArray<Suite> = [vitest("alone"), bash("compat-cli", "test/compat/cli.sh")]
+const last: ReadonlyArray<Suite> = [withBuild(vitest("alone")), bash("compat-cli", "test/compat/cli.sh")]
 
 /** Scales up the compatibility scripts' timeouts, so that only a hang reaches them. */
 const compatEnv = { SHOAL_COMPAT_PATIENCE: "10" }
