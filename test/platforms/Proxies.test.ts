@@ -8,16 +8,18 @@ import * as Path from "node:path"
 import process from "node:process"
 import { afterAll, beforeAll } from "vitest"
 import * as Spawned from "../cli/fixtures/Spawned.ts"
+import * as Built from "./Built.ts"
 import { call } from "./Calls.ts"
 import * as Proxies from "./Proxies.ts"
 
 // Other users may have no access to the checkout or to the test run's temporary directory.
 const directory = Fs.mkdtempSync("/tmp/shoal-proxies-")
-const shoal = [Path.join(directory, "node"), Path.join(directory, "shoal", Path.basename(Spawned.realEntry))]
+const shoal = [Path.join(directory, "node"), Path.join(directory, "shoal/cli/main.js")]
 
-beforeAll(() => {
+beforeAll(async () => {
+  await Built.build()
   Fs.copyFileSync(process.execPath, Path.join(directory, "node"))
-  Fs.cpSync(Path.dirname(Spawned.realEntry), Path.join(directory, "shoal"), { recursive: true })
+  Fs.cpSync(Built.dist, Path.join(directory, "shoal"), { recursive: true })
   for (const path of [directory, Path.join(directory, "shoal")]) Fs.chmodSync(path, 0o755)
 })
 afterAll(() => Fs.rmSync(directory, { recursive: true, force: true }))
