@@ -69,15 +69,20 @@ const waiting: ReadonlyArray<Suite> = [
 
 /** These only compute, so they share one lane. */
 const computing: ReadonlyArray<Suite> = [
-  npm("check", "--checkers", "1"), // Parallel checkers repeat much of each other's work.
   npm("lint"),
-  npm("unused"),
   vitest("long"),
   node("lifecycle", "--max-semi-space-size=64", "test/lifecycle/main.ts")
 ].map((suite) => ({ ...suite, yields: true }))
 
-/** These need idle CPUs, so they run once all lanes have finished. The CLI script assumes that no failover happens. */
-const last: ReadonlyArray<Suite> = [withBuild(vitest("alone")), bash("compat-cli", "test/compat/cli.sh")]
+/** This needs idle CPUs, so it runs once all lanes have finished. */
+const alone: ReadonlyArray<Suite> = [withBuild(vitest("alone"))]
+
+/** The CLI script assumes that no failover happens, so it runs last, with a CPU to itself. The static checks use
+ * another, with one type checker, because parallel checkers repeat much of each other's work. */
+const last: ReadonlyArray<ReadonlyArray<Suite>> = [
+  [bash("compat-cli", "test/compat/cli.sh")],
+  [npm("check", "--checkers", "1"), npm("unused")].map((suite) => ({ ...suite, yields: true }))
+]
 
 /** Scales up the compatibility scripts' timeouts, so that only a hang reaches them. */
 const compatEnv = { SHOAL_COMPAT_PATIENCE: "10" }
@@ -143,7 +148,7 @@ const failureOf = (output: string): string => {
   return (first < 0 ? lines.slice(-failureLines) : lines.slice(first, first + failureLines)).join("\n")
 }
 
-const names = [...waiting, ...computing, ...last].map(({ name }) => name)
+const names = [...waiting, ...computing, ...alone, ...last.flat()].map(({ name }) => name)
 const unknown = named.filter((name) => !names.includes(name))
 if (unknown.length > 0) {
   process.stderr.write(`suites: no suite ${unknown.join(", ")}; there are ${names.join(", ")}\n`)
@@ -153,7 +158,11 @@ if (unknown.length > 0) {
 Fs.mkdirSync(Path.join(root, "dist"), { recursive: true })
 const shared = waiting.filter(isNamed)
 const lanes = [runLane(computing.filter(isNamed), shared), runLane(shared), runLane(shared)]
-const results = [...(await Promise.all(lanes)).flat(), ...await runLane(last.filter(isNamed))]
+const results = [
+  ...await Promise.all(lanes),
+  await runLane(alone.filter(isNamed)),
+  ...await Promise.all(last.map((lane) => runLane(lane.filter(isNamed))))
+].flat()
 for (const { counts, name, output } of results) {
   if (counts.failed > 0) print(`\n==== ${name} failed\n${failureOf(output)}`)
 }
