@@ -8,8 +8,6 @@ export const hangTimeoutMs = 180_000
 /** The polling delay, and how long it really takes on an idle machine. */
 const pauseMs = 20
 const pauseTakes = 25
-/** Long waits back off to this delay, because polling a node costs several times as much CPU as the idle node uses. */
-const longestPauseMs = 250
 
 /** Polls until `check` returns a value. On timeout, reports the last observed state.
  *
@@ -29,7 +27,7 @@ export const waitUntil = async <A>(
     } catch (error) {
       last = error
     }
-    await sleep(within === Infinity ? Math.min(pauseMs * 1.25 ** looks, longestPauseMs) : pauseMs)
+    await sleep(pauseMs)
   }
   throw new Error(`${what}: not in time; last: ${last instanceof Error ? last.message : JSON.stringify(last)}`)
 }
