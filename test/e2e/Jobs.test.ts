@@ -12,7 +12,9 @@ import { LocalCluster, type Node, shoal, waitUntil } from "./LocalCluster.ts"
 const source = `export default async (request, env, { enqueue }) => {
   const { pathname } = new URL(request.url)
   const attempt = request.headers.get("x-shoal-attempt")
-  if (pathname === "/enqueue") return new Response(await enqueue("work", { n: 1 }, { path: "/child", delayMs: 5 }))
+  // The gateway may repeat a GET if a node stalls, so this job needs a key.
+  const child = { path: "/child", delayMs: 5, idempotencyKey: "child" }
+  if (pathname === "/enqueue") return new Response(await enqueue("work", { n: 1 }, child))
   if (pathname === "/missing") return new Response(await enqueue("missing").catch((error) => error.reason))
   if (pathname === "/crash") process.exit(1)
   if (pathname === "/flaky" && attempt === "1") throw new Error("not yet")
@@ -79,8 +81,14 @@ it("runs each job once, whichever node or function enqueues it", async () => {
   for (const node of cluster.nodes) keyed.add(await enqueue(node, "work/keyed", "", { "idempotency-key": "order-1" }))
   expect(keyed.size).toBe(1)
   const child = (await cluster.node("n1").call("/function/work/enqueue")).body
-  for (const id of [...ids, ...keyed, child]) await reaches(id, "succeeded")
-  expect([received.length, new Set(received).size]).toEqual([152, 152])
+  const jobs: Array<JobSchemas.Detail> = []
+  for (const id of [...ids, ...keyed, child]) jobs.push(await reaches(id, "succeeded"))
+  const evidence = JSON.stringify({
+    repeated: received.filter((one, at) => received.indexOf(one) < at),
+    retried: jobs.filter(({ attempts }) => attempts > 1),
+    logs: cluster.nodes.map(({ stderr }) => stderr.slice(-1500))
+  })
+  expect([received.length, new Set(received).size], evidence).toEqual([152, 152])
   expect(received).toContain(`/child {"n":1}`)
   expect((await cluster.node("n1").call("/function/work/missing")).body).toBe("not-found")
   expect(await run(1, "invoke", "missing", "--async")).toContain("404")
