@@ -39,6 +39,8 @@ const greetTimeout = "1 second"
 
 const isStored = (delivery: Delivery): boolean => delivery === "stored"
 
+const hasJob = (delivery: Delivery): boolean => delivery !== "failed"
+
 const troubled = (roster: Roster): string =>
   roster.all().filter((id) => roster.troubleOf(id) !== undefined).join(", ") || "other nodes"
 
@@ -72,15 +74,19 @@ export const make = ({ damaged, disk, onWaiting, ready, replicator, roster, stal
   let isSwept = false
 
   /** Returns the records that all the nodes have confirmed. */
-  const confirm = (records: ReadonlyArray<Record>, nodes: ReadonlyArray<string>) =>
-    Effect.filter(records, (record) => Effect.map(replicator.send(record, nodes), (all) => all.every(isStored)), {
+  const confirm = (records: ReadonlyArray<Record>, nodes: ReadonlyArray<string>, confirms = isStored) =>
+    Effect.filter(records, (record) => Effect.map(replicator.send(record, nodes), (all) => all.every(confirms)), {
       concurrency: pageSize
     })
 
   /** Carries out a plan for some records of a group. Returns whether it succeeded for all of them. */
   const apply = Effect.fnUntraced(function*(plan: Plan, group: string, records: ReadonlyArray<Record>) {
     const former = JobRecord.holdersOf(group)
-    if (plan._tag === "Sync") return (yield* confirm(records, plan.nodes)).length === records.length
+    if (plan._tag === "Sync") {
+      // A busy steward is always ahead on some job, and replicates its newer version itself.
+      const isToSteward = plan.nodes.length === 1 && plan.nodes[0] === roster.stewardOf(former)
+      return (yield* confirm(records, plan.nodes, isToSteward ? hasJob : isStored)).length === records.length
+    }
     const holders = plan._tag === "Move" ? plan.holders : former
     const current = plan._tag === "Move"
       ? yield* disk.run("move", {

@@ -77,6 +77,23 @@ describe("EmbeddedStore in a cluster", () => {
     assert.match(String(cluster.startEmpty("n3")), /not fully replicated/)
   })
 
+  it.each([1, 2, 3])("finishes a repair while jobs keep changing over a slow network, with seed %i", (seed) => {
+    const cluster = start(3, { seed, latencyMs: 400 })
+    let count = 0
+    for (const id of ["n1", "n2"]) {
+      cluster.fork(id, (store) =>
+        Effect.suspend(() => Effect.forkDetach(store.enqueue(job(`j${count++}`)))).pipe(
+          Effect.delay("100 millis"),
+          Effect.forever
+        ))
+    }
+    cluster.world.runFor(5000)
+    cluster.kill("n3")
+    assert.isEmpty(cluster.startEmpty("n3"))
+    cluster.world.runFor(50_000)
+    for (const id of cluster.nodes.keys()) assert.isEmpty(cluster.problemsOf(id))
+  })
+
   it("gives a job one owner again after a partition", () => {
     const cluster = start(6)
     cluster.run("n1", (store) => store.enqueue(job("a", hour)))

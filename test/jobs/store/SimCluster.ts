@@ -38,6 +38,8 @@ export interface Node {
 export interface Options {
   readonly seed: number
   readonly maxPending?: number
+  /** The longest that a message takes to arrive. */
+  readonly latencyMs?: number
   /** Replaces each node's table, to inject faults. */
   readonly wrap?: (table: JobTable.JobTable, id: string) => JobTable.JobTable
 }
@@ -91,7 +93,7 @@ export class SimCluster {
 
   #peersOf(node: Node): JobPeers {
     const deliver = (from: string, to: string, run: () => void) =>
-      this.world.after(this.between(0.2, 3), () => this.#canReach(from, to) && run())
+      this.world.after(this.between(0.2, this.#options.latencyMs ?? 3), () => this.#canReach(from, to) && run())
     return {
       self: node.id,
       bootId: node.bootId,
