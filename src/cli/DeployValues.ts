@@ -3,20 +3,12 @@ import * as ByteSize from "effect/ByteSize"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
-import * as Schema from "effect/Schema"
-import * as Manifest from "../functions/Manifest.ts"
+import * as Result from "effect/Result"
 import * as DurationText from "../os/DurationText.ts"
 import { UsageError } from "./Failure.ts"
-
-export interface LimitFlags {
-  readonly timeout: string | undefined
-  readonly memory: string | undefined
-  readonly concurrency: string | undefined
-  readonly instances: string | undefined
-  readonly minInstances?: string | undefined
-  readonly body?: string | undefined
-  readonly idle?: string | undefined
-}
+import * as DeployOption from "./options/DeployOption.ts"
+import * as FunctionJson from "./options/FunctionJson.ts"
+import type * as OptionFlags from "./options/OptionFlags.ts"
 
 /** Parses `NAME=VALUE` arguments. A bare `NAME` takes its value from `inherited`. */
 export const parseEnv = (
@@ -44,54 +36,36 @@ const toMebibytes = (text: string): string => {
   return amount === undefined ? text : String(Math.round(Number(amount) * (unit?.toUpperCase() === "G" ? 1024 : 1)))
 }
 
-export const parseLimits = (flags: LimitFlags): Effect.Effect<Record<string, number>, UsageError> =>
+/** Parses a flag in the unit that the limit's name ends with. On failure, describes the expected input. */
+const parseAmount = (limit: string, text: string): Result.Result<number, string> => {
+  if (limit.endsWith("Ms")) {
+    const ms = Option.map(DurationText.parse(text), Duration.toMillis)
+    return Result.fromOption(ms, () => "a duration; use a value such as 500ms, 30s or 5m")
+  }
+  if (limit.endsWith("Bytes")) {
+    const size = Option.flatMap(ByteSize.fromString(/^\d+$/.test(text) ? `${text}B` : text), ByteSize.toNumber)
+    return Result.fromOption(size, () => "a valid size; use a value such as 500kB or 10MiB")
+  }
+  const isMemory = limit.endsWith("Mb")
+  const digits = isMemory ? toMebibytes(text) : text
+  if (/^\d{1,9}$/.test(digits)) return Result.succeed(Number(digits))
+  return Result.fail(isMemory ? "a positive integer (in MiB) or a size such as 1GiB" : "a whole number")
+}
+
+/** Returns the limits that the flags set. */
+export const parseLimits = (flags: OptionFlags.Values): Effect.Effect<Record<string, number>, UsageError> =>
   Effect.gen(function*() {
     const limits: Record<string, number> = {}
-    const set = (flag: string, limit: keyof Manifest.Limits, value: number) => {
-      limits[limit] = value
-      return Effect.mapError(
-        Schema.decodeEffect(Manifest.Limits.fields[limit])(value),
-        ({ message }) => new UsageError({ message: `--${flag}: ${message}` })
-      )
-    }
-    const whole = [["memory", "memoryMb"], ["concurrency", "concurrency"], ["instances", "instances"]] as const
-    for (const [flag, limit] of whole) {
-      const text = flags[flag]
-      if (text === undefined) continue
-      const digits = flag === "memory" ? toMebibytes(text) : text
-      if (!/^[1-9]\d{0,8}$/.test(digits)) {
-        const unit = flag === "memory" ? " (in MiB) or a size such as 1GiB" : ""
-        return yield* new UsageError({ message: `--${flag}: "${text}" is not a positive integer${unit}` })
+    for (const [limit, schema] of Object.entries(FunctionJson.Limits.fields)) {
+      const key = schema.ast.context?.annotations?.["flag"] as keyof OptionFlags.Values
+      const text = flags[key]
+      if (typeof text !== "string") continue
+      const flag = DeployOption.flagName(key)
+      const amount = parseAmount(limit, text)
+      if (Result.isFailure(amount)) {
+        return yield* new UsageError({ message: `--${flag}: "${text}" is not ${amount.failure}` })
       }
-      yield* set(flag, limit, Number(digits))
-    }
-    for (const [flag, limit] of [["timeout", "timeoutMs"], ["idle", "idleMs"]] as const) {
-      const text = flags[flag]
-      if (text === undefined) continue
-      const duration = DurationText.parse(text)
-      if (Option.isNone(duration)) {
-        return yield* new UsageError({
-          message: `--${flag}: "${text}" is not a duration; use a value such as 500ms, 30s or 5m`
-        })
-      }
-      yield* set(flag, limit, Duration.toMillis(duration.value))
-    }
-    if (flags.minInstances !== undefined) {
-      yield* set(
-        "min-instances",
-        "minInstances",
-        /^\d{1,9}$/.test(flags.minInstances) ? Number(flags.minInstances) : -1
-      )
-    }
-    if (flags.body !== undefined) {
-      const text = /^\d+$/.test(flags.body) ? `${flags.body}B` : flags.body
-      const size = Option.flatMap(ByteSize.fromString(text), ByteSize.toNumber)
-      if (Option.isNone(size)) {
-        return yield* new UsageError({
-          message: `--body: "${flags.body}" is not a valid size; use a value such as 500kB or 10MiB`
-        })
-      }
-      yield* set("body", "bodyBytes", size.value)
+      limits[limit] = yield* DeployOption.decodeFlag(flag, schema, amount.success)
     }
     return limits
   })

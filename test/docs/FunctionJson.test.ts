@@ -33,7 +33,7 @@ describe("the function.json reference and JSON Schema", () => {
   it("link every option flag to a field", () => {
     const help = read("docs/reference/cli.md").split("## shoal deploy\n")[1]?.split("\n## ")[0] ?? ""
     const linked = Array.from(page.matchAll(/\| `--([a-z-]+)` \|/g), ([, flag]) => flag)
-    assert.includeMembers(linked, Object.keys(OptionFlags.flags).map(flagName))
+    assert.includeMembers(linked, Object.keys({ ...OptionFlags.limits, ...OptionFlags.flags }).map(flagName))
     for (const flag of linked) assert.include(help, `  --${flag} `)
   })
 

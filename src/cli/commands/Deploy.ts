@@ -42,7 +42,7 @@ import type { Flags } from "./Inspect.ts"
 import * as Inspect from "./Inspect.ts"
 import * as Rollout from "./Rollout.ts"
 
-export interface DeployFlags extends Flags, Rollout.StepFlags, BundleFlags, DeployValues.LimitFlags {
+export interface DeployFlags extends Flags, Rollout.StepFlags, BundleFlags {
   readonly paths: ReadonlyArray<string>
   readonly name: string | undefined
   readonly env: ReadonlyArray<string>

@@ -25,7 +25,7 @@ interface Flags extends Inspect.Flags {
   readonly name: string
 }
 
-interface UpdateFlags extends Flags, DeployValues.LimitFlags, OptionFlags.Values {
+interface UpdateFlags extends Flags, OptionFlags.Values {
   readonly env: ReadonlyArray<string>
   readonly envFile: ReadonlyArray<string>
   readonly unset: ReadonlyArray<string>

@@ -22,51 +22,6 @@ export const envFlags = {
   })
 }
 
-export const limitFlags = {
-  timeout: text({
-    flag: "timeout",
-    metavar: "DURATION",
-    description: "Timeout per call, such as 500ms",
-    default: "30s"
-  }),
-  memory: text({
-    flag: "memory",
-    metavar: "MIB",
-    description: "Memory limit per instance, in MiB or with a unit such as 1GiB",
-    default: "128, or 512 for a process"
-  }),
-  concurrency: text({
-    flag: "concurrency",
-    metavar: "N",
-    description: "Maximum concurrent calls per instance",
-    default: "100"
-  }),
-  instances: text({
-    flag: "instances",
-    metavar: "N",
-    description: "Maximum instances per node",
-    default: "based on the CPU count"
-  }),
-  minInstances: text({
-    flag: "min-instances",
-    metavar: "N",
-    description: "Number of instances to keep warm across the cluster",
-    default: "0"
-  }),
-  body: text({
-    flag: "body",
-    metavar: "SIZE",
-    description: "Maximum request body size, such as 10MiB",
-    default: "6MiB"
-  }),
-  idle: text({
-    flag: "idle",
-    metavar: "DURATION",
-    description: "Stop an instance after it has been idle this long",
-    default: "5m"
-  })
-}
-
 export const deploy = Command.make("deploy", {
   paths: Argument.String("path").pipe(
     Argument.withDescription("A .ts or .js file, a built project or a static site; each path becomes a function"),
@@ -83,7 +38,7 @@ export const deploy = Command.make("deploy", {
   dryRun: toggle("dry-run", "Show the runtime and the files to upload without deploying"),
   ...envFlags,
   keepEnv: toggle("keep-env", "Inherit the live version's variables and secrets; new values take precedence"),
-  ...limitFlags,
+  ...OptionFlags.limits,
   external: texts({
     flag: "external",
     metavar: "PACKAGE",

@@ -1,7 +1,7 @@
 /** Flags and help for the commands that change, restart and run commands of a deployed function. */
 import { Argument, Command, texts } from "../Cli.ts"
 import * as OptionFlags from "../options/OptionFlags.ts"
-import { envFlags, functionName, limitFlags } from "./Functions.ts"
+import { envFlags, functionName } from "./Functions.ts"
 import { client, runClient } from "./Shared.ts"
 
 const load = () => import("../commands/Tasks.ts")
@@ -17,7 +17,7 @@ export const update = Command.make("update", {
     metavar: "SETTING",
     description: "Setting to remove or reset, such as schedules, memoryMb or processes.worker; repeatable"
   }),
-  ...limitFlags,
+  ...OptionFlags.limits,
   ...optionFlags,
   ...client
 }, (flags) => runClient(flags, load, (_) => _.update(flags))).pipe(

@@ -9,10 +9,9 @@ import * as Manifest from "../../functions/Manifest.ts"
 import { Options } from "../../functions/options/Options.ts"
 import * as Schedules from "../../functions/options/Schedules.ts"
 import * as Tasks from "../../functions/options/Tasks.ts"
-import type { LimitFlags } from "../DeployValues.ts"
 import type * as OptionFlags from "./OptionFlags.ts"
 
-type Flag = keyof (OptionFlags.Values & LimitFlags) | "name" | "runtime" | "spa" | "env" | "envFile" | "external"
+type Flag = keyof OptionFlags.Values | "name" | "runtime" | "spa" | "env" | "envFile" | "external"
 
 /** Declares a field, the flag that overrides it, and its default. `{ text }` describes a default that varies. */
 const field = <S extends Schema.Top>(
@@ -41,7 +40,8 @@ const { cron, missed, missedWindowMs, overlap, path, timezone } = Schedules.Sche
 const { bodyBytes, concurrency, idleMs, instances, memoryMb, minInstances, timeoutMs } = Manifest.Limits.fields
 const defaults = { ...Manifest.defaults, ...Schedules.defaults }
 
-const Limits = Schema.Struct(
+/** `DeployValues.parseLimits` parses these fields' flags, so they need no code of their own. */
+export const Limits = Schema.Struct(
   {
     timeoutMs: field(timeoutMs, "The timeout per call.", "timeout", defaults.timeoutMs),
     memoryMb: field(memoryMb, "Memory per instance, in MiB.", "memory", { text: "128, or 512 for a process" }),

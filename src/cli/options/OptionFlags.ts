@@ -1,4 +1,4 @@
-/** The flags of `shoal deploy` and `shoal update` that set function options. Each key is its flag's name in camel case.
+/** The flags of `shoal deploy` and `shoal update` that set limits and options. Each key is its flag's name in camel case.
  *
  * Every command loads this file at startup, so it contains only the help. `FunctionJson` links each flag to a field. */
 import { type Flag, type FlagText, text, texts, toggle } from "../Cli.ts"
@@ -10,6 +10,20 @@ const describe = (usage: `${string} ${string}`, description: string, fallback?: 
 }
 const one = (...help: Parameters<typeof describe>) => text(describe(...help))
 const many = (...help: Parameters<typeof describe>) => texts(describe(...help))
+
+export const limits = {
+  timeout: one("timeout DURATION", "Timeout per call, such as 500ms", "30s"),
+  memory: one(
+    "memory MIB",
+    "Memory limit per instance, in MiB or with a unit such as 1GiB",
+    "128, or 512 for a process"
+  ),
+  concurrency: one("concurrency N", "Maximum concurrent calls per instance", "100"),
+  instances: one("instances N", "Maximum instances per node", "based on the CPU count"),
+  minInstances: one("min-instances N", "Number of instances to keep warm across the cluster", "0"),
+  body: one("body SIZE", "Maximum request body size, such as 10MiB", "6MiB"),
+  idle: one("idle DURATION", "Stop an instance after it has been idle this long", "5m")
+}
 
 export const flags = {
   secret: many(
@@ -53,7 +67,7 @@ export const flags = {
   keepPrefix: toggle("keep-prefix", "Pass the full path to the function instead of removing the route's prefix")
 }
 
+type Parsed<Flags> = { readonly [Name in keyof Flags]?: Flags[Name] extends Flag.Flag<infer Value> ? Value : never }
+
 /** The parsed flags. They are all absent in `shoal dev`, which only reads `function.json`. */
-export type Values = {
-  readonly [Name in keyof typeof flags]?: typeof flags[Name] extends Flag.Flag<infer Value> ? Value : never
-}
+export type Values = Parsed<typeof flags & typeof limits>
