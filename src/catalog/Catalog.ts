@@ -434,7 +434,7 @@ const stage = Effect.fnUntraced(function*(
     (error) => new NotDurable({ name, copies: 0, needed: 1, detail: `${self}: ${error.message}` })
   )
   const hasAssets = yield* node.assets.admit(name, bundle)
-  const warnings = yield* StartCommand.check(node, name, digest)
+  const warnings = yield* StartCommand.check(node, { ...input, bundle: digest })
   const { alias: moved, ...rest } = input
   const options = {
     draft: { ...rest, bundle: digest, size: bundle.length },

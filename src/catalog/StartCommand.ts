@@ -46,14 +46,20 @@ const format = ({ command, cwd = "", entry, label, script }: Start): string | un
     ? label ?? script ?? (typeof command === "object" ? command.join(" ") : command)
     : `node ${entry.startsWith(`${cwd}/`) ? entry.slice(cwd.length + 1) : entry}`
 
-/** Fails if some nodes cannot run the bundle's command. Returns a warning if the live version runs another one. */
+/** Fails if some nodes cannot run the bundle's command. Returns a warning if the live version runs another one, or if a
+ * process was requested and the bundle has no command. */
 export const check = Effect.fnUntraced(
   function*(
     { bundles, recordStore, peers }: Pick<Dependencies, "bundles" | "recordStore" | "peers">,
-    name: string,
-    digest: string
+    { bundle: digest, name, options }: Pick<Manifest.Manifest, "bundle" | "name" | "options">
   ) {
     const next = yield* read(bundles, digest)
+    if (next === undefined && options?.runtime === "process") {
+      return [
+        `${name} runs in a worker thread, because "runtime": "process" has no effect on a prebuilt module. ` +
+        "To run it as a process, deploy its source with `shoal deploy --runtime process` or `Deploy.file`"
+      ]
+    }
     if (next?.script !== undefined && next.entry === undefined && next.command === undefined) {
       const gate = FeatureGate.check(
         { view: yield* peers.view, state: recordStore.state },

@@ -37,7 +37,10 @@ export const layer: Layer.Layer<Catalog, never, Catalog | ClusterManager | Place
       deploy: Effect.fn("Catalog.deploy")(
         function*(deployment) {
           yield* Effect.annotateCurrentSpan("function", deployment.name)
-          const { manifest, publish } = yield* catalog.stage(deployment)
+          const { manifest, publish, warnings = [] } = yield* catalog.stage(deployment)
+          for (const cause of warnings) {
+            yield* Effect.annotateLogs(Effect.logWarning("a deploy has a warning"), { function: manifest.name, cause })
+          }
           const goesLive = (deployment.alias ?? Manifest.live) === Manifest.live
           const { checks } = yield* connected
           // Loaded on demand, like the admin API.

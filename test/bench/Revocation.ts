@@ -3,10 +3,12 @@
  * The time runs from sending the request to a node other than the master until the last response that used the old token or value
  * has been followed by one that did not. A client polls every node throughout. The control is one admin request. */
 import { randomBytes } from "node:crypto"
+import * as Fs from "node:fs"
+import * as Path from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import type { Created } from "../../src/tokens/TokenSchemas.ts"
-import { LocalCluster, type Node } from "../e2e/LocalCluster.ts"
-import { bundled } from "../tools/Command.ts"
+import { LocalCluster, type Node, shoal } from "../e2e/LocalCluster.ts"
+import * as Builds from "./Builds.ts"
 import { median, type Row, row } from "./Row.ts"
 
 const size = 5
@@ -58,7 +60,8 @@ export const run = async (
   { runs = 10 }: { readonly runs?: number }
 ): Promise<ReadonlyArray<Row>> => {
   const env = { SHOAL_KEY: randomBytes(32).toString("base64") }
-  const cluster = await LocalCluster.start(size, { entry: await bundled(), env })
+  const cli = Builds.current()
+  const cluster = await LocalCluster.start(size, { entry: cli, env })
   try {
     const master = await cluster.settled(size)
     const nodes = cluster.alive
@@ -68,12 +71,14 @@ export const run = async (
     for (const runtime of ["isolate", "process"] as const) {
       const set = (value: string) => () => send(entry, "PUT", `/system/secrets/${runtime}`, { value })
       await set("initial")()
-      await send(entry, "POST", "/system/functions", {
-        service: runtime,
-        bundle: btoa(programs[runtime]),
-        limits: { minInstances: size },
-        options: { secrets: { VALUE: runtime }, ...(runtime === "process" && { runtime }) }
-      })
+      const file = Path.join(cluster.folder, `${runtime}.mjs`)
+      Fs.writeFileSync(file, programs[runtime])
+      const flags = ["--secret", `VALUE=@${runtime}`, "--min-instances", `${size}`, "--server", entry.http]
+      const { code, stderr } = await shoal(
+        ["deploy", file, "--runtime", runtime === "process" ? runtime : "worker", ...flags],
+        { entry: cli, env }
+      )
+      if (code !== 0) throw new Error(stderr)
       const countWarm = async () =>
         (await entry.json<{ warm: Array<string> }>(`/system/functions/${runtime}`)).warm.length
       for (let waited = 0; await countWarm() < size && waited < timeoutMs; waited += 100) await sleep(100)

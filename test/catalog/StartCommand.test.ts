@@ -41,6 +41,15 @@ describe("StartCommand", () => {
     assert.match(run({ script: "npm start", label: "node a && node b" }), /runs `node a && node b`, .* ran no command/)
   })
 
+  it("warns when a prebuilt module asks for a process", () => {
+    const cluster = start()
+    const bundle = Buffer.from("export default () => 1")
+    const { warnings } = cluster.get(
+      cluster.catalog("a").stage({ name: "shop", bundle, options: { runtime: "process" } })
+    )
+    assert.match(String(warnings), /^shop runs in a worker thread, .* `shoal deploy --runtime process`/)
+  })
+
   it("refuses a script that has no fallback while a rollback to 0.3.0 is possible", () => {
     const cluster = start()
     const upgrade = { final: false, release: { from: "0.3.0" } }

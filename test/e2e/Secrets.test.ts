@@ -74,6 +74,8 @@ export default async (request) => {
   return new Response(hash("sha256", TOKEN))
 }`
 const server = `${preamble}import { createServer } from "node:http"
+import { isMainThread } from "node:worker_threads"
+if (!isMainThread) throw new Error("this app must run as a process")
 createServer((_, response) => response.end(hash("sha256", TOKEN))).listen(process.env.PORT)`
 
 const logs = (): string => cluster.nodes.map(({ stderr, stdout }) => stdout + stderr).join("")
@@ -96,8 +98,7 @@ describe("secrets", { concurrent: false }, () => {
     assert.include(await shoal(deploy, { code: 1 }), "shoal secret set TOKEN")
     await shoal(["secret", "set", "TOKEN"], { input: `${first}\n`, at: "n2" })
     await shoal(deploy)
-    const options = { runtime: "process", secrets: { TOKEN: "TOKEN" } }
-    await admin("POST", "/system/functions", { service: "app", bundle: btoa(server), options })
+    await shoal(["deploy", write("app.mjs", server), "--runtime", "process", "--secret", "TOKEN"])
     await serves("hook", first)
     await serves("app", first)
     assert.match(await shoal(["secret", "list"]), /TOKEN +set .* app, hook/)
