@@ -62,6 +62,8 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
   discoveredAt = -Infinity
   readonly #owner: Owner<Call>
   #costMs = 0
+  /** When the newest instance became ready. */
+  #readyAt = 0
   /** True if the instances spend most of their time running code rather than waiting for I/O. */
   #isCpuBound = false
 
@@ -170,14 +172,19 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
   #canQueue(): boolean {
     const [oldest] = this.queue
     if (oldest === undefined) return true
-    return this.queue.size < ScalingPolicy.maxQueue
-      && this.#owner.now() - oldest.placedAt < this.#maxQueueMs / (this.#isCpuBound ? 1 : 2)
+    return this.queue.size < this.#countPendingCapacity() + ScalingPolicy.maxQueue
+      && this.#waitedMs(oldest, this.#owner.now()) < this.#maxQueueMs / (this.#isCpuBound ? 1 : 2)
+  }
+
+  /** How long a call has waited for busy instances. Waiting for an instance to start is not a sign of overload. */
+  #waitedMs({ placedAt }: Call, now: number): number {
+    return this.starting > 0 ? 0 : now - Math.max(placedAt, this.#readyAt)
   }
 
   /** Returns the calls that have waited too long for instances at their concurrency limit. */
   findExpired(now: number): ReadonlyArray<Call> {
     if (!this.#isCapped) return []
-    return [...this.queue].filter(({ placedAt }) => now - placedAt > this.#maxQueueMs)
+    return [...this.queue].filter((call) => this.#waitedMs(call, now) > this.#maxQueueMs)
   }
 
   /** Queues a call and starts another instance if needed. */
@@ -326,6 +333,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
   }
 
   protected onReady(instance: Executor.Instance): void {
+    this.#readyAt = this.#owner.now()
     instance.onLoad = () => this.#drainQueue()
     // Only the first queued call reports the cold start. The others count as warm.
     const [first] = this.queue

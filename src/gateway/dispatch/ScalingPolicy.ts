@@ -23,7 +23,7 @@ const burstMs = 1000
 const shortQueueMs = 25
 /** Load reports older than this are ignored. */
 const staleMs = 1000
-/** How many calls may queue for instances that are at their concurrency limit. */
+/** How many calls may queue beyond those that the instances have room for. */
 export const maxQueue = 512
 
 /** The load of one version on one node. */

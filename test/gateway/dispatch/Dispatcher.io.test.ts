@@ -120,6 +120,28 @@ describe("Dispatcher", () => {
     assert.strictEqual((await after).status, 200)
   })
 
+  it("does not count the wait for a cold start as overload", async () => {
+    using clock = fakeClock()
+    const { handler, held } = holding()
+    await using nodes = await Nodes.start({
+      handler,
+      functions: [Fakes.manifestOf("hello", { concurrency: 2, instances: 1 })]
+    })
+    const started = Promise.withResolvers<void>()
+    nodes.first.executor.gate = started.promise
+    const calls = Array.from({ length: 3 }, () => Nodes.call(nodes.first, path))
+    await untilGauge(nodes.first, "queued", 3)
+    await clock.advance(2000)
+    calls.push(Nodes.call(nodes.first, path))
+    await Promise.race([untilGauge(nodes.first, "queued", 4), calls[3]])
+    started.resolve()
+    await clock.advance(200)
+    for (const stream of held.splice(0)) Fakes.reply(stream, "x")
+    await clock.advance(50)
+    for (const stream of held) Fakes.reply(stream, "x")
+    assert.deepStrictEqual((await Promise.all(calls)).map(({ status }) => status), [200, 200, 200, 200])
+  })
+
   it("returns 504 and cancels the call but keeps a responsive instance", async () => {
     const short = Fakes.manifestOf("hello", { timeoutMs: 60 })
     let cancelled = 0
