@@ -44,6 +44,7 @@ const project = (
     experimental: { viteModuleRunner: false, nodeLoader: false },
     testTimeout: hangs,
     hookTimeout: hangs,
+    expect: { poll: { timeout: 60_000 } },
     sequence: { groupOrder },
     ...test
   }

@@ -20,6 +20,10 @@ const isolation = process.env["SHOAL_TEST_ISOLATION"] === "1"
   ? { SHOAL_ISOLATION: "required", SHOAL_KEY: Buffer.alloc(32, 9).toString("base64"), SHOAL_ADMIN_AUTH: "required" }
   : undefined
 
+/** A host for nodes that release an ephemeral port under load and bind it again. Outgoing connections come from
+ * 127.0.0.1, where one of them could take the port in the meantime. */
+export const restartHost = "127.0.0.2"
+
 export interface Answer {
   readonly status: number
   readonly headers: Http.IncomingHttpHeaders

@@ -10,7 +10,7 @@ import * as Path from "node:path"
 import { text } from "node:stream/consumers"
 import { setTimeout as sleep } from "node:timers/promises"
 import * as Leftovers from "../tools/Leftovers.ts"
-import { request, waitUntil } from "./LocalCluster.ts"
+import { request, restartHost, waitUntil } from "./LocalCluster.ts"
 import * as PublicSite from "./PublicSite.ts"
 import * as Package from "./UpgradePackage.ts"
 
@@ -52,6 +52,7 @@ describe("the public listeners", () => {
     Fs.mkdirSync(releases)
     const site = await PublicSite.start(`export default () => new Response("hello")`, {
       entry: await Package.install(folder, "1.0.0"),
+      host: restartHost,
       args: [`--releases=${releases}`, `--infrastructure=${driver}`, ...quick]
     })
     stack.defer(() => site.cluster.stop())

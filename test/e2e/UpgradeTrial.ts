@@ -5,7 +5,7 @@ import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import type * as Schemas from "../../src/admin/Schemas.ts"
 import * as Leftovers from "../tools/Leftovers.ts"
-import { ended, LocalCluster, persist, request, type Status, waitUntil } from "./LocalCluster.ts"
+import { ended, LocalCluster, persist, request, restartHost, type Status, waitUntil } from "./LocalCluster.ts"
 import * as Load from "./UpgradeLoad.ts"
 import * as Package from "./UpgradePackage.ts"
 
@@ -67,7 +67,11 @@ export class Trial {
     const entry = await Package.install(folder, "1.0.0")
     const source = Path.join(folder, "releases")
     Fs.mkdirSync(source)
-    const cluster = await LocalCluster.start(size, { entry, args: [`--releases=${source}`, ...quick, ...args] })
+    const cluster = await LocalCluster.start(size, {
+      entry,
+      host: restartHost,
+      args: [`--releases=${source}`, ...quick, ...args]
+    })
     try {
       const [first] = cluster.alive
       const body = JSON.stringify({ service: "work", bundle: Buffer.from(Load.source).toString("base64") })

@@ -6,7 +6,7 @@ import * as Os from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
 import { isRunning } from "../cli/fixtures/Spawned.ts"
-import { waitUntil } from "./Waiting.ts"
+import { hangTimeoutMs, waitUntil } from "./Waiting.ts"
 
 const root = Path.resolve(import.meta.dirname, "../..")
 const urlOf = (path: string): string => JSON.stringify(Path.join(root, path))
@@ -48,7 +48,7 @@ it("starts a node", async () => {
   Fs.writeFileSync(
     Path.join(folder, "vitest.config.ts"),
     `export default { root: ${JSON.stringify(folder)}, test: {
-  include: ["node.test.ts"], testTimeout: 60_000, reporters: [${urlOf("test/tools/SummaryReporter.ts")}],
+  include: ["node.test.ts"], testTimeout: ${hangTimeoutMs}, reporters: [${urlOf("test/tools/SummaryReporter.ts")}],
   globalSetup: ${urlOf("test/tools/TestRun.ts")}
 } }
 `

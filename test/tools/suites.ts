@@ -95,6 +95,8 @@ const yieldingNiceness = 5
 
 const mostOutput = 4_000_000
 const failureLines = 80
+const failureStart = /^ FAIL |^FAILED/
+const mostNamed = 5
 
 const print = (text: string): void => void process.stdout.write(`${text}\n`)
 
@@ -141,12 +143,17 @@ const runLane = async (...queues: ReadonlyArray<Array<Suite>>): Promise<Readonly
   return results
 }
 
-/** The start of vitest's list of failures, or else the end of the output. */
+/** The start of vitest's list of failures, or else the output around a script's failure, whose cause may come first. */
 const failureOf = (output: string): string => {
   const lines = stripVTControlCharacters(output).trimEnd().split("\n")
-  const first = lines.findIndex((line) => /^ FAIL |^FAILED/.test(line))
-  return (first < 0 ? lines.slice(-failureLines) : lines.slice(first, first + failureLines)).join("\n")
+  const first = lines.findIndex((line) => failureStart.test(line))
+  const from = lines[first]?.startsWith("FAILED") === true ? Math.max(0, first - failureLines / 2) : first
+  return (first < 0 ? lines.slice(-failureLines) : lines.slice(from, from + failureLines)).join("\n")
 }
+
+/** The failures of several suites can be longer than the log that a CI service shows, so each is named again. */
+const failedTests = (output: string): ReadonlyArray<string> =>
+  stripVTControlCharacters(output).split("\n").filter((line) => failureStart.test(line)).slice(0, mostNamed)
 
 const names = [...waiting, ...computing, ...alone, ...last.flat()].map(({ name }) => name)
 const unknown = named.filter((name) => !names.includes(name))
@@ -167,8 +174,9 @@ for (const { counts, name, output } of results) {
   if (counts.failed > 0) print(`\n==== ${name} failed\n${failureOf(output)}`)
 }
 print("")
-for (const { counts, name, seconds } of results) {
+for (const { counts, name, output, seconds } of results) {
   print(`${name.padEnd(16)} ${seconds.toFixed(0).padStart(5)} s  ${Summary.render(counts)}`)
+  for (const line of counts.failed > 0 ? failedTests(output) : []) print(`  ${line.trim()}`)
 }
 print(`${"elapsed".padEnd(16)} ${(performance.now() / 1000).toFixed(0).padStart(5)} s`)
 const sum = results.map(({ counts }) => counts).reduce(Summary.add)

@@ -46,7 +46,7 @@ it("keeps the early data of a WebSocket that follows an upload", async () => {
   await using other = new Wire(nodes.first)
   await wire.until(new RegExp(upload(wire, 300_000)))
   wire.send("GET /function/sum HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\nearly")
-  await expect.poll(() => upgrades.length, { timeout: 60_000 }).toBe(1)
+  await expect.poll(() => upgrades.length).toBe(1)
   await other.until(new RegExp(upload(other, 900_000)))
   upgrades.pop()?.()
   await wire.until(/ 101 [^]*\r\n\r\n[^]{5}/)

@@ -108,6 +108,6 @@ it("disconnects a client that never reads", async () => {
   Fs.truncateSync(Path.join(site.root, "large.mp4"), 48 * 1024 * 1024)
   const response = Nodes.open(site.first, "/function/site/large.mp4").catch(() => undefined)
   const metrics = async () => (await Nodes.call(site.first, "/metrics")).text
-  await expect.poll(metrics, { timeout: 60_000 }).toMatch(/outcome="aborted".* 1\n/)
+  await expect.poll(metrics).toMatch(/outcome="aborted".* 1\n/)
   void (await response)?.destroy()
 })
