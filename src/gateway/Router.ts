@@ -10,6 +10,7 @@ import * as Canaries from "./dispatch/Canaries.ts"
 import type { Dispatcher } from "./dispatch/Dispatcher.ts"
 import * as DispatchState from "./dispatch/DispatchState.ts"
 import * as FunctionIndex from "./dispatch/FunctionIndex.ts"
+import * as ScalingPolicy from "./dispatch/ScalingPolicy.ts"
 import * as Hop from "./forward/Hop.ts"
 import * as Caller from "./http/Caller.ts"
 import * as Cors from "./http/Cors.ts"
@@ -116,6 +117,7 @@ export class Router {
       if (explainNotReady() !== undefined && !dispatcher.draining && dispatcher.now() < until) return
       clearInterval(timer)
       this.#held = undefined
+      dispatcher.local.catchUpUntil = dispatcher.now() + ScalingPolicy.catchUpMs
       for (const exchange of held) if (!exchange.response.destroyed) this.#invoke(exchange, exchange.url)
     }, readyPollMs)
     this.server.once("close", () => clearInterval(timer))

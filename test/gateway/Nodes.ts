@@ -76,6 +76,9 @@ const relay = (port: number): Promise<Way> =>
 
 const loopback = { host: "127.0.0.1", port: 0 }
 
+/** A bound socket, as a previous process would leave it. The gateway closes it. */
+const inherit = () => ({ ...loopback, descriptor: Reflect.get(Net, "_createServerHandle")(loopback.host, 0, 4).fd })
+
 const addNode = async (
   cluster: Fakes.FakeCluster,
   options: {
@@ -83,17 +86,18 @@ const addNode = async (
     readonly bootId: number
     readonly handler: Fakes.Handler
     readonly tuning: Tuning
+    readonly isRestart: boolean
     readonly clients: Gateway.Options["clients"]
     readonly telemetry: Gateway.Options["telemetry"]
   }
 ): Promise<Node> => {
-  const { bootId, clients, handler, id, telemetry, tuning } = options
+  const { bootId, clients, handler, id, isRestart, telemetry, tuning } = options
   const executor = new Fakes.FakeExecutor(id, handler)
   const log: Node["log"] = []
   const member: Link.Member = { id, bootId, status: "alive", data: undefined }
   const control = new Fakes.FakeControl(cluster, member)
   const gateway = await Gateway.makeGateway({
-    http: loopback,
+    http: isRestart ? inherit() : loopback,
     data: loopback,
     self: { id, bootId, label: "test" },
     executor,
@@ -129,6 +133,8 @@ export const start = async (options: {
   readonly functions: ReadonlyArray<Link.Version>
   readonly count?: number
   readonly tuning?: Tuning
+  /** Whether the nodes inherit their HTTP sockets. */
+  readonly isRestart?: boolean
   readonly clients?: Gateway.Options["clients"]
   readonly telemetry?: Gateway.Options["telemetry"]
 }): Promise<Nodes> => {
@@ -138,8 +144,8 @@ export const start = async (options: {
   for (let at = 0; at < (options.count ?? 1); at++) {
     const tuning = { ...patient, ...options.tuning }
     const id = `n${at + 1}`
-    const { clients, handler, telemetry } = options
-    nodes.push(await addNode(cluster, { id, bootId: at + 1, handler, tuning, clients, telemetry }))
+    const { clients, handler, isRestart = false, telemetry } = options
+    nodes.push(await addNode(cluster, { id, bootId: at + 1, handler, isRestart, tuning, clients, telemetry }))
   }
   const push = () => nodes.forEach((node) => node.control.push())
   push()

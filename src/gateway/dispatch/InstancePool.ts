@@ -29,6 +29,8 @@ interface QueuedCall {
 }
 
 export interface Owner<Call> extends SetOwner {
+  /** When the node stops catching up after a restart. See `ScalingPolicy.catchUpMs`. */
+  readonly catchUpUntil: number
   readonly run: (call: Call, slot: Slot) => void
   /** Called when an instance is blocked, so that the calls it has not read yet can be retried. */
   readonly stuck: (slot: Slot) => void
@@ -113,6 +115,10 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
     return Math.max(ScalingPolicy.queueTargetMs(this.#costMs), concurrency === 1 ? timeoutMs / 2 : 0)
   }
 
+  get maxQueue(): number {
+    return this.#owner.now() < this.#owner.catchUpUntil ? ScalingPolicy.maxCatchUpQueue : ScalingPolicy.maxQueue
+  }
+
   get #floor(): number {
     return this.retired || this.isStandby ? 0 : this.minimum
   }
@@ -172,13 +178,13 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
   #canQueue(): boolean {
     const [oldest] = this.queue
     if (oldest === undefined) return true
-    return this.queue.size < this.#countPendingCapacity() + ScalingPolicy.maxQueue
+    return this.queue.size < this.#countPendingCapacity() + this.maxQueue
       && this.#waitedMs(oldest, this.#owner.now()) < this.#maxQueueMs / (this.#isCpuBound ? 1 : 2)
   }
 
-  /** How long a call has waited for busy instances. Waiting for an instance to start is not a sign of overload. */
+  /** How long a call has waited for busy instances. Waiting for a cold start or a restart is not a sign of overload. */
   #waitedMs({ placedAt }: Call, now: number): number {
-    return this.starting > 0 ? 0 : now - Math.max(placedAt, this.#readyAt)
+    return this.starting > 0 ? 0 : now - Math.max(placedAt, this.#readyAt, this.#owner.catchUpUntil)
   }
 
   /** Returns the calls that have waited too long for instances at their concurrency limit. */
@@ -225,7 +231,8 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
       starting: this.starting,
       limit: this.canStart() ? this.scaleLimit : count,
       utilization: used / Math.max(1, count),
-      isCapped: this.#isCapped
+      isCapped: this.#isCapped,
+      isCatchingUp: now < this.#owner.catchUpUntil
     })
     if (this.policy.isOverloaded && !isOverloaded) this.#owner.onOverload(this.manifest)
     // Do not scale up soon after a crash, because the new instances would probably crash too.

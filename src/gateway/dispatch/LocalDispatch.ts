@@ -37,6 +37,7 @@ export class LocalDispatch implements Owner<Call> {
   readonly log: Options["log"]
   env: Readonly<Record<string, string>> = {}
   secrets: Owner<Call>["secrets"]
+  catchUpUntil = 0
   readonly #options: Options
   readonly #lifecycle: CallLifecycle
   readonly #logThrottle = new LogThrottle()

@@ -25,6 +25,10 @@ const shortQueueMs = 25
 const staleMs = 1000
 /** How many calls may queue beyond those that the instances have room for. */
 export const maxQueue = 512
+/** How long a restarted node has to work off the calls that arrived while it was down. They come in one burst, which
+ * says nothing about a function's capacity, so only `maxCatchUpQueue` and their timeouts limit them. */
+export const catchUpMs = 30_000
+export const maxCatchUpQueue = 4096
 
 /** The load of one version on one node. */
 export interface Load {
@@ -48,6 +52,8 @@ export interface Sample extends Omit<Load, "calls" | "saturated"> {
   readonly limit: number
   /** True if calls are waiting because of the concurrency limit, not because the instances' event loops are busy. */
   readonly isCapped?: boolean
+  /** See `catchUpMs`. */
+  readonly isCatchingUp?: boolean
 }
 
 export interface ScalingPolicy {
@@ -111,13 +117,13 @@ export const sheds = (self: ScalingPolicy, queue: Queue): boolean => self.isOver
 
 /** Records a sample. Returns the number of instances to start or, if negative, to stop. */
 export const observe = (self: ScalingPolicy, sample: Sample): number => {
-  const { instances, limit, now, starting, utilization, waiting } = sample
+  const { instances, isCatchingUp = false, limit, now, starting, utilization, waiting } = sample
   // Limit the weight of a busy sample after a long gap, because the pool may have been idle for most of that time.
   const elapsed = utilization > self.utilization ? Math.min(50, now - self.at) : now - self.at
   self.at = now
   self.utilization += (utilization - self.utilization) * (1 - Math.exp(-elapsed / 60))
   self.demand += (utilization * instances - self.demand) * (1 - Math.exp(-elapsed / 1000))
-  if (starting > 0 || queueRatio(sample) < (self.isOverloaded ? 0.5 : 1)) self.shortAt = now
+  if (starting > 0 || isCatchingUp || queueRatio(sample) < (self.isOverloaded ? 0.5 : 1)) self.shortAt = now
   self.isOverloaded = now - self.shortAt >= burstMs
   if (!isPressed(self, sample, elapsed)) {
     if (now - self.pressedAt > 250) self.isSaturated = false

@@ -85,7 +85,7 @@ export class StickyRouting {
 
   #runHere(call: Call): DispatchState.Action {
     const { pool, session } = call
-    if (pool.queue.size >= ScalingPolicy.maxQueue) return { _tag: "Fail", reason: "concurrency" }
+    if (pool.queue.size >= pool.maxQueue) return { _tag: "Fail", reason: "concurrency" }
     if (pool.local() === "failing") return { _tag: "Fail", reason: "start-failed" }
     if (session === undefined) return { _tag: pool.queue.size === 0 ? "Run" : "Join" }
     call.findSlot = () =>

@@ -2,6 +2,7 @@ import { assert, describe, it } from "@effect/vitest"
 import { vi } from "vitest"
 import * as Executor from "../../../src/functions/protocol/Executor.ts"
 import type * as Mux from "../../../src/functions/protocol/Mux.ts"
+import * as ScalingPolicy from "../../../src/gateway/dispatch/ScalingPolicy.ts"
 import * as Slot from "../../../src/gateway/dispatch/Slot.ts"
 import * as Fakes from "../Fakes.ts"
 import * as Nodes from "../Nodes.ts"
@@ -140,6 +141,44 @@ describe("Dispatcher", () => {
     await clock.advance(50)
     for (const stream of held) Fakes.reply(stream, "x")
     assert.deepStrictEqual((await Promise.all(calls)).map(({ status }) => status), [200, 200, 200, 200])
+  })
+
+  describe.each([
+    { kind: "a function", options: {} },
+    { kind: "a single-instance function", options: { singleInstance: true as const } }
+  ])("after a restart, $kind", ({ options }) => {
+    const functions = [{ ...Fakes.manifestOf("hello", { concurrency: 2, instances: 1, timeoutMs: 60_000 }), options }]
+
+    it("works off a backlog that exceeds the queue's size and time limits", async () => {
+      using clock = fakeClock()
+      const { handler, held } = holding()
+      let respond = handler
+      await using nodes = await Nodes.start({ handler: (...call) => respond(...call), functions, isRestart: true })
+      const calls = [Nodes.call(nodes.first, path), Nodes.call(nodes.first, path)]
+      await Nodes.until(() => held.length === 2)
+      for (const queued of [ScalingPolicy.maxQueue, ScalingPolicy.maxQueue + 50]) {
+        while (calls.length < 2 + queued) calls.push(Nodes.call(nodes.first, path))
+        await Promise.race([untilGauge(nodes.first, "queued", queued), ...calls])
+        await clock.advance(2000)
+      }
+      respond = (_head, stream) => Fakes.reply(stream, "x")
+      for (const stream of held) Fakes.reply(stream, "x")
+      assert.deepStrictEqual([...new Set((await Promise.all(calls)).map(({ status }) => status))], [200])
+    })
+
+    it("sheds calls again once it has had time to catch up", async () => {
+      using clock = fakeClock()
+      const { handler, held } = holding()
+      await using nodes = await Nodes.start({ handler, functions, isRestart: true })
+      const running = [Nodes.call(nodes.first, path), Nodes.call(nodes.first, path)]
+      await Nodes.until(() => held.length === 2)
+      const queued = Nodes.call(nodes.first, path)
+      await untilGauge(nodes.first, "queued", 1)
+      await clock.advance(ScalingPolicy.catchUpMs + 1000)
+      assert.strictEqual((await queued).status, 429)
+      for (const stream of held) Fakes.reply(stream, "x")
+      await Promise.all(running)
+    })
   })
 
   it("returns 504 and cancels the call but keeps a responsive instance", async () => {

@@ -54,6 +54,15 @@ const properties = {
     const rate = (now: number) => now < 200 ? 500 : 1
     assert.strictEqual(new ScalingModel(policy, seed, { costs: [10], limit: 1, rate, ms: 3000 }).shed, 0)
   },
+  "times an overload from the end of a catch-up": ({ make, observe }) => {
+    const state = make(0)
+    const flooded = { ...busy, waiting: 1000, starting: 0, limit: 1 }
+    const shedsAt = Array.from({ length: 500 }, (_, i) => i * 20).find((now) => {
+      observe(state, { ...flooded, now, isCatchingUp: now <= 5000 })
+      return state.isOverloaded
+    })
+    assert.strictEqual(shedsAt, 6000)
+  },
   "waits for slow starts before adding more": (policy, seed) => {
     const costs = Array.from({ length: 16 }, () => 10)
     const model = new ScalingModel(policy, seed, { costs, limit: 2, rate: () => 400, ms: 5000, startMs: 5000 })
@@ -99,6 +108,7 @@ const mutants: ReadonlyArray<readonly [original: string, replacement: string, vi
   ["Math.max(minCostMs, costMs) *", "10 *", "gives a slow node less work"],
   ["now - self.shortAt >= burstMs", "false", "sheds sustained overload without losing throughput"],
   ["now - self.shortAt >= burstMs", "true", "queues a burst"],
+  ["|| isCatchingUp ||", "||", "times an overload from the end of a catch-up"],
   ["starting > 0 ? 0", "false ? 0", "waits for slow starts before adding more"],
   ["1 + maxGrowth", "Infinity", "bounds each scale-out"],
   ["maxGrowth * loads.length", "Infinity", "bounds each scale-out"],
