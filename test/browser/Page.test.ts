@@ -68,8 +68,11 @@ describe("the dashboard", () => {
     await page.shows(/greet-you[^]*\b1\s+call\b/)
     await Visit.drop(page, "greet-you.js", "export default () => new Response('another answer')")
     await until("the other version answers", async () => {
-      await page.click("Call", "form button")
-      return (await page.text()).includes("another answer")
+      const text = await page.text()
+      if (text.includes("another answer")) return true
+      // A new call discards the result of one that is still in flight.
+      if (!/Calling …|still receiving …/.test(text)) await page.click("Call", "form button")
+      return false
     })
     await page.click("Versions", "[role=tab]")
     await page.click("Roll back")
