@@ -90,7 +90,7 @@ export const layer = <I, M, E, R, E2, R2>(
   )
 
 /** Returned by `Inbox.next` at the end of a batch.
- * @internal */
+ * @deprecated Use `layer`. */
 export const empty: unique symbol = Symbol("empty")
 
 /** A queued message whose sender waits for a reply. */
@@ -112,7 +112,7 @@ const refuse = (reason: MailboxError["reason"]): Effect.Effect<never, MailboxErr
   Effect.suspend(() => Effect.fail(new MailboxError({ reason })))
 
 /** Both ends of a mailbox. Shoal's own actors use it directly, because they do some of their work once per batch.
- * @internal */
+ * @deprecated Use `layer`. */
 export class Inbox<M> implements Mailbox<M> {
   private readonly queue: Queue.Queue<M | Request<M>, Cause.Done>
   private readonly overflow: Overflow
