@@ -1,0 +1,76 @@
+/** The package as users get it: packed with `npm pack`, and installed globally outside the checkout.
+ *
+ * A run that covers several suites installs it once and names the directory in `SHOAL_TEST_INSTALLATION`. Otherwise,
+ * it is installed on first use, and reused until a packed source file changes. */
+import { execFileSync } from "node:child_process"
+import { createHash } from "node:crypto"
+import * as Fs from "node:fs"
+import * as Os from "node:os"
+import * as Path from "node:path"
+import process from "node:process"
+
+export const root = Path.resolve(import.meta.dirname, "../..")
+export const variable = "SHOAL_TEST_INSTALLATION"
+
+export interface Installation {
+  /** The npm prefix, which also holds the tarball. */
+  readonly prefix: string
+  readonly tarball: string
+  /** The installed package, with its dependencies in `node_modules`. */
+  readonly folder: string
+  /** The file that the `shoal` command links to. */
+  readonly bin: string
+}
+
+const at = (prefix: string): Installation => {
+  const folder = Path.join(prefix, "lib/node_modules/shoal")
+  return { prefix, folder, tarball: Path.join(prefix, "shoal.tgz"), bin: Fs.realpathSync(`${prefix}/bin/shoal`) }
+}
+
+const run = (cwd: string, command: string, ...args: ReadonlyArray<string>): string =>
+  execFileSync(command, args, { cwd, encoding: "utf8", stdio: ["ignore", "pipe", "pipe"], maxBuffer: 64 << 20 })
+
+/** The checkout's files that can affect the package, including uncommitted ones. */
+const sources = (): ReadonlyArray<string> =>
+  run(root, "git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "--", ":!test", ":!examples")
+    .split("\0").filter((file) => file !== "" && Fs.existsSync(Path.join(root, file)))
+
+/** Packs a copy of the checkout, because `npm pack` replaces the manifest while it runs. This also leaves no `dist`
+ * for a test to use by mistake. */
+export const install = (prefix: string): Installation => {
+  const copy = Path.join(prefix, "copy")
+  for (const file of sources()) Fs.cpSync(Path.join(root, file), Path.join(copy, file))
+  Fs.symlinkSync(Path.join(root, "node_modules"), Path.join(copy, "node_modules"))
+  const packed = run(copy, "npm", "pack", "--offline", "--no-update-notifier").trim().split("\n").at(-1) ?? ""
+  Fs.renameSync(Path.join(copy, packed), Path.join(prefix, "shoal.tgz"))
+  Fs.rmSync(copy, { recursive: true })
+  run(prefix, "npm", "install", "--global", "--prefix", prefix, "--prefer-offline", "--no-audit", "./shoal.tgz")
+  // Some tests run the package as another user.
+  Fs.chmodSync(prefix, 0o755)
+  return at(prefix)
+}
+
+const installIfChanged = (): Installation => {
+  const hash = createHash("sha256")
+  for (const file of sources()) hash.update(file).update(Fs.readFileSync(Path.join(root, file)))
+  const digest = hash.digest("hex")
+  // A test run's own temporary directory would not outlive it.
+  const temporary = Fs.realpathSync(Fs.existsSync("/tmp") ? "/tmp" : Os.tmpdir())
+  const prefix = Path.join(temporary, `shoal-installed-${createHash("sha256").update(root).digest("hex").slice(0, 8)}`)
+  const stamp = Path.join(prefix, "sources.sha256")
+  if (Fs.existsSync(stamp) && Fs.readFileSync(stamp, "utf8") === digest) return at(prefix)
+  Fs.rmSync(prefix, { recursive: true, force: true })
+  Fs.mkdirSync(prefix)
+  const installation = install(prefix)
+  Fs.writeFileSync(stamp, digest)
+  return installation
+}
+
+/** Whether this run has an installation, which every test must then use. */
+export const isShared = (): boolean => variable in process.env
+
+/** Returns the run's installation. Child processes inherit it. */
+export const get = (): Installation => {
+  const prefix = process.env[variable] ??= installIfChanged().prefix
+  return at(prefix)
+}
