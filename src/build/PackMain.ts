@@ -9,7 +9,7 @@ import process from "node:process"
 import * as Published from "./Published.ts"
 
 const root = Path.resolve(import.meta.dirname, "../..")
-const kept = Path.join(root, "dist", ".clone")
+const kept = Path.join(root, "dist", Published.saved)
 const replaced = ["package.json", "README.md"]
 
 const copy = (from: string, to: string): void => {

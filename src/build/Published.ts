@@ -2,7 +2,6 @@
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as Entries from "./Entries.ts"
-import * as Licenses from "./Licenses.ts"
 
 export interface Manifest {
   readonly [key: string]: unknown
@@ -15,6 +14,9 @@ export const source = (root: string): Manifest =>
 
 /** The JSON Schema of `function.json`, which has the same path in the checkout and the package. */
 export const jsonSchema = "docs/function.schema.json"
+
+/** The directory in `dist` that holds the checkout's own manifest and README during `npm pack`. */
+export const saved = ".clone"
 
 const kept = [
   "name",
@@ -62,14 +64,8 @@ export const manifestText = (root: string, builtIn: "." | "dist"): string => {
     ...Object.fromEntries(kept.map((key) => [key, manifest[key]])),
     exports: { ...Object.fromEntries(exports), "./package.json": "./package.json" },
     bin: { shoal: builtIn === "." ? `./${outputName(Entries.launcher)}.js` : `./${Entries.launcher}` },
-    files: builtIn === "." ? ["**/*.js", "**/*.d.ts", "CHANGELOG.md", Licenses.fileName, jsonSchema] : [
-      `${builtIn}/**/*.js`,
-      `${builtIn}/**/*.d.ts`,
-      `${builtIn}/${Licenses.fileName}`,
-      Entries.launcher,
-      "CHANGELOG.md",
-      jsonSchema
-    ]
+    // The build is packed whole, with its own manifest, so it runs the same way in a checkout and once installed.
+    files: builtIn === "." ? undefined : [builtIn, `!${builtIn}/${saved}`, Entries.launcher, "CHANGELOG.md", jsonSchema]
   }
   return JSON.stringify(published, null, 2) + "\n"
 }
