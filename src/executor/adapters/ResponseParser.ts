@@ -43,7 +43,8 @@ const parseHead = (text: string): Head | undefined => {
   if (!/^HTTP\/1\.[01] \d{3}\b/.test(text)) return undefined
   const status = Number(text.slice(9, 12))
   const headers: Array<readonly [string, string]> = []
-  let keepsAlive = text[7] === "1"
+  // After an unhandled exception, some servers, such as uvicorn, close the connection without announcing it.
+  let keepsAlive = text[7] === "1" && status < 500
   let length: number | undefined
   let encoding: string | undefined
   for (const line of text.slice(text.indexOf("\n") + 1).split("\n")) {

@@ -33,6 +33,9 @@ export interface Pool {
 const timeoutSlackMs = 50
 /** Each unacknowledged chunk costs memory regardless of its size. */
 const maxChunks = 1024
+/** The largest request body that is kept, so that the call can be sent again. */
+const maxReplayBytes = 64 * 1024
+const idempotent: ReadonlySet<string> = new Set(["GET", "HEAD", "OPTIONS", "PUT", "DELETE"])
 
 const uncork = (socket: Net.Socket): void => socket.uncork()
 
@@ -72,6 +75,8 @@ export class UpstreamCall implements Mux.MuxStream {
   #mode: "unknown" | "sized" | "chunked" | "upgraded" | "ended"
   #unsent: number
   #mayRetry = false
+  /** A copy of the body sent so far, while the call may be retried. */
+  #replay: Array<Uint8Array> | undefined
   #hasHeard = false
   /** The head and the body bytes found in the current read. */
   #reply: Head | undefined
@@ -109,8 +114,9 @@ export class UpstreamCall implements Mux.MuxStream {
 
   #begin(): void {
     const idle = this.#pool.takeIdle(performance.now())
-    // A reused connection may turn out to be closed. Only GET and HEAD calls have no body, and those are safe to retry.
-    this.#mayRetry = idle !== undefined && !HttpText.hasBody(this.#head)
+    // A reused connection may turn out to be closed, and only an idempotent call is safe to send again.
+    this.#mayRetry = idle !== undefined && idempotent.has(this.#head.method) && this.#mode !== "chunked" &&
+      this.#unsent <= maxReplayBytes
     this.#sendHead(idle ?? this.#pool.connect())
   }
 
@@ -135,6 +141,14 @@ export class UpstreamCall implements Mux.MuxStream {
       this.#begin()
     }
     const socket = this.#connection?.socket
+    if (this.#mode === "sized") {
+      // The server would read bytes beyond `Content-Length` as another request.
+      const part = chunk.length <= this.#unsent ? chunk : chunk.subarray(0, Math.max(0, this.#unsent))
+      this.#unsent -= chunk.length
+      if (part.length === 0) return true
+      if (this.#mayRetry) (this.#replay ??= []).push(Buffer.from(part))
+      chunk = part
+    }
     if (socket?.writable !== true || this.#mode === "ended") return true
     if (this.#mode === "chunked") {
       socket.cork()
@@ -142,14 +156,7 @@ export class UpstreamCall implements Mux.MuxStream {
       socket.write(chunk, release)
       socket.write("\r\n")
       socket.uncork()
-    } else if (this.#mode === "upgraded") socket.write(chunk, release)
-    else {
-      // The server would read bytes beyond `Content-Length` as another request.
-      if (this.#unsent > 0) {
-        socket.write(chunk.length <= this.#unsent ? chunk : chunk.subarray(0, this.#unsent), release)
-      }
-      this.#unsent -= chunk.length
-    }
+    } else socket.write(chunk, release)
     return socket.writableLength < Mux.Window || !socket.writableNeedDrain
   }
 
@@ -214,7 +221,9 @@ export class UpstreamCall implements Mux.MuxStream {
     const error = this.#connection?.socket.errored
     if (this.#mayRetry && !this.#hasHeard) {
       this.#mayRetry = false
-      this.#sendHead(this.#pool.connect())
+      const connection = this.#pool.connect()
+      this.#sendHead(connection)
+      for (const part of this.#replay ?? []) connection.socket.write(part)
     } else if (this.#parser.end()) this.#complete()
     else if (!error || this.#hasHeard) this.error("handler-error", HttpText.truncated)
     else this.error("handler-error", `the connection to the app failed: ${error.message}`)

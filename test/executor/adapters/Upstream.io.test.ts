@@ -69,7 +69,7 @@ describe("Upstream", () => {
     assert.strictEqual((await call("/")).body, "own")
   })
 
-  it("repeats only a GET when a reused connection closes", async () => {
+  it("repeats a GET but not a POST when a reused connection closes", async () => {
     const seen: Array<string> = []
     const { call } = await raw((socket, request) => {
       seen.push(request.split(" ", 2).join(" "))
@@ -81,6 +81,32 @@ describe("Upstream", () => {
     assert.strictEqual((await call("/once", post(1), "x")).error?.code, "handler-error")
     assert.strictEqual((await call("/never")).error?.code, "handler-error")
     assert.deepStrictEqual(seen, ["GET /first", "GET /again", "GET /again", "POST /once", "GET /never"])
+  })
+
+  it("repeats a PUT or DELETE with its body, unless the body is too large to keep", async () => {
+    const served = new WeakSet()
+    const { call } = await connectTo(Http.createServer(async (request, response) => {
+      const body = Buffer.concat(await request.toArray())
+      if (served.has(request.socket)) return request.socket.destroy()
+      served.add(request.socket)
+      return response.end(`${request.method} ${body}`)
+    }))
+    await call("/")
+    assert.strictEqual((await call("/", { ...post(4), method: "PUT" }, "body")).body, "PUT body")
+    assert.strictEqual((await call("/", { method: "DELETE" })).body, "DELETE ")
+    const large = await call("/", { ...post(70_000), method: "PUT" }, "x".repeat(70_000))
+    assert.strictEqual(large.error?.code, "handler-error")
+  })
+
+  it("does not reuse a connection after a server error", async () => {
+    // Like uvicorn, this server reads no further request after an exception, and does not say so.
+    const { call } = await raw((socket, request) => {
+      if (!request.startsWith("GET /raise")) return socket.write(ok("fine"))
+      socket.write("HTTP/1.1 500 Internal Server Error\r\ncontent-length: 0\r\n\r\n")
+      return socket.removeAllListeners("data").on("data", () => socket.resetAndDestroy())
+    })
+    assert.strictEqual((await call("/raise")).status, 500)
+    assert.deepInclude(await call("/", post(1), "x"), { body: "fine", error: undefined })
   })
 
   it("fails on a malformed or truncated response, and reads others until the close", async () => {
