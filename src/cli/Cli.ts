@@ -83,16 +83,15 @@ export const run = <Name extends string, Input, E, R, ContextInput>(
   const present = (event: CliOutput.Presenter.Event): Effect.Effect<void> => {
     switch (event._tag) {
       case "Help":
-        return options.print(
-          `${Help.render(event.helpDoc, { ...options, isRoot: (event.helpDoc.commandPath ?? []).length < 2 })}\n`
-        )
+        return options.print(`${Help.render(event.helpDoc, options)}\n`)
       case "Version":
         return options.print(`${event.name} ${event.version}\n`)
       case "InvalidInvocation":
         return Effect.void // Reported as a UsageError below.
     }
   }
-  return Command.runWith(command, { version: options.version })(Shorthands.expand(options.args)).pipe(
+  const names = command.subcommands.flatMap(({ commands }) => commands.map(({ name }) => name))
+  return Command.runWith(command, { version: options.version })(Shorthands.expand(options.args, names)).pipe(
     Effect.catchIf(isShowHelp, (help) => {
       const [first] = help.errors
       return first === undefined ? Effect.void : Effect.fail(usageError(first, help.commandPath))

@@ -159,7 +159,7 @@ const findExpectedError = (exit: Exit.Exit<void, unknown>): UsageError | Command
 }
 
 /** Commands whose --json output is one event per line. */
-const streams = new Set(["up", "agent", "dev", "logs", "run"])
+const streams = new Set(["up", "agent", "dev", "log", "logs", "run"])
 
 /** Formats a failure for --json, unless the command has already printed it. */
 const asJson = (exit: Exit.Exit<void, unknown>, args: ReadonlyArray<string>): string => {

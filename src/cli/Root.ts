@@ -1,5 +1,5 @@
-/** Lists the commands in the order that the help shows them. Their flags and help text are in `definitions/`, and
- * their implementations are loaded on demand to keep startup fast. */
+/** Lists the commands. Their flags and help text are in `definitions/`, `HelpGroups` orders them, and their
+ * implementations are loaded on demand to keep startup fast. */
 import { Command, run as runCommand, type RunOptions } from "./Cli.ts"
 import { cert } from "./definitions/Certificates.ts"
 import {
@@ -30,7 +30,12 @@ import { restart, run as runTask, update } from "./definitions/Tasks.ts"
 import { context, login, logout, token } from "./definitions/Tokens.ts"
 
 const command = Command.make("shoal").pipe(
-  Command.withDescription("Run functions on a cluster of your own machines, without a database or containers"),
+  Command.withDescription("Run web apps, functions and jobs on your own machines, without a database or containers"),
+  Command.withExamples([
+    { command: "shoal dev hello.ts", description: "Try a function on a local cluster" },
+    { command: "shoal machine add root@203.0.113.1 --acme-email ops@example.com", description: "Set up a server" },
+    { command: "shoal deploy . --domain shop.example.com", description: "Deploy an app to it" }
+  ]),
   Command.withSubcommands([
     up,
     service,

@@ -3,13 +3,25 @@
 /** Client flags that may precede the command. */
 const leadingFlag = /^--(?:json$|(?:server|context|key|key-file)(?:=|$))/
 
-/** Rewrites `help deploy` to `deploy --help`, and `--server URL status` to `status --server URL`. */
-export const expand = (args: ReadonlyArray<string>): ReadonlyArray<string> => {
+/** Nouns that name a command in either number. Verbs are left out: `shoal backups list` must not write a backup. */
+const noun = /^(cert|context|domain|function|job|key|log|machine|member|schedule|secret|tag|token|version|volume)s?$/
+
+const resolve = (word: string, commands: ReadonlyArray<string>): string => {
+  const singular = noun.exec(word)?.[1]
+  if (singular === undefined || commands.includes(word)) return word
+  return commands.find((name) => name === singular || name === `${singular}s`) ?? word
+}
+
+/** Rewrites `help deploy` to `deploy --help`, `--server URL status` to `status --server URL`, and `secrets` to
+ * `secret`. `commands` are the names of the top-level commands. */
+export const expand = (args: ReadonlyArray<string>, commands: ReadonlyArray<string>): ReadonlyArray<string> => {
+  if (args.length === 1 && args[0] === "version") return ["--version"]
   let start = 0
   for (let flag = args[0] ?? ""; leadingFlag.test(flag); flag = args[start] ?? "") {
     start += flag === "--json" || flag.includes("=") ? 1 : 2
   }
-  const rest = args.slice(start)
+  const commandAt = args[start] === "help" ? 1 : 0
+  const rest = args.slice(start).map((arg, i) => i === commandAt ? resolve(arg, commands) : arg)
   if (rest[0] === "help") return [...rest.slice(1), "--help"]
   const firstFlag = rest.findIndex((arg) => arg.startsWith("-"))
   return rest.toSpliced(firstFlag < 0 ? rest.length : firstFlag, 0, ...args.slice(0, start))

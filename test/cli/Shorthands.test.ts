@@ -8,7 +8,17 @@ it.each([
   ["--json --server=a:1 key list", "key list --json --server=a:1"],
   ["--key-file help event a -- -b", "event a --key-file help -- -b"],
   ["invoke help", "invoke help"],
-  ["--server", "--server"]
+  ["--server", "--server"],
+  ["secrets set keys", "secret set keys"],
+  ["--json job list", "jobs list --json"],
+  ["help secrets", "secret --help"],
+  ["invoke job", "invoke job"],
+  ["backups list", "backups list"],
+  ["version", "--version"],
+  ["version shop", "versions shop"]
 ])("reads `shoal %s` as `shoal %s`", (given, expected) => {
-  assert.deepStrictEqual(Shorthands.expand(given.split(" ")), expected.split(" "))
+  assert.deepStrictEqual(
+    Shorthands.expand(given.split(" "), ["backup", "jobs", "key", "secret", "versions"]),
+    expected.split(" ")
+  )
 })

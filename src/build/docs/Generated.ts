@@ -36,7 +36,7 @@ const renderHelp = async (path: ReadonlyArray<string>): Promise<string> => {
   const command = Root.run({ version: "", args: [...path, "--help"], color: false, width: 110, print })
   await Effect.runPromise(Effect.provide(command, session))
   const help = printed.join("")
-  const names = help.split("\n\n").find((part) => part.startsWith("COMMANDS"))?.match(/(?<=^ {2})[a-z-]+/gm) ?? []
+  const names = help.replace(/^ALIASES$.*/ms, "").match(/(?<=^ {2})[a-z][a-z-]*(?= {2})/gm) ?? []
   const subcommands = await Promise.all(names.map((name) => renderHelp([...path, name])))
   return [["## shoal", ...path].join(" "), block("text", help), ...subcommands].join("\n\n")
 }
