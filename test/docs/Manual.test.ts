@@ -2,6 +2,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { render } from "../../src/build/docs/Generated.ts"
+import * as LogAdvice from "../../src/build/docs/LogAdvice.ts"
 import * as Metrics from "../../src/build/docs/Metrics.ts"
 import { children, constants, pages, parseDirectory, read, root } from "../../src/build/docs/Repository.ts"
 import { parse } from "../../src/build/Source.ts"
@@ -73,13 +74,16 @@ describe("the manual", () => {
   })
 })
 
-describe("the troubleshooting page", () => {
-  const section = read("docs/operations/troubleshooting.md").split("## Log messages")[1] ?? ""
-  const quoted = capture(section, /^\| (`.*?) \|/gm).flatMap((cell) => capture(cell, /`([^`]+)`/g))
+describe("the log message reference", () => {
+  const quoted = LogAdvice.prefixes
   const isUnexplained = (message: string): boolean => !quoted.some((prefix) => message.startsWith(prefix))
 
   it("explains every warning and error with a constant message", () => {
-    assert.deepStrictEqual(LogMessages.find(source).filter(isUnexplained), [])
+    assert.deepStrictEqual(
+      LogMessages.find(source).filter(isUnexplained),
+      [],
+      "add these to src/build/docs/LogAdvice.ts"
+    )
     const { nodes } = parse(`Effect.logWarning("low tide"); this.log("error", "no moon"); log("info", "calm")`)
     assert.deepStrictEqual(LogMessages.find(nodes).filter(isUnexplained), ["low tide", "no moon"])
   })

@@ -7,6 +7,7 @@ import { Session } from "../../cli/Session.ts"
 import { settings } from "../../config/SettingTable.ts"
 import { lan, local, wan } from "../../swim/Params.ts"
 import * as Errors from "./Errors.ts"
+import * as LogAdvice from "./LogAdvice.ts"
 import * as Metrics from "./Metrics.ts"
 import { documentedFields, read } from "./Repository.ts"
 
@@ -49,6 +50,10 @@ const sections: Readonly<Record<string, () => string | Promise<string>>> = {
   commands: () => renderHelp([]),
   "call errors": () => table(errorColumns, Errors.callRows()),
   "admin errors": () => table(errorColumns, Errors.adminRows()),
+  "log messages": () =>
+    Object.entries(LogAdvice.topics)
+      .map(([topic, entries]) => `## ${topic}\n\n${table(["Message", "What to do"], LogAdvice.rows(entries))}`)
+      .join("\n\n"),
   metrics: () =>
     table(["Metric", "Type", "Description"], Metrics.rows.map((row) => [code(row.name), row.kind, row.meaning])),
   settings: () =>

@@ -1,0 +1,291 @@
+/** Builds the log message reference. Every warning and error with a constant message needs an entry here. */
+
+/** The opening words of one or more messages, followed by advice in Markdown, with links relative to the reference. */
+type Entry = readonly [...prefixes: ReadonlyArray<string>, advice: string]
+
+export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
+  Network: [
+    [
+      "member suspected",
+      "member failed",
+      "peer stopped responding",
+      "Check that member's process, CPU load and network."
+    ],
+    [
+      "cannot reach a seed",
+      "Check the seed's address and cluster key, and make sure that the seed is running. If the error is a codec "
+      + "mismatch, use the same codec on every member."
+    ],
+    [
+      "no member acknowledged the leave",
+      "Peers could not be reached, and will report this member as failed. Run `shoal forget NAME` if it is gone "
+      + "for good."
+    ],
+    [
+      "left before some members confirmed this member's last broadcasts",
+      "No action is needed. The members that have the events pass them on."
+    ],
+    [
+      "left before any member confirmed this member's last broadcasts",
+      "The events may be lost. The `cause` annotation says why; see [Delivery](../operations/events.md#delivery)."
+    ],
+    ["too many seeds", "Shorten the seed list. A few seeds are enough."],
+    ["member name is already in use by another member", "Give this member a different name."],
+    ["member is only reachable over TCP", "Allow UDP in both directions on the gossip port."],
+    [
+      "another cluster has joined this one",
+      "If this was unintended, fix `--join` and give the clusters different labels."
+    ],
+    [
+      "rejected a message from a peer",
+      "refused a peer connection",
+      "rejected a data connection",
+      "rejected a connection that did not use",
+      "Look up the reason under [Rejected traffic](../operations/security.md#rejected-traffic)."
+    ],
+    [
+      "data connection to a peer failed",
+      "If the message keeps appearing, check that the peer's `--data` port is reachable."
+    ],
+    ["datagram socket failed", "Check the local network interface. Shoal reopens the socket automatically."],
+    ["the system clock", "Check that NTP is running."]
+  ],
+  "Keys and access": [
+    ["the admin API does not require a token", "Set `--admin-auth required`."],
+    ["this member's traffic is not encrypted", "Set a cluster key, or bind to loopback."],
+    [
+      "the cluster key file is world-readable",
+      "Run `chmod 600` on the file, and rotate the key if others could have read it."
+    ],
+    ["the configured cluster key may be", "Use the exact output of `shoal key generate`."],
+    [
+      "ignored a configured cluster key",
+      "The key was removed earlier or the keyring is full. Update the node's configuration."
+    ],
+    [
+      "could not save the keyring",
+      "cannot switch to the cluster's key",
+      "Check the disk, then repeat the rotation step."
+    ],
+    [
+      "could not obtain a certificate",
+      "The `cause` field gives the reason, and `retryAt` gives the time of the next attempt. See "
+      + "[Troubleshooting certificates](../operations/https.md#troubleshooting-certificates)."
+    ],
+    [
+      "certificate renewal loop crashed",
+      "This is a bug in Shoal. Renewals resume after 10 seconds, and existing certificates are still served."
+    ]
+  ],
+  Storage: [
+    [
+      "cannot write to disk",
+      "cannot write the catalog",
+      "could not save the current master and epoch to disk",
+      "cannot save the member list",
+      "cannot write the members file",
+      "Free disk space or fix permissions. The node keeps serving in the meantime."
+    ],
+    [
+      "corrupt catalog file",
+      "cannot move a corrupt catalog file",
+      "cannot read a bundle",
+      "Shoal fetches an intact copy from a peer. Check the disk, then delete `aside/` from the data directory."
+    ],
+    [
+      "ignoring corrupt record of the last known master",
+      "cannot use the saved member list",
+      "cannot read the saved member list",
+      "Check the disk. The node rejoins through its seeds."
+    ],
+    [
+      "lost a connection; handing over the master role",
+      "Repair the connection that `unreachable` names. Writes and schedules continue on the new master."
+    ],
+    [
+      "acknowledging catalog changes with fewer copies",
+      "Run `shoal doctor` to find the full or read-only disk. The copies are restored once it is writable."
+    ],
+    ["a bundle received from a peer", "Check that peer's disk."],
+    ["function assets were modified", "Find out which program is writing to the data directory."],
+    [
+      "failed to replicate a catalog change",
+      "cannot fetch function code from peers",
+      "no other member responded",
+      "Run `shoal doctor` to find unreachable nodes and full disks."
+    ],
+    [
+      "some function versions are unavailable",
+      "backup is incomplete",
+      "Start the nodes that are down, restore a backup, or redeploy."
+    ],
+    [
+      "leaving the cluster before all function code was copied",
+      "Restart the node with the same data directory, because that directory may contain the only copy of some "
+      + "function code."
+    ],
+    [
+      "a deploy was overridden",
+      "a function removal was overridden",
+      "Review the [conflict](../operations/replication.md#conflicts)."
+    ]
+  ],
+  Functions: [
+    [
+      "a function failed",
+      "could not start an instance",
+      "instance exited unexpectedly",
+      "background process exited; restarting it",
+      "Read `shoal logs NAME`, then fix the function or roll it back."
+    ],
+    [
+      "instance is blocking its event loop",
+      "killed an unresponsive instance",
+      "Break up long synchronous work, or move it to another thread."
+    ],
+    [
+      "not enough capacity to run a function's minimum number of instances",
+      "Add nodes or lower the [minimum](../functions/scaling.md#minimum-instances)."
+    ],
+    [
+      "function is overloaded",
+      "Add a node, or raise `--instances` if the nodes have idle cores. See "
+      + "[Scaling](../functions/scaling.md#overload)."
+    ],
+    ["node is at capacity", "Add a node, or follow the advice in the log entry's `remedy` field."],
+    ["too many clients", "Raise the limit on open files."]
+  ],
+  Jobs: [
+    [
+      "job failed and will be retried",
+      "job failed and will not be retried",
+      "Run `shoal logs --call ID` to find the cause. If the job is a dead letter, fix the cause and run `shoal "
+      + "jobs retry ID`."
+    ],
+    [
+      "scheduled runs were skipped",
+      "The cluster was down or the previous run had not finished. To avoid skipping runs, change the schedule's "
+      + "[policies](../functions/schedules.md#missed-runs)."
+    ],
+    [
+      "cannot start a scheduled run; retrying",
+      "The catalog or the job queue rejected a write. The `cause` field says why."
+    ],
+    [
+      "failed to send a job callback",
+      "Check that the callback host is reachable and responds with 2xx. The job is not run again."
+    ],
+    ["cannot hand over this node's jobs", "Fix the file error in the `message` field, and keep the data directory."],
+    [
+      "some jobs are not fully replicated; reporting ready anyway",
+      "Run `shoal doctor`, and check the disks and logs of the listed nodes. Do not remove another disk until "
+      + "those nodes are healthy."
+    ],
+    [
+      "cannot record a job's outcome",
+      "PostgreSQL was unavailable for 30 seconds after the attempt. The job runs again."
+    ],
+    [
+      "the job table has disappeared",
+      "The database was replaced or emptied. Restore it from a backup if you need its jobs."
+    ]
+  ],
+  "Upgrades and integrations": [
+    [
+      "upgrade aborted",
+      "the new release keeps crashing",
+      "See [Troubleshooting a stalled upgrade](../operations/upgrading.md#troubleshooting-a-stalled-upgrade)."
+    ],
+    ["cannot read the release source", "Check `--releases` and the source's credentials."],
+    [
+      "cannot start the last active release",
+      "Install that release on the machine, or let the cluster upgrade the node again."
+    ],
+    [
+      "could not record that this node is still draining",
+      "Check the master and its disk. The upgrade may pause until this node has restarted."
+    ],
+    [
+      "timed out handing over the master role",
+      "could not hand over the master role",
+      "The remaining members elect a master. With [`Handover.layerState`](../library/layers.md#handover), recent "
+      + "updates may be lost; the `reason` field names the cause."
+    ],
+    [
+      "skipped a shutdown step that did not finish",
+      "The `step` field names the step. Keep the data directory, and run `shoal doctor` on another node."
+    ],
+    [
+      "mailbox consumer failed and is restarting",
+      "Fix the error in your [mailbox's](../library/layers.md#mailboxes) consumer."
+    ],
+    ["setMetadata removed this member's tags", "Pass a JSON object to `setMetadata`, or use tags for the data."],
+    [
+      "the bundler reported a warning",
+      "`Deploy.file` logs the warnings that `shoal deploy` prints. See the `notice` field."
+    ],
+    [
+      "a deploy has a warning",
+      "An embedded node logs the warnings that the admin API returns with a deploy. The `cause` field says what "
+      + "to change."
+    ],
+    ["cannot clean up after an upgrade", "Make the data directory writable and restart the node."],
+    [
+      "skipping events that do not match their schema",
+      "Use the same schema in the sender and the receiver. When you send events from the CLI, pass "
+      + "`--json-payload`."
+    ],
+    [
+      "event handler failed",
+      "event handler was too slow",
+      "Fix or speed up your [handler](../operations/events.md#event-handlers)."
+    ],
+    [
+      "ignoring an OpenTelemetry setting",
+      "cannot export control plane metrics",
+      "could not export telemetry",
+      "Check the collector and the `OTEL_*` variables."
+    ],
+    ["ignoring sockets meant for another process", "Have systemd start Shoal directly, without npx or a shell."],
+    ["cannot notify the service manager", "Make sure that `systemd-notify` is installed."]
+  ],
+  Library: [
+    [
+      "no leader can be elected",
+      "See [When no leader is elected](../library/leader-election.md#when-no-leader-is-elected)."
+    ],
+    ["leader task failed", "scheduled job failed", "Fix the error in your job."],
+    ["skipping scheduled runs", "Raise `maxDelay` if you want the job to run even when it is late."],
+    ["ignoring member state", "Make new fields in your `MemberState` schema optional."],
+    ["a member on Deno", "Run seeds and RPC servers on Node.js."],
+    ["two versions of Effect are installed", "Run the command shown in the message."]
+  ],
+  "Internal errors": [
+    ["membership failed", "connection handler failed", "Report a bug in the membership layer."],
+    [
+      "cluster manager",
+      "call to a peer failed",
+      "heartbeat stream from the master failed",
+      "subscription to the master failed",
+      "Report a bug in the control plane."
+    ],
+    [
+      "catalog background task failed",
+      "failed to reconcile",
+      "failed to run this node's upgrade tasks",
+      "Report a bug in the catalog, rollouts or upgrades."
+    ],
+    [
+      "a request from the gateway failed",
+      "an admin API request failed",
+      "a streaming admin response failed",
+      "failed to leave the cluster",
+      "Report a bug in the gateway or admin API."
+    ]
+  ]
+}
+
+export const prefixes: ReadonlyArray<string> = Object.values(topics).flat().flatMap((entry) => entry.slice(0, -1))
+
+export const rows = (entries: ReadonlyArray<Entry>): ReadonlyArray<ReadonlyArray<string>> =>
+  entries.map((entry) => [entry.slice(0, -1).map((prefix) => `\`${prefix}\``).join(", "), ...entry.slice(-1)])
