@@ -36,7 +36,8 @@ export const Kind = {
   direct: 16,
   newcomers: 17,
   flush: 18,
-  burst: 19
+  burst: 19,
+  search: 20
 } as const
 
 /** A probe in flight. */
@@ -122,6 +123,8 @@ export interface Seed {
   /** The member that last responded at this address. May be the local member. */
   member: Member.MemberId | undefined
   attempts: number
+  /** Since when the seed has been unreachable or out of the cluster, or `Infinity`. */
+  missingSince: number
   nextAt: number
   busy: boolean
   /** When to stop retrying, or `Infinity`. */
@@ -274,6 +277,10 @@ export interface Core {
   joinTimer: number
   // joining and recovery
   seeds: ReadonlyArray<Seed>
+  /** When to look for a missing seed next, or `Infinity`. */
+  searchAt: number
+  /** Requests a check for missing seeds. */
+  checkSeeds: boolean
   joined: boolean
   /** Whether a peer has sent us its position in every lane. */
   synced: boolean
@@ -289,7 +296,7 @@ export interface Core {
   recoveryTimer: number
   recoveryRound: number
   readonly answered: Map<string, number>
-  /** The address of a member that has just recovered. We will start a state exchange with it. */
+  /** The address of a member that has just recovered or found us. We will start a state exchange with it. */
   healed: Member.Address | undefined
   /** How many members have joined through us. The fields below track our progress in announcing them. */
   letIn: number
@@ -433,6 +440,8 @@ const makeJoinState = () => ({
   pushPullAt: Infinity,
   joinTimer: 0,
   seeds: [],
+  searchAt: Infinity,
+  checkSeeds: false,
   joined: false,
   synced: false,
   announced: true,

@@ -13,8 +13,8 @@ import * as Sync from "./Sync.ts"
 import * as WallClock from "./WallClock.ts"
 
 export const maxSeeds = 64
-/** A seed may be evicted after this many consecutive failures (about 15 minutes with the `lan` preset). */
-const evictAfterFailures = 40
+/** A seed that has been missing for this many milliseconds is probably gone for good, and may be evicted. */
+export const goneAfter = 15 * 60_000
 const maxConcurrentJoins = 3
 /** The number of failed members to contact in each round. */
 const perRound = 3
@@ -58,23 +58,23 @@ const withSeeds = (
     if (place < 0) return undefined
     const seed = known >= 0 ? seeds[known] : undefined
     seeds[place] = seed === undefined
-      ? { address, member: undefined, attempts: 0, nextAt: core.now, busy: false, until }
+      ? { address, member: undefined, attempts: 0, missingSince: Infinity, nextAt: core.now, busy: false, until }
       : { ...seed, until: Math.max(seed.until, until) }
     named.add(place)
   }
   return seeds
 }
 
-/** Picks a seed slot to reuse: an expired seed, or else the one with the most failures. Seeds must keep their positions
- * in the list, because open exchanges refer to them by index. */
+/** Picks a seed slot to reuse: an expired seed, or else the one that has been gone longest. Seeds must keep their
+ * positions in the list, because open exchanges refer to them by index. */
 const findEvictableSeed = (core: Core.Core, seeds: ReadonlyArray<Core.Seed>, named: ReadonlySet<number>): number => {
   let place = -1
-  let most = evictAfterFailures
+  let earliest = core.now - goneAfter
   for (const [index, seed] of seeds.entries()) {
     if (seed.busy || named.has(index)) continue
     if (core.now >= seed.until) return index
-    if (seed.member === core.self.id || seed.attempts < most) continue
-    most = seed.attempts
+    if (seed.member === core.self.id || seed.missingSince > earliest) continue
+    earliest = seed.missingSince
     place = index
   }
   return place
@@ -90,7 +90,7 @@ const isSatisfied = (core: Core.Core, seed: Core.Seed): boolean => {
 }
 
 /** Contacts the seeds that are due and schedules the next attempt. */
-const contact = (core: Core.Core): void => {
+export const contact = (core: Core.Core): void => {
   if (core.status === "left") return
   let busy = 0
   for (const seed of core.seeds) if (seed.busy) busy++
@@ -100,8 +100,10 @@ const contact = (core: Core.Core): void => {
     if (seed.busy) continue
     if (core.now >= seed.until) continue
     if (seed.nextAt <= core.now) {
-      if (isSatisfied(core, seed)) seed.nextAt = core.now + core.params.pushPullInterval
-      else if (busy < maxConcurrentJoins) {
+      if (isSatisfied(core, seed)) {
+        seed.missingSince = Infinity
+        seed.nextAt = core.now + core.params.pushPullInterval
+      } else if (busy < maxConcurrentJoins) {
         const purpose = core.announced ? "seed" : "join"
         if (Sync.open(core, { purpose, address: seed.address, argument: index }) !== undefined) {
           seed.busy = true
@@ -115,6 +117,7 @@ const contact = (core: Core.Core): void => {
   }
   if (next < Infinity) Core.timer(core, Math.max(1, next - core.now), Core.Kind.join, ++core.joinTimer)
   if (core.seeds.length > 0) bootstrapIfAlone(core)
+  core.checkSeeds = true
 }
 
 export const onJoinTimer = (core: Core.Core, timer: number): void => {
@@ -124,6 +127,14 @@ export const onJoinTimer = (core: Core.Core, timer: number): void => {
 const backoff = (core: Core.Core, attempts: number): number =>
   Prng.jitter(core.random, Math.min(core.params.pushPullInterval, firstRetry * 2 ** Math.min(20, attempts)), 0.5)
 
+const regularDelay = (core: Core.Core): number =>
+  Prng.jitter(core.random, Params.pushPullEvery(core.params, Core.clusterSize(core)), 0.25)
+
+/** Whether `SeedSearch` looks for this seed while it is missing. It leaves out restored members, and members that have
+ * not joined yet, which cannot know how many others are searching. */
+export const isSearchable = (core: Core.Core, seed: Core.Seed): boolean =>
+  core.joined && seed.until === Infinity && seed.member !== core.self.id
+
 /** Handles the result of an exchange that we initiated. */
 export const onOutcome = (core: Core.Core, stream: Core.Stream, error: string | undefined): void => {
   if (stream.purpose === "join" || stream.purpose === "seed") {
@@ -132,8 +143,12 @@ export const onOutcome = (core: Core.Core, stream: Core.Stream, error: string | 
     seed.busy = false
     if (error === undefined) onSeedResponse(core, seed, stream)
     else {
-      seed.nextAt = core.now + backoff(core, seed.attempts++)
-      Core.notify(core, { _tag: "JoinRetry", seed: seed.address, error })
+      seed.missingSince = Math.min(seed.missingSince, core.now)
+      seed.nextAt = core.now + (isSearchable(core, seed) ? regularDelay(core) : backoff(core, seed.attempts++))
+      // A seed that has only just gone is probably restarting.
+      const isExpected = seed.member !== undefined && isSearchable(core, seed) &&
+        core.now - seed.missingSince < core.params.pushPullInterval
+      if (!isExpected) Core.notify(core, { _tag: "JoinRetry", seed: seed.address, error })
     }
     contact(core)
   }
@@ -155,7 +170,13 @@ const onSeedResponse = (core: Core.Core, seed: Core.Seed, stream: Core.Stream): 
   // Reaching another process that has our name does not count as joining the cluster.
   seed.member = stream.peer === core.self.id ? undefined : stream.peer
   if (seed.member !== undefined) firstContact(core)
-  seed.nextAt = core.now + Prng.jitter(core.random, Params.pushPullEvery(core.params, Core.clusterSize(core)), 0.25)
+  if (seed.member === undefined || isAlive(core, seed.member)) seed.missingSince = Infinity
+  seed.nextAt = core.now + regularDelay(core)
+}
+
+export const isAlive = (core: Core.Core, id: Member.MemberId): boolean => {
+  const row = Members.find(core.table, id)
+  return row >= 0 && Members.status(core.table, row) === "alive"
 }
 
 /** Starts a new cluster if every seed has either reached its retry deadline or turned out to be this member. */
@@ -327,16 +348,19 @@ export const onDead = (core: Core.Core, timer: number): void => {
         if (place < perRound) chosen[place] = row
       }
     })
-    for (const row of chosen) {
-      const { address, id } = Members.identity(core.table, row)
-      const { bootId, id: from } = core.self
-      Outgoing.send(core, address, [
-        { _tag: "Ping", seq: Core.nextSeq(core), target: id, from, bootId, digest: Core.digest(core) },
-        Rumor.stateOf(core, row)
-      ])
-    }
+    for (const row of chosen) pingAbsent(core, row)
   }
   scheduleDead(core, false)
+}
+
+/** Pings a member that is not alive, and tells it its status. */
+export const pingAbsent = (core: Core.Core, row: number): void => {
+  const { address, id } = Members.identity(core.table, row)
+  const { bootId, id: from } = core.self
+  Outgoing.send(core, address, [
+    { _tag: "Ping", seq: Core.nextSeq(core), target: id, from, bootId, digest: Core.digest(core) },
+    Rumor.stateOf(core, row)
+  ])
 }
 
 /** Removes expired tombstones, then the oldest ones beyond `maxTombstones`. */

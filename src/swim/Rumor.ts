@@ -245,6 +245,8 @@ const insert = (core: Core.Core, member: Member.Member, source: Source): void =>
   const row = put(core, member, source.since)
   if (!Member.isActive(member.status)) return
   core.settle = true
+  // A first peer that arrives by datagram already knew our address, so we have probably restarted.
+  if (core.table.active === 1 && source.from !== undefined && core.announced) core.healed = member.address
   onMet(core, member)
   Core.notify(core, { _tag: "Joined", member: { ...member, status: "alive" } })
   if (member.status === "suspect") {
@@ -289,6 +291,7 @@ export const claim = (
   if (order <= 0) return correct(core, row, order, source)
   const member: Member.Member = { ...current, incarnation: about.incarnation, status }
   put(core, member, source.since, row)
+  core.checkSeeds = true
   if (status === "suspect") return startSuspicion(core, row, member, source, accuser)
   Suspicion.end(core, row)
   if (status === "left") {

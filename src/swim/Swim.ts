@@ -25,6 +25,7 @@ import * as Probe from "./Probe.ts"
 import * as Recovery from "./Recovery.ts"
 import * as Routes from "./Routes.ts"
 import * as Rumor from "./Rumor.ts"
+import * as SeedSearch from "./SeedSearch.ts"
 import type * as Signal from "./Signal.ts"
 import * as Spread from "./Spread.ts"
 import * as Suspicion from "./Suspicion.ts"
@@ -207,6 +208,7 @@ export const step = (core: Swim, input: Input, out: Array<Output>): void => {
   }
   if (core.healed !== undefined) Recovery.heal(core)
   if (core.settle) Recovery.settle(core)
+  if (core.checkSeeds) SeedSearch.schedule(core)
   if (core.flush !== undefined) Leaving.checkFlush(core, core.flush)
   if (core.leaving !== undefined) Leaving.check(core, core.leaving)
   dropStaleTimers(core)
@@ -303,6 +305,8 @@ const fire = (core: Core.Core, timer: Timers.Timer): void => {
       return Direct.onTimer(core)
     case Kind.newcomers:
       return Newcomers.introduce(core)
+    case Kind.search:
+      return SeedSearch.onTimer(core)
     case Kind.join:
       return Recovery.onJoinTimer(core, timer.a)
   }
