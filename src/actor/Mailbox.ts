@@ -3,22 +3,33 @@
  * Messages are handled one at a time, in the order in which they were accepted. A message is never redelivered, and
  * every request ends with its reply or with a `MailboxError`. Invariants: M5. */
 import * as Cause from "effect/Cause"
+import * as Clock from "effect/Clock"
 import type * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
+import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
 import * as Queue from "effect/Queue"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
+import { DrainTimeout } from "./DrainTimeout.ts"
 
 /** A message was not handled, or a request got no reply.
  *
- * `full`: the message was rejected or dropped, so it is safe to retry. `crashed`: the consumer failed after it had
- * received the request, which may have taken effect. `closed`: the mailbox has shut down. */
+ * `full`: the message was rejected or dropped, so it is safe to retry. `crashed`: the consumer received the request
+ * but did not reply, so it may have taken effect. `closed`: the mailbox has shut down. */
 export class MailboxError extends Schema.TaggedError<MailboxError>()("MailboxError", {
-  reason: Schema.Literals(["full", "crashed", "closed"])
+  reason: Schema.Literals(["full", "crashed", "closed"]),
+  /** Set if the request exceeded `askTimeout`. */
+  timedOut: Schema.optionalKey(Schema.Boolean)
 }) {
   override get message(): string {
+    if (this.timedOut === true) {
+      const step = this.reason === "full" ? "receive" : "answer"
+      return `the mailbox's consumer did not ${step} the request in time; check that it is not stuck, or raise askTimeout`
+    }
     return {
       full: "the mailbox is full; try again later, or raise its capacity",
       crashed: "the mailbox's consumer failed before it replied; see the log for the cause",
@@ -31,22 +42,30 @@ export class MailboxError extends Schema.TaggedError<MailboxError>()("MailboxErr
  * fails the sender, and `drop-oldest` discards the oldest queued message. */
 export type Overflow = "wait" | "reject" | "drop-oldest"
 
-/** Completes a request. The consumer may keep it and reply later. Only the first call has an effect. */
+/** Completes a request. The consumer may keep it and reply later. Only the first call has an effect.
+ *
+ * Pass a finished result, such as `Effect.succeed(value)` or an `Exit`. Any other effect delays the next message until
+ * it completes. After 5 seconds, the consumer logs a warning and continues, because the effect may need that message. */
 export type Reply<A, E = never> = (result: Effect.Effect<A, E>) => void
 
 /** Options for a mailbox. */
 export interface Options {
-  /** The maximum number of queued messages. Default: 1,024. */
+  /** The maximum number of queued messages, excluding the one being handled. Default: 1,024. */
   readonly capacity?: number | undefined
   /** Default: `wait`. */
   readonly overflow?: Overflow | undefined
+  /** How long `ask` waits for its reply, including the time in the queue. Default: 5 minutes. */
+  readonly askTimeout?: Duration.Input | undefined
+  /** How long the layer keeps handling queued messages once it starts to close. Default: 5 seconds, or 0 inside a
+   * leader's work. */
+  readonly drainTimeout?: Duration.Input | undefined
 }
 
 /** Sends messages of type `M` to a consumer. Passing `overflow` overrides the mailbox's policy for one message. */
 export interface Mailbox<in M> {
   /** Succeeds once the message is queued. */
   readonly tell: (message: M, overflow?: Overflow) => Effect.Effect<void, MailboxError>
-  /** Sends the message that `request` builds, and waits until the consumer calls its `reply`. */
+  /** Sends the message that `request` builds, and waits until the consumer calls its `reply` or `askTimeout` passes. */
   readonly ask: <A, E = never>(
     request: (reply: Reply<A, E>) => M,
     overflow?: Overflow
@@ -58,8 +77,11 @@ export interface Mailbox<in M> {
 /** Runs a mailbox as the service `key`. `start` creates the consumer's state and returns its message handler.
  *
  * If `start` or the handler fails, the cause is logged, the requests that the consumer had received fail, and `start`
- * runs again in a new scope. The delay grows from 10 ms to 5 s while failures continue. Queued messages are kept. Closing
- * the layer fails all unanswered requests.
+ * runs again in a new scope. The delay grows from 10 ms to 5 s, and resets after a success or 5 s without a failure.
+ * Queued messages are kept.
+ *
+ * Closing the layer rejects new messages and handles the queued ones for up to `drainTimeout`. It then logs the number
+ * that it dropped, and fails all unanswered requests.
  *
  * @example
  * class Counter extends Context.Service<Counter, Mailbox.Mailbox<Mailbox.Reply<number>>>()("Counter") {}
@@ -75,15 +97,37 @@ export const layer = <I, M, E, R, E2, R2>(
   Layer.effect(
     key,
     Effect.gen(function*() {
-      const inbox = yield* Inbox.make<M>(options)
+      const inbox = yield* Inbox.make<M>({ ...options, askTimeout: options.askTimeout ?? "5 minutes" })
+      const named = Effect.annotateLogs("mailbox", key.key)
+      const drained = Latch.makeUnsafe()
+      let state: "starting" | "waiting" | "handling" = "starting"
       const consume = Effect.scoped(Effect.gen(function*() {
         const handle = yield* start
-        while (yield* inbox.wait) {
-          for (let next = inbox.next(); next !== empty; next = inbox.next()) yield* handle(next)
+        state = "waiting"
+        for (let next = yield* inbox.take; next !== empty; next = yield* inbox.take) {
+          state = "handling"
+          if (inbox.isReplying()) yield* named(inbox.awaitReplies)
+          yield* handle(next)
+          state = "waiting"
+          inbox.resetBackoff()
         }
+        yield* drained.open
       }))
-      yield* inbox.supervise(consume, (cause) =>
-        Effect.annotateLogs(Effect.logError("mailbox consumer failed and is restarting", cause), { mailbox: key.key }))
+      yield* inbox.supervise(consume, (cause) => {
+        state = "starting"
+        return named(Effect.logError("mailbox consumer failed and is restarting", cause))
+      })
+      const drainTimeout = options.drainTimeout ?? (yield* DrainTimeout)
+      yield* Effect.addFinalizer(Effect.fnUntraced(function*() {
+        yield* inbox.end
+        if (state !== "starting" || inbox.sizeUnsafe() > 0) {
+          yield* Effect.interruptible(Effect.timeoutOption(drained.await, drainTimeout))
+        }
+        const lost = { dropped: inbox.sizeUnsafe(), interrupted: Number(state === "handling") }
+        yield* inbox.close
+        if (lost.dropped + lost.interrupted === 0) return
+        yield* named(Effect.annotateLogs(Effect.logWarning("mailbox closed before it handled every message"), lost))
+      }))
       const { ask, size, tell } = inbox
       return { ask, size, tell }
     })
@@ -98,6 +142,8 @@ class Request<M> {
   readonly message: M
   readonly fail: (reason: MailboxError["reason"]) => void
   isReceived = false
+  /** Set once the sender has timed out. `take` skips such a request, which makes it safe to retry. */
+  isExpired = false
 
   constructor(message: M, fail: Request<M>["fail"]) {
     this.message = message
@@ -107,6 +153,7 @@ class Request<M> {
 
 const minRestartMs = 10
 const maxRestartMs = 5000
+const maxReplyMs = 5000
 
 const refuse = (reason: MailboxError["reason"]): Effect.Effect<never, MailboxError> =>
   Effect.suspend(() => Effect.fail(new MailboxError({ reason })))
@@ -116,21 +163,27 @@ const refuse = (reason: MailboxError["reason"]): Effect.Effect<never, MailboxErr
 export class Inbox<M> implements Mailbox<M> {
   private readonly queue: Queue.Queue<M | Request<M>, Cause.Done>
   private readonly overflow: Overflow
+  private readonly askTimeout: Duration.Input | undefined
   private readonly unanswered = new Set<Request<M>>()
+  /** The requests whose reply is an effect that is still running. `replied` opens when there are none, or when they
+   * have taken too long. */
+  private readonly replying = new Set<Request<M>>()
+  private readonly replied = Latch.makeUnsafe(true)
   private batch: ReadonlyArray<M | Request<M>> = []
   private at = 0
   private isClosed = false
-  /** The number of times that the consumer has failed since it last finished a batch. */
+  /** The number of times that the consumer has failed in a row. */
   private failures = 0
 
-  private constructor(queue: Inbox<M>["queue"], overflow: Overflow) {
+  private constructor(queue: Inbox<M>["queue"], { askTimeout, overflow = "wait" }: Options) {
     this.queue = queue
     this.overflow = overflow
+    this.askTimeout = askTimeout
   }
 
-  static make<M>({ capacity = 1024, overflow = "wait" }: Options): Effect.Effect<Inbox<M>, never, Scope.Scope> {
+  static make<M>({ capacity = 1024, ...options }: Options): Effect.Effect<Inbox<M>, never, Scope.Scope> {
     return Effect.acquireRelease(
-      Effect.map(Queue.bounded<M | Request<M>, Cause.Done>(capacity), (queue) => new Inbox(queue, overflow)),
+      Effect.map(Queue.bounded<M | Request<M>, Cause.Done>(capacity), (queue) => new Inbox(queue, options)),
       (inbox) => inbox.close
     )
   }
@@ -141,15 +194,28 @@ export class Inbox<M> implements Mailbox<M> {
     Effect.suspend(() => {
       const result = Deferred.makeUnsafe<A, E | MailboxError>()
       const reply: Reply<A, E | MailboxError> = (outcome) => {
-        this.unanswered.delete(request)
+        if (this.unanswered.delete(request) && !Exit.isExit(outcome)) {
+          if (this.replying.size === 0) this.replied.closeUnsafe()
+          this.replying.add(request)
+        }
         Deferred.doneUnsafe(result, outcome)
       }
-      const request: Request<M> = new Request(build(reply), (reason) => reply(refuse(reason)))
+      const request: Request<M> = new Request(build(reply), (reason) => reply(Exit.fail(new MailboxError({ reason }))))
       this.unanswered.add(request)
-      return Effect.onError(
+      const answer = Effect.ensuring(
         Effect.andThen(this.offer(request, overflow), Deferred.await(result)),
-        () => Effect.sync(() => this.unanswered.delete(request))
+        Effect.sync(() => {
+          this.unanswered.delete(request)
+          if (this.replying.delete(request) && this.replying.size === 0) this.replied.openUnsafe()
+        })
       )
+      return this.askTimeout === undefined ? answer : Effect.timeoutOrElse(answer, {
+        duration: this.askTimeout,
+        orElse: () => {
+          request.isExpired = true
+          return Effect.fail(new MailboxError({ reason: request.isReceived ? "crashed" : "full", timedOut: true }))
+        }
+      })
     })
 
   readonly size: Effect.Effect<number> = Effect.sync(() => this.sizeUnsafe())
@@ -174,6 +240,29 @@ export class Inbox<M> implements Mailbox<M> {
       }
       return Effect.flatMap(Queue.offer(this.queue, item), (isQueued) => isQueued ? Effect.void : refuse("closed"))
     })
+  }
+
+  /** Receives one message, or `empty` once the mailbox is closed. Unlike a batch, this leaves the other messages in the
+   * queue, where they count toward its capacity. */
+  readonly take: Effect.Effect<M | typeof empty> = Effect.suspend(() =>
+    Effect.matchEffect(Queue.take(this.queue), {
+      onFailure: () => Effect.succeed(empty),
+      onSuccess: (item) => item instanceof Request && item.isExpired ? this.take : Effect.succeed(Inbox.receive(item))
+    })
+  )
+
+  isReplying(): boolean {
+    return this.replying.size > 0
+  }
+
+  /** Waits for the effects that were passed to `reply`. They run in their senders' fibers. */
+  readonly awaitReplies: Effect.Effect<void> = Effect.timeoutOrElse(this.replied.await, {
+    duration: maxReplyMs,
+    orElse: () => Effect.andThen(this.replied.open, Effect.logWarning("mailbox stopped waiting for a slow reply"))
+  })
+
+  resetBackoff(): void {
+    this.failures = 0
   }
 
   /** Waits for the next batch, and returns false once the mailbox is closed. If the consumer failed in the middle of a
@@ -216,10 +305,13 @@ export class Inbox<M> implements Mailbox<M> {
     consume: Effect.Effect<void, E, R>,
     recover: (cause: Cause.Cause<E>) => Effect.Effect<void>
   ): Effect.Effect<void, never, R | Scope.Scope> {
+    let restartedAt = -Infinity
     const restart = Effect.fnUntraced(function*(inbox: Inbox<M>, cause: Cause.Cause<E>) {
+      if ((yield* Clock.currentTimeMillis) - restartedAt > maxRestartMs) inbox.resetBackoff()
       for (const request of inbox.unanswered) if (request.isReceived) request.fail("crashed")
       yield* recover(cause)
       yield* Effect.sleep(Math.min(maxRestartMs, minRestartMs * 2 ** inbox.failures++))
+      restartedAt = yield* Clock.currentTimeMillis
       return true
     })
     return Effect.as(consume, false).pipe(

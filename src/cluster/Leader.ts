@@ -13,8 +13,8 @@ import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import { DrainTimeout } from "../actor/DrainTimeout.ts"
 import { Membership, type TooLarge } from "../membership/Membership.ts"
-import * as Drain from "../peers/Drain.ts"
 import { id } from "../swim/Member.ts"
 import type { Campaign } from "./leader/Elections.ts"
 import * as GossipElections from "./leader/GossipElections.ts"
@@ -118,7 +118,7 @@ const startTerm = Effect.fnUntraced(function*<E, R>({ current, failed, name, ter
   }
   const fiber = yield* Effect.suspend(() => typeof work === "function" ? work({ fence, ensureLeading }) : work).pipe(
     Scope.provide(scope),
-    Effect.provideService(Drain.DefaultTimeout, 0), // RPC handlers must not outlive the term
+    Effect.provideService(DrainTimeout, 0), // RPC and mailbox handlers must not outlive the term
     Effect.annotateLogs({ election: name, fence }),
     Effect.onError(onError),
     Effect.forkDetach

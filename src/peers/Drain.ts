@@ -1,14 +1,6 @@
 /** Tracks the calls that a service is handling, so that they can finish before the service closes. */
-import * as Context from "effect/Context"
-import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import type * as RpcServer from "effect/rpc/RpcServer"
-
-/** How long a closing service waits for running calls, unless its options say otherwise. */
-export const DefaultTimeout: Context.Reference<Duration.Input> = Context.Reference<Duration.Input>(
-  "shoal/peers/DefaultTimeout",
-  { defaultValue: () => "5 seconds" }
-)
 
 type Protocol = RpcServer.Protocol["Service"]
 

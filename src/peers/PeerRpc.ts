@@ -18,6 +18,7 @@ import * as RpcServer from "effect/rpc/RpcServer"
 import type * as Scope from "effect/Scope"
 import * as SocketServer from "effect/socket/SocketServer"
 import * as Stream from "effect/Stream"
+import { DrainTimeout } from "../actor/DrainTimeout.ts"
 import type { BootId, MemberId } from "../swim/Member.ts"
 import * as Drain from "./Drain.ts"
 import * as Failover from "./Failover.ts"
@@ -65,7 +66,7 @@ export const layerServer = <Rpcs extends Rpc.Any>(
   Layer.effectDiscard(Effect.gen(function*() {
     const { serve } = yield* PeerNetwork
     const disableTracing = !(yield* Peers.traced)
-    const drainTimeout = Duration.toMillis(options.drainTimeout ?? (yield* Drain.DefaultTimeout))
+    const drainTimeout = Duration.toMillis(options.drainTimeout ?? (yield* DrainTimeout))
     const open = Effect.fnUntraced(function*(sockets: PeerServer.Sockets) {
       const idle: Array<Effect.Effect<void>> = []
       for (const { serialization, server } of sockets) {

@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import { Context, Effect, Exit, Fiber, Latch, Layer, Logger, Scope } from "effect"
+import { Clock, Context, Effect, Exit, Fiber, Latch, Layer, Logger, References, Scope } from "effect"
 import { TestClock } from "effect/testing"
 import * as PriorityLane from "../../src/actor/PriorityLane.ts"
 import { Mailbox } from "../../src/index.ts"
@@ -116,6 +116,166 @@ describe("Mailbox", () => {
         failure("closed"),
         failure("closed")
       ])
+    }))
+})
+
+class Numbers extends Context.Service<Numbers, Mailbox.Mailbox<number>>()("Numbers") {}
+type Work = (reply: Mailbox.Reply<number>) => Effect.Effect<unknown>
+class Jobs extends Context.Service<Jobs, Mailbox.Mailbox<Effect.Effect<unknown>>>()("Jobs") {}
+
+/** Opens a mailbox in its own scope, and records its warnings. */
+const openWith = Effect.fnUntraced(function*<I, M>(
+  key: Context.Key<I, Mailbox.Mailbox<M>>,
+  handle: (message: M) => Effect.Effect<unknown, unknown>,
+  options?: Mailbox.Options
+) {
+  const warnings: Array<unknown> = []
+  const logger = Logger.make(({ fiber, logLevel, message }) => {
+    if (logLevel === "Warn") warnings.push([String(message), fiber.getRef(References.CurrentLogAnnotations)])
+  })
+  const scope = yield* Scope.fork(yield* Effect.scope)
+  const layer = Layer.provide(Mailbox.layer(key, Effect.succeed(handle), options), Logger.layer([logger]))
+  const mailbox = Context.get(yield* Layer.buildWithScope(layer, scope), key)
+  return { ...mailbox, warnings, close: fork(Scope.close(scope, Exit.void)) }
+})
+
+const openJobs = (options?: Mailbox.Options) =>
+  Effect.map(openWith(Jobs, (job) => job, options), (jobs) => ({ ...jobs, run: (work: Work) => jobs.ask(work) }))
+
+const upTo = (count: number) => Array.from({ length: count }, (_, i) => i + 1)
+
+describe("Mailbox capacity", () => {
+  for (
+    const [overflow, expected] of [["reject", [1, 2, 3, 4]], ["drop-oldest", [1, 8, 9, 10]]] as const
+  ) {
+    it.effect(`counts messages that arrived together with the one being handled (${overflow})`, () =>
+      Effect.gen(function*() {
+        const handled: Array<number> = []
+        const handle = (n: number) => Effect.andThen(Effect.sleep(100), Effect.sync(() => handled.push(n)))
+        const { size, tell } = yield* openWith(Numbers, handle, { capacity: 3, overflow })
+        for (const n of upTo(10)) {
+          yield* Effect.ignore(tell(n))
+          if (n === 3) yield* TestClock.adjust(1)
+          assert.isAtMost(yield* size, 3)
+        }
+        yield* TestClock.adjust("1 second")
+        assert.deepStrictEqual(handled, [...expected])
+      }))
+  }
+})
+
+describe("Mailbox backoff", () => {
+  it.effect("resets after a success", () =>
+    Effect.gen(function*() {
+      let handled = 0
+      const { tell } = yield* openWith(Numbers, (n) => n % 50 === 0 ? Effect.fail("bad") : Effect.sync(() => handled++))
+      yield* Effect.forEach(upTo(1000), (n) => tell(n))
+      yield* TestClock.adjust(20 * 10)
+      assert.strictEqual(handled, 980)
+    }))
+
+  it.effect("resets after a quiet period", () =>
+    Effect.gen(function*() {
+      const { run, tell } = yield* openJobs()
+      for (let i = 0; i < 12; i++) yield* Effect.andThen(TestClock.adjust("10 minutes"), tell(Effect.die("bad")))
+      const began = yield* Clock.currentTimeMillis
+      const asked = yield* fork(run((reply) => Effect.map(Effect.exit(Clock.currentTimeMillis), reply)))
+      yield* TestClock.adjust("10 seconds")
+      assert.strictEqual((yield* Fiber.join(asked)) - began, 10)
+    }))
+})
+
+describe("Closing a mailbox", () => {
+  const closeAfter = Effect.fnUntraced(function*(messageMs: number, options?: Mailbox.Options) {
+    const handled: Array<number> = []
+    const handle = (n: number) => Effect.andThen(Effect.sleep(messageMs), Effect.sync(() => handled.push(n)))
+    const { close, tell, warnings } = yield* openWith(Numbers, handle, options)
+    yield* Effect.forEach(upTo(100), (n) => tell(n))
+    yield* TestClock.adjust(3)
+    const closing = yield* close
+    assert.deepStrictEqual(yield* Effect.exit(tell(101)), failure("closed"))
+    return { closing, handled, warnings }
+  })
+
+  it.effect("handles the queued messages first", () =>
+    Effect.gen(function*() {
+      const { closing, handled, warnings } = yield* closeAfter(1)
+      yield* TestClock.adjust(100)
+      assert.deepStrictEqual([closing.pollUnsafe(), handled, warnings], [Exit.void, upTo(100), []])
+    }))
+
+  it.effect("stops at the time limit, and reports what it dropped", () =>
+    Effect.gen(function*() {
+      const { closing, handled, warnings } = yield* closeAfter(1000)
+      yield* TestClock.adjust("5 seconds")
+      assert.deepStrictEqual([closing.pollUnsafe(), handled], [Exit.void, upTo(5)])
+      assert.deepStrictEqual(warnings, [[
+        "mailbox closed before it handled every message",
+        { mailbox: "Numbers", dropped: 94, interrupted: 1 }
+      ]])
+    }))
+
+  it.effect("drains past a failing message", () =>
+    Effect.gen(function*() {
+      const { close, run, tell, warnings } = yield* openJobs()
+      yield* tell(Effect.die("bad"))
+      const asked = yield* fork(run((reply) => Effect.sync(() => reply(Exit.succeed(1)))))
+      yield* close
+      yield* TestClock.adjust(10)
+      assert.deepStrictEqual([yield* Fiber.join(asked), warnings], [1, []])
+    }))
+
+  it.effect("does not wait for a consumer that has not started and has no messages", () =>
+    Effect.gen(function*() {
+      const closing = yield* fork(Effect.scoped(Layer.build(Mailbox.layer(Numbers, Effect.never))))
+      yield* TestClock.adjust(1)
+      assert.isDefined(closing.pollUnsafe())
+    }))
+})
+
+describe("Mailbox.ask", () => {
+  const timedOut = (reason: "full" | "crashed") => Exit.fail(new Mailbox.MailboxError({ reason, timedOut: true }))
+
+  it.effect("times out if the consumer never replies", () =>
+    Effect.gen(function*() {
+      const asked = yield* fork((yield* openJobs()).run(() => Effect.void))
+      yield* TestClock.adjust("5 minutes")
+      assert.deepStrictEqual(asked.pollUnsafe(), timedOut("crashed"))
+    }))
+
+  it.effect("withdraws a request that times out in the queue", () =>
+    Effect.gen(function*() {
+      const { run, tell } = yield* openJobs({ askTimeout: "1 second" })
+      let runs = 0
+      yield* tell(Effect.sleep("2 seconds"))
+      const asked = yield* fork(run(() => Effect.sync(() => runs++)))
+      yield* TestClock.adjust("3 seconds")
+      assert.deepStrictEqual([asked.pollUnsafe(), runs], [timedOut("full"), 0])
+    }))
+
+  it.effect("finishes a reply's effect before the next message", () =>
+    Effect.gen(function*() {
+      const { run } = yield* openJobs()
+      let count = 0
+      const increment = Effect.suspend(() => {
+        const read = count
+        return Effect.map(Effect.sleep(10), () => count = read + 1)
+      })
+      const ask = run((reply) => Effect.sync(() => reply(increment)))
+      const asked = yield* fork(Effect.all([ask, ask, ask, ask], { concurrency: "unbounded" }))
+      yield* TestClock.adjust(40)
+      assert.deepStrictEqual(yield* Fiber.join(asked), [1, 2, 3, 4])
+    }))
+
+  it.effect("stalls only once for replies that wait for a later message", () =>
+    Effect.gen(function*() {
+      const { run, tell, warnings } = yield* openJobs()
+      const gate = yield* Latch.make()
+      const ask = run((reply) => Effect.sync(() => reply(Effect.as(gate.await, 7))))
+      const asked = yield* fork(Effect.all([ask, ask, ask], { concurrency: "unbounded" }))
+      yield* tell(gate.open)
+      yield* TestClock.adjust("5 seconds")
+      assert.deepStrictEqual([asked.pollUnsafe(), warnings.length], [Exit.succeed([7, 7, 7]), 1])
     }))
 })
 

@@ -217,8 +217,13 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     ],
     [
       "mailbox consumer failed and is restarting",
-      "Fix the error in your [mailbox's](../library/layers.md#mailboxes) consumer."
+      "Fix the error in your [mailbox's](../library/mailboxes.md) consumer."
     ],
+    [
+      "mailbox closed before it handled every message",
+      "`dropped` counts the lost messages, and `interrupted` is 1 if a handler was running. Raise `drainTimeout`."
+    ],
+    ["mailbox stopped waiting for a slow reply", "Run the effect in your handler, and pass its `Exit` to `reply`."],
     ["setMetadata removed this member's tags", "Pass a JSON object to `setMetadata`, or use tags for the data."],
     [
       "the bundler reported a warning",
