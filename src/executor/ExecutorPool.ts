@@ -6,10 +6,10 @@
  * starts, spares, hosts and suspected versions are bounded). */
 import * as Path from "node:path"
 import process from "node:process"
-import { setTimeout as sleep } from "node:timers/promises"
 import * as Launch from "../functions/Launch.ts"
 import * as Lifecycle from "../functions/Lifecycle.ts"
 import * as Executor from "../functions/protocol/Executor.ts"
+import * as Clock from "../os/Clock.ts"
 import type * as Control from "./Control.ts"
 import * as ExecutorHost from "./ExecutorHost.ts"
 import { ExecutorInstance } from "./ExecutorInstance.ts"
@@ -23,8 +23,6 @@ import { SocketDirectory } from "./SocketDirectory.ts"
 export interface Options {
   /** The number of prewarmed workers. Default: 1, or 2 while instances are starting in quick succession. */
   readonly spares?: number | undefined
-  /** The extra spare worker is stopped once no instance has started for this long. Default: 5,000. */
-  readonly restMs?: number
   /** The heap limit of spare workers, in MiB. A function that needs more memory cannot use a spare, and must wait for a
    * new worker to boot. Default: 128. */
   readonly spareMemoryMb?: number
@@ -38,8 +36,8 @@ export interface Options {
   readonly listenMs?: number
   /** How long an app in the process runtime may take to exit after SIGTERM. Default: 5,000. */
   readonly graceMs?: number
-  /** The interval between an instance's health checks. Default: 5,000. */
-  readonly healthMs?: number
+  /** Times health checks, backoff and the supply of spare workers. Processes always run on the system's clock. */
+  readonly clock?: Clock.Clock
   /** The nice value of function threads, from 0 to 19. Default: 10. */
   readonly nice?: number
   /** The parent of the socket directory, which must have a short path. Default: the system's temporary directory. */
@@ -56,6 +54,8 @@ const MaxSuspects = 256
 const SlotTimeoutMs = 1000
 /** How long a version that may have crashed its host is run in a dedicated host. */
 const QuarantineMs = 5 * 60_000
+/** The extra spare worker is stopped once no instance has started for this long. */
+const RestMs = 5000
 const MaxBackoffMs = 5000
 /** This many consecutive failures to boot a worker indicate a problem with the machine rather than with one
  * function. */
@@ -69,14 +69,12 @@ const ScaleUpRefillMs = 2000
 
 interface Settings {
   readonly spares: number | undefined
-  readonly restMs: number
   readonly spareMemoryMb: number
   readonly maxInstances: number
   readonly concurrentStarts: number
   readonly initTimeoutMs: number
   readonly listenMs: number
   readonly graceMs: number
-  readonly healthMs: number
   readonly nice: number
   readonly onLog: (log: Executor.Log) => void
 }
@@ -85,6 +83,7 @@ export const make = (options: Options = {}): ExecutorPool => new ExecutorPool(op
 
 export class ExecutorPool implements Executor.Executor {
   readonly #settings: Settings
+  readonly #clock: Clock.Clock
   readonly #folder: SocketDirectory
   readonly #sandboxes: Sandboxes | undefined
   readonly #instances = new Map<ExecutorHost.ExecutorWorker, ExecutorInstance>()
@@ -108,27 +107,26 @@ export class ExecutorPool implements Executor.Executor {
   #failures = 0
   #hasBooted = false
   #isBurst = false
-  /** Fires once no instance has started for `restMs`. */
-  #burstTimer: NodeJS.Timeout | undefined
+  /** Set until no instance has started for `RestMs`. */
+  #cancelBurst: Clock.Cancel | undefined
   /** Set while the replacement of spare workers is postponed. */
-  #postponed: NodeJS.Timeout | undefined
-  #timer: NodeJS.Timeout | undefined
+  #cancelPostponed: Clock.Cancel | undefined
+  #cancelRefill: Clock.Cancel | undefined
   #closed = false
 
   constructor(options: Options) {
     this.#settings = {
       spares: options.spares,
-      restMs: options.restMs ?? 5000,
       spareMemoryMb: options.spareMemoryMb ?? 128,
       maxInstances: options.maxInstances ?? 64,
       concurrentStarts: options.concurrentStarts ?? 4,
       initTimeoutMs: options.initTimeoutMs ?? Lifecycle.defaults.worker.startupMs,
       listenMs: options.listenMs ?? Lifecycle.defaults.process.startupMs,
       graceMs: options.graceMs ?? Lifecycle.defaults.process.graceMs,
-      healthMs: options.healthMs ?? HealthCheck.intervalMs,
       nice: options.nice ?? 10,
       onLog: options.onLog ?? (() => {})
     }
+    this.#clock = options.clock ?? Clock.system
     this.#sandboxes = options.sandboxes
     this.#folder = new SocketDirectory(options.folder)
     this.#refill()
@@ -178,11 +176,11 @@ export class ExecutorPool implements Executor.Executor {
       this.#running--
       this.#waiting.shift()?.()
     }
-    const timer = setTimeout(releaseSlot, SlotTimeoutMs)
+    const cancelTimer = this.#clock.setTimer(SlotTimeoutMs, releaseSlot)
     try {
       return await this.#start(spec, began)
     } finally {
-      clearTimeout(timer)
+      cancelTimer()
       releaseSlot()
       this.#refillLater(RefillMs)
     }
@@ -195,9 +193,9 @@ export class ExecutorPool implements Executor.Executor {
 
   async close(): Promise<void> {
     this.#closed = true
-    clearTimeout(this.#timer)
-    clearTimeout(this.#burstTimer)
-    clearTimeout(this.#postponed)
+    this.#cancelRefill?.()
+    this.#cancelBurst?.()
+    this.#cancelPostponed?.()
     for (const next of this.#waiting.splice(0)) next()
     for (const next of this.#readyWaiters.splice(0)) next()
     for (const { reject } of this.#workerWaiters.splice(0)) reject({ kind: "stopped", message: "the executor closed" })
@@ -207,21 +205,21 @@ export class ExecutorPool implements Executor.Executor {
 
   #noteStart({ isScaleUp }: Executor.StartSpec): void {
     if (isScaleUp === true) {
-      this.#postponed ??= setTimeout(() => {
-        this.#postponed = undefined
+      this.#cancelPostponed ??= this.#clock.setTimer(ScaleUpRefillMs * (1 + Math.random()), () => {
+        this.#cancelPostponed = undefined
         this.#refillLater(0)
-      }, ScaleUpRefillMs * (1 + Math.random()))
+      })
       return
     }
-    clearTimeout(this.#postponed)
-    this.#postponed = undefined
-    this.#isBurst = this.#burstTimer !== undefined
-    clearTimeout(this.#burstTimer)
-    this.#burstTimer = setTimeout(() => {
-      this.#burstTimer = undefined
+    this.#cancelPostponed?.()
+    this.#cancelPostponed = undefined
+    this.#isBurst = this.#cancelBurst !== undefined
+    this.#cancelBurst?.()
+    this.#cancelBurst = this.#clock.setTimer(RestMs, () => {
+      this.#cancelBurst = undefined
       this.#isBurst = false
       this.#trim()
-    }, this.#settings.restMs)
+    })
   }
 
   #trim(): void {
@@ -261,23 +259,21 @@ export class ExecutorPool implements Executor.Executor {
     spec.signal?.addEventListener("abort", cancel)
     if (spec.signal?.aborted === true) cancel()
     try {
-      const { healthMs: everyMs, initTimeoutMs, nice } = this.#settings
+      const { initTimeoutMs, nice } = this.#settings
       const { health, startupMs: configured } = spec.options ?? {}
-      const deadline = performance.now() + startupMs
+      const deadline = this.#clock.now() + startupMs
       // An app reports its own startup timeout with a more helpful message, so let that timeout fire first. This one is
       // a fallback for apps whose event loop is blocked.
       const timeoutMs = Math.max(configured ?? initTimeoutMs, isApp(spec) ? startupMs + 1500 : 0)
       await instance.init({ began, nice, timeoutMs })
       if (health !== undefined) {
-        await HealthCheck.admit(instance, health, deadline - performance.now())
-        HealthCheck.watch(instance, health, {
-          everyMs,
-          retire: (message) => worker.retire({ kind: "crashed", message })
-        })
+        const target = { clock: this.#clock, instance, path: health }
+        await HealthCheck.admit(target, deadline - this.#clock.now())
+        HealthCheck.watch(target, (message) => worker.retire({ kind: "crashed", message }))
       }
     } catch (error) {
       const stopped = instance.stop("the instance failed to start")
-      await Promise.race([stopped, sleep(Lifecycle.failedStopMs, undefined, { ref: false })])
+      await Promise.race([stopped, Clock.sleep(this.#clock, Lifecycle.failedStopMs, { ref: false })])
       throw isApp(spec) ? error : await addSyntaxLocation(error, spec)
     } finally {
       spec.signal?.removeEventListener("abort", cancel)
@@ -435,7 +431,7 @@ export class ExecutorPool implements Executor.Executor {
 
   #suspect(version: string): void {
     this.#suspects.delete(version)
-    this.#suspects.set(version, performance.now())
+    this.#suspects.set(version, this.#clock.now())
     for (const oldest of this.#suspects.keys()) {
       if (this.#suspects.size <= MaxSuspects) break
       this.#suspects.delete(oldest)
@@ -445,18 +441,18 @@ export class ExecutorPool implements Executor.Executor {
   #isSuspect(version: string): boolean {
     const since = this.#suspects.get(version)
     if (since === undefined) return false
-    if (performance.now() - since < QuarantineMs) return true
+    if (this.#clock.now() - since < QuarantineMs) return true
     this.#suspects.delete(version)
     return false
   }
 
   /** Boots enough workers to serve the waiting instances and replenish the spares. */
   #refill(): void {
-    const wanted = (): number => (this.#postponed === undefined ? this.#wanted : 0) + this.#workerWaiters.length
+    const wanted = (): number => (this.#cancelPostponed === undefined ? this.#wanted : 0) + this.#workerWaiters.length
     while (!this.#closed && this.#spares.length + this.#booting < wanted()) {
       // Boot at full CPU priority only if a cold start is waiting for this worker, or if no worker has booted yet.
       const isAwaited = !this.#hasBooted ||
-        (this.#booting < this.#workerWaiters.length && this.#postponed === undefined)
+        (this.#booting < this.#workerWaiters.length && this.#cancelPostponed === undefined)
       const nice = isAwaited ? 0 : this.#settings.nice
       this.#booting++
       this.#spawn(this.#settings.spareMemoryMb, nice).then(
@@ -489,17 +485,17 @@ export class ExecutorPool implements Executor.Executor {
 
   /** Schedules a refill after a failure. The first retry is immediate, and later retries back off exponentially. */
   #retryLater(): void {
-    if (this.#timer !== undefined) return
+    if (this.#cancelRefill !== undefined) return
     this.#refillLater(this.#failures === 0 ? 0 : Math.min(MaxBackoffMs, 50 * 2 ** this.#failures))
     this.#failures++
   }
 
   #refillLater(wait: number): void {
-    if (this.#closed || this.#timer !== undefined) return
-    this.#timer = setTimeout(() => {
-      this.#timer = undefined
+    if (this.#closed || this.#cancelRefill !== undefined) return
+    this.#cancelRefill = this.#clock.setTimer(wait, () => {
+      this.#cancelRefill = undefined
       this.#refill()
-    }, wait)
+    })
   }
 
   #log(worker: ExecutorHost.ExecutorWorker, line: Control.Line): void {

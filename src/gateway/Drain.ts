@@ -5,6 +5,7 @@
  * for in-flight calls to finish or time out.
  *
  * Invariants: F3 (no accepted call is lost). */
+import * as Clock from "../os/Clock.ts"
 import type { Dispatcher } from "./dispatch/Dispatcher.ts"
 import type { Prewarm } from "./dispatch/Prewarm.ts"
 import type { PeerListener } from "./forward/PeerListener.ts"
@@ -27,22 +28,19 @@ const warmMs = 5000
 export const responsesMs = 30_000
 const pollMs = 20
 
-export interface Parts {
+export interface Parts extends Clock.Clock {
   readonly listeners: Listeners
   readonly dispatcher: Dispatcher
   readonly peers: PeerPool
   readonly listener: PeerListener
   readonly connectionLimit: ConnectionLimit
   readonly prewarm: Prewarm
-  readonly now: () => number
   readonly log: Log
 }
 
-const pause = (millis: number): Promise<void> => new Promise((done) => setTimeout(done, millis))
-
 export const run = async (parts: Parts, lingerMs: number): Promise<void> => {
   const { connectionLimit, listeners, peers, dispatcher } = parts
-  await Promise.race([parts.prewarm.idle, pause(warmMs)])
+  await Promise.race([parts.prewarm.idle, Clock.sleep(parts, warmMs)])
   dispatcher.draining = true
   await peers.announceLeave(announceMs)
   // This closes no connections. It only starts measuring how long each has been idle.
@@ -61,10 +59,11 @@ export const run = async (parts: Parts, lingerMs: number): Promise<void> => {
 
 /** Keeps serving for `lingerMs`. If another process has taken over the socket, stops as soon as the last client
  * disconnects. */
-const linger = async ({ connectionLimit, listeners, now }: Parts, lingerMs: number): Promise<void> => {
-  if (!listeners.isYielded) return lingerMs > 0 ? pause(lingerMs) : undefined
+const linger = async (parts: Parts, lingerMs: number): Promise<void> => {
+  const { connectionLimit, listeners, now } = parts
+  if (!listeners.isYielded) return lingerMs > 0 ? Clock.sleep(parts, lingerMs) : undefined
   const until = now() + lingerMs
-  while (connectionLimit.clients > 0 && now() < until) await pause(pollMs)
+  while (connectionLimit.clients > 0 && now() < until) await Clock.sleep(parts, pollMs)
 }
 
 const logInFlight = ({ log, now, dispatcher }: Parts): void => {
@@ -77,12 +76,13 @@ const logInFlight = ({ log, now, dispatcher }: Parts): void => {
 }
 
 /** Resolves once all responses to clients and peers have been sent. */
-const awaitResponses = async ({ connectionLimit, listener, now, dispatcher }: Parts, idle: number): Promise<void> => {
+const awaitResponses = async (parts: Parts, idle: number): Promise<void> => {
+  const { connectionLimit, dispatcher, listener, now } = parts
   let until = now() + responsesMs
   for (;;) {
     const clients = connectionLimit.closeIdle(idle)
     if (dispatcher.calls.size + dispatcher.connections.size > 0) until = now() + responsesMs
     else if ((clients === 0 && listener.inflight === 0) || now() > until) return
-    await pause(pollMs)
+    await Clock.sleep(parts, pollMs)
   }
 }

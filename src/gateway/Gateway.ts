@@ -3,11 +3,13 @@
  * The gateway runs in its own thread and reaches the control plane only through the methods in `LinkApi`.
  *
  * Invariants: F1, F3 (`drain` loses no accepted call), M5. */
+import type * as Net from "node:net"
 import type { ControlLink, GatewayApi } from "../functions/LinkApi.ts"
 import type * as Executor from "../functions/protocol/Executor.ts"
 import type * as Link from "../functions/protocol/Link.ts"
 import { LogThrottle } from "../membership/LogThrottle.ts"
 import type * as Channel from "../os/Channel.ts"
+import * as Clock from "../os/Clock.ts"
 import * as Tcp from "../os/Tcp.ts"
 import * as Hello from "../peers/Hello.ts"
 import * as Canaries from "./dispatch/Canaries.ts"
@@ -108,6 +110,9 @@ export interface Options {
   /** Transport for data connections. Defaults to unencrypted TCP. */
   readonly tcp?: Tcp.Tcp | undefined
   readonly telemetry?: Telemetry | undefined
+  /** Tests substitute these two to run a gateway on simulated time and without sockets. */
+  readonly clock?: Clock.Clock | undefined
+  readonly listen?: typeof listen | undefined
 }
 
 export interface Gateway {
@@ -136,12 +141,12 @@ export const makeGateway = async (options: Options): Promise<Gateway> => {
   const bound = new Set([options.http.host])
   const parts = assemble(options, bound)
   const { dispatcher: { local, pools }, router, listener, listeners, unsealer } = parts
-  local.secrets = new SecretInjector({ values: router.values, unsealer, pools, masks: options.masks })
+  local.secrets = new SecretInjector({ values: router.values, unsealer, pools, masks: options.masks, clock: parts })
   const http = await listeners.open(options.http)
   bound.add(http.host)
   try {
     const publicListeners = options.public === undefined ? {} : await openPublic(options, parts)
-    const data = await listen(listener.server, "data", options.data)
+    const data = await (options.listen ?? listen)(listener.server, "data", options.data)
     return startServing(parts, { http, data, bound, publicListeners })
   } catch (error) {
     listeners.close()
@@ -176,18 +181,13 @@ interface Parts extends Drain.Parts {
 }
 
 const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
-  const { executor, http, link, log, self, tcp = Tcp.plain } = options
+  const { clock = Clock.system, executor, http, link, log, self, tcp = Tcp.plain } = options
   const tuned: Tuning = { ...tuning, ...options.tuning }
-  const now = () => performance.now()
+  const { now } = clock
   const metrics = new GatewayMetrics()
   const known: ControlState = { view: false, catalog: false, executor: false, epoch: 0, members: [] }
-  const { hello, peers, warn } = makePeers(options, {
-    known,
-    metrics,
-    now,
-    tuned,
-    onSilent: (node) => dispatcher.forwarder.rerouteFrom(node)
-  })
+  const onSilent = (node: string): void => dispatcher.forwarder.rerouteFrom(node)
+  const { hello, peers, warn } = makePeers(options, { clock, known, metrics, onSilent, tuned })
   const routes = RouteCache.make({ capacity: tuned.routes, freshMs: tuned.freshMs })
   const dispatcher = new Dispatcher({
     ...tuned,
@@ -196,7 +196,7 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
     link,
     peers,
     metrics,
-    now,
+    ...clock,
     log: (level, message, fields) => log({ level, message, fields }),
     onBegin: () => sweeper.wake(),
     maxCalls: tuned.calls,
@@ -233,22 +233,23 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
     holdUntil: http.descriptor === undefined ? undefined : now() + holdMs
   })
   const connectionLimit = new ConnectionLimit({ ...options.clients, server: router.server, metrics, now, log })
-  const listeners = new Listeners({ server: router.server, admit: (server) => connectionLimit.admit(server) })
+  const admit = (server: Net.Server) => connectionLimit.admit(server)
+  const listeners = new Listeners({ server: router.server, admit, listen: options.listen })
   options.telemetry?.measure(() => metrics.families(read()))
   const prewarm = new Prewarm({ self: self.id, dispatcher, peers, now })
-  const parts = { router, connectionLimit, metrics, listener, listeners, dispatcher, peers, link, now, log, prewarm }
+  const parts = { ...clock, router, connectionLimit, metrics, listener, listeners, dispatcher, peers, link, log }
   const sweeper: Sweeper = makeSweeper(parts, tuned.sweepMs)
   const unsealer = new Unsealer.Unsealer(router.values, options.sealingKeys)
-  return { ...parts, known, sweeper, unsealer, masks: options.masks }
+  return { ...parts, known, prewarm, sweeper, unsealer, masks: options.masks }
 }
 
 /** Creates the peer pool and the handshake that identifies this gateway. */
 const makePeers = (
   { log, self, tcp = Tcp.plain }: Options,
-  { known, metrics, now, onSilent, tuned }: {
+  { clock, known, metrics, onSilent, tuned }: {
     readonly known: ControlState
     readonly metrics: GatewayMetrics
-    readonly now: () => number
+    readonly clock: Clock.Clock
     readonly onSilent: (node: string) => void
     readonly tuned: Tuning
   }
@@ -269,11 +270,11 @@ const makePeers = (
     tcp,
     hello,
     metrics,
-    now,
+    ...clock,
     ...tuned,
     onInvalid: (reason, node) => warn("data connection to a peer failed", { reason, node }),
     onSilent: (node) => {
-      if (silences.due(node, now())) warn("peer stopped responding; rerouting its calls", { node })
+      if (silences.due(node, clock.now())) warn("peer stopped responding; rerouting its calls", { node })
       onSilent(node)
     }
   })
@@ -359,8 +360,8 @@ const explainNotReady = (
 /** How often call statistics are sent to the control plane. */
 const reportMs = 1000
 
-const makeSweeper = (parts: Omit<Parts, "known" | "sweeper" | "unsealer">, everyMs: number): Sweeper => {
-  const { connectionLimit, dispatcher, link, metrics, now, peers } = parts
+const makeSweeper = (parts: Omit<Parts, "known" | "prewarm" | "sweeper" | "unsealer">, everyMs: number): Sweeper => {
+  const { connectionLimit, dispatcher, link, metrics, now, peers, setTimer } = parts
   let reportedAt = now()
   const report = (at: number): void => {
     reportedAt = at
@@ -375,7 +376,7 @@ const makeSweeper = (parts: Omit<Parts, "known" | "sweeper" | "unsealer">, every
     connectionLimit.sweep(at)
     return peers.sweep(at) || dispatcher.isBusy
   }
-  return new Sweeper({ everyMs, sweep })
+  return new Sweeper({ everyMs, sweep, setTimer })
 }
 
 const gauges = (

@@ -3,6 +3,7 @@
  *
  * Invariants: F1. */
 import type { Route } from "../domains/DomainRecord.ts"
+import * as Clock from "../os/Clock.ts"
 import type * as AdminAccess from "./admin/AdminAccess.ts"
 import { AdminRelay, type Options as AdminOptions } from "./admin/AdminRelay.ts"
 import * as Dashboard from "./admin/Dashboard.ts"
@@ -113,14 +114,14 @@ export class Router {
   #hold(until: number): void {
     const { explainNotReady, dispatcher } = this.#options
     const held = this.#held = new Array<Exchange.Exchange<Exchange.ResponseSink>>()
-    const timer = setInterval(() => {
+    const cancel = Clock.repeat(dispatcher, readyPollMs, () => {
       if (explainNotReady() !== undefined && !dispatcher.draining && dispatcher.now() < until) return
-      clearInterval(timer)
+      cancel()
       this.#held = undefined
       dispatcher.local.catchUpUntil = dispatcher.now() + ScalingPolicy.catchUpMs
       for (const exchange of held) if (!exchange.response.destroyed) this.#invoke(exchange, exchange.url)
-    }, readyPollMs)
-    this.server.once("close", () => clearInterval(timer))
+    })
+    this.server.once("close", cancel)
   }
 
   acceptCall(exchange: Exchange.Exchange<Exchange.ResponseSink>): void {

@@ -5,6 +5,7 @@
  * must be plain data that `structuredClone` accepts. They may contain secrets, so they must never be logged.
  *
  * Invariants: M5 (pending requests, and the messages that wait for a handler, are bounded). */
+import * as Clock from "./Clock.ts"
 
 /** Declares a method that has no response. */
 export interface Notification<Input = void> {
@@ -69,7 +70,7 @@ interface Pending {
   readonly done: (result: unknown) => void
   readonly onChunk: Options<Untyped>["onChunk"]
   readonly post: Post
-  timer: NodeJS.Timeout | undefined
+  cancelTimer: Clock.Cancel | undefined
 }
 
 interface Responder extends Reply<Untyped> {
@@ -85,6 +86,7 @@ export const maxHeld = 4096
 
 export class Channel<Remote, Local> {
   readonly #post: Post
+  readonly #clock: Clock.Clock
   readonly #handlers = new Map<PropertyKey, (input: unknown, reply?: Reply<Untyped>) => void>()
   readonly #pending = new Map<number, Pending>()
   readonly #replies = new Map<number, Responder>()
@@ -95,7 +97,8 @@ export class Channel<Remote, Local> {
   #isClosed = false
 
   /** `post` must pass each message, in order, to the other end's `receive`. */
-  constructor(post: Post) {
+  constructor(post: Post, clock = Clock.system) {
+    this.#clock = clock
     this.#post = post
   }
 
@@ -131,8 +134,10 @@ export class Channel<Remote, Local> {
     else {
       if (isBatched) this.#batched++
       // Timers run before I/O, so defer the timeout in case the response has arrived but has not been read yet.
-      const timer = timeoutMs === undefined ? undefined : setTimeout(() => setImmediate(this.#expire, id), timeoutMs)
-      this.#pending.set(id, { done, onChunk, post, timer } as Pending)
+      const cancelTimer = timeoutMs === undefined
+        ? undefined
+        : this.#clock.setTimer(timeoutMs, () => setImmediate(this.#expire, id))
+      this.#pending.set(id, { done, onChunk, post, cancelTimer } as Pending)
       post(["request", method, input, id, isBatched])
     }
     return call
@@ -181,7 +186,7 @@ export class Channel<Remote, Local> {
 
   readonly #expire = (id: number): void => {
     const pending = this.#pending.get(id)
-    if (pending?.timer === undefined) return
+    if (pending?.cancelTimer === undefined) return
     this.#remove(id)
     pending.post(["cancel", id, undefined])
     pending.done(undefined)
@@ -191,7 +196,7 @@ export class Channel<Remote, Local> {
     const pending = this.#pending.get(id)
     this.#pending.delete(id)
     if (pending?.post === this.#postBatched) this.#batched--
-    clearTimeout(pending?.timer)
+    pending?.cancelTimer?.()
     return pending
   }
 
@@ -202,8 +207,8 @@ export class Channel<Remote, Local> {
   #onChunk(id: number, chunk: unknown): void {
     const pending = this.#pending.get(id)
     if (pending?.onChunk === undefined) return
-    clearTimeout(pending.timer)
-    pending.timer = undefined
+    pending.cancelTimer?.()
+    pending.cancelTimer = undefined
     pending.onChunk(chunk, () => void (this.#pending.has(id) && pending.post(["read", id])))
   }
 
@@ -239,9 +244,10 @@ export class Channel<Remote, Local> {
 
 /** Creates both ends of a channel on one thread. Delivery is synchronous unless `schedule` defers it. */
 export const pair = <A, B>(
-  schedule = (deliver: () => void): void => deliver()
+  schedule = (deliver: () => void): void => deliver(),
+  clock = Clock.system
 ): readonly [Channel<A, B>, Channel<B, A>] => {
-  const first: Channel<A, B> = new Channel((message) => schedule(() => second.receive(message)))
-  const second: Channel<B, A> = new Channel((message) => schedule(() => first.receive(message)))
+  const first: Channel<A, B> = new Channel((message) => schedule(() => second.receive(message)), clock)
+  const second: Channel<B, A> = new Channel((message) => schedule(() => first.receive(message)), clock)
   return [first, second]
 }

@@ -3,13 +3,14 @@ import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
 import * as ExecutorPool from "../../src/executor/ExecutorPool.ts"
-import { waitUntil } from "../tools/Waiting.ts"
+import * as SimulatedClock from "../tools/SimulatedClock.ts"
+import { hangTimeoutMs } from "../tools/Waiting.ts"
 import * as Calls from "./Calls.ts"
 
 process.env["SHOAL_TEST_SECRET"] = "of the agent"
 
 const log = Calls.lines()
-const pool = ExecutorPool.make({ onLog: log.onLog, initTimeoutMs: 1500 })
+const pool = ExecutorPool.make({ onLog: log.onLog, initTimeoutMs: hangTimeoutMs })
 afterAll(() => pool.close())
 
 const bytes = (length: number): Uint8Array => new Uint8Array(length).map((_, index) => 97 + index % 26)
@@ -23,9 +24,9 @@ const withFolder = async (use: (folder: string) => Promise<void>): Promise<void>
   }
 }
 
-const reasonOf = async (name: string): Promise<string> => {
+const reasonOf = async (name: string, changes: Parameters<typeof Calls.spec>[1] = {}): Promise<string> => {
   try {
-    await pool.start(Calls.spec(name))
+    await pool.start(Calls.spec(name, changes))
     return "it started"
   } catch (error) {
     assert.instanceOf(error, Error)
@@ -48,13 +49,16 @@ describe("ExecutorPool", () => {
   })
 
   it("replaces the spare only some time after a scale-up", async () => {
-    const own = ExecutorPool.make()
+    const clock = await SimulatedClock.make()
+    const own = ExecutorPool.make({ clock })
     try {
       await own.ready
       const spec = { ...Calls.spec("hello"), isScaleUp: true }
       const instances = await Promise.all([own.start(spec), own.start(spec)])
       assert.deepStrictEqual(instances.map(({ start }) => start), ["prewarmed", "cold"])
+      await clock.advance(1999)
       assert.strictEqual(own.spares, 0)
+      await clock.advance(2002)
       await own.ready
       assert.strictEqual(own.spares, 1)
     } finally {
@@ -63,14 +67,15 @@ describe("ExecutorPool", () => {
   })
 
   it("keeps a second spare only during a burst of starts", async () => {
-    const own = ExecutorPool.make({ restMs: 1000 })
+    const clock = await SimulatedClock.make()
+    const own = ExecutorPool.make({ clock })
     try {
-      await waitUntil("two spares", async () => {
-        const instance = await own.start(Calls.spec("hello"))
-        await instance.stop("done")
-        return own.spares === 2
-      })
-      await waitUntil("one spare", () => Promise.resolve(own.spares === 1))
+      for (let starts = 0; starts < 2; starts++) await own.start(Calls.spec("hello"))
+      await clock.advance(4999)
+      await own.ready
+      assert.strictEqual(own.spares, 2)
+      await clock.advance(1)
+      assert.strictEqual(own.spares, 1)
     } finally {
       await own.close()
     }
@@ -141,7 +146,7 @@ describe("ExecutorPool", () => {
     assert.match(await reasonOf("nohandler"), /^no-handler: /)
     assert.match(await reasonOf("absent"), /^import-failed: .*absent\.js/s)
     assert.match(await reasonOf("exits"), /^crashed: .*code 4/)
-    assert.match(await reasonOf("spins"), /^init-timeout: /)
+    assert.match(await reasonOf("spins", { options: { startupMs: 1000 } }), /^init-timeout: /)
   })
 
   it("cancels a start even if the function hangs while loading", async () => {

@@ -11,6 +11,7 @@ import type * as FastParser from "../../src/gateway/http/FastParser.ts"
 import { GatewayMetrics } from "../../src/gateway/metrics/GatewayMetrics.ts"
 import { Router } from "../../src/gateway/Router.ts"
 import * as Channel from "../../src/os/Channel.ts"
+import * as Clock from "../../src/os/Clock.ts"
 import * as Tcp from "../../src/os/Tcp.ts"
 import * as Fakes from "../gateway/Fakes.ts"
 
@@ -77,6 +78,7 @@ const streamOf = (onEnd: (body: string) => void): Mux.MuxStream => {
 const makeDispatcher = (link: ControlLink, metrics: GatewayMetrics): Dispatcher => {
   const now = () => 0
   const times = {
+    setTimer: Clock.system.setTimer,
     skipMs: 1,
     connectMs: 1,
     idleMs: 1,

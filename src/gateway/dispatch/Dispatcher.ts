@@ -4,6 +4,7 @@
  *
  * Invariants: F1 (every call settles exactly once), M5 (at most `maxCalls` are in flight, each with a deadline). */
 import type * as Link from "../../functions/protocol/Link.ts"
+import type * as Clock from "../../os/Clock.ts"
 import type { Call, Pool } from "./Call.ts"
 import type * as CallError from "./CallError.ts"
 import type { CallLifecycle } from "./CallLifecycle.ts"
@@ -33,6 +34,7 @@ const shortQueueMs = 40
 
 export class Dispatcher implements CallLifecycle {
   readonly now: () => number
+  readonly setTimer: Clock.Clock["setTimer"]
   readonly calls = new InFlightCalls()
   readonly pools = new Map<string, Pool>()
   readonly directory = FunctionIndex.make()
@@ -49,6 +51,7 @@ export class Dispatcher implements CallLifecycle {
   constructor(options: Options) {
     this.#options = options
     this.now = options.now
+    this.setTimer = options.setTimer
     this.local = new LocalDispatch(options, this)
     this.rejections = new RejectionLog(options)
     this.forwarder = new Forwarder(options, this)

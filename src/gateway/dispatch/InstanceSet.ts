@@ -5,6 +5,7 @@ import { availableParallelism } from "node:os"
 import type { ControlLink } from "../../functions/LinkApi.ts"
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
+import * as Clock from "../../os/Clock.ts"
 import * as InstanceStart from "./InstanceStart.ts"
 import * as Replacement from "./Replacement.ts"
 import { Slot } from "./Slot.ts"
@@ -24,7 +25,6 @@ const cores = availableParallelism()
 export interface Owner extends InstanceStart.Resources {
   /** True if the executor used to work but currently cannot start any function. */
   readonly isExecutorDown: boolean
-  readonly now: () => number
   readonly link: Pick<ControlLink, "notify">
   /** Called when a start fails because the node is at capacity. */
   readonly onCapacityError: (error: Executor.StartError) => void
@@ -97,6 +97,7 @@ export abstract class InstanceSet {
   replaceInstances(): Promise<void> {
     this.failedUntil = 0 // The new value may fix a failing start.
     return Replacement.run({
+      clock: this.#owner,
       slots: this.slots,
       overlaps: !this.isSingle,
       timeoutMs: this.manifest.limits.timeoutMs,
@@ -111,7 +112,7 @@ export abstract class InstanceSet {
     if (Executor.isStartError(started)) return started
     slot.outdated = true
     this.#remove(slot)
-    await Replacement.drain(slot, this.manifest.limits.timeoutMs)
+    await Replacement.drain(this.#owner, slot, this.manifest.limits.timeoutMs)
     return undefined
   }
 
@@ -182,7 +183,7 @@ export abstract class InstanceSet {
   ): Promise<Executor.Instance | Executor.StartError> {
     const { version } = this.manifest
     const isFirst = (): boolean => this.slots.length === 0
-    const renewing = setInterval(() => this.#owner.link.notify("leaseRenew", version), renewMs)
+    const stopRenewing = Clock.repeat(this.#owner, renewMs, () => this.#owner.link.notify("leaseRenew", version))
     try {
       const instance = await InstanceStart.run(this.#owner, this.manifest, { hooks, evicts, isFirst })
       this.#onStarted(instance)
@@ -193,7 +194,7 @@ export abstract class InstanceSet {
       this.#onStartFailed(error, hooks === undefined ? "error" : "info")
       return error
     } finally {
-      clearInterval(renewing)
+      stopRenewing()
     }
   }
 

@@ -1,13 +1,13 @@
 /** Starts one instance for an `InstancePool`: fetches its bundle and secrets, and makes room for it if necessary. */
-import { setTimeout as sleep } from "node:timers/promises"
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
+import * as Clock from "../../os/Clock.ts"
 import type { SecretInjector } from "../secrets/SecretInjector.ts"
 
 /** Lets a deploy read a starting instance's logs and cancel its startup. */
 export type Hooks = Pick<Executor.StartSpec, "onLog" | "signal">
 
-export interface Resources {
+export interface Resources extends Clock.Clock {
   readonly executor: Executor.Executor
   /** Environment variables added to every function. */
   readonly env: Readonly<Record<string, string>>
@@ -77,7 +77,7 @@ export const run = async (
   } catch (error) {
     const blamesFile = Executor.isStartError(error) && fileErrors.has(error.reason)
     if (!blamesFile) throw error
-    const timeouts = options?.runtime === undefined ? [] : [sleep(appRepairMs, false, { ref: false })]
+    const timeouts = options?.runtime === undefined ? [] : [Clock.sleep(resources, appRepairMs, { ref: false })]
     if (!await Promise.race([resources.repair(manifest), ...timeouts])) throw error
     return await start()
   }

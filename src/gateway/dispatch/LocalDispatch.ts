@@ -3,6 +3,7 @@ import type { ControlLink } from "../../functions/LinkApi.ts"
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import { LogThrottle } from "../../membership/LogThrottle.ts"
+import type * as Clock from "../../os/Clock.ts"
 import { young } from "../../os/Closures.ts"
 import * as Hop from "../forward/Hop.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
@@ -15,12 +16,11 @@ import type { Owner } from "./InstancePool.ts"
 import * as SessionTag from "./SessionTag.ts"
 import type { Slot } from "./Slot.ts"
 
-export interface Options {
+export interface Options extends Clock.Clock {
   readonly self: string
   readonly executor: Executor.Executor
   readonly link: ControlLink
   readonly metrics: GatewayMetrics
-  readonly now: () => number
   readonly log: Owner<Call>["log"]
   readonly bundleMs: number
   readonly tracing?: Tracing | undefined
@@ -34,6 +34,7 @@ const reclaimMs = 2000
 export class LocalDispatch implements Owner<Call> {
   readonly executor: Executor.Executor
   readonly now: () => number
+  readonly setTimer: Options["setTimer"]
   readonly log: Options["log"]
   env: Readonly<Record<string, string>> = {}
   secrets: Owner<Call>["secrets"]
@@ -48,6 +49,7 @@ export class LocalDispatch implements Owner<Call> {
     this.#lifecycle = lifecycle
     this.executor = options.executor
     this.now = options.now
+    this.setTimer = options.setTimer
     this.log = options.log
   }
 
@@ -156,9 +158,9 @@ export class LocalDispatch implements Owner<Call> {
     if (!call.replied && (unread || (slot.killed && call.dispatchState.idempotent))) return this.#retry(call)
     if (CallError.isReason(error.code)) return this.#lifecycle.fail(call, error.code)
     if (slot.ended !== undefined) return this.#onExit(call, slot.ended)
-    const timer = setTimeout(() => this.#lifecycle.fail(call, "crashed"), exitReasonMs)
+    const cancel = this.setTimer(exitReasonMs, () => this.#lifecycle.fail(call, "crashed"))
     void slot.instance.exited.then((reason) => {
-      clearTimeout(timer)
+      cancel()
       this.#onExit(call, reason)
     })
   }
@@ -203,7 +205,7 @@ export class LocalDispatch implements Owner<Call> {
     const [slot] = largest?.shrink(1) ?? []
     if (slot === undefined) return false
     return new Promise((done) => {
-      setTimeout(done, reclaimMs, false).unref()
+      this.setTimer(reclaimMs, () => done(false), { ref: false })
       void slot.instance.exited.then(() => setImmediate(done, true))
     })
   }

@@ -2,13 +2,14 @@
  *
  * The old instances keep serving while their replacements start, for at most `overlapMs`. They stop receiving calls
  * even if the replacements fail to start. After that, new calls queue while the old instances finish their work. */
-import { setTimeout as sleep } from "node:timers/promises"
+import * as Clock from "../../os/Clock.ts"
 import type { Slot } from "./Slot.ts"
 
 const overlapMs = 1500
 const pollMs = 100
 
 export interface Options {
+  readonly clock: Clock.Clock
   readonly slots: ReadonlyArray<Slot>
   /** Whether the old and new instances may receive calls at the same time. */
   readonly overlaps: boolean
@@ -20,22 +21,22 @@ export interface Options {
   readonly remove: (slot: Slot) => void
 }
 
-export const drain = async (slot: Slot, timeoutMs: number): Promise<void> => {
-  const pause = () => sleep(pollMs, undefined, { ref: false })
+export const drain = async (clock: Clock.Clock, slot: Slot, timeoutMs: number): Promise<void> => {
+  const pause = () => Clock.sleep(clock, pollMs, { ref: false })
   // Calls and connections have their own deadlines.
   while (slot.ended === undefined && slot.inflight + slot.connections > 0) await pause()
-  const deadline = performance.now() + timeoutMs
-  while (slot.ended === undefined && performance.now() < deadline && !await slot.instance.isIdle(pollMs)) await pause()
+  const deadline = clock.now() + timeoutMs
+  while (slot.ended === undefined && clock.now() < deadline && !await slot.instance.isIdle(pollMs)) await pause()
   if (slot.ended === undefined) await slot.instance.stop("replaced")
 }
 
-export const run = async ({ overlaps, remove, slots, start, timeoutMs }: Options): Promise<void> => {
+export const run = async ({ clock, overlaps, remove, slots, start, timeoutMs }: Options): Promise<void> => {
   const outdated = slots.filter((slot) => !slot.outdated)
   await Promise.all(outdated.map(async (slot) => {
     slot.outdated = true
     const started = slot.surplus ? undefined : start()
-    if (overlaps) await Promise.race([started, sleep(overlapMs, undefined, { ref: false })])
+    if (overlaps) await Promise.race([started, Clock.sleep(clock, overlapMs, { ref: false })])
     remove(slot)
-    await drain(slot, timeoutMs)
+    await drain(clock, slot, timeoutMs)
   }))
 }

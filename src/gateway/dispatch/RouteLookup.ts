@@ -2,18 +2,18 @@
  * calls to the same version share one lookup. */
 import type { ControlLink } from "../../functions/LinkApi.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
+import type * as Clock from "../../os/Clock.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import type { Call, Pool } from "./Call.ts"
 import type { CallLifecycle } from "./CallLifecycle.ts"
 import * as DispatchState from "./DispatchState.ts"
 import * as RouteCache from "./RouteCache.ts"
 
-export interface Options {
+export interface Options extends Clock.Clock {
   readonly self: string
   readonly link: ControlLink
   readonly metrics: GatewayMetrics
   readonly routes: RouteCache.RouteCache
-  readonly now: () => number
   readonly locateMs: number
   readonly doubtMs: number
   readonly waitMs: number
@@ -51,11 +51,11 @@ export class RouteLookup {
     const { pool } = call
     pool.waiting.push(call)
     if (pool.waiting.length > 1) return
-    setTimeout(() => {
+    this.#options.setTimer(this.#options.waitMs, () => {
       const waiting = pool.waiting
       pool.waiting = []
       for (const each of waiting) if (!each.done) this.locate(each, true)
-    }, this.#options.waitMs)
+    })
   }
 
   /** Refreshes a stale route in the background. */

@@ -6,12 +6,12 @@
  * Invariants: F2, M5 (concurrent checks of workers are limited so that hanging functions cannot starve cold starts, and
  * each check keeps at most `maxLines` log lines). */
 import process from "node:process"
-import { setTimeout as sleep } from "node:timers/promises"
 import * as Lifecycle from "../../functions/Lifecycle.ts"
 import type { GatewayApi } from "../../functions/LinkApi.ts"
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import type * as Channel from "../../os/Channel.ts"
+import * as Clock from "../../os/Clock.ts"
 import type { LogMasks } from "../secrets/LogMasks.ts"
 import type { Dispatcher } from "./Dispatcher.ts"
 
@@ -154,7 +154,7 @@ export class StartupProbe {
     if (runtime !== undefined && health === undefined && !isPrewarm && !isKnown(manifest.version)) {
       const since = pool.slots.find(({ instance }) => instance === started)?.startedAt ?? dispatcher.now()
       const remaining = Math.max(0, since + stableMs - dispatcher.now())
-      const exit = await Promise.race([started.exited, sleep(remaining, undefined, { ref: false })])
+      const exit = await Promise.race([started.exited, Clock.sleep(dispatcher, remaining, { ref: false })])
       const seconds = ((dispatcher.now() - since) / 1000).toFixed(1)
       if (exit !== undefined) return failed(exit.kind, `it failed ${seconds} s after starting: ${exit.message}`)
     }

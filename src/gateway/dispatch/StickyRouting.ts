@@ -6,6 +6,7 @@
  *
  * Invariants: F1 (a waiting call keeps its deadline), M5 (queues and buckets are bounded). */
 import type * as Link from "../../functions/protocol/Link.ts"
+import type * as Clock from "../../os/Clock.ts"
 import { hash } from "../../swim/TextHash.ts"
 import type { PeerPool } from "../forward/PeerPool.ts"
 import type { Call, Pool } from "./Call.ts"
@@ -21,7 +22,7 @@ const retryMs = 100
 /** Client-supplied keys are hashed into this many buckets, and each bucket stays on one instance. */
 const bucketCount = 256
 
-interface Options {
+interface Options extends Clock.Clock {
   readonly self: string
   readonly peers: PeerPool
 }
@@ -41,7 +42,7 @@ export class StickyRouting {
 
   step(call: Call, event: DispatchState.Event): Decision {
     const { info, pool } = call
-    const { peers, self } = this.#options
+    const { peers, self, setTimer } = this.#options
     if (!pool.isSingle) call.session ??= SessionTag.read(pool.manifest, info.headers)
     const node = pool.isSingle ? this.#findOwner() : this.#findSessionNode(call)
     if (node === undefined) return undefined
@@ -50,7 +51,7 @@ export class StickyRouting {
     if (node.id === self) return this.#runHere(call)
     if (!info.entry) return { _tag: "Refuse", refusal: "busy" }
     if (event._tag === "Begin" && peers.load(node) >= 0) return { _tag: "Forward", node, starts: true }
-    setTimeout(() => this.#lifecycle.step(call, DispatchState.begin(this.#lifecycle.draining)), retryMs)
+    setTimer(retryMs, () => this.#lifecycle.step(call, DispatchState.begin(this.#lifecycle.draining)))
     return "parked"
   }
 

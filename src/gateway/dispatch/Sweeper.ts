@@ -1,4 +1,5 @@
 /** Schedules the sweeps that check deadlines and connections: frequently under load, and rarely when idle. */
+import type * as Clock from "../../os/Clock.ts"
 
 /** The sweep interval is multiplied by this factor when idle. */
 export const idleFactor = 50
@@ -10,20 +11,14 @@ export interface Options {
   readonly everyMs: number
   /** Runs one sweep and returns whether any work is in progress. */
   readonly sweep: () => boolean
-  /** Schedules a callback and returns a function that cancels it. Defaults to `setTimeout`. */
-  readonly after?: (millis: number, run: () => void) => () => void
-}
-
-const afterTimer = (millis: number, run: () => void): () => void => {
-  const timer = setTimeout(run, millis)
-  return () => clearTimeout(timer)
+  readonly setTimer: Clock.Clock["setTimer"]
 }
 
 export class Sweeper {
   readonly #options: Options
   #isSlow = false
   #idle = 0
-  #cancel: (() => void) | undefined
+  #cancel: Clock.Cancel | undefined
 
   constructor(options: Options) {
     this.#options = options
@@ -49,8 +44,8 @@ export class Sweeper {
   }
 
   #next(millis: number): void {
-    const { after = afterTimer, everyMs, sweep } = this.#options
-    this.#cancel = after(millis, () => {
+    const { everyMs, setTimer, sweep } = this.#options
+    this.#cancel = setTimer(millis, () => {
       this.#idle = sweep() ? 0 : this.#idle + 1
       this.#isSlow = this.#idle >= idleSweeps
       this.#next(this.#isSlow ? everyMs * idleFactor : everyMs)

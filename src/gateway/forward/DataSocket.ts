@@ -7,6 +7,7 @@ import * as Result from "effect/Result"
 import type * as Net from "node:net"
 import * as Mux from "../../functions/protocol/Mux.ts"
 import * as BufferPool from "../../os/BufferPool.ts"
+import type * as Clock from "../../os/Clock.ts"
 import { readInto } from "../../os/SocketRead.ts"
 import { writeChunks } from "../../os/SocketWrite.ts"
 import * as Hello from "../../peers/Hello.ts"
@@ -22,6 +23,7 @@ const readBytes = 64 * 1024
 
 export interface Options {
   readonly socket: Net.Socket
+  readonly clock: Clock.Clock
   readonly role: Mux.Role
   /** Builds our handshake message at the time it is sent. */
   readonly hello: () => Hello.Hello
@@ -51,7 +53,7 @@ export interface End {
 export class DataSocket {
   readonly mux: Mux.Mux
   readonly #options: Options
-  readonly #timer: NodeJS.Timeout
+  readonly #cancelTimer: Clock.Cancel
   #from: Hello.Hello | undefined
   #held: Uint8Array | undefined
   #flushing = false
@@ -72,7 +74,7 @@ export class DataSocket {
       onBroken: (reason) => this.close(reason),
       onPending: () => this.#pending()
     })
-    this.#timer = setTimeout(() => this.close("hello-timeout"), options.helloMs)
+    this.#cancelTimer = options.clock.setTimer(options.helloMs, () => this.close("hello-timeout"))
     socket.on("data", (chunk: Uint8Array) => this.receive(chunk))
     if (options.role === "server") readInto(socket, Buffer.allocUnsafeSlow(readBytes), (chunk) => this.receive(chunk))
     socket.on("error", () => this.#end(false, undefined))
@@ -94,7 +96,7 @@ export class DataSocket {
   #end(local: boolean, broken: string | undefined, detail?: string): void {
     if (this.#closed) return
     this.#closed = true
-    clearTimeout(this.#timer)
+    this.#cancelTimer()
     this.mux.closeAll(lostCode, lostCode, unsentCode)
     this.#options.socket.destroySoon()
     this.#options.onClosed({ ready: this.#from !== undefined, local, broken, detail })
@@ -126,7 +128,7 @@ export class DataSocket {
     if (refused !== undefined) {
       return this.close(`hello-${Hello.mismatch(own, hello) ?? "refused"}`, refused.slice(0, maxDetail))
     }
-    clearTimeout(this.#timer)
+    this.#cancelTimer()
     this.#from = hello
     onReady(hello)
     if (rest.length > 0) this.mux.receive(rest)

@@ -59,10 +59,11 @@ export class PeerListener {
   }
 
   #accept(socket: Net.Socket): void {
-    const { hello, helloMs } = this.#options
+    const { dispatcher, hello, helloMs } = this.#options
     const from = socket.remoteAddress ?? ""
     const connection: DataSocket.DataSocket = new DataSocket.DataSocket({
       socket,
+      clock: dispatcher,
       role: "server",
       hello,
       helloMs,
@@ -89,9 +90,9 @@ export class PeerListener {
   }
 
   #refused(kind: string, reason: string, from: string): void {
-    const { onInvalid, metrics } = this.#options
+    const { dispatcher, metrics, onInvalid } = this.#options
     metrics.reject(kind)
-    if (onInvalid !== undefined && this.#logThrottle.due(from, performance.now())) onInvalid(reason, from)
+    if (onInvalid !== undefined && this.#logThrottle.due(from, dispatcher.now())) onInvalid(reason, from)
   }
 
   #opened(stream: Mux.MuxStream, head: Uint8Array, from: Link.NodeRef): void {

@@ -8,6 +8,7 @@ import type * as Link from "../../functions/protocol/Link.ts"
 import type * as Mux from "../../functions/protocol/Mux.ts"
 import * as HostPort from "../../membership/HostPort.ts"
 import { LogThrottle } from "../../membership/LogThrottle.ts"
+import type * as Clock from "../../os/Clock.ts"
 import type { Tcp } from "../../os/Tcp.ts"
 import type * as Hello from "../../peers/Hello.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
@@ -21,12 +22,11 @@ export const suspectLoad = 1e6
 /** The maximum time that one local event loop stall can count toward a peer's ping timeout. */
 const pauseMs = 30
 
-export interface Options {
+export interface Options extends Clock.Clock {
   readonly self: string
   readonly tcp: Tcp
   readonly hello: () => Hello.Hello
   readonly metrics: GatewayMetrics
-  readonly now: () => number
   readonly skipMs: number
   readonly connectMs: number
   readonly idleMs: number
@@ -208,11 +208,11 @@ export class PeerPool {
     )
     if (active.length === 0) return Promise.resolve()
     return new Promise((done) => {
-      const timer = setTimeout(done, withinMs)
+      const cancel = this.#options.setTimer(withinMs, done)
       let open = active.length
       const answered = () => {
         if (--open > 0) return
-        clearTimeout(timer)
+        cancel()
         done()
       }
       for (const { member } of active) {
@@ -302,6 +302,7 @@ export class PeerPool {
     const socket = this.#options.tcp.connect(address, undefined, (chunk) => connection.receive(chunk))
     const connection: DataSocket.DataSocket = new DataSocket.DataSocket({
       socket,
+      clock: this.#options,
       role: "client",
       isLegacy: isLegacy(peer.member),
       hello: this.#options.hello,

@@ -106,6 +106,7 @@ export interface Options {
   readonly server: HttpServer.Server
   /** Applies the connection limit to an additional listener. */
   readonly admit: (server: Net.Server) => void
+  readonly listen?: typeof listen | undefined
 }
 
 interface Taken {
@@ -131,7 +132,7 @@ export class Listeners {
 
   open(http: Listener): Promise<Listener> {
     this.isShared = http.descriptor !== undefined
-    return listen(this.#options.server, "http", http)
+    return (this.#options.listen ?? listen)(this.#options.server, "http", http)
   }
 
   /** Starts accepting connections on an inherited socket as well. Safe to call more than once. Rejects with

@@ -1,7 +1,7 @@
 /** Passes the current values of a version's secrets to each new instance, and replaces instances when a value changes. */
-import { setTimeout as sleep } from "node:timers/promises"
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
+import * as Clock from "../../os/Clock.ts"
 import type { Unsealer } from "../Unsealer.ts"
 import type { ValueFeed } from "../ValueFeed.ts"
 import type { LogMasks } from "./LogMasks.ts"
@@ -16,6 +16,7 @@ const lateOutputMs = 30_000
 type Environment = Readonly<Record<string, string>>
 
 export interface Options {
+  readonly clock: Clock.Clock
   readonly values: ValueFeed
   readonly unsealer: Unsealer
   readonly masks: LogMasks | undefined
@@ -53,7 +54,8 @@ export class SecretInjector {
       const secrets = await this.#resolve(manifest)
       const isCurrent = () => referencesOf(manifest).every(([variable, name]) => this.#read(name) === secrets[variable])
       const unmask = this.#options.masks?.add(manifest.name, Object.values(secrets))
-      const release = () => void (unmask && setTimeout(unmask, manifest.limits.timeoutMs + lateOutputMs).unref())
+      const unmaskMs = manifest.limits.timeoutMs + lateOutputMs
+      const release = () => void (unmask && this.#options.clock.setTimer(unmaskMs, unmask, { ref: false }))
       try {
         const instance = await start(secrets)
         void instance.exited.then(release)
@@ -100,7 +102,7 @@ export class SecretInjector {
       }
       if (missing === undefined) return secrets
       if (waited >= arrivalMs) throw this.#explain(missing)
-      await sleep(pollMs)
+      await Clock.sleep(this.#options.clock, pollMs)
     }
   }
 

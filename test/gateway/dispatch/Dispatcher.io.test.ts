@@ -154,6 +154,7 @@ describe("Dispatcher", () => {
       const { handler, held } = holding()
       let respond = handler
       await using nodes = await Nodes.start({ handler: (...call) => respond(...call), functions, isRestart: true })
+      await clock.advance(100)
       const calls = [Nodes.call(nodes.first, path), Nodes.call(nodes.first, path)]
       await Nodes.until(() => held.length === 2)
       for (const queued of [ScalingPolicy.maxQueue, ScalingPolicy.maxQueue + 50]) {
@@ -170,6 +171,7 @@ describe("Dispatcher", () => {
       using clock = fakeClock()
       const { handler, held } = holding()
       await using nodes = await Nodes.start({ handler, functions, isRestart: true })
+      await clock.advance(100)
       const running = [Nodes.call(nodes.first, path), Nodes.call(nodes.first, path)]
       await Nodes.until(() => held.length === 2)
       const queued = Nodes.call(nodes.first, path)

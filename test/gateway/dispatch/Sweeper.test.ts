@@ -10,7 +10,7 @@ const machine = () => {
       state.sweeps++
       return state.busy
     },
-    after: (millis, run) => {
+    setTimer: (millis, run) => {
       state.waits.push(millis)
       state.due = run
       return () => {
