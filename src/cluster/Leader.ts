@@ -37,6 +37,8 @@ export class Leader extends Context.Service<Leader, {
   readonly observe?: (name: string) => Effect.Effect<Campaign, never, Scope.Scope>
   /** Sets aside the resources that the election `name` needs, if the strategy has a limited supply. */
   readonly reserve?: (name: string) => Effect.Effect<void, TooLarge>
+  /** Lets another member lead after this member's work has failed, if resigning is not enough. */
+  readonly stepDown?: Effect.Effect<void>
 }>()("shoal/cluster/Leader") {}
 
 /** Watches the election `name` until the scope closes, without becoming a candidate. `term` is always undefined.
@@ -62,7 +64,7 @@ export interface ActiveTerm extends Term {
  * again until the next term.
  *
  * The returned effect never succeeds. It fails if `work` fails and dies if `work` interrupts itself. In both cases,
- * another member takes over.
+ * another member takes over, except with `layerNode` on a function node.
  *
  * The guarantees during crashes, partitions and pauses depend on the layer. Send the term's `fence` (a fencing token)
  * with every write, so that the store can reject writes from a former leader. */
@@ -71,9 +73,10 @@ export const run = <E, R>(
   work: Effect.Effect<unknown, E, R> | ((term: ActiveTerm) => Effect.Effect<unknown, E, R>)
 ): Effect.Effect<never, E, Exclude<R, Scope.Scope> | Leader> =>
   Effect.scoped(Effect.gen(function*() {
-    const { campaign } = yield* Leader
-    const { changes, current } = yield* campaign(name)
+    const { campaign, stepDown = Effect.void } = yield* Leader
     const failed = yield* Deferred.make<never, E>()
+    yield* Effect.addFinalizer(() => Deferred.isDoneUnsafe(failed) ? stepDown : Effect.void)
+    const { changes, current } = yield* campaign(name)
     let running: RunningTerm | undefined
     const stop = Effect.suspend(() => {
       const ending = running
@@ -238,9 +241,11 @@ export const layerVoters = ({ lease = "5 seconds", voters }: VoterOptions): Laye
 /** Makes the master the leader of every election, for programs that run `Roles.layer` or embed a node. Failover takes less than a second.
  *
  * Call `run` on every node that can become master. The master wins the election even if it has not called `run`, and in
- * that case no node does the work. Fencing tokens are derived from the epoch stored in the data directory. During a
- * partition, each side has its own master. */
+ * that case no node does the work. During a partition, each side has its own master.
+ *
+ * On `Roles.layer`, a master whose work fails hands over its role, and fencing tokens start from the wall clock. A
+ * function node keeps its role, and derives the tokens from the epoch in its data directory. */
 export const layerNode: Layer.Layer<Leader, never, Roles> = Layer.effect(
   Leader,
-  Effect.map(NodeElections.make, ({ campaign, observe }) => Leader.of({ campaign, observe }))
+  Effect.map(NodeElections.make, ({ campaign, observe, stepDown }) => Leader.of({ campaign, observe, stepDown }))
 )

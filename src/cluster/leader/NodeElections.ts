@@ -1,7 +1,12 @@
 /** Makes the master the leader of every election, and treats each reign as one term. */
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import { ClusterActor, itemKey as nodeItemKey } from "../ClusterActor.ts"
+import * as Handover from "../Handover.ts"
 import { type ClusterRoles, Roles } from "../Roles.ts"
 import * as Reign from "../state/Reign.ts"
 import * as Elections from "./Elections.ts"
@@ -17,20 +22,67 @@ const stateOf = ({ reign, role, self }: ClusterRoles, { isObserver }: Elections.
   }
 }
 
-export const make: Effect.Effect<Elections.Elections<void>, never, Roles | Scope.Scope> = Effect.gen(
-  function*() {
-    const roles = yield* Roles
-    const elections: Elections.Elections<void> = yield* Elections.make<void>({
-      open: () => undefined,
-      begin: (election) => Effect.flatMap(roles.current, (now) => elections.publish(election, stateOf(now, election))),
-      refresh: () => Effect.void,
-      resign: () => Effect.void
+/** An epoch that counts from 1 is far below the Unix time in seconds. One that started at that time stays above half of it
+ * for decades. */
+const countsFromOne = (epoch: number, seconds: number): boolean => 2 * epoch < seconds
+
+/** How many members a failed leader offers the master role to. */
+const maxSuccessors = 3
+
+/** Hands the master role to the next member by age, wrapping around, so that every member gets a turn at work that keeps
+ * failing. */
+const handOver = Effect.fnUntraced(function*(actor: ClusterActor["Service"]) {
+  const { transfer } = yield* Effect.provideService(Handover.current, ClusterActor, actor)
+  const members = actor.peek(({ topology }) => topology.active)
+  const own = members.findIndex(({ id }) => id === actor.self.id)
+  const successors = [...members.slice(own + 1), ...members.slice(0, own)]
+    .filter(({ eligible, member }) => eligible && member.status === "alive")
+  for (const { id } of successors.slice(0, maxSuccessors)) {
+    const result = yield* Effect.result(transfer(id))
+    if (Result.isSuccess(result) || result.failure._tag === "NotMaster") return
+    yield* Effect.annotateLogs(Effect.logWarning("could not hand over the master role"), {
+      to: id,
+      reason: result.failure.message
     })
-    const follow = (now: ClusterRoles) =>
-      Effect.forEach([...elections.all.values()], (election) => elections.publish(election, stateOf(now, election)), {
-        discard: true
-      })
-    yield* Effect.forkScoped(Stream.runForEach(roles.changes, follow))
-    return elections
   }
-)
+})
+
+export const make: Effect.Effect<
+  Elections.Elections<void> & { readonly stepDown: Effect.Effect<void> },
+  never,
+  Roles | Scope.Scope
+> = Effect.gen(function*() {
+  const roles = yield* Roles
+  // Function nodes keep their epochs on disk, and their successors may not run this program.
+  const actor = Option.getOrUndefined(
+    Option.filter(yield* Effect.serviceOption(ClusterActor), ({ tiers }) => tiers.itemKey !== nodeItemKey)
+  )
+  /** The epoch of this member's latest term. */
+  let issued: number | undefined
+  /** `Roles.layer` loses its epoch when every member stops. Before the first term, the master therefore starts a new
+   * reign at the current time, and later masters count up from there. */
+  const update = (election: Elections.Election<void>, now: ClusterRoles): Effect.Effect<void> =>
+    Clock.clockWith((clock) => {
+      const state = stateOf(now, election)
+      if (state.term === undefined || now.reign === undefined) return elections.publish(election, state)
+      const seconds = Math.floor(clock.currentTimeMillisUnsafe() / 1000)
+      if (actor !== undefined && now.reign.epoch !== issued && countsFromOne(now.reign.epoch, seconds)) {
+        return Effect.andThen(
+          elections.publish(election, { ...state, term: undefined }),
+          actor.post({ _tag: "EpochSeen", epoch: seconds, written: true })
+        )
+      }
+      issued = now.reign.epoch
+      return elections.publish(election, state)
+    })
+  const elections: Elections.Elections<void> = yield* Elections.make<void>({
+    open: () => undefined,
+    begin: (election) => Effect.flatMap(roles.current, (now) => update(election, now)),
+    refresh: () => Effect.void,
+    resign: () => Effect.void
+  })
+  const follow = (now: ClusterRoles) =>
+    Effect.forEach([...elections.all.values()], (election) => update(election, now), { discard: true })
+  yield* Effect.forkScoped(Stream.runForEach(roles.changes, follow))
+  return { ...elections, stepDown: actor === undefined ? Effect.void : handOver(actor) }
+})

@@ -7,6 +7,7 @@ import type * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
 import * as Leader from "../../../src/cluster/Leader.ts"
 import * as TestCluster from "../../../src/testing/TestCluster.ts"
+import * as Roles from "../../../src/tiers/Roles.ts"
 
 type Work = (name: string) => Layer.Layer<never, never, Leader.Leader>
 type Cluster = TestCluster.TestCluster<never, Leader.InvalidVoters>
@@ -49,6 +50,17 @@ const ways: Readonly<Record<string, Way>> = {
     left: 0.2,
     both: true,
     healed: 1
+  },
+  "layerNode on Roles.layer": {
+    make: (work) =>
+      TestCluster.make({
+        layer: ({ name }) => work(name).pipe(Layer.provide(Leader.layerNode), Layer.provide(Layer.orDie(Roles.layer)))
+      }),
+    killed: 0.2,
+    vanished: 1,
+    left: 0.2,
+    both: true,
+    healed: 1
   }
 }
 
@@ -56,6 +68,7 @@ const now = Effect.map(Clock.currentTimeMillis, (millis) => millis / 1000)
 
 /** Starts three members led by `a`. `steps` records the leader's work every 50 ms. */
 const begin = Effect.fnUntraced(function*(way: Way) {
+  yield* TestClock.setTime(Date.UTC(2030, 0))
   const steps: Array<{ readonly name: string; readonly at: number; readonly fence: number }> = []
   const cluster = yield* way.make((name) =>
     Leader.layerRun("report", ({ fence }) =>
