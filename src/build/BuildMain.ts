@@ -53,13 +53,30 @@ const builtins: Plugin = {
     )
 }
 
+/** Starts each top-level statement on a new line, because Node prints the whole line for an uncaught error. */
+const lineBreaks: Plugin = {
+  name: "line-breaks",
+  generateBundle: (_, output) => {
+    for (const file of Object.values(output)) {
+      if (file.type !== "chunk") continue
+      const { code } = file
+      const ends = parseAst(code).body.map(({ end }) => end)
+      file.code = [0, ...ends].map((start, index) => code.slice(start, ends[index])).join("\n")
+    }
+  }
+}
+
+/** Stack traces need the names of functions and classes. */
+const keepNames = { class: true, function: true }
+const minify = { compress: { keepNames }, mangle: { keepNames } }
+
 const bundle = async (entries: ReadonlyArray<string>, input: InputOptions, output: OutputOptions): Promise<void> => {
   await build({
     ...input,
     cwd: root,
     platform: "node",
     input: Object.fromEntries(entries.map((entry) => [Published.outputName(entry), Path.join(root, entry)])),
-    output: { dir: dist, format: "esm", entryFileNames: "[name].js", ...output }
+    output: { dir: dist, format: "esm", entryFileNames: "[name].js", minify, ...output }
   })
   for (const entry of entries) console.log(`built dist/${Published.outputName(entry)}.js`)
 }
@@ -73,7 +90,7 @@ const isAsn1 = (id: string): boolean => /[\\/]node_modules[\\/](@peculiar|pvutil
 /** Bundles every dependency except the bundler, which is a native binary. */
 const carried = (folder: string) => ({
   external: (id: string) => isBuiltin(id) || belongsTo("rolldown", id),
-  plugins: [moduleUrls(folder), builtins, Licenses.plugin]
+  plugins: [moduleUrls(folder), builtins, lineBreaks, Licenses.plugin]
 })
 
 /** Bundled CommonJS dependencies need `require` for built-in modules. Users may in turn bundle the library as
@@ -81,19 +98,6 @@ const carried = (folder: string) => ({
 const portableRequire: Plugin = {
   name: "portable-require",
   renderChunk: (code) => code.replace(/^var __require = .*\(import\.meta\.url/m, "$& ?? globalThis.process.execPath")
-}
-
-/** Starts each top-level statement on a new line, because Node prints the whole line for an uncaught error. */
-const lineBreaks: Plugin = {
-  name: "line-breaks",
-  generateBundle: (_, output) => {
-    for (const file of Object.values(output)) {
-      if (file.type !== "chunk") continue
-      const { code } = file
-      const ends = parseAst(code).body.map(({ end }) => end)
-      file.code = [0, ...ends].map((start, index) => code.slice(start, ends[index])).join("\n")
-    }
-  }
 }
 
 const inSource = (uses: Chunks.Uses): Chunks.Uses =>
@@ -108,21 +112,15 @@ const bundleWithEffect = (
   vendor: Vendor.Vendor
 ): Promise<void> => {
   const { external, plugins } = carried(folder)
-  // Effect's spans name the functions in a stack trace, but the gateway has none.
-  const keepNames = { class: true, function: library === undefined }
   return bundle(entries, {
     external: (id) => external(id) || isPeer(id),
     // Only the ES module builds of dependencies can be tree-shaken.
     resolve: { mainFields: ["module", "main"] },
     treeshake: { moduleSideEffects: (id, isExternal) => (isExternal ? isPeer(id) : isAsn1(id)) ? false : undefined },
-    plugins: [...plugins, portableRequire, lineBreaks, vendor.record(inSource(startup))]
+    plugins: [...plugins, portableRequire, vendor.record(inSource(startup))]
   }, {
     chunkFileNames: `${folder}/chunk-[hash].js`,
     codeSplitting: { groups: Chunks.groups(inSource(startup), library) },
-    minify: {
-      compress: { keepNames },
-      mangle: { keepNames }
-    },
     // Editors read JSDoc from the declaration files, and only the library is bundled again.
     comments: { jsdoc: false, legal: true, annotation: library !== undefined }
   })
@@ -134,7 +132,7 @@ const programs = async (): Promise<void> => {
   const modules = Entries.library.flatMap((entry) => Published.modules(root, entry).map(([, file]) => file))
   const library = { modules: modules.map(inRoot), parts: inSource(Chunks.parts) }
   const entries = [Entries.command, ...Entries.gateway].map(inRoot)
-  const vendor = Vendor.make({ root, dist, isPeer, entries, plugins: [builtins, Licenses.plugin] })
+  const vendor = Vendor.make({ root, dist, isPeer, entries, minify, plugins: [builtins, lineBreaks, Licenses.plugin] })
   // The install suite loads `Peers` to compare wire formats across Effect versions.
   const shared = [...modules, Entries.command, "src/peers/Peers.ts"]
   await bundleWithEffect(shared, { folder: "chunks", startup: Chunks.command, library }, vendor)
@@ -221,9 +219,8 @@ for (
     ["node/jobs", Entries.jobs]
   ] as const
 ) {
-  await bundle(entries, carried(folder), { chunkFileNames: `${folder}/[name]-[hash].js`, minify: true })
+  await bundle(entries, carried(folder), { chunkFileNames: `${folder}/[name]-[hash].js` })
 }
-Chunks.rename(dist)
 await page()
 if (!process.argv.includes("--runs")) declarations()
 complete()

@@ -3,9 +3,6 @@
  * Modules share a chunk when the same uses need them, which also rules out import cycles between chunks. Loading a
  * file costs more than loading some extra code, so the modules that run at startup are divided by only a few uses.
  * The rest are divided by public module, which lets users' bundlers drop them. */
-import * as Crypto from "node:crypto"
-import * as Fs from "node:fs"
-import * as Path from "node:path"
 import type { CodeSplittingGroup, PluginContext } from "rolldown"
 
 /** The modules that each use starts from. */
@@ -95,48 +92,4 @@ export const groups = (startup: Uses, library: Library = { modules: [], parts: {
       return chunk?.rank === index + 1 ? chunk.name : null
     }
   }))
-}
-
-const hashed = /-[\w-]{8}\.js$/
-
-const wordsOf = (text: string): ReadonlySet<string> => new Set(text.match(/[\w/]{5,}/g))
-
-/** Orders files so that each one starts with many of the words that gzip has just seen. */
-const bySimilarity = (files: ReadonlyMap<string, string>): ReadonlyArray<string> => {
-  const left = new Map([...files].map(([name, code]) => [name, wordsOf(code.slice(0, 24_000))]))
-  const ordered: Array<string> = []
-  let recent = ""
-  while (left.size > 0) {
-    const seen = wordsOf(recent)
-    const [name] = [...left]
-      .map(([name, words]) =>
-        [name, [...words].filter((word) => seen.has(word)).length / (words.size ** 0.6 + 1)] as const
-      )
-      .reduce((best, next) => next[1] > best[1] ? next : best)
-    left.delete(name)
-    ordered.push(name)
-    recent = `${recent}${files.get(name)}`.slice(-16_000)
-  }
-  return ordered
-}
-
-/** Renames the chunks in `dist` so that the tarball compresses well.
- *
- * npm packs files in the order of their base names, so a number puts similar chunks next to each other. One hash for
- * the whole build replaces those of the chunks, and still keeps a running node from loading a chunk of another build. */
-export const rename = (dist: string): void => {
-  const files = Fs.readdirSync(dist, { recursive: true, encoding: "utf8" }).filter((file) => file.endsWith(".js"))
-    .toSorted()
-    .map((file) => Path.join(dist, file))
-    .map((file) => ({ file, name: Path.basename(file), code: Fs.readFileSync(file, "utf8") }))
-  const chunks = new Map(files.filter(({ name }) => hashed.test(name)).map(({ code, name }) => [name, code]))
-  const hash = Crypto.hash("sha256", [...chunks.keys()].join(), "hex").slice(0, 8)
-  const names = new Map(
-    bySimilarity(chunks).map((name, index) => [name, `${String(index).padStart(3, "0")}-${hash}.js`])
-  )
-  const renamed = (name: string): string => names.get(name) ?? name
-  for (const { code, file, name } of files) {
-    Fs.rmSync(file)
-    Fs.writeFileSync(Path.join(Path.dirname(file), renamed(name)), code.replace(/(?<=\/)[\w-]+\.js\b/g, renamed))
-  }
 }

@@ -3,7 +3,7 @@
  * The library and the CLI share chunks that import `effect/Effect` and so on. In a user's program, those imports resolve
  * to the installed Effect. The CLI and its threads first load `VendorHook.ts`, which redirects them to `dist/vendor`. */
 import * as Path from "node:path"
-import { build, type OutputChunk, type Plugin, type RenderedChunk } from "rolldown"
+import { build, type MinifyOptions, type OutputChunk, type Plugin, type RenderedChunk } from "rolldown"
 import { parseAst } from "rolldown/parseAst"
 import { Visitor } from "rolldown/utils"
 import * as Chunks from "./Chunks.ts"
@@ -59,45 +59,11 @@ interface Options {
   /** The entry points that use the vendored copy. */
   readonly entries: ReadonlyArray<string>
   readonly plugins: Array<Plugin>
-}
-
-/** Drops the interactive wizard of `effect/cli` and its prompts. `cli/Cli.ts` never enables that flag. */
-const withoutWizard: Plugin = {
-  name: "without-wizard",
-  transform: {
-    filter: { id: /effect\/dist\/cli\/Command\.js$/ },
-    handler: (code) => code.replace("if (flag === GlobalFlag.Wizard)", "if (false)")
-  }
-}
-
-const cryptoModules = new Set(["CryptoError", "Digest", "SecureRandom", "WebCrypto"])
-
-/** Reduces `NodeCrypto.layer` to the services that Shoal uses. The build fails if any code asks for another. */
-const withoutCiphers: Plugin = {
-  name: "without-ciphers",
-  transform: {
-    filter: { id: /platform-node-shared\/dist\/NodeCrypto\.js$/ },
-    handler: (code) =>
-      code.replace(
-        /(^export const layerDigest = [^]*?^\}\);)[^]*/m,
-        "$1\nexport const layer = Layer.mergeAll(layerSecureRandom, layerDigest);"
-      )
-  },
-  renderChunk: (_, { modules }) => {
-    for (const [id, { renderedLength }] of Object.entries(modules)) {
-      const name = /effect\/dist\/crypto\/(\w+)\.js$/.exec(id)?.[1]
-      if (name !== undefined && renderedLength > 0 && !cryptoModules.has(name)) {
-        throw new Error(`the CLI uses effect/crypto/${name}; add it to the vendored NodeCrypto.layer in Vendor.ts`)
-      }
-    }
-  }
+  readonly minify: MinifyOptions
 }
 
 /** Each thread loads its own copy of a module, so `Schema` or `Effect` would cost every node time and memory twice. */
 const gatewayPeers = new Set(["effect/Option", "effect/Redacted", "effect/Result"])
-
-/** Only the library's `client` functions use these, so the CLI gets empty modules. */
-const libraryOnly = new Set(["effect/http-api/HttpApiClient"])
 
 const prefix = "vendor:"
 
@@ -115,7 +81,6 @@ const facades = (used: ReadonlyMap<string, ReadonlySet<string>>): Plugin => ({
     const module = id.slice(prefix.length)
     const names = id.startsWith(prefix) ? used.get(module) : undefined
     if (names === undefined) return null
-    if (libraryOnly.has(module)) return "export {}"
     return `export ${names.has("*") ? "*" : `{ ${[...names].toSorted().join()} }`} from "${module}"`
   }
 })
@@ -131,7 +96,7 @@ const loadedBy = (
   return Chunks.reached(roots.map(({ fileName }) => fileName), (name) => imports.get(name))
 }
 
-export const make = ({ dist, entries, isPeer, plugins, root }: Options): Vendor => {
+export const make = ({ dist, entries, isPeer, minify, plugins, root }: Options): Vendor => {
   const used = new Map<string, Set<string>>()
   const uses: Record<string, ReadonlyArray<string>> = {}
   const record = (startup: Chunks.Uses): Plugin => ({
@@ -175,12 +140,12 @@ export const make = ({ dist, entries, isPeer, plugins, root }: Options): Vendor 
         hook: Path.join(import.meta.dirname, "VendorHook.ts"),
         ...Object.fromEntries([...used.keys()].toSorted().map((module) => [module, prefix + module]))
       },
-      plugins: [facades(used), withoutWizard, withoutCiphers, ...plugins],
+      plugins: [facades(used), ...plugins],
       output: {
         dir: Path.join(dist, "vendor"),
         chunkFileNames: "vendor-[hash].js",
         codeSplitting: { groups: Chunks.groups(uses) },
-        minify: true,
+        minify,
         comments: { legal: true, annotation: false, jsdoc: false }
       }
     })

@@ -42,7 +42,7 @@ const test = async <A>(name: string, run: () => Promise<A>): Promise<A | undefin
   }
 }
 
-const mostBytes = 1024 * 1024
+const mostBytes = 2 * 1024 * 1024
 
 const pack = async (): Promise<string> => {
   const checkout = new Project(root)
