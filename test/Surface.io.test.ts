@@ -54,6 +54,22 @@ describe("The package", () => {
     assert.deepStrictEqual(surface.undocumented(), [])
   })
 
+  it("exports nothing internal, except what earlier releases exported", () => {
+    // Do not add to this list. Move an internal export to a module that no index exports.
+    assert.deepStrictEqual(surface.leaked(), [
+      "shoal.Catalog.layer",
+      "shoal.ClusterManager.layer",
+      "shoal.ClusterManager.layerActor",
+      "shoal.Codec.isValid",
+      "shoal.Handover.current",
+      "shoal.NodeTransport.make",
+      "shoal.NodeTransport.openFailure",
+      "shoal.Packet.parts",
+      "shoal/testing.Latency.draw",
+      "shoal/testing.SimNet.Host"
+    ])
+  })
+
   it("lets projects that emit declarations export its layers without annotations", async () => {
     Fs.symlinkSync(Path.join(root, "node_modules/effect"), Path.join(project, "node_modules/effect"))
     Fs.writeFileSync(Path.join(folder, "package.json"), Published.manifestText(root, "."))
@@ -117,4 +133,13 @@ describe("A type in a public signature", () => {
       "shoal.Shop.buy (Shop.d.ts)"
     ])
   })
+})
+
+it("finds an internal export of a public module, also behind a re-export", () => {
+  const surface = of({
+    "index.d.ts": `export * as Shop from "./Shop.ts"`,
+    "Shop.d.ts": `export { stock } from "./Depot.ts"\n/** @internal */\nexport declare const till: number`,
+    "Depot.d.ts": `/** @internal */\nexport declare const stock: number\n/** @internal */\nexport declare const van: 1`
+  })
+  assert.deepStrictEqual(surface.leaked(), ["shoal.Shop.stock", "shoal.Shop.till"])
 })

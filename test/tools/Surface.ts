@@ -109,10 +109,13 @@ export class Surface {
   private readonly modules: ReadonlyMap<string, Module>
   /** Maps each importable declaration to its public name. */
   private readonly named = new Map<string, string>()
+  /** Like `named`, but without the types that only an alias makes importable. */
+  private readonly exported: ReadonlyMap<string, string>
 
   constructor(files: Files, entries: Readonly<Record<string, string>>) {
     this.modules = new Map(Array.from(files, ([file, text]) => [file, read(file, text)]))
     for (const [entry, file] of Object.entries(entries)) this.name(file, entry)
+    this.exported = new Map(this.named)
     for (const [key, name] of this.named) this.alias(key, name)
   }
 
@@ -236,6 +239,11 @@ export class Surface {
     }
     visit(node)
     return found
+  }
+
+  /** Lists the exports that users can import although they are marked as internal. */
+  leaked(): ReadonlyArray<string> {
+    return Array.from(this.exported).flatMap(([key, shown]) => this.isInternal(key) ? [shown] : []).sort()
   }
 
   /** Lists the exports that have no doc comment. */
