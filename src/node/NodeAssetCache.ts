@@ -1,4 +1,4 @@
-/** Unpacks function assets into the data directory.
+/** Unpacks function assets into the `CacheDirectory`.
  *
  * Assets are unpacked into a temporary directory, which is renamed once it is complete. Files are read-only so that an
  * instance cannot accidentally change them for later instances. Files are not synced to disk and may be incomplete
@@ -17,8 +17,10 @@ import { promisify } from "node:util"
 import { Worker } from "node:worker_threads"
 import { AssetCache, type Base, type ReadPart } from "../catalog/AssetCache.ts"
 import { StoreError } from "../cluster/Store.ts"
+import type { NodeConfig } from "../config/NodeConfig.ts"
 import * as AssetIndex from "../functions/AssetIndex.ts"
 import * as NativeTarget from "../os/NativeTarget.ts"
+import * as CacheDirectory from "./CacheDirectory.ts"
 
 const attempt = <A>(path: string, run: () => Promise<A>): Effect.Effect<A, StoreError> =>
   Effect.uninterruptible(Effect.tryPromise({
@@ -212,12 +214,24 @@ const clear = async (root: string): Promise<void> => {
 /** The caller must hold the lock on the data directory. Files are read-only unless `isWritable` is set. Sandboxes need
  * that, because an overlay keeps a file's mode, and an app may change its own view of a file. */
 export const layer = (
-  options: { readonly dir: string; readonly isWritable?: boolean }
+  options: { readonly dir: string; readonly grants?: NodeConfig["grants"]; readonly isWritable?: boolean }
 ): Layer.Layer<AssetCache, StoreError> =>
   Layer.effect(
     AssetCache,
-    Effect.suspend(() => {
-      const root = Path.resolve(options.dir, "folders")
-      return Effect.as(attempt(root, () => clear(root)), make(root, options.isWritable === true))
+    Effect.gen(function*() {
+      const { dir, grants, isWritable = false } = options
+      const parent = CacheDirectory.locate({ dataDir: dir, grants })
+      const root = Path.join(parent, "folders")
+      for (const old of [Path.resolve(dir, "folders"), root]) yield* attempt(old, () => clear(old))
+      if (parent !== CacheDirectory.resolve(dir)) {
+        const removal = attempt(
+          parent,
+          () => Promise.all([root, `${root}.old`].map(remove)).then(() => Fs.rmdir(parent))
+        )
+        yield* Effect.addFinalizer(() => Effect.ignore(removal, { log: "Warn" }))
+      } else if (CacheDirectory.isHidden(parent)) {
+        yield* Effect.logWarning("apps run in a hidden directory, so some servers will refuse to send their files")
+      }
+      return make(root, isWritable)
     })
   )

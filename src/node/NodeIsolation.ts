@@ -10,6 +10,7 @@ import { keyAdvice } from "../config/Setting.ts"
 import { SettingsError } from "../config/SettingsError.ts"
 import type { Isolation, Mount } from "../functions/protocol/Isolation.ts"
 import * as SystemError from "../os/SystemError.ts"
+import * as CacheDirectory from "./CacheDirectory.ts"
 
 const refuse = (message: string): SettingsError => new SettingsError({ reason: "usage", message })
 
@@ -58,11 +59,12 @@ export const prepare = Effect.fnUntraced(function*(
       `--isolation required: without a cluster key, any function could join the cluster over loopback; ${keyAdvice}`
     )
   }
+  const cache = CacheDirectory.locate({ dataDir, grants })
   const isolation = {
-    dataDir: Path.resolve(dataDir),
+    dataDir: cache,
     cgroup: cgroup === "delegated",
     grants: yield* Effect.forEach(grants, toMount),
-    hidden: resolveExisting([dataDir, homeDir, ...servicePaths(), ...hiddenPaths])
+    hidden: resolveExisting([dataDir, cache, homeDir, ...servicePaths(), ...hiddenPaths])
   }
   for (const mount of isolation.grants) {
     const escape = findEscape(mount, isolation)

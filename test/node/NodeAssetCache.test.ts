@@ -3,9 +3,12 @@ import * as Effect from "effect/Effect"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
+import { onTestFinished, vi } from "vitest"
 import { AssetCache } from "../../src/catalog/AssetCache.ts"
 import type * as AssetIndex from "../../src/functions/AssetIndex.ts"
+import * as CacheDirectory from "../../src/node/CacheDirectory.ts"
 import * as NodeAssetCache from "../../src/node/NodeAssetCache.ts"
+import { waitUntil } from "../tools/Waiting.ts"
 
 const parts: Readonly<Record<string, Uint8Array>> = { one: Buffer.from("hello world"), two: Buffer.from("!") }
 const index: AssetIndex.Index = {
@@ -74,4 +77,60 @@ describe("NodeAssetCache", () => {
         assert.deepStrictEqual(Fs.readdirSync(Path.join(dir, "folders")), [])
       }).pipe(Effect.provide(NodeAssetCache.layer({ dir })))
     }).pipe(Effect.scoped))
+})
+
+describe("with a hidden data directory", () => {
+  const makeHome = Effect.map(scratch, (folder) => {
+    const home = Fs.realpathSync(folder)
+    vi.stubEnv("HOME", home)
+    onTestFinished(() => void vi.unstubAllEnvs())
+    Fs.mkdirSync(`${home}/.shoal/a`, { recursive: true })
+    return { home, dir: `${home}/.shoal/a` }
+  })
+
+  it.live("the cache is in the home directory, and is cleared at both start and stop", () =>
+    Effect.gen(function*() {
+      const { dir, home } = yield* makeHome
+      const leftovers = [
+        `${dir}/folders/.work-abcdef`,
+        `${CacheDirectory.locate({ dataDir: dir })}/folders/work-abcdef`
+      ]
+      for (const path of leftovers) Fs.mkdirSync(path, { recursive: true })
+      yield* Effect.gen(function*() {
+        const folders = yield* AssetCache
+        assert.deepStrictEqual(leftovers.filter(Fs.existsSync), [])
+        yield* folders.make("x", index, read)
+        assert.match(Path.relative(home, folders.location("x", "a.mjs")), /^shoal-cache-\w+\/folders\/x\/a\.mjs$/)
+        yield* Effect.promise(() => waitUntil("the old files are gone", () => Fs.readdirSync(dir).length === 0))
+      }).pipe(Effect.provide(NodeAssetCache.layer({ dir })))
+      assert.deepStrictEqual(Fs.readdirSync(home), [".shoal"])
+    }).pipe(Effect.scoped))
+
+  it.live("only the real path counts", () =>
+    Effect.gen(function*() {
+      const { dir, home } = yield* makeHome
+      Fs.mkdirSync(`${home}/data`)
+      Fs.symlinkSync(`${home}/data`, `${home}/.link`)
+      Fs.symlinkSync(dir, `${home}/link`)
+      assert.strictEqual(CacheDirectory.locate({ dataDir: `${home}/.link` }), `${home}/data`)
+      assert.strictEqual(CacheDirectory.locate({ dataDir: `${home}/link` }), CacheDirectory.locate({ dataDir: dir }))
+    }).pipe(Effect.scoped))
+
+  it.live.each(["missing", "hidden", "granted", "holding a symlink"])(
+    "a home directory that is %s is not used",
+    (kind) =>
+      Effect.gen(function*() {
+        const { dir, home } = yield* makeHome
+        if (kind === "holding a symlink") {
+          const usual = CacheDirectory.locate({ dataDir: dir })
+          Fs.rmdirSync(usual)
+          Fs.symlinkSync(home, usual)
+        } else if (kind !== "granted") vi.stubEnv("HOME", kind === "hidden" ? dir : `${home}/missing`)
+        const grants = kind === "granted" ? [{ function: "shop", path: home }] : []
+        const path = CacheDirectory.locate({ dataDir: dir, grants })
+        Fs.rmdirSync(path)
+        assert.notInclude(path, home)
+        assert.notInclude(path, "/.")
+      }).pipe(Effect.scoped)
+  )
 })

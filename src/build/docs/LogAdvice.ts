@@ -107,6 +107,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "Run `shoal doctor` to find the full or read-only disk. The copies are restored once it is writable."
     ],
     ["a bundle received from a peer", "Check that peer's disk."],
+    ["apps run in a hidden directory", "Use a `--data-dir` in which no segment starts with a dot."],
     ["function assets were modified", "Find out which program is writing to the data directory."],
     [
       "failed to replicate a catalog change",

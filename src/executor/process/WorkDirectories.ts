@@ -45,7 +45,7 @@ export const addLinks = (root: string): void => {
 const create = async ({ name, source }: Origin, used?: Copy): Promise<Copy> => {
   let root: string | undefined
   try {
-    const parent = Fs.realpathSync(Fs.mkdtempSync(Path.join(Path.dirname(source), ".work-")))
+    const parent = Fs.realpathSync(Fs.mkdtempSync(Path.join(Path.dirname(source), "work-")))
     Fs.mkdirSync(root = Path.join(parent, "app"))
     // Node.js searches parent directories for a package.json. This empty one prevents an unrelated package.json from
     // determining the app's module type.

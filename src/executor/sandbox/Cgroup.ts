@@ -34,7 +34,7 @@ export class Cgroup {
   readonly #path: string
 
   constructor(root: string, name: string, memoryMb: number) {
-    const path = this.#path = Path.join(root, name.replace(/^\./, ""))
+    const path = this.#path = Path.join(root, name)
     Fs.mkdirSync(path)
     const limits = { "memory.max": `${2 * memoryMb + slackMb}M`, "memory.oom.group": "1", "pids.max": String(maxTasks) }
     for (const [file, value] of Object.entries(limits)) Fs.writeFileSync(Path.join(path, file), value)

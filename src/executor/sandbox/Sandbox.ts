@@ -61,7 +61,7 @@ export class Sandbox {
       }
       this.mounts.push(writable ? "--bind" : "--ro-bind", source, path)
     }
-    this.directory = Fs.realpathSync(Fs.mkdtempSync(Path.join(profile.cache, ".sandbox-")))
+    this.directory = Fs.realpathSync(Fs.mkdtempSync(Path.join(profile.cache, "sandbox-")))
     this.makeDirectory("tmp")
   }
 

@@ -11,6 +11,7 @@ export interface Mount {
 }
 
 export interface Isolation {
+  /** The directory that holds the asset cache. It stands in for a data directory whose path is hidden. */
   readonly dataDir: string
   /** Whether the node may manage its own cgroup, to limit each sandbox. */
   readonly cgroup: boolean

@@ -26,8 +26,7 @@ const isolation = {
   hidden: ["/usr/share/doc"]
 }
 
-const scratch = () =>
-  Fs.readdirSync(cache).filter((name) => /^\.sandbox-\w{6}$/.test(name) && name !== ".sandbox-passwd")
+const scratch = () => Fs.readdirSync(cache).filter((name) => name.startsWith("sandbox-"))
 
 /** Counts the processes on the host that have `mark` among their arguments. */
 const count = (mark: string): number =>
