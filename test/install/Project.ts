@@ -51,7 +51,7 @@ export class Project {
     this.name = Path.basename(folder)
   }
 
-  start(command: string, args: ReadonlyArray<string>): Running {
+  start(command: string, args: ReadonlyArray<string>, variables: Record<string, string> = {}): Running {
     const places = [Path.join(this.folder, "node_modules/.bin"), Path.dirname(process.execPath), process.env["PATH"]]
     const env: Record<string, string | undefined> = { ...process.env, PATH: places.join(Path.delimiter) }
     // Keep the outer npm's settings from leaking into the nested npm.
@@ -60,15 +60,15 @@ export class Project {
     return new Running(
       spawn(command, args, {
         cwd: this.folder,
-        env: { ...env, npm_config_allow_git: "all" },
+        env: { ...env, npm_config_allow_git: "all", ...variables },
         stdio: ["ignore", "pipe", "pipe"]
       })
     )
   }
 
   /** Returns a command's output, or throws if it fails. */
-  async run(command: string, args: ReadonlyArray<string>): Promise<string> {
-    const running = this.start(command, args)
+  async run(command: string, args: ReadonlyArray<string>, variables: Record<string, string> = {}): Promise<string> {
+    const running = this.start(command, args, variables)
     const limit = setTimeout(() => running.process.kill("SIGKILL"), hangs)
     const code = await running.ended
     clearTimeout(limit)

@@ -1,24 +1,31 @@
-/** Installs and tests the package in projects outside this checkout: `node test/install/main.ts [DIRECTORY TO
- * KEEP]`.
+/** Tests the installed package: `node test/install/main.ts [--extended] [DIRECTORY TO KEEP]`.
  *
- * `oldest` installs the tarball on the oldest supported Node.js, and `newest` installs from the Git URL. Each pins
- * its own Effect version. Both compile, bundle and run the README examples, and their nodes form one cluster. The
- * last line of output is `N passed, N failed`. */
+ * `--extended` runs the slow matrix instead. `oldest` installs the tarball on the oldest supported Node.js, and `newest`
+ * installs from the Git URL. Each pins its own Effect version. Both compile, bundle and run the README examples, and
+ * their nodes form one cluster. The last line of output is `N passed, N failed`. */
+import * as Assert from "node:assert/strict"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
+import { parseArgs } from "node:util"
 import manifest from "../../package.json" with { type: "json" }
-import * as Built from "../platforms/Built.ts"
+import * as Installed from "../tools/Installed.ts"
 import * as Summary from "../tools/Summary.ts"
+import * as Contents from "./Contents.ts"
 import * as EmbeddingPage from "./EmbeddingPage.ts"
+import * as ExpressApp from "./ExpressApp.ts"
 import * as Frames from "./Frames.ts"
 import * as InstalledCluster from "./InstalledCluster.ts"
 import { Project } from "./Project.ts"
+import * as Traces from "./Traces.ts"
 
 const root = Path.resolve(import.meta.dirname, "../..")
 const page = Path.join(root, "docs/package.md")
-const [, , kept] = process.argv
+const { positionals: [kept], values } = parseArgs({
+  allowPositionals: true,
+  options: { extended: { type: "boolean" } }
+})
 const folder = kept === undefined
   ? Fs.mkdtempSync(Path.join(Fs.realpathSync(Os.tmpdir()), "shoal-install-"))
   : Path.resolve(kept)
@@ -44,14 +51,9 @@ const test = async <A>(name: string, run: () => Promise<A>): Promise<A | undefin
 
 const mostBytes = 2 * 1024 * 1024
 
-const pack = async (): Promise<string> => {
-  const checkout = new Project(root)
-  await Built.build()
-  const packed = await checkout.run("npm", ["pack", "./dist", "--pack-destination", folder])
-  const file = Path.join(folder, packed.trim().split("\n").at(-1) ?? "")
-  const { size } = Fs.statSync(file)
+const checkSize = async (packed: string): Promise<void> => {
+  const { size } = Fs.statSync(packed)
   if (size > mostBytes) throw new Error(`the package is ${size} bytes, but the limit is ${mostBytes}`)
-  return file
 }
 
 const expectVersion = (printed: string): void => {
@@ -62,7 +64,6 @@ const install = async (name: string, source: string): Promise<Project> => {
   const project = new Project(Path.join(folder, name))
   await project.install(source, Path.join(import.meta.dirname, name))
   expectVersion(await project.run("npx", ["shoal", "--version"]))
-  Fs.accessSync(Path.join(project.folder, "node_modules/shoal/docs/function.schema.json"))
   project.writePrograms(page)
   return project
 }
@@ -72,10 +73,35 @@ const compile = async (project: Project): Promise<void> => {
   await project.compile(Path.join(root, "node_modules/typescript/bin/tsc"))
 }
 
-const installGlobally = async (packed: string): Promise<void> => {
+/** Commits the checkout as it is to a new repository, and returns that repository's URL. */
+const publishToGit = async (): Promise<string> => {
   const place = new Project(folder)
-  await place.run("npm", ["install", "--global", "--prefix", "global", "--prefer-offline", "--no-audit", packed])
-  expectVersion(await place.run("global/bin/shoal", ["--version"]))
+  await place.run("git", ["init", "--quiet", "repository"])
+  const git = [
+    "--git-dir",
+    "repository/.git",
+    "--work-tree",
+    root,
+    "-c",
+    "user.name=a",
+    "-c",
+    "user.email=a@example.com"
+  ]
+  await place.run("git", [...git, "add", "--all"])
+  await place.run("git", [...git, "commit", "--quiet", "--no-gpg-sign", "--message", "Snapshot"])
+  return `git+file://${folder}/repository`
+}
+
+/** Runs the command of the installation guide, and returns the npm prefix. */
+const installGlobally = async (url: string): Promise<string> => {
+  const guide = Fs.readFileSync(Path.join(root, "docs/getting-started/installation.md"), "utf8")
+  const command = /^npm install --global .*$/m.exec(guide)?.[0].replace("git+URL", url)
+  const prefix = Path.join(folder, "global")
+  await new Project(folder).run("sh", [
+    "-c",
+    `export npm_config_prefix='${prefix}' npm_config_prefer_offline=true; ${command}`
+  ])
+  return prefix
 }
 
 const mostPackages = 25
@@ -106,30 +132,56 @@ const followPage = async (packed: string): Promise<void> => {
   })
 }
 
-const prepareOldest = async () => {
-  const packed = await test("the package builds within its size limit", pack)
-  if (packed === undefined) return undefined
-  await test("the library tutorial produces the documented output in an empty project", () => followPage(packed))
-  const project = await test("it installs with the oldest supported Effect and Node.js", () =>
-    install("oldest", packed))
-  await test(`a fresh install has at most ${mostPackages} packages`, () => countPackages(packed))
-  await test("it installs globally", () => installGlobally(packed))
-  if (project !== undefined) await test("programs compile with the oldest Effect", () => compile(project))
+const { bin, folder: installed, tarball } = Installed.get()
+
+const testPackage = async (): Promise<void> => {
+  await test("the package is within its size limit", () => checkSize(tarball))
+  await test("the command prints its version", async () =>
+    expectVersion(await new Project(folder).run(bin, ["--version"])))
+  const files = Contents.read(installed)
+  await test("the installation holds exactly the files that it needs", async () => Contents.check(files))
+  for (const [what, pattern] of Object.entries(Contents.controls)) {
+    await test(`the check notices when ${what} is left out`, async () => Contents.checkWithout(files, pattern))
+  }
+  await test("stack traces name functions", () => Traces.check(installed, Path.join(folder, "traces")))
+  await test(`a fresh install has at most ${mostPackages} packages`, () => countPackages(tarball))
+  await test("the library tutorial produces the documented output in an empty project", () => followPage(tarball))
+  const app = await test("an Express 5 app installs", () => ExpressApp.install(Path.join(folder, "express")))
+  if (app === undefined) return
+  for (const mode of ExpressApp.modes) {
+    await test(`Express 5 sends an app's own files: ${mode}`, () => ExpressApp.check(app, bin, mode))
+  }
+}
+
+const testGitUrl = async (url: string): Promise<void> => {
+  const prefix = await test("the Git URL installs globally, as documented", () => installGlobally(url))
+  if (prefix === undefined) return
+  await test("the Git URL gives the same package as `npm pack`", async () =>
+    Assert.deepEqual(Contents.differences(installed, Path.join(prefix, "lib/node_modules/shoal")), []))
+  await test("that installation isolates an Express 5 app", async () =>
+    ExpressApp.check(
+      await ExpressApp.install(Path.join(folder, "express")),
+      Path.join(prefix, "bin/shoal"),
+      "isolated"
+    ))
+}
+
+const prepare = async (name: string, source: string): Promise<Project | undefined> => {
+  const project = await test(`it installs with the ${name} Effect`, () => install(name, source))
+  if (project !== undefined) await test(`programs compile with the ${name} Effect`, () => compile(project))
   return project
 }
 
-const prepareNewest = async () => {
-  const project = await test("the Git URL installs with the newest Effect", () =>
-    install("newest", `git+file://${root}`))
-  if (project !== undefined) await test("programs compile with the newest Effect", () => compile(project))
-  return project
-}
-
-const [oldest, newest] = await Promise.all([prepareOldest(), prepareNewest()])
-if (oldest !== undefined && newest !== undefined) {
+const testMatrix = async (): Promise<void> => {
+  const url = await publishToGit()
+  await testGitUrl(url)
+  const [oldest, newest] = await Promise.all([prepare("oldest", tarball), prepare("newest", url)])
+  if (oldest === undefined || newest === undefined) return
   await test("nodes on different Effect versions share a binary format or use JSON", () =>
     Frames.compare(oldest, newest))
   await InstalledCluster.use({ oldest, newest, test })
 }
+
+await (values.extended === true ? testMatrix() : testPackage())
 console.log(Summary.render(counts))
 process.exitCode = counts.failed === 0 ? 0 : 1

@@ -1,0 +1,3 @@
+import express from "express"
+
+export default express().get("/", (_, response) => response.sendFile(`${import.meta.dirname}/page.html`))
