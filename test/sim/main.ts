@@ -1,8 +1,8 @@
 /** Searches for bugs by simulation: `npm run test:sim [-- --seeds N --control N --from S --only NAME]`.
  *
  * Covers the control plane (`--only control`, with `--trace` for details), the membership scenarios and upgrades
- * (`--only releases`). A failing membership seed is shrunk and saved in `test/sim/regressions/`, which `npm test`
- * replays. */
+ * (`--only releases`). A failing membership seed is shrunk and saved in `test/sim/regressions/`, which
+ * `Scenarios.long.test.ts` replays. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { parseArgs } from "node:util"
