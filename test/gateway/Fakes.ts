@@ -5,6 +5,7 @@ import * as Executor from "../../src/functions/protocol/Executor.ts"
 import type * as Link from "../../src/functions/protocol/Link.ts"
 import * as Mux from "../../src/functions/protocol/Mux.ts"
 import * as Channel from "../../src/os/Channel.ts"
+import * as Clock from "../../src/os/Clock.ts"
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
@@ -211,8 +212,8 @@ export class FakeControl {
   methods: ReadonlyArray<string> | undefined
   bundlePath = "/bundle.mjs"
 
-  constructor(cluster: FakeCluster, self: Link.Member) {
-    const [link, gateway] = Channel.pair<GatewayApi, ControlApi>()
+  constructor(cluster: FakeCluster, self: Link.Member, clock = Clock.system) {
+    const [link, gateway] = Channel.pair<GatewayApi, ControlApi>(undefined, clock)
     this.#cluster = cluster
     this.self = self
     this.link = link

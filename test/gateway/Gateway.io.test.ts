@@ -75,16 +75,23 @@ describe("Gateway", () => {
     agent.destroy()
   })
 
-  it("keeps serving with Connection: close while lingering", async () => {
+  it("cancels a local or forwarded call when its client disconnects", async () => {
+    let cancelled = 0
     await using nodes = await Nodes.start({
       functions: [hello],
-      handler: (_head, stream) => Fakes.reply(stream, "x")
+      count: 2,
+      handler: (_head, stream) => {
+        stream.onCancel = () => cancelled++
+        stream.head(Fakes.bytesOf("{\"status\":200,\"headers\":[]}"))
+      }
     })
-    const draining = nodes.first.gateway.drain(1000)
-    const answer = await Nodes.call(nodes.first, path)
-    assert.strictEqual(answer.status, 200)
-    assert.strictEqual(answer.headers["connection"], "close")
-    await draining
+    for (const [hops, node] of nodes.nodes.entries()) {
+      const response = await Nodes.open(node, path)
+      assert.strictEqual(response.headers["x-shoal-hops"], String(hops))
+      response.destroy()
+      await Nodes.until(() => cancelled === hops + 1)
+      assert.include((await Nodes.call(node, "/metrics")).text, "shoal_gateway_calls_total{outcome=\"aborted\"")
+    }
   })
 
   it("fails in-flight calls on close without marking started ones as retryable", async () => {

@@ -1,10 +1,12 @@
-/** Runs gateways on loopback sockets with fake backends, and provides an HTTP test client. */
+/** Runs gateways with fake backends, on loopback sockets or in memory, and provides an HTTP test client. */
 import * as Http from "node:http"
 import * as Net from "node:net"
 import type * as Link from "../../src/functions/protocol/Link.ts"
 import * as Gateway from "../../src/gateway/Gateway.ts"
 import type { Log } from "../../src/gateway/Log.ts"
+import * as SimulatedClock from "../tools/SimulatedClock.ts"
 import * as Fakes from "./Fakes.ts"
+import { MemoryNetwork } from "./MemoryNetwork.ts"
 
 export interface Node {
   readonly id: string
@@ -13,6 +15,8 @@ export interface Node {
   readonly executor: Fakes.FakeExecutor
   readonly port: number
   readonly dataPort: number
+  /** Creates an HTTP agent that reaches the node. */
+  readonly agent: (options?: Http.AgentOptions) => Http.Agent
   readonly log: Array<Parameters<Log>[0]>
   /** Cuts its data connections, as if its process had been killed. */
   readonly kill: () => void
@@ -89,15 +93,18 @@ const addNode = async (
     readonly isRestart: boolean
     readonly clients: Gateway.Options["clients"]
     readonly telemetry: Gateway.Options["telemetry"]
+    readonly network: MemoryNetwork | undefined
   }
 ): Promise<Node> => {
-  const { bootId, clients, handler, id, isRestart, telemetry, tuning } = options
+  const { bootId, clients, handler, id, isRestart, network, telemetry, tuning } = options
   const executor = new Fakes.FakeExecutor(id, handler)
   const log: Node["log"] = []
   const member: Link.Member = { id, bootId, status: "alive", data: undefined }
-  const control = new Fakes.FakeControl(cluster, member)
+  const control = new Fakes.FakeControl(cluster, member, network?.clock)
   const gateway = await Gateway.makeGateway({
-    http: isRestart ? inherit() : loopback,
+    ...network?.attach(id),
+    clock: network?.clock,
+    http: !isRestart ? loopback : network === undefined ? inherit() : { ...loopback, descriptor: 3 },
     data: loopback,
     self: { id, bootId, label: "test" },
     executor,
@@ -107,9 +114,11 @@ const addNode = async (
     telemetry,
     tuning
   })
-  const way = await relay(gateway.addresses.data.port)
-  cluster.members.push({ ...member, data: `127.0.0.1:${way.port}` })
   const { data, http } = gateway.addresses
+  const way: Way = network === undefined
+    ? await relay(data.port)
+    : { port: data.port, cut: () => network.cut(id), freeze: (frozen) => network.freeze(id, frozen) }
+  cluster.members.push({ ...member, data: `127.0.0.1:${way.port}` })
   return {
     id,
     gateway,
@@ -117,6 +126,8 @@ const addNode = async (
     executor,
     port: http.port,
     dataPort: data.port,
+    agent: (settings) =>
+      Object.assign(new Http.Agent(settings), network && { createConnection: () => network.connect(http.port) }),
     log,
     kill: way.cut,
     freeze: way.freeze
@@ -128,7 +139,7 @@ type Tuning = Partial<Gateway.Tuning>
 /** Generous lookup timeouts, so that a busy test machine does not trigger them. */
 const patient: Tuning = { locateMs: 5000, doubtMs: 5000 }
 
-export const start = async (options: {
+interface Options {
   readonly handler: Fakes.Handler
   readonly functions: ReadonlyArray<Link.Version>
   readonly count?: number
@@ -137,15 +148,17 @@ export const start = async (options: {
   readonly isRestart?: boolean
   readonly clients?: Gateway.Options["clients"]
   readonly telemetry?: Gateway.Options["telemetry"]
-}): Promise<Nodes> => {
+}
+
+const launch = async (options: Options, network?: MemoryNetwork): Promise<Nodes> => {
   const cluster = new Fakes.FakeCluster()
   cluster.functions = options.functions.map(Fakes.functionOf)
   const nodes: Array<Node> = []
   for (let at = 0; at < (options.count ?? 1); at++) {
-    const tuning = { ...patient, ...options.tuning }
+    const tuning = options.tuning ?? {}
     const id = `n${at + 1}`
     const { clients, handler, isRestart = false, telemetry } = options
-    nodes.push(await addNode(cluster, { id, bootId: at + 1, handler, isRestart, tuning, clients, telemetry }))
+    nodes.push(await addNode(cluster, { id, bootId: at + 1, handler, isRestart, tuning, clients, telemetry, network }))
   }
   const push = () => nodes.forEach((node) => node.control.push())
   push()
@@ -160,6 +173,32 @@ export const start = async (options: {
     [Symbol.asyncDispose]: async () => {
       await Promise.all(nodes.map((node) => node.gateway.close()))
       nodes.forEach((node) => node.kill())
+    }
+  }
+}
+
+/** Starts nodes on loopback sockets and real time. */
+export const start = (options: Options): Promise<Nodes> =>
+  launch({ ...options, tuning: { ...patient, ...options.tuning } })
+
+export interface Simulation extends Nodes {
+  readonly clock: SimulatedClock.RunningClock
+  readonly network: MemoryNetwork
+}
+
+/** Starts nodes in memory. Their time passes only while the test waits. */
+export const simulate = async (options: Options): Promise<Simulation> => {
+  const clock = await SimulatedClock.start(() => network.close())
+  const network: MemoryNetwork = new MemoryNetwork(clock)
+  const nodes = await launch(options, network)
+  return {
+    ...nodes,
+    clock,
+    network,
+    [Symbol.asyncDispose]: async () => {
+      await nodes[Symbol.asyncDispose]()
+      network.close()
+      await clock.stop()
     }
   }
 }
@@ -181,10 +220,12 @@ export interface Asking {
   readonly agent?: Http.Agent
 }
 
+type Target = Pick<Node, "port"> & Partial<Pick<Node, "agent">>
+
 /** Opens a request; the caller reads the response. */
-export const open = (node: Pick<Node, "port">, path: string, asking: Asking = {}): Promise<Http.IncomingMessage> =>
+export const open = (node: Target, path: string, asking: Asking = {}): Promise<Http.IncomingMessage> =>
   new Promise((done, failed) => {
-    const { agent = false, body, headers = {}, method = "GET", onRequest } = asking
+    const { agent = node.agent?.() ?? false, body, headers = {}, method = "GET", onRequest } = asking
     const request = Http.request({ host: "127.0.0.1", port: node.port, path, method, headers, agent }, done)
     request.on("error", failed)
     onRequest?.(request)
@@ -207,7 +248,7 @@ export const read = (response: Http.IncomingMessage): Promise<Answer> =>
     response.on("error", finish(true))
   })
 
-export const call = async (node: Pick<Node, "port">, path: string, asking?: Asking): Promise<Answer> =>
+export const call = async (node: Target, path: string, asking?: Asking): Promise<Answer> =>
   read(await open(node, path, asking))
 
 export const errorOf = (answer: Answer): { readonly [field: string]: unknown } => JSON.parse(answer.text)

@@ -13,10 +13,10 @@ const startMs = 1000
 /** A test that waits longer than this in simulated time has hung. */
 const hangMs = 600_000
 
-/** Resolves once no callback is waiting for a turn of the event loop. */
+/** Resolves once no callback is waiting for a turn of the event loop or for a file. */
 export const settle = async (): Promise<void> => {
   do await nextTurn()
-  while (process.getActiveResourcesInfo().includes("Immediate"))
+  while (process.getActiveResourcesInfo().some((name) => /^(?:Immediate|FSReq|CloseReq|FileHandleCloseReq)/.test(name)))
 }
 
 export const make = async () => {
@@ -75,3 +75,46 @@ export const make = async () => {
 }
 
 export type SimulatedClock = Awaited<ReturnType<typeof make>>
+
+/** Starts a clock that skips to its next timer whenever everything is at rest. A test can then simply await a result,
+ * provided that it involves no socket or process. `onHang` must make the test's pending promises settle. */
+export const start = async (onHang: () => void) => {
+  const clock = await make()
+  const waiters = new Map<() => boolean, PromiseWithResolvers<void>>()
+  let isStopped = false
+  const drive = async (): Promise<void> => {
+    do {
+      await clock.until(() => isStopped || waiters.keys().some((holds) => holds()))
+      for (const [holds, { resolve }] of waiters) if (holds() && waiters.delete(holds)) resolve()
+    } while (!isStopped)
+  }
+  const driving = drive()
+  driving.catch((error) => {
+    for (const { reject } of waiters.values()) reject(error)
+    onHang()
+  })
+
+  /** Resolves once the condition holds and everything is at rest. */
+  const until = (holds: () => boolean): Promise<void> => {
+    const waiter = Promise.withResolvers<void>()
+    waiters.set(holds, waiter)
+    return waiter.promise
+  }
+
+  return {
+    now: clock.now,
+    setTimer: clock.setTimer,
+    until,
+    advance: (ms: number): Promise<void> => {
+      const end = clock.now() + ms
+      if (ms > 0) clock.setTimer(ms, () => {})
+      return until(() => clock.now() >= end)
+    },
+    stop: (): Promise<void> => {
+      isStopped = true
+      return driving
+    }
+  }
+}
+
+export type RunningClock = Awaited<ReturnType<typeof start>>

@@ -10,9 +10,9 @@ const names = Array.from({ length: 3 * places }, (_, at) => `f${at}`)
 const functions = names.map((name) => Fakes.manifestOf(name))
 
 /** Calls to `/keep` never respond. Calls to `/stream` start a response and never end it. */
-const start = async (options: Partial<Parameters<typeof Nodes.start>[0]> = {}) => {
+const start = async (options: Partial<Parameters<typeof Nodes.simulate>[0]> = {}) => {
   const kept: Array<Mux.MuxStream> = []
-  const nodes = await Nodes.start({
+  const nodes = await Nodes.simulate({
     functions,
     handler: (head, stream, instance) => {
       if (head.url === "/") return Fakes.reply(stream, instance.id)
@@ -31,7 +31,10 @@ describe("a node at its instance limit", () => {
   it("evicts the longest-idle instance of any function", async () => {
     const { call, nodes, stopped } = await start()
     await using _ = nodes
-    for (const name of ["f0", "f1", "f2", "f3", "f0", "f1"]) assert.strictEqual((await call(name)).status, 200)
+    for (const name of ["f0", "f1", "f2", "f3", "f0", "f1"]) {
+      assert.strictEqual((await call(name)).status, 200)
+      await nodes.clock.advance(1)
+    }
     for (const [name, ended] of [["f4", 2], ["f5", 3], ["f6", 0]] as const) {
       const before = stopped()
       assert.strictEqual((await call(name)).status, 200)
@@ -53,7 +56,7 @@ describe("a node at its instance limit", () => {
     const { call, kept, nodes, stopped } = await start()
     await using _ = nodes
     const open = [call("f0", "/keep"), call("f1", "/stream"), call("f2", "/keep"), call("f3", "/keep")]
-    await Nodes.until(() => kept.length === places)
+    await nodes.clock.until(() => kept.length === places)
     for (let attempt = 0; attempt < 3; attempt++) {
       const refused = await call("f4")
       assert.deepInclude(Nodes.errorOf(refused), { reason: "no-capacity", retryable: true })
@@ -76,7 +79,7 @@ describe("a node at its instance limit", () => {
     await using _ = nodes
     for (const name of ["f0", "f1", "f2", "busy"]) await call(name)
     const open = Array.from({ length: places }, () => call("busy", "/keep"))
-    await Nodes.until(() => kept.length === places)
+    await nodes.clock.until(() => kept.length === places)
     kept.forEach((stream) => Fakes.reply(stream, "kept"))
     for (const { status } of await Promise.all(open)) assert.strictEqual(status, 200)
   })
@@ -103,10 +106,10 @@ describe("a node at its instance limit", () => {
     first.working = true
     assert.strictEqual((await call("f4")).status, 200)
     assert.deepStrictEqual(stopped(), [second])
-    await Nodes.until(() => stopped().length === places)
+    await nodes.clock.until(() => stopped().length === places)
     assert.isUndefined(first.stopped)
     first.working = false
-    await Nodes.until(() => first.stopped === "idle")
+    await nodes.clock.until(() => first.stopped === "idle")
   })
 
   it("handles more consecutive deploys than its limit", async () => {
@@ -124,7 +127,7 @@ describe("a node at its instance limit", () => {
     const { call, kept, nodes } = await start({ count: 2 })
     await using _ = nodes
     const open = names.slice(0, places).map((name) => call(name, "/keep"))
-    await Nodes.until(() => kept.length === places)
+    await nodes.clock.until(() => kept.length === places)
     const answer = await call("f5")
     assert.deepInclude(answer, { status: 200, text: "n2-0" })
     kept.forEach((stream) => Fakes.reply(stream, "kept"))

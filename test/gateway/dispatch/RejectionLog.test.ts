@@ -5,7 +5,7 @@ import * as Fakes from "../Fakes.ts"
 import * as Nodes from "../Nodes.ts"
 
 it("logs oversized and unfinished uploads under the function's name, at a limited rate", async () => {
-  await using nodes = await Nodes.start({
+  await using nodes = await Nodes.simulate({
     functions: [Fakes.manifestOf("upload", { bodyBytes: 10, timeoutMs: 100 })],
     handler: () => {}
   })
@@ -15,7 +15,7 @@ it("logs oversized and unfinished uploads under the function's name, at a limite
       port: nodes.first.port,
       path: "/function/upload",
       method: "POST",
-      agent: false,
+      agent: nodes.first.agent(),
       headers: length === 0 ? {} : { "content-length": length }
     })
     request.on("error", () => {}).write(text)

@@ -1,5 +1,4 @@
 import { assert, describe, it } from "@effect/vitest"
-import { vi } from "vitest"
 import * as Executor from "../../../src/functions/protocol/Executor.ts"
 import type * as Mux from "../../../src/functions/protocol/Mux.ts"
 import * as ScalingPolicy from "../../../src/gateway/dispatch/ScalingPolicy.ts"
@@ -19,31 +18,17 @@ const holding = () => {
   return { held, handler }
 }
 
-/** Freezes the gateway's clock and timers. Sockets and fake instances keep running. */
-const fakeClock = () => {
-  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "performance"] })
-  const stepMs = 10
-  return {
-    advance: async (ms: number) => {
-      for (let passed = 0; passed < ms; passed += stepMs) {
-        vi.advanceTimersByTime(stepMs)
-        await new Promise((done) => setImmediate(done))
-      }
-    },
-    [Symbol.dispose]: () => void vi.useRealTimers()
-  }
-}
-
-const untilGauge = async (node: Nodes.Node, name: "inflight" | "queued", value: number): Promise<void> => {
-  let text = ""
-  while (!text.includes(`\nshoal_gateway_${name} ${value}\n`)) text = (await Nodes.call(node, "/metrics")).text
+/** Checks a gauge once the calls that were sent have arrived. */
+const assertGauge = async (nodes: Nodes.Simulation, name: "inflight" | "queued", value: number): Promise<void> => {
+  await nodes.clock.advance(0)
+  assert.include((await Nodes.call(nodes.first, "/metrics")).text, `\nshoal_gateway_${name} ${value}\n`)
 }
 
 /** Starts a node whose first instance is blocked by a call. Other calls respond with the ID of their instance. */
 const startBlocked = async (limits: Parameters<typeof Fakes.manifestOf>[1]) => {
   const urls: Array<string> = []
   const blocking = Promise.withResolvers<{ readonly instance: Fakes.FakeInstance; readonly stream: Mux.MuxStream }>()
-  const nodes = await Nodes.start({
+  const nodes = await Nodes.simulate({
     functions: [Fakes.manifestOf("hello", limits)],
     handler: ({ url }, stream, instance) => {
       urls.push(url)
@@ -65,9 +50,9 @@ const startBlocked = async (limits: Parameters<typeof Fakes.manifestOf>[1]) => {
 describe("Dispatcher", () => {
   it("starts one instance for concurrent calls and reports one cold start", async () => {
     const { handler, held } = holding()
-    await using nodes = await Nodes.start({ handler, functions: [hello] })
+    await using nodes = await Nodes.simulate({ handler, functions: [hello] })
     const answers = Array.from({ length: 100 }, () => Nodes.call(nodes.first, path))
-    await Nodes.until(() => held.length === 100)
+    await nodes.clock.until(() => held.length === 100)
     assert.strictEqual(nodes.first.executor.started.length, 1)
     assert.strictEqual(nodes.first.control.count("locate"), 1)
     assert.strictEqual(nodes.first.control.count("started"), 1)
@@ -78,10 +63,9 @@ describe("Dispatcher", () => {
   })
 
   it("runs the function locally when the lookup times out", async () => {
-    await using nodes = await Nodes.start({
+    await using nodes = await Nodes.simulate({
       handler: (_head, stream) => Fakes.reply(stream, "x"),
-      functions: [hello],
-      tuning: { locateMs: 20 }
+      functions: [hello]
     })
     nodes.first.control.silent.add("locate")
     assert.strictEqual((await Nodes.call(nodes.first, path)).status, 200)
@@ -89,7 +73,7 @@ describe("Dispatcher", () => {
   })
 
   it("repeats the lookup when a lease is granted late", async () => {
-    await using nodes = await Nodes.start({
+    await using nodes = await Nodes.simulate({
       handler: (_head, stream) => Fakes.reply(stream, "x"),
       functions: [hello],
       tuning: { doubtMs: 0 }
@@ -102,12 +86,12 @@ describe("Dispatcher", () => {
   it("adds instances only when all are full, and returns 429 at the limit", async () => {
     const small = Fakes.manifestOf("hello", { concurrency: 2, instances: 2 })
     const { handler, held } = holding()
-    await using nodes = await Nodes.start({ handler, functions: [small] })
+    await using nodes = await Nodes.simulate({ handler, functions: [small] })
     const first = [Nodes.call(nodes.first, path), Nodes.call(nodes.first, path)]
-    await Nodes.until(() => held.length === 2)
+    await nodes.clock.until(() => held.length === 2)
     assert.strictEqual(nodes.first.executor.started.length, 1)
     const second = [Nodes.call(nodes.first, path), Nodes.call(nodes.first, path)]
-    await Nodes.until(() => held.length === 4)
+    await nodes.clock.until(() => held.length === 4)
     assert.strictEqual(nodes.first.executor.started.length, 2)
     const over = await Nodes.call(nodes.first, path)
     assert.strictEqual(over.status, 429)
@@ -116,29 +100,28 @@ describe("Dispatcher", () => {
     for (const stream of held) Fakes.reply(stream, "x")
     for (const answer of await Promise.all([...first, ...second])) assert.strictEqual(answer.status, 200)
     const after = Nodes.call(nodes.first, path)
-    await Nodes.until(() => held.length === 5)
+    await nodes.clock.until(() => held.length === 5)
     held.slice(4).forEach((stream) => Fakes.reply(stream, "x"))
     assert.strictEqual((await after).status, 200)
   })
 
   it("does not count the wait for a cold start as overload", async () => {
-    using clock = fakeClock()
     const { handler, held } = holding()
-    await using nodes = await Nodes.start({
+    await using nodes = await Nodes.simulate({
       handler,
       functions: [Fakes.manifestOf("hello", { concurrency: 2, instances: 1 })]
     })
     const started = Promise.withResolvers<void>()
     nodes.first.executor.gate = started.promise
     const calls = Array.from({ length: 3 }, () => Nodes.call(nodes.first, path))
-    await untilGauge(nodes.first, "queued", 3)
-    await clock.advance(2000)
+    await assertGauge(nodes, "queued", 3)
+    await nodes.clock.advance(2000)
     calls.push(Nodes.call(nodes.first, path))
-    await Promise.race([untilGauge(nodes.first, "queued", 4), calls[3]])
+    await assertGauge(nodes, "queued", 4)
     started.resolve()
-    await clock.advance(200)
+    await nodes.clock.advance(200)
     for (const stream of held.splice(0)) Fakes.reply(stream, "x")
-    await clock.advance(50)
+    await nodes.clock.advance(50)
     for (const stream of held) Fakes.reply(stream, "x")
     assert.deepStrictEqual((await Promise.all(calls)).map(({ status }) => status), [200, 200, 200, 200])
   })
@@ -150,17 +133,15 @@ describe("Dispatcher", () => {
     const functions = [{ ...Fakes.manifestOf("hello", { concurrency: 2, instances: 1, timeoutMs: 60_000 }), options }]
 
     it("works off a backlog that exceeds the queue's size and time limits", async () => {
-      using clock = fakeClock()
       const { handler, held } = holding()
       let respond = handler
-      await using nodes = await Nodes.start({ handler: (...call) => respond(...call), functions, isRestart: true })
-      await clock.advance(100)
+      await using nodes = await Nodes.simulate({ handler: (...call) => respond(...call), functions, isRestart: true })
       const calls = [Nodes.call(nodes.first, path), Nodes.call(nodes.first, path)]
-      await Nodes.until(() => held.length === 2)
+      await nodes.clock.until(() => held.length === 2)
       for (const queued of [ScalingPolicy.maxQueue, ScalingPolicy.maxQueue + 50]) {
         while (calls.length < 2 + queued) calls.push(Nodes.call(nodes.first, path))
-        await Promise.race([untilGauge(nodes.first, "queued", queued), ...calls])
-        await clock.advance(2000)
+        await assertGauge(nodes, "queued", queued)
+        await nodes.clock.advance(2000)
       }
       respond = (_head, stream) => Fakes.reply(stream, "x")
       for (const stream of held) Fakes.reply(stream, "x")
@@ -168,15 +149,13 @@ describe("Dispatcher", () => {
     })
 
     it("sheds calls again once it has had time to catch up", async () => {
-      using clock = fakeClock()
       const { handler, held } = holding()
-      await using nodes = await Nodes.start({ handler, functions, isRestart: true })
-      await clock.advance(100)
+      await using nodes = await Nodes.simulate({ handler, functions, isRestart: true })
       const running = [Nodes.call(nodes.first, path), Nodes.call(nodes.first, path)]
-      await Nodes.until(() => held.length === 2)
+      await nodes.clock.until(() => held.length === 2)
       const queued = Nodes.call(nodes.first, path)
-      await untilGauge(nodes.first, "queued", 1)
-      await clock.advance(ScalingPolicy.catchUpMs + 1000)
+      await assertGauge(nodes, "queued", 1)
+      await nodes.clock.advance(ScalingPolicy.catchUpMs + 1000)
       assert.strictEqual((await queued).status, 429)
       for (const stream of held) Fakes.reply(stream, "x")
       await Promise.all(running)
@@ -186,26 +165,27 @@ describe("Dispatcher", () => {
   it("returns 504 and cancels the call but keeps a responsive instance", async () => {
     const short = Fakes.manifestOf("hello", { timeoutMs: 60 })
     let cancelled = 0
-    await using nodes = await Nodes.start({
+    await using nodes = await Nodes.simulate({
       functions: [short],
       handler: (_head, stream) => {
         stream.onCancel = () => cancelled++
       }
     })
+    const began = nodes.clock.now()
     const answer = await Nodes.call(nodes.first, path)
     assert.strictEqual(answer.status, 504)
+    assert.strictEqual(nodes.clock.now() - began, 60)
     assert.deepInclude(Nodes.errorOf(answer), { reason: "timeout", retryable: true })
-    await Nodes.until(() => cancelled === 1)
+    await nodes.clock.until(() => cancelled === 1)
     assert.isUndefined(nodes.first.executor.started[0]?.stopped)
   })
 
   it("kills a blocked instance after a timeout and reruns its unread calls on another", async () => {
-    using clock = fakeClock()
     await using blocked = await startBlocked({ timeoutMs: 5000 })
-    const { first: node, instance } = blocked
+    const { clock, first: node, instance } = blocked
     await clock.advance(3000)
     const unread = Promise.all(["/a", "/b"].map((url) => Nodes.call(node, path + url, { method: "POST" })))
-    await untilGauge(node, "inflight", 3)
+    await assertGauge(blocked, "inflight", 3)
     await clock.advance(1900)
     assert.strictEqual(instance.inflight, 3, "POST calls stay until the instance is killed")
     await clock.advance(200)
@@ -217,12 +197,11 @@ describe("Dispatcher", () => {
   })
 
   it("moves idempotent calls from a blocked instance to a new one", async () => {
-    using clock = fakeClock()
     await using blocked = await startBlocked({})
-    const { first: node, instance } = blocked
+    const { clock, first: node, instance } = blocked
     await clock.advance(2 * Slot.quietMs)
     const moved = Array.from({ length: 30 }, (_, i) => Nodes.call(node, path, { method: i % 3 === 0 ? "PUT" : "GET" }))
-    await untilGauge(node, "inflight", 31)
+    await assertGauge(blocked, "inflight", 31)
     await clock.advance(Slot.stuckMs + 20)
     const responses = [...await Promise.all(moved), await Nodes.call(node, path, { method: "POST" })]
     for (const response of responses) assert.include(response, { status: 200, text: `${node.id}-1` })
@@ -232,15 +211,14 @@ describe("Dispatcher", () => {
   })
 
   it("queues calls for a briefly blocked instance without starting another", async () => {
-    using clock = fakeClock()
     await using blocked = await startBlocked({})
-    const { first: node, instance } = blocked
+    const { clock, first: node, instance } = blocked
     await clock.advance(2 * Slot.quietMs)
     const sent = Nodes.call(node, `${path}/sent`, { method: "POST" })
-    await untilGauge(node, "inflight", 2)
+    await assertGauge(blocked, "inflight", 2)
     await clock.advance(Slot.doubtMs + 10)
     const queued = Nodes.call(node, `${path}/queued`, { method: "POST" })
-    await untilGauge(node, "queued", 1)
+    await assertGauge(blocked, "queued", 1)
     await clock.advance(Slot.doubtMs)
     await blocked.unblock()
     for (const { text } of await Promise.all([sent, queued])) assert.strictEqual(text, instance.id)
@@ -249,22 +227,21 @@ describe("Dispatcher", () => {
   })
 
   it("queues calls for a blocked instance when the instance limit is reached", async () => {
-    using clock = fakeClock()
     await using blocked = await startBlocked({ instances: 1 })
-    const { first: node, instance } = blocked
+    const { clock, first: node, instance } = blocked
     await clock.advance(2 * Slot.quietMs)
     const first = Nodes.call(node, path)
-    await untilGauge(node, "inflight", 2)
+    await assertGauge(blocked, "inflight", 2)
     await clock.advance(2 * Slot.stuckMs)
     const second = Nodes.call(node, path)
-    await untilGauge(node, "queued", 2)
+    await assertGauge(blocked, "queued", 2)
     await blocked.unblock()
     for (const { text } of await Promise.all([first, second])) assert.strictEqual(text, instance.id)
     assert.lengthOf(node.executor.started, 1)
   })
 
   it("returns 500 when the handler throws and shows the exception only in the log", async () => {
-    await using nodes = await Nodes.start({
+    await using nodes = await Nodes.simulate({
       functions: [hello],
       handler: (_head, stream) => stream.error("handler-error", "secret detail")
     })
@@ -277,19 +254,21 @@ describe("Dispatcher", () => {
   })
 
   it("returns 502 with the exit reason and removes the route when an instance dies", async () => {
-    await using nodes = await Nodes.start({
+    await using nodes = await Nodes.simulate({
       functions: [hello],
       handler: (_head, _stream, instance) => instance.end({ kind: "out-of-memory", message: "over 128 MiB" })
     })
     const answer = await Nodes.call(nodes.first, path, { method: "POST" })
     assert.strictEqual(answer.status, 502)
     assert.deepInclude(Nodes.errorOf(answer), { reason: "out-of-memory", retryable: false })
-    await Nodes.until(() => nodes.first.control.count("stopped") === 1)
+    await nodes.clock.until(() => nodes.first.control.count("stopped") === 1)
   })
 
   it("returns 502, releases the lease and backs off after a failed start", async () => {
-    using clock = fakeClock()
-    await using nodes = await Nodes.start({ functions: [hello], handler: (_head, stream) => Fakes.reply(stream, "x") })
+    await using nodes = await Nodes.simulate({
+      functions: [hello],
+      handler: (_head, stream) => Fakes.reply(stream, "x")
+    })
     const { control, executor } = nodes.first
     executor.failure = new Executor.StartError({ reason: "import-failed", message: "line 1" })
     const answers = await Promise.all([Nodes.call(nodes.first, path), Nodes.call(nodes.first, path)])
@@ -301,12 +280,44 @@ describe("Dispatcher", () => {
     assert.strictEqual((await Nodes.call(nodes.first, path)).status, 502)
     assert.strictEqual(control.count("bundle"), 1)
     executor.failure = undefined
-    await clock.advance(200)
+    await nodes.clock.advance(200)
     assert.strictEqual((await Nodes.call(nodes.first, path)).status, 200)
   })
 
+  it("doubles the backoff after each failed start, up to five seconds", async () => {
+    await using nodes = await Nodes.simulate({ functions: [hello], handler: () => {} })
+    const { clock, first: { control, executor } } = nodes
+    executor.failure = new Executor.StartError({ reason: "import-failed", message: "line 1" })
+    const began = clock.now()
+    const starts: Array<number> = []
+    while (starts.length < 8) {
+      assert.strictEqual((await Nodes.call(nodes.first, path)).status, 502)
+      if (control.count("bundle") > starts.length) starts.push(clock.now() - began)
+      await clock.advance(100)
+    }
+    assert.deepStrictEqual(starts, [0, 200, 600, 1400, 3000, 6200, 11_200, 16_200])
+  })
+
+  it("stops an instance once it has been idle for its timeout", async () => {
+    await using nodes = await Nodes.simulate({
+      functions: [Fakes.manifestOf("hello", { idleMs: 60_000 })],
+      handler: (_head, stream) => Fakes.reply(stream, "x")
+    })
+    const { clock, first: { executor } } = nodes
+    for (let calls = 0; calls < 2; calls++) {
+      await Nodes.call(nodes.first, path)
+      await clock.advance(59_999)
+      assert.deepStrictEqual(executor.started.map(({ stopped }) => stopped), [undefined])
+    }
+    await clock.advance(1001)
+    assert.strictEqual(executor.started[0]?.stopped, "idle")
+  })
+
   it("retries a start after repairing a corrupt bundle", async () => {
-    await using nodes = await Nodes.start({ functions: [hello], handler: (_head, stream) => Fakes.reply(stream, "x") })
+    await using nodes = await Nodes.simulate({
+      functions: [hello],
+      handler: (_head, stream) => Fakes.reply(stream, "x")
+    })
     const { control, executor } = nodes.first
     executor.failure = new Executor.StartError({ reason: "import-failed", message: "cut off" })
     control.repair = () => {
@@ -320,7 +331,7 @@ describe("Dispatcher", () => {
   it("returns 413 for an oversized body with or without Content-Length", async () => {
     const small = Fakes.manifestOf("hello", { bodyBytes: 1000 })
     let calls = 0
-    await using nodes = await Nodes.start({
+    await using nodes = await Nodes.simulate({
       functions: [small],
       handler: (_head, stream) => {
         calls++
@@ -345,7 +356,7 @@ describe("Dispatcher", () => {
     const total = 20 * 1024 * 1024
     const chunk = new Uint8Array(64 * 1024).fill(120)
     let written = 0
-    await using nodes = await Nodes.start({
+    await using nodes = await Nodes.simulate({
       functions: [hello],
       handler: (_head, stream) => {
         stream.head(Fakes.bytesOf("{\"status\":200,\"headers\":[]}"))
@@ -364,13 +375,7 @@ describe("Dispatcher", () => {
     const response = await Nodes.open(nodes.first, path)
     response.pause()
     // With no reader, the writer stalls once the window and socket buffers are full.
-    let before = -1
-    let turns = 0
-    while (turns < 200) {
-      turns = written === before ? turns + 1 : 0
-      before = written
-      await new Promise((done) => setImmediate(done))
-    }
+    await nodes.clock.advance(1000)
     assert.isBelow(written, total)
     let read = 0
     for await (const part of response) read += part.length
@@ -381,7 +386,7 @@ describe("Dispatcher", () => {
     const total = 5 * 1024 * 1024
     let received = 0
     let go: () => void = () => {}
-    await using nodes = await Nodes.start({
+    await using nodes = await Nodes.simulate({
       functions: [hello],
       handler: (_head, stream) => {
         let owed = 0
@@ -400,28 +405,13 @@ describe("Dispatcher", () => {
       }
     })
     const answer = Nodes.call(nodes.first, path, { method: "POST", body: new Uint8Array(total) })
-    await Nodes.until(() => received === 256 * 1024)
+    await nodes.clock.until(() => received === 256 * 1024)
     go()
     assert.strictEqual((await answer).text, String(total))
   })
 
-  it("cancels the call when its client disconnects", async () => {
-    let cancelled = 0
-    await using nodes = await Nodes.start({
-      functions: [hello],
-      handler: (_head, stream) => {
-        stream.onCancel = () => cancelled++
-        stream.head(Fakes.bytesOf("{\"status\":200,\"headers\":[]}"))
-      }
-    })
-    const response = await Nodes.open(nodes.first, path)
-    response.destroy()
-    await Nodes.until(() => cancelled === 1)
-    assert.include((await Nodes.call(nodes.first, "/metrics")).text, "shoal_gateway_calls_total{outcome=\"aborted\"")
-  })
-
   it("aborts a response that fails midway", async () => {
-    await using nodes = await Nodes.start({
+    await using nodes = await Nodes.simulate({
       functions: [hello],
       handler: (_head, stream) => {
         stream.head(Fakes.bytesOf("{\"status\":200,\"headers\":[]}"))
@@ -442,7 +432,7 @@ describe("Dispatcher", () => {
       ["/junk", "junk"],
       ["/long", "{\"status\":200,\"headers\":[[\"content-length\",\"3\"]]}"]
     ])
-    await using nodes = await Nodes.start({
+    await using nodes = await Nodes.simulate({
       functions: [hello],
       handler: (head, stream) => {
         stream.head(Fakes.bytesOf(heads.get(head.url) ?? ""))
@@ -470,16 +460,15 @@ describe("Dispatcher", () => {
 
   it("stops a removed function's idle instance and removes its route", async () => {
     const idle = Fakes.manifestOf("hello", { idleMs: 1000 })
-    await using nodes = await Nodes.start({
+    await using nodes = await Nodes.simulate({
       functions: [idle],
-      handler: (_head, stream) => Fakes.reply(stream, "x"),
-      tuning: { sweepMs: 5 }
+      handler: (_head, stream) => Fakes.reply(stream, "x")
     })
     await Nodes.call(nodes.first, path)
     const [instance] = nodes.first.executor.started
     nodes.cluster.functions = []
     nodes.push()
-    await Nodes.until(() => instance?.stopped === "idle")
+    await nodes.clock.until(() => instance?.stopped === "idle")
     assert.strictEqual(nodes.first.control.count("stopped"), 1)
     assert.strictEqual((await Nodes.call(nodes.first, path)).status, 404)
   })

@@ -10,8 +10,8 @@ const hello = Fakes.manifestOf("hello")
 const path = "/function/hello"
 const told: Link.Canaries = { nodes: ["n3"], share: 2000, release: "2.0.0", stage: "s", isPromoted: false }
 
-const start = async (options: Partial<Parameters<typeof Nodes.start>[0]> = {}) => {
-  const nodes = await Nodes.start({
+const start = async (options: Partial<Parameters<typeof Nodes.simulate>[0]> = {}) => {
+  const nodes = await Nodes.simulate({
     functions: [hello],
     count: 3,
     handler: (_head, stream, { id }) => Fakes.reply(stream, id),
@@ -46,7 +46,7 @@ const start = async (options: Partial<Parameters<typeof Nodes.start>[0]> = {}) =
       return all.read(["s/former", "s/next"]).map((tally) => ({ name: tally.name, ...CallHistogram.sum(tally) }))
     }
     let found = sums()
-    await Nodes.until(() => {
+    await nodes.clock.until(() => {
       found = sums()
       return found.reduce((sum, { total }) => sum + total, 0) >= calls
     })
@@ -123,7 +123,7 @@ describe("Calls during a canary upgrade", () => {
     nodes.divide({ share: 9999 })
     assert.deepStrictEqual(await nodes.called(1), { n1: 1 })
     const calling = nodes.called(1, () => ({ method: "GET" }))
-    await Nodes.until(() => held === 1)
+    await nodes.clock.until(() => held === 1)
     nodes.third.freeze(true)
     assert.deepStrictEqual(await calling, { n1: 1 })
     assert.deepStrictEqual(await nodes.counted(2), { "s/former": [2, 0] })
