@@ -8,6 +8,7 @@ import { formatGrant } from "../config/IsolationSettings.ts"
 import type { NodeConfig, PathGrant } from "../config/NodeConfig.ts"
 import { keyAdvice } from "../config/Setting.ts"
 import { SettingsError } from "../config/SettingsError.ts"
+import * as SystemMounts from "../executor/sandbox/SystemMounts.ts"
 import type { Isolation, Mount } from "../functions/protocol/Isolation.ts"
 import * as SystemError from "../os/SystemError.ts"
 import * as CacheDirectory from "./CacheDirectory.ts"
@@ -70,5 +71,13 @@ export const prepare = Effect.fnUntraced(function*(
     const escape = findEscape(mount, isolation)
     if (escape !== undefined) return yield* refuse(`--grant ${formatGrant(mount)}: ${escape}; grant a separate path`)
   }
-  return isolation
+  // A file can later take the place of a symlink.
+  const names = hiddenPaths.flatMap((path) =>
+    resolveExisting([Path.dirname(path)]).map((parent) => Path.join(parent, Path.basename(path)))
+  )
+  const hidden = [...new Set([...isolation.hidden, ...names])]
+  for (const path of SystemMounts.planCovers(SystemMounts.paths(), hidden).weak) {
+    yield* Effect.annotateLogs(Effect.logWarning("functions can read a private file once it is replaced"), { path })
+  }
+  return { ...isolation, hidden }
 })

@@ -32,6 +32,14 @@ describe("NodeIsolation", () => {
     assert.includeMembers([...hidden], [at("var/data"), at("keys/cluster.key")])
   })
 
+  it("hides both a symlink to a private file and its target", () => {
+    Fs.symlinkSync(at("keys/cluster.key"), at("srv/link.key"))
+    const settings = { name: "a", dataDir: at("var/data"), hiddenPaths: [at("to-srv/link.key")] }
+    const config = Result.getOrThrow(ProgramSettings.resolve(settings))
+    const { hidden } = Effect.runSync(NodeIsolation.prepare(config, { hasKey: true, homeDir: undefined }))
+    assert.includeMembers([...hidden], [at("srv/link.key"), at("keys/cluster.key")])
+  })
+
   it("needs a cluster key", () => assert.include(refusalOf([], false), "shoal key generate"))
 
   it.each([

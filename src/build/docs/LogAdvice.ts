@@ -57,6 +57,11 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "the cluster key file is world-readable",
       "Run `chmod 600` on the file, and rotate the key if others could have read it."
     ],
+    [
+      "functions can read a private file",
+      "Move the file out of the directories that [sandboxes see](../operations/security.md#isolation), for example to "
+      + "`/etc/shoal`."
+    ],
     ["the configured cluster key may be", "Use the exact output of `shoal key generate`."],
     [
       "ignored a configured cluster key",

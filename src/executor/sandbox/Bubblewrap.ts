@@ -87,6 +87,7 @@ const claimCgroup = (): string => {
 export const probe = async ({ cgroup, dataDir, grants, hidden }: Isolation): Promise<Profile> => {
   const program = await find()
   const cache = Path.resolve(dataDir, "folders")
+  const { args: system, covered } = SystemMounts.make(SystemMounts.paths(), hidden)
   const args = [
     ["--unshare-user", "--disable-userns", "--unshare-pid", "--unshare-ipc", "--unshare-cgroup-try"],
     ["--cap-drop", "ALL", "--clearenv", "--proc", "/proc"],
@@ -94,9 +95,17 @@ export const probe = async ({ cgroup, dataDir, grants, hidden }: Isolation): Pro
     process.getuid?.() === 0 ? ["--remount-ro", "/proc"] : [],
     ["--dev", "/dev", "--size", String(sharedMemoryBytes), "--tmpfs", "/dev/shm", "--remount-ro", "/dev"],
     ["--ro-bind", writePasswd(cache), "/etc/passwd"],
-    SystemMounts.make(SystemMounts.paths(), hidden)
+    system
   ].flat()
-  const profile = { program, args, cache, grants, hasOverlay: false, cgroup: cgroup ? claimCgroup() : undefined }
+  const profile = {
+    program,
+    args,
+    covered,
+    cache,
+    grants,
+    hasOverlay: false,
+    cgroup: cgroup ? claimCgroup() : undefined
+  }
   const [failure, hasOverlay] = await Promise.all([
     attempt(new Sandbox(profile), [process.execPath, "--version"]),
     supportsOverlay(profile)

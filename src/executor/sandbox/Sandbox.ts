@@ -20,6 +20,8 @@ export interface Profile {
   readonly program: string
   /** The arguments for the namespaces and the system's files. */
   readonly args: ReadonlyArray<string>
+  /** The directories that `args` cover. */
+  readonly covered: ReadonlyArray<string>
   /** The asset cache, which also holds the scratch directories. The node clears it at startup. */
   readonly cache: string
   readonly grants: ReadonlyArray<Mount>
@@ -78,10 +80,11 @@ export class Sandbox {
   /** Call it only once. The variables travel through a pipe: as arguments they would be public, and as bubblewrap's own
    * environment they could load code outside the sandbox, as `LD_PRELOAD` does. */
   spawn({ args, cwd, env, isHost = false, memoryMb, stdio }: Command): ChildProcess {
-    const { args: shared, cgroup, program } = this.#profile
+    const { args: shared, cgroup, covered, program } = this.#profile
     const options = [
       ["--bind", Path.join(this.directory, "tmp"), "/tmp", ...shared, ...this.mounts],
-      ["--remount-ro", "/", "--chdir", cwd, "--info-fd", String(stdio.length + 1)],
+      ["/", ...covered].flatMap((path) => ["--remount-ro", path]),
+      ["--chdir", cwd, "--info-fd", String(stdio.length + 1)],
       isHost ? ["--die-with-parent"] : [],
       ...Object.entries({ HOME: "/tmp", ...env }).map(([name, value]) =>
         value === undefined ? [] : ["--setenv", name, value]

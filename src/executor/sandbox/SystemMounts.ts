@@ -32,16 +32,60 @@ const installation = (): ReadonlyArray<string> => {
   return [process.execPath, ...libraries.filter(isOwn).map((path) => Path.resolve(path)), code, `${root}/package.json`]
 }
 
-/** `hidden` lists real paths to cover if they are inside a system directory, such as `/usr/local/var/shoal`. */
-export const make = (system: ReadonlyArray<string>, hidden: ReadonlyArray<string>): ReadonlyArray<string> => {
+/** Every entry costs a mount in every sandbox. */
+const maxEntries = 100
+
+/** Returns undefined if the path is missing, or closed to the node's user. */
+const tryRead = <A>(read: () => A): A | undefined => {
+  try {
+    return read()
+  } catch {
+    return undefined
+  }
+}
+
+/** Plans how to hide the `hidden` paths that are inside a system directory, such as `/usr/local/etc/cluster.key`.
+ *
+ * Linux removes a mount when another file is renamed over it, which is how editors save. So a file's directory is
+ * covered instead, and its other entries are mounted again. `weak` lists the files for which that is impossible. */
+export const planCovers = (system: ReadonlyArray<string>, hidden: ReadonlyArray<string>) => {
+  const isVisible = (path: string): boolean => system.some((each) => contains(each, path))
+  const covers = new Map<string, ReadonlyArray<Fs.Dirent>>()
+  const weak: Array<string> = []
+  for (const path of hidden.filter(isVisible)) {
+    if (hidden.some((other) => other !== path && contains(other, path) && isVisible(other))) continue
+    const parent = Path.dirname(path)
+    const entries = isVisible(parent) ? tryRead(() => Fs.readdirSync(parent, { withFileTypes: true })) : undefined
+    if (tryRead(() => Fs.lstatSync(path))?.isDirectory()) covers.set(path, [])
+    else if (entries === undefined || entries.length > maxEntries) weak.push(path)
+    else covers.set(parent, entries.filter(({ name }) => !hidden.includes(Path.join(parent, name))))
+  }
+  return { covers, weak }
+}
+
+const restore = (entry: Fs.Dirent): ReadonlyArray<string> => {
+  const path = Path.join(entry.parentPath, entry.name)
+  return entry.isSymbolicLink() ? ["--symlink", Fs.readlinkSync(path), path] : ["--ro-bind-try", path, path]
+}
+
+/** The caller must make the `covered` directories read-only, once it has added its own mounts. */
+export const make = (
+  system: ReadonlyArray<string>,
+  hidden: ReadonlyArray<string>
+): { readonly args: ReadonlyArray<string>; readonly covered: ReadonlyArray<string> } => {
   const mounts = system.flatMap((path) => {
     // Links are cheaper than mounts, and the name of the time zone is read from the link at /etc/localtime.
     const real = Fs.realpathSync(path)
     return real !== path && contains("/usr", real) ? ["--symlink", real, path] : ["--ro-bind-try", path, path]
   })
-  const exposed = hidden.filter((path) => Fs.existsSync(path) && system.some((each) => contains(each, path)))
-  const masks = exposed.toSorted().flatMap((path) =>
-    Fs.statSync(path).isDirectory() ? ["--size", "4096", "--tmpfs", path] : ["--ro-bind", "/dev/null", path]
-  )
-  return [...mounts, ...masks, ...installation().flatMap((path) => ["--ro-bind", path, path])]
+  const { covers, weak } = planCovers(system, hidden)
+  const covered = [...covers.keys()].toSorted()
+  const args = [
+    ...mounts,
+    ...covered.flatMap((path) => ["--tmpfs", path, ...covers.get(path)?.flatMap(restore) ?? []]),
+    ...weak.filter((path) => tryRead(() => Fs.lstatSync(path))?.isFile())
+      .flatMap((path) => ["--ro-bind", "/dev/null", path]),
+    ...installation().flatMap((path) => ["--ro-bind", path, path])
+  ]
+  return { args, covered }
 }

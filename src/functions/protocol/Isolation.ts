@@ -16,6 +16,6 @@ export interface Isolation {
   /** Whether the node may manage its own cgroup, to limit each sandbox. */
   readonly cgroup: boolean
   readonly grants: ReadonlyArray<Mount>
-  /** Existing files and directories that no sandbox may see, even under a system directory. Symlinks are resolved. */
+  /** The paths that no sandbox may see, even under a system directory. Only their last segment may be a symlink. */
   readonly hidden: ReadonlyArray<string>
 }

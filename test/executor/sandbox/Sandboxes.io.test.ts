@@ -1,5 +1,5 @@
 /** Tests that the executor's features survive the sandbox, and that a sandbox leaves nothing behind. */
-import { afterAll, assert, describe, it } from "@effect/vitest"
+import { afterAll, assert, describe, it, onTestFinished } from "@effect/vitest"
 import { randomUUID } from "node:crypto"
 import { once } from "node:events"
 import * as Fs from "node:fs"
@@ -10,6 +10,7 @@ import * as ExecutorPool from "../../../src/executor/ExecutorPool.ts"
 import * as Bubblewrap from "../../../src/executor/sandbox/Bubblewrap.ts"
 import * as Sandboxes from "../../../src/executor/sandbox/Sandboxes.ts"
 import * as Sockets from "../../../src/executor/sandbox/Sockets.ts"
+import * as SystemMounts from "../../../src/executor/sandbox/SystemMounts.ts"
 import type * as Executor from "../../../src/functions/protocol/Executor.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
 import * as Apps from "../Apps.ts"
@@ -92,6 +93,37 @@ describe.runIf(process.platform === "linux")("With isolation", async () => {
     const spec = folder.write(handler(`[...Fs.readdirSync(__dirname), ...Fs.readdirSync("/usr/share/doc")]`))
     assert.strictEqual(await answer(spec), Path.basename(spec.bundlePath))
     assert.strictEqual(await answer(folder.write(handler(`Fs.chmodSync(__filename, 0o777)`))), "EROFS")
+  })
+
+  it("a private file in a system directory stays hidden when it is replaced, and its neighbors stay visible", async () => {
+    const system = Fs.realpathSync(directory("system"))
+    const at = (path: string) => Path.join(system, path)
+    for (const path of ["etc/data", "etc/php", "crowded"]) Fs.mkdirSync(at(path), { recursive: true })
+    const crowd = Array.from({ length: 101 }, (_, index) => `crowded/${index}`)
+    for (const path of ["etc/key", "etc/data/key", "etc/data/token", "etc/php/ini", ...crowd]) {
+      Fs.writeFileSync(at(path), path)
+    }
+    Fs.symlinkSync("php/ini", at("etc/ini"))
+    Fs.symlinkSync("key", at("etc/link"))
+    const hidden = ["etc/key", "etc/link", "etc/later", "etc/data", "etc/data/key", "crowded/0"].map(at)
+    assert.deepStrictEqual(SystemMounts.planCovers([system], hidden).weak, [at("crowded/0")])
+    const { args, covered } = SystemMounts.make([system], hidden)
+    const own = makePool({ args: [...profile.args, ...args], covered })
+    onTestFinished(() => own.close())
+    const files = ["etc/key", "etc/link", "etc/later", "etc/data/token", "crowded/0", "etc/ini", "crowded/1"].map(at)
+    const code = handler(`await Promise.all([
+      ...${JSON.stringify(files)}.map((path) => Fs.promises.readFile(path, "utf8")),
+      Fs.promises.writeFile("${at("etc/new")}", "")
+    ].map((result) => result.catch(({ code }) => code)))`)
+    const instance = await own.start(folder.write(code))
+    const expected = "ENOENT,ENOENT,ENOENT,ENOENT,EACCES,etc/php/ini,crowded/1,EROFS"
+    assert.strictEqual((await Calls.call(instance, "/")).body, expected)
+    for (const name of ["etc/key", "etc/link", "etc/later"]) {
+      Fs.writeFileSync(at("etc/next"), "a new key")
+      Fs.renameSync(at("etc/next"), at(name))
+    }
+    assert.strictEqual((await Calls.call(instance, "/")).body, expected)
+    assert.strictEqual(await answer(folder.write(code), own), expected)
   })
 
   it("only the named function gets a granted path, and fails to start once the path is gone", async () => {
