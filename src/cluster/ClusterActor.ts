@@ -70,6 +70,8 @@ export interface Options {
   /** Set if the node has seed addresses. Such a node waits 3 to 4 s for contact with the cluster before it tries to
    * become master. */
   readonly joining: boolean
+  /** The minimum time that the master may be silent before it is replaced, in milliseconds. */
+  readonly masterTimeoutMs?: number | undefined
   /** Called with the epoch of each accepted reign, for use in connection handshakes. */
   readonly onEpoch?: ((epoch: number) => void) | undefined
   /** Default: the tiers of function nodes. */
@@ -133,6 +135,7 @@ const makeShell = Effect.fnUntraced(function*(options: Options) {
     now: Alarm.monotonicMillis(clock),
     seed: yield* Random.nextIntBetween(0, 0xffffffff),
     joining: options.joining,
+    masterTimeoutMs: options.masterTimeoutMs,
     ...store.saved
   })
   const mailbox = yield* ClusterMailbox.make
@@ -294,6 +297,7 @@ const rebuild = Effect.fnUntraced(function*(shell: Shell, cause: Cause.Cause<nev
     now: Alarm.monotonicMillis(shell.clock),
     seed: yield* Random.nextIntBetween(0, 0xffffffff),
     joining: false,
+    masterTimeoutMs: shell.options.masterTimeoutMs,
     floor: election.floor,
     reign: election.reign,
     registrations,

@@ -168,6 +168,13 @@ export const rows = {
     default: "lan",
     parse: oneOf(["lan", "wan", "local"])
   },
+  masterTimeout: {
+    usage: "--master-timeout DURATION",
+    description: "Minimum time before a silent master is replaced; raise it on machines that often stall",
+    defaultText: "900ms, or less with ten nodes or more",
+    field: "masterTimeoutMs",
+    parse: duration(60_000, "at most one minute, such as 5s")
+  },
   tag: {
     usage: "--tag KEY=VALUE",
     description: "Tag to advertise to other members; repeatable",

@@ -75,7 +75,10 @@ export class ControlSim {
     return true
   }
 
-  start(id: string, options: { readonly joining?: boolean; readonly eligible?: boolean } = {}): SimNode {
+  start(
+    id: string,
+    options: { readonly joining?: boolean; readonly eligible?: boolean; readonly masterTimeoutMs?: number } = {}
+  ): SimNode {
     const joining = options.joining ?? this.nodes.size > 0
     const kept = this.options.forgetful === true ? undefined : this.disks.get(id)
     const disk = kept ?? { floor: 0, reign: undefined, full: false }
@@ -102,6 +105,7 @@ export class ControlSim {
         now: this.now,
         seed: Math.floor(this.draw() * 2 ** 32),
         joining,
+        masterTimeoutMs: options.masterTimeoutMs,
         floor: disk.floor,
         reign: disk.reign
       }),

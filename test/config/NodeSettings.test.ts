@@ -58,6 +58,7 @@ describe("NodeSettings", () => {
       SHOAL_DATAGRAM_SIZE: "8900",
       SHOAL_DATA_DIR: "/var/lib/shoal",
       SHOAL_PROFILE: "local",
+      SHOAL_MASTER_TIMEOUT: "5s",
       SHOAL_TAG: "zone=a,rack=2=b",
       SHOAL_RELEASE: "9",
       SHOAL_LABEL: "test",
@@ -112,6 +113,7 @@ describe("NodeSettings", () => {
         adminAuth: "required" as const,
         trustProxy: ["loopback", "10.0.0.0/8", "2001:db8::1"],
         lingerMs: 30_000,
+        masterTimeoutMs: 5000,
         datagramBytes: 8900,
         handlers: {
           handlers: [

@@ -41,6 +41,7 @@ const samples: Required<Values> = {
   datagramSize: "8900",
   dataDir: "/srv/shoal",
   profile: "wan",
+  masterTimeout: "5s",
   tag: ["zone=a", "rack=2"],
   release: "9",
   label: "test",

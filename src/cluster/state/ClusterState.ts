@@ -27,6 +27,7 @@ export interface Options {
   readonly readMeta?: Topology.Topology["readMeta"] | undefined
   /** Whether the node was started with `--join`. */
   readonly joining: boolean
+  readonly masterTimeoutMs?: number | undefined
   /** The highest epoch saved on disk. This node can claim only higher epochs. */
   readonly floor: number
   /** The last accepted reign, read from disk. */

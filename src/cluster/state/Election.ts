@@ -339,7 +339,8 @@ const followWitnesses = (self: ElectionState, topology: Topology.Topology, now: 
     (self.witnesses.includes(self.self.id) || computed.includes(self.self.id))
   if (self.watch === undefined && watches) {
     const target = { id: reign.id, bootId: reign.bootId }
-    self.watch = { target, lastBeat: now, heard: false, refused: false, lost: false, lostAt: Number.NEGATIVE_INFINITY }
+    const { minTimeout } = self
+    self.watch = { target, minTimeout, lastBeat: now, heard: false, refused: false, lost: false, lostAt: -Infinity }
     out.push({ _tag: "Watch", target, reign })
   } else if (self.watch !== undefined && !watches) {
     self.watch = undefined
@@ -362,7 +363,7 @@ const computeWitnesses = (
 const judgeWatch = (self: ElectionState, topology: Topology.Topology, now: number, out: Array<Output>): void => {
   const { watch } = self
   if (watch === undefined || watch.lost) return
-  if (!watch.refused && now - watch.lastBeat <= State.lostAfter(topology.active.length)) return
+  if (!watch.refused && now - watch.lastBeat <= State.lostAfter(watch, topology.active.length)) return
   watch.lost = true
   watch.lostAt = now
   sendVerdict(self, topology, true, out)
@@ -444,7 +445,7 @@ export const nextWake = (self: ElectionState, topology: Topology.Topology, now: 
   if (State.isMaster(self) && topology.active.length > 1) add(self.nextBeat)
   if (greets(self, topology, reign)) add(self.greetAt)
   if (watch !== undefined) add(State.nextWatchCheck(watch, topology.active.length, now))
-  if (watch !== undefined && !watch.lost) add(watch.lastBeat + State.lostAfter(topology.active.length) + 1)
+  if (watch !== undefined && !watch.lost) add(watch.lastBeat + State.lostAfter(watch, topology.active.length) + 1)
   add(self.claimAt)
   add(self.claim?.deadline)
   if (self.pending !== undefined) add(State.isMaster(self) ? self.pendingSince + State.meetingGrace : self.contestAt)

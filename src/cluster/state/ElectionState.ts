@@ -32,17 +32,19 @@ const joinTimeout = 3000
 const joinJitter = 1000
 
 /** The heartbeat timeout for a given cluster size. */
-export const lostAfter = (active: number): number => active < 10 ? 900 : active < 32 ? 500 : 300
+export const lostAfter = ({ minTimeout }: Watch, active: number): number =>
+  Math.max(minTimeout, active < 10 ? 900 : active < 32 ? 500 : 300)
 
 /** Returns when a witness should next check for a heartbeat. The check comes early enough to distinguish an
  * unresponsive master from a pause in this process. */
-export const nextWatchCheck = ({ lastBeat }: Watch, active: number, now: number): number => {
-  const early = lastBeat + lostAfter(active) - lateness
+export const nextWatchCheck = (watch: Watch, active: number, now: number): number => {
+  const early = watch.lastBeat + lostAfter(watch, active) - lateness
   return early > now ? early : now + recheckInterval
 }
 
 export interface Watch {
   readonly target: Run
+  readonly minTimeout: number
   lastBeat: number
   heard: boolean
   refused: boolean
@@ -107,6 +109,8 @@ export interface ElectionState {
   notBefore: number
   contacted: boolean
   settleUntil: number
+  /** The lower bound of the heartbeat timeout. */
+  readonly minTimeout: number
   nextBeat: number
   greetAt: number
   /** The processes contacted during the current keepalive interval. */
@@ -127,6 +131,7 @@ export const make = (options: {
   /** Set when rebuilding the state after a defect. */
   readonly rebuilt?: boolean | undefined
   readonly retiring?: boolean | undefined
+  readonly masterTimeoutMs?: number | undefined
 }): ElectionState => {
   const self: ElectionState = {
     self: options.self,
@@ -156,6 +161,7 @@ export const make = (options: {
     notBefore: options.now,
     contacted: !options.joining,
     settleUntil: options.now,
+    minTimeout: options.masterTimeoutMs ?? 0,
     nextBeat: options.now,
     greetAt: options.now,
     greeted: { runs: new Set(), until: Number.NEGATIVE_INFINITY, revision: -1 },
@@ -191,7 +197,7 @@ export const hearsMaster = (self: ElectionState, topology: Topology.Topology, no
 }
 
 export const isLost = (watch: Watch, topology: Topology.Topology, now: number): boolean =>
-  watch.lost || watch.refused || now - watch.lastBeat > lostAfter(topology.active.length)
+  watch.lost || watch.refused || now - watch.lastBeat > lostAfter(watch, topology.active.length)
 
 /** Whether the master still has time to refute a report that it is dead. The report may have come from a node that was
  * cut off by a partition. */

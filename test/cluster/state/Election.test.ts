@@ -15,6 +15,25 @@ describe("Election", () => {
     assert.isAtMost(Election.nextWake(election, topology, sim.now) - sim.now, beatInterval(2))
   })
 
+  it("a longer master timeout outlasts a stall, but does not delay the successor of a dead master", () => {
+    const epochAfterStall = (options: { readonly masterTimeoutMs?: number }) => {
+      const sim = new ControlSim({ seed: 1 })
+      for (const id of ["n1", "n2", "n3"]) sim.start(id, options)
+      sim.runFor(5000)
+      const before = sim.commonReign()?.epoch
+      sim.pause("n1")
+      sim.runFor(2000)
+      sim.resume("n1")
+      sim.runFor(2000)
+      return { sim, isReplaced: sim.commonReign()?.epoch !== before }
+    }
+    assert.isTrue(epochAfterStall({}).isReplaced)
+    const { isReplaced, sim } = epochAfterStall({ masterTimeoutMs: 10_000 })
+    assert.isFalse(isReplaced)
+    sim.kill("n1")
+    assert.isTrue(sim.runUntil(() => sim.commonReign()?.id === "n2", 1000))
+  })
+
   it("a witness's timer fires only when a heartbeat is late", () => {
     const sim = new ControlSim({ seed: 1 })
     for (const id of ["n1", "n2"]) sim.start(id)
