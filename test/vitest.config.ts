@@ -1,10 +1,12 @@
 /** The test projects. A file's path selects its project:
  *
- * - `smoke` deploys and calls a function on real nodes. `npm test` runs it along with `unit`.
- * - `clusters` (`test/e2e`) starts real nodes, and `browser` also opens their dashboard in Chromium.
- * - `alone` has the tests of real nodes that need the CPU to themselves.
- * - `platforms` uses systemd and containers, and `trials` tests full upgrades on them with `npm run test:release`.
- * - `packages` needs the dependencies from `test/packages/run.sh`, and `apps` builds real web frameworks.
+ * - `extended` (`*.extended.test.ts`) has the slow matrices and soaks, which only `npm run test:extended` runs.
+ * - `smoke` deploys and calls apps on real nodes. `npm test` runs it along with `unit`.
+ * - `clusters` (`test/e2e`) starts real nodes, and `shared` (`*.shared.test.ts`) starts one cluster for all its files.
+ * - `browser` opens the dashboard in Chromium.
+ * - `guide` follows the going-live guide, and `platforms` has the other tests with systemd, containers and proxies.
+ * - `trials` tests full upgrades on those platforms with `npm run test:release`.
+ * - `packages` deploys popular npm packages, and `apps` builds real web frameworks.
  * - Elsewhere, `io` (`*.io.test.ts`) starts processes or opens sockets, `long` (`*.long.test.ts`) runs long
  *   simulations, and `unit` has the rest.
  *
@@ -19,7 +21,9 @@ const root = Path.resolve(import.meta.dirname, "..")
 const hangs = 600_000
 
 const smoke = ["test/e2e/Deploy.test.ts"]
-const alone = ["test/e2e/Spin.test.ts"]
+const extended = ["test/**/*.extended.test.ts"]
+const shared = ["test/e2e/*.shared.test.ts"]
+const guide = ["test/platforms/GoingLive.test.ts"]
 const clusters = ["test/e2e/**/*.test.ts"]
 const browser = ["test/browser/**/*.test.ts"]
 const platforms = ["test/platforms/**/*.test.ts"]
@@ -28,6 +32,9 @@ const apps = ["test/apps/*.test.ts"]
 const trials = ["test/platforms/releases/*.trial.ts"]
 const io = ["test/**/*.io.test.ts"]
 const long = ["test/**/*.long.test.ts"]
+
+/** The projects that `npm test` runs. */
+export const quick = ["unit", "smoke"]
 
 const project = (
   name: string,
@@ -46,7 +53,8 @@ const project = (
     hookTimeout: hangs,
     expect: { poll: { timeout: 60_000 } },
     sequence: { groupOrder },
-    ...test
+    ...test,
+    exclude: [...test?.exclude ?? [], ...name === "extended" ? [] : extended]
   }
 })
 
@@ -62,16 +70,18 @@ export default defineConfig({
         exclude: [...clusters, ...browser, ...platforms, ...io, ...long, ...packages, ...apps],
         setupFiles: ["test/tools/NoIo.ts"]
       }),
-      project("smoke", 0, { include: smoke }),
-      project("io", 1, { include: io }),
-      project("long", 1, { include: long, isolate: true }),
-      project("clusters", 2, { include: clusters, exclude: [...smoke, ...alone], fileParallelism: false }),
-      project("alone", 2, { include: alone, fileParallelism: false }),
-      project("browser", 3, { include: browser }),
-      project("platforms", 4, { include: platforms, fileParallelism: false }),
-      project("packages", 5, { include: packages }),
-      project("apps", 6, { include: apps }),
-      project("trials", 7, { include: trials, fileParallelism: false })
+      project("smoke", 1, { include: smoke }),
+      project("long", 2, { include: long, isolate: true }),
+      project("io", 3, { include: io }),
+      project("browser", 4, { include: browser, fileParallelism: false }),
+      project("shared", 5, { include: shared, fileParallelism: false }),
+      project("clusters", 6, { include: clusters, exclude: [...smoke, ...shared], fileParallelism: false }),
+      project("guide", 7, { include: guide }),
+      project("packages", 8, { include: packages, fileParallelism: false, globalSetup: "test/packages/Corpus.ts" }),
+      project("platforms", 9, { include: platforms, exclude: guide, fileParallelism: false }),
+      project("apps", 10, { include: apps, fileParallelism: false }),
+      project("extended", 11, { include: extended, fileParallelism: false }),
+      project("trials", 12, { include: trials, fileParallelism: false })
     ]
   }
 })

@@ -1,11 +1,12 @@
-# Builds a node image from the built package:
-#   npm run build && docker build --tag shoal --file examples/container/Dockerfile dist
+# Builds a node image from the unpacked package:
+#   tar -xzf "$(npm pack --silent | tail -n 1)" && docker build --tag shoal --file examples/container/Dockerfile package
 ARG NODE=docker.io/library/node:26-slim
 FROM ${NODE}
 # PID 1 must reap the orphaned processes that functions leave behind, which Node does not do.
 RUN command -v tini >/dev/null || { apt-get update && apt-get install --yes --no-install-recommends tini && rm -r /var/lib/apt/lists; }
 COPY . /opt/shoal
-RUN ln -s /opt/shoal/cli/shoal.js /usr/local/bin/shoal && mkdir /data && chown 1000:1000 /data
+RUN ln -s "/opt/shoal/$(node -p 'require("/opt/shoal/package.json").bin.shoal')" /usr/local/bin/shoal
+RUN mkdir /data && chown 1000:1000 /data
 USER 1000:1000
 WORKDIR /data
 VOLUME /data

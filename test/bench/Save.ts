@@ -5,7 +5,7 @@ import { spawn } from "node:child_process"
 import * as Fs from "node:fs/promises"
 import * as Os from "node:os"
 import * as Path from "node:path"
-import { source } from "../tools/Command.ts"
+import { bundled } from "../tools/Command.ts"
 import { median, type Row, row } from "./Row.ts"
 
 const rounds = 25
@@ -62,7 +62,7 @@ export const run = async (progress: (line: string) => void): Promise<ReadonlyArr
   const bare = Path.join(folder, "bare.js")
   await Fs.writeFile(saved, handler("first"))
   await Fs.writeFile(bare, plain("first"))
-  const dev = await start([source, "dev", "--port", "0", "--json", saved], /"event":"ready".*\n/)
+  const dev = await start([await bundled(), "dev", "--port", "0", "--json", saved], /"event":"ready".*\n/)
   const watcher = await start(["-e", control, bare], /http:\S+/)
   try {
     const log: { readonly urls: ReadonlyArray<string> } = JSON.parse(`{${dev.found[0].trim()}`)

@@ -6,7 +6,7 @@ import { spawn } from "node:child_process"
 import * as Fs from "node:fs/promises"
 import * as Os from "node:os"
 import * as Path from "node:path"
-import { source } from "../tools/Command.ts"
+import { bundled } from "../tools/Command.ts"
 import { median, type Row, row } from "./Row.ts"
 
 const rounds = 5
@@ -20,8 +20,9 @@ const emptyNode = (): Promise<number> =>
   })
 
 const start = async (files: ReadonlyArray<string>, compiled: string): Promise<number> => {
+  const cli = await bundled()
   const began = performance.now()
-  const child = spawn(process.execPath, [source, "dev", "--nodes", "5", "--port", "0", "--json", ...files], {
+  const child = spawn(process.execPath, [cli, "dev", "--nodes", "5", "--port", "0", "--json", ...files], {
     env: { ...process.env, NODE_COMPILE_CACHE: compiled },
     stdio: ["ignore", "pipe", "inherit"]
   })

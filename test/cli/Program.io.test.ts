@@ -7,7 +7,6 @@ import { join } from "node:path"
 import { afterAll } from "vitest"
 import { CommandError, UsageError } from "../../src/cli/Failure.ts"
 import * as Program from "../../src/cli/Program.ts"
-import * as Command from "../tools/Command.ts"
 import * as Spawned from "./fixtures/Spawned.ts"
 
 const folder = mkdtempSync(join(tmpdir(), "shoal-cli-"))
@@ -118,7 +117,7 @@ describe("help", () => {
     assert.notInclude(stdout, "die-with-parent")
   })
   it("prints the version from the real entry point without loading a node", async () => {
-    const { code, stdout } = await Spawned.run(["--version"], { entry: Command.source })
+    const { code, stdout } = await Spawned.run(["--version"], { entry: Spawned.realEntry })
     assert.strictEqual(code, 0)
     assert.match(stdout, /^shoal \d+\.\d+\.\d+\n$/)
   })

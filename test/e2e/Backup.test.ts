@@ -3,7 +3,7 @@ import { assert, describe, it } from "@effect/vitest"
 import { hash, randomBytes } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import { LocalCluster, type Node, persist, shoal } from "./LocalCluster.ts"
+import { LocalCluster, type Node, shoal } from "./LocalCluster.ts"
 
 interface Output {
   readonly reason?: string
@@ -19,12 +19,11 @@ const run = async (node: Node, expected: number, ...args: ReadonlyArray<string>)
 
 const outcomes = ({ functions = [] }: Output): string => functions.map((row) => `${row.name} ${row.outcome}`).join(", ")
 const codeOf = (text: string): string => `export default () => new Response("${text} " + process.env.TOKEN)`
-const call = async (node: Node, path: string): Promise<string> =>
-  (await persist(() => node.call(`/function/${path}`))).body
+const call = async (node: Node, path: string): Promise<string> => (await node.call(`/function/${path}`)).body
 
 const deploy = async (node: Node, service: string, text: string, more: object = {}): Promise<string> => {
   const body = JSON.stringify({ service, bundle: btoa(codeOf(text)), env: { TOKEN: "secret" }, ...more })
-  const response = await persist(() => node.call("/system/functions", { method: "POST", body }))
+  const response = await node.call("/system/functions", { method: "POST", body })
   assert.strictEqual(response.status, 200, response.body)
   return (JSON.parse(response.body) as { readonly version: string }).version
 }

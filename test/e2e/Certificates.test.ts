@@ -13,7 +13,7 @@ import type { TLSSocket } from "node:tls"
 import type { Listed } from "../../src/certificates/CertificateSchemas.ts"
 import { Pebble } from "../certificates/Pebble.ts"
 import * as TestCertificates from "../certificates/TestCertificates.ts"
-import { ended, LocalCluster, type Node, persist, shoal, waitUntil } from "./LocalCluster.ts"
+import { ended, LocalCluster, type Node, shoal, waitUntil } from "./LocalCluster.ts"
 import { deploySite } from "./StaticSite.ts"
 
 const [oldKey = "", newKey = ""] = [1, 2].map(() => randomBytes(32).toString("base64"))
@@ -52,9 +52,7 @@ const run = async (node: Node, code: number, ...args: ReadonlyArray<string>): Pr
 
 const send = async (node: Node, method: string, path: string, value: object): Promise<void> => {
   const body = JSON.stringify(value)
-  const response = await persist(() =>
-    node.call(path, { method, body, headers: { "content-length": `${body.length}` } })
-  )
+  const response = await node.call(path, { method, body, headers: { "content-length": `${body.length}` } })
   expect(response.status, response.body).toBeLessThan(300)
 }
 

@@ -1,14 +1,18 @@
-/** Checks that a deployed version goes live only after it has started. */
+/** The end-to-end test of `npm test`. A version goes live only after it has started, and apps are served over HTTPS. */
 import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
 import { spawn } from "node:child_process"
 import { mkdir, writeFile } from "node:fs/promises"
 import * as Path from "node:path"
 import { bundled } from "../tools/Command.ts"
-import { LocalCluster, request, shoal, waitUntil } from "./LocalCluster.ts"
+import * as Essentials from "./Essentials.ts"
+import { type LocalCluster, waitUntil } from "./LocalCluster.ts"
+import * as Site from "./Site.ts"
 
+let site: Site.Site
 let cluster: LocalCluster
 beforeAll(async () => {
-  cluster = await LocalCluster.start(3)
+  site = await Site.start(3)
+  cluster = site.cluster
 })
 afterAll(() => cluster.stop())
 
@@ -19,8 +23,7 @@ const write = async (name: string, text: string): Promise<string> => {
   return Path.join(folder, name)
 }
 
-const deploy = async (name: string, text: string) =>
-  shoal(["deploy", await write(name, text), "--server", cluster.node("n2").http])
+const deploy = async (name: string, text: string) => site.attempt(["deploy", await write(name, text)])
 
 describe("a deploy", () => {
   it("starts the version once, so that the first call is warm from any node", async () => {
@@ -53,6 +56,7 @@ describe("a deploy", () => {
     const node = cluster.node("n2")
     const path = await write("hangs.ts", `console.log("begins to load")\nawait new Promise(() => {})\nexport default 1`)
     const client = spawn(process.execPath, [await bundled(), "deploy", path, "--server", node.http], {
+      env: { ...process.env, ...site.env },
       stdio: "ignore"
     })
     const host = await waitUntil(
@@ -64,6 +68,8 @@ describe("a deploy", () => {
       "its start is given up",
       async () => /could not start an instance.*reason=stopped/.test(host.stderr)
     )
-    assert.strictEqual((await request(`${node.http}/system/functions/hangs`)).status, 404)
+    assert.strictEqual((await node.call("/system/functions/hangs")).status, 404)
   })
 })
+
+describe("a cluster with a certificate", () => Essentials.suite(() => site))

@@ -5,11 +5,12 @@ import { mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises"
 import * as Os from "node:os"
 import * as Path from "node:path"
 import * as Example from "../examples/Example.ts"
-import { source } from "../tools/Command.ts"
+import { bundled } from "../tools/Command.ts"
 import { stopwatch } from "../tools/Waiting.ts"
 import { request, waitUntil } from "./LocalCluster.ts"
 
 const root = Path.resolve(import.meta.dirname, "../..")
+const cli = await bundled()
 
 interface Dev {
   readonly child: ChildProcess
@@ -19,7 +20,7 @@ interface Dev {
 }
 
 const start = (args: ReadonlyArray<string>): Dev => {
-  const child = spawn(process.execPath, [source, "dev", ...args], { cwd: root, stdio: ["ignore", "pipe", "pipe"] })
+  const child = spawn(process.execPath, [cli, "dev", ...args], { cwd: root, stdio: ["ignore", "pipe", "pipe"] })
   let text = ""
   let code: number | null | undefined
   child.stdout?.setEncoding("utf8").on("data", (part: string) => (text += part))

@@ -19,7 +19,7 @@ describe("a paused master", () => {
   let cluster: LocalCluster
 
   beforeAll(async () => {
-    cluster = await LocalCluster.start(5)
+    cluster = await LocalCluster.start(5, { realFailover: true })
   })
 
   afterAll(async () => {

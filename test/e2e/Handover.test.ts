@@ -1,7 +1,7 @@
 /** Checks that handovers lose no deploys, even if a node is killed midway. */
 import { afterEach, assert, describe, it } from "@effect/vitest"
 import { setTimeout as sleep } from "node:timers/promises"
-import { ended, LocalCluster, type Node, persist, shoal, waitUntil } from "./LocalCluster.ts"
+import { ended, LocalCluster, type Node, shoal, waitUntil } from "./LocalCluster.ts"
 
 const bundle = (text: string): string =>
   Buffer.from(`export default () => new Response(${JSON.stringify(text)})`).toString("base64")
@@ -73,8 +73,6 @@ const ask = (at: Node, to: string) =>
     headers: { "content-type": "application/json" }
   })
 
-const handover = (at: Node, to: string) => persist(() => ask(at, to))
-
 describe("a planned handover", () => {
   let cluster: LocalCluster
 
@@ -94,7 +92,7 @@ describe("a planned handover", () => {
     await goOn()
     for (const [i, to] of ["n4", "n2", "n3", "n1", "n2"].entries()) {
       const at = [n1, n2, n3, n4][i % 4] ?? n1
-      const answer = await handover(at, to)
+      const answer = await ask(at, to)
       assert.strictEqual(answer.status, 200, `${answer.body}\n${at.stderr}`)
       assert.deepInclude(JSON.parse(answer.body), { to })
       await goOn()
@@ -138,7 +136,7 @@ describe("a planned handover", () => {
       const writer = writing([n4], "w")
       for (const [round, delay] of [2, 6, 12].entries()) {
         const first = await cluster.settled(4)
-        if (first === "n4") assert.strictEqual((await handover(n4, cluster.alive[0]?.name ?? "")).status, 200)
+        if (first === "n4") assert.strictEqual((await ask(n4, cluster.alive[0]?.name ?? "")).status, 200)
         const master = cluster.node(await cluster.settled(4))
         const target = cluster.alive.find((node) => node !== master && node !== n4)
         if (target === undefined) throw new Error("nobody to hand over to")

@@ -8,7 +8,7 @@ import type { AddressInfo } from "node:net"
 import { text } from "node:stream/consumers"
 import { setTimeout as sleep } from "node:timers/promises"
 import type * as JobSchemas from "../../src/admin/JobSchemas.ts"
-import { ended, type LocalCluster, persist, request, waitUntil } from "./LocalCluster.ts"
+import { ended, type LocalCluster, request, waitUntil } from "./LocalCluster.ts"
 
 export interface Result {
   readonly accepted: number
@@ -47,9 +47,7 @@ export class JobTrial {
   async start(): Promise<void> {
     await once(this.#sink.listen(0, "127.0.0.1"), "listening")
     const body = JSON.stringify({ service: "report", bundle: Buffer.from(source).toString("base64") })
-    const deployed = await persist(() =>
-      request(`${this.#urls()[0]}/system/functions`, { method: "POST", headers: json, body })
-    )
+    const deployed = await request(`${this.#urls()[0]}/system/functions`, { method: "POST", headers: json, body })
     if (deployed.status !== 200) throw new Error(deployed.body)
   }
 

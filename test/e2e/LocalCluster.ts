@@ -6,9 +6,8 @@ import { mkdtemp, rm } from "node:fs/promises"
 import * as Http from "node:http"
 import * as Os from "node:os"
 import * as Path from "node:path"
-import { setTimeout as sleep } from "node:timers/promises"
 import { bundled } from "../tools/Command.ts"
-import { hangTimeoutMs, isStarved, waitUntil } from "../tools/Waiting.ts"
+import { hangTimeoutMs, waitUntil } from "../tools/Waiting.ts"
 
 export { waitUntil }
 
@@ -19,6 +18,10 @@ const compiled = Path.join(Os.tmpdir(), "node-compile-cache")
 const isolation = process.env["SHOAL_TEST_ISOLATION"] === "1"
   ? { SHOAL_ISOLATION: "required", SHOAL_KEY: Buffer.alloc(32, 9).toString("base64"), SHOAL_ADMIN_AUTH: "required" }
   : undefined
+
+/** A stall on a busy machine must not replace the master of a test that is about something else. Benchmarks, and tests
+ * that pass `realFailover`, use the default. */
+const patience = "VITEST" in process.env ? { SHOAL_MASTER_TIMEOUT: "30s" } : undefined
 
 /** A host for nodes that release an ephemeral port under load and bind it again. Outgoing connections come from
  * 127.0.0.1, where one of them could take the port in the meantime. */
@@ -122,30 +125,27 @@ export const request = (
     call.end(options.body)
   })
 
-/** Retries a retryable timeout, but only while other programs are competing for the CPU. */
-export const persist = async (call: () => Promise<Answer>): Promise<Answer> => {
-  while (true) {
-    const answer = await call()
-    if (answer.status === 200 || !answer.body.includes("\"retryable\":true") || !isStarved()) return answer
-    await sleep(100)
-  }
-}
-
 /** Runs the CLI to completion. */
 export const shoal = async (
   args: ReadonlyArray<string>,
-  options: { readonly env?: Record<string, string>; readonly entry?: string; readonly timeoutMs?: number } = {}
+  options: {
+    readonly env?: Record<string, string>
+    readonly entry?: string
+    readonly timeoutMs?: number
+    readonly input?: string
+  } = {}
 ): Promise<Run> => {
   const entry = options.entry ?? await bundled()
   return new Promise((resolve) => {
     const child = spawn(process.execPath, [entry, ...args], {
       env: { ...process.env, ...options.env },
-      stdio: ["ignore", "pipe", "pipe"]
+      stdio: [options.input === undefined ? "ignore" : "pipe", "pipe", "pipe"]
     })
+    child.stdin?.end(options.input)
     let stdout = ""
     let stderr = ""
-    child.stdout.setEncoding("utf8").on("data", (text: string) => (stdout += text))
-    child.stderr.setEncoding("utf8").on("data", (text: string) => (stderr += text))
+    child.stdout?.setEncoding("utf8").on("data", (text: string) => (stdout += text))
+    child.stderr?.setEncoding("utf8").on("data", (text: string) => (stderr += text))
     const timer = setTimeout(() => child.kill("SIGKILL"), options.timeoutMs ?? hangTimeoutMs)
     child.once("close", (code) => {
       clearTimeout(timer)
@@ -175,6 +175,10 @@ export interface StartOptions {
   readonly entry?: string
   /** Entry points that replace `entry`, by node name. */
   readonly entries?: Readonly<Record<string, string>>
+  /** Replaces a silent master as soon as a production node would. */
+  readonly realFailover?: boolean
+  /** Gives each node its own HOME instead of `--data-dir`. */
+  readonly defaultDataDir?: boolean
   /** Node.js flags, such as `--cpu-prof`. */
   readonly execArgv?: ReadonlyArray<string>
   /** Gives a node its own listen address and command prefix. */
@@ -224,7 +228,8 @@ export class LocalCluster {
     const { args: extra = [], env, execArgv = [], headers = {}, placeOf } = this.options
     const place = placeOf?.(name)
     const host = options.host ?? place?.host ?? this.options.host ?? "127.0.0.1"
-    const dataDir = Path.join(this.folder, name)
+    const home = this.options.defaultDataDir === true ? Path.join(this.folder, name) : undefined
+    const dataDir = home === undefined ? Path.join(this.folder, name) : Path.join(home, ".shoal", name)
     const join = options.join ?? this.alive.slice(0, 2).map((node) => node.gossip)
     const args = [
       "up",
@@ -239,8 +244,7 @@ export class LocalCluster {
       `${host}:0`,
       "--data",
       `${host}:0`,
-      "--data-dir",
-      dataDir
+      ...home === undefined ? ["--data-dir", dataDir] : []
     ]
     for (const seed of join) args.push("--join", seed)
     const entry = this.options.entries?.[name] ?? this.options.entry ?? await bundled()
@@ -251,7 +255,9 @@ export class LocalCluster {
         NODE_COMPILE_CACHE: compiled,
         SHOAL_LINGER: "1s", // Most tests have no load balancer to wait for.
         ...isolation,
+        ...this.options.realFailover !== true && patience,
         ...process.env,
+        ...home !== undefined && { HOME: home },
         TMPDIR: this.folder,
         ...env,
         ...options.env

@@ -5,7 +5,7 @@ import { execFileSync } from "node:child_process"
 import { mkdirSync } from "node:fs"
 import { setTimeout as sleep } from "node:timers/promises"
 import { tokenOf } from "../../src/cli/KeyToken.ts"
-import { LocalCluster, type Node, persist, waitUntil } from "./LocalCluster.ts"
+import { LocalCluster, type Node, waitUntil } from "./LocalCluster.ts"
 
 const size = 5
 const spaceOf = (name: string): string => `shoal-${name}`
@@ -67,13 +67,11 @@ const key = Buffer.alloc(32, 5).toString("base64")
 
 const deploy = async (node: Node, service: string): Promise<number> => {
   const bundle = Buffer.from(`export default () => new Response("${service}")`).toString("base64")
-  const { status } = await persist(() =>
-    node.call("/system/functions", {
-      method: "POST",
-      body: JSON.stringify({ service, bundle }),
-      headers: { "content-type": "application/json" }
-    })
-  ).catch(() => ({ status: 0 }))
+  const { status } = await node.call("/system/functions", {
+    method: "POST",
+    body: JSON.stringify({ service, bundle }),
+    headers: { "content-type": "application/json" }
+  }).catch(() => ({ status: 0 }))
   return status
 }
 
@@ -187,6 +185,7 @@ build()
 const token = await Effect.runPromise(tokenOf({ key, keyFile: undefined }, {})) ?? ""
 const cluster = await LocalCluster.start(size, {
   env: { SHOAL_KEY: key },
+  realFailover: true,
   headers: { authorization: `Bearer ${token}` },
   placeOf: (name) => ({ host: hostOf(name), command: ["ip", "netns", "exec", spaceOf(name)] })
 })

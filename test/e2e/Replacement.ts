@@ -2,7 +2,7 @@
 import { createHash, randomBytes } from "node:crypto"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
-import { ended, LocalCluster, type Node, persist, waitUntil } from "./LocalCluster.ts"
+import { ended, LocalCluster, type Node, waitUntil } from "./LocalCluster.ts"
 
 /** `rolling`: stop one node, start its replacement, repeat. `crash`: the same with SIGKILL, so that only readiness protects the data.
  * `together`: start three nodes, then stop the old three at once, so that only the handover does. */
@@ -42,13 +42,11 @@ const deploy = async (node: Node, index: number, bytes: number): Promise<Version
   const [name, response] = [`f${Math.floor(index / versionsPerFunction)}`, `version ${index}`]
   const padding = randomBytes(Math.ceil(bytes / 2)).toString("hex")
   const bundle = Buffer.from(`export default { fetch: () => new Response("${response}") }\n// ${padding}`)
-  const { body, status } = await persist(() =>
-    node.call("/system/functions", {
-      method: "POST",
-      headers: { "content-type": "application/json" },
-      body: JSON.stringify({ service: name, bundle: bundle.toString("base64") })
-    })
-  )
+  const { body, status } = await node.call("/system/functions", {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: JSON.stringify({ service: name, bundle: bundle.toString("base64") })
+  })
   if (status >= 300) throw new Error(`cannot deploy ${name}: ${body}`)
   return { name, response, digest: sha256(bundle), version: (JSON.parse(body) as { version: string }).version }
 }

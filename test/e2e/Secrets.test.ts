@@ -7,7 +7,7 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as TestCertificates from "../certificates/TestCertificates.ts"
 import { bundled } from "../tools/Command.ts"
-import { ended, LocalCluster, type Node, persist, request, waitUntil } from "./LocalCluster.ts"
+import { ended, LocalCluster, type Node, request, waitUntil } from "./LocalCluster.ts"
 
 const random = (): string => randomBytes(32).toString("base64")
 const [first, second, third, control] = [random(), random(), random(), random()]
@@ -43,7 +43,7 @@ const shoal = async (args: ReadonlyArray<string>, { code = 0, input = "", at = "
 const admin = async (method: string, path: string, body?: object, status = 200): Promise<string> => {
   const text = body === undefined ? "" : JSON.stringify(body)
   const headers = { "content-length": String(text.length) }
-  const response = await persist(() => cluster.node("n1").call(path, { method, body: text, headers }))
+  const response = await cluster.node("n1").call(path, { method, body: text, headers })
   responses.push(response.body)
   assert.strictEqual(response.status, status, response.body)
   return response.body
@@ -228,7 +228,7 @@ while (!existsSync(${JSON.stringify(gate)})) await new Promise((done) => setTime
     }
     try {
       const url = await waitUntil("dev is ready", async () => /http:\S+\/function\/project/.exec(output)?.[0] ?? false)
-      assert.strictEqual((await persist(() => request(url))).body, hash("sha256", first), output)
+      assert.strictEqual((await request(url)).body, hash("sha256", first), output)
     } finally {
       dev.kill("SIGTERM")
       await closed

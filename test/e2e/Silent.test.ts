@@ -27,7 +27,7 @@ describe("a paused node", () => {
   let cluster: LocalCluster
 
   beforeAll(async () => {
-    cluster = await LocalCluster.start(3)
+    cluster = await LocalCluster.start(3, { realFailover: true })
   })
 
   afterAll(async () => {

@@ -1,11 +1,11 @@
 /** Deploys a small static site named `site` through the admin API. */
 import { hash } from "node:crypto"
 import * as AssetIndex from "../../src/functions/AssetIndex.ts"
-import { type Node, persist } from "./LocalCluster.ts"
+import { type Node } from "./LocalCluster.ts"
 
 export const deploySite = async (node: Node, files: Readonly<Record<string, string>>, more: object): Promise<void> => {
   const send = async (method: string, path: string, body: string) => {
-    const response = await persist(() => node.call(path, { method, body }))
+    const response = await node.call(path, { method, body })
     if (response.status !== 200) throw new Error(`${method} ${path} failed: ${response.body}`)
   }
   const texts = Object.values(files)

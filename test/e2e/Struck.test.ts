@@ -2,7 +2,7 @@
 import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
 import { readFileSync, writeFileSync } from "node:fs"
 import * as Path from "node:path"
-import { ended, LocalCluster, type Node, persist, waitUntil } from "./LocalCluster.ts"
+import { ended, LocalCluster, type Node, waitUntil } from "./LocalCluster.ts"
 
 const clients = 12
 /** Calls per client after the signal. */
@@ -39,7 +39,7 @@ const load = async (entries: ReadonlyArray<Node>, service: string, struck: () =>
     const method = client % 3 === 0 ? "GET" : "POST"
     const path = `/${client}-${number}`
     const began = ++events
-    const answer = await persist(() => entry.call(`/function/${service}${path}`, { method }))
+    const answer = await entry.call(`/function/${service}${path}`, { method })
     if (!struck()) servers.add(answer.headers["x-shoal-node"])
     const isRight = answer.status === 200 && answer.body.endsWith(path)
     const lost = isRight ? undefined : `${answer.status} ${answer.body}`
@@ -58,7 +58,7 @@ describe("a node that is stopped", () => {
   let cluster: LocalCluster
 
   beforeAll(async () => {
-    cluster = await LocalCluster.start(5)
+    cluster = await LocalCluster.start(5, { realFailover: true })
   })
 
   afterAll(async () => {

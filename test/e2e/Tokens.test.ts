@@ -5,7 +5,7 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import type { Created } from "../../src/tokens/TokenSchemas.ts"
 import { routes } from "../admin/RouteScopes.ts"
-import { ended, LocalCluster, type Node, persist, shoal, waitUntil } from "./LocalCluster.ts"
+import { ended, LocalCluster, type Node, shoal, waitUntil } from "./LocalCluster.ts"
 
 const key = randomBytes(32).toString("base64")
 const nodeEnv = { SHOAL_KEY: key, SHOAL_LINGER: "0s" }
@@ -25,7 +25,7 @@ const run = async (args: ReadonlyArray<string>, env: Record<string, string> = {}
 const send = (node: Node, token: string, method: string, path: string, payload?: object) => {
   const body = payload === undefined ? "" : JSON.stringify(payload)
   const headers = { authorization: `Bearer ${token}`, "content-length": String(body.length) }
-  return persist(() => node.call(path, { method, body, headers }))
+  return node.call(path, { method, body, headers })
 }
 
 const ask = (token: string, method: string, path: string, payload?: object) =>

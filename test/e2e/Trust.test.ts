@@ -6,7 +6,7 @@ import * as Tls from "node:tls"
 import type * as Schemas from "../../src/admin/Schemas.ts"
 import * as LocalToken from "../../src/config/LocalToken.ts"
 import { keyOf } from "../lifecycle/Client.ts"
-import { ended, LocalCluster, type Node, persist, shoal, waitUntil } from "./LocalCluster.ts"
+import { ended, LocalCluster, type Node, shoal, waitUntil } from "./LocalCluster.ts"
 
 const [old, next] = [keyOf(0), keyOf(1)]
 const args = ["--admin-auth", "required", "--linger", "0s"]
@@ -42,7 +42,7 @@ describe("nodes that were stopped during a key rotation", { concurrent: false },
     n1 = await start("n1", old.text)
     stale = [await start("n2", old.text), await start("n3", old.text)]
     await Promise.all([n1, ...stale].map(untilReady))
-    const created = await persist(() => send(n1, old.token, "POST", "/system/tokens", { name: "ada", scope: "admin" }))
+    const created = await send(n1, old.token, "POST", "/system/tokens", { name: "ada", scope: "admin" })
     revoked = (JSON.parse(created.body) as { readonly token: string }).token
     await Promise.all(stale.map(stop))
   })
@@ -56,7 +56,7 @@ describe("nodes that were stopped during a key rotation", { concurrent: false },
     })
     assert.strictEqual(code, 0, stderr)
     assert.match(stderr, /warning: n[23], n[23] left the cluster/)
-    assert.strictEqual((await persist(() => send(n1, next.token, "DELETE", "/system/tokens/ada"))).status, 200)
+    assert.strictEqual((await send(n1, next.token, "DELETE", "/system/tokens/ada")).status, 200)
   })
 
   it("do not form a second cluster, and accept only their local tokens", async () => {

@@ -4,7 +4,7 @@ import { randomBytes } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as TestCertificates from "../certificates/TestCertificates.ts"
-import { LocalCluster, type Node, persist, shoal, type StartOptions, waitUntil } from "./LocalCluster.ts"
+import { LocalCluster, type Node, shoal, type StartOptions, waitUntil } from "./LocalCluster.ts"
 
 export interface Ports {
   readonly plain: number
@@ -35,7 +35,7 @@ export const start = async (names: ReadonlyArray<string>, options: StartOptions 
   const deploy = async (name: string, path: string, flags: ReadonlyArray<string> = []): Promise<Routes> => {
     const domains = [`--domain=${name}.test`, `--domain=tls.${name}.test`]
     await run("deploy", path, `--name=${name}`, ...domains, "--single-instance", ...flags, "--server", first.http)
-    const { body, headers, status } = await persist(() => first.call(`/function/${name}`))
+    const { body, headers, status } = await first.call(`/function/${name}`)
     if (status !== 200) throw new Error(`${name} responded with ${status}: ${body}`)
     await waitUntil(`${name} to reach n2`, async () => (await second.call(`/function/${name}`)).status === 200)
     const [local, forwarded] = headers["x-shoal-node"] === first.name ? [first, second] : [second, first]

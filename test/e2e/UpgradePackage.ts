@@ -1,9 +1,9 @@
-/** Creates test releases as patched copies of a single build. */
+/** Creates test releases as patched copies of the packed package. */
 import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { promisify } from "node:util"
-import * as Built from "../platforms/Built.ts"
+import * as Installed from "../tools/Installed.ts"
 
 const run = promisify(execFile)
 
@@ -48,22 +48,16 @@ const change = (folder: string, changes: Changes): void => {
   for (const [pattern] of missing) throw new Error(`no built file has ${pattern}`)
 }
 
-/** Installs the CLI without the library and returns its entry point. */
+/** Unpacks the package, as an upgrade does, and returns its entry point. */
 export const install = async (folder: string, version: string, changes: Changes = []): Promise<string> => {
-  await Built.build()
-  const target = Path.join(folder, "package")
-  const kept = /^(|chunks|cli|dashboard|executor|gateway|hooks|node|vendor|package\.json)(\/|$)/
-  await Fs.promises.cp(Built.dist, target, {
-    recursive: true,
-    filter: (path) => kept.test(Path.relative(Built.dist, path)) && !path.endsWith(".d.ts")
-  })
+  const target = Installed.unpack(Path.join(folder, "package"))
   const own = versionIn(target)
   // Feature levels keep the release that introduced them, or every upgrade would close the feature gate.
   const renamed: Changes = own === version
     ? []
     : [[new RegExp(`(?<!since: ?)(["\`])${own.replaceAll(".", "\\.")}\\1`, "g"), `$1${version}$1`]]
   change(target, [...renamed, ...changes])
-  return Path.join(target, "cli/shoal.js")
+  return Path.join(target, Installed.binInPackage)
 }
 
 /** Writes an npm-style tarball to `source`. */

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import type * as Schemas from "../../src/admin/Schemas.ts"
 import * as Leftovers from "../tools/Leftovers.ts"
-import { ended, LocalCluster, persist, request, restartHost, type Status, waitUntil } from "./LocalCluster.ts"
+import { ended, LocalCluster, request, restartHost, type Status, waitUntil } from "./LocalCluster.ts"
 import * as Load from "./UpgradeLoad.ts"
 import * as Package from "./UpgradePackage.ts"
 
@@ -76,7 +76,7 @@ export class Trial {
       const [first] = cluster.alive
       const body = JSON.stringify({ service: "work", bundle: Buffer.from(Load.source).toString("base64") })
       if (first === undefined) throw new Error("no node runs")
-      const deployed = await persist(() => first.call("/system/functions", { method: "POST", headers: json, body }))
+      const deployed = await first.call("/system/functions", { method: "POST", headers: json, body })
       if (deployed.status !== 200) throw new Error(deployed.body)
       const urls = cluster.alive.map(({ http }) => `${http}/function/work`)
       return new Trial(folder, cluster, new Load.Load(urls, perSecond))

@@ -1,9 +1,10 @@
-/** Follows docs/library/tutorial.md with the sources of this checkout. */
+/** Follows docs/library/tutorial.md with the packed package and the checkout's version of Effect. */
 import { describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
 import * as EmbeddingPage from "../install/EmbeddingPage.ts"
+import * as Installed from "../tools/Installed.ts"
 
 const root = Path.resolve(import.meta.dirname, "../..")
 const modules = Path.join(root, "node_modules")
@@ -12,11 +13,7 @@ describe("The page on embedding", () => {
   it("prints what it shows", async () => {
     const folder = Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-page-"))
     try {
-      Fs.mkdirSync(Path.join(folder, "node_modules"))
-      Fs.writeFileSync(Path.join(folder, "package.json"), `{ "type": "module" }`)
-      const link = (name: string, target: string) => Fs.symlinkSync(target, Path.join(folder, "node_modules", name))
-      for (const name of ["effect", "@effect", "vitest"]) link(name, Path.join(modules, name))
-      link("shoal", root)
+      Installed.addTo(folder)
       await EmbeddingPage.follow(EmbeddingPage.read(Path.join(root, "docs/library/tutorial.md")), {
         folder,
         path: [Path.join(modules, ".bin")],

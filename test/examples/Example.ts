@@ -1,10 +1,12 @@
 /** Runs a numbered example and reads the expected output from its header. */
 import { spawn } from "node:child_process"
-import { readdirSync, readFileSync } from "node:fs"
+import { cpSync, mkdtempSync, readdirSync, readFileSync, symlinkSync } from "node:fs"
+import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
 import { text } from "node:stream/consumers"
 import { assert } from "vitest"
+import * as Installed from "../tools/Installed.ts"
 
 const folder = Path.resolve(import.meta.dirname, "../../examples")
 
@@ -16,8 +18,18 @@ interface Ended {
   readonly stderr: string
 }
 
+/** Returns a copy of the examples that imports the installed package, if this run requires that. */
+export const directory = (): string => {
+  if (!Installed.isRequired()) return folder
+  const project = mkdtempSync(Path.join(tmpdir(), "shoal-examples-"))
+  // The upgrade example starts the launcher at its path in the checkout.
+  symlinkSync(Path.join(Installed.addTo(project), "src"), Path.join(project, "src"))
+  cpSync(folder, Path.join(project, "examples"), { recursive: true })
+  return Path.join(project, "examples")
+}
+
 const run = async (file: string, env: Readonly<Record<string, string>>): Promise<Ended> => {
-  const child = spawn(process.execPath, [Path.join(folder, file)], {
+  const child = spawn(process.execPath, [Path.join(directory(), file)], {
     stdio: ["ignore", "pipe", "pipe"],
     env: { ...process.env, ...env }
   })

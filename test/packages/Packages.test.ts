@@ -1,4 +1,4 @@
-/** Smoke-tests popular packages as deployed functions. `run.sh` installs them, and their network requests stay
+/** Smoke-tests popular packages as deployed functions. `Corpus.ts` installs them, and their network requests stay
  * local. */
 import * as Fs from "node:fs"
 import * as Http from "node:http"

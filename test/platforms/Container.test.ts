@@ -5,8 +5,8 @@ import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import { afterAll } from "vitest"
 import * as Spawned from "../cli/fixtures/Spawned.ts"
+import * as Installed from "../tools/Installed.ts"
 import { waitUntil } from "../tools/Waiting.ts"
-import * as Built from "./Built.ts"
 import { call, freePort } from "./Calls.ts"
 import * as Podman from "./Podman.ts"
 
@@ -42,11 +42,11 @@ const shoal = async (...args: ReadonlyArray<string>): Promise<string> => {
 
 describe("examples/container", () => {
   it("builds an image that runs unprivileged, reaps orphans and stops without losing calls", async () => {
-    await Built.build()
     await using podman = await Podman.start(folder)
     await Podman.importNode(podman, folder)
-    const file = Path.join(Built.root, "examples/container/Dockerfile")
-    const built = ["--build-arg", "NODE=localhost/node", "--tag", "localhost/shoal", "--file", file, Built.dist]
+    const file = Path.join(Installed.root, "examples/container/Dockerfile")
+    const context = Installed.unpack(Path.join(folder, "package"))
+    const built = ["--build-arg", "NODE=localhost/node", "--tag", "localhost/shoal", "--file", file, context]
     await podman.run("build", ...podman.limits, ...built)
 
     const port = await freePort()

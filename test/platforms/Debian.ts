@@ -7,7 +7,7 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
 import { promisify } from "node:util"
-import * as Built from "./Built.ts"
+import * as Installed from "../tools/Installed.ts"
 import * as Systemd from "./Systemd.ts"
 
 const codenames = { 12: "bookworm", 13: "trixie" } as const
@@ -17,7 +17,7 @@ const sh = async (script: string, ...args: ReadonlyArray<string>): Promise<strin
   (await promisify(execFile)("sh", ["-euc", script, "sh", ...args])).stdout
 
 const script = Path.join(import.meta.dirname, "debian.sh")
-const cache = Path.join(Built.root, "node_modules/.cache/debian")
+const cache = Path.join(Installed.root, "node_modules/.cache/debian")
 const imageOf = (release: Release): string =>
   Path.join(cache, `${release}-${hash("sha256", Fs.readFileSync(script)).slice(0, 8)}`)
 const mirror = Path.join(cache, "node")
@@ -35,13 +35,13 @@ const cached = async (target: string, script: string, ...args: ReadonlyArray<str
 }
 
 /** Builds the root file systems, and a Node.js mirror that offers the running version. Needs the host's network. */
-export const build = async (): Promise<void> => {
+export const build = async (releases: ReadonlyArray<Release> = [12, 13]): Promise<void> => {
   const archive = `mkdir -p "$1/$2/bin" && cd "$1" && cp "$3" "$2/bin/node"
     tar -c "$2" | gzip -1 > "$2.tar.gz" && rm -r "$2" && sha256sum "$2.tar.gz" > SHASUMS256.txt`
   const name = `node-${process.version}-linux-${process.arch}`
   await Promise.all([
     cached(Path.join(mirror, process.version), archive, name, process.execPath),
-    ...([12, 13] as const).map((release) =>
+    ...releases.map((release) =>
       cached(imageOf(release), `unshare --mount sh "$2" "$3" "$1"`, script, codenames[release])
     )
   ])

@@ -1,5 +1,5 @@
-/** Follows `docs/operations/going-live.md`, and then operates the cluster: `GoingLiveMain.ts FOLDER`, where `FOLDER` has
- * the package of the next release. Prints the duration of each step, and fails at the first wrong result.
+/** Follows `docs/operations/going-live.md`, and then operates the cluster: `GoingLiveMain.ts FOLDER RELEASES`.
+ * `FOLDER` has the package of the next release, and `RELEASES` lists Debian releases, as in `12,13`. Prints the duration of each step, and fails at the first wrong result.
  *
  * This process must have its own mount and network namespaces, with no route out of them. It plays the operator's
  * computer, the CI runner, the Node.js mirror, the CA and the site's visitors. */
@@ -13,14 +13,15 @@ import { promisify } from "node:util"
 import type { Member, ReleaseStatus } from "../../src/admin/Schemas.ts"
 import { Pebble } from "../certificates/Pebble.ts"
 import { Load } from "../e2e/UpgradeLoad.ts"
+import * as Installed from "../tools/Installed.ts"
 import { waitUntil } from "../tools/Waiting.ts"
-import * as Built from "./Built.ts"
 import * as Debian from "./Debian.ts"
 import * as MemoryLimit from "./MemoryLimit.ts"
 import { versions } from "./releases/Images.ts"
 import * as Shop from "./Shop.ts"
 
-const [folder = ""] = process.argv.slice(2)
+const [folder = "", list = ""] = process.argv.slice(2)
+const releases = list.split(",").map(Number) as Array<Debian.Release>
 const read = (name: string): string => Fs.readFileSync(Path.join(folder, name), "utf8")
 const write = (name: string, text: string): string => {
   Fs.writeFileSync(Path.join(folder, name), text, { mode: 0o755 })
@@ -29,7 +30,7 @@ const write = (name: string, text: string): string => {
 
 /** Returns the commands in a section of the manual. */
 const commandsOf = (heading: string, page = "going-live.md"): ReadonlyArray<string> => {
-  const text = Fs.readFileSync(Path.join(Built.root, "docs/operations", page), "utf8")
+  const text = Fs.readFileSync(Path.join(Installed.root, "docs/operations", page), "utf8")
   const section = text.split(`\n## ${heading}\n`)[1]?.split("\n## ")[0] ?? ""
   const blocks = Array.from(section.matchAll(/^```sh\n([^]*?)\n```/gm), ([, block = ""]) => block)
   assert.notEqual(blocks.length, 0, `${page} has no commands under "${heading}"`)
@@ -53,7 +54,7 @@ const mirror = Http.createServer(({ url = "" }, response) =>
 mirror.listen(8000, network.address).unref()
 const hosts = `127.0.0.1 localhost\n10.0.0.2 ${Shop.host}\n10.0.0.3 admin.example.com\n`
 execFileSync("mount", ["--bind", write("hosts", hosts), "/etc/hosts"])
-write("bin/shoal", `#!/bin/sh\nexec ${process.execPath} ${Built.dist}/cli/shoal.js "$@"\n`)
+write("bin/shoal", `#!/bin/sh\nexec ${process.execPath} ${Installed.get().bin} "$@"\n`)
 const environment = {
   PATH: `${folder}/bin:/usr/bin`,
   HOME: Path.join(folder, "operator"),
@@ -81,10 +82,8 @@ const assertRefused = (command: string, expected: RegExp): Promise<void> =>
     return true
   })
 
-const servers = await step(
-  "boot four machines",
-  () => Promise.all([network.boot(1, 12), network.boot(2, 13), network.boot(3, 12), network.boot(4, 13)])
-)
+const boot = (number: number) => network.boot(number, releases[(number - 1) % releases.length] ?? 12)
+const servers = await step("boot four machines", () => Promise.all([boot(1), boot(2), boot(3), boot(4)]))
 const [m1, m2, m3, m4] = servers
 const founders = [m1, m2, m3]
 // The test shows stderr only if it fails.
@@ -261,9 +260,10 @@ const installManually = async ({ address, disk, run }: Debian.Server): Promise<v
   assert.equal(await run(`${leftovers}; find /etc /opt -maxdepth 1 -name shoal`), "")
   // The documented command has a second seed, which must not be running yet.
   await run(`ip route add unreachable ${m2.address}`)
-  execFileSync("cp", ["-r", process.execPath, Built.dist, disk])
-  await run(`mv /var/lib/private/node /usr/local/bin && mv /var/lib/private/dist /opt/manual
-    ln -s /opt/manual/cli/shoal.js /usr/local/bin/shoal
+  execFileSync("cp", [process.execPath, disk])
+  Installed.unpack(Path.join(disk, "package"))
+  await run(`mv /var/lib/private/node /usr/local/bin && mv /var/lib/private/package /opt/manual
+    ln -s /opt/manual/${Installed.binInPackage} /usr/local/bin/shoal
     cd /root && shoal key generate --out cluster.key
     echo 'Defaults env_keep += "SHOAL_*"' > /etc/sudoers.d/environment
     export SHOAL_LINGER=0s SHOAL_ACME_DIRECTORY=${option("--acme-directory")}

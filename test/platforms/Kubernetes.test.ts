@@ -12,16 +12,16 @@ import * as Manifest from "../../src/functions/Manifest.ts"
 import * as Drain from "../../src/gateway/Drain.ts"
 import * as Objects from "../../src/upgrade/drivers/KubernetesObjects.ts"
 import * as Spawned from "../cli/fixtures/Spawned.ts"
-import * as Built from "./Built.ts"
+import * as Installed from "../tools/Installed.ts"
 
 const folder = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-kubernetes-"))
 afterAll(() => Fs.rmSync(folder, { recursive: true, force: true }))
 
-const file = Path.join(Built.root, "examples/kubernetes/shoal.yaml")
+const file = Path.join(Installed.root, "examples/kubernetes/shoal.yaml")
 
 /** Runs Python with the schema validator and YAML parser that `.ci/run` installs. */
 const python = async (...args: ReadonlyArray<string>): Promise<string> => {
-  const modules = Path.join(Built.root, "node_modules/.cache/kubernetes-validate")
+  const modules = Path.join(Installed.root, "node_modules/.cache/kubernetes-validate")
   assert.isTrue(
     Fs.existsSync(modules),
     `run: python3 -m pip install --target ${modules} kubernetes-validate==1.37.0`
@@ -74,7 +74,7 @@ describe("examples/kubernetes", () => {
     const made = Objects.create(own, "registry.example.org/shoal:2", entry)
     const next = Path.join(folder, "next.json") // JSON is valid YAML.
     Fs.writeFileSync(next, JSON.stringify(made))
-    const rights = Path.join(Built.root, "examples/kubernetes/releases.yaml")
+    const rights = Path.join(Installed.root, "examples/kubernetes/releases.yaml")
     const said = await python("-m", "kubernetes_validate", "--strict", next, rights)
     assert.strictEqual(said.match(/ passed /g)?.length, 4, said)
     assert.deepStrictEqual(made.spec.selector.matchLabels, { ...own.spec.selector.matchLabels, turn: "shoal-next" })

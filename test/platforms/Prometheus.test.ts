@@ -7,13 +7,13 @@ import * as Path from "node:path"
 import { promisify } from "node:util"
 import { afterAll } from "vitest"
 import * as Spawned from "../cli/fixtures/Spawned.ts"
-import * as Built from "./Built.ts"
+import * as Installed from "../tools/Installed.ts"
 import { call } from "./Calls.ts"
 
 const folder = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-prometheus-"))
 afterAll(() => Fs.rmSync(folder, { recursive: true, force: true }))
 
-const example = (name: string) => Path.join(Built.root, "examples/prometheus", name)
+const example = (name: string) => Path.join(Installed.root, "examples/prometheus", name)
 
 /** Runs `promtool` from Debian's `prometheus` package, which `.ci/run` installs. */
 const promtool = async (...args: ReadonlyArray<string>) => (await promisify(execFile)("promtool", args)).stdout

@@ -7,18 +7,17 @@ import * as Net from "node:net"
 import * as Path from "node:path"
 import process from "node:process"
 import { afterAll, beforeAll } from "vitest"
-import * as Built from "./Built.ts"
+import * as Installed from "../tools/Installed.ts"
 import { call } from "./Calls.ts"
 import * as Proxies from "./Proxies.ts"
 
 // Other users may have no access to the checkout or to the test run's temporary directory.
 const directory = Fs.mkdtempSync("/tmp/shoal-proxies-")
-const shoal = [Path.join(directory, "node"), Path.join(directory, "shoal/cli/main.js")]
+const shoal = [Path.join(directory, "node"), Path.join(directory, "shoal", Installed.binInPackage)]
 
-beforeAll(async () => {
-  await Built.build()
+beforeAll(() => {
   Fs.copyFileSync(process.execPath, Path.join(directory, "node"))
-  Fs.cpSync(Built.dist, Path.join(directory, "shoal"), { recursive: true })
+  Installed.unpack(Path.join(directory, "shoal"))
   for (const path of [directory, Path.join(directory, "shoal")]) Fs.chmodSync(path, 0o755)
 })
 afterAll(() => Fs.rmSync(directory, { recursive: true, force: true }))

@@ -1,4 +1,4 @@
-/** The site in the going-live test: an app with a native add-on, and its visitors. */
+/** The site in the going-live test: an Express app with a native add-on, and its visitors. */
 import { hash, X509Certificate } from "node:crypto"
 import { once } from "node:events"
 import * as Fs from "node:fs"
@@ -9,24 +9,24 @@ import { text } from "node:stream/consumers"
 import type { TLSSocket } from "node:tls"
 import { Browser } from "../browser/Browser.ts"
 import * as Load from "../e2e/UpgradeLoad.ts"
-import * as Built from "./Built.ts"
+import * as Corpus from "../packages/Corpus.ts"
+import * as Installed from "../tools/Installed.ts"
 
 export const host = "shop.example.com"
 
 /** Less than the app's own limit, so that Shoal does not stop the app before the kernel does. */
 export const leakMb = 420
 
-const server = (greeting: string): string =>
-  `import { createServer } from "node:http"
+const server = `import express from "express"
 import { createRequire } from "node:module"
 import { Readable } from "node:stream"
 import work from "./work.mjs"
 
 const addon = createRequire(import.meta.url)("./addon.node")
+if (addon.ResolverFactory.name !== "ResolverFactory") throw new Error("the add-on did not load")
 const leaked = []
-createServer(async (request, response) => {
+express().get("/", (_, response) => response.sendFile(import.meta.dirname + "/index.html")).use(async (request, response) => {
   const { method, url } = request
-  if (url === "/") return response.setHeader("content-type", "text/plain").end("${greeting} " + addon.ResolverFactory.name)
   if (url === "/leak") while (leaked.length < ${leakMb}) leaked.push(Buffer.alloc(1 << 20, 1))
   const body = method === "POST" ? request : undefined
   const answer = await work(new Request("http://shop" + url, { method, body, duplex: "half" }))
@@ -35,18 +35,24 @@ createServer(async (request, response) => {
 
 /** Replaces the contents of `folder` with the app, and returns the text of its home page. It also answers `Load`. */
 export const write = (folder: string, greeting: string, minInstances: number): string => {
-  const [addon = ""] = Fs.globSync(Path.join(Built.root, "node_modules/@oxc-resolver/*-gnu/*.node"))
+  const [addon = ""] = Fs.globSync(Path.join(Installed.root, "node_modules/@oxc-resolver/*-gnu/*.node"))
   const files = {
-    "package.json": JSON.stringify({ name: "shop", scripts: { start: "node server.mjs" } }),
+    "package.json": JSON.stringify({
+      name: "shop",
+      scripts: { start: "node server.mjs" },
+      dependencies: { express: "5" }
+    }),
     "function.json": JSON.stringify({ limits: { minInstances } }),
-    "server.mjs": server(greeting),
+    "index.html": `${greeting} the shop`,
+    "server.mjs": server,
     "work.mjs": Load.source,
     "addon.node": Fs.readFileSync(addon)
   }
   Fs.rmSync(folder, { recursive: true, force: true })
   Fs.mkdirSync(folder)
   for (const [name, content] of Object.entries(files)) Fs.writeFileSync(Path.join(folder, name), content)
-  return `${greeting} ResolverFactory`
+  Corpus.addTo(folder, ["express"])
+  return files["index.html"]
 }
 
 export interface Answer {

@@ -5,12 +5,12 @@ import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { promisify } from "node:util"
+import * as Installed from "../tools/Installed.ts"
 import * as Packed from "../upgrade/sources/Packed.ts"
 import * as Server from "../upgrade/sources/Server.ts"
 import * as Sources from "../upgrade/sources/Sources.ts"
-import * as Built from "./Built.ts"
 
-const page = Fs.readFileSync(Path.join(Built.root, "docs/operations/upgrading.md"), "utf8")
+const page = Fs.readFileSync(Path.join(Installed.root, "docs/operations/upgrading.md"), "utf8")
 const commands = [...page.slice(page.indexOf("## Sign releases")).matchAll(/^```sh\n(.*?)^```/gms)].map(([, text]) =>
   text
 )

@@ -5,15 +5,15 @@ import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import { afterAll } from "vitest"
 import * as Spawned from "../cli/fixtures/Spawned.ts"
+import * as Installed from "../tools/Installed.ts"
 import { waitUntil } from "../tools/Waiting.ts"
-import * as Built from "./Built.ts"
 import { type Answer, call, freePort } from "./Calls.ts"
 import * as Systemd from "./Systemd.ts"
 
 const folder = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-systemd-"))
 afterAll(() => Fs.rmSync(folder, { recursive: true, force: true }))
 
-const example = (name: string) => Fs.readFileSync(Path.join(Built.root, "examples/systemd", name), "utf8")
+const example = (name: string) => Fs.readFileSync(Path.join(Installed.root, "examples/systemd", name), "utf8")
 const shoal = async (...args: ReadonlyArray<string>) => {
   const { code, stderr } = await Spawned.run(args, { entry: Spawned.realEntry })
   assert.strictEqual(code, 0, stderr)

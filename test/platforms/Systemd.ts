@@ -3,8 +3,8 @@ import { execFile, spawn } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
+import * as Installed from "../tools/Installed.ts"
 import { waitUntil } from "../tools/Waiting.ts"
-import * as Built from "./Built.ts"
 
 export interface Systemd extends AsyncDisposable {
   /** Runs a command inside it and returns the output. Fails on a nonzero exit code. */
@@ -29,17 +29,20 @@ export const provide = (folder: string, files: Readonly<Record<string, string>>)
 
 /** Boots on top of the host's file system, with the package installed and no other services. */
 export const start = async (folder: string, files: Readonly<Record<string, string>>): Promise<Systemd> => {
-  await Built.build()
-  const node = Path.relative(Built.root, process.execPath)
+  const { bin, folder: installed } = Installed.get()
   const target = "[Unit]\nDefaultDependencies=no\n"
   provide(folder, {
-    "usr/local/bin/shoal": `#!/bin/sh\nexec /opt/shoal/${node} /opt/shoal/dist/cli/shoal.js "$@"\n`,
+    "usr/local/bin/shoal": `#!/bin/sh\nexec /opt/node/node /opt/shoal/${Path.relative(installed, bin)} "$@"\n`,
     "etc/tmpfiles.d/tmp.conf": "", // Emptying the overlay of a large /tmp takes minutes.
     "etc/systemd/system/shoal-test.target": target,
     "etc/systemd/system/sysinit.target": target, // The stock target would initialize a whole machine.
     ...files
   })
-  return await launch("/proc/self/ns/net", [folder, "host", Built.root], "shoal-test.target")
+  return await launch(
+    "/proc/self/ns/net",
+    [folder, "host", installed, Path.dirname(process.execPath)],
+    "shoal-test.target"
+  )
 }
 
 /** Boots the root file system in `image` until sshd is running. `network` is the file of a network namespace. */

@@ -5,8 +5,8 @@ import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import { afterAll } from "vitest"
 import * as Package from "../e2e/UpgradePackage.ts"
+import * as Installed from "../tools/Installed.ts"
 import { waitUntil } from "../tools/Waiting.ts"
-import * as Built from "./Built.ts"
 import { call, freePort } from "./Calls.ts"
 import * as Images from "./releases/Images.ts"
 import * as Systemd from "./Systemd.ts"
@@ -32,7 +32,7 @@ describe("a service with --isolation required", () => {
     Fs.writeFileSync(`${disk}/log`, "")
     onTestFailed(() => console.error(Fs.readFileSync(`${disk}/log`, "utf8")))
     await Package.pack(disk, next)
-    Fs.copyFileSync(Path.join(Built.root, "test/compat/0.3.0/recorded/shoal-0.3.0.tgz"), `${disk}/shoal-0.3.0.tgz`)
+    Fs.copyFileSync(Path.join(Installed.root, "test/compat/0.3.0/recorded/shoal-0.3.0.tgz"), `${disk}/shoal-0.3.0.tgz`)
     await using systemd = await Systemd.start(folder, {
       "etc/systemd/system/shoal.service.d/log.conf": "[Service]\nStandardOutput=append:/var/lib/private/log\n",
       "srv/key": Buffer.alloc(32, 7).toString("base64"),

@@ -1,7 +1,8 @@
 #!/bin/sh
 # Boots systemd in private namespaces, on an overlay that FOLDER/files is copied into. Exits when the system shuts down or the parent exits.
-#   boot.sh FOLDER image ROOT    boots the whole system in ROOT. Its writes persist in FOLDER.
-#   boot.sh FOLDER host PROGRAM  boots no services, on the host's file system, with PROGRAM at /opt/shoal. Its writes stay in memory.
+#   boot.sh FOLDER image ROOT         boots the whole system in ROOT. Its writes persist in FOLDER.
+#   boot.sh FOLDER host PACKAGE NODE  boots no services, on the host's file system, with these directories at /opt/shoal
+#                                     and /opt/node. Its writes stay in memory.
 # Service data persists in FOLDER/disk either way, because systemd treats it differently on an overlay.
 set -eu
 cgroups=$(awk '$3 == "cgroup2" { print $2; exit }' /proc/mounts)
@@ -36,8 +37,9 @@ exec setpriv --pdeathsig KILL unshare --mount --pid --cgroup --uts --ipc --fork 
   mkdir -p -m 700 var/lib/private "$0/disk"
   mount --bind "$0/disk" var/lib/private
   if [ "$1" = host ]; then
-    mkdir -p opt/shoal
+    mkdir -p opt/shoal opt/node
     mount --bind "$2" opt/shoal
+    mount --bind "$3" opt/node
   fi
   cp -r "$0/files/." .
   # A process in a plain chroot may not create user namespaces.

@@ -12,6 +12,9 @@ import process from "node:process"
 export const root = Path.resolve(import.meta.dirname, "../..")
 export const variable = "SHOAL_TEST_INSTALLATION"
 
+/** The path of the `shoal` command in the package. */
+export const binInPackage = "src/cli/shoal.js"
+
 export interface Installation {
   /** The npm prefix, which also holds the tarball. */
   readonly prefix: string
@@ -35,20 +38,28 @@ const sources = (): ReadonlyArray<string> =>
   run(root, "git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "--", ":!test", ":!examples")
     .split("\0").filter((file) => file !== "" && Fs.existsSync(Path.join(root, file)))
 
+const packAndInstall = (prefix: string, cwd: string, argument: string): Installation => {
+  const packed = run(cwd, "npm", "pack", "--no-update-notifier", argument).trim().split("\n").at(-1) ?? ""
+  Fs.renameSync(Path.join(cwd, packed), Path.join(prefix, "shoal.tgz"))
+  run(prefix, "npm", "install", "--global", "--prefix", prefix, "--prefer-offline", "--no-audit", "./shoal.tgz")
+  // Some tests run the package as another user.
+  Fs.chmodSync(prefix, 0o755)
+  return at(prefix)
+}
+
 /** Packs a copy of the checkout, because `npm pack` replaces the manifest while it runs. This also leaves no `dist`
  * for a test to use by mistake. */
 export const install = (prefix: string): Installation => {
   const copy = Path.join(prefix, "copy")
   for (const file of sources()) Fs.cpSync(Path.join(root, file), Path.join(copy, file))
   Fs.symlinkSync(Path.join(root, "node_modules"), Path.join(copy, "node_modules"))
-  const packed = run(copy, "npm", "pack", "--offline", "--no-update-notifier").trim().split("\n").at(-1) ?? ""
-  Fs.renameSync(Path.join(copy, packed), Path.join(prefix, "shoal.tgz"))
+  const installation = packAndInstall(prefix, copy, "--offline")
   Fs.rmSync(copy, { recursive: true })
-  run(prefix, "npm", "install", "--global", "--prefix", prefix, "--prefer-offline", "--no-audit", "./shoal.tgz")
-  // Some tests run the package as another user.
-  Fs.chmodSync(prefix, 0o755)
-  return at(prefix)
+  return installation
 }
+
+/** Installs the checkout's last commit, as the manual describes. */
+export const installFromGit = (prefix: string): Installation => packAndInstall(prefix, prefix, `git+file://${root}`)
 
 const installIfChanged = (): Installation => {
   const hash = createHash("sha256")
@@ -69,8 +80,29 @@ const installIfChanged = (): Installation => {
 /** Whether this run has an installation, which every test must then use. */
 export const isShared = (): boolean => variable in process.env
 
+/** Only a plain vitest run, such as `npm test`, may start the CLI or a node from source. */
+export const isRequired = (): boolean => isShared() || !("VITEST" in process.env)
+
 /** Returns the run's installation. Child processes inherit it. */
 export const get = (): Installation => {
   const prefix = process.env[variable] ??= installIfChanged().prefix
   return at(prefix)
+}
+
+/** Unpacks the tarball without its dependencies, as an upgrade or a container image does. */
+export const unpack = (folder: string): string => {
+  Fs.mkdirSync(folder, { recursive: true })
+  run(folder, "tar", "-xzf", get().tarball, "--strip-components=1")
+  return folder
+}
+
+/** Makes `folder` a project that depends on the package, with the checkout's versions of all other packages. */
+export const addTo = (folder: string): string => {
+  const modules = Path.join(folder, "node_modules")
+  const unpacked = unpack(Path.join(modules, "shoal"))
+  for (const name of Fs.readdirSync(Path.join(root, "node_modules"))) {
+    if (name !== ".cache") Fs.symlinkSync(Path.join(root, "node_modules", name), Path.join(modules, name))
+  }
+  Fs.writeFileSync(Path.join(folder, "package.json"), `{ "type": "module" }`)
+  return unpacked
 }

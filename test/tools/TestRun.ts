@@ -10,6 +10,8 @@ import * as Leftovers from "./Leftovers.ts"
 const root = Path.resolve(import.meta.dirname, "../..")
 
 export interface TestRun {
+  /** A directory that is removed when this process exits. */
+  readonly folder: string
   /** A process that is started with these variables belongs to the run. */
   readonly env: Record<string, string>
   /** Kills and returns the processes that do not exit on their own. */
@@ -28,6 +30,7 @@ export const begin = (): TestRun => {
   // vitest's workers are children of this process and exit later
   const isExpected = ({ parent, pid }: Leftovers.Process) => parent === process.pid || pid === guard.pid
   return {
+    folder,
     env: { TMPDIR: folder, NODE_COMPILE_CACHE: compileCache },
     leftovers: async () => {
       const left = await Leftovers.wait(folder, isExpected)

@@ -1,5 +1,4 @@
 /** Helpers that wait for real processes and tolerate a heavily loaded machine. */
-import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 
 /** A timeout so generous that only a hang reaches it. */
@@ -37,16 +36,4 @@ export const stopwatch = (): { readonly elapsed: () => number } & Disposable => 
   let pauses = 0
   const timer = setInterval(() => pauses++, pauseTakes)
   return { elapsed: () => pauses * pauseTakes, [Symbol.dispose]: () => clearInterval(timer) }
-}
-
-/** Checks whether other programs are using enough CPU to distort timings. */
-export const isStarved = (): boolean => {
-  const work = 20_000
-  const began = performance.now()
-  const before = process.cpuUsage()
-  for (let spent = 0; spent < work;) {
-    const { system, user } = process.cpuUsage(before)
-    spent = system + user
-  }
-  return performance.now() - began > 1.5 * work / 1000
 }

@@ -1,14 +1,12 @@
-/** Runs the named test suites, or all of them: `node test/tools/suites.ts [NAME ...]`.
+/** Runs CI's test suites in stages: `node test/tools/suites.ts [--extended] [SUITE_OR_STAGE ...]`.
  *
- * Three lanes take suites from a shared queue. The output ends with the failures, the time of each suite, and
- * the total: `N passed, N failed`. */
+ * The package is packed and installed once, and every suite uses that installation. The output ends with the failures,
+ * the time of each suite and stage, and the total: `N passed, N failed`. */
 import { spawn } from "node:child_process"
-import * as Fs from "node:fs"
-import * as Os from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
-import { stripVTControlCharacters } from "node:util"
-import * as Built from "../platforms/Built.ts"
+import { parseArgs, stripVTControlCharacters } from "node:util"
+import * as Installed from "./Installed.ts"
 import * as Summary from "./Summary.ts"
 import * as TestRun from "./TestRun.ts"
 
@@ -16,10 +14,16 @@ interface Suite {
   readonly name: string
   readonly command: string
   readonly args: ReadonlyArray<string>
-  /** The suite does not depend on real time, so it runs at a lower priority than the other lanes. */
-  readonly yields?: boolean
-  /** The suite uses `dist`, which is built once for all suites. */
-  readonly needsBuild?: boolean
+  readonly env?: Readonly<Record<string, string>>
+}
+
+interface Stage {
+  readonly name: string
+  /** How many suites run at once. */
+  readonly lanes: 1 | 2
+  /** The stage needs no package, and a failure in it ends the run. */
+  readonly isGate?: boolean
+  readonly suites: ReadonlyArray<Suite>
 }
 
 interface Result {
@@ -34,8 +38,8 @@ const root = Path.resolve(import.meta.dirname, "../..")
 const node = (name: string, ...args: ReadonlyArray<string>): Suite => ({ name, command: process.execPath, args })
 
 /** A project in `vitest.config.ts`. */
-const vitest = (name: string): Suite =>
-  node(name, "node_modules/vitest/vitest.mjs", "run", "--config", "test/vitest.config.ts", "--project", name)
+const vitest = (name: string, ...args: ReadonlyArray<string>): Suite =>
+  node(name, "node_modules/vitest/vitest.mjs", "run", "--config", "test/vitest.config.ts", "--project", name, ...args)
 
 /** An npm script, counted as one test. */
 const npm = (name: string, ...args: ReadonlyArray<string>): Suite => ({
@@ -45,53 +49,74 @@ const npm = (name: string, ...args: ReadonlyArray<string>): Suite => ({
 })
 
 /** A bash script, counted as one test unless it prints its own summary line. */
-const bash = (name: string, file: string): Suite => ({ name, command: "bash", args: [file] })
+const bash = (name: string, ...args: ReadonlyArray<string>): Suite => ({ name, command: "bash", args })
 
-const withBuild = (suite: Suite): Suite => ({ ...suite, needsBuild: true })
+/** Checks from a release's compatibility suite. The runner of 0.2.0 takes no arguments, so this calls its library. */
+const compat = (name: string, release: string, ...checks: ReadonlyArray<string>): Suite =>
+  bash(name, "-c", `. test/compat/${release}/lib.sh && try "$@"`, name, ...checks)
 
-/** These mostly wait for real processes. The longest come first, so that the lanes finish together. */
-const waiting: ReadonlyArray<Suite> = [
-  withBuild(vitest("clusters")),
-  withBuild(vitest("platforms")),
-  withBuild(bash("packages", "test/packages/run.sh")),
-  bash("compat-0.3.0", "test/compat/0.3.0/all.sh"),
-  withBuild(vitest("io")),
-  bash("compat-0.2.0", "test/compat/0.2.0/all.sh"),
-  bash("compat-old-node", "test/install/old-node.sh"),
-  withBuild(node("install", "test/install/main.ts")),
-  { name: "test", command: "npm", args: ["test"] },
-  withBuild(node("lifecycle-real", "test/lifecycle/main.ts", "--real")),
-  withBuild(vitest("browser")),
-  withBuild(vitest("apps")),
-  bash("compat-data", "test/compat/data.sh"),
-  bash("compat-api", "test/compat/api.sh")
+const compatFirst = (check: string): Suite => bash(`compat-0.1.0-${check}`, "test/tools/compat.sh", check)
+
+/** Stages that have real nodes run one suite at a time, so that nodes never compete with other tests for a CPU. */
+const stages: ReadonlyArray<Stage> = [
+  { name: "static", lanes: 2, isGate: true, suites: [npm("lint"), npm("check", "--checkers", "1"), npm("unused")] },
+  { name: "quick", lanes: 1, suites: [{ name: "test", command: "npm", args: ["test"] }] },
+  {
+    name: "deterministic",
+    lanes: 2,
+    suites: [vitest("long"), node("lifecycle", "--max-semi-space-size=64", "test/lifecycle/main.ts")]
+  },
+  {
+    name: "processes",
+    lanes: 1,
+    suites: [
+      vitest("io"),
+      vitest("browser"),
+      node("install", "test/install/main.ts"),
+      ...["api", "cli", "data"].map(compatFirst),
+      compat("compat-0.2.0", "0.2.0", "api", "cli", "data"),
+      compat("compat-0.3.0", "0.3.0", "api", "cli", "data", "jobs/embedded", "jobs/postgres", "backup"),
+      compat("compat-0.4.0", "0.4.0", "api", "cli", "data", "backup")
+    ]
+  },
+  {
+    name: "clusters",
+    lanes: 1,
+    suites: [
+      vitest("shared"),
+      vitest("clusters"),
+      vitest("guide"),
+      {
+        ...vitest("packages", "Differential", "Packages.test", "-t", "^(?!differs from)"),
+        name: "packages-isolated",
+        env: { SHOAL_TEST_ISOLATION: "1" }
+      },
+      compat("upgrade-0.4.0", "0.4.0", "upgrade")
+    ]
+  }
 ]
 
-/** These only compute, so they share one lane. */
-const computing: ReadonlyArray<Suite> = [
-  npm("lint"),
-  vitest("long"),
-  node("lifecycle", "--max-semi-space-size=64", "test/lifecycle/main.ts")
-].map((suite) => ({ ...suite, yields: true }))
-
-/** This needs idle CPUs, so it runs once all lanes have finished. */
-const alone: ReadonlyArray<Suite> = [withBuild(vitest("alone"))]
-
-/** The CLI script assumes that no failover happens, so it runs last, with a CPU to itself. The static checks use
- * another, with one type checker, because parallel checkers repeat much of each other's work. */
-const last: ReadonlyArray<ReadonlyArray<Suite>> = [
-  [bash("compat-cli", "test/compat/cli.sh")],
-  [npm("check", "--checkers", "1"), npm("unused")].map((suite) => ({ ...suite, yields: true }))
-]
+const extendedStage: Stage = {
+  name: "extended",
+  lanes: 1,
+  suites: [
+    vitest("extended"),
+    vitest("platforms"),
+    vitest("packages"),
+    vitest("apps"),
+    node("install-extended", "test/install/main.ts", "--extended"),
+    node("lifecycle-real", "test/lifecycle/main.ts", "--real"),
+    compatFirst("old-node"),
+    compat("upgrade-0.2.0", "0.2.0", "upgrade/processes", "upgrade/in-place"),
+    compat("upgrade-0.3.0", "0.3.0", "upgrade/processes", "upgrade/in-place")
+  ]
+}
 
 /** Scales up the compatibility scripts' timeouts, so that only a hang reaches them. */
 const compatEnv = { SHOAL_COMPAT_PATIENCE: "10" }
 
 /** The timeout for a hung suite, far above what the slowest one needs. */
 const hangs = 3_600_000
-
-/** Low enough to favor the other lanes, but not to starve a simulation until it times out. */
-const yieldingNiceness = 5
 
 const mostOutput = 4_000_000
 const failureLines = 80
@@ -100,20 +125,19 @@ const mostNamed = 5
 
 const print = (text: string): void => void process.stdout.write(`${text}\n`)
 
-const named = process.argv.slice(2)
-const isNamed = ({ name }: Suite): boolean => named.length === 0 || named.includes(name)
+const { positionals: named, values } = parseArgs({
+  allowPositionals: true,
+  options: { extended: { type: "boolean", default: false } }
+})
 
-/** With several suites, a suite's output is held until it ends. */
-const isLive = named.length === 1
-
-const run = async ({ args, command, name, needsBuild, yields }: Suite, testRun: TestRun.TestRun): Promise<Result> => {
-  print(`\n==== ${name}${isLive ? "" : " started"}`)
+/** Unless `isLive`, the suite's output is held until it ends. */
+const run = async ({ args, command, name, ...suite }: Suite, testRun: TestRun.TestRun, isLive: boolean) => {
+  print(`
+==== ${name}${isLive ? "" : " started"}`)
   const began = performance.now()
-  // If the build fails, the suite builds again and reports the error.
-  const built = needsBuild === true ? await Built.build().then(() => Built.reused, () => ({})) : {}
-  const env = { ...process.env, ...compatEnv, ...built, ...testRun.env }
+  const tarball = Installed.isShared() ? { SHOAL_COMPAT_PACKAGE: Installed.get().tarball } : {}
+  const env = { ...process.env, ...compatEnv, ...tarball, ...suite.env, ...testRun.env }
   const child = spawn(command, args, { cwd: root, stdio: ["ignore", "pipe", "pipe"], env })
-  if (yields === true && child.pid !== undefined) Os.setPriority(child.pid, yieldingNiceness)
   let output = ""
   let stdoutEnd = ""
   const record = (text: string): void => {
@@ -133,16 +157,6 @@ const run = async ({ args, command, name, needsBuild, yields }: Suite, testRun: 
   return { name, counts, output, seconds: (performance.now() - began) / 1000 }
 }
 
-/** Empties each queue in turn. */
-const runLane = async (...queues: ReadonlyArray<Array<Suite>>): Promise<ReadonlyArray<Result>> => {
-  const testRun = TestRun.begin()
-  const results: Array<Result> = []
-  for (const queue of queues) {
-    for (let suite = queue.shift(); suite !== undefined; suite = queue.shift()) results.push(await run(suite, testRun))
-  }
-  return results
-}
-
 /** The start of vitest's list of failures, or else the output around a script's failure, whose cause may come first. */
 const failureOf = (output: string): string => {
   const lines = stripVTControlCharacters(output).trimEnd().split("\n")
@@ -155,30 +169,60 @@ const failureOf = (output: string): string => {
 const failedTests = (output: string): ReadonlyArray<string> =>
   stripVTControlCharacters(output).split("\n").filter((line) => failureStart.test(line)).slice(0, mostNamed)
 
-const names = [...waiting, ...computing, ...alone, ...last.flat()].map(({ name }) => name)
+const report = (results: ReadonlyArray<Result>, times: ReadonlyArray<readonly [string, number]>): void => {
+  const row = (name: string, seconds: number): string => `${name.padEnd(22)} ${seconds.toFixed(0).padStart(5)} s`
+  for (const { counts, name, output } of results) {
+    if (counts.failed > 0) print(`\n==== ${name} failed\n${failureOf(output)}`)
+  }
+  print("")
+  for (const { counts, name, output, seconds } of results) {
+    print(`${row(name, seconds)}  ${Summary.render(counts)}`)
+    for (const line of counts.failed > 0 ? failedTests(output) : []) print(`  ${line.trim()}`)
+  }
+  print("")
+  for (const [name, seconds] of times) print(row(`stage ${name}`, seconds))
+  print(row("elapsed", performance.now() / 1000))
+  const sum = results.map(({ counts }) => counts).reduce(Summary.add)
+  print(Summary.render(sum))
+  process.exitCode = sum.failed === 0 ? 0 : 1
+}
+
+const all = [...stages, extendedStage]
+const names = [...new Set(all.flatMap(({ name, suites }) => [name, ...suites.map((suite) => suite.name)]))]
 const unknown = named.filter((name) => !names.includes(name))
 if (unknown.length > 0) {
   process.stderr.write(`suites: no suite ${unknown.join(", ")}; there are ${names.join(", ")}\n`)
   process.exit(2)
 }
-// One lane must not change the checkout's root while another copies it.
-Fs.mkdirSync(Path.join(root, "dist"), { recursive: true })
-const shared = waiting.filter(isNamed)
-const lanes = [runLane(computing.filter(isNamed), shared), runLane(shared), runLane(shared)]
-const results = [
-  ...await Promise.all(lanes),
-  await runLane(alone.filter(isNamed)),
-  ...await Promise.all(last.map((lane) => runLane(lane.filter(isNamed))))
-].flat()
-for (const { counts, name, output } of results) {
-  if (counts.failed > 0) print(`\n==== ${name} failed\n${failureOf(output)}`)
+
+/** A suite takes precedence over the stage of the same name. */
+const select = (stage: Stage): ReadonlyArray<Suite> =>
+  named.length === 0
+    ? (stage === extendedStage) === values.extended ? stage.suites : []
+    : stage.suites.some(({ name }) => name === stage.name) || !named.includes(stage.name)
+    ? stage.suites.filter(({ name }) => named.includes(name))
+    : stage.suites
+
+const testRuns = [TestRun.begin(), TestRun.begin()] as const
+const results: Array<Result> = []
+const times: Array<readonly [string, number]> = []
+for (const stage of all) {
+  const queue = [...select(stage)]
+  if (queue.length === 0) continue
+  const began = performance.now()
+  if (stage.isGate !== true && !Installed.isShared()) {
+    print("\n==== packing and installing")
+    process.env[Installed.variable] = Installed.install(TestRun.begin().folder).prefix
+  }
+  const isLive = stage.lanes === 1 || queue.length === 1
+  await Promise.all(
+    testRuns.slice(0, stage.lanes).map(async (testRun) => {
+      for (let suite = queue.shift(); suite !== undefined; suite = queue.shift()) {
+        results.push(await run(suite, testRun, isLive))
+      }
+    })
+  )
+  times.push([stage.name, (performance.now() - began) / 1000])
+  if (stage.isGate === true && results.some(({ counts }) => counts.failed > 0)) break
 }
-print("")
-for (const { counts, name, output, seconds } of results) {
-  print(`${name.padEnd(16)} ${seconds.toFixed(0).padStart(5)} s  ${Summary.render(counts)}`)
-  for (const line of counts.failed > 0 ? failedTests(output) : []) print(`  ${line.trim()}`)
-}
-print(`${"elapsed".padEnd(16)} ${(performance.now() / 1000).toFixed(0).padStart(5)} s`)
-const sum = results.map(({ counts }) => counts).reduce(Summary.add)
-print(Summary.render(sum))
-process.exitCode = sum.failed === 0 ? 0 : 1
+report(results, times)

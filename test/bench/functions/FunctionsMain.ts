@@ -11,6 +11,7 @@ import * as Path from "node:path"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 import { parseArgs } from "node:util"
+import * as Builds from "../Builds.ts"
 import { machine, median } from "../Row.ts"
 import * as Client from "./Client.ts"
 import * as Contestant from "./Contestant.ts"
@@ -31,9 +32,7 @@ const { values } = parseArgs({
     /** Seconds of warm-up load. JIT compilation takes tens of thousands of calls. */
     warm: { type: "string", default: "3" },
     /** Another CLI build to compare, as `NAME=FILE`. */
-    beside: { type: "string", multiple: true, default: [] },
-    /** Uses `dist` without rebuilding it. */
-    built: { type: "boolean", default: false }
+    beside: { type: "string", multiple: true, default: [] }
   }
 })
 const wanted = new Set(values.only.split(","))
@@ -126,13 +125,12 @@ const freePort = (): Promise<number> =>
   })
 
 const contestants = (folder: string): ReadonlyArray<Contestant.Contestant> => {
-  if (!values.built) execFileSync(process.execPath, [Path.join(root, "src/build/BuildMain.ts")], { cwd: root })
   const found: Array<Contestant.Contestant> = [{ name: "node:http", main: undefined }]
   if (Fs.existsSync(release)) {
     execFileSync("tar", ["xzf", release, "-C", folder])
     found.push({ name: "0.1.0", main: Path.join(folder, "package/cli/main.js") })
   } else note("skipping release 0.1.0: not found")
-  found.push({ name: "this", main: Path.join(root, "dist/cli/main.js") })
+  found.push({ name: "this", main: Builds.current() })
   for (const text of values.beside) {
     const [name = "", file] = text.split("=")
     found.push({ name, main: Path.resolve(file ?? "") })

@@ -9,7 +9,7 @@ import { createInterface } from "node:readline"
 import { setTimeout as sleep } from "node:timers/promises"
 import { promisify } from "node:util"
 import type * as JobSchemas from "../../../src/admin/JobSchemas.ts"
-import { LocalCluster, persist, request } from "../../e2e/LocalCluster.ts"
+import { LocalCluster, request } from "../../e2e/LocalCluster.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
 
 const run = promisify(execFile)
@@ -59,7 +59,7 @@ export const shoal = async (size: number): Promise<Contestant & { readonly clust
   const first = cluster.node("n1")
   const deploy = JSON.stringify({ service: "work", bundle: Buffer.from(source).toString("base64") })
   const headers = { "content-type": "application/json" }
-  await persist(() => first.call("/system/functions", { method: "POST", headers, body: deploy }))
+  await first.call("/system/functions", { method: "POST", headers, body: deploy })
   for (const node of cluster.alive) {
     await waitUntil("the deploy", async () => (await node.call("/function/work")).status === 200)
   }

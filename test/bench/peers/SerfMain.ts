@@ -10,7 +10,7 @@ import { createInterface } from "node:readline"
 import type { Readable } from "node:stream"
 import { text } from "node:stream/consumers"
 import { setTimeout as sleep } from "node:timers/promises"
-import { fileURLToPath } from "node:url"
+import * as Builds from "../Builds.ts"
 
 const size = 10
 const burst = 3000
@@ -86,7 +86,7 @@ const socketClient = (url: URL): Post => {
 }
 
 const startShoal = async (client: (url: URL) => Post): Promise<Cluster> => {
-  const entry = fileURLToPath(new URL("../../../src/cli/shoal.js", import.meta.url))
+  const entry = Builds.current()
   const start = async (i: number, ...join: ReadonlyArray<string>) => {
     const flags = [
       `--name=n${i}`,

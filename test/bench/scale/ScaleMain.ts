@@ -2,8 +2,6 @@
  *
  * To model several machines on one, most rows block their thread without using a core and allow two instances per
  * node. The ideal is every instance always busy. */
-import { execFileSync } from "node:child_process"
-import * as Path from "node:path"
 import process from "node:process"
 import { parseArgs } from "node:util"
 import { machine } from "../Row.ts"
@@ -20,9 +18,7 @@ const { values } = parseArgs({
     ms: { type: "string", default: "2,10,50" },
     seconds: { type: "string", default: "3" },
     /** Seconds of load before measuring throughput. */
-    warm: { type: "string", default: "3" },
-    /** Skips the build. */
-    built: { type: "boolean", default: false }
+    warm: { type: "string", default: "3" }
   }
 })
 const warmMs = Number(values.warm) * 1000
@@ -138,9 +134,6 @@ const benchmarks: Readonly<Record<string, (servers: Servers) => Promise<void>>> 
 
 const wanted = values.only?.split(",") ?? Object.keys(benchmarks)
 if (!wanted.every((name) => name in benchmarks)) throw new Error(`--only accepts ${Object.keys(benchmarks).join(", ")}`)
-if (!values.built) {
-  execFileSync(process.execPath, [Path.resolve(import.meta.dirname, "../../../src/build/BuildMain.ts")])
-}
 process.stdout.write(`${machine}\n\n| Benchmark | Result |\n|---|---|\n`)
 for (const name of wanted) {
   using servers = new Servers()

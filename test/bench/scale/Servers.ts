@@ -1,4 +1,4 @@
-/** Runs the built command as a cluster on loopback, and `node:cluster` for comparison. */
+/** Runs the installed command as a cluster on loopback, and `node:cluster` for comparison. */
 import { spawn } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
@@ -6,9 +6,10 @@ import * as Path from "node:path"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 import type * as Manifest from "../../../src/functions/Manifest.ts"
+import * as Builds from "../Builds.ts"
 import * as ProcessTree from "../functions/ProcessTree.ts"
 
-const main = Path.resolve(import.meta.dirname, "../../../dist/cli/main.js")
+const main = Builds.current()
 /** Below the ephemeral range, so that client connections cannot take these ports. */
 let nextPort = 21_000
 

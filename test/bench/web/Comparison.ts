@@ -1,6 +1,5 @@
 /** Compares the throughput of two servers with `wrk`. They take turns, so background noise affects both equally. */
 import { execFile } from "node:child_process"
-import * as Path from "node:path"
 import { promisify } from "node:util"
 import { LocalCluster } from "../../e2e/LocalCluster.ts"
 import { median, type Row, row } from "../Row.ts"
@@ -25,9 +24,7 @@ export interface Side {
   readonly measure?: (seconds: number) => Promise<number>
 }
 
-/** Starts one node from the built package, because instances start more slowly from source. */
-export const startCluster = (): Promise<LocalCluster> =>
-  LocalCluster.start(1, { entry: Path.resolve(import.meta.dirname, "../../../dist/cli/shoal.js") })
+export const startCluster = (): Promise<LocalCluster> => LocalCluster.start(1)
 
 const measure = async ({ host, url }: Side, seconds: number, connections: number): Promise<number> => {
   const args = ["-t1", `-c${connections}`, `-d${seconds}s`, "-H", `Host: ${host}`, url]

@@ -6,10 +6,10 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
 import { deploySite } from "../../e2e/StaticSite.ts"
+import * as Corpus from "../../packages/Corpus.ts"
 import type { Row } from "../Row.ts"
 import { type Benchmark, compare, startCluster } from "./Comparison.ts"
 
-const packages = Path.resolve(import.meta.dirname, "../../../node_modules/.cache/packages")
 const host = "site.test"
 const kibibytes = { "index.html": 2, "app.css": 100, "photo.jpg": 2048 }
 const server = `const express = require("express")
@@ -17,9 +17,7 @@ const server = express().use(express.static(process.argv[1]))
   .listen(0, "127.0.0.1", () => process.stdout.write(String(server.address().port)))`
 
 export const run: Benchmark = async (settings) => {
-  if (!Fs.existsSync(Path.join(packages, "node_modules/express"))) {
-    throw new Error("express is not installed; run test/packages/run.sh first")
-  }
+  const packages = Path.dirname(Corpus.modules())
   const cluster = await startCluster()
   const site = Path.join(cluster.folder, "site")
   const express = spawn(process.execPath, ["--input-type=commonjs", "-e", server, site], {

@@ -9,8 +9,9 @@ import * as Os from "node:os"
 import * as Path from "node:path"
 import * as KeyOption from "../../../src/cli/KeyOption.ts"
 import * as ClusterKey from "../../../src/membership/ClusterKey.ts"
+import { bundled } from "../../tools/Command.ts"
 
-const entry = Path.resolve(import.meta.dirname, "../../../src/cli/main.ts")
+const entry = await bundled()
 const one = Buffer.alloc(32, 1).toString("base64")
 const two = Buffer.alloc(16, 2).toString("base64")
 

@@ -3,8 +3,8 @@ import { describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
+import * as Installed from "../../tools/Installed.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
-import * as Built from "../Built.ts"
 import * as Podman from "../Podman.ts"
 import * as Images from "./Images.ts"
 import * as Machine from "./Machine.ts"
@@ -36,7 +36,7 @@ exec podman ${options.join(" ")} "$@"
     await sh(nodes.replace("--env SHOAL_KEY", `--env SHOAL_KEY ${Trial.quick.replace(/\S+/g, "--env $&")}`))
     // Use the engine's DNS server, as a container on this network would.
     const names = (await sh("docker exec shoal-1 cat /etc/resolv.conf")).match(/^nameserver .*$/m)?.[0] ?? ""
-    const proxy = Fs.readFileSync(Path.join(Built.root, "examples/container/haproxy.cfg"), "utf8")
+    const proxy = Fs.readFileSync(Path.join(Installed.root, "examples/container/haproxy.cfg"), "utf8")
     Fs.writeFileSync(
       Path.join(folder, "haproxy.cfg"),
       proxy.replace("parse-resolv-conf", names.replace(" ", " engine ") + ":53")

@@ -3,14 +3,14 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { source } from "../../../src/build/Published.ts"
 import * as Package from "../../e2e/UpgradePackage.ts"
-import * as Built from "../Built.ts"
+import * as Installed from "../../tools/Installed.ts"
 import * as Podman from "../Podman.ts"
 import type { Machine } from "./Machine.ts"
 
 /** The release name that the second image reports in responses. */
 export const next = "next"
 
-const own = String(source(Built.root)["version"])
+const own = String(source(Installed.root)["version"])
 const [major = "", minor = ""] = own.split(".")
 export const versions = { first: own, next: `${major}.${Number(minor) + 1}.0` }
 
@@ -38,7 +38,7 @@ export const build = async (podman: Podman.Podman, machine: Machine): Promise<Im
   await make("pause", context, written("Pause", "FROM localhost/node\nCMD [\"sleep\", \"infinity\"]\n"))
   for (const [tag, changes] of [["first", []], ["next", Package.named(next)]] as const) {
     await Package.install(Path.join(folder, tag), versions[tag], changes)
-    const file = Path.join(Built.root, "examples/container/Dockerfile")
+    const file = Path.join(Installed.root, "examples/container/Dockerfile")
     await make(tag, Path.join(folder, tag, "package"), file, "--build-arg", "NODE=localhost/base")
   }
   return {

@@ -3,8 +3,8 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
+import * as Installed from "../../tools/Installed.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
-import * as Built from "../Built.ts"
 import * as Podman from "../Podman.ts"
 import * as ControlGroups from "./ControlGroups.ts"
 import * as Images from "./Images.ts"
@@ -41,7 +41,7 @@ describe("a cluster on Kubernetes that finds a newer release", () => {
 
     machine.start("sh", Path.join(import.meta.dirname, "kubernetes.sh"), folder)
     const sh = (commands: string) =>
-      machine.run("sh", "-euc", `cd '${Built.root}'; export KUBECONFIG='${folder}/admin.conf'; ${commands}`)
+      machine.run("sh", "-euc", `cd '${Installed.root}'; export KUBECONFIG='${folder}/admin.conf'; ${commands}`)
     await waitUntil("its node", async () => (await sh("kubectl get nodes")).includes(" Ready "))
     const key = await Trial.newKey(machine)
     await sh(

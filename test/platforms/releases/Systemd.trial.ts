@@ -4,14 +4,14 @@ import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import * as Package from "../../e2e/UpgradePackage.ts"
-import * as Built from "../Built.ts"
+import * as Installed from "../../tools/Installed.ts"
 import { freePort } from "../Calls.ts"
 import * as Systemd from "../Systemd.ts"
 import * as Images from "./Images.ts"
 import * as Machine from "./Machine.ts"
 import * as Trial from "./Trial.ts"
 
-const example = (name: string) => Fs.readFileSync(Path.join(Built.root, "examples/systemd", name), "utf8")
+const example = (name: string) => Fs.readFileSync(Path.join(Installed.root, "examples/systemd", name), "utf8")
 
 interface Place {
   readonly name: string

@@ -6,8 +6,8 @@ import process from "node:process"
 import type { ReleaseStatus } from "../../../src/admin/Schemas.ts"
 import * as TestCertificates from "../../certificates/TestCertificates.ts"
 import * as Load from "../../e2e/UpgradeLoad.ts"
+import * as Installed from "../../tools/Installed.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
-import * as Built from "../Built.ts"
 import * as Images from "./Images.ts"
 import type { Host } from "./Machine.ts"
 
@@ -42,10 +42,8 @@ export const documented = (page: string, words: string): string => {
   return found.slice("```sh\n".length, -"```".length)
 }
 
-const entry = Path.join(Built.dist, "cli/shoal.js")
-
 export const newKey = async (machine: Host): Promise<string> =>
-  (await machine.run(process.execPath, entry, "key", "generate")).trim()
+  (await machine.run(process.execPath, Installed.get().bin, "key", "generate")).trim()
 
 export class Trial {
   readonly #machine: Host
@@ -65,7 +63,7 @@ export class Trial {
 
   shoal(...args: ReadonlyArray<string>): Promise<string> {
     const known = ["--server", this.#urls[0] ?? "", "--key-file", this.#key]
-    return this.#machine.run(process.execPath, entry, ...args, ...known)
+    return this.#machine.run(process.execPath, Installed.get().bin, ...args, ...known)
   }
 
   /** Waits until three nodes are members, and `count` finds three pods or containers. */

@@ -1,24 +1,21 @@
 /** Tests function rollouts under load. `npm run test:release` runs 100 rounds. */
-import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
+import { assert, describe, it } from "@effect/vitest"
 import * as Http from "node:http"
 import type * as Net from "node:net"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 import { Load, none } from "./Load.ts"
-import { LocalCluster, persist, waitUntil } from "./LocalCluster.ts"
+import { waitUntil } from "./LocalCluster.ts"
+import * as SharedCluster from "./SharedCluster.ts"
 
 const rounds = Number(process.env["SHOAL_RELEASE_ROUNDS"] ?? 8)
 
-let cluster: LocalCluster
-beforeAll(async () => {
-  cluster = await LocalCluster.start(3)
-})
-afterAll(() => cluster.stop())
+const cluster = await SharedCluster.use()
 
 const post = async (path: string, body: unknown, at = 0): Promise<Record<string, unknown>> => {
   const node = cluster.alive[at % cluster.alive.length]
   const json = { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(body) }
-  const answer = await persist(() => node === undefined ? Promise.reject(new Error("no node")) : node.call(path, json))
+  const answer = await (node ?? cluster.node("n1")).call(path, json)
   assert.strictEqual(answer.status, 200, answer.body)
   return JSON.parse(answer.body) as Record<string, unknown>
 }

@@ -1,15 +1,12 @@
-/** Deploys sites and a server's static directory with the CLI, and requests them from both nodes. */
+/** Deploys sites and a server's static directory with the CLI, and requests them from every node. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import { afterAll, beforeAll, expect, it } from "vitest"
+import { expect, it } from "vitest"
 import * as Project from "../bundler/Project.ts"
-import { LocalCluster, shoal } from "./LocalCluster.ts"
+import { shoal } from "./LocalCluster.ts"
+import * as SharedCluster from "./SharedCluster.ts"
 
-let cluster: LocalCluster
-beforeAll(async () => {
-  cluster = await LocalCluster.start(2)
-})
-afterAll(() => cluster?.stop())
+const cluster = await SharedCluster.use()
 
 const deploy = (name: string, files: Record<string, string>, ...flags: ReadonlyArray<string>) => {
   const folder = Path.join(cluster.folder, name)

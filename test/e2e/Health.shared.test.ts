@@ -1,12 +1,11 @@
 /** Start scripts and health checks on a real cluster. The tests run in order. */
-import { afterAll, beforeAll, expect, it } from "@effect/vitest"
+import { expect, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import { LocalCluster, persist, shoal, waitUntil } from "./LocalCluster.ts"
+import { shoal, waitUntil } from "./LocalCluster.ts"
+import * as SharedCluster from "./SharedCluster.ts"
 
-let cluster: LocalCluster
-beforeAll(async () => void (cluster = await LocalCluster.start(2)))
-afterAll(() => cluster.stop())
+const cluster = await SharedCluster.use()
 
 const run = (...args: ReadonlyArray<string>) => shoal([...args, "--server", cluster.node("n1").http])
 
@@ -27,7 +26,7 @@ it("deploys a version that passes its health check, and repeats its warnings", a
   const metrics = `require("http").createServer().listen(9464);`
   const code = metrics + serve(`req.url === "/crash" ? process.exit(1) : res.end(process.env.MODE)`)
   expect(await deploy(0, code, "--health", "/up")).toContain("port 9464 is not opened")
-  expect((await persist(() => cluster.node("n2").call("/function/shop"))).body).toBe("live")
+  expect((await cluster.node("n2").call("/function/shop")).body).toBe("live")
 })
 
 it("keeps the live version if a new one fails, and shows the new one's output", async () => {

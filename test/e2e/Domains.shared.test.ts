@@ -1,13 +1,12 @@
 /** Domains and static sites on a real cluster. */
-import { afterAll, beforeAll, expect, it } from "@effect/vitest"
+import { expect, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import { LocalCluster, persist, shoal, waitUntil } from "./LocalCluster.ts"
+import { shoal, waitUntil } from "./LocalCluster.ts"
+import * as SharedCluster from "./SharedCluster.ts"
 import { deploySite } from "./StaticSite.ts"
 
-let cluster: LocalCluster
-beforeAll(async () => void (cluster = await LocalCluster.start(3)))
-afterAll(() => cluster.stop())
+const cluster = await SharedCluster.use()
 
 const run = async (expected: number, ...args: ReadonlyArray<string>): Promise<string> => {
   const { code, stderr, stdout } = await shoal([...args, "--server", cluster.node("n2").http])
@@ -29,7 +28,7 @@ const app = (name: string, label: string, settings = {}): string =>
   })
 
 const getAll = (host: string, path: string) =>
-  Promise.all(cluster.nodes.map((node) => persist(() => node.call(path, { headers: { host } }))))
+  Promise.all(cluster.nodes.map((node) => node.call(path, { headers: { host } })))
 
 const serves = (host: string, path: string, text: string) =>
   waitUntil(

@@ -1,16 +1,15 @@
 /** Tests `shoal deploy` with each runtime on a real node. */
-import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
+import { assert, describe, it } from "@effect/vitest"
 import { execFileSync } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as Project from "../bundler/Project.ts"
 import { LocalCluster, shoal } from "./LocalCluster.ts"
+import * as SharedCluster from "./SharedCluster.ts"
+
+const cluster = await SharedCluster.use()
 
 describe("shoal deploy", () => {
-  let cluster: LocalCluster
-  beforeAll(async () => void (cluster = await LocalCluster.start(1)))
-  afterAll(() => cluster.stop())
-
   const deploy = async (name: string, files: Record<string, string>, ...flags: ReadonlyArray<string>) => {
     const folder = Path.join(cluster.folder, name)
     Project.write(folder, files)

@@ -11,7 +11,7 @@ describe("a function that never returns", () => {
   let cluster: LocalCluster
 
   beforeAll(async () => {
-    cluster = await LocalCluster.start(5)
+    cluster = await LocalCluster.start(5, { realFailover: true })
   })
 
   afterAll(async () => {
