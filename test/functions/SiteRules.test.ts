@@ -146,9 +146,9 @@ it("parses any text, regardless of its line endings, into rules that produce val
 
 describe("HashedAsset", () => {
   const cases = {
-    certain:
-      "/assets/index-BxK3_a9Z.js /assets/logo-Dq8-xk2P.svg /main-5XYZ2ABC.js /static/js/main.3f2a9c1d.chunk.js " +
-      "/_next/static/chunks/0a.js /_app/immutable/a.css /css/site.min.0f3a9c1d77aa01bc.css /img/a.3f2a9c1d.png",
+    certain: "/static/js/main.3f2a9c1d.chunk.js /_next/static/chunks/0a.js /_app/immutable/a.css " +
+      "/css/site.min.0f3a9c1d77aa01bc.css",
+    hashed: "/assets/index-BxK3_a9Z.js /assets/logo-Dq8-xk2P.svg /main-5XYZ2ABC.js /img/a.3f2a9c1d.png",
     likely: "/assets/a-111.js /assets/index-BxyzAbcd.js /chunk-ABCDEFGH.js /js/app.12345678.js",
     undefined:
       "/app.js /assets/my-settings.js /assets/hero-1200x630.png /assets/Inter-SemiBold.woff2 /jquery-3.7.1.js " +

@@ -5,6 +5,7 @@ import * as Crypto from "node:crypto"
 import { createReadStream } from "node:fs"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
+import * as HashedAsset from "../../functions/HashedAsset.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import * as SiteIndex from "../../functions/SiteIndex.ts"
 import * as SystemError from "../../os/SystemError.ts"
@@ -13,6 +14,8 @@ const maxSites = 256
 const maxCachedBytes = 32 * 1024 * 1024
 /** Larger files are streamed from disk. */
 const maxCachedFileBytes = 512 * 1024
+/** How much of a site's scripts and styles is searched for the names of assets. */
+const maxScannedBytes = 16 * 1024 * 1024
 /** The estimated memory overhead of a cache entry, excluding its body. */
 const entryBytes = 512
 /** How often to request an active site again, so that the control plane knows its directory is in use and keeps it. */
@@ -36,6 +39,8 @@ export interface Site extends SiteIndex.Site {
   readonly origin: Origin
   /** Maps URL paths to locations on disk. */
   readonly files: ReadonlyMap<string, string>
+  /** The hashed file names that a bundler's output refers to. They are found on first use. */
+  readonly referenced: () => Promise<ReadonlySet<string>>
 }
 
 export interface Source {
@@ -63,7 +68,23 @@ const scan = async (origin: Origin, path: string): Promise<Site> => {
   }
   const file = isSite ? files.get(`/${SiteIndex.settingsFile}`) : undefined
   const settings = file === undefined ? undefined : SiteIndex.parseSettings(JSON.parse(await Fs.readFile(file, "utf8")))
-  return { origin, files, settings }
+  let referenced: Promise<ReadonlySet<string>> | undefined
+  return { origin, files, settings, referenced: () => referenced ??= findReferences(files) }
+}
+
+/** A file that is too large or unreadable is skipped, which only makes browsers revalidate the assets that it names. */
+const findReferences = async (files: Site["files"]): Promise<ReadonlySet<string>> => {
+  const names = new Set<string>()
+  let budget = maxScannedBytes
+  for (const [path, location] of [...files].filter(([path]) => HashedAsset.isOutput(path))) {
+    const size = await Fs.stat(location).then(({ size }) => size + 16_384, () => Infinity)
+    if (size > budget) continue
+    budget -= size
+    for (const name of HashedAsset.references(path, await Fs.readFile(location, "latin1").catch(() => ""))) {
+      names.add(name)
+    }
+  }
+  return names
 }
 
 const load = async (location: string): Promise<Content> => {

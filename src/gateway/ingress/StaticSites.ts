@@ -57,8 +57,11 @@ interface Found {
   readonly adjust?: (fields: ReadonlyArray<string>, isFile: boolean) => ReadonlyArray<string>
 }
 
-const cacheControlOf = (path: string): string =>
-  HashedAsset.classify(path) === "certain" ? `public, ${immutable}` : "no-cache"
+const cacheControlOf = async ({ referenced }: Site, path: string): Promise<string> => {
+  const kind = HashedAsset.classify(path)
+  const isImmutable = kind === "hashed" ? (await referenced()).has(path.replace(/.*\//, "")) : kind === "certain"
+  return isImmutable ? `public, ${immutable}` : "no-cache"
+}
 
 const fail = ({ exchange }: Request, reason: CallError.Reason, message?: string): Outcome => {
   exchange.error(reason, { message })
@@ -115,6 +118,8 @@ export class StaticSites {
       // The catalog reports versions whose files are lost. They must not make the live version fail.
       const site = origin && await this.#files.open(origin, arrivedAt).catch(() => undefined)
       if (site && site.files.has(path)) return site
+      // This site was deployed before 0.4.0, so it withdrew the files of all earlier versions.
+      if (site && site.origin.directory === undefined && site.settings === undefined) break
     }
     return undefined
   }
@@ -122,7 +127,8 @@ export class StaticSites {
   /** Finds another version of a site that has a file that `live` lacks. */
   #siteWith(request: Request, live: Site, path: string | undefined): Promise<Site | undefined> | undefined {
     if (path === undefined || path.endsWith(".html") || live.files.has(path)) return undefined
-    const isHashed = HashedAsset.classify(path) !== undefined
+    // Before 0.4.0, a deploy withdrew every file that it left out.
+    const isHashed = live.settings !== undefined && HashedAsset.classify(path) !== undefined
     // During a rollout, a page may refer to any file of the other version.
     const originOf = (manifest: Link.Version) =>
       manifest.options?.static && (isHashed || manifest.version === request.peer?.version) && { manifest }
@@ -170,7 +176,7 @@ export class StaticSites {
       ...found,
       site,
       adjust,
-      cacheControl: isExact ? cacheControlOf(path) : "no-cache"
+      cacheControl: isExact ? await cacheControlOf(site, path) : "no-cache"
     })
   }
 
@@ -203,7 +209,7 @@ export class StaticSites {
     const site = live?.files.has(path) === true
       ? live
       : HashedAsset.classify(path) && await this.#findRecent(request, path, originOf)
-    return site && { site, path, cacheControl: cacheControlOf(path) }
+    return site && { site, path, cacheControl: await cacheControlOf(site, path) }
   }
 
   /** Finds a hashed asset that the app lacks in its other versions. */

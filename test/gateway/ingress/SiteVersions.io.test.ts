@@ -15,16 +15,20 @@ interface Version {
   readonly files: ReadonlyArray<string>
   readonly redirects?: string
   readonly headers?: string
+  readonly contents?: Record<string, string>
+  /** Whether the site was deployed before 0.4.0. */
+  readonly isOld?: boolean
 }
 
 /** Serves versions of `web`. Each file contains its own path. The app requires a cookie and has only one page. */
 const start = async (versions: ReadonlyArray<Version>) => {
   const root = Fs.mkdtempSync(Path.join(temporary, "site-"))
-  const manifests = versions.map(({ files, headers = "", options, redirects = "" }, at) => {
+  const manifests = versions.map(({ contents, files, isOld, headers = "", options, redirects = "" }, at) => {
     const id = String(at).repeat(64)
     Project.write(Path.join(root, id), {
       ...Object.fromEntries(files.map((path) => [path, path])),
-      ".shoal-site.json": JSON.stringify({ redirects, headers })
+      ...contents,
+      ...isOld ? {} : { ".shoal-site.json": JSON.stringify({ redirects, headers }) }
     })
     return { ...Fakes.manifestOf("web"), version: id, bundle: id, createdAt: at, options }
   })
@@ -75,6 +79,43 @@ describe("static sites", () => {
     }
     await web.goLive(0)
     expect(await web.get("/assets/a-222.js")).toMatchObject({ status: 200, text: "assets/a-222.js" })
+  })
+
+  it("does not republish the files that a deploy before 0.4.0 withdrew", async () => {
+    await using web = await start([
+      { options: site, isOld: true, files: ["assets/private-9a8b7c6d.json"] },
+      { options: site, isOld: true, files: ["assets/b-BxK3_a9Z.js"] },
+      { options: site, files: ["assets/c-BxK3_a9Z.js"] }
+    ])
+    const statuses = () =>
+      Promise.all(
+        ["private-9a8b7c6d.json", "b-BxK3_a9Z.js", "c-BxK3_a9Z.js"].map(async (name) =>
+          (await web.get(`/assets/${name}`)).status
+        )
+      )
+    expect(await statuses()).toEqual([404, 200, 200])
+    await web.goLive(1)
+    expect(await statuses()).toEqual([404, 200, 404])
+  })
+
+  it("caches a file forever only if a bundler's output refers to it", async () => {
+    const ordinary = ["assets/team-McDonald.jpg", "assets/banner-Q4Sale24.png", "static/report-2024Q1en.json"]
+    const hashed = ["assets/index-BxK3_a9Z.js", "assets/index-Dq8-xk2P.css", "assets/logo-Cq7_xk2P.svg"]
+    const page = ordinary.map((path) => `<a href="/${path}">`).join("")
+    const policies = async (contents: Record<string, string>) => {
+      await using web = await start([{ options: site, files: [...ordinary, ...hashed], contents }])
+      const all = await Promise.all([...ordinary, ...hashed].map((path) => web.get(`/${path}`)))
+      return all.map(({ headers }) => headers["cache-control"]?.endsWith("immutable"))
+    }
+    expect((await policies({ "index.html": page })).slice(0, 3)).toEqual([false, false, false])
+    expect(
+      await policies({
+        "index.html": `<script type="module" crossorigin src="/${hashed[0]}"></script><link href="/${hashed[1]}">`,
+        "team.html": page,
+        "assets/index-BxK3_a9Z.js": "",
+        "assets/index-Dq8-xk2P.css": "a{background:url(./logo-Cq7_xk2P.svg)}"
+      })
+    ).toEqual([false, false, false, true, true, true])
   })
 
   it("applies redirects and headers below the site's prefix", async () => {
