@@ -32,7 +32,7 @@ const upload = Effect.fnUntraced(function*({ index, parts }: NonNullable<Bundler
 }, Effect.catchTag("OldNodes", ({ message }) => Effect.fail(new Invalid({ detail: message }))))
 
 /** Bundles a TypeScript or JavaScript file with its imports, checks that it starts, and makes it live. Fails with
- * `Invalid` if it does not start, in which case the previous version keeps serving. The bundler's warnings are logged.
+ * `Invalid` if it does not start and would replace another version, which keeps serving. Warnings are logged.
  *
  * @example
  * yield* Deploy.file("functions/greet.ts", { env: { GREETING: "Hello" } }) */

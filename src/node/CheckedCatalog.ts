@@ -2,6 +2,7 @@
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
 import * as StartupError from "../admin/StartupError.ts"
 import { Catalog, Invalid } from "../catalog/Catalog.ts"
@@ -53,6 +54,16 @@ export const layer: Layer.Layer<Catalog, never, Catalog | ClusterManager | Place
           yield* tasks.release(placer, manifest)
           const finish = () => Effect.andThen(goesLive ? tasks.checkProcesses(placer, manifest) : Effect.void, publish)
           return yield* placer.spread(checks.starter(Effect.never), { node: undefined, goesLive })(manifest, finish)
+            .pipe(Effect.catchTag("NotStarted", (failure) =>
+              Effect.gen(function*() {
+                // A program may deploy before it sets the function's secrets or starts its backend.
+                yield* catalog.refresh
+                const current = yield* Effect.option(catalog.resolve(manifest.name, deployment.alias))
+                if (Option.exists(current, ({ version }) => version !== manifest.version)) return yield* failure
+                const annotations = { function: manifest.name, cause: toInvalid(failure).detail }
+                yield* Effect.annotateLogs(Effect.logWarning("deploying a function that does not start"), annotations)
+                return yield* publish
+              })))
         },
         Effect.scoped,
         Effect.provideContext(services),

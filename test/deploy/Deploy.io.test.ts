@@ -1,6 +1,6 @@
 /** Deploys from a program that embeds a node. */
 import { assert, it } from "@effect/vitest"
-import { Effect, Layer, Logger, Schema } from "effect"
+import { Effect, Layer, Logger, Schedule, Schema } from "effect"
 import { Rpc, RpcGroup } from "effect/rpc"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
@@ -67,6 +67,19 @@ it.live("deploys only code that starts, from bytes or from a file", () =>
     )
     assert.include(unreleased.message, "the release command")
     assert.strictEqual(yield* call("greet"), "from a file")
+
+    // With no other version to protect, a function may be deployed before what it needs is ready.
+    const backend = Path.join(folder, "backend")
+    const early = `import { readFileSync } from "node:fs"
+      const text = readFileSync(${JSON.stringify(backend)}); export default () => new Response(text)`
+    const first = yield* deploy({ name: "early", bundle: new TextEncoder().encode(early) })
+    assert.deepStrictEqual(yield* deploy({ name: "early", bundle: new TextEncoder().encode(early) }), first)
+    Fs.writeFileSync(backend, "up")
+    yield* call("early").pipe(
+      Effect.repeat({ until: (text) => text === "up", schedule: Schedule.spaced("100 millis") })
+    )
+    const bundle = new TextEncoder().encode(`export default () => new Response("v1")`)
+    yield* deploy({ name: "unset", bundle, options: { secrets: { KEY: "LATER" } } })
 
     yield* Deploy.file(write("echo.ts", echo))
     assert.strictEqual(yield* (yield* Functions.client(Echo, "echo")).Echo(), "echo")
