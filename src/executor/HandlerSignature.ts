@@ -41,7 +41,8 @@ const eventParameter = /^(?:async\b)?\s*(?:[\w$\s]*\(\s*)?_?(?:event|evt)\b/
 const lambdaResult = /(?:\breturn|=>)\s*\(?\{\s*statusCode\b|\b(?:callback|cb)\(null\b/
 
 const fetchUse = /\b_?(?:event|evt)\.(?:method|url|signal|headers\.(?:get|has)|json|text|formData|arrayBuffer)\b/
-const lambdaUse = /\b(?:httpMethod|requestContext|rawPath|rawQueryString|\w+Parameters)\b|\b(?:callback|cb)\(null\b/
+const lambdaUse =
+  /\b(?:_?(?:event|evt)\.path|httpMethod|requestContext|rawPath|rawQueryString|\w+Parameters)\b|\b(?:callback|cb)\(null\b/
 
 export const takesEvent = (source: string): boolean => eventParameter.test(source)
 

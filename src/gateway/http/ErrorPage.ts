@@ -7,9 +7,9 @@ interface Request {
   readonly request: { readonly headers: { readonly accept?: string | undefined } }
 }
 
-/** Java's `HttpURLConnection` also lists HTML first, but programs that use it expect JSON. */
+/** Browsers rank other types below HTML. Java's `HttpURLConnection` does too, but programs that use it expect JSON. */
 const isBrowser = ({ request: { headers: { accept = "" } }, url }: Request): boolean =>
-  /^text\/html\s*(?:,|$)/i.test(accept) && !/json|image\/gif, image\/jpeg, \*/i.test(accept) &&
+  /^text\/html\s*(?:,|$)/i.test(accept) && !/json|image\/gif, image\/jpeg, \*|\*\/\*\s*(?:,|$)/i.test(accept) &&
   !url.startsWith("/system/")
 
 const titles: Readonly<Record<number, string>> = {

@@ -15,6 +15,7 @@ it("sends JSON to other clients and to the admin API", () => {
   const others = [
     undefined,
     "*/*",
+    "text/html,*/*",
     "text/html, application/json",
     "text/html, image/gif, image/jpeg, *; q=.2, */*; q=.2"
   ]
