@@ -177,6 +177,16 @@ export const make = (options: Options): Handlers<Catalog | ClusterManager> => {
     "functions.list": (request) => Listings.functions(request, stats),
     "functions.describe": ({ params }) => Listings.describe(params.name, placer),
     "functions.describeAsOpenFaas": ({ params }) => Listings.describe(params.name, placer),
+    "functions.start": Effect.fnUntraced(function*({ params: { name } }) {
+      const catalog = yield* Catalog
+      yield* catalog.refresh
+      const live = yield* Effect.option(catalog.resolve(name, undefined))
+      if (Option.isNone(live)) return { start: "other" } as const
+      // A deploy must be able to replace a version whose code is lost.
+      return {
+        start: yield* Effect.catchTag(catalog.startOf(live.value), "NoCopy", () => Effect.succeed("other" as const))
+      }
+    }),
     "functions.deploy": (request) => deploy(request, { deploy: request.payload }, options),
     "functions.update": (request) => deploy(request, { deploy: request.payload }, options),
     "functions.change": (request) =>

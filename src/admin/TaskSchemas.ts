@@ -40,3 +40,6 @@ export const Restarted = Schema.Struct({
   name: Schema.String,
   nodes: Schema.Array(Schema.Struct({ node: Schema.String, instances: Schema.Int, processes: Schema.Int }))
 })
+
+/** `script` if the live version runs a start script, and `legacy` if it was deployed before start scripts were run. */
+export const Start = Schema.Struct({ start: Schema.Literals(["script", "legacy", "other"]) })

@@ -10,6 +10,8 @@ export interface Options {
   readonly runtime?: "worker" | "process" | "static" | undefined
   readonly command?: Launch["command"]
   readonly procfile?: Procfile | undefined
+  /** Runs the entry file instead of the project's start script. With `legacy`, it also starts as it did before 0.4.0. */
+  readonly start?: "entry" | "legacy" | undefined
   /** The shell lines of the release command and the background processes. Set if the function has either. */
   readonly tasks?: ReadonlyArray<string> | undefined
   /** Whether the function may consist of background processes alone. */
@@ -39,6 +41,10 @@ export interface Bundled {
   readonly command?: string | null
   /** Whether only nodes that run start scripts can start the function. */
   readonly needsScripts?: boolean
+  /** Whether the project's start script runs, and does something other than run the entry file. */
+  readonly overridesEntry?: boolean
+  /** Why the project's start script cannot run, if the entry file was packed in its place. */
+  readonly scriptProblem?: string
   /** The function options that refer to the packed files. */
   readonly options?: Pick<FunctionOptions, "hashedAssets" | "staticDirectory">
   /** The worker bundle. Empty for the other runtimes. */

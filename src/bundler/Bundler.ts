@@ -2,19 +2,23 @@
  *
  * Nothing is installed and no user code runs. */
 import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { compileFunction } from "node:vm"
+import * as Launch from "../functions/Launch.ts"
 import { maxBundleBytes } from "../functions/Manifest.ts"
 import * as AssetPack from "./AssetPack.ts"
 import type { Bundled, Options } from "./Bundled.ts"
 import { Compiler } from "./Compiler.ts"
-import { type BundleError, fileError, type Problem, toBundleError } from "./Diagnostic.ts"
+import { BundleError, fileError, type Problem, toBundleError } from "./Diagnostic.ts"
 import * as Entry from "./Entry.ts"
 import * as FileTree from "./FileTree.ts"
 import * as Frameworks from "./Frameworks.ts"
 import * as Needs from "./Needs.ts"
 import * as Packer from "./Packer.ts"
+import * as Requirements from "./Requirements.ts"
+import * as SourceMap from "./SourceMap.ts"
 import * as Start from "./Start.ts"
 import * as WorkerBundle from "./WorkerBundle.ts"
 
@@ -136,6 +140,11 @@ const packDeclared = async (start: Start.Start, path: string, options: Options):
   return { ...packed, ...declared, defaultEnv: server?.env ?? declared.defaultEnv }
 }
 
+/** A module that both exports a handler and starts a server is served differently when a script runs it. */
+const overridesEntry = ({ entry }: Start.Start, path: string, { needsScripts, style }: Bundled): boolean =>
+  entry === undefined ? needsScripts === true : entry !== (Entry.findIn(path) ?? Entry.findNested(path)) ||
+    (style === "server" && /\bexports?\b/.test(FileTree.read(entry).toString()))
+
 /** The site that a project's file server publishes, unless the project also has a function. */
 const servedSite = (path: string, start?: Start.Start): Frameworks.Site | undefined => {
   if (start?.served === undefined || Entry.findIn(path) !== undefined) return undefined
@@ -209,10 +218,21 @@ const make = async (given: string, settings: Options): Promise<Bundled> => {
     return { ...Packer.packSite(site, options), reason: requested }
   }
   const isDeclared = FileTree.isDirectory(path) && runtime !== "worker"
-  const start = isDeclared ? Start.of(path, options.procfile?.get("web")) : undefined
-  const bundled = (start && await packDeclared(start, path, options)) ??
-    await packInferred(given, path, options, start)
-  return start?.notice === undefined ? bundled : { ...bundled, notices: [start.notice, ...bundled.notices ?? []] }
+  const start = isDeclared && options.start === undefined ? Start.of(path, options.procfile?.get("web")) : undefined
+  const inferred = async (): Promise<Bundled> => {
+    const bundled = await packInferred(given, path, options, start)
+    const isMarked = isDeclared && options.start !== "legacy" && bundled.assets === undefined
+    return isMarked ? { ...bundled, code: SourceMap.addComment(bundled.code, Launch.inferredMark) } : bundled
+  }
+  if (start === undefined) return inferred()
+  const bundled = await packDeclared(start, path, options).then(
+    (packed) => packed === undefined ? inferred() : { ...packed, overridesEntry: overridesEntry(start, path, packed) },
+    async (cause: unknown) => {
+      if (!Schema.is(BundleError)(cause) || !cause.message.includes(Requirements.missingProgram)) throw cause
+      return { ...await inferred().catch(() => Promise.reject(cause)), scriptProblem: cause.message }
+    }
+  )
+  return start.notice === undefined ? bundled : { ...bundled, notices: [start.notice, ...bundled.notices ?? []] }
 }
 
 /** Prepares the file or directory at `path` for deployment. */

@@ -48,8 +48,8 @@ export const displayPath = (file: string): string => {
   return relative.startsWith("..") || relative === "" ? file : relative
 }
 
-export const listPaths = (paths: ReadonlyArray<string>): string =>
-  paths.slice(0, 5).map(displayPath).join(", ") + (paths.length > 5 ? ` and ${paths.length - 5} more` : "")
+export const listPaths = (paths: ReadonlyArray<string>, most = 5): string =>
+  paths.slice(0, most).map(displayPath).join(", ") + (paths.length > most ? ` and ${paths.length - most} more` : "")
 
 const encoding = /^Could not load (\S+) - .*valid UTF-8/
 

@@ -188,7 +188,8 @@ export const siteIn = (output: string, owner?: string): Site | undefined => {
 
 const serverCode = new RegExp(
   [
-    /(?:require\(|from)\s*["'](?:(?:node:)?(?:https?2?|net)|express|fastify|koa|hono|polka|@hapi\/hapi|@nestjs\/core)["']/,
+    /(?:require\(|from)\s*["'](?:express|fastify|koa|hono|polka|@hapi\/hapi|@nestjs\/core)["']/,
+    /(?:require\(|from)\s*["'](?:node:)?(?:https?2?|net)["'][^]*\b(?:listen|serve|create\w*Server)\(/,
     /^(?:export default|module\.exports =)[^]{0,2000}\b(?:new Response\(|Response\.json\(|res\.end\()/,
     /^\s*(?:from|import) (?:flask|django|fastapi|starlette|bottle|aiohttp|tornado|sanic|quart|litestar|http\.server)\b/,
     /"net\/http"|\bgin-gonic\b|^\s*require ["']sinatra|^<\?php/
@@ -205,11 +206,26 @@ const serverSourceIn = (folder: string): string | undefined =>
   Fs.globSync("{,src/}{app,application,main,server,index,wsgi,asgi,manage}.*", { cwd: folder }).sort()
     .map((name) => Path.join(folder, name)).find(isServerSource)
 
+const startsServer = (file: string): boolean => isServerSource(file) && /\b(?:listen|serve)\(/.test(String(read(file)))
+
+/** Lists the server code that is mixed with the files of a site that was not built. A script that a page loads is
+ * browser code unless it starts a server. A server in another language may import any file of that language. */
+export const serverFilesIn = (site: string): ReadonlyArray<string> => {
+  const list = (glob: string): ReadonlyArray<string> =>
+    Fs.globSync(glob, { cwd: site, exclude: ["**/node_modules"] }).map((name) => Path.join(site, name)).filter(isFile)
+  const isLoaded = (file: string, seen = new Set<string>()): boolean =>
+    file.endsWith(".html") || (/\.m?js$/.test(file) && !seen.has(file) && seen.add(file) && !startsServer(file) &&
+      list("**/*.{html,js,mjs}").some((other) => read(other).includes(Path.basename(file)) && isLoaded(other, seen)))
+  const language = /\.(?:py|go|rb|php)$/.exec(serverSourceIn(site) ?? "")?.[0]
+  const own = list("*").filter((file) => isServerSource(file) && !isLoaded(file))
+  return [...new Set([...own, ...language === undefined ? [] : list(`**/*${language}`)])].sort()
+}
+
 /** Whether a directory's index.html loads `entry` as browser code. */
 const isBrowserScript = (folder: string, entry: string): boolean => {
   const page = Path.join(folder, "index.html")
   const scripts = isFile(page) ? read(page).toString().matchAll(/<script\b[^>]*\bsrc=["']?([^"'\s>?#]+)/gi) : []
-  return [...scripts].some(([, source = ""]) => Path.join(folder, source) === entry) && !isServerSource(entry)
+  return [...scripts].some(([, source = ""]) => Path.join(folder, source) === entry) && !startsServer(entry)
 }
 
 const firstIn = <A>(folder: string, globs: ReadonlyArray<string>, find: (output: string) => A | undefined) =>
@@ -257,7 +273,8 @@ export const findSite = (folder: string): Site | undefined => {
 }
 
 /** Suggests how to run a Python app, given the servers in its virtual environment. */
-const suggestCommand = (source: string, folder: string): string => {
+export const suggestCommand = (folder: string): string => {
+  const source = serverSourceIn(folder) ?? ""
   const [server] = Fs.globSync("{.venv,venv}/bin/{gunicorn,uvicorn}", { cwd: folder }).sort().slice(-1)
   if (server === undefined || !source.endsWith(".py")) return "COMMAND"
   const isAsgi = server.endsWith("uvicorn")
@@ -271,7 +288,7 @@ const suggestCommand = (source: string, folder: string): string => {
 export const advise = (folder: string): string | undefined => {
   const server = serverSourceIn(folder)
   if (server !== undefined) {
-    return `to run ${displayPath(server)}, add a Procfile with a line such as "web: ${suggestCommand(server, folder)}"`
+    return `to run ${displayPath(server)}, add a Procfile with a line such as "web: ${suggestCommand(folder)}"`
   }
   const exclude = (path: string): boolean => /(?:^|[\\/])(?:node_modules|src|templates|layouts|themes)$/.test(path)
   const [page] = Fs.globSync("{*,*/*,*/*/*}/index.html", { cwd: folder, exclude }).sort((a, b) => a.length - b.length)
@@ -296,5 +313,7 @@ export const detect = (path: string): Build | undefined => {
   const hasPage = [".", ...siteOutputs].some((output) => isFile(Path.join(path, output, "index.html")))
   if (nested !== undefined && (!hasPage || Path.parse(nested).name === "server")) return undefined
   const site = findSite(path)
-  return site?.output === path && serverSourceIn(path) !== undefined ? undefined : site
+  const source = site?.output === path ? serverSourceIn(path) : undefined
+  const isApp = source !== undefined && /\.[mc]?[jt]s$/.test(source) && !isBrowserScript(path, source)
+  return isApp ? undefined : site
 }

@@ -1,27 +1,46 @@
 /** Checks paths against `.gitignore` files. It does not need Git, or even a repository. */
+import { existsSync } from "node:fs"
 import * as Path from "node:path"
 import * as TextFile from "../os/TextFile.ts"
-import * as Packages from "./Packages.ts"
 
-/** Whether the rules in `folder` ignore or re-include a path. The last rule that matches decides. */
-const verdict = (folder: string, path: string): boolean | undefined => {
-  // Wildcards in globs do not match a leading dot, but in Git they do.
-  const visible = (text: string): string => text.replaceAll(".", "\u00b7")
-  const relative = visible(Path.relative(folder, path).replaceAll(Path.sep, "/"))
-  const rule = (TextFile.readSync(Path.join(folder, ".gitignore")) ?? "").split("\n").map((line) => line.trim())
-    .findLast((line) => {
-      const pattern = visible(line.replace(/^!|\/$/g, ""))
-      const glob = pattern.includes("/") ? pattern.replace(/^\//, "") : `**/${pattern}`
-      return !/^(?:#|$)/.test(pattern) && Path.posix.matchesGlob(relative, glob)
+interface Rule {
+  readonly matches: (path: string) => boolean
+  readonly ignores: boolean
+}
+
+// Wildcards in globs do not match a leading dot, but in Git they do.
+const visible = (text: string): string => text.replaceAll(".", "\u00b7")
+
+const rulesIn = (folder: string): ReadonlyArray<Rule> =>
+  (TextFile.readSync(Path.join(folder, ".gitignore")) ?? "").split("\n").map((line) => line.trim())
+    .filter((line) => !/^(?:#|$)/.test(line)).map((line) => {
+      const pattern = line.replace(/^!|\/$/g, "")
+      const glob = visible(pattern.includes("/") ? pattern.replace(/^\//, "") : `**/${pattern}`)
+      // Globs are slow, so test the longest literal part first.
+      const [literal = ""] = pattern.split(/\[.*\]|\{.*\}|[*?/\\]/).sort((a, b) => b.length - a.length)
+      const matches = (path: string): boolean =>
+        path.includes(literal) &&
+        Path.posix.matchesGlob(visible(Path.relative(folder, path).replaceAll(Path.sep, "/")), glob)
+      return { matches, ignores: !line.startsWith("!") }
     })
-  return rule === undefined ? undefined : !rule.startsWith("!")
+
+/** Returns a function that finds the outermost ignored path that is or contains `path`, below `root`. */
+export const make = (): (path: string, root?: string) => string | undefined => {
+  const [rules, found] = [new Map<string, ReadonlyArray<Rule>>(), new Map<string, string | undefined>()]
+  const rulesFor = (folder: string): ReadonlyArray<Rule> => {
+    const all = rules.get(folder) ?? [...isTop(folder) ? [] : rulesFor(Path.dirname(folder)), ...rulesIn(folder)]
+    rules.set(folder, all)
+    return all
+  }
+  const find = (path: string, root?: string): string | undefined => {
+    if (found.has(path) || path === root || isTop(path)) return found.get(path)
+    const folder = Path.dirname(path)
+    const isMatch = () => rulesFor(folder).findLast(({ matches }) => matches(path))?.ignores === true
+    return found.set(path, find(folder, root) ?? (isMatch() ? path : undefined)).get(path)
+  }
+  return find
 }
 
-export const isIgnored = (path: string): boolean => {
-  const parents = Packages.ancestors(Path.dirname(path))
-  const root = Packages.findUp(Path.dirname(path), ".git")
-  const folders = root === undefined ? parents : parents.slice(0, parents.indexOf(root) + 1)
-  return [path, ...folders].some((one, at) =>
-    folders.slice(at).values().map((folder) => verdict(folder, one)).find((found) => found !== undefined) === true
-  )
-}
+const isTop = (path: string): boolean => Path.dirname(path) === path || existsSync(Path.join(path, ".git"))
+
+export const isIgnored = (path: string): boolean => make()(path) !== undefined

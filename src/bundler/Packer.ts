@@ -11,6 +11,7 @@ import { displayPath, fileError, listPaths } from "./Diagnostic.ts"
 import * as Entry from "./Entry.ts"
 import * as FileTree from "./FileTree.ts"
 import * as Frameworks from "./Frameworks.ts"
+import * as IgnoredFiles from "./IgnoredFiles.ts"
 import * as Needs from "./Needs.ts"
 import * as Packages from "./Packages.ts"
 import * as ProcessApp from "./ProcessApp.ts"
@@ -61,16 +62,14 @@ export const packSite = ({ isSpa, output, project }: Frameworks.Site, options: O
   const { envFiles = [], excluded = [], runtime } = options
   const tree = new FileTree.FileTree({ copiesLinks: true, excluded: [...excluded, ...envFiles] })
   // A site that was not built may be mixed with the source of a server, such as one for local development.
-  const servers = output !== project || runtime === "static"
-    ? []
-    : Fs.readdirSync(output).map((name) => Path.join(output, name)).filter(Frameworks.isServerSource)
+  const servers = output !== project || runtime === "static" ? [] : Frameworks.serverFilesIn(output)
   const skip = (path: string): boolean =>
     /^(?:\.(?!well-known$)|node_modules$|function\.json$)/.test(Path.basename(path)) || servers.includes(path)
   tree.addAll(output, { boundary: project, skip })
   const entry = Path.join(output, "index.html")
   const site = Site.pack(output, tree.list(output))
   const described = describeTree(tree, site.assets)
-  described.notices.push(...site.notices)
+  described.notices.push(...site.notices, ...output === project ? IgnoredFiles.describe(tree, output) : [])
   const programs = tree.sources.filter((file) => Path.dirname(file) === output && /\.(?:py|go|rb|php)$/.test(file))
   if (programs.length > 0) {
     described.notices.push(
@@ -81,7 +80,8 @@ export const packSite = ({ isSpa, output, project }: Frameworks.Site, options: O
   if (servers.length > 0) {
     described.notices.push(
       `${listPaths(servers)} is the source of a server, so it was not published. ` +
-        "To run it, add a start script or a Procfile. To publish it, pass --runtime static"
+        `To publish it, pass --runtime static. To run it, add a Procfile with a line such as ` +
+        `"web: ${Frameworks.suggestCommand(output)}"`
     )
   }
   return {
@@ -153,7 +153,13 @@ export const packApp = async ({ server, start, ...app }: App, options: Options) 
   const { compiler, graph: { readsPort, required, writesFiles }, path } = selection
   const platforms = bundle === undefined ? platformsOf(required) : checkPlatforms(bundle, start.entry ?? cwd)
   const port = server !== undefined ? { readsPort: true } : modules.length === 0 ? {} : { readsPort }
-  const launcher = { ...start, ...start.entry === undefined ? {} : main, path, ...port }
+  const launcher = {
+    ...start,
+    ...start.entry === undefined ? {} : main,
+    ...options.start === "legacy" ? {} : port,
+    ...start.script !== undefined && start.entry === undefined && commands ? { variables: commands.variables } : {},
+    path
+  }
   const served = addServed(
     tree,
     cwd,
@@ -192,7 +198,8 @@ export const packCommand = (cwd: string, command: NonNullable<Launch["command"]>
     /[\\/](?:__pycache__|function\.json)$/.test(path) || (!isFile && VirtualEnv.isVirtualEnv(path))
   const listed = tree.sources
   tree.addAll(cwd, { boundary: cwd, skip })
-  const local = ProjectFiles.describeLocalData(tree, cwd, listed)
+  const run = [command].flat().flatMap((word) => word.split(" ")).map((word) => Path.resolve(cwd, word))
+  const local = IgnoredFiles.describe(tree, cwd, { listed, run })
   // In a workspace, the packages are outside the directory.
   const dependencies = new Dependencies(tree)
   dependencies.addDeclared(cwd)

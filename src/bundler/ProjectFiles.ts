@@ -10,7 +10,7 @@ import { Dependencies } from "./Dependencies.ts"
 import { listPaths } from "./Diagnostic.ts"
 import * as Entry from "./Entry.ts"
 import * as FileTree from "./FileTree.ts"
-import * as GitIgnore from "./GitIgnore.ts"
+import * as IgnoredFiles from "./IgnoredFiles.ts"
 import { ModuleGraph } from "./ModuleGraph.ts"
 import * as Packages from "./Packages.ts"
 import type { Requirements } from "./Requirements.ts"
@@ -132,34 +132,6 @@ const addBundled = async (graph: ModuleGraph, dependencies: Dependencies, { bund
   )
 }
 
-const localData = /^.*?\/(?:uploads?|media|storage|data)(?=\/(?!\.git\w+$))|^.*\.(?:db|sqlite3?|duckdb|rdb)$/i
-
-/** Lists the databases and directories of uploads among `files` that Git ignores. */
-const findLocalData = (files: ReadonlyArray<string>, root: string): ReadonlyArray<string> => {
-  const candidates = Map.groupBy(files, (file) => localData.exec(`/${FileTree.relativeTo(root, file)}`)?.[0] ?? "")
-  return [...candidates].filter(([path]) => path !== "").slice(0, 100).flatMap(([path, [first = "", ...rest]]) => {
-    const whole = Path.join(root, path)
-    // A directory inside ignored build output, such as `dist/media`, is not data.
-    if (FileTree.isDirectory(whole) && GitIgnore.isIgnored(Path.dirname(whole))) return []
-    return GitIgnore.isIgnored(whole) ? [whole] : [first, ...rest.slice(0, 20)].filter(GitIgnore.isIgnored)
-  })
-}
-
-/** Warns about local data in the tree, unless the user has `listed` it. */
-export const describeLocalData = (
-  tree: FileTree.FileTree,
-  cwd: string,
-  listed: ReadonlyArray<string>
-): ReadonlyArray<string> => {
-  const known = new Set(listed)
-  const data = findLocalData(tree.sources.filter((file) => !known.has(file) && !FileTree.isThirdParty(file)), cwd)
-  return data.slice(0, 1).map((first) =>
-    `the deploy includes local data that Git ignores: ${listPaths(data)}. Each instance starts from this copy, and ` +
-    `its changes are lost when it stops. Exclude it with "files": ["!${FileTree.relativeTo(cwd, first)}"] ` +
-    `in function.json, or list it under "files" to silence this warning`
-  )
-}
-
 export const select = async (options: Options): Promise<Selection> => {
   const { commands, cwd, external, isHandler = false, isProject, listed, tree } = options
   const dependencies = new Dependencies(tree)
@@ -176,7 +148,9 @@ export const select = async (options: Options): Promise<Selection> => {
   for (const file of commands?.files ?? []) tree.add(file)
   const extra = listed.filter((file) => Entry.sources.includes(Path.extname(file)) && !Packages.isInstalled(file))
   await addModules(graph, dependencies, { ...options, modules: [...options.modules, ...extra] })
-  notices.push(...describeLocalData(tree, cwd, listed))
+  notices.push(
+    ...IgnoredFiles.describe(tree, root ?? cwd, { listed, run: [...graph.usage.keys(), ...commands?.files ?? []], cwd })
+  )
   await addBundled(graph, dependencies, options)
   for (const name of [...external, ...commands?.packages ?? []]) dependencies.add(Packages.nameOf(name), cwd)
   const withDevelopment = commands?.developmentTool !== undefined

@@ -19,6 +19,8 @@ export interface Requirements {
   readonly projects: ReadonlyArray<string>
   /** Directories to add to `PATH`. */
   readonly path: ReadonlyArray<string>
+  /** The variables that the first line sets for its commands. */
+  readonly variables: Readonly<Record<string, string>>
   /** A program that a development dependency provides. It may load any of the others, such as its plugins. */
   readonly developmentTool: string | undefined
 }
@@ -66,6 +68,8 @@ const isShellScript = (file: string): boolean => /^#!.*\b(?:ba|da)?sh\b/.test(Te
 const builtins =
   /^(?:[.:[]|echo|eval|exit|export|for|case|esac|set|source|test|trap|ulimit|umask|unset|wait|command)$|\W/
 
+export const missingProgram = "needs the program"
+
 /** Throws if a command's program is missing because the project has not been installed or built. */
 const checkProgram = ({ cwd, words: [program = ""] }: Scripts.Command): void => {
   const folders = [cwd, Path.join(cwd, "bin"), ...(process.env["PATH"] ?? "").split(Path.delimiter)]
@@ -80,7 +84,7 @@ const checkProgram = ({ cwd, words: [program = ""] }: Scripts.Command): void => 
   const likely = missing.find((name) => name.includes(program)) ?? missing[0]
   throw fileError(
     Path.join(cwd, "package.json"),
-    `needs the program ${program} to start, but ${likely} is not installed: ` +
+    `${missingProgram} ${program} to start, but ${likely} is not installed: ` +
       "run `npm install --include=dev` and deploy again"
   )
 }
@@ -132,6 +136,10 @@ export const of = (lines: ReadonlyArray<string>, root: string): Requirements => 
     files: [...own, ...dotenv],
     modules: own.filter((file) => !Packages.isInstalled(file) || Packages.isInstalled(root)).filter(isModule),
     packages: [...preloads, ...owners],
+    variables: Object.fromEntries((expansions[0]?.commands ?? []).flatMap(({ variables, words }) => [
+      ...Object.entries(variables),
+      ...words[0] === "export" ? words.filter((word) => word.includes("=")).map((word) => word.split(/=(.*)/s, 2)) : []
+    ])),
     // A tool such as Turborepo may start any member of a workspace.
     projects: [...commands.map(({ cwd }) => cwd), ...own.length === 0 ? Packages.membersOf(root) : []]
       .filter((cwd) => isInside(boundary, cwd)),

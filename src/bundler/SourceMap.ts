@@ -28,3 +28,9 @@ export const attach = ({ code, map }: Pick<OutputChunk, "code" | "map">): string
   const small = JSON.stringify({ version: 3, sources, names: [], mappings: thin(mappings, sources) })
   return `${code}//# sourceMappingURL=data:application/json;base64,${Buffer.from(small).toString("base64")}\n`
 }
+
+/** Adds a comment after a bundle's code, where it moves no mapped position. */
+export const addComment = (bundle: Uint8Array, comment: string): Uint8Array => {
+  const at = Buffer.from(bundle).lastIndexOf("//# sourceMappingURL=")
+  return at === -1 ? bundle : Buffer.concat([bundle.subarray(0, at), Buffer.from(comment), bundle.subarray(at)])
+}

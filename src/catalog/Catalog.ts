@@ -68,8 +68,8 @@ export interface Staged {
 /** Deploys, removes and looks up functions from any node in the cluster. */
 export class Catalog extends Context.Service<Catalog, {
   /** Stores a version on min(N, 3) disks and moves its alias. Fails with `Invalid` for bad input, `NotDurable` if
-   * too few disks store it, or `NoMaster` after 10 seconds without a master. Retrying is safe. With `Node.layer`, the
-   * version must start first, and `Invalid` also reports why it did not. */
+   * too few disks store it, or `NoMaster` after 10 seconds without a master. Retrying is safe. With `Node.layer`, a
+   * version must start before it replaces another, and `Invalid` also reports why it did not. */
   readonly deploy: (deployment: Deployment) => Effect.Effect<Manifest.Manifest, Invalid | NotDurable | NoMaster>
   /** Validates and stores a deployment without publishing it, so that the caller can test it first. */
   readonly stage: (deployment: Deployment) => Effect.Effect<Staged, Invalid | NotDurable>
@@ -130,6 +130,8 @@ export class Catalog extends Context.Service<Catalog, {
   readonly resolve: (name: string, reference: string | undefined) => Effect.Effect<Manifest.Manifest, NotFound>
   /** Returns the local path of a bundle's entry point, fetching the bundle if necessary. */
   readonly bundlePath: (digest: string, directory?: string) => Effect.Effect<string, NoCopy>
+  /** @internal */
+  readonly startOf: (manifest: Manifest.Manifest) => Effect.Effect<"script" | "legacy" | "other", NoCopy>
   /** Verifies a bundle after a failed start and restores corrupt or missing files. Returns whether a repair was
    * needed. */
   readonly repairBundle: (digest: string) => Effect.Effect<boolean, NoCopy>
@@ -551,6 +553,7 @@ const make = Effect.gen(function*() {
         Effect.andThen(assets.open(digest)),
         Effect.map((entry) => entry ?? bundles.location(digest))
       ),
+    startOf: (manifest) => StartCommand.kindOf(bundles, manifest),
     repairBundle: (digest) =>
       Effect.flatMap(bundles.repair(digest), (repaired) => repaired ? Effect.succeed(true) : assets.repair(digest)),
     redundancy: Effect.sync(() => node.repair.latest),

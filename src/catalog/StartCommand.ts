@@ -3,6 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
 import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as Launch from "../functions/Launch.ts"
 import * as Manifest from "../functions/Manifest.ts"
@@ -18,6 +19,8 @@ const Start = Schema.Struct({
   cwd: Text,
   script: Text,
   label: Text,
+  readsPort: Schema.optionalKey(Schema.Boolean),
+  variables: Schema.optionalKey(Schema.Record(Schema.String, Schema.String)),
   command: Schema.optionalKey(Schema.Union([Schema.String, Schema.Array(Schema.String)]))
 })
 type Start = typeof Start.Type
@@ -40,20 +43,44 @@ const read = Effect.fnUntraced(function*(bundles: Bundles, digest: string) {
   return Option.getOrUndefined(decode(text))
 }, Effect.orElseSucceed(() => undefined))
 
+/** Says whether a version runs a start script, was deployed by a release that never ran one, or neither. */
+export const kindOf = Effect.fnUntraced(function*(bundles: Bundles, { bundle, options }: Manifest.Manifest) {
+  if (options?.runtime === "process") {
+    const { entry, readsPort, script } = (yield* read(bundles, bundle)) ?? {}
+    return script !== undefined ? "script" : entry !== undefined && readsPort === undefined ? "legacy" : "other"
+  }
+  if (options?.static !== undefined) return "other"
+  yield* bundles.ensure(bundle)
+  return Buffer.concat(yield* Stream.runCollect(bundles.chunks(bundle))).includes(Launch.inferredMark)
+    ? "other"
+    : "legacy"
+})
+
 /** Formats a command so that two ways of running the same module compare as equal. */
 const format = ({ command, cwd = "", entry, label, script }: Start): string | undefined =>
   entry === undefined
     ? label ?? script ?? (typeof command === "object" ? command.join(" ") : command)
     : `node ${entry.startsWith(`${cwd}/`) ? entry.slice(cwd.length + 1) : entry}`
 
-/** Fails if some nodes cannot run the bundle's command. Returns a warning if the live version runs another one, or if a
- * process was requested and the bundle has no command. */
-export const check = Effect.fnUntraced(
-  function*(
-    { bundles, recordStore, peers }: Pick<Dependencies, "bundles" | "recordStore" | "peers">,
-    { bundle: digest, name, options }: Pick<Manifest.Manifest, "bundle" | "name" | "options">
-  ) {
-    const next = yield* read(bundles, digest)
+type Node = Pick<Dependencies, "bundles" | "recordStore" | "peers">
+type Version = Pick<Manifest.Manifest, "bundle" | "env" | "name" | "options">
+
+/** Fails if some nodes cannot run the bundle's command. Warns if the command overrides the version's variables, if the
+ * live version runs another one, or if a process was requested and the bundle has no command. */
+export const check = Effect.fnUntraced(function*(node: Node, version: Version) {
+  const { bundle, env, name, options } = version
+  const next = yield* read(node.bundles, bundle)
+  const overridden = Object.entries(next?.variables ?? {}).filter(([variable, value]) =>
+    !value.includes(`$${variable}`) && !value.includes(`\${${variable}`) &&
+    (Object.hasOwn(options?.secrets ?? {}, variable) || (Object.hasOwn(env, variable) && env[variable] !== value))
+  ).map(([variable]) => variable).join(", ")
+  const warning = `the start script of ${name} sets ${overridden}, which overrides what was deployed. ` +
+    "Remove that from the script, or add a Procfile with a \"web:\" line for production"
+  return [...overridden === "" ? [] : [warning], ...yield* compare(node, version, next)]
+})
+
+const compare = Effect.fnUntraced(
+  function*({ bundles, recordStore, peers }: Node, { bundle: digest, name, options }: Version, next?: Start) {
     if (next === undefined && options?.runtime === "process") {
       return [
         `${name} runs in a worker thread, because "runtime": "process" has no effect on a prebuilt module. ` +

@@ -15,7 +15,7 @@ const commands: Groups = {
 
 const functionFlags: Groups = {
   "COMMON FLAGS": "name domain env env-file secret unset reset keep keep-env health memory volume dry-run",
-  RUNTIME: "runtime spa external startup-timeout shutdown-grace",
+  RUNTIME: "runtime spa start-script external startup-timeout shutdown-grace",
   REQUESTS: "timeout body buffering keep-prefix affinity",
   SCALING: "concurrency instances min-instances single-instance idle",
   "RELEASE COMMAND AND BACKGROUND PROCESSES": "release release-timeout process scale procfile no-web",

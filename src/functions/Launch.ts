@@ -5,6 +5,10 @@
 
 export const fileName = ".shoal-launch.json"
 
+/** A worker has no launch file. This comment in its bundle says that the project had no start script to run, as opposed
+ * to one that a release before 0.4.0 ignored. */
+export const inferredMark = "//# shoalStart=inferred\n"
+
 export interface Launch {
   /** The main module of a Node.js app. Required unless `command` or `script` is set. */
   readonly entry?: string
@@ -13,6 +17,8 @@ export interface Launch {
   readonly script?: string
   /** The command as the user wrote it, for messages. */
   readonly label?: string
+  /** The variables that `script` sets, for warnings. */
+  readonly variables?: Readonly<Record<string, string>>
   /** Directories to add to the front of `PATH`. */
   readonly path?: ReadonlyArray<string>
   /** Whether the app's own code refers to the `PORT` variable. If it does, a server on a fixed port is not used until

@@ -87,6 +87,25 @@ describe("Dependencies", () => {
       assert.strictEqual(yield* notices({ files, excluded }), "")
     }).pipe(Effect.scoped))
 
+  it.live("names every other ignored path, but not build output", () =>
+    Effect.gen(function*() {
+      const folder = yield* Project.of({
+        "package.json": manifest(),
+        "server.js": `require("./lib/compiled.js"); ${server}`,
+        ".gitignore": "backup\n*.sql\nlib\ndist\nnode_modules\n",
+        "backup/customers.sql": "",
+        "backup/orders.csv": "",
+        "notes/.gitignore": "*\n!.gitignore\n!kept.md",
+        "notes/kept.md": "",
+        "notes/todo.md": "",
+        "lib/compiled.js": "",
+        "lib/compiled.js.map": "",
+        "dist/schema.sql": ""
+      })
+      const { notices = [] } = yield* Bundler.bundle(folder)
+      assert.match(notices.join().replaceAll(`${folder}/`, ""), /files that Git ignores: backup, notes\/todo\.md\. /)
+    }).pipe(Effect.scoped))
+
   it.live("skips a broken symlink that nothing refers to", () =>
     Effect.gen(function*() {
       const folder = yield* Project.of({ "package.json": manifest(), "server.js": server })

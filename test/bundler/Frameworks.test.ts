@@ -97,8 +97,8 @@ describe("Frameworks", () => {
       assert.strictEqual((yield* Bundler.bundle(node)).runtime, "process")
       const flask = yield* shop({ ...page, "app.py": "from flask import Flask", ".venv/bin/gunicorn": "" })
       assert.match(
-        (yield* Effect.flip(Bundler.bundle(flask))).message,
-        /to run .*app\.py, add a Procfile .*"web: gunicorn app:app --bind/
+        (yield* Bundler.bundle(flask)).notices?.join() ?? "",
+        /app\.py is the source of a server, so it was not published.* add a Procfile .*"web: gunicorn app:app --bind/
       )
       const site = yield* shop({ ...page, "app.js": "history.listen(draw)", "preview.py": "import http.server" })
       assert.deepStrictEqual(Project.pathsOf(yield* Bundler.bundle(site)), ["app.js", "index.html"])

@@ -131,7 +131,7 @@ describe("Start", () => {
       assert.includeMembers([...Project.pathsOf(development)], ["node_modules/lint/index.js"])
       assert.match(development.notices?.join() ?? "", /fastify is a development dependency/)
       assert.match(
-        (yield* Effect.flip(bundle({ ...both, ...files }))).message,
+        (yield* bundle({ ...both, ...files })).scriptProblem ?? "",
         /needs the program fastify to start, but fastify-cli is not installed/
       )
     }).pipe(Effect.scoped))
@@ -171,6 +171,27 @@ describe("Start", () => {
         hasProcesses: true
       })
       assert.isNull(same.command)
+    }).pipe(Effect.scoped))
+
+  it.live("tells a site's scripts from the source of a server", () =>
+    Effect.gen(function*() {
+      const gunzip = "export default (blob) => new Response(blob.stream()).text()"
+      const browserify = "(function(require){ require('http').get('/a') })()"
+      const published = (files: Record<string, string>, ...loaded: ReadonlyArray<string>) =>
+        Effect.map(
+          bundle({ "index.html": loaded.map((name) => `<script src="${name}"></script>`).join(""), ...files }),
+          (bundled) => [bundled.runtime, ...Project.pathsOf(bundled).filter((path) => path !== "index.html")].join(" ")
+        )
+      assert.strictEqual(yield* published({ "gunzip.js": gunzip }, "gunzip.js"), "static gunzip.js")
+      assert.strictEqual(
+        yield* published({ "gunzip.js": gunzip, "ui.js": `import "./gunzip.js"` }, "ui.js"),
+        "static gunzip.js ui.js"
+      )
+      assert.strictEqual(yield* published({ "bundle.js": browserify }), "static bundle.js")
+      assert.strictEqual(yield* published({ "app.js": browserify }, "app.js"), "static app.js")
+      assert.strictEqual(yield* published({ "index.php": "<?php echo 1;", "inc/db.php": "<?php" }), "static")
+      assert.strictEqual(yield* published({ "app.py": "import flask", "config.py": "KEY = 1" }), "static")
+      assert.strictEqual(yield* published({ "dev.js": server, "api.js": handler }, "dev.js"), "static")
     }).pipe(Effect.scoped))
 
   it.live("deploys a site whose start script only previews it", () =>

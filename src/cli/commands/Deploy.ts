@@ -19,6 +19,7 @@ import * as CertificateWait from "../CertificateWait.ts"
 import * as DeployPath from "../DeployPath.ts"
 import * as DeployReport from "../DeployReport.ts"
 import * as DeployValues from "../DeployValues.ts"
+import * as EntryFallback from "../EntryFallback.ts"
 import * as EnvFile from "../EnvFile.ts"
 import { CommandError, render, toJson, UsageError } from "../Failure.ts"
 import * as FunctionSettings from "../FunctionSettings.ts"
@@ -51,7 +52,7 @@ export interface DeployFlags extends Flags, Rollout.StepFlags, BundleFlags {
   readonly envFile?: ReadonlyArray<string>
 }
 
-export interface Bundle extends DeployReport.Subject {
+export interface Bundle extends EntryFallback.Candidate<Bundle> {
   /** The base directory for source locations. */
   readonly folder: string
   /** Settings from `function.json`. */
@@ -76,6 +77,8 @@ interface BundleFlags extends OptionFlags.Values {
   readonly external?: ReadonlyArray<string>
   readonly runtime?: string | undefined
   readonly spa?: boolean
+  readonly startScript?: boolean
+  readonly start?: "entry" | "legacy"
 }
 
 /** Returns the options that select a bundle's runtime. */
@@ -110,6 +113,7 @@ export const bundle: (
       bundler.bundle(settings.path, {
         ...settings.build,
         runtime,
+        start: flags.start,
         procfile: settings.procfile,
         ...tasksOf(options),
         external: [...flags.external ?? [], ...settings.external],
@@ -117,6 +121,10 @@ export const bundle: (
       }),
       ({ message }) => new CommandError({ message, reason: "not-bundled" })
     )
+    const wantsScript = flags.startScript === true || flags.procfile === true || settings.fields.procfile === true
+    if (wantsScript && sent.scriptProblem !== undefined) {
+      return yield* new CommandError({ message: sent.scriptProblem, reason: "not-bundled" })
+    }
     const warning = warnings.length === 0 ? "" : DeployPath.formatSkippedPackages(warnings)
     const spa = flags.spa === true || settings.spa
     const notices = [
@@ -142,6 +150,7 @@ export const bundle: (
       domains: [...flags.domain ?? [], ...Domains.domainsIn(settings.fields)],
       inputs: [...inputs, ...settings.inputs],
       warning,
+      ...(wantsScript ? {} : { withoutScript: (start: "entry" | "legacy") => bundle(path, { ...flags, start }) }),
       ...(sent.worksInWorker === true ? { fallback: bundle(path, { ...flags, runtime: "worker" }) } : {})
     }
   }
@@ -150,7 +159,9 @@ export const bundle: (
 /** Bundles every path up front, so that compile errors and duplicate names are reported before anything is deployed. */
 export const bundleAll = Effect.fn("Deploy.bundleAll")(function*(
   paths: ReadonlyArray<string>,
-  { name, remedy, ...flags }: BundleFlags & {
+  { name, remedy, target, ...flags }: BundleFlags & {
+    /** The node that will receive the deploy. */
+    readonly target?: URL | undefined
     readonly name?: string | undefined
     readonly remedy?: string
     readonly json?: boolean
@@ -171,7 +182,10 @@ export const bundleAll = Effect.fn("Deploy.bundleAll")(function*(
       reason: "not-bundled"
     })
   }
-  const bundles = results.filter(Result.isSuccess).map(({ success }) => success)
+  const bundles = yield* Effect.forEach(results.filter(Result.isSuccess), ({ success }) => {
+    const named = { ...success, name: name ?? success.name }
+    return EntryFallback.choose<Bundle>(isName(named.name) ? target : undefined, named)
+  })
   const { printError } = yield* Session
   yield* Effect.forEach(bundles, ({ warning }) => warning === "" ? Effect.void : printError(warning), { discard: true })
   for (const each of bundles) {
@@ -217,7 +231,15 @@ const resolveSettings = ({ bundle: { defaultEnv, runtime, settings }, env, limit
 
 /** Deploys a bundle and waits until the version has started and the cluster has acknowledged it. If the cluster does
  * not support the process runtime yet, falls back to the worker runtime where possible. */
-export const send = Effect.fn("Deploy.send")(function*(server: URL, wanted: DeployRequest) {
+export const send = Effect.fn("Deploy.send")((server: URL, wanted: DeployRequest) =>
+  Effect.catch(sendBundle(server, wanted), (error) =>
+    Effect.flatMap(
+      EntryFallback.afterFailure(server, wanted.bundle, error),
+      (bundle) => sendBundle(server, { ...wanted, bundle })
+    ))
+)
+
+const sendBundle = Effect.fnUntraced(function*(server: URL, wanted: DeployRequest) {
   const { fallback, runtime = "worker" } = wanted.bundle
   if (wanted.keepEnv === true) yield* OldNodes.reject(server, "--keep-env")
   if (wanted.bundle.needsScripts === true) yield* OldNodes.reject(server, "running a start script", FeatureLevel.v2)
@@ -319,7 +341,7 @@ export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
       message: `--domain: cannot use the same domain for ${flags.paths.length} functions`
     })
   }
-  const bundles = yield* bundleAll(flags.paths, flags)
+  const bundles = yield* bundleAll(flags.paths, { ...flags, target: flags.dryRun === true ? undefined : server })
   const deployOne = (bundle: Bundle): Effect.Effect<unknown, CommandError, Session> => {
     const request = { bundle, name: bundle.name, env, limits, steps, keepEnv: flags.keepEnv }
     return flags.dryRun === true ? preview(request, flags.json) : deployAndReport(server, request, flags.json)

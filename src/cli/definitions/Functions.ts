@@ -35,6 +35,7 @@ export const deploy = Command.make("deploy", {
     default: "detected"
   }),
   spa: toggle("spa", "Serve index.html when a static site has no matching page"),
+  startScript: toggle("start-script", "Run the project's start script or Procfile, even if the live version does not"),
   dryRun: toggle("dry-run", "Show the runtime and the files to upload without deploying"),
   ...envFlags,
   keepEnv: toggle("keep-env", "Inherit the live version's variables and secrets; new values take precedence"),

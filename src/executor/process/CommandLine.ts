@@ -52,6 +52,17 @@ export const homeOr = (fallback: string): string => {
   }
 }
 
+/** Treats a project's missing env file as empty, because such a file usually exists only on a developer's machine. */
+const optionalEnvFiles = `for word; do
+  shift
+  case $word in
+    --env-file=[!/]*) [ -e "\${word#*=}" ] || word=--env-file-if-exists=\${word#*=} ;;
+    --env-file) case $1 in [!/]*) [ -e "$1" ] || word=--env-file-if-exists ;; esac ;;
+  esac
+  set -- "$@" "$word"
+done
+`
+
 const writeStandIns = ({ memoryMb, root }: Options, nodePath: string): string => {
   const directory = Path.join(root, ".shoal-bin")
   const { quote } = Scripts
@@ -67,7 +78,7 @@ const writeStandIns = ({ memoryMb, root }: Options, nodePath: string): string =>
     "node",
     `case $1 in --run | --run=*) ${resolve} ;; esac\n` +
       `case $NODE_OPTIONS in *${flags}*) ;; *) export NODE_OPTIONS=${flags}" $NODE_OPTIONS" ;; esac\n` +
-      `exec ${quote(process.execPath)} "$@"`
+      `${optionalEnvFiles}exec ${quote(process.execPath)} "$@"`
   )
   return directory
 }
