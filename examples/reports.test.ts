@@ -13,7 +13,7 @@ it.effect("another member sends the reports when their leader is killed", () =>
       return yield* Effect.forever(Effect.delay(Effect.sync(() => sent.push(id)), "1 minute"))
     })
     const reports = Leader.layerRun("reports", report).pipe(Layer.provide(Leader.layer()))
-    const cluster = yield* TestCluster.make({ layer: reports })
+    const cluster = yield* TestCluster.make({ layer: reports, seeds: ["a"] })
     const members = yield* cluster.startAll(["a", "b", "c"])
     yield* TestClock.adjust("150 seconds")
     const leader = members.find(({ name }) => name === sent[0])

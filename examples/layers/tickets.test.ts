@@ -7,7 +7,7 @@ import { nextTicket, tickets } from "./tickets.ts"
 
 it.effect("the successor continues where the master stopped", () =>
   Effect.gen(function*() {
-    const cluster = yield* TestCluster.make({ layer: tickets })
+    const cluster = yield* TestCluster.make({ layer: tickets, seeds: ["a"] })
     const a = yield* cluster.start("a")
     yield* TestClock.adjust("1 second")
     const b = yield* cluster.start("b")

@@ -32,6 +32,9 @@ export type { Services as NodeServices } from "./TestNode.ts"
 interface Common {
   /** The random seed. Defaults to 1. */
   readonly seed?: number | undefined
+  /** The names of the members that every member joins through. Use the same seeds as in production, because restarts
+   * behave differently with fewer of them. By default, a member joins through the first three other members. */
+  readonly seeds?: ReadonlyArray<string> | undefined
   /** Initial latency, loss, duplication and MTU. Change them later through `net.conditions`. */
   readonly network?: Partial<Conditions> | undefined
   /** Membership settings, or a function that returns them for each member. */
@@ -74,7 +77,7 @@ export interface TestCluster<R, E> {
 /** Creates an empty cluster. Closing the scope shuts down any members that are still running.
  *
  * @example
- * const cluster = yield* TestCluster.make({ layer: Layer.empty })
+ * const cluster = yield* TestCluster.make({ layer: Layer.empty, seeds: ["a"] })
  * const [a, b] = yield* cluster.startAll(["a", "b"])
  * yield* cluster.partition([a], [b])
  * yield* TestClock.adjust("1 minute") */
@@ -136,12 +139,17 @@ const assemble = Effect.fnUntraced(function*<R, E, Outside>(
   const machines = new Map<string, Machine<R, E, Outside>>()
   const running = () => Array.from(machines.values()).filter((machine) => machine.running)
   yield* Effect.addFinalizer(() => Effect.forEach(running(), ({ close }) => Effect.ignore(close), { discard: true }))
+  const machineOf = (name: string) => {
+    const machine = machines.get(name) ?? new Machine({ name, ip: addressOf(machines.size + 1) }, stage)
+    machines.set(name, machine)
+    return machine
+  }
+  const seeds = options.seeds?.map(machineOf)
   const start: TestCluster<R, E>["start"] = (name, { limit } = {}) =>
     Effect.suspend(() => {
-      const machine = machines.get(name) ?? new Machine({ name, ip: addressOf(machines.size + 1) }, stage)
-      machines.set(name, machine)
+      const machine = machineOf(name)
       const others = Array.from(machines.values()).filter((other) => other !== machine)
-      return Effect.as(machine.start(others.slice(0, maxSeeds), limit), machine)
+      return Effect.as(machine.start(seeds ?? others.slice(0, maxSeeds), limit), machine)
     })
   const change = (how: () => void) =>
     Effect.sync(() => {

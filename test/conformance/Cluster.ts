@@ -2,6 +2,8 @@
 import { it } from "@effect/vitest"
 import { Context, Effect, Exit, Layer, Logger, Scope } from "effect"
 import { TestClock } from "effect/testing"
+import { randomInt } from "node:crypto"
+import * as Net from "node:net"
 import { Membership, NodeMember, Transport } from "../../src/index.ts"
 import { TestCluster } from "../../src/testing/index.ts"
 
@@ -13,13 +15,15 @@ export interface Handle<R> {
 }
 
 export interface Cluster<R> {
-  /** Starts a member that joins the members that are running. */
+  /** Starts a member that joins through `seeds`. Reusing the name of a stopped member restarts it. */
   readonly start: (name: string) => Effect.Effect<Handle<R>>
 }
 
 export interface Options<R, E> {
   readonly layer: (name: string) => Layer.Layer<R, E, Services>
   readonly tags?: (name: string) => Readonly<Record<string, string>>
+  /** The members that every member joins through, which keep their addresses. Default: the members that are running. */
+  readonly seeds?: ReadonlyArray<string>
 }
 
 export interface Driver {
@@ -38,12 +42,13 @@ const poll = (pause: Effect.Effect<void>) =>
 
 const virtual: Driver = {
   until: poll(TestClock.adjust("20 millis")),
-  make: Effect.fnUntraced(function*({ layer, tags }) {
+  make: Effect.fnUntraced(function*({ layer, seeds, tags }) {
     const running: Array<string> = []
     const cluster = yield* TestCluster.make({
       layer: ({ name }) => layer(name),
       tags: tags && (({ name }) => tags(name)),
-      membership: () => ({ join: running.map((ip) => `${ip}:7946`) })
+      seeds,
+      membership: () => seeds ? {} : { join: running.map((ip) => `${ip}:7946`) }
     })
     return {
       start: (name) =>
@@ -59,15 +64,24 @@ const virtual: Driver = {
   })
 }
 
+/** Finds a free address below the ephemeral ports, so that no connection takes it while its member is stopped. */
+const freeAddress: Effect.Effect<string> = Effect.callback((resume) => {
+  const port = randomInt(20_000, 30_000)
+  const server = Net.createServer().once("error", () => resume(freeAddress))
+  server.listen(port, "127.0.0.1", () => server.close(() => resume(Effect.succeed(`127.0.0.1:${port}`))))
+})
+
 const real: Driver = {
   until: poll(Effect.sleep("20 millis")),
-  make: Effect.fnUntraced(function*<R, E>({ layer, tags }: Options<R, E>) {
+  make: Effect.fnUntraced(function*<R, E>({ layer, seeds, tags }: Options<R, E>) {
     const parent = yield* Effect.scope
     const join: Array<string> = []
+    const fixed = seeds && (yield* Effect.forEach(seeds, () => freeAddress))
     return {
       start: Effect.fnUntraced(function*(name) {
         const scope = yield* Scope.fork(parent)
-        const member = NodeMember.layer({ name, bind: "127.0.0.1:0", join: [...join], tags: tags?.(name) })
+        const bind = fixed?.[seeds?.indexOf(name) ?? -1] ?? "127.0.0.1:0"
+        const member = NodeMember.layer({ name, bind, join: fixed ?? [...join], tags: tags?.(name) })
         const whole = Layer.fresh(Layer.provideMerge(layer(name), member))
         const context = yield* Effect.orDie(Layer.buildWithScope(whole, scope))
         const address = Transport.formatAddress((yield* Context.get(context, Membership.Membership).self).address)

@@ -137,7 +137,7 @@ describe("SeedSearch", () => {
         const cluster = yield* TestCluster.make({
           layer: ({ name }) =>
             Layer.provide(Leader.layerRun("job", Effect.sync(() => terms.push(name))), Leader.layer()),
-          membership: { join: ["10.0.0.1:7946"] }
+          seeds: ["a"]
         })
         const a = yield* cluster.start("a")
         yield* TestClock.adjust("1 second")

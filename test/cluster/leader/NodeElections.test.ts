@@ -13,7 +13,7 @@ const begin = Effect.fnUntraced(
   function*(work: (name: string) => Effect.Effect<unknown, string | Handover.NotMaster, Count>) {
     const terms: Array<{ readonly name: string; readonly fence: number }> = []
     const cluster = yield* TestCluster.make({
-      membership: { join: ["10.0.0.1:7946"] },
+      seeds: ["a"],
       layer: ({ name }) =>
         Leader.layerRun(
           "job",
