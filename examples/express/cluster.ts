@@ -10,6 +10,10 @@ const runtime = Layer.effect(Election, Leader.Leader.use(({ campaign }) => campa
   ManagedRuntime.make
 )
 const [membership, election] = await runtime.runPromise(Effect.all([Membership.Membership, Election]))
+  .catch((error: Error) => {
+    console.error(error.message)
+    return process.exit(1)
+  })
 
 export const members = async () => {
   const all = await runtime.runPromise(membership.members)

@@ -1,6 +1,6 @@
 /** Tests a documentation page by saving its programs, running its commands in one shell and checking their output.
  *
- * Each TypeScript block starts with its file name. A `text` block holds the expected output of the preceding `sh`
+ * Each program starts with its file name. A `text` block holds the expected output of the preceding `sh`
  * block. `...` matches any text within a line, or any number of lines when it stands alone. Lines may appear in any
  * order. */
 import * as Assert from "node:assert/strict"
@@ -24,8 +24,9 @@ export const read = (file: string): Page => {
   const programs = new Map<string, string>()
   const commands: Array<Command> = []
   for (const [, kind = "", text = ""] of Fs.readFileSync(file, "utf8").matchAll(/^```(\w+)\n(.*?)^```$/gms)) {
-    if (kind === "ts") programs.set(/^\/\/ ([\w.]+\.ts):/.exec(text)?.[1] ?? Assert.fail(`no file name: ${text}`), text)
-    else if (kind === "sh") commands.push({ text, output: undefined })
+    if (kind === "ts" || kind === "js") {
+      programs.set(/^\/\/ ([\w.]+\.[jt]s):/.exec(text)?.[1] ?? Assert.fail(`no file name: ${text}`), text)
+    } else if (kind === "sh") commands.push({ text, output: undefined })
     else if (kind === "text") {
       commands.push({
         text: commands.pop()?.text ?? Assert.fail("an output block has no preceding command"),

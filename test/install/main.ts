@@ -119,11 +119,11 @@ const countPackages = async (packed: string): Promise<void> => {
   }
 }
 
-/** Runs the library tutorial in an empty project. */
-const followPage = async (packed: string): Promise<void> => {
-  const project = new Project(Path.join(folder, "embedding"))
+/** Follows a page of the library guide in an empty project. */
+const followPage = async (packed: string, name: string): Promise<void> => {
+  const project = new Project(Path.join(folder, `page-${name}`))
   await project.install(packed, Path.join(import.meta.dirname, "embedding"))
-  await EmbeddingPage.follow(EmbeddingPage.read(Path.join(root, "docs/library/tutorial.md")), {
+  await EmbeddingPage.follow(EmbeddingPage.read(Path.join(root, `docs/library/${name}.md`)), {
     folder: project.folder,
     path: [Path.join(project.folder, "node_modules/.bin"), Path.dirname(process.execPath)],
     install: async (command) => {
@@ -145,7 +145,9 @@ const testPackage = async (): Promise<void> => {
   }
   await test("stack traces name functions", () => Traces.check(installed, Path.join(folder, "traces")))
   await test(`a fresh install has at most ${mostPackages} packages`, () => countPackages(tarball))
-  await test("the library tutorial produces the documented output in an empty project", () => followPage(tarball))
+  for (const name of ["tutorial", "express"]) {
+    await test(`library/${name}.md produces the documented output in an empty project`, () => followPage(tarball, name))
+  }
   const app = await test("an Express 5 app installs", () => ExpressApp.install(Path.join(folder, "express")))
   if (app === undefined) return
   for (const mode of ExpressApp.modes) {

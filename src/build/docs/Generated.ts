@@ -93,7 +93,7 @@ const sections: Readonly<Record<string, () => string | Promise<string>>> = {
 export const render = async (page: string): Promise<string> => {
   let result = page
   for (const [section, name = ""] of page.matchAll(/<!-- generated: (.+?) -->\n.*?<!-- end -->/gs)) {
-    const content = await sections[name]?.() ?? block("ts", read(name))
+    const content = await sections[name]?.() ?? block(name.endsWith(".js") ? "js" : "ts", read(name))
     result = result.replace(section, () => `<!-- generated: ${name} -->\n\n${content}\n\n<!-- end -->`)
   }
   return result
