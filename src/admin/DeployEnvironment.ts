@@ -4,14 +4,13 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
-import { Catalog } from "../catalog/Catalog.ts"
+import { Catalog, type Deployment } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import { badRequest } from "./AdminError.ts"
-import type * as Schemas from "./Schemas.ts"
 import * as SettingChanges from "./SettingChanges.ts"
 
-type Deploy = typeof Schemas.Deploy.Type
+type Deploy = Omit<Deployment, "bundle"> & { readonly keepEnv?: boolean; readonly isEmbedded?: boolean }
 type Variables = Pick<Deploy, "env" | "options">
 
 export const namesOf = ({ env, options }: Variables): ReadonlyArray<string> =>
@@ -19,7 +18,7 @@ export const namesOf = ({ env, options }: Variables): ReadonlyArray<string> =>
 
 /** Carries over the variables and secret references of `previous`, unless `deploy` sets a variable or a secret
  * reference with the same name, or the name is in `unset`. */
-export const merge = (deploy: Deploy, previous: Variables, unset: ReadonlyArray<string> = []): Deploy => {
+export const merge = <D extends Deploy>(deploy: D, previous: Variables, unset: ReadonlyArray<string> = []): D => {
   const replaced = [...namesOf(deploy), ...unset]
   const kept = (values: Readonly<Record<string, string>> = {}) =>
     Record.filter(values, (_, name) => !replaced.includes(name))
@@ -28,16 +27,16 @@ export const merge = (deploy: Deploy, previous: Variables, unset: ReadonlyArray<
   return { ...deploy, env, ...(Record.isEmptyRecord(secrets) ? {} : { options: { ...deploy.options, secrets } }) }
 }
 
-const findPrevious = Effect.fnUntraced(function*({ alias = Manifest.live, service }: Deploy) {
-  const record = Option.getOrUndefined(yield* (yield* Catalog).describe(service))
+const findPrevious = Effect.fnUntraced(function*({ alias = Manifest.live, name }: Deploy) {
+  const record = Option.getOrUndefined(yield* (yield* Catalog).describe(name))
   const version = record && CatalogState.current(record, alias)?.version
   return record?.versions.find(({ manifest }) => manifest.version === version)?.manifest
 })
 
 /** Merges the previous version's variables into the deploy if `keepEnv` is set. */
-export const resolve = Effect.fnUntraced(function*(deploy: Deploy) {
+export const resolve = Effect.fnUntraced(function*<D extends Deploy>(deploy: D) {
   const payload = deploy.keepEnv === true ? merge(deploy, (yield* findPrevious(deploy)) ?? {}) : deploy
-  if (Schema.is(Manifest.Environment)(payload.env ?? {})) return payload
+  if (deploy.isEmbedded === true || Schema.is(Manifest.Environment)(payload.env ?? {})) return payload
   return yield* badRequest("the existing and new variables exceed the limit of 64 variables or 16,384 characters")
 })
 

@@ -91,3 +91,17 @@ export const of = (failure: {
       return plain(error)
   }
 }
+
+export const where = (source: SourceLocation | undefined): string =>
+  source === undefined ? "" : ` (${source.file}:${source.line}:${source.column})`
+
+/** Formats a failure with its remedy and the function's output. */
+export const describe = (
+  failure: Parameters<typeof of>[0] & {
+    readonly manifest: { readonly name: string }
+    readonly lines: ReadonlyArray<string>
+  }
+): string => {
+  const { error, remedy = [], source } = of(failure)
+  return [`${failure.manifest.name} does not start: ${error}${where(source)}`, remedy, failure.lines].flat().join("\n")
+}

@@ -2,14 +2,14 @@
  *
  * A command runs on the node that received the request, so it ends with the request or with that node. */
 import * as Effect from "effect/Effect"
-import { Catalog, type FunctionRecord } from "../catalog/Catalog.ts"
+import { Catalog, type Deployment, type FunctionRecord } from "../catalog/Catalog.ts"
 import * as FeatureCheck from "../catalog/FeatureCheck.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
-import { stableMs } from "../functions/Lifecycle.ts"
 import type * as Manifest from "../functions/Manifest.ts"
 import * as Tasks from "../functions/options/Tasks.ts"
 import type * as TaskLink from "../functions/protocol/TaskLink.ts"
+import { processMs } from "../functions/Stability.ts"
 import type { Placer } from "../placement/Placer.ts"
 import * as TaskPeers from "../placement/TaskPeers.ts"
 import * as Member from "../swim/Member.ts"
@@ -38,7 +38,7 @@ const execute = Effect.fnUntraced(function*({ tasks }: Service, manifest: Manife
 
 /** Rejects a deploy whose commands could not run. */
 export const validate = Effect.fnUntraced(function*(
-  { domains = [], limits, options = {}, rollout }: typeof Schemas.Deploy.Type
+  { domains = [], limits, options = {}, rollout }: Deployment & Pick<typeof Schemas.Deploy.Type, "domains" | "rollout">
 ) {
   const used = Object.keys(Tasks.fields).find((name) => name in options)
   if (used === undefined) return
@@ -73,14 +73,14 @@ export const release = Effect.fnUntraced(function*(placer: Service, manifest: Ma
   return yield* AdminError.of("release-failed", `the release command ${message}, so ${name} was not deployed.${hint}`)
 })
 
-/** Checks that each of a version's background processes keeps running for `stableMs`. */
+/** Checks that each of a version's background processes keeps running for `processMs`. */
 export const checkProcesses = (placer: Service, manifest: Manifest.Manifest) =>
   Effect.forEach(
-    Object.entries(manifest.options?.processes ?? {}).filter(([, { count }]) => count > 0),
+    Object.entries(manifest.options?.processes ?? {}).filter(([, { count }]) => count > 0 && processMs > 0),
     Effect.fnUntraced(function*([label, { command }]) {
-      const seconds = stableMs / 1000
+      const seconds = processMs / 1000
       yield* ProgressStream.step(`checking that the background process ${label} keeps running for ${seconds} s`)
-      const { kind, message } = yield* execute(placer, manifest, { command, label, timeoutMs: stableMs })
+      const { kind, message } = yield* execute(placer, manifest, { command, label, timeoutMs: processMs })
       if (kind === "timeout") return
       const detail = `the background process ${label} ${message}, so ${manifest.name} was not deployed`
       return yield* AdminError.of("process-failed", detail)

@@ -62,9 +62,9 @@ export const toDeploy = Effect.fnUntraced(function*(name: string, update: typeof
   const { limits, options } = yield* editSettings(live, update)
   const bundle = yield* catalog.backup.read(live.bundle)
   if (Option.isNone(bundle)) return yield* unavailable(`no reachable node has the code of ${name}`)
-  const changes = { service: live.name, bundle: bundle.value, env, domains, limits }
+  const changes = { name: live.name, bundle: bundle.value, env, domains, limits }
   const deploy = { ...changes, options: { ...options, ...(secrets && { secrets }) } }
-  return { deploy: DeployEnvironment.merge(deploy, live, unset), over: move.stamp }
+  return { ...DeployEnvironment.merge(deploy, live, unset), over: move.stamp }
 })
 
 /** Makes the updated version live, unless the live alias has moved since `toDeploy`. */

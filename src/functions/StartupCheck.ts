@@ -4,6 +4,7 @@
  * during the check, the check is canceled. Once publishing has begun, a disconnect has no effect.
  *
  * Invariants: M5 (each check belongs to an admin request, and those are bounded). */
+import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -37,6 +38,11 @@ export type Starter = <A, E, R>(
   publish: Publish<A, E, R>,
   remote?: { readonly node: string; readonly check: Effect.Effect<Link.StartupResult | undefined> }
 ) => Effect.Effect<A, E | NotStarted, R>
+
+/** The starter of the deploy or rollback in progress. A simulated node has none. */
+export const CurrentStarter = Context.Reference<Starter | undefined>("shoal/functions/CurrentStarter", {
+  defaultValue: () => undefined
+})
 
 const timedOut = (tookMs: number): Link.StartupResult => ({
   _tag: "NotStarted",

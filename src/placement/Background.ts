@@ -13,8 +13,8 @@ import type * as Types from "effect/Types"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as Problems from "../cluster/Problems.ts"
 import { Trust } from "../cluster/Trust.ts"
-import * as Lifecycle from "../functions/Lifecycle.ts"
 import type * as Link from "../functions/protocol/Link.ts"
+import * as Stability from "../functions/Stability.ts"
 import type { Connection } from "./LocalGateway.ts"
 import * as Placement from "./Placement.ts"
 import type { TaskPeers } from "./TaskPeers.ts"
@@ -103,13 +103,13 @@ const keep = Effect.fnUntraced(function*(parts: Parts, manifest: Link.Version, c
   }
 }, Effect.scoped)
 
-/** Waits until a new copy has kept running for `Lifecycle.stableMs`. Returns the problem if it has not. */
+/** Waits until a new copy has kept running for `Stability.processMs`. Returns the problem if it has not. */
 const verify = Effect.fnUntraced(function*({ copy }: Slot) {
   let since = yield* Clock.currentTimeMillis
   while (copy.restarts === 0 && copy.state !== "stopping") {
     const now = yield* Clock.currentTimeMillis
     if (copy.state !== "running") since = now
-    else if (now - since >= Lifecycle.stableMs) return undefined
+    else if (now - since >= Stability.processMs) return undefined
     yield* Effect.sleep(pollMs)
   }
   return `the background process ${copy.process} ${copy.lastExit ?? "was replaced or moved during the restart"}`

@@ -78,9 +78,20 @@ it.live("deploys only code that starts, from bytes or from a file", () =>
     yield* call("early").pipe(
       Effect.repeat({ until: (text) => text === "up", schedule: Schedule.spaced("100 millis") })
     )
-    const bundle = new TextEncoder().encode(`export default () => new Response("v1")`)
-    yield* deploy({ name: "unset", bundle, options: { secrets: { KEY: "LATER" } } })
 
     yield* Deploy.file(write("echo.ts", echo))
     assert.strictEqual(yield* (yield* Functions.client(Echo, "echo")).Echo(), "echo")
   }).pipe(Effect.scoped, Effect.provide(Layer.provideMerge(node, Logger.layer([])))))
+
+it.live("runs the admin API's checks, and logs the problems that earlier releases accepted", () => {
+  const logged: Array<string> = []
+  const logger = Logger.map(Logger.formatLogFmt, (line) => void logged.push(line))
+  return Effect.gen(function*() {
+    const { deploy } = yield* Catalog.Catalog
+    const bundle = new TextEncoder().encode(`export default () => new Response("v1")`)
+    yield* deploy({ name: "secret", bundle, options: { secrets: { KEY: "LATER" } } })
+    yield* deploy({ name: "cron", bundle, env: { TZ: "Mars/Base" }, options: { schedules: [{ cron: "61 * * * *" }] } })
+    const warnings = logged.filter((line) => line.includes("a deploy has a warning")).join("\n")
+    for (const text of ["the secret LATER is not set", "61", "unknown time zone"]) assert.include(warnings, text)
+  }).pipe(Effect.scoped, Effect.provide(Layer.provideMerge(node, Logger.layer([logger]))))
+})

@@ -240,10 +240,6 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "An embedded node logs the warnings that the admin API returns with a deploy. The `cause` field says what "
       + "to change."
     ],
-    [
-      "deploying a function that does not start",
-      "An embedded node published a function's first version despite a failed start. The `cause` field says why."
-    ],
     ["cannot clean up after an upgrade", "Make the data directory writable and restart the node."],
     [
       "skipping events that do not match their schema",

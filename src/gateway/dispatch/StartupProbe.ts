@@ -5,11 +5,11 @@
  *
  * Invariants: F2, M5 (concurrent checks of workers are limited so that hanging functions cannot starve cold starts, and
  * each check keeps at most `maxLines` log lines). */
-import process from "node:process"
 import * as Lifecycle from "../../functions/Lifecycle.ts"
 import type { GatewayApi } from "../../functions/LinkApi.ts"
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
+import * as Stability from "../../functions/Stability.ts"
 import type * as Channel from "../../os/Channel.ts"
 import * as Clock from "../../os/Clock.ts"
 import type { LogMasks } from "../secrets/LogMasks.ts"
@@ -22,8 +22,6 @@ const maxLine = 500
 const aliveMs = 500
 /** How long to keep the instance after a deploy, since the catalog update may not have reached this gateway yet. */
 const graceMs = 5000
-/** `shoal dev` reports a crash when it happens, so its reloads need not wait. */
-const stableMs = process.env["SHOAL_DEV"] === "1" ? 0 : Lifecycle.stableMs
 
 type Check = Channel.Reply<GatewayApi["startupCheck"]>
 
@@ -149,9 +147,8 @@ export class StartupProbe {
     await Promise.race([started.ping(aliveMs), started.exited])
     const ended = await Promise.race([started.exited, Promise.resolve(undefined)])
     if (ended !== undefined) return failed(ended.kind, ended.message)
-    const { health, runtime } = manifest.options ?? {}
-    // An app that exits this soon has usually failed to connect to something.
-    if (runtime !== undefined && health === undefined && !isPrewarm && !isKnown(manifest.version)) {
+    const stableMs = Stability.instanceMs(manifest.options)
+    if (stableMs > 0 && !isPrewarm && !isKnown(manifest.version)) {
       const since = pool.slots.find(({ instance }) => instance === started)?.startedAt ?? dispatcher.now()
       const remaining = Math.max(0, since + stableMs - dispatcher.now())
       const exit = await Promise.race([started.exited, Clock.sleep(dispatcher, remaining, { ref: false })])

@@ -4,11 +4,11 @@
  * Invariants: M5 (the number of tasks is bounded, and each pipe has at most one unacknowledged chunk). */
 import { setTimeout as sleep } from "node:timers/promises"
 import * as Launch from "../../functions/Launch.ts"
-import * as Lifecycle from "../../functions/Lifecycle.ts"
 import type { GatewayApi } from "../../functions/LinkApi.ts"
 import type * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import * as TaskLink from "../../functions/protocol/TaskLink.ts"
+import * as Stability from "../../functions/Stability.ts"
 import type * as Channel from "../../os/Channel.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"
 import { OutputMask } from "./OutputMask.ts"
@@ -91,10 +91,10 @@ export class TaskRelay {
     return { kind: "exited", code: 0, message: "" }
   }
 
-  /** Watches an instance that receives no calls, as a deploy does. An app without a health check may listen first, and
-   * only then find that it cannot reach its database. */
+  /** Watches an instance that receives no calls, as a deploy does. */
   async #isStable(manifest: Link.Version): Promise<boolean> {
-    if (manifest.options?.runtime === undefined || manifest.options.health !== undefined) return true
+    const stableMs = Stability.instanceMs(manifest.options)
+    if (stableMs === 0) return true
     const { local } = this.#dispatcher
     const bundlePath = await local.bundle(manifest)
     const start = (secrets: Environment) =>
@@ -104,7 +104,7 @@ export class TaskRelay {
       local.log("error", "could not start an instance", { function: name, version, cause: error.message })
     })
     if (instance === undefined) return false
-    const exit = await Promise.race([instance.exited, sleep(Lifecycle.stableMs)])
+    const exit = await Promise.race([instance.exited, sleep(stableMs)])
     await instance.stop("the check has ended")
     return exit === undefined
   }
