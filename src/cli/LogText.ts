@@ -20,7 +20,9 @@ export const render = (event: Event.Event, { named, ...style }: Table.Style & { 
   const place = (name: string | null) => [time, clean(node), ...(named ? [clean(name ?? "-")] : [])].join(" ")
   switch (event.event) {
     case "line": {
-      const text = event.fields === undefined ? event.text : event.text + fieldsOf(event.fields)
+      // Only the node's own lines have fields.
+      const version = event.version === null ? {} : { version: event.version.slice(0, 12) }
+      const text = event.fields === undefined ? event.text : event.text + fieldsOf({ ...version, ...event.fields })
       const level = Table.paint(event.level.padEnd(5), colors[event.level], style)
       const before = `${place(event.function)} ${level}`
       return text.replace(/\r?\n$/, "").split(/\r?\n/).map((line) => `${before} ${clean(line)}`).join("\n")
