@@ -85,6 +85,7 @@ const decisions: Readonly<Record<string, ReadonlyArray<Probe>>> = {
     "GET /system/function/:name",
     "POST /system/functions/:name/rollback",
     "GET /system/functions/:name/rollout",
+    "GET /system/functions/:name/start",
     "POST /system/functions/:name/rollout",
     "DELETE /system/functions/:name/versions/:version",
     "POST /system/functions/:name/update",
