@@ -222,6 +222,6 @@ for (
   await bundle(entries, carried(folder), { chunkFileNames: `${folder}/[name]-[hash].js` })
 }
 await page()
-if (!process.argv.includes("--runs")) declarations()
+declarations()
 complete()
-if (!process.argv.includes("--runs")) await Promise.all([judge(), checkTreeShaking()])
+await Promise.all([judge(), checkTreeShaking()])
