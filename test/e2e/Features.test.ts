@@ -2,6 +2,7 @@
  * directory. Other files test the details. The tests run in order. */
 import { afterAll, beforeAll, describe, expect, it } from "@effect/vitest"
 import { once } from "node:events"
+import * as Fs from "node:fs"
 import * as Https from "node:https"
 import * as Path from "node:path"
 import type { Duplex } from "node:stream"
@@ -36,7 +37,7 @@ const handler = (text: string) => ({
 describe.each(Object.entries(setups))("a cluster with %s", (_, options) => {
   let site: Site.Site
   beforeAll(async () => {
-    const handlers = ["--on=query:ping=echo pong", "--on=user:note=cat >&2"]
+    const handlers = ["--on=query:ping=echo pong", "--on=user:note=cat >> $TMPDIR/notes.txt"]
     site = await Site.start(2, { ...options, args: [...handlers, ..."args" in options ? options.args : []] })
   })
   afterAll(() => site?.cluster.stop())
@@ -119,7 +120,8 @@ describe.each(Object.entries(setups))("a cluster with %s", (_, options) => {
   it("delivers events and queries", async () => {
     expect((await site.run("query", "ping")).match(/pong/g)).toHaveLength(2)
     await site.run("event", "note", "remember this")
-    for (const node of site.cluster.nodes) await expect.poll(() => node.stderr).toContain("remember this")
+    const notes = () => Fs.readFileSync(Path.join(site.cluster.folder, "notes.txt"), "utf8")
+    await expect.poll(() => notes().match(/remember this/g)).toHaveLength(2)
   })
 
   it("hands over the master role, and reports its state", async () => {
