@@ -54,6 +54,10 @@ export const install = (prefix: string): Installation => {
   for (const file of sources()) Fs.cpSync(Path.join(root, file), Path.join(copy, file))
   Fs.symlinkSync(Path.join(root, "node_modules"), Path.join(copy, "node_modules"))
   const installation = packAndInstall(prefix, copy, "--offline")
+  const lost = Fs.readdirSync(Path.join(copy, "dist"), { recursive: true, encoding: "utf8" })
+    .filter((file) => Fs.statSync(Path.join(copy, "dist", file)).isFile())
+    .filter((file) => !Fs.existsSync(Path.join(installation.folder, "dist", file)))
+  if (lost.length > 0) throw new Error(`the package lacks files that the build emitted: ${lost.join(", ")}`)
   Fs.rmSync(copy, { recursive: true })
   return installation
 }
