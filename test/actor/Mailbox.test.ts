@@ -243,6 +243,14 @@ describe("Mailbox.ask", () => {
       assert.deepStrictEqual(asked.pollUnsafe(), timedOut("crashed"))
     }))
 
+  it.effect("can wait indefinitely", () =>
+    Effect.gen(function*() {
+      const { run } = yield* openJobs({ askTimeout: Infinity })
+      const asked = yield* fork(run((reply) => Effect.delay(Effect.sync(() => reply(Exit.succeed(1))), "1 day")))
+      yield* TestClock.adjust("1 day")
+      assert.deepStrictEqual(asked.pollUnsafe(), Exit.succeed(1))
+    }))
+
   it.effect("withdraws a request that times out in the queue", () =>
     Effect.gen(function*() {
       const { run, tell } = yield* openJobs({ askTimeout: "1 second" })

@@ -1,7 +1,8 @@
 /** Restarts members under the seed lists that the guides describe, on `TestCluster` and on sockets. */
 import { assert, describe } from "@effect/vitest"
-import { Effect, Layer } from "effect"
-import { Leader, Membership } from "../../src/index.ts"
+import { Clock, Effect, Layer } from "effect"
+import { Leader, Membership, Roles } from "../../src/index.ts"
+import type { TestCluster } from "../../src/testing/index.ts"
 import { type Driver, type Handle, scenario } from "../conformance/Cluster.ts"
 
 const names = ["a", "b", "c"]
@@ -15,7 +16,7 @@ const topologies = [
 const begin = Effect.fnUntraced(function*<R, E>(
   { make, until }: Driver,
   seeds: ReadonlyArray<string>,
-  layer: (name: string) => Layer.Layer<R, E, Membership.Membership>
+  layer: (name: string) => Layer.Layer<R, E, TestCluster.Services>
 ) {
   const cluster = yield* make({ layer, seeds })
   const running = new Map<string, Handle<R>>()
@@ -59,3 +60,25 @@ for (const { restarts, seeds, title } of topologies) {
       }))
   })
 }
+
+describe("Leader.layerNode with one seed", () => {
+  scenario("moves failing work, and raises the fence after every member restarts", (driver) =>
+    Effect.gen(function*() {
+      const terms: Array<{ readonly name: string; readonly fence: number }> = []
+      const layer = (name: string) =>
+        Leader.layerRun("job", ({ fence }) =>
+          Effect.suspend(() => {
+            terms.push({ name, fence })
+            return name === "c" ? Effect.void : Effect.fail("broken here")
+          })).pipe(Layer.provide(Leader.layerNode), Layer.provide(Roles.layer))
+      const { restart } = yield* begin(driver, ["a"], layer)
+      yield* driver.until(Effect.sync(() => terms.at(-1)?.name === "c"))
+      let before = 0
+      // Fences follow the clock, so let it pass the epochs that the handovers used.
+      const hasPassed = Effect.map(Clock.currentTimeMillis, (now) => now / 1000 > (terms.at(-1)?.fence ?? 0) / 2 ** 20)
+      yield* restart(names, Effect.map(driver.until(hasPassed), () => void (before = terms.length)))
+      yield* driver.until(Effect.sync(() => terms.length > before))
+      const fences = terms.map(({ fence }) => fence)
+      assert.deepStrictEqual(fences, fences.toSorted((a, b) => a - b))
+    }))
+})
