@@ -3,10 +3,10 @@
  * All connections read into one buffer. Its bytes are copied before any receiver runs.
  *
  * Invariants: F1, M5 (there are never more idle connections than there were concurrent calls). */
-import * as Net from "node:net"
 import type * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Mux from "../../functions/protocol/Mux.ts"
 import { StreamTable } from "../../functions/protocol/StreamTable.ts"
+import { AppSocket } from "./AppSocket.ts"
 import { type Connection, type Pool, UpstreamCall } from "./UpstreamCall.ts"
 
 export interface Options {
@@ -65,7 +65,10 @@ export class Upstream implements Pool {
       if (connection.call === undefined) socket.destroy()
       return connection.call?.receive(readBuffer.subarray(0, length)) ?? true
     }
-    const socket = Net.connect({ host, port, noDelay: true, onread: { buffer: readBuffer, callback } })
+    const socket: AppSocket = new AppSocket({ onread: { buffer: readBuffer, callback } }).setNoDelay().connect({
+      host,
+      port
+    })
     const connection: Connection = { socket, call: undefined, idleSince: 0 }
     socket.on("drain", () => connection.call?.onWritable?.()).on("close", () => connection.call?.closed())
     socket.on("error", (error: NodeJS.ErrnoException) => {

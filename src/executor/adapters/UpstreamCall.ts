@@ -10,11 +10,12 @@ import * as Mux from "../../functions/protocol/Mux.ts"
 import type { StreamTable } from "../../functions/protocol/StreamTable.ts"
 import type { Lease } from "../../os/BufferLease.ts"
 import * as BufferPool from "../../os/BufferPool.ts"
+import type { AppSocket } from "./AppSocket.ts"
 import * as HttpText from "./HttpText.ts"
 import { type Head, ResponseParser, type Sink } from "./ResponseParser.ts"
 
 export interface Connection {
-  readonly socket: Net.Socket
+  readonly socket: AppSocket
   call: UpstreamCall | undefined
   idleSince: number
 }
@@ -78,6 +79,7 @@ export class UpstreamCall implements Mux.MuxStream {
   /** A copy of the body sent so far, while the call may be retried. */
   #replay: Array<Uint8Array> | undefined
   #hasHeard = false
+  #isUpgraded = false
   /** The head and the body bytes found in the current read. */
   #reply: Head | undefined
   readonly #pieces: Array<Buffer> = []
@@ -107,7 +109,7 @@ export class UpstreamCall implements Mux.MuxStream {
       onData: (piece) => this.#pieces.push(piece),
       onUpgrade: () => {
         if (HttpText.headerOf(this.#head, "upgrade") !== undefined) this.#mode = "upgraded"
-        return this.#mode === "upgraded"
+        return this.#isUpgraded = this.#mode === "upgraded"
       }
     }
   }
@@ -218,13 +220,13 @@ export class UpstreamCall implements Mux.MuxStream {
 
   /** Called when the connection has closed. */
   closed(): void {
-    const error = this.#connection?.socket.errored
+    const { errored: error, isBroken } = this.#connection?.socket ?? {}
     if (this.#mayRetry && !this.#hasHeard) {
       this.#mayRetry = false
       const connection = this.#pool.connect()
       this.#sendHead(connection)
       for (const part of this.#replay ?? []) connection.socket.write(part)
-    } else if (this.#parser.end()) this.#complete()
+    } else if ((isBroken !== true || this.#isUpgraded) && this.#parser.end()) this.#complete()
     else if (!error || this.#hasHeard) this.error("handler-error", HttpText.truncated)
     else this.error("handler-error", `the connection to the app failed: ${error.message}`)
   }
@@ -235,7 +237,7 @@ export class UpstreamCall implements Mux.MuxStream {
     const connection = this.#connection
     const isSent = this.#unsent === 0 && this.#mode !== "chunked" && connection?.socket.writableLength === 0
     // Release first. `onEnd` may start the next call, and some servers handle only one connection at a time.
-    if (isSent && this.#parser.keepsAlive) {
+    if (isSent && !connection.socket.hasLostWrites && this.#parser.keepsAlive) {
       connection.call = this.#connection = undefined
       this.#pool.release(connection, now)
     }
@@ -252,9 +254,11 @@ export class UpstreamCall implements Mux.MuxStream {
 
   cancel(): void {
     if (this.finished) return
+    // A server that is waiting for the rest of the request body has not hung.
+    const isStarved = this.#mode !== "ended" && (this.#connection?.socket.writableLength ?? 0) === 0
     this.#finish()
     const hasTimedOut = performance.now() >= this.#startedAt + this.#head.timeoutMs - timeoutSlackMs
-    if (hasTimedOut && !this.#hasHeard) this.#pool.noteFailure()
+    if (hasTimedOut && !this.#hasHeard && !isStarved) this.#pool.noteFailure()
   }
 
   #finish(): void {

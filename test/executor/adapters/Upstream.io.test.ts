@@ -59,6 +59,32 @@ describe("Upstream", () => {
     assert.lengthOf(sockets, 4)
   })
 
+  it("delivers an early response although the server has reset the connection", async () => {
+    const { open } = await raw((socket) =>
+      socket.destroyed || socket.write(ok("refused"), () => socket.resetAndDestroy())
+    )
+    for (let round = 0; round < 20; round++) {
+      const stream = open("/", post(64 << 20))
+      const answer = Calls.read(stream)
+      while (!stream.finished) {
+        stream.write(Buffer.alloc(1 << 16))
+        await nextTurn()
+      }
+      assert.strictEqual((await answer).body, "refused")
+    }
+  })
+
+  it("takes only an orderly close for the end of a response without a length", async () => {
+    const { call } = await raw((socket, request) =>
+      socket.write(
+        "HTTP/1.1 200 OK\r\n\r\npart",
+        () => request.includes("reset") ? socket.resetAndDestroy() : socket.end()
+      )
+    )
+    assert.strictEqual((await call("/")).body, "part")
+    assert.match(JSON.stringify(await call("/reset").catch(String)), /before sending a complete response/)
+  })
+
   it("never passes excess bytes to another call", async () => {
     const { call, sockets } = await raw((socket, request) =>
       socket.write(request.startsWith("GET /twice") ? ok("first") + ok("secret") : ok("own"))
