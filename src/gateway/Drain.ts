@@ -81,7 +81,7 @@ const awaitResponses = async (parts: Parts, idle: number): Promise<void> => {
   let until = now() + responsesMs
   for (;;) {
     const clients = connectionLimit.closeIdle(idle)
-    if (dispatcher.calls.size + dispatcher.connections.size > 0) until = now() + responsesMs
+    if (dispatcher.calls.size + dispatcher.uploads.size + dispatcher.connections.size > 0) until = now() + responsesMs
     else if ((clients === 0 && listener.inflight === 0) || now() > until) return
     await Clock.sleep(parts, pollMs)
   }

@@ -25,6 +25,7 @@ import { PeerListener } from "./forward/PeerListener.ts"
 import { PeerPool } from "./forward/PeerPool.ts"
 import { ConnectionLimit } from "./http/ConnectionLimit.ts"
 import { type Address, listen, type Listener, Listeners, type Public } from "./http/Listeners.ts"
+import { Spool } from "./http/Spool.ts"
 import type { Log } from "./Log.ts"
 import { GatewayMetrics } from "./metrics/GatewayMetrics.ts"
 import type { Telemetry } from "./metrics/Telemetry.ts"
@@ -106,7 +107,7 @@ export interface Options {
   readonly keyTokens?: (() => ReadonlyArray<string>) | undefined
   readonly masks?: LogMasks | undefined
   readonly sealingKeys?: Unsealer.Keys | undefined
-  readonly clients?: Router.Settings | undefined
+  readonly clients?: Router.Settings & Pick<Router.Options, "onRequests"> | undefined
   /** Transport for data connections. Defaults to unencrypted TCP. */
   readonly tcp?: Tcp.Tcp | undefined
   readonly telemetry?: Telemetry | undefined
@@ -200,6 +201,7 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
     log: (level, message, fields) => log({ level, message, fields }),
     onBegin: () => sweeper.wake(),
     maxCalls: tuned.calls,
+    spool: new Spool({ directory: options.clients?.spoolDirectory, log, now }),
     routes,
     tracing: options.telemetry?.tracing
   })
@@ -222,6 +224,7 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
     bootId: self.bootId,
     bound,
     keyTokens: options.keyTokens,
+    masks: options.masks,
     dispatcher,
     link,
     metrics,
@@ -399,7 +402,8 @@ const gauges = (
     spares: of.executor.spares,
     routes: RouteCache.size(of.routes),
     peers: of.peers.connections,
-    clients: of.connectionLimit.clients
+    clients: of.connectionLimit.clients,
+    spool: of.dispatcher.spool
   }
 }
 

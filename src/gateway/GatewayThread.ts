@@ -11,6 +11,7 @@ import type { Isolation } from "../functions/protocol/Isolation.ts"
 import type { Ring } from "../membership/Keyring.ts"
 import { Channel } from "../os/Channel.ts"
 import type * as Tcp from "../os/Tcp.ts"
+import type * as Line from "../telemetry/logs/Line.ts"
 import type * as Gateway from "./Gateway.ts"
 import * as GatewayWorker from "./GatewayWorker.ts"
 import * as KeyringMirror from "./KeyringMirror.ts"
@@ -22,6 +23,7 @@ export interface Options extends Omit<Settings, "keys"> {
   readonly onSaid: Log
   /** Receives log lines from functions. */
   readonly onWritten: (line: Executor.Log) => void
+  readonly onRequests?: (lines: ReadonlyArray<Line.Draft>) => void
   readonly onRefused: (refused: Tcp.Refused) => void
 }
 
@@ -72,9 +74,11 @@ export class GatewayThread {
   }
 
   /** Opens the gateway, or rejects with a descriptive error. Call it only once. */
-  async open({ onRefused, onSaid, onWritten, ring, ...settings }: Options): Promise<Gateway.Gateway> {
+  async open(
+    { onRefused, onRequests = () => {}, onSaid, onWritten, ring, ...settings }: Options
+  ): Promise<Gateway.Gateway> {
     const thread = this.#thread
-    thread.handle({ log: onSaid, functionLog: onWritten, refused: onRefused })
+    thread.handle({ log: onSaid, functionLog: onWritten, refused: onRefused, requests: onRequests })
     this.#opened = true
     const unfollow = ring?.onChanged(() => thread.notify("keys", KeyringMirror.of(ring)))
     void this.#exited.promise.then(unfollow)

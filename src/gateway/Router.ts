@@ -7,6 +7,7 @@ import * as Clock from "../os/Clock.ts"
 import type * as AdminAccess from "./admin/AdminAccess.ts"
 import { AdminRelay, type Options as AdminOptions } from "./admin/AdminRelay.ts"
 import * as Dashboard from "./admin/Dashboard.ts"
+import type { Body } from "./dispatch/Body.ts"
 import * as Canaries from "./dispatch/Canaries.ts"
 import type { Dispatcher } from "./dispatch/Dispatcher.ts"
 import * as DispatchState from "./dispatch/DispatchState.ts"
@@ -27,6 +28,7 @@ import * as StaticRequest from "./ingress/StaticRequest.ts"
 import type { StaticSites } from "./ingress/StaticSites.ts"
 import * as LazyJobs from "./jobs/LazyJobs.ts"
 import type { GatewayMetrics } from "./metrics/GatewayMetrics.ts"
+import { type Options as RequestLogOptions, RequestLog } from "./metrics/RequestLog.ts"
 import type { Tracing } from "./metrics/Telemetry.ts"
 import { ValueFeed } from "./ValueFeed.ts"
 
@@ -36,11 +38,17 @@ export interface Settings extends AdminAccess.Settings {
   readonly keepAliveMs?: number | undefined
   /** Whether simple calls bypass `node:http`. Defaults to true. */
   readonly fastHttp?: boolean | undefined
+  /** Whether the request log has successful requests too. Defaults to false. */
+  readonly logsAllRequests?: boolean | undefined
+  /** Where large bodies are buffered. Defaults to the temporary directory. */
+  readonly spoolDirectory?: string | undefined
   /** Proxies whose forwarding headers are trusted. See `TrustedProxies.trust` for the default. */
   readonly trustProxy?: TrustedProxies.Trusted | undefined
 }
 
-export interface Options extends Settings, Omit<AdminOptions, "server"> {
+export interface Options
+  extends Settings, Omit<AdminOptions, "server">, Pick<RequestLogOptions, "masks" | "onRequests">
+{
   readonly self: string
   readonly metrics: GatewayMetrics
   readonly bootId: number
@@ -74,6 +82,7 @@ export class Router {
   readonly values = new ValueFeed()
   readonly routes = new RouteTable()
   readonly withJobs: LazyJobs.LazyJobs
+  readonly requests: RequestLog
   readonly #options: Options
   readonly #trust: Caller.Trust
   readonly #grants = Cors.make()
@@ -91,6 +100,11 @@ export class Router {
       accessTokens: this.values.view("token"),
       server: () => options.dispatcher.local.env["SHOAL_SERVER"] ?? ""
     })
+    this.requests = new RequestLog({
+      ...options,
+      clock: options.dispatcher,
+      clientOf: (exchange) => this.#identifyCaller(exchange).caller?.client
+    })
     this.#trust = TrustedProxies.trust(options.trustProxy)
     this.values.subscribe<Route>("domain", (record, route) => this.routes.update(record, route))
     const { bootId, fastHttp = true, keepAliveMs, metrics, dispatcher, read } = options
@@ -107,6 +121,7 @@ export class Router {
         !url.startsWith(adminPrefix) && this.routes.resolve(headers["host"] ?? "", url) !== undefined,
       acceptCall: fastHttp ? acceptCall : undefined
     })
+    this.server.on("connection", () => dispatcher.admission.accepted())
     if (options.holdUntil !== undefined) this.#hold(options.holdUntil)
   }
 
@@ -178,6 +193,7 @@ export class Router {
   #invoke(exchange: Exchange.Exchange<Exchange.ResponseSink>, url: string): void {
     const arrivedAt = this.#options.dispatcher.now()
     const { headers, method } = exchange.request
+    this.requests.watch(exchange, arrivedAt)
     const isPublic = exchange.connection?.ingress !== undefined
     const host = hostOf(exchange)
     const resolution = isPublic ? this.routes.resolveDomain(host, url) : this.routes.resolve(host, url)
@@ -198,7 +214,7 @@ export class Router {
     }
     if (target === undefined) return this.#reject(exchange, arrivedAt, "not-found", { message: "no such function" })
     const chosen = this.#choose(exchange, target)
-    if (chosen !== undefined) return this.#serve(exchange, { target, arrivedAt, ...chosen })
+    if (chosen !== undefined) return this.#admit(exchange, { target, arrivedAt, ...chosen })
     const { link, resolveMs } = this.#options
     link.request("resolve", { name: target.name, ref: target.ref }, { timeoutMs: resolveMs }, (manifest) => {
       if (exchange.response.destroyed) return
@@ -207,7 +223,7 @@ export class Router {
           message: "could not confirm whether the function exists"
         })
       }
-      if (manifest !== "not-found") return this.#serve(exchange, { target, manifest, counted: undefined, arrivedAt })
+      if (manifest !== "not-found") return this.#admit(exchange, { target, manifest, counted: undefined, arrivedAt })
       this.#reject(exchange, arrivedAt, "not-found", { message: "no such function" })
     })
   }
@@ -222,6 +238,14 @@ export class Router {
     }
     const manifest = FunctionIndex.resolve(this.directory, name, ref)
     return manifest && { manifest, counted: undefined }
+  }
+
+  #admit(exchange: Exchange.Exchange<Exchange.ResponseSink>, routed: Routed): void {
+    const { admission } = this.#options.dispatcher
+    if (exchange.visit !== undefined) exchange.visit.name = routed.manifest.name
+    if (admission.admit(routed.manifest)) this.#serve(exchange, routed)
+    else if (admission.isFull) this.#reject(exchange, routed.arrivedAt, "no-capacity")
+    else admission.defer(routed.manifest, () => exchange.response.destroyed || this.#serve(exchange, routed))
   }
 
   #serve(exchange: Exchange.Exchange<Exchange.ResponseSink>, routed: Routed): void {
@@ -255,13 +279,9 @@ export class Router {
         message: `function calls are nested more than ${DispatchState.maxDepth} levels deep`
       })
     }
-    const length = exchange.bodyLength
-    if (length !== undefined && length > manifest.limits.bodyBytes) {
-      dispatcher.rejections.tooLarge(manifest, exchange.callId)
-      const message = `the request body exceeds the limit of ${manifest.limits.bodyBytes} bytes`
-      return this.#reject(exchange, arrivedAt, "body-too-large", { message })
-    }
+    if (exchange.hasBody && !this.#takeBody(exchange, wanted, make)) return
     const { headers, caller } = this.#identifyCaller(exchange)
+    if (exchange.visit !== undefined) exchange.visit.client = caller?.client
     if (caller === undefined) {
       return this.#reject(exchange, arrivedAt, "bad-request", { message: "the Host header is invalid" })
     }
@@ -312,6 +332,30 @@ export class Router {
     })
     response.driver = dispatcher
     dispatcher.begin(call)
+  }
+
+  /** Returns whether the call can go ahead. Otherwise, it has been rejected, or it starts over with a buffered body. */
+  #takeBody(exchange: Exchange.Exchange<Exchange.ResponseSink>, wanted: Routed, make: MakeCall): boolean {
+    const { dispatcher } = this.#options
+    const { arrivedAt, manifest, target } = wanted
+    const onRelease = (body: Body): void => {
+      exchange.body = body
+      if (exchange.response.headersSent || exchange.response.destroyed) return
+      // A deploy may have replaced the version during the upload.
+      if (!FunctionIndex.selects(this.directory, manifest, target.ref)) return this.#invoke(exchange, exchange.url)
+      this.#call(exchange, { ...wanted, arrivedAt: dispatcher.now() }, make)
+    }
+    if ((exchange.bodyLength ?? 0) > manifest.limits.bodyBytes) {
+      dispatcher.rejections.tooLarge(manifest, exchange.callId)
+      const message = `the request body exceeds the limit of ${manifest.limits.bodyBytes} bytes`
+      this.#reject(exchange, arrivedAt, "body-too-large", { message })
+    } else if (exchange.request.body !== undefined || exchange.body !== undefined || target.isAsync) return true
+    else if (dispatcher.isFull) this.#reject(exchange, arrivedAt, "no-capacity")
+    else {
+      const needsLength = dispatcher.pools.get(manifest.version)?.heads.needsLength === true
+      dispatcher.beginUpload({ exchange, manifest, needsLength, onRelease })
+    }
+    return false
   }
 
   /** Responds with an error to a request that was never dispatched, and records a trace span for the request. */

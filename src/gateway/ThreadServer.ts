@@ -17,6 +17,7 @@ import * as IdleHeap from "../os/IdleHeap.ts"
 import * as OpenFiles from "../os/OpenFiles.ts"
 import * as Tcp from "../os/Tcp.ts"
 import * as TickShape from "../os/TickShape.ts"
+import type * as Line from "../telemetry/logs/Line.ts"
 import type * as Otel from "../telemetry/otel/OtelSettings.ts"
 import * as Gateway from "./Gateway.ts"
 import * as ConnectionLimit from "./http/ConnectionLimit.ts"
@@ -24,9 +25,11 @@ import { type Listener, ListenError } from "./http/Listeners.ts"
 import { type KeyCopy, KeyringMirror } from "./KeyringMirror.ts"
 import type { Log } from "./Log.ts"
 import type { Telemetry } from "./metrics/Telemetry.ts"
+import type * as Router from "./Router.ts"
 import { LogMasks } from "./secrets/LogMasks.ts"
 
-export interface Settings extends Pick<Gateway.Options, "http" | "public" | "data" | "self" | "clients"> {
+export interface Settings extends Pick<Gateway.Options, "http" | "public" | "data" | "self"> {
+  readonly clients?: Router.Settings | undefined
   /** Number of pre-warmed workers. `ExecutorPool` supplies the default. */
   readonly spares: number | undefined
   /** Secret cluster keys, primary first. Undefined in an unencrypted cluster. */
@@ -58,6 +61,7 @@ export interface ParentApi {
   readonly link: Notification<Message>
   readonly log: Notification<Parameters<Log>[0]>
   readonly functionLog: Notification<Executor.Log>
+  readonly requests: Notification<ReadonlyArray<Line.Draft>>
   readonly refused: Notification<Tcp.Refused>
 }
 
@@ -140,7 +144,7 @@ class ThreadServer {
         public: rest.public,
         data,
         self,
-        clients,
+        clients: { ...clients, onRequests: (lines) => this.#parent.notify("requests", lines) },
         executor: this.#executor,
         link: this.#link,
         log: (line) => this.#parent.notify("log", this.#masks.entry(line)),

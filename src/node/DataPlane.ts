@@ -89,6 +89,7 @@ export const make = Effect.fnUntraced(function*(options: {
           clients: {
             keepAliveMs: config.keepAliveMs,
             fastHttp: config.fastHttp,
+            spoolDirectory: `${config.dataDir}/spool`,
             trustProxy: config.trustProxy,
             pageToken,
             localToken
@@ -101,6 +102,7 @@ export const make = Effect.fnUntraced(function*(options: {
             logStore.write(NodeLogger.fromFunctionLog(line))
             runFork(logFunctionLine(line))
           },
+          onRequests: (lines) => lines.forEach(logStore.write),
           onRefused: security.onRefused
         }),
       catch: (error) => new GatewayNotOpened({ message: error instanceof Error ? error.message : String(error) })

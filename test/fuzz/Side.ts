@@ -8,6 +8,7 @@ import * as FunctionIndex from "../../src/gateway/dispatch/FunctionIndex.ts"
 import * as RouteCache from "../../src/gateway/dispatch/RouteCache.ts"
 import { PeerPool } from "../../src/gateway/forward/PeerPool.ts"
 import type * as FastParser from "../../src/gateway/http/FastParser.ts"
+import { Spool } from "../../src/gateway/http/Spool.ts"
 import { GatewayMetrics } from "../../src/gateway/metrics/GatewayMetrics.ts"
 import { Router } from "../../src/gateway/Router.ts"
 import * as Channel from "../../src/os/Channel.ts"
@@ -102,6 +103,7 @@ const makeDispatcher = (link: ControlLink, metrics: GatewayMetrics): Dispatcher 
     now,
     log: () => {},
     maxCalls: Infinity,
+    spool: new Spool({ directory: undefined, log: () => {}, now }),
     routes: RouteCache.make({ capacity: 1, freshMs: 1 })
   })
 }
@@ -129,6 +131,8 @@ export class Side {
     const metrics = new GatewayMetrics()
     this.#dispatcher = makeDispatcher(link, metrics)
     this.#dispatcher.begin = (call) => this.#begin(call)
+    // Deferred calls would outlast the turns that a comparison waits for.
+    this.#dispatcher.admission.admit = () => true
     this.#router = new Router({
       self: "n1",
       bootId: 1,

@@ -9,7 +9,7 @@ const callDescriptions: Readonly<Record<CallError.Reason, string>> = {
   forbidden: "The admin request needs a valid token.",
   "not-found": "The function, alias, version or path does not exist.",
   "method-not-allowed": "TRACE and CONNECT are not supported.",
-  "request-timeout": "The client took too long to send the request.",
+  "request-timeout": "The client stalled, or sent the request too slowly.",
   "body-too-large": "The request body exceeds the limit, which you can raise with `--body`.",
   "expectation-failed": "The `Expect` header has a value other than `100-continue`.",
   concurrency: "The function is overloaded. Add a node, or raise `--concurrency` or `--instances`.",

@@ -159,7 +159,8 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       + "[Scaling](../functions/scaling.md#overload)."
     ],
     ["node is at capacity", "Add a node, or follow the advice in the log entry's `remedy` field."],
-    ["too many clients", "Raise the limit on open files."]
+    ["too many clients", "Raise the limit on open files."],
+    ["cannot buffer bodies on disk", "Free up space in the data directory, or add a node."]
   ],
   Jobs: [
     [

@@ -5,15 +5,20 @@
 import type * as Mux from "../../functions/protocol/Mux.ts"
 import { young } from "../../os/Closures.ts"
 import * as DispatchState from "./DispatchState.ts"
+import type { Pace } from "./Pace.ts"
 
 export interface Source {
   /** Acknowledges bytes that were passed on, so that the source can send more. */
   readonly took: (bytes: number) => void
   readonly pause: () => void
   readonly resume: () => void
+  /** Called when the call has ended. */
+  readonly close?: () => void
 }
 
 export class Body {
+  /** Set once the sender has been waited for. */
+  pace: Pace | undefined
   readonly #source: Source
   readonly #limit: number
   readonly #announced: number | undefined
@@ -43,6 +48,10 @@ export class Body {
 
   get hasEnded(): boolean {
     return this.#ended
+  }
+
+  get isPaused(): boolean {
+    return this.#paused
   }
 
   get received(): number {
@@ -97,6 +106,10 @@ export class Body {
     this.#stream = undefined
   }
 
+  close(): void {
+    this.#source.close?.()
+  }
+
   #pause(): void {
     if (this.#paused) return
     this.#paused = true
@@ -111,4 +124,14 @@ export class Body {
     this.#paused = false
     this.#source.resume()
   }
+}
+
+const noSender: Source = { took: () => {}, pause: () => {}, resume: () => {} }
+
+/** Wraps a body that is already complete. */
+export const inMemory = (bytes: Uint8Array): Body => {
+  const body = new Body(noSender, { limit: bytes.length, announced: bytes.length })
+  body.push(bytes)
+  body.end()
+  return body
 }

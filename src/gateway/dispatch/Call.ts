@@ -9,6 +9,7 @@ import type * as CallError from "./CallError.ts"
 import type { Canaries } from "./Canaries.ts"
 import * as DispatchState from "./DispatchState.ts"
 import type { InstancePool } from "./InstancePool.ts"
+import type { Pace } from "./Pace.ts"
 import type * as ScalingPolicy from "./ScalingPolicy.ts"
 import type * as SessionTag from "./SessionTag.ts"
 import type { Slot } from "./Slot.ts"
@@ -60,7 +61,9 @@ export abstract class Call {
   readonly info: CallInfo
   readonly dispatchState: DispatchState.DispatchState
   readonly arrivedAt: number
-  readonly deadline: number
+  /** The time spent waiting for the client, which does not count toward the timeout. */
+  clientMs = 0
+  downloadPace: Pace | undefined
   readonly pool: Pool
   body: Body.Body | undefined
   /** Position in `InFlightCalls`. */
@@ -88,6 +91,7 @@ export abstract class Call {
   /** Set if the function uses session affinity. */
   session: SessionTag.Session | undefined
   findSlot: (() => Slot | undefined) | undefined
+  readonly #deadline: number
   #owed = 0
 
   constructor(
@@ -98,8 +102,42 @@ export abstract class Call {
     this.info = info
     this.pool = pool
     this.arrivedAt = times.arrivedAt
-    this.deadline = times.deadline
+    this.#deadline = times.deadline
     this.dispatchState = DispatchState.make(info)
+  }
+
+  get deadline(): number {
+    return this.#deadline + this.clientMs
+  }
+
+  /** The transfer for which the call is waiting on its client, if any. */
+  get awaited(): "upload" | "download" | undefined {
+    if (this.#owed > 0 || this.isFlushing) return "download"
+    const { body } = this
+    return body === undefined || body.hasEnded || body.isPaused || this.info.upgrade === true ? undefined : "upload"
+  }
+
+  /** Whether the function has finished, but part of its response is still buffered. */
+  get isFlushing(): boolean {
+    return false
+  }
+
+  /** The size of the response body that has been passed on to the client. */
+  get sentBytes(): number {
+    return this.deliveredBytes
+  }
+
+  /** A counter that grows while the client reads. */
+  get downloadProgress(): number {
+    return this.sentBytes
+  }
+
+  /** Called when the client turns out to read more slowly than the function writes. */
+  bufferResponse(): void {}
+
+  /** Frees the call's buffers once it has ended. */
+  close(): void {
+    this.body?.close()
   }
 
   /** The response status, once known. */

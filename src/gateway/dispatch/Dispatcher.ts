@@ -5,9 +5,14 @@
  * Invariants: F1 (every call settles exactly once), M5 (at most `maxCalls` are in flight, each with a deadline). */
 import type * as Link from "../../functions/protocol/Link.ts"
 import type * as Clock from "../../os/Clock.ts"
+import { Admission } from "../http/Admission.ts"
+import type { Spool } from "../http/Spool.ts"
+import type { Options as UploadOptions } from "../http/Upload.ts"
+import { Uploads } from "../http/Uploads.ts"
 import type { Call, Pool } from "./Call.ts"
 import type * as CallError from "./CallError.ts"
 import type { CallLifecycle } from "./CallLifecycle.ts"
+import * as ClientWaits from "./ClientWaits.ts"
 import * as DispatchState from "./DispatchState.ts"
 import { Forwarder, type Options as ForwardOptions } from "./Forwarder.ts"
 import * as FunctionIndex from "./FunctionIndex.ts"
@@ -16,6 +21,7 @@ import { InstancePool } from "./InstancePool.ts"
 import { LocalDispatch, type Options as LocalOptions } from "./LocalDispatch.ts"
 import * as LongStreams from "./LongStreams.ts"
 import { limitOf, OpenConnections } from "./OpenConnections.ts"
+import * as Pace from "./Pace.ts"
 import { RejectionLog } from "./RejectionLog.ts"
 import { type Options as LookupOptions, RouteLookup } from "./RouteLookup.ts"
 import { StickyRouting } from "./StickyRouting.ts"
@@ -24,6 +30,7 @@ export interface Options extends LocalOptions, LookupOptions, ForwardOptions {
   /** Runs after each new call has been dispatched. */
   readonly onBegin?: () => void
   readonly maxCalls: number
+  readonly spool: Spool
 }
 
 /** A longer gap between sweeps means that the gateway's event loop has stalled. Ping responses may then be waiting
@@ -42,6 +49,9 @@ export class Dispatcher implements CallLifecycle {
   readonly local: LocalDispatch
   readonly forwarder: Forwarder
   readonly rejections: RejectionLog
+  readonly admission: Admission
+  readonly spool: Spool
+  readonly uploads: Uploads
   draining = false
   readonly #sticky: StickyRouting
   readonly #lookup: RouteLookup
@@ -54,13 +64,16 @@ export class Dispatcher implements CallLifecycle {
     this.setTimer = options.setTimer
     this.local = new LocalDispatch(options, this)
     this.rejections = new RejectionLog(options)
+    this.admission = new Admission(options, options.maxCalls)
+    this.spool = options.spool
+    this.uploads = new Uploads(this)
     this.forwarder = new Forwarder(options, this)
     this.#sticky = new StickyRouting(options, this)
     this.#lookup = new RouteLookup(options, this)
   }
 
   get isFull(): boolean {
-    return this.calls.size >= this.#options.maxCalls
+    return this.calls.size + this.uploads.size >= this.#options.maxCalls
   }
 
   pool(manifest: Link.Version): Pool {
@@ -74,9 +87,15 @@ export class Dispatcher implements CallLifecycle {
 
   /** Whether any call or instance has a pending timeout. */
   get isBusy(): boolean {
-    if (this.calls.size > 0) return true
+    if (this.calls.size + this.uploads.size > 0) return true
     for (const pool of this.pools.values()) if (pool.isBusy) return true
     return false
+  }
+
+  /** Reads a request body ahead of its call. */
+  beginUpload(upload: UploadOptions): void {
+    this.#options.onBegin?.()
+    this.uploads.begin(upload)
   }
 
   begin(call: Call): void {
@@ -122,6 +141,7 @@ export class Dispatcher implements CallLifecycle {
   settle(call: Call, outcome: string): void {
     if (call.done) return
     call.done = true
+    call.close()
     const now = this.now()
     if (call.connection !== undefined) this.connections.remove(call, now)
     if (call.connection === "open") {
@@ -136,11 +156,12 @@ export class Dispatcher implements CallLifecycle {
 
   #record(call: Call, outcome: string, now: number): void {
     const { metrics } = this.#options
-    const ms = now - call.arrivedAt
+    const ms = now - call.arrivedAt - call.clientMs
     metrics.call(outcome, call.start, ms / 1000)
     const { canaries, counted, entry } = call.info
     if (!entry) return
-    const isError = (call.status ?? 0) >= 500 || (outcome !== "ok" && outcome !== "aborted")
+    const isError = (call.status ?? 0) >= 500 ||
+      (outcome !== "ok" && outcome !== "aborted" && outcome !== "request-timeout")
     metrics.functions.count(call.pool.manifest.name, ms, isError)
     if (counted !== undefined) metrics.functions.count(counted, ms, isError)
     const side = call.isOnCanary ? canaries?.next : canaries?.former
@@ -170,17 +191,11 @@ export class Dispatcher implements CallLifecycle {
 
   sweep(): void {
     const now = this.now()
-    const late = now - this.#sweptAt > lateMs
+    const elapsedMs = now - this.#sweptAt
+    const late = elapsedMs > lateMs
     this.#sweptAt = now
-    this.calls.forEach((call) => {
-      if (LongStreams.includes(call, now) && call.connection === undefined && this.connections.reserve(call)) {
-        return this.#keepOpen(call, now)
-      }
-      if (call.deadline > now) return
-      if (call.replied) this.local.logStreamTimeout(call)
-      if (call.slot !== undefined) call.pool.check(call.slot)
-      this.fail(call, "timeout")
-    })
+    this.calls.forEach((call) => this.#sweepCall(call, now, Math.min(elapsedMs, now - call.arrivedAt)))
+    this.uploads.sweep(Math.min(elapsedMs, lateMs))
     this.connections.sweep(now)
     for (const [version, pool] of this.pools) {
       if (pool.isSingle) this.#sticky.sweep(pool, this.connections, now)
@@ -190,6 +205,20 @@ export class Dispatcher implements CallLifecycle {
       if (pool.queue.size > 0) this.#shed(pool, now)
       if (pool.isIdle && (pool.retired || now - pool.usedAt > pool.manifest.limits.idleMs)) this.pools.delete(version)
     }
+  }
+
+  #sweepCall(call: Call, now: number, elapsedMs: number): void {
+    if (!ClientWaits.record(call, elapsedMs, this.connections.isDraining)) {
+      return this.fail(call, "request-timeout", { message: Pace.tooSlow, begun: true })
+    }
+    if (call.done || call.isFlushing) return
+    if (LongStreams.includes(call, now) && call.connection === undefined && this.connections.reserve(call)) {
+      return this.#keepOpen(call, now)
+    }
+    if (call.deadline > now) return
+    if (call.replied) this.local.logStreamTimeout(call)
+    if (call.slot !== undefined) call.pool.check(call.slot)
+    this.fail(call, "timeout")
   }
 
   /** Moves queued calls to peers with short queues, such as peers that have just started the version. */
@@ -281,6 +310,10 @@ export class Dispatcher implements CallLifecycle {
       return this.fail(call, "bad-reply", { message: "the response ended before its headers were sent" })
     }
     call.finish(trailer)
-    this.settle(call, "ok")
+    if (!call.isFlushing) return this.settle(call, "ok")
+    // The call settles itself once its client has read the rest, but no longer needs its instance.
+    this.#options.tracing?.ran(call, "ok")
+    if (call.connection === "open") call.detach()
+    else this.release(call)
   }
 }

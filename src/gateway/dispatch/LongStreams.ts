@@ -10,7 +10,8 @@ const halfway = new WeakMap<Call, number>()
 /** Call this on each sweep. Without `--long-streams`, it accepts only an app's response that is still making progress
  * when the default timeout ends, such as a large download. A timeout that the user chose is always enforced. */
 export const includes = (call: Call, now: number): boolean => {
-  const { deadline, deliveredBytes, pool: { manifest: { limits, options } }, replied } = call
+  const { deliveredBytes, pool: { manifest: { limits, options } }, replied } = call
+  const deadline = call.deadline - call.clientMs
   if (options?.connections?.streams === true) return replied
   if (deadline - now > defaultTimeoutMs / 2 || options?.runtime !== "process") return false
   if (!halfway.has(call)) halfway.set(call, deliveredBytes)

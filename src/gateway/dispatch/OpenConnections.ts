@@ -77,19 +77,21 @@ export class OpenConnections {
     }
   }
 
+  /** Whether a call is holding up a node, a version or an instance that is being replaced. */
+  readonly isDraining = ({ info, isFlushing, pool, slot }: Call): boolean =>
+    this.#lifecycle.draining || slot?.outdated === true ||
+    (info.entry && !isFlushing && !FunctionIndex.selects(this.#lifecycle.directory, pool.manifest, info.ref))
+
   /** Closes connections that are idle or have finished draining. */
   sweep(now: number): void {
     if (now - this.#sweptAt < sweepMs) return
     this.#sweptAt = now
-    const { directory, draining } = this.#lifecycle
     for (const [call, activity] of this.#open) {
-      const { info, pool: { manifest } } = call
-      const bytes = call.deliveredBytes + (call.body?.received ?? 0)
+      const { manifest } = call.pool
+      const bytes = call.sentBytes + (call.body?.received ?? 0)
       if (bytes !== activity.bytes) activity.activeAt = now
       activity.bytes = bytes
-      const drains = draining || call.slot?.outdated === true ||
-        (info.entry && !FunctionIndex.selects(directory, manifest, info.ref))
-      activity.closeAt = drains ? Math.min(activity.closeAt, now + drainMsOf(manifest)) : Infinity
+      activity.closeAt = this.isDraining(call) ? Math.min(activity.closeAt, now + drainMsOf(manifest)) : Infinity
       if (now >= activity.closeAt) this.#lifecycle.fail(call, "draining")
       else if (now - activity.activeAt >= (manifest.options?.connections?.idleMs ?? defaults.idleMs)) {
         this.#lifecycle.fail(call, "timeout")

@@ -23,15 +23,12 @@ export class RejectionLog {
     this.#write(manifest, callId, `responded with 413: the request body is larger than ${limit} bytes; raise --body`)
   }
 
-  failed({ body, info, node, pool: { manifest }, replied, slot }: Call, reason: CallError.Reason): void {
+  failed({ info, node, pool: { manifest }, replied, slot }: Call, reason: CallError.Reason): void {
     if (!info.entry || replied) return
     if (reason === "body-too-large") return this.tooLarge(manifest, info.callId)
-    const isUploading = body?.hasEnded === false
     // An instance reports the other timeouts.
-    if (reason !== "timeout" || (!isUploading && (slot !== undefined || node !== undefined))) return
-    const cause = isUploading
-      ? `the request body was incomplete after ${manifest.limits.timeoutMs} ms (${body.received} bytes received)`
-      : `no instance was ready within ${manifest.limits.timeoutMs} ms`
+    if (reason !== "timeout" || slot !== undefined || node !== undefined) return
+    const cause = `no instance was ready within ${manifest.limits.timeoutMs} ms`
     this.#write(manifest, info.callId, `responded with 504: ${cause}; raise --timeout`)
   }
 

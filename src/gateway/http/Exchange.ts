@@ -4,6 +4,7 @@ import type * as Net from "node:net"
 import type { Writable } from "node:stream"
 import type { Release } from "../../os/BufferLease.ts"
 import { NodeHttp } from "../../os/NodeHttp.ts"
+import type { Body } from "../dispatch/Body.ts"
 import type { Call } from "../dispatch/Call.ts"
 import * as CallError from "../dispatch/CallError.ts"
 import type { Caller } from "./Caller.ts"
@@ -25,6 +26,9 @@ export class Response extends NodeHttp.ServerResponse {
   /** Destroys the response. Unlike Node.js, this emits `close` even for a pipelined response that is still queued. */
   override destroy(error?: Error): this {
     const queued = this.socket === null && !this.destroyed && !this.writableFinished
+    // Without a length or chunks, the end of the connection is the end of the body. Only a reset shows that it is not.
+    const isUnframed = this.headersSent && !this.writableEnded && this.req.httpVersionMinor === 0
+    if (isUnframed && this.socket?.destroyed === false && !("encrypted" in this.socket)) this.socket.resetAndDestroy()
     super.destroy(error)
     if (queued) this.emit("close")
     return this
@@ -54,6 +58,7 @@ export interface ResponseSink {
   call: Call | undefined
   driver: Driver | undefined
   readonly headersSent: boolean
+  readonly statusCode?: number | undefined
   readonly writableEnded: boolean
   readonly writableFinished: boolean
   readonly destroyed: boolean
@@ -73,9 +78,22 @@ export interface ResponseSink {
   once(event: "close" | "finish", listener: () => void): unknown
 }
 
-/** Notified when the client disconnects during a call. */
+/** Ends a call because of its client. */
 export interface Driver {
   readonly abandon: (call: Call) => void
+  readonly fail: (call: Call, reason: CallError.Reason, detail?: CallError.Detail) => void
+}
+
+/** What the request log learns about an exchange. */
+export interface Visit {
+  readonly onEnd: (exchange: Exchange<ResponseSink>, visit: Visit) => void
+  readonly startedAt: number
+  /** The function, if the request named one that exists. */
+  name: string | undefined
+  client: string | undefined
+  /** Set if the platform refused the request or cut the response short. */
+  reason: CallError.Reason | undefined
+  head: ReadonlyArray<string> | undefined
 }
 
 export interface State {
@@ -129,7 +147,7 @@ export const validateFields = (fields: ReadonlyArray<string>): void => {
 /** The `close` handler shared by all responses. */
 export function closed(this: ResponseSink): void {
   const { call, driver, exchange } = this
-  exchange?.connection?.forget(this)
+  exchange?.ended()
   if (call !== undefined && !call.done) driver?.abandon(call)
 }
 
@@ -145,6 +163,10 @@ export class Exchange<A extends ResponseSink = Response> {
   readable: ReadonlyArray<string> = none
   /** Changes the response headers just before they are sent. */
   amendHead: ((headers: Array<string>) => void) | undefined
+  /** Set if the request belongs in the request log. */
+  visit: Visit | undefined
+  /** The request body, once `Uploads` has released it. */
+  body: Body | undefined
   readonly connection: ClientConnection | undefined
   readonly #state: State
   readonly #keepAlive: string
@@ -190,6 +212,14 @@ export class Exchange<A extends ResponseSink = Response> {
     if (call !== undefined) request.resume()
   }
 
+  /** Call this when the response has been sent or the client has disconnected. */
+  ended(): void {
+    const { visit } = this
+    this.connection?.forget(this.#response)
+    visit?.onEnd(this, visit)
+    this.visit = undefined
+  }
+
   get hasBody(): boolean {
     const { headers } = this.request
     const length = headers["content-length"]
@@ -231,6 +261,7 @@ export class Exchange<A extends ResponseSink = Response> {
   finishHead(headers: Array<string>): void {
     const { connection, request, response } = this
     this.amendHead?.(headers)
+    if (this.visit !== undefined) this.visit.head = headers
     const rest = !request.complete && this.hasBody
     const closes = rest && connection?.leave(response, this.bodyLength) === true
     // Only the last pipelined response may close the connection.
@@ -240,6 +271,7 @@ export class Exchange<A extends ResponseSink = Response> {
   }
 
   error(reason: CallError.Reason, detail?: CallError.Detail, extra: ReadonlyArray<string> = none): void {
+    if (this.visit !== undefined) this.visit.reason ??= reason
     const headers = [...extra, ...this.readable, "Cache-Control", "no-store"]
     const after = CallError.retryAfter(reason, detail)
     if (after !== undefined) headers.push("Retry-After", String(after))

@@ -80,6 +80,7 @@ class FastResponse implements Exchange.ResponseSink {
   call: Call | undefined
   driver: Exchange.Driver | undefined
   headersSent = false
+  statusCode = 0
   writableEnded = false
   writableFinished = false
   destroyed = false
@@ -115,6 +116,7 @@ class FastResponse implements Exchange.ResponseSink {
     this.#head = this.#isLast ? `${head}\r\n` : `${head}Connection: keep-alive\r\n\r\n`
     this.#isBodiless = this.req.method === "HEAD" || status === 204 || status === 304
     this.headersSent = true
+    this.statusCode = status
   }
 
   end(body: Uint8Array | string = "", release?: Release | "latin1"): void {
@@ -133,7 +135,7 @@ class FastResponse implements Exchange.ResponseSink {
     if (socket.writableLength > 0) socket.write("", () => this.#finish())
     else {
       this.writableFinished = this.destroyed = true
-      this.exchange?.connection?.forget(this)
+      this.exchange?.ended()
     }
     if (this.#isLast) socket.destroySoon()
   }

@@ -1,22 +1,27 @@
 /** A call from an HTTP client. Short responses are sent in one write, and longer ones are streamed.
+ * If the client cannot keep up, the rest of the response is buffered, which frees the instance.
  *
  * Invariants: F1 (the client gets a complete response, a JSON error, or an aborted response). */
 import type { Writable } from "node:stream"
 import type { Lease, Release } from "../../os/BufferLease.ts"
 import * as BufferPool from "../../os/BufferPool.ts"
-import { NodeHttp } from "../../os/NodeHttp.ts"
-import { Body } from "../dispatch/Body.ts"
+import * as SocketWrite from "../../os/SocketWrite.ts"
+import { inMemory } from "../dispatch/Body.ts"
 import * as Call from "../dispatch/Call.ts"
 import type * as CallError from "../dispatch/CallError.ts"
 import * as Hop from "../forward/Hop.ts"
+import type { Admission } from "./Admission.ts"
 import * as Cors from "./Cors.ts"
 import * as Exchange from "./Exchange.ts"
-import * as LargeReads from "./LargeReads.ts"
 import * as ResponseHeadCache from "./ResponseHeadCache.ts"
+import { maxBodyBytes, maxStreamBytes, type Spool } from "./Spool.ts"
+import { SpoolPipe } from "./SpoolPipe.ts"
 
 export interface Driver {
   readonly now: () => number
   readonly draining: boolean
+  readonly spool: Spool
+  readonly admission: Pick<Admission, "refuse">
   readonly abandon: (call: Call.Call) => void
   readonly fail: (call: Call.Call, reason: CallError.Reason) => void
   readonly settle: (call: Call.Call, outcome: string) => void
@@ -62,6 +67,11 @@ const formatMs = (milliseconds: number): string => {
   return rest % 10 === 0 ? `${whole}.${rest / 10}` : `${whole}.${rest < 10 ? "0" : ""}${rest}`
 }
 
+/** Whether a response is only useful if it is current. Its function should notice a client that falls behind. */
+const isLive = (head: ResponseHeadCache.Head): boolean =>
+  /^(?:text\/event-stream|multipart\/x-mixed-replace)/i.test(ResponseHeadCache.headerOf(head, "content-type") ?? "")
+  || ResponseHeadCache.headerOf(head, "x-accel-buffering") === "no"
+
 export class HttpCall extends Call.Call {
   readonly #exchange: Exchange.Exchange<Exchange.ResponseSink>
   readonly #driver: Driver
@@ -75,6 +85,10 @@ export class HttpCall extends Call.Call {
   #parts: Writable | undefined
   /** Bytes remaining of the declared `Content-Length`, if there is one. */
   #left: number | undefined
+  /** Set once the response is being buffered. */
+  #pipe: SpoolPipe | undefined
+  #sentBytes = 0
+  #hasFinished = false
 
   constructor(options: Options) {
     const { arrivedAt, info, driver, exchange, pool } = options
@@ -84,36 +98,48 @@ export class HttpCall extends Call.Call {
     this.#self = options.self
     this.#grants = options.grants
     exchange.response.call = this
-    if (exchange.hasBody) this.#readBody()
+    const whole = exchange.request.body
+    this.body = exchange.body ?? (whole === undefined || whole.length === 0 ? undefined : inMemory(whole))
   }
 
   override get status(): number | undefined {
     return this.#head?.status
   }
 
-  #readBody(): void {
-    const { request } = this.#exchange
-    const body = new Body(
-      { took: () => {}, pause: () => void request.pause(), resume: () => void request.resume() },
-      { limit: this.pool.manifest.limits.bodyBytes, announced: this.#exchange.bodyLength }
-    )
-    this.body = body
-    if (request.body !== undefined) {
-      body.push(request.body)
-      return body.end()
-    }
-    this.#exchange.sendContinue()
-    // `node:http` copies each chunk, whereas HTTP/2 chunks are views of the connection's buffer.
-    const ownsChunks = request instanceof NodeHttp.IncomingMessage
-    if (ownsChunks && body.large) LargeReads.enable(request.socket)
-    request.on("data", (chunk: Uint8Array) => {
-      if (!this.done && !body.push(chunk, ownsChunks ? BufferPool.disposer(chunk) : undefined)) {
-        this.#driver.fail(this, "body-too-large")
-      }
-    })
-    request.on("end", () => {
-      if (!this.done) body.end()
-    })
+  override get isFlushing(): boolean {
+    return this.#hasFinished
+  }
+
+  override get sentBytes(): number {
+    return this.#pipe === undefined ? this.deliveredBytes : this.#sentBytes
+  }
+
+  override get downloadProgress(): number {
+    return SocketWrite.sentBytes(this.#exchange.request.socket) ?? this.sentBytes
+  }
+
+  override bufferResponse(): void {
+    const head = this.#head
+    if (this.#pipe !== undefined || head === undefined || isLive(head)) return
+    this.#sentBytes = this.deliveredBytes
+    this.#pipe = new SpoolPipe(this.#driver.spool, {
+      write: (chunk, release) => {
+        this.#sentBytes += chunk.length
+        return this.#write(chunk, release)
+      },
+      end: () => {
+        this.#end()
+        this.#driver.settle(this, "ok")
+      },
+      onRoom: () => this.drained(),
+      onError: () => this.#driver.fail(this, "unavailable")
+    }, head.length === undefined ? maxStreamBytes : maxBodyBytes)
+    this.drained()
+  }
+
+  override close(): void {
+    super.close()
+    this.#pipe?.close()
   }
 
   localHead(raw: Uint8Array, execution: Hop.ExecutionInfo): boolean {
@@ -129,7 +155,7 @@ export class HttpCall extends Call.Call {
 
   protected take(head: ResponseHeadCache.Head | undefined, execution: Hop.ExecutionInfo | undefined): boolean {
     if (head === undefined || execution === undefined || head.status < 200) return false
-    this.#head = head
+    this.#head = this.pool.heads.last = head
     this.#execution = execution
     // Wait one event loop iteration for the body, so that the response can go out in a single write.
     if (this.upstream?.isWhole !== true && pendingFlush.push(this) === 1) setImmediate(flush)
@@ -137,6 +163,7 @@ export class HttpCall extends Call.Call {
   }
 
   protected data(chunk: Uint8Array, release?: Release): boolean {
+    if (this.#pipe !== undefined) return this.#pipe.write(chunk, release)
     if (this.#sent) return this.#write(chunk, release)
     this.#held.push({ bytes: chunk, release })
     return true
@@ -144,11 +171,9 @@ export class HttpCall extends Call.Call {
 
   finish(trailer: Uint8Array): void {
     const { response } = this.#exchange
-    if (this.#sent) {
-      if (this.#left !== undefined && this.#left > 0) response.destroy()
-      else response.end()
-      return
-    }
+    this.#hasFinished = this.#pipe !== undefined
+    if (this.#pipe !== undefined) return this.#pipe.end()
+    if (this.#sent) return this.#end()
     const { bytes: whole, release } = join(this.#held)
     const { length } = whole
     if (!this.#sendHead(length, Hop.decodeTrailer(trailer))) return
@@ -156,6 +181,17 @@ export class HttpCall extends Call.Call {
     // A string body is sent in the same write as the headers, which is cheaper than writing two buffers.
     else if (length <= joinedBytes) response.end(latin1(whole), "latin1")
     else response.end(whole, release)
+  }
+
+  #end(): void {
+    if (this.#left !== undefined && this.#left > 0) this.#cutShort("bad-reply")
+    else this.#exchange.response.end()
+  }
+
+  #cutShort(reason: CallError.Reason): void {
+    const { response, visit } = this.#exchange
+    if (visit !== undefined) visit.reason = reason
+    response.destroy()
   }
 
   /** Starts streaming a response that is not complete yet. */
@@ -173,7 +209,7 @@ export class HttpCall extends Call.Call {
     }
     const response = this.#parts = this.#exchange.response.parts()
     if (response === undefined) return this.#driver.abandon(this)
-    response.on("drain", () => this.drained())
+    response.on("drain", () => this.#pipe === undefined ? this.drained() : this.#pipe.resume())
     // Ignore backpressure here. These chunks have already been acknowledged, and they total at most one flow control
     // window.
     for (const { bytes, release } of held) this.#write(bytes, release)
@@ -191,7 +227,7 @@ export class HttpCall extends Call.Call {
     // The client would read bytes beyond `Content-Length` as the next response.
     if (this.#left !== undefined && chunk.length > this.#left) {
       this.#driver.abandon(this)
-      this.#exchange.response.destroy()
+      this.#cutShort("bad-reply")
       return true
     }
     if (this.#left !== undefined) this.#left -= chunk.length
@@ -244,7 +280,8 @@ export class HttpCall extends Call.Call {
   }
 
   fail(reason: CallError.Reason, detail: CallError.Detail): void {
-    if (this.#sent) this.#exchange.response.destroy()
+    if (this.#sent) this.#cutShort(reason)
+    else if (reason === "concurrency") this.#driver.admission.refuse(() => this.#exchange.error(reason, detail))
     else this.#exchange.error(reason, detail)
     this.#sent = true
   }

@@ -18,6 +18,14 @@ export interface Head {
   readonly wideScope?: string
 }
 
+/** Returns a response header. `name` must be lowercase. */
+export const headerOf = ({ fields }: Head, name: string): string | undefined => {
+  for (let at = 0; at < fields.length; at += 2) {
+    if (fields[at]?.length === name.length && fields[at]?.toLowerCase() === name) return fields[at + 1]
+  }
+  return undefined
+}
+
 export const of = ({ headers, status }: Hop.ReplyHead): Head => {
   const fields: Array<string> = []
   const { length } = Headers.reply(headers, fields)
@@ -41,6 +49,13 @@ const isSame = (a: Uint8Array, b: Uint8Array): boolean => {
 export class ResponseHeadCache {
   readonly #known: Array<Known> = []
   #next = 0
+  /** The most recent response head, from any node. */
+  last: Head | undefined
+
+  /** Whether the server is one of Python's that ignore a request body without a `Content-Length`. */
+  get needsLength(): boolean {
+    return this.last !== undefined && /gunicorn|wsgi|basehttp/i.test(headerOf(this.last, "server") ?? "")
+  }
 
   /** Parses an instance's response head. Returns undefined if it is invalid. */
   read(bytes: Uint8Array, upgrade = false): Head | undefined {

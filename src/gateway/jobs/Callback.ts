@@ -6,7 +6,8 @@ import type * as JobLink from "../../functions/protocol/JobLink.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import * as JobPolicy from "../../jobs/JobPolicy.ts"
 import * as CallError from "../dispatch/CallError.ts"
-import { headerOf, type Result } from "./JobCall.ts"
+import { headerOf } from "../http/ResponseHeadCache.ts"
+import type { Result } from "./JobCall.ts"
 
 export interface Callback {
   readonly url: string

@@ -1,6 +1,6 @@
 /** One attempt to run a job. It is dispatched like a client's call, but its response is collected instead of sent. */
 import * as JobPolicy from "../../jobs/JobPolicy.ts"
-import { Body, type Source } from "../dispatch/Body.ts"
+import { inMemory } from "../dispatch/Body.ts"
 import * as Call from "../dispatch/Call.ts"
 import type * as CallError from "../dispatch/CallError.ts"
 import * as Hop from "../forward/Hop.ts"
@@ -20,15 +20,6 @@ export interface Options {
   readonly onResult: (result: Result) => void
 }
 
-/** The body is already in memory, so there is no sender to slow down. */
-const buffered: Source = { took: () => {}, pause: () => {}, resume: () => {} }
-
-/** Returns a response header. `name` must be lowercase. */
-export const headerOf = ({ fields }: ResponseHeadCache.Head, name: string): string | undefined => {
-  for (let at = 0; at < fields.length; at += 2) if (fields[at]?.toLowerCase() === name) return fields[at + 1]
-  return undefined
-}
-
 export class JobCall extends Call.Call {
   readonly #onResult: Options["onResult"]
   #head: ResponseHeadCache.Head | undefined
@@ -38,10 +29,7 @@ export class JobCall extends Call.Call {
     super(info, pool, { arrivedAt, deadline: arrivedAt + pool.manifest.limits.timeoutMs })
     this.#onResult = onResult
     this.#chunks = keepsResponse ? [] : undefined
-    if (body.length === 0) return
-    this.body = new Body(buffered, { limit: body.length, announced: body.length })
-    this.body.push(body)
-    this.body.end()
+    if (body.length > 0) this.body = inMemory(body)
   }
 
   override get status(): number | undefined {

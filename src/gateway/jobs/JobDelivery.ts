@@ -16,9 +16,10 @@ import * as Canaries from "../dispatch/Canaries.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"
 import * as FunctionIndex from "../dispatch/FunctionIndex.ts"
 import * as Headers from "../http/Headers.ts"
+import { headerOf } from "../http/ResponseHeadCache.ts"
 import * as Mount from "../ingress/Mount.ts"
 import * as Callback from "./Callback.ts"
-import { headerOf, JobCall, type Result } from "./JobCall.ts"
+import { JobCall, type Result } from "./JobCall.ts"
 import { Suspects } from "./Suspects.ts"
 
 export interface Options {

@@ -1,10 +1,13 @@
 /** Collects gateway metrics and renders them in the Prometheus text format. Updates do not allocate, and all labels
- * come from fixed sets or running instances. */
+ * come from fixed sets or deployed functions. */
 
 import * as CallHistogram from "../../functions/protocol/CallHistogram.ts"
 import type { PoolLoad } from "../../functions/protocol/Link.ts"
 
 const bounds = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30]
+
+/** The responses of further functions are counted without their names. */
+const maxFunctions = 2000
 
 /** Values sampled at scrape time. */
 export interface Gauges {
@@ -15,6 +18,7 @@ export interface Gauges {
   readonly routes: number
   readonly peers: number
   readonly clients: number
+  readonly spool?: { readonly memoryBytes: number; readonly diskBytes: number }
   readonly pools?: ReadonlyArray<PoolLoad>
 }
 
@@ -24,6 +28,8 @@ export class GatewayMetrics {
   /** Keyed by outcome and then by start type, which avoids building a composite key per call. */
   readonly #calls = new Map<string, Map<string, number>>()
   readonly #rejected = new Map<string, number>()
+  /** Keyed by function, and indexed by the first digit of the status. */
+  readonly #responses = new Map<string, Array<number>>()
   readonly #buckets = new Float64Array(bounds.length + 1)
   /** Per-function statistics for client calls since the last report. */
   readonly functions = new CallHistogram.Histograms()
@@ -60,6 +66,15 @@ export class GatewayMetrics {
     this.#count++
     if (seconds < this.#shortest) this.#shortest = seconds
     if (seconds > this.#longest) this.#longest = seconds
+  }
+
+  /** Counts a response to a client. `name` is empty if the request matched no function. */
+  response(name: string, status: number): void {
+    let counts = this.#responses.get(name)
+    if (counts === undefined && name !== "" && this.#responses.size >= maxFunctions) return this.response("", status)
+    if (counts === undefined) this.#responses.set(name, counts = [0, 0, 0, 0, 0, 0])
+    const digit = Math.floor(status / 100)
+    counts[digit] = (counts[digit] ?? 0) + 1
   }
 
   /** Records the end of a WebSocket or long-lived stream. */
@@ -131,8 +146,22 @@ export class GatewayMetrics {
       gauge("shoal_gateway_spares", "Pre-warmed workers available for new instances", gauges.spares),
       gauge("shoal_gateway_routes", "Function versions in the route cache", gauges.routes),
       gauge("shoal_gateway_peers", "Data connections to other nodes", gauges.peers),
+      ...this.#clientFamilies(gauges),
       ...poolGauges(gauges.pools ?? []),
       ...this.#publicFamilies()
+    ]
+  }
+
+  #clientFamilies({ spool }: Gauges): ReadonlyArray<Family> {
+    const responses = [...this.#responses].flatMap(([name, counts]) =>
+      counts.flatMap((value, digit) => value === 0 ? [] : [{ labels: { function: name, status: `${digit}xx` }, value }])
+    )
+    return [
+      counter("shoal_gateway_responses_total", "Responses to clients, by function and status class", responses),
+      gauge("shoal_gateway_buffered_bytes", "Space used by the bodies of slow clients, by medium", [
+        { labels: { medium: "memory" }, value: spool?.memoryBytes ?? 0 },
+        { labels: { medium: "disk" }, value: spool?.diskBytes ?? 0 }
+      ])
     ]
   }
 

@@ -46,7 +46,7 @@ export const wrap = (exchange: AnyExchange, metrics: GatewayMetrics): AnyExchang
   exchange.amendHead = Compression.addVary
   const encoding = Compression.negotiate(headers["accept-encoding"]?.toString())
   if (encoding === undefined || request.method === "HEAD" || request.upgrade === true) return exchange
-  return new Exchange.Exchange<Exchange.ResponseSink>({
+  const wrapper = new Exchange.Exchange<Exchange.ResponseSink>({
     connection: { ...detached, peer: connection?.peer ?? "", ingress: connection?.ingress },
     request,
     response: new CompressedResponse(exchange, { encoding, ifNoneMatch, metrics }),
@@ -54,6 +54,8 @@ export const wrap = (exchange: AnyExchange, metrics: GatewayMetrics): AnyExchang
     state: serving,
     keepAlive: ""
   })
+  wrapper.visit = exchange.visit
+  return wrapper
 }
 
 const detached = { last: undefined, broken: false, surplus: false, add() {}, forget() {}, leave: () => false }

@@ -59,6 +59,7 @@ export class Http2Response implements Exchange.ResponseSink {
   readonly chunkedEncoding = false
   exchange: Exchange.Exchange<Exchange.ResponseSink> | undefined
   behind: undefined
+  statusCode: number | undefined
   call: Call | undefined
   driver: Exchange.Driver | undefined
   readonly #stream: Http2.ServerHttp2Stream
@@ -107,6 +108,7 @@ export class Http2Response implements Exchange.ResponseSink {
     }
     this.#beforeHead()
     this.#stream.respond(headers)
+    this.statusCode = status
   }
 
   writeContinue(): void {

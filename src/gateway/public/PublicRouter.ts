@@ -49,6 +49,7 @@ export class PublicRouter implements Ingress {
     const { adminDomain, certificates, metrics, router } = this.#options
     const { url } = exchange
     metrics.publicRequests[this.#protocol]++
+    router.requests.watch(exchange)
     const proof = url.startsWith(challengePrefix)
       ? certificates.challenge(url.slice(challengePrefix.length))
       : undefined

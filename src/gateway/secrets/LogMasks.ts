@@ -25,6 +25,11 @@ export class LogMasks {
     return forms === undefined ? line : { ...line, text: Mask.apply(line.text, forms.keys()) }
   }
 
+  text(name: string, text: string): string {
+    const forms = this.#functions.get(name)
+    return forms === undefined ? text : Mask.apply(text, forms.keys())
+  }
+
   /** Masks a gateway log entry, whose `cause` and `message` fields may quote a function's error. */
   entry(entry: Entry): Entry {
     const forms = this.#functions.get(String(entry.fields["function"]))

@@ -22,7 +22,9 @@ export const Event = Schema.Union([
     callId: Schema.NullOr(Schema.String),
     text: Schema.String,
     /** Log annotations, present only on lines that the node itself logged. */
-    fields: Schema.optionalKey(Schema.Record(Schema.String, Schema.String))
+    fields: Schema.optionalKey(Schema.Record(Schema.String, Schema.String)),
+    /** Present only in the request log, where `text` summarizes it. */
+    request: Schema.optionalKey(Line.Request)
   }),
   /** Lines were dropped because they arrived faster than they could be stored or read. */
   Schema.Struct({
@@ -55,9 +57,12 @@ export const problem = (at: number, node: string, problem: string): Event => ({
   problem
 })
 
+const summarize = ({ bytes, client, durationMs, host, method, path, reason, status }: Line.Request): string =>
+  `${client} ${method} ${host}${path} ${status} ${bytes ?? "?"}B ${durationMs}ms${reason ? ` ${reason}` : ""}`
+
 /** Converts a line to an event, preceded by a `lost` event if lines were dropped. */
 export const ofLine = (line: Line.Line): ReadonlyArray<Event> => {
-  const { at, callId = null, fields, level, lost: lines = 0, node, text, version = null } = line
+  const { at, callId = null, fields, level, lost: lines = 0, node, request, text, version = null } = line
   const before = lost({ at, node, lines, function: line.function })
   if (lines > 0 && text === Executor.loss.text && level === Executor.loss.level) return before
   return [
@@ -70,7 +75,7 @@ export const ofLine = (line: Line.Line): ReadonlyArray<Event> => {
       function: line.function ?? null,
       version,
       callId,
-      text,
+      ...(request === undefined ? { text } : { text: summarize(request), request }),
       ...(fields === undefined ? {} : { fields })
     }
   ]

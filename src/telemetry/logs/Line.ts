@@ -6,6 +6,23 @@ export const levels = ["trace", "debug", "info", "warn", "error"] as const
 export const Level = Schema.Literals(levels)
 export type Level = typeof Level.Type
 
+/** An entry of the request log. */
+export const Request = Schema.Struct({
+  client: Schema.String,
+  host: Schema.String,
+  method: Schema.String,
+  /** Without the query string. */
+  path: Schema.String,
+  /** 499 if the client disconnected before the response. */
+  status: Schema.Finite,
+  /** The size of the response body, or null if it is unknown. */
+  bytes: Schema.NullOr(Schema.Finite),
+  durationMs: Schema.Finite,
+  /** Why the platform refused the request or the response is incomplete. */
+  reason: Schema.optionalKey(Schema.String)
+})
+export type Request = typeof Request.Type
+
 /** The stored and wire form of a log line. */
 export const Line = Schema.Struct({
   /** The node name, boot ID and sequence number together identify a line. */
@@ -22,6 +39,8 @@ export const Line = Schema.Struct({
   text: Schema.String,
   /** Log annotations, present only on lines that the node itself logged. */
   fields: Schema.optionalKey(Schema.Record(Schema.String, Schema.String)),
+  /** Present only in the request log. */
+  request: Schema.optionalKey(Request),
   /** The number of preceding lines dropped because the function logged too fast. */
   lost: Schema.optionalKey(Schema.Finite)
 })
@@ -34,11 +53,19 @@ export const Filter = Schema.Struct({
   level: Schema.optionalKey(Level),
   callId: Schema.optionalKey(Schema.String),
   /** Unix time in milliseconds. */
-  since: Schema.optionalKey(Schema.Finite)
+  since: Schema.optionalKey(Schema.Finite),
+  /** Selects the request log, and in it the statuses with this prefix. Nodes older than 0.5.0 ignore this field, so
+   * their lines must be filtered again. */
+  status: Schema.optionalKey(Schema.String)
 })
 export type Filter = typeof Filter.Type
 
+/** Converts a status such as `404`, or a class such as `5xx`, to a prefix. Returns undefined for anything else. */
+export const parseStatus = (text: string): string | undefined =>
+  /^[1-5](?:\d\d|xx)$/i.test(text) ? text.replace(/xx/i, "") : undefined
+
 export const matches = (filter: Filter, line: Line): boolean =>
+  (filter.status === undefined || (line.request !== undefined && `${line.request.status}`.startsWith(filter.status))) &&
   (filter.function === undefined || line.function === filter.function) &&
   (filter.callId === undefined || line.callId === filter.callId) &&
   (filter.since === undefined || line.at >= filter.since) &&
@@ -60,6 +87,7 @@ const lineOverhead = 200
 /** Estimates a line's memory use in characters. */
 export const sizeOf = (line: Line): number => {
   let size = line.text.length + lineOverhead
+  if (line.request !== undefined) size += line.request.host.length + line.request.path.length + lineOverhead
   for (const key in line.fields) size += key.length + (line.fields[key]?.length ?? 0)
   return size
 }

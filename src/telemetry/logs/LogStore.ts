@@ -57,6 +57,12 @@ const lostIn = (lines: ReadonlyArray<Line.Line>): number => lines.reduce((sum, {
 export const make = (self: Pick<Line.Line, "node" | "run">): LogStore["Service"] => {
   const journal = new Journal(self)
   const copies = new LogReplicas()
+  /** The request log is neither copied nor saved. Errors are also kept apart, where successes cannot evict them. */
+  const [requests, failures] = [new Journal(self), new Journal(self)]
+  const journalOf = ({ level, status }: Line.Filter): Journal => {
+    if (status === undefined) return journal
+    return status >= "4" || level === "warn" || level === "error" ? failures : requests
+  }
   let readers = 0
   /** The earliest time at which the rate limit allows another batch to be sent. */
   let busyUntil = 0
@@ -64,7 +70,7 @@ export const make = (self: Pick<Line.Line, "node" | "run">): LogStore["Service"]
 
   const history = (filter: Line.Filter, size: number): Stream.Stream<Batch> =>
     Stream.suspend(() => {
-      const own = journal.kept(filter.function)
+      const own = journalOf(filter).kept(filter.function)
       const kept = size === 0 ? nothing : Line.select([...own.lists, ...copies.lists], filter, size)
       const first: Batch = { lines: [], next: own.next, lost: kept.more }
       return Stream.concat(
@@ -87,7 +93,7 @@ export const make = (self: Pick<Line.Line, "node" | "run">): LogStore["Service"]
     while (true) {
       // Subscribe before reading, so that no write is missed.
       const change = written ??= Deferred.makeUnsafe()
-      const read = journal.read(filter.function, cursor, batch)
+      const read = journalOf(filter).read(filter.function, cursor, batch)
       const lines = read.lines.filter((line) => Line.matches(filter, line))
       const lost = read.lost + lostIn(read.lines) - lostIn(lines)
       cursor = read.next
@@ -120,7 +126,9 @@ export const make = (self: Pick<Line.Line, "node" | "run">): LogStore["Service"]
   return LogStore.of({
     grown,
     write: (line) => {
-      journal.append(line)
+      if (line.request === undefined) journal.append(line)
+      else requests.append(line)
+      if (line.request !== undefined && line.level !== "info") failures.append(line)
       if (written === undefined) return
       Deferred.doneUnsafe(written, Exit.void)
       written = undefined

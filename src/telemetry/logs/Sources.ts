@@ -8,7 +8,7 @@ import type * as ClusterView from "../../cluster/state/ClusterView.ts"
 import * as Peers from "../../peers/Peers.ts"
 import { isActive } from "../../swim/Member.ts"
 import * as Event from "./Event.ts"
-import type * as Line from "./Line.ts"
+import * as Line from "./Line.ts"
 import { LogRpc } from "./LogRpc.ts"
 import { type Batch, LogStore } from "./LogStore.ts"
 
@@ -31,10 +31,14 @@ const reasonOf = (cause: Cause.Cause<unknown>): string => {
 export const make = Effect.gen(function*() {
   const logStore = yield* LogStore
   const { connect } = yield* PeerClient.make(LogRpc)
-  const remote = <A, E>(member: ClusterView.MemberView, use: (client: Client) => Stream.Stream<A, E>) =>
-    Stream.catchCause(
-      Stream.unwrap(Effect.map(connect({ member }), use)),
-      (cause) => Stream.fail(reasonOf(cause))
+  const remote = <E>(
+    member: ClusterView.MemberView,
+    filter: Line.Filter,
+    use: (client: Client) => Stream.Stream<Batch, E>
+  ): Stream.Stream<Batch, string> =>
+    Stream.unwrap(Effect.map(connect({ member }), use)).pipe(
+      Stream.map((batch) => ({ ...batch, lines: batch.lines.filter((line) => Line.matches(filter, line)) })),
+      Stream.catchCause((cause) => Stream.fail(reasonOf(cause)))
     )
 
   return ({ members, self }: ClusterView.ClusterView): ReadonlyArray<Source> =>
@@ -42,11 +46,13 @@ export const make = Effect.gen(function*() {
       node: member.id,
       key: `${member.id}/${member.bootId}`,
       history: (filter, size) =>
-        member.id === self ? logStore.history(filter, size) : remote(member, (_) => _.LogHistory({ filter, size })),
+        member.id === self
+          ? logStore.history(filter, size)
+          : remote(member, filter, (_) => _.LogHistory({ filter, size })),
       follow: (filter, from) =>
         member.id === self
           ? Stream.mapError(logStore.follow(filter, from), () => "has too many clients following its logs")
-          : remote(member, (_) => _.LogFollow({ filter, from }))
+          : remote(member, filter, (_) => _.LogFollow({ filter, from }))
     }))
 })
 

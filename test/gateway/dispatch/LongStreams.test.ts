@@ -6,7 +6,7 @@ import * as Fakes from "../Fakes.ts"
 /** Sweeps a response once a second until its deadline, and returns when it was accepted as a long stream. */
 const acceptedAt = (options: object, timeoutMs: number, stallsAt: number): number | undefined => {
   const manifest = { ...Fakes.manifestOf("app", { timeoutMs }), options }
-  const call = { deadline: timeoutMs, deliveredBytes: 0, replied: true, pool: { manifest } }
+  const call = { deadline: timeoutMs, clientMs: 0, deliveredBytes: 0, replied: true, pool: { manifest } }
   for (let now = 0; now <= timeoutMs; now += 1000) {
     call.deliveredBytes = Math.min(now, stallsAt)
     if (LongStreams.includes(call as Call, now)) return now

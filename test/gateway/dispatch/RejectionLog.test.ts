@@ -4,9 +4,9 @@ import * as Http from "node:http"
 import * as Fakes from "../Fakes.ts"
 import * as Nodes from "../Nodes.ts"
 
-it("logs oversized and unfinished uploads under the function's name, at a limited rate", async () => {
+it("logs oversized uploads under the function's name, at a limited rate", async () => {
   await using nodes = await Nodes.simulate({
-    functions: [Fakes.manifestOf("upload", { bodyBytes: 10, timeoutMs: 100 })],
+    functions: [Fakes.manifestOf("upload", { bodyBytes: 10 })],
     handler: () => {}
   })
   const send = async (length: number, text: string) => {
@@ -26,11 +26,10 @@ it("logs oversized and unfinished uploads under the function's name, at a limite
   const causes = () =>
     nodes.first.log.filter(({ fields }) => fields["function"] === "upload" && "cause" in fields)
       .map(({ fields }) => fields["cause"])
-  expect([await send(11, "x"), await send(0, "x".repeat(11)), await send(5, "xx")]).toEqual([413, 413, 504])
+  expect([await send(11, "x"), await send(0, "x".repeat(11))]).toEqual([413, 413])
   expect(causes()).toEqual([
     expect.stringMatching(/413: .* larger than 10 bytes/),
-    expect.stringMatching(/413: .* larger than 10 bytes/),
-    expect.stringMatching(/504: .* incomplete after 100 ms \(2 bytes received\)/)
+    expect.stringMatching(/413: .* larger than 10 bytes/)
   ])
   await Promise.all(Array.from({ length: 110 }, () => send(11, "x")))
   expect(causes().length).toBeLessThanOrEqual(100)

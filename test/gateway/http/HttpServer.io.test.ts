@@ -137,14 +137,6 @@ describe("HttpServer", () => {
     assert.deepStrictEqual([server.headersTimeout, server.requestTimeout], [60_000, 0])
   })
 
-  it("returns 504 when the body does not arrive within the function's timeout", async () => {
-    const brief = Fakes.manifestOf("brief", { timeoutMs: 50 })
-    await using nodes = await Nodes.start({ functions: [brief], handler: () => {} })
-    await using wire = new Wires.Wire(nodes.first)
-    wire.request(["POST /function/brief HTTP/1.1", "Host: a", "Content-Length: 9"], "half")
-    assert.match(await wire.until(/"timeout"/), /^HTTP\/1.1 504 /)
-  })
-
   it("honors the configured idle timeout and advertises a shorter one", async () => {
     const get = ["GET /healthz HTTP/1.1", "Host: a"]
     await using nodes = await start()
