@@ -66,12 +66,15 @@ const makePlan = (random: Prng.Prng, kind: Bodies.Kind) => {
     acceptsGzip: chance(0.5),
     type: chance(0.1) ? "text/plain" : "application/octet-stream",
     pauseMs: chance(0.2) ? Prng.below(random, 100) : 0,
+    waitMs: 0,
     abort: chance(0.1) ? pick("upload", "download") : undefined
   }
 }
 type Plan = ReturnType<typeof makePlan>
 
-const bytesOf = ({ offset, size }: Plan["download"]) => pattern.subarray(offset, offset + size)
+/** Responses wrap around at the end of the pattern. */
+const repeated = Buffer.concat([pattern, pattern, pattern, pattern])
+const bytesOf = ({ offset, size }: Plan["download"]) => repeated.subarray(offset, offset + size)
 
 interface Response {
   readonly status: unknown
@@ -112,10 +115,10 @@ const open = (plan: Plan): { readonly input: Writable; readonly response: Promis
 }
 
 /** Compares each chunk as it arrives, so that the start of an aborted body is verified too. */
-const verify = async (body: Readable, { abort, download, pauseMs, protocol }: Plan): Promise<void> => {
+const verify = async (body: Readable, { abort, download, pauseMs, protocol, waitMs }: Plan): Promise<void> => {
   const expected = bytesOf(download)
   let at = 0
-  await sleep(pauseMs)
+  await sleep(pauseMs + waitMs)
   for await (const chunk of body) {
     if (!expected.subarray(at, at + chunk.length).equals(chunk)) throw new Error(`wrong bytes after position ${at}`)
     at += chunk.length
@@ -167,6 +170,30 @@ const makePlans = (callsPerKind: number): ReadonlyArray<Plan> => {
   return Array.from({ length: callsPerKind }, () => Bodies.kinds.map((kind) => makePlan(random, kind))).flat()
 }
 
+/** Bodies that fit neither in the gateway's memory nor in socket buffers, for clients that start reading late. */
+const makeLargePlans = (): ReadonlyArray<Plan> =>
+  makePlans(12).filter(({ protocol }) => protocol !== "WebSocket").map((plan, at) => ({
+    ...plan,
+    download: { ...plan.download, size: 9_000_000 + at, piece: 100_003 },
+    upload: plan.upload && { ...plan.upload, size: 3_000_000 + at, piece: 100_003 },
+    type: "application/octet-stream",
+    pauseMs: 0,
+    waitMs: 2000
+  }))
+
+/** Runs large calls, and checks that the node spills them to disk and frees all space afterward. */
+const runSpilled = async (name: string, route: Plan["route"]): Promise<void> => {
+  const buffered = async (medium: string) => {
+    const { body = "" } = await nodes?.cluster.node(name).call("/metrics") ?? {}
+    return Number(new RegExp(`buffered_bytes\\{medium="${medium}"\\} (\\d+)`).exec(body)?.[1])
+  }
+  await Promise.all([
+    runAll(makeLargePlans().map((plan) => ({ ...plan, route }))),
+    expect.poll(() => buffered("disk")).toBeGreaterThan(0)
+  ])
+  await expect.poll(async () => await buffered("disk") + await buffered("memory")).toBe(0)
+}
+
 const runAll = async (plans: ReadonlyArray<Plan>): Promise<void> => {
   const failures: Array<string> = []
   const calls: Array<Promise<unknown>> = []
@@ -182,12 +209,19 @@ const runAll = async (plans: ReadonlyArray<Plan>): Promise<void> => {
 it("delivers every byte to the right call, despite slow readers and aborts", async () => {
   await start({})
   await runAll(makePlans(700))
+  await runSpilled("n1", "local")
+  await runSpilled("n2", "forwarded")
 })
 
-it.each([["to", "n1"], ["from", "n2"]])("delivers every byte of calls forwarded %s a 0.3.0 node", async (_, old) => {
-  await start({ [old]: Builds.recorded("0.3.0") })
+it.each(
+  ["0.3.0", "0.4.0"].flatMap((release) => [["to", release, "n1"], ["from", release, "n2"]])
+)("delivers every byte of calls forwarded %s a %s node", async (_, release, old) => {
+  await start({ [old]: Builds.recorded(release) })
   for (const kind of Bodies.kinds) {
     expect((await nodes?.cluster.node("n2").call(`/function/${kind}`))?.headers["x-shoal-node"]).toBe("n1")
   }
   await runAll(makePlans(100).map((plan) => ({ ...plan, route: "forwarded" })))
+  if (release === "0.3.0") return
+  if (old === "n1") await runSpilled("n2", "forwarded")
+  else await runAll(makeLargePlans().map((plan) => ({ ...plan, route: "forwarded" })))
 })
