@@ -23,18 +23,28 @@ const resolveExisting = (paths: ReadonlyArray<string | undefined>): ReadonlyArra
 
 const servicePaths = (): ReadonlyArray<string | undefined> => [process.env["CREDENTIALS_DIRECTORY"], "/etc/shoal"]
 
+/** Resolves the part of `path` that exists. A sandbox checks the rest each time it starts. */
+const resolveSource = (path: string): string => {
+  try {
+    return Fs.realpathSync(path)
+  } catch (cause) {
+    if (SystemError.codeOf(cause) !== "ENOENT") throw cause
+    return Path.join(resolveSource(Path.dirname(path)), Path.basename(path))
+  }
+}
+
 const toMount = (grant: PathGrant): Effect.Effect<Mount, SettingsError> =>
   Effect.try({
     try: () => ({
       function: grant.function,
       path: Path.resolve(grant.path),
-      source: Fs.realpathSync(grant.path),
+      source: resolveSource(Path.resolve(grant.path)),
       writable: grant.writable === true
     }),
     catch: (cause) =>
       refuse(
         `--grant ${formatGrant(grant)}: ${SystemError.explainFile(cause, grant.path)}; ` +
-          "create the path and give the node's user access to it, or remove the grant"
+          "give the node's user access to it, or remove the grant"
       )
   })
 
@@ -49,6 +59,19 @@ const findEscape = ({ source, writable }: Mount, { grants, hidden }: Isolation):
   if (writable && program !== undefined) return `the function could change ${program}, which the node runs`
   const outer = grants.find((other) => other.writable && other.source !== source && contains(other.source, source))
   return outer && `${outer.function} can write to ${outer.path}, so it could replace this path with a symlink`
+}
+
+/** Explains why a function may be unable to use a mount. This must not stop the node, because a path can appear later,
+ * as a database's socket directory does after a reboot. */
+const findProblem = ({ function: name, path, source, writable }: Mount): string | undefined => {
+  const stats = Fs.statSync(source, { throwIfNoEntry: false })
+  if (stats === undefined) {
+    // systemd decides which paths are writable when it starts the node.
+    return `${name} cannot start until ${path} exists; create it${writable ? " and restart the node" : ""}`
+  }
+  return stats.isSocket()
+    ? `${name} loses this socket when its server restarts; grant its directory instead`
+    : undefined
 }
 
 export const prepare = Effect.fnUntraced(function*(
@@ -70,6 +93,8 @@ export const prepare = Effect.fnUntraced(function*(
   for (const mount of isolation.grants) {
     const escape = findEscape(mount, isolation)
     if (escape !== undefined) return yield* refuse(`--grant ${formatGrant(mount)}: ${escape}; grant a separate path`)
+    const problem = findProblem(mount)
+    if (problem !== undefined) yield* Effect.logWarning(`--grant ${formatGrant(mount)}: ${problem}`)
   }
   // A file can later take the place of a symlink.
   const names = hiddenPaths.flatMap((path) =>

@@ -2,6 +2,7 @@
 import { execFile } from "node:child_process"
 import { once } from "node:events"
 import * as Fs from "node:fs"
+import * as Os from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
 import { promisify } from "node:util"
@@ -66,11 +67,20 @@ const supportsOverlay = async (profile: Profile): Promise<boolean> => {
   return await attempt(sandbox, ["/bin/sh", "-c", "rmdir /app/old && mkdir /app/old"]) === undefined
 }
 
+/** A database that authenticates by peer credentials expects the real name. */
+const userName = (): string => {
+  try {
+    return Os.userInfo().username
+  } catch {
+    return "shoal" // The user has no name.
+  }
+}
+
 /** Describes the node's user, which may be missing from the host's own file, as under systemd's `DynamicUser`. */
 const writePasswd = (cache: string): string => {
   const [path, uid] = [Path.join(cache, ".sandbox-passwd"), process.getuid?.()]
   Fs.mkdirSync(cache, { recursive: true, mode: 0o700 })
-  Fs.writeFileSync(path, `${uid === 0 ? "root" : "shoal"}:x:${uid}:${process.getgid?.()}::/tmp:/bin/sh\n`)
+  Fs.writeFileSync(path, `${userName()}:x:${uid}:${process.getgid?.()}::/tmp:/bin/sh\n`)
   return path
 }
 
@@ -95,12 +105,15 @@ export const probe = async ({ cgroup, dataDir, grants, hidden }: Isolation): Pro
     process.getuid?.() === 0 ? ["--remount-ro", "/proc"] : [],
     ["--dev", "/dev", "--size", String(sharedMemoryBytes), "--tmpfs", "/dev/shm", "--remount-ro", "/dev"],
     ["--ro-bind", writePasswd(cache), "/etc/passwd"],
+    // Clients look for a granted socket under either name.
+    ["--dir", "/run", "--symlink", "../run", "/var/run"],
     system
   ].flat()
   const profile = {
     program,
     args,
     covered,
+    temporary: SystemMounts.temporary(),
     cache,
     grants,
     hasOverlay: false,

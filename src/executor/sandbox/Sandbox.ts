@@ -22,6 +22,8 @@ export interface Profile {
   readonly args: ReadonlyArray<string>
   /** The directories that `args` cover. */
   readonly covered: ReadonlyArray<string>
+  /** The paths at which the sandbox gets private, writable directories. */
+  readonly temporary: ReadonlyArray<string>
   /** The asset cache, which also holds the scratch directories. The node clears it at startup. */
   readonly cache: string
   readonly grants: ReadonlyArray<Mount>
@@ -57,14 +59,17 @@ export class Sandbox {
   /** Without a function's `name`, the sandbox gets no granted paths. */
   constructor(profile: Profile, name?: string) {
     this.#profile = profile
-    for (const { path, source, writable } of profile.grants.filter((grant) => grant.function === name)) {
+    // A mount hides the earlier ones below it, so parents come first.
+    const grants = profile.grants.filter((grant) => grant.function === name).sort((a, b) =>
+      a.path.length - b.path.length
+    )
+    for (const { path, source, writable } of grants) {
       if (!Fs.existsSync(source) || Fs.realpathSync(source) !== source) {
         throw new Error(`the granted path ${path} is missing or has become a symlink; restore it, or remove the grant`)
       }
       this.mounts.push(writable ? "--bind" : "--ro-bind", source, path)
     }
     this.directory = Fs.realpathSync(Fs.mkdtempSync(Path.join(profile.cache, "sandbox-")))
-    this.makeDirectory("tmp")
   }
 
   get isOutOfMemory(): boolean {
@@ -80,9 +85,10 @@ export class Sandbox {
   /** Call it only once. The variables travel through a pipe: as arguments they would be public, and as bubblewrap's own
    * environment they could load code outside the sandbox, as `LD_PRELOAD` does. */
   spawn({ args, cwd, env, isHost = false, memoryMb, stdio }: Command): ChildProcess {
-    const { args: shared, cgroup, covered, program } = this.#profile
+    const { args: shared, cgroup, covered, program, temporary } = this.#profile
     const options = [
-      ["--bind", Path.join(this.directory, "tmp"), "/tmp", ...shared, ...this.mounts],
+      temporary.flatMap((path) => ["--bind", this.makeDirectory(path.slice(1).replaceAll("/", "-")), path]),
+      [...shared, ...this.mounts],
       ["/", ...covered].flatMap((path) => ["--remount-ro", path]),
       ["--chdir", cwd, "--info-fd", String(stdio.length + 1)],
       isHost ? ["--die-with-parent"] : [],

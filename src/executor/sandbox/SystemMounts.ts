@@ -6,19 +6,24 @@ import * as Path from "node:path"
 import process from "node:process"
 import { fileURLToPath } from "node:url"
 
-const programs = ["/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/nix/store", "/sys/devices/system/cpu"]
+const programs = "/usr /bin /sbin /lib /lib32 /lib64 /nix/store /sys/devices/system/cpu /var/lib/gems".split(" ")
 
 /** Patterns for the files in `/etc` that name resolution, TLS, the dynamic linker and language runtimes read. */
-const configuration = `alternatives ca-certificates/extracted crypto-policies fonts gai.conf group host.conf hosts
-  ImageMagick-* java java-* ld-musl-* ld.so.cache localtime mime.types nsswitch.conf os-release php/*/{cli,mods-available}
-  pki/ca-trust pki/tls/{cert.pem,certs,openssl.cnf} protocols python3* resolv.conf services
-  ssl/{ca-bundle.pem,cert.pem,certs,openssl.cnf} timezone`.split(/\s+/)
+const configuration = `alternatives ca-certificates/extracted chromium chromium.d crypto-policies fonts gai.conf group
+  host.conf hosts ImageMagick-* java java-* ld-musl-* ld.so.cache localtime mime.types nsswitch.conf os-release
+  php/*/{cli,mods-available} php.d php.ini pki/{ca-trust,java} pki/tls/{cert.pem,certs,openssl.cnf} protocols python3*
+  resolv.conf services ssl/{ca-bundle.pem,cert.pem,certs,openssl.cnf} timezone`.split(/\s+/)
 
 export const contains = (directory: string, path: string): boolean => `${path}/`.startsWith(`${directory}/`)
 
 /** Lists the system's paths that exist on this machine. */
 export const paths = (): ReadonlyArray<string> =>
   [...programs, ...Fs.globSync(configuration.map((name) => `/etc/${name}`))].filter((path) => Fs.existsSync(path))
+
+/** Lists the directories that programs expect to write to. Each sandbox gets its own, empty ones. */
+export const temporary = (): ReadonlyArray<
+  string
+> => ["/tmp", "/var/tmp", ...["/var/lib/php/sessions", "/var/lib/php/session"].filter((path) => Fs.existsSync(path))]
 
 /** Lists the files of Node.js and of the executor. They are named individually, because they may be installed beside
  * private files, in a home directory or in the data directory. */

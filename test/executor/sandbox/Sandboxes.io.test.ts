@@ -5,6 +5,7 @@ import { once } from "node:events"
 import * as Fs from "node:fs"
 import * as Https from "node:https"
 import * as Net from "node:net"
+import * as Os from "node:os"
 import * as Path from "node:path"
 import * as ExecutorPool from "../../../src/executor/ExecutorPool.ts"
 import * as Bubblewrap from "../../../src/executor/sandbox/Bubblewrap.ts"
@@ -126,7 +127,7 @@ describe.runIf(process.platform === "linux")("With isolation", async () => {
     assert.strictEqual(await answer(folder.write(code), own), expected)
   })
 
-  it("only the named function gets a granted path, and fails to start once the path is gone", async () => {
+  it("only the named function gets a granted path, and starts only while the path exists", async () => {
     const spec = folder.write(handler(`Fs.writeFileSync("/srv/uploads/a", "saved")`))
     assert.strictEqual(await answer(spec), "ENOENT")
     await answer({ ...spec, name: "trusted" })
@@ -136,6 +137,50 @@ describe.runIf(process.platform === "linux")("With isolation", async () => {
     for (const each of [spec, app]) {
       assert.include(await answer({ ...each, name: "trusted" }).catch(String), "/srv/uploads is missing")
     }
+    Fs.mkdirSync(granted)
+    await answer({ ...spec, name: "trusted" })
+    assert.isTrue(Fs.existsSync(Path.join(granted, "a")))
+  })
+
+  it("a writable grant inside a read-only one stays writable, whatever their order", async () => {
+    const [outer, inner] = [directory("outer"), directory("outer/inner")]
+    const spec = folder.write(handler(`Fs.writeFileSync("/srv/d/inner/a", "") ?? Fs.writeFileSync("/srv/d/a", "")`))
+    const own = makePool({
+      grants: [
+        { function: spec.name, path: "/srv/d/inner", source: inner, writable: true },
+        { function: spec.name, path: "/srv/d", source: outer, writable: false }
+      ]
+    })
+    onTestFinished(() => own.close())
+    assert.deepStrictEqual([await answer(spec, own), Fs.readdirSync(inner)], ["EROFS", ["a"]])
+  })
+
+  it.each(["/run/db", "/var/run/db"])(
+    "a directory granted as %s has both names, and the user has its own",
+    async (path) => {
+      const source = directory(randomUUID())
+      Fs.writeFileSync(Path.join(source, "socket"), "")
+      const spec = folder.write(
+        handler(
+          `[Fs.readdirSync("/run/db"), Fs.readdirSync("/var/run/db"), (await import("node:os")).userInfo().username]`
+        )
+      )
+      const own = makePool({ grants: [{ function: spec.name, path, source, writable: false }] })
+      onTestFinished(() => own.close())
+      assert.strictEqual(await answer(spec, own), `socket,socket,${Os.userInfo().username}`)
+    }
+  )
+
+  it("each sandbox has its own /var/tmp", async () => {
+    const spec = folder.write(handler(`[Fs.readdirSync("/var/tmp").includes("a"), Fs.writeFileSync("/var/tmp/a", "")]`))
+    for (const _ of [1, 2]) assert.strictEqual(await answer(spec), "false,")
+  })
+
+  it.runIf(Fs.existsSync("/usr/bin/php"))("PHP can keep a session", async () => {
+    const page = `<?php session_id("a"); session_start(); echo $_SESSION["n"] = ($_SESSION["n"] ?? 0) + 1;`
+    const instance = await pool.start(Apps.write(cache, { command: "php -S $HOST:$PORT" }, { "index.php": page }))
+    for (const count of ["1", "2"]) assert.strictEqual((await Calls.call(instance, "/")).body, count)
+    await instance.stop("done")
   })
 
   it("process variables take effect inside, and unusable ones are ignored with a warning", async () => {

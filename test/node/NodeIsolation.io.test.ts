@@ -1,7 +1,10 @@
 import { afterAll, assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Logger from "effect/Logger"
 import * as Result from "effect/Result"
+import { once } from "node:events"
 import * as Fs from "node:fs"
+import * as Net from "node:net"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import type { PathGrant } from "../../src/config/NodeConfig.ts"
@@ -40,10 +43,24 @@ describe("NodeIsolation", () => {
     assert.includeMembers([...hidden], [at("srv/link.key"), at("keys/cluster.key")])
   })
 
+  it("starts with a warning if a granted path is missing or is a socket", async () => {
+    await using server = Net.createServer().listen(at("var/db.sock"))
+    await once(server, "listening")
+    const logged: Array<string> = []
+    const logger = Logger.layer([Logger.make(({ message }) => logged.push(String(message)))])
+    const preparing = prepare([grant("to-srv/run/db"), grant("var/db.sock"), grant("var/database")])
+    const { grants } = Effect.runSync(Effect.provide(preparing, logger))
+    assert.strictEqual(grants[0]?.source, at("srv/run/db"))
+    assert.lengthOf(logged, 2)
+    assert.include(logged[0], `shop cannot start until ${at("to-srv/run/db")} exists`)
+    assert.include(logged[1], "grant its directory")
+  })
+
   it("needs a cluster key", () => assert.include(refusalOf([], false), "shoal key generate"))
 
   it.each([
-    ["is missing", [grant("missing")], "create the path"],
+    ["is below a file", [grant("keys/cluster.key/a")], "or remove the grant"],
+    ["is missing from the data directory", [grant("to-data/missing/too")], "private to the node"],
     ["contains the data directory", [grant("var")], "private to the node"],
     ["is inside the data directory", [grant("var/data/records")], "private to the node"],
     ["links to the data directory", [grant("to-data")], "private to the node"],
