@@ -8,22 +8,28 @@ import process from "node:process"
 import { promisify } from "node:util"
 import type { Isolation } from "../../functions/protocol/Isolation.ts"
 import * as Cgroup from "./Cgroup.ts"
+import * as NamespaceFilter from "./NamespaceFilter.ts"
 import { type Command, type Profile, Sandbox } from "./Sandbox.ts"
 import * as SystemMounts from "./SystemMounts.ts"
 
 const timeoutMs = 30_000
 const maxOutput = 4096
 const sharedMemoryBytes = 64 * 1024 * 1024
-const install = "install bubblewrap 0.8 or later (apt install bubblewrap, or dnf install bubblewrap)"
+const install = "install bubblewrap 0.6 or later (apt install bubblewrap, or dnf install bubblewrap)"
 
-const find = async (): Promise<string> => {
+const find = async (): Promise<Pick<Profile, "program" | "isLegacy">> => {
   if (process.platform !== "linux") throw new Error("it works only on Linux; remove --isolation on this node")
   const program = (process.env["PATH"] ?? "/usr/local/bin:/usr/bin:/bin").split(":")
     .map((directory) => Path.join(directory, "bwrap")).find((path) => Path.isAbsolute(path) && Fs.existsSync(path))
   if (program === undefined) throw new Error(`bwrap is not in PATH; ${install}`)
   const { stdout } = await promisify(execFile)(program, ["--help"], { env: {}, timeout: timeoutMs })
-  if (!stdout.includes("--disable-userns")) throw new Error(`${program} is too old; ${install}`)
-  return program
+  const isLegacy = !stdout.includes("--disable-userns")
+  // This option is new in 0.6.
+  if (isLegacy && !stdout.includes("--add-seccomp")) throw new Error(`${program} is too old; ${install}`)
+  if (isLegacy && NamespaceFilter.make(process.arch) === undefined) {
+    throw new Error(`${program} is too old for ${process.arch}; install bubblewrap 0.8 or later`)
+  }
+  return { program, isLegacy }
 }
 
 const sysctl = (name: string): string | undefined => {
@@ -95,15 +101,17 @@ const claimCgroup = (): string => {
 
 /** Rejects with the cause and the remedy if sandboxes do not work. */
 export const probe = async ({ cgroup, dataDir, grants, hidden }: Isolation): Promise<Profile> => {
-  const program = await find()
+  const { isLegacy, program } = await find()
   const cache = Path.resolve(dataDir, "folders")
   const { args: system, covered } = SystemMounts.make(SystemMounts.paths(), hidden)
   const args = [
-    ["--unshare-user", "--disable-userns", "--unshare-pid", "--unshare-ipc", "--unshare-cgroup-try"],
+    ["--unshare-user", "--unshare-pid", "--unshare-ipc", "--unshare-cgroup-try"],
     ["--cap-drop", "ALL", "--clearenv", "--proc", "/proc"],
     // Even without capabilities, root owns the kernel's files in /proc.
     process.getuid?.() === 0 ? ["--remount-ro", "/proc"] : [],
-    ["--dev", "/dev", "--size", String(sharedMemoryBytes), "--tmpfs", "/dev/shm", "--remount-ro", "/dev"],
+    ["--dev", "/dev"],
+    isLegacy ? [] : ["--disable-userns", "--size", String(sharedMemoryBytes), "--tmpfs", "/dev/shm"],
+    ["--remount-ro", "/dev"],
     ["--ro-bind", writePasswd(cache), "/etc/passwd"],
     // Clients look for a granted socket under either name.
     ["--dir", "/run", "--symlink", "../run", "/var/run"],
@@ -111,6 +119,7 @@ export const probe = async ({ cgroup, dataDir, grants, hidden }: Isolation): Pro
   ].flat()
   const profile = {
     program,
+    isLegacy,
     args,
     covered,
     temporary: SystemMounts.temporary(),

@@ -13,11 +13,15 @@ import { setTimeout as sleep } from "node:timers/promises"
 import type { Mount } from "../../functions/protocol/Isolation.ts"
 import * as ProcessGroup from "../process/ProcessGroup.ts"
 import { Cgroup } from "./Cgroup.ts"
+import * as NamespaceFilter from "./NamespaceFilter.ts"
 
 /** The settings that all of a node's sandboxes share. See `Bubblewrap.probe`. */
 export interface Profile {
   /** The path of bubblewrap. */
   readonly program: string
+  /** Before 0.8, bubblewrap cannot forbid user namespaces, and may be unable to limit `/dev/shm`. The sandbox then gets
+   * a seccomp filter, and keeps shared memory on disk. */
+  readonly isLegacy: boolean
   /** The arguments for the namespaces and the system's files. */
   readonly args: ReadonlyArray<string>
   /** The directories that `args` cover. */
@@ -85,10 +89,12 @@ export class Sandbox {
   /** Call it only once. The variables travel through a pipe: as arguments they would be public, and as bubblewrap's own
    * environment they could load code outside the sandbox, as `LD_PRELOAD` does. */
   spawn({ args, cwd, env, isHost = false, memoryMb, stdio }: Command): ChildProcess {
-    const { args: shared, cgroup, covered, program, temporary } = this.#profile
+    const { args: shared, cgroup, covered, isLegacy, program, temporary } = this.#profile
+    const scratch = (path: string) => ["--bind", this.makeDirectory(path.slice(1).replaceAll("/", "-")), path]
     const options = [
-      temporary.flatMap((path) => ["--bind", this.makeDirectory(path.slice(1).replaceAll("/", "-")), path]),
-      [...shared, ...this.mounts],
+      [...temporary.flatMap(scratch), ...shared],
+      isLegacy ? [...scratch("/dev/shm"), "--seccomp", String(stdio.length + 2)] : [],
+      this.mounts,
       ["/", ...covered].flatMap((path) => ["--remount-ro", path]),
       ["--chdir", cwd, "--info-fd", String(stdio.length + 1)],
       isHost ? ["--die-with-parent"] : [],
@@ -102,11 +108,14 @@ export class Sandbox {
     const line = [program, "--args", String(stdio.length), "--", ...command]
     const [first = "", ...rest] = isHost ? ["/bin/sh", "-c", "trap '' TERM INT HUP; exec \"$@\"", "sh", ...line] : line
     this.#cgroup = cgroup === undefined ? undefined : new Cgroup(cgroup, Path.basename(this.directory), memoryMb)
-    const child = spawn(first, rest, { cwd: "/", env: {}, stdio: [...stdio, "pipe", "pipe"], detached: true })
+    const pipes = Array<IOType>(isLegacy ? 3 : 2).fill("pipe")
+    const child = spawn(first, rest, { cwd: "/", env: {}, stdio: [...stdio, ...pipes], detached: true })
     const leader = this.#leader = child.pid
     if (leader === undefined) return child
-    const [input, info] = child.stdio.slice(stdio.length) as [Duplex, Duplex]
-    input.on("error", () => {}).resume() // If bubblewrap has exited, its exit reports the failure.
+    const [input, info, filter] = child.stdio.slice(stdio.length) as [Duplex, Duplex, Duplex?]
+    // If bubblewrap has exited, its exit reports the failure.
+    for (const pipe of [input, filter]) pipe?.on("error", () => {}).resume()
+    filter?.end(NamespaceFilter.make(process.arch))
     // bubblewrap waits for its arguments, so it joins the cgroup before it creates any process.
     void Promise.resolve(this.#cgroup?.add(leader)).then(
       () => input.end(`${options.join("\0")}\0`),

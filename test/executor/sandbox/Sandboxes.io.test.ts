@@ -9,6 +9,7 @@ import * as Os from "node:os"
 import * as Path from "node:path"
 import * as ExecutorPool from "../../../src/executor/ExecutorPool.ts"
 import * as Bubblewrap from "../../../src/executor/sandbox/Bubblewrap.ts"
+import { Sandbox } from "../../../src/executor/sandbox/Sandbox.ts"
 import * as Sandboxes from "../../../src/executor/sandbox/Sandboxes.ts"
 import * as Sockets from "../../../src/executor/sandbox/Sockets.ts"
 import * as SystemMounts from "../../../src/executor/sandbox/SystemMounts.ts"
@@ -301,17 +302,40 @@ describe.runIf(process.platform === "linux")("With isolation", async () => {
     server.close()
   })
 
+  /** Opens sandboxes with a shell script in place of bubblewrap. */
+  const openWith = (script: string | undefined) => {
+    const [{ PATH }, bin] = [process.env, directory(randomUUID())]
+    if (script !== undefined) Fs.writeFileSync(Path.join(bin, "bwrap"), `#!/bin/sh\n${script}\n`, { mode: 0o700 })
+    process.env["PATH"] = bin
+    const opening = Sandboxes.open(isolation)
+    process.env["PATH"] = PATH
+    return opening
+  }
+
+  it.each(["the installed bubblewrap", "the options of 0.6"])(
+    "with %s, a sandbox cannot create a user namespace",
+    async (kind) => {
+      const old = `[ "$1" = --help ] && exec echo --add-seccomp; exec ${profile.program} "$@"`
+      const own = kind === "the options of 0.6" ? (await openWith(old)).profile : profile
+      if (own !== profile) {
+        assert.deepStrictEqual(own.args.filter((arg) => ["--disable-userns", "--size"].includes(arg)), [])
+      }
+      const run = (...args: Array<string>) =>
+        Bubblewrap.attempt(new Sandbox(own), args, { PATH: "/usr/bin:/bin" })
+      assert.isUndefined(await run("sh", "-c", "unshare true && echo > /dev/shm/a"))
+      assert.isUndefined(await run(process.execPath, "--eval", `require("node:child_process").execSync("true")`))
+      // unshare(1) calls `unshare`, and bubblewrap calls `clone`.
+      assert.match(await run("unshare", "--user", "true") ?? "", /unshare failed/)
+      assert.match(await run("/usr/bin/bwrap", "--unshare-user", "--bind", "/", "/", "true") ?? "", /new namespace/i)
+    }
+  )
+
   it.each([
     [undefined, "apt install bubblewrap"],
     ["echo --bind", "too old"],
     [`[ "$1" = --help ] && exec echo --disable-userns; echo "bwrap: no namespaces" >&2; exit 1`, "bwrap: no namespaces"]
   ])("opening fails if bubblewrap is %s", async (script, message) => {
-    const [{ PATH }, bin] = [process.env, directory(randomUUID())]
-    if (script !== undefined) Fs.writeFileSync(Path.join(bin, "bwrap"), `#!/bin/sh\n${script}\n`, { mode: 0o700 })
-    process.env["PATH"] = bin
-    const opening = Sandboxes.open(isolation).then(() => "opened", String)
-    process.env["PATH"] = PATH
-    assert.include(await opening, message)
+    assert.include(await openWith(script).then(() => "opened", String), message)
   })
 })
 
