@@ -14,6 +14,7 @@ export const argumentsOf = (
     )
 
 const install = "Install it in Shoal's PATH on every node, include it in the app's dependencies, or fix the command"
+const hidden = "With isolation, the sandbox hides programs outside /usr unless the node has a --grant for them"
 const rebuild = "Make the file executable (chmod +x), and build it for the node's operating system and CPU. " +
   "The data directory must not be mounted noexec"
 
@@ -32,7 +33,7 @@ export const explainSpawnError = (program: string, code: string | undefined): st
 /** Explains an exit during startup. Shells use the codes 126 and 127 for programs that they cannot run. */
 export const explainEarlyExit = (code: number | null): string =>
   code === 127
-    ? `a program in the command was not found on this node. ${install}`
+    ? `a program in the command was not found on this node. ${install}. ${hidden}`
     : code === 126
     ? `a program in the command could not be started. ${rebuild}`
     : code === 0

@@ -285,7 +285,7 @@ describe.runIf(process.platform === "linux")("With isolation", async () => {
 
   it("a missing program is reported as such", async () => {
     const spec = Apps.write(cache, { command: ["no-such-program"] })
-    assert.include(await answer(spec).catch(String), "was not found on this node")
+    assert.match(await answer(spec).catch(String), /was not found on this node.*--grant/)
   })
 
   it("the node does not follow a symlink to another socket", async () => {
@@ -320,8 +320,7 @@ describe.runIf(process.platform === "linux")("With isolation", async () => {
       if (own !== profile) {
         assert.deepStrictEqual(own.args.filter((arg) => ["--disable-userns", "--size"].includes(arg)), [])
       }
-      const run = (...args: Array<string>) =>
-        Bubblewrap.attempt(new Sandbox(own), args, { PATH: "/usr/bin:/bin" })
+      const run = (...args: Array<string>) => Bubblewrap.attempt(new Sandbox(own), args, { PATH: "/usr/bin:/bin" })
       assert.isUndefined(await run("sh", "-c", "unshare true && echo > /dev/shm/a"))
       assert.isUndefined(await run(process.execPath, "--eval", `require("node:child_process").execSync("true")`))
       // unshare(1) calls `unshare`, and bubblewrap calls `clone`.
