@@ -30,7 +30,7 @@ export const maxStreamBytes = 16 * MiB
 
 export const limits: Limits = {
   memoryBytes: 32 * MiB,
-  maxMemoryBytes: MiB,
+  maxMemoryBytes: 2 * MiB,
   minMemoryBytes: 32 * KiB,
   diskBytes: 1024 * MiB
 }
