@@ -72,6 +72,8 @@ export type ToAgent =
   | { readonly _tag: "Listening"; readonly id: number; readonly host: string; readonly port: number }
   /** The bytes of a `LoadMeter` report. */
   | { readonly _tag: "Load"; readonly id: number; readonly report: ReadonlyArray<number> }
+  /** Sent when an instance's memory use has changed. */
+  | { readonly _tag: "Memory"; readonly id: number; readonly mb: number }
   /** An app's process group, which the node kills if the supervisor dies. */
   | { readonly _tag: "Group"; readonly id: number; readonly pid: number }
   /** The host has run out of threads or file descriptors. */
@@ -84,6 +86,8 @@ export type ToAgent =
     readonly id: number
     readonly kind: "crashed" | "out-of-memory"
     readonly message: string
+    /** True if the app received SIGKILL from outside Shoal. */
+    readonly wasKilled?: boolean
   }
 
 /** To ask whether a worker has background work, the node opens a stream with `isIdle` as its head. A worker with no

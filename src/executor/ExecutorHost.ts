@@ -11,6 +11,7 @@ import * as Lifecycle from "../functions/Lifecycle.ts"
 import type * as Executor from "../functions/protocol/Executor.ts"
 import * as Mux from "../functions/protocol/Mux.ts"
 import * as BufferPool from "../os/BufferPool.ts"
+import * as Memory from "../os/Memory.ts"
 import type { Upstream } from "./adapters/Upstream.ts"
 import * as Control from "./Control.ts"
 import * as HostMessages from "./HostMessages.ts"
@@ -25,20 +26,25 @@ export interface Options {
   readonly onLine: (worker: ExecutorWorker, line: Control.Line) => void
   /** Called when the process exits, just before its workers are marked as ended. */
   readonly onExit: (reason: Executor.ExitReason) => void
+  /** Whether the kernel has just killed a process for lack of memory. */
+  readonly hasKernelKilled: () => boolean
 }
 
 /** If a worker outlives its grace period by `killMarginMs`, its whole host is killed. The process runtime has
- * a longer boot timeout because it must copy the app's files first. */
+ * a longer boot timeout because it must copy the app's files first. The kernel kills in order of `oomScore`: instances,
+ * then the supervisor, and the node last. */
 const runtimes = {
   worker: {
     main: new URL("./HostMain.ts", import.meta.url),
     bootTimeoutMs: 15_000,
-    killMarginMs: 2000
+    killMarginMs: 2000,
+    oomScore: 1000
   },
   process: {
     main: new URL("./SupervisorMain.ts", import.meta.url),
     bootTimeoutMs: Lifecycle.filesMs,
-    killMarginMs: 10_000
+    killMarginMs: 10_000,
+    oomScore: 500
   }
 }
 
@@ -48,6 +54,12 @@ const DrainPollMs = 20
 const ExitReasonTimeoutMs = 2000
 
 const shortages: ReadonlySet<unknown> = new Set(["EMFILE", "ENFILE", "EAGAIN", "ENOMEM"])
+
+const killedByKernel: Executor.ExitReason = {
+  kind: "out-of-memory",
+  message: "the node ran out of memory, and the kernel killed it",
+  lacksRoom: true
+}
 
 /** All connections read into this buffer, and each `Mux` copies its frames out. */
 const readBuffer = Buffer.allocUnsafeSlow(256 * 1024)
@@ -64,6 +76,9 @@ export class ExecutorWorker {
   reason: Executor.ExitReason | undefined
   /** How long the worker may take to exit once it is killed. */
   graceMs = 0
+  /** The latest sample. A function can forge it, so it is capped at `maxMemoryMb`. */
+  memoryMb = 0
+  maxMemoryMb = Infinity
   onLoad: ((payload: Uint8Array) => void) | undefined
   /** Set if calls go directly to the app's port. `mux` then stays unconnected. */
   upstream: Upstream | undefined
@@ -142,6 +157,13 @@ export class ExecutorWorker {
     this.#timer = setTimeout(() => this.host.killFor(this), this.graceMs + runtimes[this.host.runtime].killMarginMs)
   }
 
+  /** Like `kill`, but without the grace period. */
+  abort(reason: Executor.ExitReason): void {
+    this.graceMs = 0
+    this.kill(reason)
+    this.host.killGroup(this.id)
+  }
+
   /** Terminates the thread once its calls have finished or timed out. */
   retire(reason: Executor.ExitReason): void {
     if (this.reason !== undefined) return
@@ -198,14 +220,18 @@ export class ExecutorHost {
     const { child, send } = options.launcher.launch(main, options.env, (message) => this.#receive(message))
     this.#child = child
     this.#send = send
+    if (child.pid !== undefined) Memory.preferToKill(child.pid, runtimes[options.runtime].oomScore)
     this.#child.on("error", (error) => {
       const lacksRoom = "code" in error && shortages.has(error.code)
       this.#ended({ message: `the function process could not be started: ${error.message}`, lacksRoom }, resolve)
     })
-    this.#child.on(
-      "exit",
-      (code, signal) => this.#ended({ message: `the function process exited with ${signal ?? code}` }, resolve)
-    )
+    this.#child.on("exit", (code, signal) => {
+      const isKernel = (signal === "SIGKILL" || code === 137) && options.hasKernelKilled()
+      this.#ended(
+        isKernel ? killedByKernel : { message: `the function process exited with ${signal ?? code}` },
+        resolve
+      )
+    })
   }
 
   get runtime(): Options["runtime"] {
@@ -272,6 +298,11 @@ export class ExecutorHost {
     this.#send({ _tag: "Kill", id, graceMs })
   }
 
+  killGroup(id: number): void {
+    const leader = this.#groups.get(id)
+    if (leader !== undefined) ProcessGroup.signal(leader, "SIGKILL")
+  }
+
   kill(reason: Executor.ExitReason): void {
     this.#reason ??= reason
     const pid = this.#child.pid
@@ -328,6 +359,10 @@ export class ExecutorHost {
         return this.runtime === "process"
           ? this.#workers.get(message.id)?.onLoad?.(Uint8Array.from(message.report))
           : undefined
+      case "Memory": {
+        const worker = this.#workers.get(message.id)
+        return void (worker && (worker.memoryMb = Math.min(message.mb, worker.maxMemoryMb)))
+      }
       case "Group":
         return void this.#groups.set(message.id, message.pid)
       case "Full":
@@ -340,7 +375,8 @@ export class ExecutorHost {
       case "Retired":
         return this.#workers.get(message.id)?.retire({ kind: "crashed", message: message.cause })
       case "Exit": {
-        const reason: Executor.ExitReason = { kind: message.kind, message: message.message }
+        const isKernel = message.wasKilled === true && this.#options.hasKernelKilled()
+        const reason = isKernel ? killedByKernel : { kind: message.kind, message: message.message }
         this.#groups.delete(message.id)
         this.#failBoot(message.id, reason)
         const worker = this.#workers.get(message.id)
@@ -396,7 +432,7 @@ export class ExecutorHost {
     this.#gone = true
     const reason: Executor.ExitReason = this.#reason ?? { kind: "host-crash", ...end, ...this.launcher.explainExit?.() }
     this.#reason = reason
-    for (const leader of this.#groups.values()) ProcessGroup.signal(leader, "SIGKILL")
+    for (const id of this.#groups.keys()) this.killGroup(id)
     for (const id of this.#booting.keys()) this.#failBoot(id, reason)
     const workers = [...this.#workers.values()]
     this.#workers.clear()

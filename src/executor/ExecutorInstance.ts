@@ -67,6 +67,10 @@ export class ExecutorInstance implements Executor.Instance {
     return Math.min(this.inflight, (this.#sent - this.#report.started) >>> 0)
   }
 
+  get memoryMb(): number {
+    return this.#worker.memoryMb || Executor.guessMemoryMb(this.#spec)
+  }
+
   get costMs(): number {
     return this.#report.costMs
   }

@@ -1,5 +1,5 @@
 /** Starts and stops function instances, which run as worker threads in executor hosts or as processes under the
- * supervisor. Both runtimes share the node's limits on instances and concurrent starts.
+ * supervisor. Both runtimes share the node's limits on memory, instances and concurrent starts.
  *
  * Spare workers boot in advance, so starting an instance only requires importing its bundle. A function version
  * suspected of crashing its host gets a dedicated host. Invariants: F1, F2, M5 (the numbers of instances, pending
@@ -10,12 +10,14 @@ import * as Launch from "../functions/Launch.ts"
 import * as Lifecycle from "../functions/Lifecycle.ts"
 import * as Executor from "../functions/protocol/Executor.ts"
 import * as Clock from "../os/Clock.ts"
+import * as Memory from "../os/Memory.ts"
 import type * as Control from "./Control.ts"
 import * as ExecutorHost from "./ExecutorHost.ts"
 import { ExecutorInstance } from "./ExecutorInstance.ts"
 import * as HealthCheck from "./HealthCheck.ts"
 import * as HostEnvironment from "./HostEnvironment.ts"
 import * as Launcher from "./Launcher.ts"
+import { MemoryBudget, type Resident } from "./MemoryBudget.ts"
 import * as NodeCheck from "./NodeCheck.ts"
 import type { Sandboxes } from "./sandbox/Sandboxes.ts"
 import { SocketDirectory } from "./SocketDirectory.ts"
@@ -38,6 +40,8 @@ export interface Options {
   readonly graceMs?: number
   /** Times health checks, backoff and the supply of spare workers. Processes always run on the system's clock. */
   readonly clock?: Clock.Clock
+  /** Default: the machine's memory and the limits of the node's cgroups. */
+  readonly readMemory?: () => Memory.Reading
   /** The nice value of function threads, from 0 to 19. Default: 10. */
   readonly nice?: number
   /** The parent of the socket directory, which must have a short path. Default: the system's temporary directory. */
@@ -79,9 +83,12 @@ interface Settings {
   readonly onLog: (log: Executor.Log) => void
 }
 
+type Track = (worker: Resident) => void
+
 export const make = (options: Options = {}): ExecutorPool => new ExecutorPool(options)
 
 export class ExecutorPool implements Executor.Executor {
+  readonly memory: MemoryBudget
   readonly #settings: Settings
   readonly #clock: Clock.Clock
   readonly #folder: SocketDirectory
@@ -127,6 +134,7 @@ export class ExecutorPool implements Executor.Executor {
       onLog: options.onLog ?? (() => {})
     }
     this.#clock = options.clock ?? Clock.system
+    this.memory = new MemoryBudget(this.#clock, options.readMemory ?? Memory.makeReader(), Memory.countKills)
     this.#sandboxes = options.sandboxes
     this.#folder = new SocketDirectory(options.folder)
     this.#refill()
@@ -165,8 +173,12 @@ export class ExecutorPool implements Executor.Executor {
     return [...this.#hosts].flatMap(({ pid }) => pid === undefined ? [] : [pid])
   }
 
-  async start(spec: Executor.StartSpec): Promise<Executor.Instance> {
+  start(spec: Executor.StartSpec): Promise<Executor.Instance> {
     const began = performance.now()
+    return this.memory.admit(spec, (track) => this.#startInTurn(spec, began, track))
+  }
+
+  async #startInTurn(spec: Executor.StartSpec, began: number, track: Track): Promise<Executor.Instance> {
     await this.#admit()
     if (!isApp(spec)) this.#noteStart(spec)
     let isCounted = true
@@ -178,7 +190,7 @@ export class ExecutorPool implements Executor.Executor {
     }
     const cancelTimer = this.#clock.setTimer(SlotTimeoutMs, releaseSlot)
     try {
-      return await this.#start(spec, began)
+      return await this.#start(spec, began, track)
     } finally {
       cancelTimer()
       releaseSlot()
@@ -243,9 +255,10 @@ export class ExecutorPool implements Executor.Executor {
     this.#acquiring++
   }
 
-  async #start(spec: Executor.StartSpec, began: number): Promise<Executor.Instance> {
+  async #start(spec: Executor.StartSpec, began: number, track: Track): Promise<Executor.Instance> {
     const warnings = new Set<string>()
     const { start, worker } = await this.#worker(spec, warnings).finally(() => this.#acquiring--)
+    track(worker)
     const instance = new ExecutorInstance({ worker, spec: provide(worker, spec), start })
     this.#instances.set(worker, instance)
     void worker.exited.then(() => this.#instances.delete(worker))
@@ -254,6 +267,7 @@ export class ExecutorPool implements Executor.Executor {
     }
     const { graceMs, startupMs } = this.#timesOf(spec)
     worker.graceMs = graceMs
+    worker.maxMemoryMb = 2 * spec.limits.memoryMb + 256
     worker.host.assign(worker.id, spec.limits.memoryMb)
     const cancel = (): void => void instance.stop("the instance's startup was canceled")
     spec.signal?.addEventListener("abort", cancel)
@@ -410,7 +424,8 @@ export class ExecutorPool implements Executor.Executor {
       launcher,
       env: env ?? {},
       onLine: (worker, line) => this.#log(worker, line),
-      onExit: (reason) => this.#hostEnded(host, reason)
+      onExit: (reason) => this.#hostEnded(host, reason),
+      hasKernelKilled: () => this.memory.hasKernelKilled()
     })
     this.#hosts.add(host)
     void host.exited.then(() => this.#hosts.delete(host))

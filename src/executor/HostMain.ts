@@ -21,6 +21,8 @@ const IdleWatchMs = 300
 const OrphanMs = 500
 const MiB = 1024 * 1024
 const ThreadFiles = 8
+/** The memory that a worker needs besides its heap and buffers. */
+const ThreadMb = 8
 
 /** By default, V8 lets each busy thread accumulate over 100 MiB of short-lived garbage, whatever its memory limit. */
 const youngGenerationMb = (memoryMb: number): number => Math.min(192, 24 * Math.ceil(memoryMb / 128))
@@ -162,7 +164,7 @@ let isWatching = false
 const watch = (): void => {
   let isBusy = false
   isWatching = false
-  for (const entry of workers.values()) {
+  for (const [id, entry] of workers) {
     const { memory, worker } = entry
     if (memory === undefined) continue
     isWatching = true
@@ -170,6 +172,8 @@ const watch = (): void => {
     isBusy ||= memory.isPending
     if (!isDue) continue
     worker.getHeapStatistics().then((heap) => {
+      const mb = MemoryWatch.noteSize(memory, ThreadMb * MiB + heap.total_physical_size + heap.external_memory)
+      if (mb !== undefined) send({ _tag: "Memory", id, mb })
       const message = MemoryWatch.recordSample(memory, heap.used_heap_size, heap.external_memory)
       if (message === undefined) return
       entry.end ??= { kind: "out-of-memory", message }

@@ -1,7 +1,7 @@
 /** Validates and limits what a function's process sends to the node. The function can write to that channel itself, so
  * it may bypass every check that Shoal's own code makes inside the process.
  *
- * Invariants: F2, M5 (only log lines may repeat, and they are rate-limited). */
+ * Invariants: F2, M5 (only memory samples and log lines may repeat, and log lines are rate-limited). */
 import type { Duplex } from "node:stream"
 import * as Control from "./Control.ts"
 
@@ -20,7 +20,7 @@ export const limit = (): <M extends Message>(message: M | undefined) => M | unde
   let filledAt = performance.now()
   let dropped = 0
   return (message) => {
-    if (message === undefined || message._tag === "Child") return message
+    if (message === undefined || message._tag === "Child" || message._tag === "Memory") return message
     if (message._tag !== "Line") {
       const event = `${message._tag} ${"id" in message ? message.id : ""}`
       if (seen.has(event) || seen.size >= maxEvents) return undefined
@@ -42,8 +42,9 @@ export const limit = (): <M extends Message>(message: M | undefined) => M | unde
 /** A handler's host never has a process group or a port to report, so those messages are invalid too. */
 const parse = (value: unknown): Control.ToAgent | undefined => {
   if (typeof value !== "object" || value === null) return undefined
-  const { _tag, id, kind, message }: Readonly<Record<string, unknown>> = { ...value }
+  const { _tag, id, kind, mb, message }: Readonly<Record<string, unknown>> = { ...value }
   if (typeof id !== "number" || !Number.isSafeInteger(id)) return undefined
+  if (_tag === "Memory" && typeof mb === "number" && mb === mb >>> 0) return { _tag, id, mb }
   if (typeof message === "string" && (_tag === "Full" || _tag === "Exit")) {
     const text = message.slice(0, Control.MaxMessage)
     return _tag === "Full"

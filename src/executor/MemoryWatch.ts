@@ -22,9 +22,16 @@ export interface MemoryWatch {
   /** The event loop's total busy time at the last sample, in milliseconds. */
   active: number
   isPending: boolean
+  reportedMb: number
 }
 
-export const make = (limit: number): MemoryWatch => ({ limit, over: 0, active: 0, isPending: false })
+export const make = (limit: number): MemoryWatch => ({ limit, over: 0, active: 0, isPending: false, reportedMb: 0 })
+
+/** Returns an instance's size in MiB if it has changed enough to be reported to the node. */
+export const noteSize = (self: MemoryWatch, bytes: number): number | undefined => {
+  const mb = Math.ceil(bytes / MiB)
+  return mb > 0 && Math.abs(mb - self.reportedMb) > self.reportedMb / 32 ? self.reportedMb = mb : undefined
+}
 
 /** Returns whether a sample is due and, if so, marks the sample as pending. */
 export const requestSample = (self: MemoryWatch, active: number): boolean => {

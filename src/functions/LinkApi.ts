@@ -36,6 +36,7 @@ export interface ControlApi {
   readonly evicted: Notification<{ readonly name: string; readonly version: string }>
   /** An instance of a deployed version crashed or failed to start. */
   readonly crashed: Notification<{ readonly name: string; readonly reason: Executor.StartReason }>
+  readonly shortage: Notification<Executor.Shortage>
   /** Extends a version's start lease. Sent every 100 ms while an instance is starting. */
   readonly leaseRenew: Notification<string>
   /** Releases a version's start lease if no instance was started. */

@@ -26,6 +26,7 @@ import type * as Channel from "../os/Channel.ts"
 import * as LocalGateway from "../placement/LocalGateway.ts"
 import { StatsStore } from "../telemetry/stats/StatsRpc.ts"
 import * as CrashLoops from "./CrashLoops.ts"
+import * as MemoryShortages from "./MemoryShortages.ts"
 import * as ResponseStreams from "./ResponseStreams.ts"
 
 export const maxRequests = 2048
@@ -101,7 +102,8 @@ const makeHandlers = (
   { administration, catalog, cluster, gateway, leaving, stats }: Services,
   { enqueue, fork }: Runner,
   checks: StartupChecks,
-  recordCrash: CrashLoops.Recorder
+  recordCrash: CrashLoops.Recorder,
+  recordShortage: MemoryShortages.Recorder
 ): Channel.Handlers<Omit<ControlApi, "offerJob">> => ({
   locate: (version, { end }) =>
     fork(
@@ -132,6 +134,7 @@ const makeHandlers = (
   leaseEnd: (version) => enqueue("leaseEnd", Effect.suspend(() => cluster.endLease(version))),
   evicted: (evicted) => enqueue("evicted", Effect.sync(() => gateway.onEvicted(evicted))),
   crashed: (crash) => enqueue("crashed", recordCrash(crash)),
+  shortage: (shortage) => enqueue("shortage", recordShortage(shortage)),
   counted: (histograms) => enqueue("counted", Effect.sync(() => histograms.forEach((each) => stats.add(each)))),
   drained: () => enqueue("drained", Effect.logInfo("all in-flight calls have finished"))
 })
@@ -146,7 +149,7 @@ const serve = Effect.fnUntraced(function*(services: Services, link: GatewayLink)
   )
   const runner: Runner = yield* makeRunner
   const checks = new StartupChecks(link, (apply) => runner.enqueue("startupCheck", apply))
-  link.handle(makeHandlers(services, runner, checks, recordCrash))
+  link.handle(makeHandlers(services, runner, checks, recordCrash, yield* MemoryShortages.make))
   gateway.link = { channel: link, checks }
   yield* gateway.tasks.connect(link)
   return yield* Effect.raceAllFirst([

@@ -3,9 +3,8 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import { statfs } from "node:fs/promises"
 import * as Net from "node:net"
-import * as Os from "node:os"
-import process from "node:process"
 import type { Probes } from "../admin/doctor/Doctor.ts"
+import * as Memory from "../os/Memory.ts"
 import * as OpenFiles from "../os/OpenFiles.ts"
 
 const connectMs = 2000
@@ -14,7 +13,7 @@ const freeAt = (folder: string) =>
   statfs(folder).then(({ bavail, bsize }) => ({ folder, free: bavail * bsize }), () => undefined)
 
 /** Returns the available memory. In a container, this may be less than the host's free memory. */
-const memory = (): number => Math.min(Os.freemem(), process.availableMemory())
+const memory = (): number => Memory.makeReader()().availableMb * 2 ** 20
 
 const accepts = ({ host, port }: { readonly host: string; readonly port: number }): Effect.Effect<boolean> =>
   Effect.callback((resume) => {

@@ -3,6 +3,7 @@
  * Nodes receive instances in proportion to their headroom: spare CPU or free memory, whichever is scarcer. */
 import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as Rendezvous from "../cluster/state/Rendezvous.ts"
+import { guessMemoryMb } from "../functions/protocol/Executor.ts"
 import type { NodeLoad, PoolLoad, Version } from "../functions/protocol/Link.ts"
 import { isActive, type Status } from "../swim/Member.ts"
 
@@ -23,9 +24,14 @@ const mbPerCore = 512
 /** The preferred node is chosen unless its cost exceeds another node's by more than this factor. */
 const tolerance = 1.1
 
-const cost = (node: Node, { limits }: Version, added = 0): number =>
+/** The memory that an instance needs, in MiB: the most that any node has measured. Nodes before 0.5.0 measure nothing. */
+export const sizeOf = (nodes: ReadonlyArray<Node>, manifest: Version): number =>
+  Math.max(0, ...nodes.map(({ sizes }) => sizes?.find(([name]) => name === manifest.name)?.[1] ?? 0)) ||
+  (nodes.some(({ sizes }) => sizes !== undefined) ? guessMemoryMb(manifest) : manifest.limits.memoryMb)
+
+const cost = (node: Node, sizeMb: number, added = 0): number =>
   (node.instances + added + 1) / Math.max(0.01, Math.min(node.spareCores, node.freeMb / mbPerCore)) *
-  (node.freeMb < limits.memoryMb ? 1000 : 1)
+  (node.freeMb < sizeMb ? 1000 : 1)
 
 export const poolOf = (node: Node, version: string | undefined): PoolLoad | undefined =>
   node.pools.find((pool) => pool.version === version)
@@ -40,8 +46,9 @@ export const choose = (
 ): Node | undefined => {
   let best: Node | undefined
   let lowest = Infinity
+  const sizeMb = sizeOf(nodes, manifest)
   for (const node of nodes) {
-    const value = cost(node, manifest, pending.get(node.id)) / (node.id === preferred ? tolerance : 1)
+    const value = cost(node, sizeMb, pending.get(node.id)) / (node.id === preferred ? tolerance : 1)
     if (node.isFull || value >= lowest) continue
     best = node
     lowest = value
@@ -75,11 +82,14 @@ export const replace = (
 export const relocate = (
   nodes: ReadonlyArray<Node>,
   manifest: Version,
-  pending: Map<string, number>
+  pending: Map<string, number>,
+  from?: string
 ): string | undefined => {
-  if (nodes.some((node) => poolOf(node, manifest.version) !== undefined)) return undefined
-  const withRoom = nodes.filter(({ freeMb, id, instances, maxInstances }) =>
-    instances + (pending.get(id) ?? 0) < maxInstances && freeMb >= manifest.limits.memoryMb
+  const others = nodes.filter(({ id }) => id !== from)
+  if (others.some((node) => poolOf(node, manifest.version) !== undefined)) return undefined
+  const sizeMb = sizeOf(nodes, manifest)
+  const withRoom = others.filter(({ freeMb, id, instances, maxInstances }) =>
+    instances + (pending.get(id) ?? 0) < maxInstances && freeMb >= sizeMb
   )
   return replace(withRoom, manifest, 1, pending)?.id
 }
@@ -104,18 +114,18 @@ interface Budget {
 /** Reserves one instance of a function on the node with the fewest reservations for that function. Ties go to a node
  * that already had the reservation, then to a node that already runs the instance, then to the node with the most
  * headroom. */
-const reserveOne = (budgets: ReadonlyArray<Budget>, manifest: Version): boolean => {
+const reserveOne = (budgets: ReadonlyArray<Budget>, manifest: Version, sizeMb: number): boolean => {
   const { limits, name, version } = manifest
   let best: { budget: Budget; rank: number; value: number } | undefined
   for (const budget of budgets) {
     const count = budget.counts.get(name) ?? 0
     const isRunning = count < (budget.running.get(version) ?? 0)
-    if (count >= limits.instances || budget.slots === 0 || budget.memoryMb < limits.memoryMb) continue
+    if (count >= limits.instances || budget.slots === 0 || budget.memoryMb < sizeMb) continue
     if ((budget.node.isFull && !isRunning) || (isSingle(manifest) && budget.node.isOldest !== true)) continue
     const isKept = count < (budget.before.get(name) ?? 0)
     const rank = count * 3 + (isKept ? 0 : isRunning ? 1 : 2)
     // Ignore the load for an existing reservation, so that changes in load do not move it to another node.
-    const value = isKept ? 0 : cost(budget.node, manifest, budget.added)
+    const value = isKept ? 0 : cost(budget.node, sizeMb, budget.added)
     if (best === undefined || (rank - best.rank || value - best.value) < 0) best = { budget, rank, value }
   }
   if (best === undefined) return false
@@ -123,7 +133,7 @@ const reserveOne = (budgets: ReadonlyArray<Budget>, manifest: Version): boolean 
   if ((budget.counts.get(name) ?? 0) >= (budget.running.get(version) ?? 0)) budget.added++
   increment(budget.counts, name)
   budget.slots--
-  budget.memoryMb -= limits.memoryMb
+  budget.memoryMb -= sizeMb
   return true
 }
 
@@ -141,12 +151,12 @@ export const reserve = (nodes: ReadonlyArray<Node>, manifests: ReadonlyArray<Ver
     added: 0
   }))
   const missing = new Map<string, number>()
-  let open = manifests.toSorted((a, b) => a.name < b.name ? -1 : 1)
+  let open = manifests.toSorted((a, b) => a.name < b.name ? -1 : 1).map((each) => [each, sizeOf(nodes, each)] as const)
   for (let placed = 0; open.length > 0; placed++) {
-    open = open.filter((manifest) => {
+    open = open.filter(([manifest, sizeMb]) => {
       const remaining = minimumOf(manifest) - placed
       if (remaining <= 0) return false
-      if (reserveOne(budgets, manifest)) return true
+      if (reserveOne(budgets, manifest, sizeMb)) return true
       missing.set(manifest.name, remaining)
       return false
     })

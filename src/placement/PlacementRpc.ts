@@ -21,6 +21,7 @@ const NodeLoad = Schema.Struct({
   maxInstances: Schema.Int,
   isFull: Schema.Boolean,
   reserved: Reserved,
+  sizes: Schema.optionalKey(Schema.Array(Schema.Tuple([Schema.String, Schema.Finite]))),
   pools: Schema.Array(Schema.Struct({
     name: Schema.String,
     version: Schema.String,

@@ -12,6 +12,7 @@ import { CatalogNode } from "../catalog/CatalogNode.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as PeerClient from "../cluster/PeerClient.ts"
+import * as Problems from "../cluster/Problems.ts"
 import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as Lifecycle from "../functions/Lifecycle.ts"
 import * as Manifest from "../functions/Manifest.ts"
@@ -56,7 +57,7 @@ const reconcileMs = 2000
 /** Pausing between relocations limits how often a node polls its peers for load statistics. */
 export const relocatePauseMs = 1000
 export const fullClusterPauseMs = 10_000
-const remedy = "add nodes, raise --instances, or lower --memory or --min-instances"
+const remedy = "add nodes or memory, raise --instances, or lower --min-instances"
 
 const attempt = <A, E>(request: Effect.Effect<A, E>, withinMs: number): Effect.Effect<A | undefined> =>
   Effect.matchCause(Effect.timeout(request, withinMs), { onSuccess: (value) => value, onFailure: () => undefined })
@@ -141,7 +142,10 @@ const planDeploy = Effect.fnUntraced(function*(parts: Parts, manifest: Link.Vers
   const nodes = (yield* parts.survey).filter((node) => !node.isFull)
   // Consider only nodes on the same release as this node, so that a deploy during an upgrade does not shift traffic
   // between releases.
-  const eligible = nodes.filter(({ id }) => releases.get(id) === releases.get(self))
+  const peers = nodes.filter(({ id }) => releases.get(id) === releases.get(self))
+  const sizeMb = Placement.sizeOf(nodes, manifest)
+  const withRoom = peers.filter(({ freeMb }) => freeMb >= sizeMb)
+  const eligible = withRoom.length > 0 ? withRoom : peers
   const warm = eligible.filter((node) => Placement.poolOf(node, live) !== undefined)
   // Extracting and copying a large app takes many seconds, unless the node has the files of its previous version.
   const bundle = record?.versions.find((each) => each.manifest.version === live)?.manifest.bundle
@@ -210,7 +214,7 @@ const relocateEvicted = Effect.fnUntraced(function*(parts: Parts) {
       evicted,
       ([version, name]) =>
         Effect.flatMap(findManifest(parts, name, version), (manifest) => {
-          const id = manifest && Placement.relocate(others, manifest, pending)
+          const id = manifest && Placement.relocate(nodes, manifest, pending, self)
           return manifest === undefined || id === undefined ? Effect.void : start(id, manifest, 1)
         }),
       { concurrency: 8, discard: true }
@@ -224,7 +228,8 @@ const relocateEvicted = Effect.fnUntraced(function*(parts: Parts) {
 const maintainMinimums = Effect.fnUntraced(function*({ cluster, gateway, reserve, survey }: Parts) {
   let reported: ReadonlyMap<string, number> = new Map()
   while (true) {
-    yield* gateway.hasMinimums.await
+    if (reported.size === 0) yield* gateway.hasMinimums.await
+    let unmet: typeof reported = new Map()
     if ((yield* cluster.view).role === "master") {
       const nodes = yield* survey
       const plan = Placement.reserve(nodes, [...gateway.minimums.values()])
@@ -236,15 +241,18 @@ const maintainMinimums = Effect.fnUntraced(function*({ cluster, gateway, reserve
         return isSame ? Effect.void : reserve(id, [...counts])
       }, { concurrency: "unbounded" })
       for (const [name, missing] of plan.missing) {
-        if (reported.has(name)) continue
-        const fields = { function: name, missing, remedy }
-        yield* Effect.annotateLogs(
-          Effect.logWarning("not enough capacity to run a function's minimum number of instances"),
-          fields
-        )
+        yield* Problems.report(`minimum ${name}`, {
+          check: "functions",
+          message: `the cluster has no room for ${missing} of the minimum instances of ${name}`,
+          remedy: `To run them, ${remedy}.`,
+          isWarning: true,
+          logAs: ["not enough capacity to run a function's minimum number of instances"]
+        })
       }
-      reported = plan.missing
+      unmet = plan.missing
     }
+    for (const name of reported.keys()) if (!unmet.has(name)) yield* Problems.resolve(`minimum ${name}`)
+    reported = unmet
     yield* Effect.sleep(reconcileMs)
   }
 })

@@ -290,6 +290,7 @@ export class FakeControl {
       offerJob: ignore,
       evicted: ignore,
       crashed: ignore,
+      shortage: ignore,
       leaseRenew: ignore,
       counted: ignore,
       drained: ignore

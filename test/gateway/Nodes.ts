@@ -94,6 +94,7 @@ const addNode = async (
     readonly clients: Gateway.Options["clients"]
     readonly telemetry: Gateway.Options["telemetry"]
     readonly network: MemoryNetwork | undefined
+    readonly prepare: Options["prepare"]
   }
 ): Promise<Node> => {
   const { bootId, clients, handler, id, isRestart, network, telemetry, tuning } = options
@@ -101,6 +102,7 @@ const addNode = async (
   const log: Node["log"] = []
   const member: Link.Member = { id, bootId, status: "alive", data: undefined }
   const control = new Fakes.FakeControl(cluster, member, network?.clock)
+  if (network !== undefined) options.prepare?.(executor, network.clock)
   const gateway = await Gateway.makeGateway({
     ...network?.attach(id),
     clock: network?.clock,
@@ -148,6 +150,8 @@ interface Options {
   readonly isRestart?: boolean
   readonly clients?: Gateway.Options["clients"]
   readonly telemetry?: Gateway.Options["telemetry"]
+  /** Adapts a simulated node's executor before its gateway starts. */
+  readonly prepare?: (executor: Fakes.FakeExecutor, clock: MemoryNetwork["clock"]) => void
 }
 
 const launch = async (options: Options, network?: MemoryNetwork): Promise<Nodes> => {
@@ -157,8 +161,9 @@ const launch = async (options: Options, network?: MemoryNetwork): Promise<Nodes>
   for (let at = 0; at < (options.count ?? 1); at++) {
     const tuning = options.tuning ?? {}
     const id = `n${at + 1}`
-    const { clients, handler, isRestart = false, telemetry } = options
-    nodes.push(await addNode(cluster, { id, bootId: at + 1, handler, isRestart, tuning, clients, telemetry, network }))
+    const { clients, handler, isRestart = false, prepare, telemetry } = options
+    const settings = { id, bootId: at + 1, handler, isRestart, tuning, clients, telemetry, network, prepare }
+    nodes.push(await addNode(cluster, settings))
   }
   const push = () => nodes.forEach((node) => node.control.push())
   push()

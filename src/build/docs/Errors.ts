@@ -18,7 +18,7 @@ const callDescriptions: Readonly<Record<CallError.Reason, string>> = {
   "not-implemented": "The request uses a transfer encoding other than `chunked`.",
   "bad-reply": "The function returned an invalid status or header.",
   crashed: "The instance exited during the call.",
-  "out-of-memory": "The instance exceeded its `--memory` limit.",
+  "out-of-memory": "The instance exceeded its `--memory` limit, or its node ran out of memory.",
   "over-cpu": "This reason is reserved and is never returned.",
   "host-crash": "The executor host crashed, possibly because of another function.",
   "start-failed": "The function failed to start.",

@@ -158,6 +158,11 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "Add a node, or raise `--instances` if the nodes have idle cores. See "
       + "[Scaling](../functions/scaling.md#overload)."
     ],
+    [
+      "not enough memory to start a function",
+      "a function was killed because the node ran out of memory",
+      "Add memory or a node, or lower the function's `--memory` limit. See [Memory](../functions/scaling.md#memory)."
+    ],
     ["node is at capacity", "Add a node, or follow the advice in the log entry's `remedy` field."],
     ["too many clients", "Raise the limit on open files."],
     ["cannot buffer bodies on disk", "Free up space in the data directory, or add a node."]

@@ -20,7 +20,7 @@ import * as PortOwner from "./PortOwner.ts"
 import * as Ports from "./Ports.ts"
 import * as ProcessGroup from "./ProcessGroup.ts"
 import * as StartScript from "./StartScript.ts"
-import { type Confinement, type Ending, Supervised } from "./Supervised.ts"
+import { type Confinement, type Ending, Supervised, wasKilled } from "./Supervised.ts"
 import type * as WorkDirectories from "./WorkDirectories.ts"
 
 export interface Options extends Control.AppSpec, Omit<Control.Spawn, "app"> {
@@ -31,7 +31,7 @@ export interface Options extends Control.AppSpec, Omit<Control.Spawn, "app"> {
   readonly send: (message: Control.ToAgent) => void
 }
 
-type Exit = Pick<Extract<Control.ToAgent, { readonly _tag: "Exit" }>, "kind" | "message">
+type Exit = Pick<Extract<Control.ToAgent, { readonly _tag: "Exit" }>, "kind" | "message" | "wasKilled">
 
 /** The delay before making a spare working directory, so that copying does not slow down this instance's startup. */
 const PrepareMs = 3000
@@ -195,7 +195,8 @@ export class App {
       nice,
       sandbox: this.#options.sandbox,
       isNode: this.#kind !== "command",
-      hasMessagePipe: this.#kind === "entry"
+      hasMessagePipe: this.#kind === "entry",
+      onMemory: (mb) => send({ _tag: "Memory", id, mb })
     })
     void group.ended.then((ending) => this.#onEnded(ending))
     if (group.pid === undefined) return
@@ -214,7 +215,9 @@ export class App {
     send({ ...message, id })
   }
 
-  #onEnded({ code, kind, message }: Ending): void {
+  #onEnded(ending: Ending): void {
+    const { code, kind, message } = ending
+    if (wasKilled(ending)) this.#exit.resolve({ kind: "crashed", message, wasKilled: true })
     const { isOutOfMemory, lastError } = this.#output
     if (kind === "out-of-memory") return this.#end(message, kind)
     if (isOutOfMemory) return this.#end("the JavaScript heap reached its size limit", "out-of-memory")

@@ -3,6 +3,7 @@
  * Invariants: F2 (no process of the group is left once `ended` or `stop` has resolved). */
 import { type ChildProcess, type IOType, spawn } from "node:child_process"
 import { setTimeout as sleep } from "node:timers/promises"
+import * as Memory from "../../os/Memory.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as Control from "../Control.ts"
 import * as MemoryWatch from "../MemoryWatch.ts"
@@ -27,6 +28,8 @@ export interface Options {
   /** Whether the program writes directly to this process's standard output and standard error. */
   readonly inheritsOutput?: boolean
   readonly sandbox?: Confinement | undefined
+  /** Called when the group's memory use has changed. */
+  readonly onMemory?: (mb: number) => void
 }
 
 export interface Ending {
@@ -41,10 +44,16 @@ const MiB = 1024 * 1024
 /** The baseline memory use of Node.js. As in the worker runtime, it does not count toward the limit. */
 const nodeOverhead = 64 * MiB
 const WatchMs = 200
+/** How long a new group is expected to keep creating processes. */
+const YoungMs = 2000
 const ExitPollMs = 50
 /** How long to wait for remaining output. The wait needs a limit, because a process that has left the process group can
  * keep the pipes open. */
 const FlushMs = 500
+
+/** A shell or a sandbox reports SIGKILL as an exit code. */
+export const wasKilled = ({ code, kind, signal }: Ending): boolean =>
+  kind === "exited" && (signal === "SIGKILL" || code === 137)
 
 export class Supervised {
   /** The group's leader. The caller must read its `stdout` and `stderr`. */
@@ -76,6 +85,7 @@ export class Supervised {
     this.ended = pid === undefined ? failed : this.#supervise(pid)
     if (pid === undefined) return
     Priority.lower(nice, pid)
+    Memory.preferToKill(pid, 1000)
     void this.#watchMemory(pid, options)
   }
 
@@ -122,11 +132,15 @@ export class Supervised {
     return { kind: "exited", code, signal, message }
   }
 
-  async #watchMemory(pid: number, { isNode = true, memoryMb }: Options): Promise<void> {
+  async #watchMemory(pid: number, { isNode = true, memoryMb, onMemory }: Options): Promise<void> {
     const watch = MemoryWatch.make(memoryMb * MiB)
+    const began = performance.now()
     for (await sleep(WatchMs); this.#isRunning && this.#stopping === undefined; await sleep(WatchMs)) {
-      const bytes = await ProcessGroup.memoryBytes(pid, watch.limit) - (isNode ? nodeOverhead : 0)
-      this.#memoryError ??= MemoryWatch.recordSample(watch, 0, bytes)
+      if (performance.now() - began < YoungMs) ProcessGroup.membersOf(pid, WatchMs / 2) // Refreshes the list.
+      const bytes = await ProcessGroup.memoryBytes(pid, watch.limit)
+      const mb = MemoryWatch.noteSize(watch, bytes)
+      if (mb !== undefined) onMemory?.(mb)
+      this.#memoryError ??= MemoryWatch.recordSample(watch, 0, bytes - (isNode ? nodeOverhead : 0))
       if (this.#memoryError !== undefined) ProcessGroup.signal(pid, "SIGKILL")
     }
   }

@@ -41,9 +41,10 @@ export class Cgroup {
     if (Fs.existsSync(Path.join(path, "memory.swap.max"))) Fs.writeFileSync(Path.join(path, "memory.swap.max"), "0")
   }
 
+  /** Whether the sandbox was killed at its own limit, rather than because the whole node ran out of memory. */
   get isOutOfMemory(): boolean {
     const events = Path.join(this.#path, "memory.events")
-    return Fs.existsSync(events) && /^oom_kill [1-9]/m.test(Fs.readFileSync(events, "utf8"))
+    return Fs.existsSync(events) && /^oom [1-9]\d*\noom_kill [1-9]/m.test(Fs.readFileSync(events, "utf8"))
   }
 
   /** Asynchronous, because the kernel can take many milliseconds to move a process. */

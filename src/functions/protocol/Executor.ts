@@ -9,8 +9,8 @@ import type * as Mux from "./Mux.ts"
 import type * as TaskLink from "./TaskLink.ts"
 
 /** Why an instance failed to start. `import-failed`: the bundle failed to load. `no-handler`: it exports no handler.
- * `init-timeout`: loading timed out. `capacity`: too many instances are running or starting. `closed`: the executor is
- * shutting down. `missing-secret`: a secret is not set or cannot be decrypted. The remaining reasons mean that the
+ * `init-timeout`: loading timed out. `capacity`: the node lacks memory or has too many instances. `closed`: the executor
+ * is shutting down. `missing-secret`: a secret is not set or cannot be decrypted. The remaining reasons mean that the
  * instance exited while loading (see `ExitReason`). */
 export const startReasons = [
   "import-failed",
@@ -32,10 +32,13 @@ export type StartReason = typeof startReasons[number]
 export class StartError extends Error {
   readonly _tag = "StartError"
   readonly reason: StartReason
+  /** How much memory must be freed for the instance to fit. Set only if memory is the cause. */
+  readonly missingMb: number | undefined
 
-  constructor({ message, reason }: { readonly reason: StartReason; readonly message: string }) {
-    super(message)
-    this.reason = reason
+  constructor(details: { readonly reason: StartReason; readonly message: string; readonly missingMb?: number }) {
+    super(details.message)
+    this.reason = details.reason
+    this.missingMb = details.missingMb
   }
 }
 
@@ -60,6 +63,30 @@ export interface StartSpec {
   readonly signal?: AbortSignal | undefined
   /** True if the instance adds capacity to a function that is already running somewhere. */
   readonly isScaleUp?: boolean
+}
+
+export type Sized = Pick<StartSpec, "name" | "version" | "limits" | "options">
+
+/** The assumed size of an instance whose function has never been measured, in MiB. */
+export const guessMemoryMb = ({ limits, options }: Sized): number =>
+  Math.min(limits.memoryMb, options?.runtime === undefined ? 32 : 96)
+
+/** A function could not start, or was killed, because the node lacks memory. */
+export interface Shortage {
+  readonly isKill: boolean
+  readonly message: string
+}
+
+/** The node's memory, as far as instances may use it. */
+export interface Memory {
+  /** `freeMb` excludes a safety margin and the needs of starting instances, so it can be negative. */
+  measure(): { readonly totalMb: number; readonly freeMb: number }
+  /** Whether another instance would fit, according to the latest measurement. */
+  fits(spec: Sized): boolean
+  /** The measured size of each function's instances, in MiB. */
+  readonly sizes: ReadonlyArray<readonly [name: string, mb: number]>
+  /** `evict` must stop an idle instance, if there is one. */
+  listener: { readonly evict: () => Promise<unknown>; readonly report: (shortage: Shortage) => void } | undefined
 }
 
 export interface CallHead {
@@ -99,7 +126,7 @@ export interface ReplyTrailer {
 export interface ExitReason {
   readonly kind: "stopped" | "crashed" | "out-of-memory" | "host-crash"
   readonly message: string
-  /** True if the OS temporarily lacked the resources to spawn the process. */
+  /** True if the machine lacked the resources to spawn the process, or the memory to keep it running. */
   readonly lacksRoom?: boolean
 }
 
@@ -116,6 +143,8 @@ export interface Instance {
   /** The number of calls that are waiting for the event loop or blocking it. Calls that are waiting for I/O do not
    * count. */
   readonly backlog?: number
+  /** Recent memory use in MiB, or an estimate if the instance has not been measured yet. */
+  readonly memoryMb?: number
   /** Recent event loop time per call, or 0 if unknown. */
   readonly costMs?: number
   /** Recent event loop utilization, from 0 to 1. */
@@ -163,6 +192,7 @@ export interface Executor {
   readonly isAble: boolean
   /** Whether the instance limit has been reached, counting instances that are still starting. */
   readonly isFull: boolean
+  readonly memory?: Memory
   /** Stops all instances and host processes and cleans up after them. */
   close(): Promise<void>
 }

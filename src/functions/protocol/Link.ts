@@ -135,6 +135,8 @@ export interface NodeLoad {
   /** The node's share of each function's `minInstances`. */
   readonly reserved: ReadonlyArray<readonly [name: string, count: number]>
   readonly pools: ReadonlyArray<PoolLoad>
+  /** The measured size of each function's instances, in MiB. Not sent by nodes before 0.5.0. */
+  readonly sizes?: ReadonlyArray<readonly [name: string, mb: number]>
 }
 
 /** An authorized admin request. `query` excludes the leading `?`. */

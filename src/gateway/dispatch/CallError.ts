@@ -76,7 +76,7 @@ const defaultMessages: Readonly<Partial<Record<Reason, string>>> = {
   "handler-error": "the function failed; search the logs for this call ID to find the cause",
   "bad-reply": "the function returned an invalid response",
   crashed: "the function's instance exited during the call",
-  "out-of-memory": "the function exceeded its memory limit",
+  "out-of-memory": "the function ran out of memory",
   "over-cpu": "the function exceeded its CPU limit",
   "host-crash": "the function process exited during the call",
   "start-failed": "the function failed to start",

@@ -1,7 +1,6 @@
 /** Measures the node's load for placement decisions, and keeps instances running to cover this node's part of each
  * function's `minInstances`. */
 import * as Os from "node:os"
-import process from "node:process"
 import type * as Link from "../../functions/protocol/Link.ts"
 import * as OpenFiles from "../../os/OpenFiles.ts"
 import * as ConnectionLimit from "../http/ConnectionLimit.ts"
@@ -10,7 +9,6 @@ import * as FunctionIndex from "./FunctionIndex.ts"
 
 /** A version counts as active for this long after a call. */
 const activeMs = 5000
-const mebibyte = 1024 * 1024
 
 /** Returns the load of every version that has an instance. */
 export const measurePools = ({ now, pools }: Dispatcher): ReadonlyArray<Link.PoolLoad> =>
@@ -35,7 +33,7 @@ export class Capacity {
     this.#index = index
   }
 
-  /** `availableParallelism`, `availableMemory` and `constrainedMemory` all respect container limits. */
+  /** Both CPU and memory figures respect container limits. */
   measure(): Link.NodeLoad {
     const { draining, local } = this.#dispatcher
     const pools = measurePools(this.#dispatcher)
@@ -44,10 +42,14 @@ export class Capacity {
     this.#hostCores ??= Os.cpus().length || cores
     // Reduce the spare capacity if the machine is overloaded, for example by other programs.
     const contention = Math.max(1, (Os.loadavg()[0] ?? 0) / this.#hostCores)
+    const { memory } = local.executor
+    const { freeMb, totalMb } = memory?.measure() ??
+      { freeMb: Os.freemem() / 2 ** 20, totalMb: Os.totalmem() / 2 ** 20 }
     return {
       spareCores: Math.max(cores / 10, cores - busy) / contention,
-      freeMb: Math.min(Os.freemem(), process.availableMemory()) / mebibyte,
-      totalMb: Math.min(Os.totalmem(), process.constrainedMemory() || Infinity) / mebibyte,
+      freeMb: Math.max(0, freeMb),
+      totalMb,
+      sizes: memory?.sizes ?? [],
       instances: pools.reduce((sum, pool) => sum + pool.instances, 0),
       maxInstances: this.#maxInstances ??= ConnectionLimit.instances(OpenFiles.limit()),
       isFull: draining || local.executor.isFull || local.isExecutorDown,

@@ -240,7 +240,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
     else if (change > 0) void this.warmTo(count + change)
     // An instance that may hold sessions stops only after its idle timeout.
     if (change < 0 && !this.isSticky && this.heldUntil <= now) this.shrink(-change)
-    if (count + this.starting < this.#floor && now - this.crashedAt >= workMs) void this.warmTo(this.#floor)
+    if (count + this.starting < this.#floor && now - this.crashedAt >= workMs) void this.warmTo(this.#floor, true)
   }
 
   /** Counts the calls that could soon run on instances that are starting or briefly busy. */
@@ -315,17 +315,14 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
     if (this.queue.size > 0) this.#drainQueue()
   }
 
-  /** Returns the longest-idle instance that may be evicted. */
-  findEvictable(): Slot | undefined {
+  /** Returns the instances that may be evicted, longest idle first. */
+  listEvictable(): ReadonlyArray<Slot> {
     // Never evict an instance during its startup check.
-    if (this.queue.size > 0 || this.heldUntil === Infinity || this.slots.length <= this.#floor) return undefined
+    if (this.queue.size > 0 || this.heldUntil === Infinity || this.slots.length <= this.#floor) return []
     const now = this.#owner.now()
-    let best: Slot | undefined
-    for (const slot of this.slots) {
-      if (slot.inflight + slot.connections > 0 || slot.workingUntil > now) continue
-      if (best === undefined || slot.idleSince < best.idleSince) best = slot
-    }
-    return best
+    return this.slots.filter(({ connections, inflight, workingUntil }) =>
+      inflight + connections === 0 && workingUntil <= now
+    ).sort((a, b) => a.idleSince - b.idleSince).slice(0, this.slots.length - this.#floor)
   }
 
   #drainQueue(): void {

@@ -26,8 +26,8 @@ export interface Owner extends InstanceStart.Resources {
   /** True if the executor used to work but currently cannot start any function. */
   readonly isExecutorDown: boolean
   readonly link: Pick<ControlLink, "notify">
-  /** Called when a start fails because the node is at capacity. */
-  readonly onCapacityError: (error: Executor.StartError) => void
+  /** Called when a start fails because the node is at capacity. `isFirst` means that no instance is running. */
+  readonly onCapacityError: (error: Executor.StartError, isFirst: boolean) => void
   readonly log: (level: "info" | "warn" | "error", message: string, fields: Readonly<Record<string, unknown>>) => void
 }
 
@@ -84,12 +84,12 @@ export abstract class InstanceSet {
     return this.starting > 0 && this.#newest !== undefined ? this.#newest : this.start(hooks)
   }
 
-  /** Starts instances until `count` are running, subject to limits and backoff. It never evicts other instances. */
-  async warmTo(count: number): Promise<void> {
+  /** Starts instances until `count` are running, subject to limits and backoff. */
+  async warmTo(count: number, evicts = false): Promise<void> {
     const starts = [Promise.resolve(this.#newest)]
-    const missing = this.canStart() ? Math.min(count, this.limit) - this.slots.length - this.starting : 0
+    const missing = this.canStart(evicts) ? Math.min(count, this.limit) - this.slots.length - this.starting : 0
     if (missing <= 0 && this.slots.length >= count) return
-    for (let i = 0; i < missing; i++) starts.push(this.start(undefined, false))
+    for (let i = 0; i < missing; i++) starts.push(this.start(undefined, evicts))
     await Promise.all(starts)
   }
 
@@ -116,9 +116,10 @@ export abstract class InstanceSet {
     return undefined
   }
 
-  protected canStart(): boolean {
+  protected canStart(evicts = false): boolean {
     const { executor, isExecutorDown, now } = this.#owner
-    return !executor.isFull && !isExecutorDown && Math.max(this.failedUntil, this.fullUntil) <= now()
+    const hasRoom = evicts || (!executor.isFull && executor.memory?.fits(this.manifest) !== false)
+    return hasRoom && !isExecutorDown && Math.max(this.failedUntil, this.fullUntil) <= now()
   }
 
   /** Pings an instance, and marks it to be killed if it does not respond. */
@@ -216,7 +217,7 @@ export abstract class InstanceSet {
       this.#owner.log("warn", "instance exited unexpectedly", { ...this.fields(slot), ...reason })
       // Some apps deliberately exit after serving a request.
       const isDeliberate = reason.message.endsWith("exited with code 0") && this.usedAt > slot.startedAt
-      if (!isDeliberate) this.#noteCrash(reason.kind)
+      if (!isDeliberate && reason.lacksRoom !== true) this.#noteCrash(reason.kind)
     }
     this.refill()
   }
@@ -231,7 +232,7 @@ export abstract class InstanceSet {
     this.starting--
     if (InstanceStart.isCapacity(error)) {
       this.fullUntil = this.#owner.now() + minBackoffMs
-      this.#owner.onCapacityError(error)
+      this.#owner.onCapacityError(error, this.slots.length === 0)
     } else this.#backOff(error, level)
     if (this.slots.length > 0 || this.starting > 0) return
     this.#owner.link.notify("leaseEnd", this.manifest.version)

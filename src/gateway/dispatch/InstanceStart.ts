@@ -14,8 +14,8 @@ export interface Resources extends Clock.Clock {
   readonly secrets?: Pick<SecretInjector, "start"> | undefined
   readonly bundle: (manifest: Link.Version) => Promise<string>
   /** Evicts the instance that has been idle the longest. If none is idle and the version has no instance yet
-   * (`isFirst`), a busy instance may be stopped instead. */
-  readonly makeRoom: (isFirst: boolean) => Promise<boolean>
+   * (`isFirst`), a busy instance may be stopped instead. Nothing is evicted if that could not free `missingMb`. */
+  readonly makeRoom: (isFirst: boolean, missingMb?: number) => Promise<boolean>
   /** Resolves to true if the bundle was corrupt and has been restored. */
   readonly repair: (manifest: Link.Version) => Promise<boolean>
 }
@@ -65,7 +65,8 @@ export const run = async (
         return await executor.start(spec)
       } catch (error) {
         // Keep trying, because a concurrent start may take the freed capacity.
-        if (!evicts || !isCapacity(error) || !executor.isFull || !await resources.makeRoom(isFirst())) throw error
+        if (!evicts || !isCapacity(error) || !(executor.isFull || error.missingMb !== undefined)) throw error
+        if (!await resources.makeRoom(isFirst(), error.missingMb)) throw error
       }
     }
   }

@@ -8,7 +8,7 @@ import { young } from "../../os/Closures.ts"
 import * as Hop from "../forward/Hop.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import type { Tracing } from "../metrics/Telemetry.ts"
-import type { Call, Pool } from "./Call.ts"
+import type { Call } from "./Call.ts"
 import * as CallError from "./CallError.ts"
 import type { CallLifecycle } from "./CallLifecycle.ts"
 import * as DispatchState from "./DispatchState.ts"
@@ -30,6 +30,8 @@ export interface Options extends Clock.Clock {
 const exitReasonMs = 200
 /** How long a cold start waits for another function's instance to stop and free up capacity. */
 const reclaimMs = 2000
+/** A function that was called this recently keeps its memory when another function merely wants to scale. */
+const inUseMs = 10_000
 
 export class LocalDispatch implements Owner<Call> {
   readonly executor: Executor.Executor
@@ -51,6 +53,9 @@ export class LocalDispatch implements Owner<Call> {
     this.now = options.now
     this.setTimer = options.setTimer
     this.log = options.log
+    const { memory } = this.executor
+    if (memory === undefined) return
+    memory.listener = { evict: () => this.makeRoom(false, 0), report: (event) => this.link.notify("shortage", event) }
   }
 
   get isExecutorDown(): boolean {
@@ -180,14 +185,16 @@ export class LocalDispatch implements Owner<Call> {
     this.#lifecycle.fail(call, "start-failed", { message })
   }
 
-  readonly makeRoom = async (isFirst: boolean): Promise<boolean> => {
+  readonly makeRoom = async (isFirst: boolean, missingMb = 0): Promise<boolean> => {
     while (true) {
-      let found: { readonly pool: Pool; readonly slot: Slot } | undefined
-      for (const pool of this.#lifecycle.pools.values()) {
-        const slot = pool.findEvictable()
-        if (slot !== undefined && (found === undefined || slot.idleSince < found.slot.idleSince)) found = { pool, slot }
-      }
-      if (found === undefined) return isFirst && this.#reclaim()
+      const idleBy = isFirst || missingMb === 0 ? Infinity : this.now() - inUseMs
+      const idle = [...this.#lifecycle.pools.values()]
+        .flatMap((pool) => pool.listEvictable().map((slot) => ({ pool, slot })))
+        .filter(({ slot }) => slot.idleSince <= idleBy)
+        .sort((a, b) => a.slot.idleSince - b.slot.idleSince)
+      const [found] = idle
+      const idleMb = idle.reduce((sum, { slot }) => sum + (slot.instance.memoryMb ?? 0), 0)
+      if (found === undefined || idleMb < missingMb) return isFirst && this.#reclaim()
       const { pool, slot } = found
       if (!await pool.stopIfIdle(slot, "evicted to make room for another function")) continue
       const { name, version } = pool.manifest
@@ -216,7 +223,8 @@ export class LocalDispatch implements Owner<Call> {
     this.log("warn", "function is overloaded; rejecting excess calls", { function: name, remedy })
   }
 
-  onCapacityError({ message }: Executor.StartError): void {
+  onCapacityError({ message, missingMb }: Executor.StartError, isFirst: boolean): void {
+    if (missingMb !== undefined && isFirst) return this.link.notify("shortage", { isKill: false, message })
     if (!this.#logThrottle.due("capacity", this.now())) return
     const remedy = "add a node, or raise --concurrency so that each instance handles more calls"
     this.log("warn", "node is at capacity; refusing new instances", { cause: message, remedy })

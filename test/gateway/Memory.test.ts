@@ -1,0 +1,131 @@
+/** Nodes with less memory than their functions could use. */
+import { assert, describe, it } from "@effect/vitest"
+import type * as Manifest from "../../src/functions/Manifest.ts"
+import * as Prng from "../../src/swim/Prng.ts"
+import * as Fakes from "./Fakes.ts"
+import * as Nodes from "./Nodes.ts"
+import * as SmallMachine from "./SmallMachine.ts"
+
+interface Options extends Partial<SmallMachine.Options> {
+  readonly count?: number
+  readonly limits?: Manifest.PartialLimits
+}
+
+/** A call to `/N` responds after N milliseconds. */
+const start = async (apps: SmallMachine.Options["apps"], { count = 1, limits, ...options }: Options = {}) => {
+  const machines: Array<ReturnType<typeof SmallMachine.install>> = []
+  const functions = Object.keys(apps).map((name) => ({
+    ...Fakes.manifestOf(name, { memoryMb: 512, ...limits }),
+    options: { runtime: "process" as const }
+  }))
+  const nodes = await Nodes.simulate({
+    count,
+    functions,
+    prepare: (executor, clock) =>
+      machines.push(SmallMachine.install(executor, clock, { totalMb: 850, apps, ...options })),
+    handler: ({ url }, stream, { id }) => void nodes.clock.setTimer(Number(url.slice(1)), () => Fakes.reply(stream, id))
+  })
+  return {
+    ...nodes,
+    functions,
+    call: (name: string, waitMs = 0, node = nodes.first) => Nodes.call(node, `/function/${name}/${waitMs}`),
+    kernelKills: () => machines.flatMap(({ kernelKills }) => kernelKills),
+    aborted: () => machines.flatMap(({ aborted }) => aborted),
+    shortages: () => nodes.first.control.seen("shortage").map(([{ message }]) => message)
+  }
+}
+
+const app = (mb: number, more?: Partial<SmallMachine.App>) => ({ mb, bootMs: 1000, ...more })
+
+/** Sends random visits and bursts to ten apps of random sizes. Returns the first invariant that is violated. */
+const explore = async (seed: number, isBlind = false): Promise<string | undefined> => {
+  const random = Prng.make(seed)
+  const below = (max: number) => Prng.below(random, max)
+  const apps = Array.from({ length: 10 }, (_, i) => [`f${i}`, app(40 + below(260), { bootMs: 600 + below(3000) })])
+  await using nodes = await start(Object.fromEntries(apps), {
+    count: 1 + below(3),
+    limits: { concurrency: 4 },
+    isBlind
+  })
+  const calls: Array<Promise<Nodes.Answer>> = []
+  for (let step = 0; step < 20; step++) {
+    const [name, node, isBurst] = [`f${below(10)}`, nodes.nodes[below(nodes.nodes.length)], below(4) === 0]
+    for (let i = 0; i < (isBurst ? 14 : 1); i++) calls.push(nodes.call(name, isBurst ? 3000 : 10, node))
+    await nodes.clock.advance(below(3) * below(1000))
+  }
+  const failed = (await Promise.all(calls)).find(({ status }) => ![200, 429, 503].includes(status))
+  if (nodes.kernelKills().length > 0) return `seed ${seed}: the kernel killed ${nodes.kernelKills().join(", ")}`
+  if (failed !== undefined) return `seed ${seed}: a call failed with ${failed.text}`
+  await nodes.clock.advance(1000)
+  for (const [name] of apps) {
+    const { status, text } = await nodes.call(String(name))
+    if (status !== 200) return `seed ${seed}: ${name} does not start on an idle cluster: ${text}`
+  }
+  return undefined
+}
+
+describe("a node with little memory", () => {
+  const seeds = Array.from({ length: Number(process.env["SHOAL_SEEDS"] ?? 6) }, (_, i) => i + 1)
+
+  it.each(seeds)("never runs out of it, and serves every app afterwards (seed %i)", async (seed) => {
+    assert.isUndefined(await explore(seed))
+  })
+
+  it("runs out of it if the node ignores memory", async () => {
+    assert.include(await explore(1, true), "the kernel killed")
+  })
+
+  it("evicts idle apps to start others", async () => {
+    const names = Array.from({ length: 8 }, (_, i) => `f${i}`)
+    await using nodes = await start(Object.fromEntries(names.map((name) => [name, app(150)])))
+    for (const name of [...names, ...names]) assert.strictEqual((await nodes.call(name)).status, 200)
+    assert.deepStrictEqual([nodes.kernelKills(), nodes.aborted(), nodes.shortages()], [[], [], []])
+    assert.lengthOf(nodes.first.executor.started.filter(({ stopped }) => stopped === undefined), 4)
+  })
+
+  it("sheds a busy app's calls instead of evicting apps that are in use", async () => {
+    await using nodes = await start({ busy: app(200), a: app(200), b: app(200) }, { limits: { concurrency: 2 } })
+    for (const name of ["busy", "a", "b"]) await nodes.call(name)
+    const answers = await Promise.all(Array.from({ length: 8 }, () => nodes.call("busy", 3000)))
+    assert.sameMembers([...new Set(answers.map(({ status }) => status))], [200, 429])
+    assert.lengthOf(nodes.first.executor.started, 3)
+  })
+
+  it("uses a peer if its own apps are busy", async () => {
+    await using nodes = await start({ a: app(300), b: app(300), c: app(300) }, { count: 2 })
+    for (const name of ["a", "b"]) await nodes.call(name)
+    const busy = [nodes.call("a", 9000), nodes.call("b", 9000)]
+    assert.deepInclude(await nodes.call("c"), { status: 200, text: "n2-0" })
+    await Promise.all(busy)
+  })
+
+  it("refuses an app that is larger than the node, and then stops evicting for it", async () => {
+    await using nodes = await start({ small: app(100), huge: app(900, { bootMs: 3000 }) })
+    await nodes.call("small")
+    assert.strictEqual((await nodes.call("huge")).status, 503)
+    const { text } = await nodes.call("small")
+    await nodes.clock.advance(1000)
+    assert.strictEqual((await nodes.call("huge")).status, 503)
+    assert.deepInclude(await nodes.call("small"), { status: 200, text })
+    assert.deepStrictEqual([nodes.kernelKills(), nodes.aborted()], [[], ["huge"]])
+    assert.match(nodes.shortages().at(-1) ?? "", /huge needs at least [78]\d\d MiB, but only 545 of the node's 850/)
+  })
+
+  it("stops an app that keeps growing, rather than a larger one", async () => {
+    await using nodes = await start({ large: app(450), leak: app(40, { mbPerSecond: 50 }) })
+    await nodes.call("large")
+    const answers = await Promise.all([nodes.call("large", 9000), nodes.call("leak", 9000)])
+    assert.deepStrictEqual(answers.map(({ status }) => status), [200, 502])
+    assert.deepStrictEqual([nodes.kernelKills(), nodes.aborted()], [[], ["leak"]])
+    assert.match(nodes.shortages()[0] ?? "", /^leak was using \d+ MiB when the node ran out of memory/)
+    assert.strictEqual(nodes.first.control.count("crashed"), 0)
+  })
+
+  it("evicts an idle app for a minimum instance", async () => {
+    await using nodes = await start({ idle: app(600), kept: app(200) }, { limits: { minInstances: 1 } })
+    await nodes.call("idle")
+    nodes.first.control.link.notify("reserve", [["kept", 1]])
+    await nodes.clock.until(() => nodes.first.executor.started.length === 2)
+    assert.include(nodes.first.executor.started[0]?.stopped, "evicted")
+  })
+})
