@@ -61,9 +61,8 @@ export class ExecutorInstance implements Executor.Instance {
     return this.#worker.mux.closed
   }
 
-  get backlog(): number {
-    // A server's own queue is not visible.
-    if (this.#worker.upstream !== undefined) return 0
+  get backlog(): number | undefined {
+    if (this.#worker.upstream !== undefined) return undefined
     return Math.min(this.inflight, (this.#sent - this.#report.started) >>> 0)
   }
 
@@ -78,7 +77,7 @@ export class ExecutorInstance implements Executor.Instance {
   get utilization(): number {
     const { costMs, utilization } = this.#report
     const silentMs = performance.now() - this.#reportedAt - SilentMs
-    if (silentMs > 0 && this.backlog > 0) return 1
+    if (silentMs > 0 && (this.backlog ?? 0) > 0) return 1
     // A worker reports only when it starts calls, so it can be silent while it is busy with calls that resumed after
     // I/O. Trust the last report for as long as the in-flight calls are expected to take.
     return silentMs < this.inflight * costMs ? utilization : 0

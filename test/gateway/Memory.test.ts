@@ -91,6 +91,26 @@ describe("a node with little memory", () => {
     assert.lengthOf(nodes.first.executor.started, 3)
   })
 
+  it("gives a waiting app's instance more calls, instead of starting copies", async () => {
+    await using nodes = await start({ slow: app(50) })
+    const answers = await Promise.all(Array.from({ length: 400 }, () => nodes.call("slow", 8000)))
+    assert.deepStrictEqual([...new Set(answers.map(({ text }) => text))], ["n1-0"])
+    assert.lengthOf(nodes.first.executor.started, 1)
+  })
+
+  it.each([
+    ["its concurrency is set", 99, {}],
+    ["its event loop is busy", 100, { utilization: 0.9 }],
+    ["its server may be synchronous", 100, { backlog: undefined }]
+  ])("starts a copy of a waiting app if %s", async (_, concurrency, load) => {
+    await using nodes = await start({ slow: app(50) }, { limits: { concurrency } })
+    await nodes.call("slow")
+    Object.assign(nodes.first.executor.started[0]!, load)
+    await nodes.clock.advance(2000)
+    const answers = await Promise.all(Array.from({ length: 150 }, () => nodes.call("slow", 8000)))
+    assert.sameMembers([...new Set(answers.map(({ text }) => text))], ["n1-0", "n1-1"])
+  })
+
   it("uses a peer if its own apps are busy", async () => {
     await using nodes = await start({ a: app(300), b: app(300), c: app(300) }, { count: 2 })
     for (const name of ["a", "b"]) await nodes.call(name)

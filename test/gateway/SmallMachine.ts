@@ -70,7 +70,7 @@ export const install = (executor: Fakes.FakeExecutor, clock: Clock.Clock, { apps
       const instance = await boot(spec) as Fakes.FakeInstance
       void instance.exited.then(process.end)
       void process.exited.then((reason) => instance.end(reason))
-      return Object.defineProperties(instance, { memoryMb: { get: () => process.memoryMb }, backlog: { value: 0 } })
+      return Object.assign(Object.defineProperty(instance, "memoryMb", { get: () => process.memoryMb }), { backlog: 0 })
     })
   Object.assign(executor, { memory, start })
   return machine

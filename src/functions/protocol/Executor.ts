@@ -141,8 +141,8 @@ export interface Instance {
    * resolves. */
   readonly isClosed?: boolean
   /** The number of calls that are waiting for the event loop or blocking it. Calls that are waiting for I/O do not
-   * count. */
-  readonly backlog?: number
+   * count. Undefined for a server whose queue is not visible. */
+  readonly backlog?: number | undefined
   /** Recent memory use in MiB, or an estimate if the instance has not been measured yet. */
   readonly memoryMb?: number
   /** Recent event loop time per call, or 0 if unknown. */

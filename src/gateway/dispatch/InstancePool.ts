@@ -16,6 +16,7 @@ import type { Slot } from "./Slot.ts"
 
 /** The idle timeout of a replaced version. It is short so that the old code's timers stop soon after a deploy. */
 const replacedIdleMs = 3000
+const busyMs = 500
 
 export type Peers = BalancerOptions & Pick<DispatchState.RoutingView, "canary">
 
@@ -68,11 +69,16 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
   #readyAt = 0
   /** True if the instances spend most of their time running code rather than waiting for I/O. */
   #isCpuBound = false
+  /** The instances' utilization, averaged over `busyMs` so that one garbage collection does not change it. */
+  #busy = 0
+  /** How many calls an instance may have in flight now. */
+  #concurrency: number
 
   constructor(manifest: Link.Version, owner: Owner<Call>, peers: Peers) {
     super(manifest, owner)
     this.#owner = owner
     this.isSticky = this.isSingle || manifest.options?.affinity !== undefined
+    this.#concurrency = ScalingPolicy.concurrencyLimit(manifest.limits.concurrency, 0)
     this.policy = ScalingPolicy.make(owner.now())
     this.balancer = new Balancer(this, peers)
     this.routing = {
@@ -89,7 +95,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
     const { policy: { isSaturated: saturated, utilization }, queue, queueMs, slots } = this
     let calls = queue.size
     // A new instance could take `concurrency` I/O-bound calls at once, so count each such group as one waiting call.
-    let waiting = this.#isCapped ? Math.ceil(calls / this.manifest.limits.concurrency) : calls
+    let waiting = this.#isCapped ? Math.ceil(calls / this.#concurrency) : calls
     for (const { inflight, instance } of slots) {
       calls += inflight
       // If the event loop is saturated, calls that have started must wait to resume, so count them as waiting too.
@@ -102,7 +108,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
   /** Whether calls are queued only because of the concurrency limit. */
   get #isCapped(): boolean {
     return this.queue.size > 0 && !this.#isCpuBound && this.starting === 0 && this.slots.length > 0
-      && this.slots.every(({ inflight }) => inflight >= this.manifest.limits.concurrency)
+      && this.slots.every(({ inflight }) => inflight >= this.#concurrency)
   }
 
   get #idleMs(): number {
@@ -158,7 +164,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
 
   /** Returns the least loaded instance that can take a call. Pass `only` to pin the call to one instance. */
   place(only?: Slot): Slot | undefined {
-    const { concurrency } = this.manifest.limits
+    const concurrency = this.#concurrency
     let best: Slot | undefined
     let least = Infinity
     for (const slot of this.slots) {
@@ -217,12 +223,14 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
       // Open connections cannot move to a new instance, so their load alone must not trigger a scale-up.
       const utilization = connections > 0 && inflight === 0 && now - idleSince > 100 ? 0 : instance.utilization ?? 0
       busy += utilization
-      used += Math.max(utilization, inflight / this.manifest.limits.concurrency)
+      used += Math.max(utilization, inflight / this.#concurrency)
       cost += costMs
       if (costMs > 0) measured++
     }
     if (measured > 0) this.#costMs = cost / measured
     this.#isCpuBound = busy > count / 2
+    this.#busy += (busy / Math.max(1, count) - this.#busy) * Math.min(1, (now - this.policy.at) / busyMs)
+    this.#updateConcurrency()
     if (used === 0) this.queueMs /= 2
     const { isOverloaded } = this.policy
     const change = ScalingPolicy.observe(this.policy, {
@@ -243,12 +251,20 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
     if (count + this.starting < this.#floor && now - this.crashedAt >= workMs) void this.warmTo(this.#floor, true)
   }
 
+  /** A server whose queue is not visible may handle one call at a time, so it gets more copies for as long as they fit. */
+  #updateConcurrency(): void {
+    const { concurrency } = this.manifest.limits
+    const prefersCopies = this.slots.some(({ instance }) => instance.backlog === undefined) &&
+      this.#owner.executor.memory?.fits(this.manifest) !== false
+    this.#concurrency = prefersCopies ? concurrency : ScalingPolicy.concurrencyLimit(concurrency, this.#busy)
+  }
+
   /** Counts the calls that could soon run on instances that are starting or briefly busy. */
   #countPendingCapacity(): number {
     const { concurrency } = this.manifest.limits
-    let places = this.starting * concurrency
+    let places = this.starting * (this.slots.length === 0 ? this.#concurrency : concurrency)
     for (const slot of this.slots) {
-      if (!slot.stuck && !slot.surplus) places += Math.max(0, concurrency - slot.inflight)
+      if (!slot.stuck && !slot.surplus) places += Math.max(0, Math.min(concurrency, this.#concurrency - slot.inflight))
     }
     return places
   }
@@ -338,6 +354,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
 
   protected onReady(instance: Executor.Instance): void {
     this.#readyAt = this.#owner.now()
+    this.#updateConcurrency()
     instance.onLoad = () => this.#drainQueue()
     // Only the first queued call reports the cold start. The others count as warm.
     const [first] = this.queue

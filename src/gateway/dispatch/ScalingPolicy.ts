@@ -29,6 +29,9 @@ export const maxQueue = 512
  * says nothing about a function's capacity, so only `maxCatchUpQueue` and their timeouts limit them. */
 export const catchUpMs = 30_000
 export const maxCatchUpQueue = 4096
+/** Duplicates a value in `Manifest.defaults`, because importing `Manifest` would slow down this thread's startup. */
+const defaultConcurrency = 100
+const waitingConcurrency = 1000
 
 /** The load of one version on one node. */
 export interface Load {
@@ -96,6 +99,11 @@ const clamp = (value: number, min: number, max: number): number => Math.max(min,
 
 /** The longest that a call should wait under sustained load. */
 export const queueTargetMs = (costMs: number): number => Math.max(500, 10 * costMs)
+
+/** Returns how many calls an instance may have in flight. More copies of an app that mostly waits for I/O would only
+ * use more memory, so its default limit is raised. `busy` is the instances' recent event loop utilization. */
+export const concurrencyLimit = (configured: number, busy: number): number =>
+  configured === defaultConcurrency && busy < highUtilization ? waitingConcurrency : configured
 
 /** Returns how many calls may be waiting inside an instance. A small backlog keeps the instance busy, and leaves the
  * remaining calls free to run elsewhere. */
