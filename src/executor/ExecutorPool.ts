@@ -23,7 +23,8 @@ import type { Sandboxes } from "./sandbox/Sandboxes.ts"
 import { SocketDirectory } from "./SocketDirectory.ts"
 
 export interface Options {
-  /** The number of prewarmed workers. Default: 1, or 2 while instances are starting in quick succession. */
+  /** The number of prewarmed workers. Default: 1, or 2 while instances are starting in quick succession, but none if
+   * no handler is deployed or memory is short. */
   readonly spares?: number | undefined
   /** The heap limit of spare workers, in MiB. A function that needs more memory cannot use a spare, and must wait for a
    * new worker to boot. Default: 128. */
@@ -60,6 +61,8 @@ const SlotTimeoutMs = 1000
 const QuarantineMs = 5 * 60_000
 /** The extra spare worker is stopped once no instance has started for this long. */
 const RestMs = 5000
+/** Spare workers are kept only while this much memory is free. */
+const RoomForSparesMb = 64
 const MaxBackoffMs = 5000
 /** This many consecutive failures to boot a worker indicate a problem with the machine rather than with one
  * function. */
@@ -114,6 +117,7 @@ export class ExecutorPool implements Executor.Executor {
   #failures = 0
   #hasBooted = false
   #isBurst = false
+  #expectsHandlers = true
   /** Set until no instance has started for `RestMs`. */
   #cancelBurst: Clock.Cancel | undefined
   /** Set while the replacement of spare workers is postponed. */
@@ -145,7 +149,16 @@ export class ExecutorPool implements Executor.Executor {
   }
 
   get #wanted(): number {
-    return this.#settings.spares ?? (this.#isBurst ? 2 : 1)
+    // Only booting a worker shows that the executor works, or works again.
+    const isUseful = !this.#hasBooted || this.#failures > 0 ||
+      (this.#expectsHandlers && this.memory.freeMb >= RoomForSparesMb)
+    return this.#settings.spares ?? (isUseful ? (this.#isBurst ? 2 : 1) : 0)
+  }
+
+  expectHandlers(isExpected: boolean): void {
+    if (isExpected === this.#expectsHandlers) return
+    this.#expectsHandlers = isExpected
+    this.#refillLater(0)
   }
 
   get isAble(): boolean {
@@ -176,6 +189,7 @@ export class ExecutorPool implements Executor.Executor {
   start(spec: Executor.StartSpec): Promise<Executor.Instance> {
     const began = performance.now()
     return this.memory.admit(spec, (track) => this.#startInTurn(spec, began, track))
+      .finally(() => this.#refillLater(RefillMs))
   }
 
   async #startInTurn(spec: Executor.StartSpec, began: number, track: Track): Promise<Executor.Instance> {
@@ -194,7 +208,6 @@ export class ExecutorPool implements Executor.Executor {
     } finally {
       cancelTimer()
       releaseSlot()
-      this.#refillLater(RefillMs)
     }
   }
 
@@ -261,7 +274,10 @@ export class ExecutorPool implements Executor.Executor {
     track(worker)
     const instance = new ExecutorInstance({ worker, spec: provide(worker, spec), start })
     this.#instances.set(worker, instance)
-    void worker.exited.then(() => this.#instances.delete(worker))
+    void worker.exited.then(() => {
+      this.#instances.delete(worker)
+      if (this.memory.freeMb < RoomForSparesMb) this.#refillLater(RefillMs)
+    })
     for (const text of warnings) {
       this.#log(worker, { level: "warn", text, at: Date.now(), callId: undefined, dropped: 0 })
     }
@@ -402,7 +418,7 @@ export class ExecutorPool implements Executor.Executor {
     try {
       const worker = await host.spawnWorker(memoryMb, nice)
       void worker.exited.then(() => {
-        if (host.isFull && host.size === 0) {
+        if (host.size === 0 && (host.isFull || (this.#wanted === 0 && this.#settings.spares === undefined))) {
           host.kill({ kind: "stopped", message: "the host process has no remaining instances" })
         }
       })
@@ -435,7 +451,7 @@ export class ExecutorPool implements Executor.Executor {
   #hostEnded(host: ExecutorHost.ExecutorHost, reason: Executor.ExitReason): void {
     const before = this.#spares.length
     this.#spares = this.#spares.filter((spare) => spare.host !== host)
-    if (host === this.#shared || this.#spares.length < before) this.#retryLater()
+    if ((host === this.#shared && reason.kind !== "stopped") || this.#spares.length < before) this.#retryLater()
     if (reason.kind !== "host-crash") return
     const affected = [...this.#instances].filter(([worker]) => worker.host === host).map(([, instance]) => instance)
     const culprit = host.culprit === undefined ? undefined : this.#instances.get(host.culprit)
@@ -509,6 +525,8 @@ export class ExecutorPool implements Executor.Executor {
     if (this.#closed || this.#cancelRefill !== undefined) return
     this.#cancelRefill = this.#clock.setTimer(wait, () => {
       this.#cancelRefill = undefined
+      if (this.memory.freeMb < RoomForSparesMb) this.memory.measure()
+      this.#trim()
       this.#refill()
     })
   }

@@ -4,7 +4,7 @@ import * as Os from "node:os"
 import * as Path from "node:path"
 import * as ExecutorPool from "../../src/executor/ExecutorPool.ts"
 import * as SimulatedClock from "../tools/SimulatedClock.ts"
-import { hangTimeoutMs } from "../tools/Waiting.ts"
+import { hangTimeoutMs, waitUntil } from "../tools/Waiting.ts"
 import * as Calls from "./Calls.ts"
 
 process.env["SHOAL_TEST_SECRET"] = "of the agent"
@@ -46,6 +46,37 @@ describe("ExecutorPool", () => {
     assert.strictEqual(instance.inflight, 0)
     await pool.ready
     assert.strictEqual(pool.spares, 1)
+  })
+
+  it("keeps no host process while no handler is deployed", async () => {
+    const own = ExecutorPool.make()
+    try {
+      own.expectHandlers(false)
+      await own.ready
+      await waitUntil("the host has exited", async () => own.pids.length === 0)
+      assert.isTrue(own.isAble)
+      assert.strictEqual((await own.start(Calls.spec("hello"))).start, "cold")
+      own.expectHandlers(true)
+      await own.ready
+      assert.isAbove(own.spares, 0)
+    } finally {
+      await own.close()
+    }
+  })
+
+  it("measures a handler, and gives up the spare and refuses another instance when memory is short", async () => {
+    const machine = { totalMb: 1000, availableMb: 800 }
+    const own = ExecutorPool.make({ readMemory: () => machine })
+    try {
+      await own.start(Calls.spec("hello"))
+      await waitUntil("it is measured", async () => own.memory.measure() && own.memory.sizes.length > 0)
+      machine.availableMb = 100
+      const error = await own.start(Calls.spec("hello")).catch((error) => error)
+      assert.deepInclude(error, { reason: "capacity", missingMb: own.memory.sizes[0]?.[1] })
+      await waitUntil("the spare is gone", async () => own.spares === 0)
+    } finally {
+      await own.close()
+    }
   })
 
   it("replaces the spare only some time after a scale-up", async () => {

@@ -187,6 +187,8 @@ export interface Executor {
   run(spec: TaskSpec): Promise<Task>
   /** The number of pre-warmed workers that are available for new instances. */
   readonly spares: number
+  /** Tells the executor whether any deployed function could use a pre-warmed worker. */
+  expectHandlers?(isExpected: boolean): void
   /** Whether workers can be started. False until the first worker has started, and while workers are repeatedly
    * failing to start. */
   readonly isAble: boolean

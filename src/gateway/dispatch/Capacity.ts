@@ -58,8 +58,11 @@ export class Capacity {
     }
   }
 
-  /** Marks the versions that no longer receive regular traffic. Call this when the catalog changes. */
+  /** Marks the versions that no longer receive regular traffic, and tells the executor whether it needs spare workers.
+   * Call this when the catalog changes. */
   markReplaced(): void {
+    const isHandler = ({ options }: Link.Version) => options?.runtime === undefined && options?.static === undefined
+    this.#dispatcher.local.executor.expectHandlers?.(this.#index.versions.values().some(isHandler))
     for (const [version, pool] of this.#dispatcher.pools) {
       const { aliases = {}, split } = this.#index.entries.get(pool.manifest.name)?.function ?? {}
       pool.isReplaced = split?.to !== version && !Object.values(aliases).includes(version)
