@@ -14,7 +14,6 @@ export const executor = [
   "src/executor/HostMain.ts",
   "src/executor/WorkerMain.ts",
   "src/executor/SupervisorMain.ts",
-  "src/executor/tasks/TaskMain.ts",
   "src/executor/ProcessMain.ts",
   "src/executor/PreloadMain.ts",
   "src/executor/ScriptMain.ts"

@@ -3,6 +3,7 @@
  *
  * Messages from a worker must be validated, because user code can post to the worker's message port too. */
 import type * as Executor from "../functions/protocol/Executor.ts"
+import type * as TaskLink from "../functions/protocol/TaskLink.ts"
 
 /** Log lines are truncated to this many characters. */
 export const MaxLine = 8192
@@ -46,9 +47,24 @@ export interface Spawn {
   readonly app?: AppSpec | undefined
 }
 
+/** A task for the supervisor to run. */
+export interface Run extends TaskLink.Invocation, Pick<AppSpec, "name" | "source" | "graceMs"> {
+  readonly _tag: "Run"
+  readonly id: number
+  /** All of the function's variables. */
+  readonly env: Readonly<Record<string, string>>
+  readonly memoryMb: number
+  readonly nice: number
+  /** Whether the node wants the task's `Output`. */
+  readonly isStreamed: boolean
+}
+
 /** Sent by the node process to a host. */
 export type ToHost =
   | Spawn
+  | Run
+  /** Asks for the next chunk of a task's output. */
+  | { readonly _tag: "Acknowledge"; readonly id: number; readonly stream: TaskLink.Output["stream"] }
   /** Starts enforcing the memory limit of a worker that has been assigned a function. */
   | { readonly _tag: "Assign"; readonly id: number; readonly memoryMb: number }
   /** Asks for the `Load` of an app that has received `started` calls on its port. */
@@ -74,11 +90,19 @@ export type ToAgent =
   | { readonly _tag: "Load"; readonly id: number; readonly report: ReadonlyArray<number> }
   /** Sent when an instance's memory use has changed. */
   | { readonly _tag: "Memory"; readonly id: number; readonly mb: number }
-  /** An app's process group, which the node kills if the supervisor dies. */
+  /** The process group of an app or a task, which the node kills if the supervisor dies. */
   | { readonly _tag: "Group"; readonly id: number; readonly pid: number }
   /** The host has run out of threads or file descriptors. */
   | { readonly _tag: "Full"; readonly id: number; readonly message: string }
   | { readonly _tag: "Line"; readonly id: number; readonly line: Line }
+  | {
+    readonly _tag: "Output"
+    readonly id: number
+    readonly stream: TaskLink.Output["stream"]
+    readonly base64: string
+  }
+  /** A task's last message. */
+  | { readonly _tag: "Finished"; readonly id: number; readonly exit: TaskLink.Exit; readonly wasKilled: boolean }
   /** After an uncaught exception, the worker finishes its calls and takes no new ones. */
   | { readonly _tag: "Retired"; readonly id: number; readonly cause: string }
   | {

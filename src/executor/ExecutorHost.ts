@@ -10,6 +10,7 @@ import { fileURLToPath } from "node:url"
 import * as Lifecycle from "../functions/Lifecycle.ts"
 import type * as Executor from "../functions/protocol/Executor.ts"
 import * as Mux from "../functions/protocol/Mux.ts"
+import * as TaskLink from "../functions/protocol/TaskLink.ts"
 import * as BufferPool from "../os/BufferPool.ts"
 import * as Memory from "../os/Memory.ts"
 import type { Upstream } from "./adapters/Upstream.ts"
@@ -55,7 +56,7 @@ const ExitReasonTimeoutMs = 2000
 
 const shortages: ReadonlySet<unknown> = new Set(["EMFILE", "ENFILE", "EAGAIN", "ENOMEM"])
 
-const killedByKernel: Executor.ExitReason = {
+export const killedByKernel: Executor.ExitReason = {
   kind: "out-of-memory",
   message: "the node ran out of memory, and the kernel killed it",
   lacksRoom: true
@@ -202,7 +203,9 @@ export class ExecutorHost {
   readonly #child: ChildProcess
   readonly #send: (message: Control.ToHost) => void
   readonly #workers = new Map<number, ExecutorWorker>()
-  /** The process group of each app, by worker ID. */
+  /** The listener for each task's messages. Tasks and workers share one sequence of IDs. */
+  readonly #tasks = new Map<number, (message: Control.ToAgent) => void>()
+  /** The process group of each app and task. */
   readonly #groups = new Map<number, number>()
   readonly #booting = new Map<number, Booting>()
   readonly exited: Promise<Executor.ExitReason>
@@ -284,6 +287,18 @@ export class ExecutorHost {
     return promise
   }
 
+  /** Returns the task's ID. The last message that `listener` receives is `Finished`, even if the supervisor dies. */
+  runTask(task: Omit<Control.Run, "_tag" | "id">, listener: (message: Control.ToAgent) => void): number {
+    const id = ++this.#lastId
+    this.#tasks.set(id, listener)
+    this.#send({ ...task, _tag: "Run", id })
+    return id
+  }
+
+  acknowledge(id: number, stream: TaskLink.Output["stream"]): void {
+    this.#send({ _tag: "Acknowledge", id, stream })
+  }
+
   /** Starts enforcing a worker's memory limit. */
   assign(id: number, memoryMb: number): void {
     this.#send({ _tag: "Assign", id, memoryMb })
@@ -342,7 +357,13 @@ export class ExecutorHost {
   }
 
   #receive(message: Control.ToAgent): void {
+    this.#tasks.get(message.id)?.(message)
     switch (message._tag) {
+      case "Output":
+        return undefined
+      case "Finished":
+        this.#groups.delete(message.id)
+        return void this.#tasks.delete(message.id)
       case "Ready":
         return this.#connect(message.id)
       case "Prepared": {
@@ -434,6 +455,9 @@ export class ExecutorHost {
     this.#reason = reason
     for (const id of this.#groups.keys()) this.killGroup(id)
     for (const id of this.#booting.keys()) this.#failBoot(id, reason)
+    for (const id of this.#tasks.keys()) {
+      this.#receive({ _tag: "Finished", id, exit: TaskLink.failed("lost its supervisor process"), wasKilled: false })
+    }
     const workers = [...this.#workers.values()]
     this.#workers.clear()
     this.#options.onExit(reason)

@@ -212,8 +212,8 @@ export class ExecutorPool implements Executor.Executor {
   }
 
   async run(spec: Executor.TaskSpec): Promise<Executor.Task> {
-    const settings = { ...this.#settings, ...this.#timesOf(spec), profile: this.#sandboxes?.profile }
-    return (await import("./tasks/Task.ts")).run(spec, settings)
+    const { run } = await import("./tasks/Task.ts")
+    return run(spec, { ...this.#settings, ...this.#timesOf(spec), memory: this.memory, supervisor: this.#supervise() })
   }
 
   async close(): Promise<void> {
@@ -383,15 +383,20 @@ export class ExecutorPool implements Executor.Executor {
     }
   }
 
-  #spawnApp(spec: Executor.StartSpec, env: Control.AppSpec["env"] = {}): Promise<ExecutorHost.ExecutorWorker> {
+  /** Returns the supervisor, and starts it if necessary. */
+  #supervise(): ExecutorHost.ExecutorHost {
     if (this.#closed) throw startError("closed", "the function executor has shut down")
     if (this.#supervisor?.alive !== true) {
       const PATH = process.env["PATH"] ?? "/usr/local/bin:/usr/bin:/bin"
       this.#supervisor = this.#host({ PATH }, "process", this.#sandboxes?.supervisor(this.#folder))
     }
+    return this.#supervisor
+  }
+
+  #spawnApp(spec: Executor.StartSpec, env: Control.AppSpec["env"] = {}): Promise<ExecutorHost.ExecutorWorker> {
     const { graceMs, startupMs: listenMs } = this.#timesOf(spec)
     const app = { name: spec.name, source: Path.dirname(spec.bundlePath), env, variables: spec.env, listenMs, graceMs }
-    return this.#supervisor.spawnWorker(spec.limits.memoryMb, this.#settings.nice, app)
+    return this.#supervise().spawnWorker(spec.limits.memoryMb, this.#settings.nice, app)
   }
 
   #hostWith(env: Readonly<Record<string, string>>): ExecutorHost.ExecutorHost {

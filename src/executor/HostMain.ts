@@ -196,7 +196,9 @@ const receive = (message: Control.ToHost): void => {
       isWatching = true
       return undefined
     }
-    case "Measure": // Only the supervisor is asked.
+    case "Measure": // Only the supervisor receives these.
+    case "Run":
+    case "Acknowledge":
       return undefined
     case "Kill": {
       const entry = workers.get(message.id)

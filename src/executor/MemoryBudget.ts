@@ -32,6 +32,7 @@ export interface Resident {
 
 interface Claim {
   readonly spec: Executor.Sized
+  /** Zero for a command. */
   readonly expectedMb: number
   readonly isGuess: boolean
   readonly admittedAt: number
@@ -90,7 +91,7 @@ export class MemoryBudget implements Executor.Memory {
       if (ageMs < measuredMs) this.freeMb -= Math.max(0, claim.expectedMb - usedBy(claim))
       else {
         claim.readyMb ||= claim.startupMb
-        this.#learn(claim.spec, claim.startupMb)
+        this.#learn(claim, claim.startupMb)
       }
     }
     return { ...reading, freeMb: this.freeMb }
@@ -127,7 +128,7 @@ export class MemoryBudget implements Executor.Memory {
 
   /** Watches a command, which starts whether or not it fits. */
   follow(spec: Executor.Sized, resident: Resident): void {
-    this.#track(this.#add(spec, 0, -Infinity), resident)
+    this.#track(this.#add(spec, 0, this.#clock.now()), resident)
   }
 
   #add(spec: Executor.Sized, expectedMb: number, readyAt: number): Claim {
@@ -143,7 +144,7 @@ export class MemoryBudget implements Executor.Memory {
     claim.resident = resident
     void resident.exited.then(({ kind, lacksRoom, message }) => {
       // Runaway growth says nothing about the memory that the next instance needs.
-      if (kind === "out-of-memory") this.#learn(claim.spec, claim.readyMb)
+      if (kind === "out-of-memory") this.#learn(claim, claim.readyMb)
       this.#claims.delete(claim)
       if (this.#claims.size === 0) this.#cancelWatch?.()
       if (lacksRoom !== true) return
@@ -154,8 +155,8 @@ export class MemoryBudget implements Executor.Memory {
     })
   }
 
-  #learn({ name, version }: Executor.Sized, mb: number): void {
-    if (mb === 0) return
+  #learn({ expectedMb, spec: { name, version } }: Claim, mb: number): void {
+    if (mb === 0 || expectedMb === 0) return
     remember(this.#versions, version, { mb, isLowerBound: false })
     remember(this.#functions, name, mb)
   }

@@ -1,7 +1,7 @@
-/** The entry point of the supervisor, the executor host that runs each instance as a separate process.
+/** The entry point of the supervisor, the executor host that runs each app instance and task as a separate process.
  *
  * It handles the same control messages as `HostMain`, but never runs user code itself. When the node disconnects,
- * the supervisor stops every app and exits. Invariants: F2, M5. */
+ * the supervisor stops them all and exits. Invariants: F2, M5. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
@@ -11,9 +11,11 @@ import * as Control from "./Control.ts"
 import { App } from "./process/App.ts"
 import { WorkDirectories } from "./process/WorkDirectories.ts"
 import type { Profile } from "./sandbox/Sandbox.ts"
+import { TaskRun } from "./tasks/TaskRun.ts"
 
 const main = fileURLToPath(new URL("./ProcessMain.ts", import.meta.url))
 const apps = new Map<number, App>()
+const tasks = new Map<number, TaskRun>()
 const directories = new WorkDirectories()
 let socketDirectory: string | undefined
 /** Set if the node isolates functions. */
@@ -25,7 +27,13 @@ const send = (message: Control.ToAgent): void => {
 }
 
 const receive = (message: Control.ToHost): void => {
-  if (message._tag === "Kill") return apps.get(message.id)?.stop()
+  if (message._tag === "Kill") return (apps.get(message.id) ?? tasks.get(message.id))?.stop()
+  if (message._tag === "Acknowledge") return tasks.get(message.id)?.acknowledge(message.stream)
+  if (message._tag === "Run") {
+    const task = new TaskRun(message, profile, send)
+    tasks.set(message.id, task)
+    return void task.done.then(() => tasks.delete(message.id))
+  }
   if (message._tag === "Assign") return apps.get(message.id)?.assign()
   if (message._tag === "Measure") return apps.get(message.id)?.measure(message.started)
   if (message.app === undefined) return
@@ -39,7 +47,8 @@ const receive = (message: Control.ToHost): void => {
 
 const shutDown = async (): Promise<void> => {
   for (const app of apps.values()) app.stop()
-  await Promise.all([...apps.values()].map(({ done }) => done))
+  for (const task of tasks.values()) task.abandon()
+  await Promise.all([...apps.values(), ...tasks.values()].map(({ done }) => done))
   await directories.close()
   if (socketDirectory !== undefined) Fs.rmSync(socketDirectory, { recursive: true, force: true })
   process.exit(0)

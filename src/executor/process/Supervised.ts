@@ -25,8 +25,6 @@ export interface Options {
   readonly isNode?: boolean
   /** Whether to open a pipe at `Control.messageDescriptor`. */
   readonly hasMessagePipe?: boolean
-  /** Whether the program writes directly to this process's standard output and standard error. */
-  readonly inheritsOutput?: boolean
   readonly sandbox?: Confinement | undefined
   /** Called when the group's memory use has changed. */
   readonly onMemory?: (mb: number) => void
@@ -70,8 +68,7 @@ export class Supervised {
 
   constructor(options: Options) {
     const { args: [program = "", ...args], cwd, env, hasMessagePipe, nice } = options
-    const output = options.inheritsOutput === true ? "inherit" : "pipe"
-    const stdio: Array<IOType> = ["ignore", output, output, hasMessagePipe === true ? "pipe" : "ignore"]
+    const stdio: Array<IOType> = ["ignore", "pipe", "pipe", hasMessagePipe === true ? "pipe" : "ignore"]
     this.#sandbox = options.sandbox
     const child = this.child = options.sandbox?.spawn({ ...options, stdio }) ??
       spawn(program, args, { cwd, env, stdio, detached: true })
