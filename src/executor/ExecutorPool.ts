@@ -4,6 +4,7 @@
  * Spare workers boot in advance, so starting an instance only requires importing its bundle. A function version
  * suspected of crashing its host gets a dedicated host. Invariants: F1, F2, M5 (the numbers of instances, pending
  * starts, spares, hosts and suspected versions are bounded). */
+import * as Os from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
 import * as Launch from "../functions/Launch.ts"
@@ -388,7 +389,7 @@ export class ExecutorPool implements Executor.Executor {
     if (this.#closed) throw startError("closed", "the function executor has shut down")
     if (this.#supervisor?.alive !== true) {
       const PATH = process.env["PATH"] ?? "/usr/local/bin:/usr/bin:/bin"
-      this.#supervisor = this.#host({ PATH }, "process", this.#sandboxes?.supervisor(this.#folder))
+      this.#supervisor = this.#host({ PATH, TMPDIR: Os.tmpdir() }, "process", this.#sandboxes?.supervisor(this.#folder))
     }
     return this.#supervisor
   }

@@ -44,7 +44,7 @@ export const install = (take: Take): void => {
       reporting = true
       try {
         report(stream, rest[0], rest.slice(1))
-        return plain(target, ...rest)
+        return plain(typeof target === "string" ? "/dev/null" : target, ...rest)
       } finally {
         reporting = false
       }

@@ -6,6 +6,7 @@ import { type ChildProcess, spawn } from "node:child_process"
 import { readdir, readFile } from "node:fs/promises"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
+import * as Pipes from "../os/Pipes.ts"
 import type { Input } from "./Handler.ts"
 
 /** Why a run failed and how to fix it. */
@@ -47,26 +48,26 @@ export const run = async (
   signal.addEventListener("abort", onAbort, { once: true })
   if (signal.aborted) onAbort()
   const output = new Output(() => void end(child.pid))
-  child.stdout.on("data", (part: Buffer) => output.add(part))
-  child.stderr.on("data", (part: Buffer) => output.add(part))
+  child.stdout?.on("data", (part: Buffer) => output.add(part))
+  child.stderr?.on("data", (part: Buffer) => output.add(part))
   if (capture !== undefined) {
     let room = capture.bytes
     const collect = (part: Buffer) => {
       if (room >= 0) captured.push(part)
       room -= part.length
     }
-    child.stdout.on("data", collect)
-    if (capture.stderr) child.stderr.on("data", collect)
+    child.stdout?.on("data", collect)
+    if (capture.stderr) child.stderr?.on("data", collect)
   }
-  child.stdin.on("error", () => {}) // scripts may exit without reading stdin
-  child.stdin.end(stdin)
+  child.stdin?.on("error", () => {}) // scripts may exit without reading stdin
+  child.stdin?.end(stdin)
   try {
     const trouble = waitForExit(child, output, signal).then((found) => signal.aborted ? stopped.promise : found)
     return await Promise.race([stopped.promise, trouble])
   } finally {
     signal.removeEventListener("abort", onAbort)
-    child.stdout.destroy()
-    child.stderr.destroy()
+    child.stdout?.destroy()
+    child.stderr?.destroy()
   }
 }
 
@@ -75,7 +76,7 @@ const waitForExit = async (
   output: Output,
   signal: AbortSignal
 ): Promise<RunFailure | undefined> => {
-  const closed = new Promise((resolve) => child.once("close", resolve))
+  const closed = Pipes.whenClosed(child)
   const exited = await new Promise<Exited | Error>((resolve) => {
     child.once("error", resolve)
     child.once("exit", (code, killed) => resolve({ code, signal: killed }))
@@ -88,11 +89,13 @@ const waitForExit = async (
 
 const start = (command: string, variables: Readonly<Record<string, string>>) => {
   try {
-    const child = spawn("/bin/sh", ["-c", command], {
-      env: { ...process.env, ...variables },
-      detached: true,
-      stdio: ["pipe", "pipe", "pipe"]
-    })
+    const child = Pipes.attach((stdout, stderr) =>
+      spawn("/bin/sh", ["-c", command], {
+        env: { ...process.env, ...variables },
+        detached: true,
+        stdio: ["pipe", stdout, stderr]
+      })
+    )
     return { child }
   } catch (error) {
     return notStarted(error)

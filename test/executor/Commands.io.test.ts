@@ -51,11 +51,25 @@ describe("A server on the instance's port", () => {
     await instance.stop("tested")
   })
 
+  it("can open its output streams by name", async () => {
+    const line = `echo to stdout > /dev/stdout && echo to stderr >> /dev/stderr && exec ${process.execPath} server.js`
+    const instance = await pool.start(Apps.write(folder.path, { command: line }, { "server.js": server }))
+    assert.deepStrictEqual([(await log.find("to stdout")).level, (await log.find("to stderr")).level], [
+      "info",
+      "error"
+    ])
+    await instance.stop("tested")
+  })
+
   it("reports its output, load and idleness, and fails its calls when it stops", async () => {
     const instance = await pool.start(command)
     await log.find("starting shop")
     await waitUntil("a load report", async () => await Calls.call(instance, "/work") && (instance.costMs ?? 0) > 1)
-    assert.deepStrictEqual([await instance.ping(), await instance.isIdle(100), instance.backlog], [true, true, 0])
+    assert.deepStrictEqual([await instance.ping(), await instance.isIdle(100), instance.backlog], [
+      true,
+      true,
+      undefined
+    ])
     const hung = Calls.call(instance, "/hang")
     assert.deepStrictEqual([await instance.isIdle(100), instance.inflight], [false, 1])
     await instance.stop("tested")

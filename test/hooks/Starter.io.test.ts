@@ -41,6 +41,12 @@ describe("A handler command", () => {
       assert.strictEqual(readFileSync(join(folder, "input"), "utf8"), stdin)
     }))
 
+  it.live("can open its output streams by name", () =>
+    Effect.gen(function*() {
+      const failure = yield* run("echo first > /dev/stdout && echo last > /dev/stderr && exit 3")
+      assert.strictEqual(failure?.problem, "exited with code 3")
+    }))
+
   it.live("need not read its input", () =>
     Effect.gen(function*() {
       assert.isUndefined(yield* run("exec true", "x".repeat(1_000_000)))

@@ -1,9 +1,10 @@
 /** Runs a program in its own process group, and enforces the group's memory limit.
  *
  * Invariants: F2 (no process of the group is left once `ended` or `stop` has resolved). */
-import { type ChildProcess, type IOType, spawn } from "node:child_process"
+import { type ChildProcess, spawn } from "node:child_process"
 import { setTimeout as sleep } from "node:timers/promises"
 import * as Memory from "../../os/Memory.ts"
+import * as Pipes from "../../os/Pipes.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as Control from "../Control.ts"
 import * as MemoryWatch from "../MemoryWatch.ts"
@@ -68,10 +69,12 @@ export class Supervised {
 
   constructor(options: Options) {
     const { args: [program = "", ...args], cwd, env, hasMessagePipe, nice } = options
-    const stdio: Array<IOType> = ["ignore", "pipe", "pipe", hasMessagePipe === true ? "pipe" : "ignore"]
     this.#sandbox = options.sandbox
-    const child = this.child = options.sandbox?.spawn({ ...options, stdio }) ??
-      spawn(program, args, { cwd, env, stdio, detached: true })
+    const child = this.child = Pipes.attach((stdout, stderr) => {
+      const stdio = ["ignore", stdout, stderr, hasMessagePipe === true ? "pipe" : "ignore"] as const
+      return options.sandbox?.spawn({ ...options, stdio }) ??
+        spawn(program, args, { cwd, env, stdio: [...stdio], detached: true })
+    })
     const pid = this.pid = child.pid
     const failed = new Promise<Ending>((resolve) =>
       child.on("error", (error) => {
@@ -116,7 +119,7 @@ export class Supervised {
   }
 
   async #supervise(pid: number): Promise<Ending> {
-    const closed = new Promise((resolve) => this.child.once("close", resolve))
+    const closed = Pipes.whenClosed(this.child)
     await new Promise((resolve) => this.child.once("exit", resolve))
     this.#isRunning = false
     await this.#stopping

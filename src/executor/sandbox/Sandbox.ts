@@ -41,7 +41,7 @@ export interface Command {
   readonly args: ReadonlyArray<string>
   readonly cwd: string
   readonly env: Readonly<Record<string, string | undefined>>
-  readonly stdio: ReadonlyArray<IOType>
+  readonly stdio: ReadonlyArray<IOType | number>
   readonly memoryMb: number
   /** Whether the sandbox ignores termination signals, and instead ends with the current thread or with the command. */
   readonly isHost?: boolean

@@ -91,6 +91,19 @@ describe.runIf(process.platform === "linux")("With isolation", async () => {
     assert.isEmpty(scratch())
   })
 
+  it("an app and a handler can write to /dev/stderr", async () => {
+    const write = (text: string) => handler(`Fs.appendFileSync("/dev/stderr", "${text}\\n")`)
+    const app = Apps.write(cache, { entry: "index.mjs" }, { "index.mjs": write("from an app") })
+    for (
+      const [spec, text] of [[app, "from an app"], [folder.write(write("from a handler")), "from a handler"]] as const
+    ) {
+      const instance = await pool.start(spec)
+      assert.strictEqual((await Calls.call(instance, "/")).body, "undefined")
+      await log.find(text)
+      await instance.stop("done")
+    }
+  })
+
   it("a handler sees its bundle, but not the bundles beside it or a hidden system path", async () => {
     const spec = folder.write(handler(`[...Fs.readdirSync(__dirname), ...Fs.readdirSync("/usr/share/doc")]`))
     assert.strictEqual(await answer(spec), Path.basename(spec.bundlePath))
