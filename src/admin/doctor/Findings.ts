@@ -10,8 +10,8 @@ type Check = (facts: Facts) => Finding
 const maxSkewMs = 1000
 const mib = 1024 * 1024
 export const minDiskBytes = 256 * mib
-/** Enough for one function instance, with headroom. */
-export const minMemoryBytes = 256 * mib
+/** A node may fill its memory with idle instances, but starts none that would leave less than this. */
+export const minMemoryBytes = 64 * mib
 export const minDescriptors = 1024
 
 const pass = (check: string, text: string): Finding => ({ check, isWell: true, text, remedy: null })
