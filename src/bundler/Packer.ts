@@ -39,6 +39,10 @@ const makeTree = ({ excluded = [], files = [] }: Options, folder: string, copies
   return tree
 }
 
+const setsNodeOptions = (path: string): boolean =>
+  Path.basename(path) === ".npmrc" && FileTree.isFile(path) &&
+  /^\s*node-options\s*=/m.test(Fs.readFileSync(path, "utf8"))
+
 /** Describes the result of packing a tree, and reports the credentials that were left out or included. */
 const describeTree = (tree: FileTree.FileTree, assets: AssetPack.AssetPack) => {
   const withheld = [...tree.withheld].filter((path) => !tree.has(path)).sort()
@@ -46,6 +50,8 @@ const describeTree = (tree: FileTree.FileTree, assets: AssetPack.AssetPack) => {
   const included = own.filter((file) => (FileTree.isCredentials(Path.basename(file)) || FileTree.isPrivateKey(file)))
     .sort()
   const notices = [
+    withheld.some(setsNodeOptions) &&
+    "node-options in .npmrc is not applied; pass the same options with --env NODE_OPTIONS=...",
     withheld.length > 0 &&
     `excluded files that may contain credentials: ${listPaths(withheld)}. ` +
       `Pass variables with --env-file or --secret, or list the files under "files" in function.json`,

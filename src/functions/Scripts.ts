@@ -129,6 +129,16 @@ const runProgram = (words: Words, cwd: string, variables: Variables = {}): Resol
   steps: [{ line: words.map(quote).join(" "), cwd, variables }]
 })
 
+/** Like npm, accepts the name of a program or of a package that has one. */
+const programOf = (specifier: string, cwd: string, files: Files): string => {
+  const name = specifier.replace(/(?<=.)@.*/, "")
+  if (isInstalled(name, cwd, files)) return name
+  const bin = ancestors(cwd).map((directory) => packageIn(join(directory, `node_modules/${name}`), files)["bin"])
+    .find((each) => each !== undefined)
+  const [only, ...others] = Object.keys(fieldsOf(bin))
+  return bin === undefined ? name : only !== undefined && others.length === 0 ? only : name.replace(/^@.*\//, "")
+}
+
 const runPackageManager = (invocation: Invocation, from: string, files: Files): Resolution | undefined => {
   const { options, tool, words: [subcommand = "", ...rest] } = invocation
   if (tool === "yarn" && subcommand === "workspace") {
@@ -140,7 +150,7 @@ const runPackageManager = (invocation: Invocation, from: string, files: Files): 
   const cwd = workspace === undefined ? root : findWorkspace(workspace, root, files)
   if (cwd === undefined) return { error: `the workspace "${workspace}" was not found` }
   if (["workspaces", "ws", "recursive", "r"].some((name) => name in options)) return undefined
-  if (subcommand === "exec") return runProgram([rest[0]?.replace(/(?<=.)@.*/, "") ?? "", ...rest.slice(1)], cwd)
+  if (subcommand === "exec") return runProgram([programOf(rest[0] ?? "", cwd, files), ...rest.slice(1)], cwd)
   const isRun = /^run(?:-script)?$/.test(subcommand)
   if (!isRun && tool === "npm" && !/^(?:start|stop|test)$/.test(subcommand)) return undefined
   const words = isRun ? rest : invocation.words

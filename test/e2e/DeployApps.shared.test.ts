@@ -54,6 +54,21 @@ if (require.main === module) createServer((_, res) => res.end(next())).listen(30
     assert.strictEqual(await get("command"), ".shoal-launch.json,serve.cjs")
   })
 
+  it("runs a Procfile under Bash, with a package's program, and names node-options", async () => {
+    const { stderr } = await deploy("heroku", {
+      "Procfile": "web: source ./vars.sh && if [[ $MODE != dev ]]; then npx @acme/serve; else exit 1; fi",
+      "vars.sh": "export GREETING=hello",
+      ".npmrc": "node-options=--enable-source-maps",
+      "package.json": JSON.stringify({ dependencies: { "@acme/serve": "1" } }),
+      "node_modules/@acme/serve/package.json": JSON.stringify({ name: "@acme/serve", bin: { "acme-serve": "cli.js" } }),
+      "node_modules/.bin/acme-serve": "",
+      "node_modules/@acme/serve/cli.js": "#!/usr/bin/env node\n" +
+        `require("http").createServer((_, res) => res.end(process.env.GREETING)).listen(process.env.PORT)`
+    })
+    assert.include(stderr, "node-options in .npmrc is not applied")
+    assert.strictEqual(await get("heroku"), "hello")
+  })
+
   it("serves a single-page app, but not after a dry run", async () => {
     const files = { "index.html": `<script src="main.js"></script>`, "main.js": "alert(1)" }
     assert.match((await deploy("site", files, "--dry-run")).stdout, /8 B {2}main\.js\nwould deploy site/)

@@ -67,6 +67,15 @@ describe("Scripts.expand", () => {
     assert.deepStrictEqual(linesOf({ start: "tsx a.ts" }, { "/app/node_modules/.bin/tsx": "" }), ["tsx a.ts"])
   })
 
+  it.each([
+    ["@acme/migrate", "./cli.js", "migrate"],
+    ["@acme/migrate@2", { "acme-migrate": "./cli.js" }, "acme-migrate"],
+    ["@acme/migrate", { seed: "./seed.js", migrate: "./cli.js" }, "migrate"]
+  ])("runs the program of the package in `npx %s`", (name, bin, program) => {
+    const installed = { "/app/node_modules/@acme/migrate/package.json": { bin } }
+    assert.deepStrictEqual(linesOf({ start: `npx ${name} up` }, installed), [`${program} up`])
+  })
+
   it("leaves other subcommands alone", () => {
     assert.deepStrictEqual(linesOf({ start: "npm ci && npm run x --if-present && yarn install" }), [
       "npm ci",

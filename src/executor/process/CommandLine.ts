@@ -83,6 +83,10 @@ const writeStandIns = ({ memoryMb, root }: Options, nodePath: string): string =>
   return directory
 }
 
+/** Procfiles are written for Bash. With `xpg_echo`, its `echo` interprets escapes as that of `sh` does. */
+const shell = (): ReadonlyArray<string> =>
+  Fs.existsSync("/bin/bash") ? ["/bin/bash", "--norc", "-O", "xpg_echo"] : ["/bin/sh"]
+
 /** Returns the arguments, directory and complete environment for `Supervised`. Writes a few files to `root`. */
 export const prepare = (options: Options): Prepared => {
   const { command, env, root } = options
@@ -93,7 +97,7 @@ export const prepare = (options: Options): Prepared => {
   const bins = [...ScriptRunner.binDirectories(root, cwd), ...(launch.path ?? []).map((path) => Path.join(root, path))]
   return {
     args: typeof command === "string"
-      ? ["/bin/sh", "-c", ScriptRunner.programForLine(command, { root, cwd, depth: 0 })]
+      ? [...shell(), "-c", ScriptRunner.programForLine(command, { root, cwd, depth: 0 })]
       : ["/bin/sh", "-c", "exec \"$@\"", "sh", ...command],
     cwd,
     env: {

@@ -85,6 +85,12 @@ describe.concurrent("Task", () => {
     assert.strictEqual((await blocked.task.exited).kind, "stopped")
   })
 
+  it("runs a line that is written for Bash", async () => {
+    const { seen, task } = await start("source /dev/null && if [[ $MODE != dev ]]; then echo 'a\\tb'; else echo no; fi")
+    assert.strictEqual((await task.exited).code, 0)
+    assert.strictEqual(seen.text, "a\tb\n")
+  })
+
   it("logs a last line that has no line break", async () => {
     await (await start("printf unfinished", { label: "release" })).task.exited
     assert.include(lines, "[release] unfinished")
