@@ -137,14 +137,17 @@ const deploy = Effect.fn("Deployer.deploy")(function*(services: Services, reques
       warnings.push(...notes)
       return yield* publish({ node, tookMs })
     })
-  ).pipe(Effect.catchTag(
-    "NotStarted",
-    Effect.fnUntraced(function*(failure) {
-      if (!isEmbedded || (yield* replacesAnother(staged, alias))) return yield* failure
-      warnings.push(StartupError.describe(failure))
-      return yield* publish(undefined)
-    })
-  ))
+  ).pipe(
+    Effect.provideService(StartupCheck.CurrentDomains, domains.all),
+    Effect.catchTag(
+      "NotStarted",
+      Effect.fnUntraced(function*(failure) {
+        if (!isEmbedded || (yield* replacesAnother(staged, alias))) return yield* failure
+        warnings.push(StartupError.describe(failure))
+        return yield* publish(undefined)
+      })
+    )
+  )
 }, Effect.scoped)
 
 export const make = (services: Services): Deployer => ({ deploy: (request) => deploy(services, request) })

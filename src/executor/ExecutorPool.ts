@@ -298,7 +298,7 @@ export class ExecutorPool implements Executor.Executor {
       const timeoutMs = Math.max(configured ?? initTimeoutMs, isApp(spec) ? startupMs + 1500 : 0)
       await instance.init({ began, nice, timeoutMs })
       if (health !== undefined) {
-        const target = { clock: this.#clock, instance, path: health }
+        const target = { clock: this.#clock, instance, path: health, hosts: HealthCheck.hostsOf(spec.domains) }
         await HealthCheck.admit(target, deadline - this.#clock.now())
         HealthCheck.watch(target, (message) => worker.retire({ kind: "crashed", message }))
       }

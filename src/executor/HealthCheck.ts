@@ -6,31 +6,58 @@ const timeoutMs = 5000
 const retryMs = 250
 const intervalMs = 5000
 const maxFailures = 3
+const maxDomains = 8
 
 export interface Target {
   readonly clock: Clock.Clock
   readonly instance: Executor.Instance
   readonly path: string
+  /** The `Host` headers to try, starting with the one that worked last. See `hostsOf`. */
+  readonly hosts: Array<string>
+}
+
+/** Many apps reject unknown hosts, and may know only some of their domains, or only localhost. */
+export const hostsOf = (domains: ReadonlyArray<string> = []): Array<string> => {
+  const hosts = new Set(domains.map((domain) => domain.replace(/^\*/, "www").replace(/\/.*/, "")))
+  return [...hosts.values().take(maxDomains), "localhost"]
 }
 
 /** Resolves to a description of the failure, or to undefined if the instance is healthy. */
-const check = ({ clock, instance, path }: Target, withinMs: number): Promise<string | undefined> =>
+const check = async (target: Target, withinMs: number): Promise<string | undefined> => {
+  const { hosts } = target
+  let first: string | undefined
+  for (const host of hosts) {
+    const { failure, hasResponded } = await request(target, host, withinMs)
+    if (failure === undefined) return void hosts.unshift(...hosts.splice(hosts.indexOf(host), 1))
+    first ??= failure
+    if (!hasResponded) break
+  }
+  return first
+}
+
+interface Result {
+  readonly failure: string | undefined
+  readonly hasResponded: boolean
+}
+
+const request = ({ clock, instance, path }: Target, host: string, withinMs: number): Promise<Result> =>
   new Promise((resolve) => {
     const stream = instance.call({
       callId: "health",
       method: "GET",
       url: path,
-      headers: [["host", "localhost"], ["user-agent", "shoal-health-check"]],
+      headers: [["host", host], ["user-agent", "shoal-health-check"]],
       timeoutMs: withinMs + 1000,
       depth: 0,
-      origin: "http://localhost",
+      origin: `http://${host}`,
       client: "127.0.0.1",
       hasBody: false
     })
     let status: unknown
     const settle = (failure: string): void => {
       cancel()
-      resolve(typeof status === "number" && status >= 200 && status < 400 ? undefined : failure)
+      const isHealthy = typeof status === "number" && status >= 200 && status < 400
+      resolve({ failure: isHealthy ? undefined : failure, hasResponded: status !== undefined })
     }
     const cancel = clock.setTimer(withinMs, () => {
       stream.cancel()

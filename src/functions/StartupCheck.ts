@@ -44,6 +44,11 @@ export const CurrentStarter = Context.Reference<Starter | undefined>("shoal/func
   defaultValue: () => undefined
 })
 
+/** The domains that the function being deployed will have. Gateways learn of new ones only after the deploy. */
+export const CurrentDomains = Context.Reference<ReadonlyArray<string>>("shoal/functions/CurrentDomains", {
+  defaultValue: () => []
+})
+
 const timedOut = (tookMs: number): Link.StartupResult => ({
   _tag: "NotStarted",
   reason: "capacity",
@@ -93,12 +98,12 @@ export class StartupChecks {
     canceled: Effect.Effect<Link.StartupResult>,
     use: (result: Link.StartupResult) => Effect.Effect<A, E, R>
   ): Effect.Effect<A, E, R> {
-    return Effect.suspend(() => {
+    return CurrentDomains.use((domains) => {
       const duration = Lifecycle.checkMs(request.manifest.options)
       const outcome = Deferred.makeUnsafe<Link.StartupResult>()
       const onChunk = (result: Link.StartupResult) => this.inOrder(Deferred.succeed(outcome, result))
       const onEnd = () => onChunk(unavailable("the node is not serving calls"))
-      const call = this.link.request("startupCheck", request, { onChunk }, onEnd)
+      const call = this.link.request("startupCheck", { ...request, domains }, { onChunk }, onEnd)
       return Effect.raceFirst(Deferred.await(outcome), canceled).pipe(
         Effect.timeoutOrElse({ duration, orElse: () => Effect.succeed(timedOut(duration)) }),
         Effect.flatMap(use),

@@ -142,6 +142,7 @@ export const makeGateway = async (options: Options): Promise<Gateway> => {
   const bound = new Set([options.http.host])
   const parts = assemble(options, bound)
   const { dispatcher: { local, pools }, router, listener, listeners, unsealer } = parts
+  local.routes = router.values.view("domain")
   local.secrets = new SecretInjector({ values: router.values, unsealer, pools, masks: options.masks, clock: parts })
   const http = await listeners.open(options.http)
   bound.add(http.host)

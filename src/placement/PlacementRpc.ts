@@ -7,7 +7,7 @@ import * as Schema from "effect/Schema"
 import { CatalogNode } from "../catalog/CatalogNode.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import { startReasons } from "../functions/protocol/Executor.ts"
-import { unavailable } from "../functions/StartupCheck.ts"
+import { CurrentDomains, unavailable } from "../functions/StartupCheck.ts"
 import * as LocalGateway from "./LocalGateway.ts"
 import * as TaskStatus from "./TaskStatus.ts"
 
@@ -43,7 +43,8 @@ export class PlacementRpc extends RpcGroup.make(
       manifest: Manifest.Manifest,
       instances: Schema.Int,
       holder: Schema.String,
-      isPrewarm: Schema.optionalKey(Schema.Boolean)
+      isPrewarm: Schema.optionalKey(Schema.Boolean),
+      domains: Schema.optionalKey(Schema.Array(Schema.String))
     },
     success: Schema.Union([
       Schema.TaggedStruct("Started", {
@@ -74,9 +75,10 @@ export const layer: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof PlacementRpc>
     return PlacementRpc.of({
       PlacementLoad: () => gateway.load,
       // Fetch the code first, so that a full disk or an unsupported platform is not blamed on the function.
-      PlacementStart: ({ holder, instances, isPrewarm, manifest }) =>
+      PlacementStart: ({ domains = [], holder, instances, isPrewarm, manifest }) =>
         Effect.matchEffect(Effect.andThen(bundles.ensure(manifest.bundle, holder), assets.open(manifest.bundle)), {
-          onSuccess: () => gateway.start(manifest, instances, isPrewarm),
+          onSuccess: () =>
+            Effect.provideService(gateway.start(manifest, instances, isPrewarm), CurrentDomains, domains),
           onFailure: ({ detail }) => Effect.succeed(unavailable(detail))
         }),
       PlacementReserve: ({ reserved }) => gateway.reserve(reserved),

@@ -17,7 +17,7 @@ import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as Lifecycle from "../functions/Lifecycle.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import type * as Link from "../functions/protocol/Link.ts"
-import type { Starter } from "../functions/StartupCheck.ts"
+import { CurrentDomains, type Starter } from "../functions/StartupCheck.ts"
 import type * as Peers from "../peers/Peers.ts"
 import * as Member from "../swim/Member.ts"
 import { Connection, LocalGateway } from "./LocalGateway.ts"
@@ -124,7 +124,9 @@ const connect = Effect.gen(function*() {
       id === self
         ? gateway.start(manifest, instances, isPrewarm)
         : call(id, Lifecycle.checkMs(manifest.options) + 2000, (client) =>
-          client.PlacementStart({ manifest, instances, isPrewarm, holder: self })),
+          CurrentDomains.use((domains) =>
+            client.PlacementStart({ manifest, instances, isPrewarm, domains, holder: self })
+          )),
     reserve: (id: string, reserved: Link.NodeLoad["reserved"]): Effect.Effect<void> =>
       id === self ? gateway.reserve(reserved) : call(id, loadMs, (client) => client.PlacementReserve({ reserved }))
   }

@@ -69,6 +69,18 @@ if (require.main === module) createServer((_, res) => res.end(next())).listen(30
     assert.strictEqual(await get("heroku"), "hello")
   })
 
+  it("sends an app's new domain in its health checks", async () => {
+    const files = {
+      "package.json": "{}",
+      "index.js": `require("http").createServer((req, res) =>
+        res.writeHead(req.url === "/up" && req.headers.host !== "picky.example.com" ? 400 : 200).end("ok")
+      ).listen(process.env.PORT)`
+    }
+    await deploy("picky", files, "--domain", "picky.example.com", "--health", "/up")
+    const restart = await shoal(["restart", "picky", "--server", cluster.node("n1").http])
+    assert.strictEqual(restart.code, 0, restart.stderr)
+  })
+
   it("serves a single-page app, but not after a dry run", async () => {
     const files = { "index.html": `<script src="main.js"></script>`, "main.js": "alert(1)" }
     assert.match((await deploy("site", files, "--dry-run")).stdout, /8 B {2}main\.js\nwould deploy site/)

@@ -13,7 +13,7 @@ const answering = async (statuses: ReadonlyArray<number>) => {
     const status = statuses[checks.push(clock.now() - began) - 1] ?? statuses.at(-1) ?? 0
     if (status !== 0) Fakes.reply(stream, "", { status })
   })
-  const target = { clock, instance, path: "/up" }
+  const target = { clock, instance, path: "/up", hosts: HealthCheck.hostsOf() }
   const admit = (withinMs: number) =>
     clock.run(HealthCheck.admit(target, withinMs).then(() => "admitted", (error: Error) => error.message))
   const causes: Array<string> = []
@@ -33,6 +33,21 @@ describe("A health check", () => {
     assert.strictEqual(await admit(10_000), "admitted")
     assert.deepStrictEqual(checks, [0, 250, 500])
   })
+
+  it.each([["shop.test", 2], ["www.shop.test", 3], ["localhost", 4]])(
+    "finds and keeps the host %s",
+    async (host, total) => {
+      const clock = await SimulatedClock.make()
+      let count = 0
+      const instance = new Fakes.FakeInstance(Calls.spec("app"), "app-0", ({ headers }, stream) => {
+        count++
+        Fakes.reply(stream, "", { status: new Map(headers).get("host") === host ? 200 : 400 })
+      })
+      const target = { clock, instance, path: "/up", hosts: HealthCheck.hostsOf(["shop.test/api", "*.shop.test"]) }
+      for (let round = 0; round < 2; round++) await clock.run(HealthCheck.admit(target, 1000))
+      assert.strictEqual(count, total)
+    }
+  )
 
   it("says why it never passed", async () => {
     const failing = await answering([500])

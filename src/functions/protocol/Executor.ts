@@ -57,6 +57,8 @@ export interface StartSpec {
   readonly env: Readonly<Record<string, string>>
   readonly limits: Limits
   readonly options?: Options | undefined
+  /** The function's domain patterns, for its health checks. */
+  readonly domains?: ReadonlyArray<string>
   /** An additional listener for this instance's log lines. It is not called again after a failed start. */
   readonly onLog?: ((log: Log) => void) | undefined
   /** Aborts the start, which then fails with `stopped`. */

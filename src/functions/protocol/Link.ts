@@ -95,6 +95,8 @@ export interface StartupRequest {
   readonly instances?: number
   /** True if the version has already passed its check on another node. */
   readonly isPrewarm?: boolean
+  /** See `StartupCheck.CurrentDomains`. */
+  readonly domains?: ReadonlyArray<string>
 }
 
 /** The result of a startup check. `lines` holds the function's last log lines. */

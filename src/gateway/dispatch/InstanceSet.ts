@@ -49,6 +49,8 @@ export abstract class InstanceSet {
   usedAt = 0
   /** Idle instances are kept until this time because the version is being deployed. */
   heldUntil = 0
+  /** The domains that the latest deploy gave the function. */
+  domains: ReadonlyArray<string> = []
   readonly #owner: Owner
   protected crashedAt = -Infinity
   protected starting = 0
@@ -186,7 +188,12 @@ export abstract class InstanceSet {
     const isFirst = (): boolean => this.slots.length === 0
     const stopRenewing = Clock.repeat(this.#owner, renewMs, () => this.#owner.link.notify("leaseRenew", version))
     try {
-      const instance = await InstanceStart.run(this.#owner, this.manifest, { hooks, evicts, isFirst })
+      const instance = await InstanceStart.run(this.#owner, this.manifest, {
+        hooks,
+        evicts,
+        isFirst,
+        domains: this.domains
+      })
       this.#onStarted(instance)
       return instance
     } catch (cause) {

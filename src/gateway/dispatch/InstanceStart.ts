@@ -1,4 +1,5 @@
 /** Starts one instance for an `InstancePool`: fetches its bundle and secrets, and makes room for it if necessary. */
+import type { Route } from "../../domains/DomainRecord.ts"
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import * as Clock from "../../os/Clock.ts"
@@ -12,6 +13,8 @@ export interface Resources extends Clock.Clock {
   /** Environment variables added to every function. */
   readonly env: Readonly<Record<string, string>>
   readonly secrets?: Pick<SecretInjector, "start"> | undefined
+  /** The domains in the catalog. */
+  readonly routes?: ReadonlyMap<string, Route> | undefined
   readonly bundle: (manifest: Link.Version) => Promise<string>
   /** Evicts the instance that has been idle the longest. If none is idle and the version has no instance yet
    * (`isFirst`), a busy instance may be stopped instead. Nothing is evicted if that could not free `missingMb`. */
@@ -26,6 +29,8 @@ export interface Options {
   readonly evicts: boolean
   /** Whether the version has no running instance. */
   readonly isFirst: () => boolean
+  /** Domains that may not be in the catalog yet. */
+  readonly domains: ReadonlyArray<string>
 }
 
 export const isCapacity = (error: unknown): error is Executor.StartError =>
@@ -52,13 +57,15 @@ export const asStartError = (error: unknown): Executor.StartError =>
 export const run = async (
   resources: Resources,
   manifest: Link.Version,
-  { evicts, hooks, isFirst }: Options
+  { domains: deployed, evicts, hooks, isFirst }: Options
 ): Promise<Executor.Instance> => {
   const { executor } = resources
   const { limits, name, options, version } = manifest
   const env = { ...resources.env, ...manifest.env }
   const bundlePath = await resources.bundle(manifest)
-  const spec = { version, name, bundlePath, env, limits, options, isScaleUp: !evicts, ...hooks }
+  const routes = options?.health === undefined ? [] : [...resources.routes?.values() ?? []]
+  const domains = [...deployed, ...routes.filter((route) => route.function === name).map(({ domain }) => domain)]
+  const spec = { version, name, bundlePath, env, limits, options, domains, isScaleUp: !evicts, ...hooks }
   const launch = async (spec: Executor.StartSpec): Promise<Executor.Instance> => {
     while (true) {
       try {

@@ -40,6 +40,7 @@ export class LocalDispatch implements Owner<Call> {
   readonly log: Options["log"]
   env: Readonly<Record<string, string>> = {}
   secrets: Owner<Call>["secrets"]
+  routes: Owner<Call>["routes"]
   catchUpUntil = 0
   readonly #options: Options
   readonly #lifecycle: CallLifecycle

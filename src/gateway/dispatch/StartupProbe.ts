@@ -48,14 +48,15 @@ export class StartupProbe {
     this.#options = options
   }
 
-  async begin({ instances = 1, isPrewarm = false, manifest }: Link.StartupRequest, check: Check): Promise<void> {
+  async begin(request: Link.StartupRequest, check: Check): Promise<void> {
+    const { domains = [], instances = 1, isPrewarm = false, manifest } = request
     check.onCancel = (reason) => this.#end(check, reason === "live")
     this.#open.set(check, manifest.version)
     // An app may take minutes to start, and must not hold up other deploys.
     const isLimited = manifest.options?.runtime === undefined
     if (isLimited && !await this.#acquire(check)) return
     const isStatic = manifest.options?.static !== undefined
-    const outcome = await (isStatic ? this.#extract(manifest) : this.#try(manifest, isPrewarm))
+    const outcome = await (isStatic ? this.#extract(manifest) : this.#try(manifest, isPrewarm, domains))
       .finally(() => isLimited && this.#release())
     if (outcome._tag === "Started" && instances > 1 && !isStatic) {
       await this.#options.dispatcher.pool(manifest).warmTo(instances)
@@ -111,11 +112,12 @@ export class StartupProbe {
     )
   }
 
-  async #try(manifest: Link.Version, isPrewarm: boolean): Promise<Link.StartupResult> {
+  async #try(manifest: Link.Version, isPrewarm: boolean, domains: ReadonlyArray<string>): Promise<Link.StartupResult> {
     const { dispatcher, isKnown } = this.#options
     if (dispatcher.draining) return refused("closed", "the node is shutting down")
     const pool = dispatcher.pool(manifest)
     pool.heldUntil = Infinity
+    pool.domains = domains
     const output = this.#outputs.get(manifest.version) ?? { lines: [], warnings: new Set() }
     if (this.#isOpen(manifest.version)) this.#outputs.set(manifest.version, output)
     const { lines, warnings } = output
