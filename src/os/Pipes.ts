@@ -51,5 +51,6 @@ export const attach = (spawn: (stdout: number | "pipe", stderr: number | "pipe")
 /** Resolves once the child has exited and its output has been read. Call it before either can happen. */
 export const whenClosed = (child: ChildProcess): Promise<unknown> =>
   Promise.all(
-    [child, child.stdout, child.stderr].map((each) => each && new Promise((done) => each.once("close", done)))
+    [child, child.stdout, child.stderr].filter((each) => each !== null && each !== undefined)
+      .map((each) => new Promise((done) => each.once("close", done)))
   )

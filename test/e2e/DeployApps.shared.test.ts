@@ -55,6 +55,9 @@ if (require.main === module) createServer((_, res) => res.end(next())).listen(30
   })
 
   it("runs a Procfile under Bash, with a package's program, and names node-options", async () => {
+    const program = Path.join(cluster.folder, "heroku/node_modules/@acme/serve/cli.js")
+    Fs.mkdirSync(Path.dirname(program), { recursive: true })
+    Fs.writeFileSync(program, "", { mode: 0o755 })
     const { stderr } = await deploy("heroku", {
       "Procfile": "web: source ./vars.sh && if [[ $MODE != dev ]]; then npx @acme/serve; else exit 1; fi",
       "vars.sh": "export GREETING=hello",

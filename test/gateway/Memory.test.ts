@@ -57,8 +57,8 @@ const explore = async (seed: number, isBlind = false): Promise<string | undefine
   if (nodes.kernelKills().length > 0) return `seed ${seed}: the kernel killed ${nodes.kernelKills().join(", ")}`
   if (failed !== undefined) return `seed ${seed}: a call failed with ${failed.text}`
   await nodes.clock.advance(1000)
-  for (const [name] of apps) {
-    const { status, text } = await nodes.call(String(name))
+  for (const { name } of nodes.functions) {
+    const { status, text } = await nodes.call(name)
     if (status !== 200) return `seed ${seed}: ${name} does not start on an idle cluster: ${text}`
   }
   return undefined
@@ -105,7 +105,7 @@ describe("a node with little memory", () => {
   ])("starts a copy of a waiting app if %s", async (_, concurrency, load) => {
     await using nodes = await start({ slow: app(50) }, { limits: { concurrency } })
     await nodes.call("slow")
-    Object.assign(nodes.first.executor.started[0]!, load)
+    Object.assign(nodes.first.executor.started[0] ?? {}, load)
     await nodes.clock.advance(2000)
     const answers = await Promise.all(Array.from({ length: 150 }, () => nodes.call("slow", 8000)))
     assert.sameMembers([...new Set(answers.map(({ text }) => text))], ["n1-0", "n1-1"])

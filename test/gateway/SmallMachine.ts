@@ -1,5 +1,6 @@
 /** Gives a simulated node a machine with little memory: instances grow as they start, the production `MemoryBudget`
  * decides what runs, and a kernel kills the largest instance when memory runs out. */
+import { assert } from "@effect/vitest"
 import { MemoryBudget } from "../../src/executor/MemoryBudget.ts"
 import * as Executor from "../../src/functions/protocol/Executor.ts"
 import * as Clock from "../../src/os/Clock.ts"
@@ -30,11 +31,12 @@ export const install = (executor: Fakes.FakeExecutor, clock: Clock.Clock, { apps
   const memory = new MemoryBudget(clock, read, () => machine.kernelKills.length)
 
   const spawn = (name: string) => {
-    const { bootMs, mb, mbPerSecond = 0 } = apps[name]!
+    const { bootMs, mb, mbPerSecond = 0 } = apps[name] ?? assert.fail(name)
     const [began, exit] = [clock.now(), Promise.withResolvers<Executor.ExitReason>()]
     const age = () => clock.now() - began
     const self = {
       name,
+      bootMs,
       size: () => Math.ceil(mb * Math.min(1, age() / bootMs) + mbPerSecond * Math.max(0, age() - bootMs) / 1000),
       memoryMb: 0,
       reason: undefined as Executor.ExitReason | undefined,
@@ -55,8 +57,9 @@ export const install = (executor: Fakes.FakeExecutor, clock: Clock.Clock, { apps
     for (const each of running) each.memoryMb = each.size()
     if (availableMb() >= 0) return
     const [largest] = [...running].sort((a, b) => b.size() - a.size())
-    machine.kernelKills.push(largest!.name)
-    largest!.end({ kind: "out-of-memory", message: "the kernel killed it", lacksRoom: true })
+    assert.isDefined(largest)
+    machine.kernelKills.push(largest.name)
+    largest.end({ kind: "out-of-memory", message: "the kernel killed it", lacksRoom: true })
   })
 
   const boot = executor.start.bind(executor)
@@ -65,7 +68,7 @@ export const install = (executor: Fakes.FakeExecutor, clock: Clock.Clock, { apps
       const process = spawn(spec.name)
       running.add(process)
       track(process)
-      const early = await Promise.race([process.exited, Clock.sleep(clock, apps[spec.name]!.bootMs)])
+      const early = await Promise.race([process.exited, Clock.sleep(clock, process.bootMs)])
       if (early !== undefined) throw new Executor.StartError({ reason: early.kind, message: early.message })
       const instance = await boot(spec) as Fakes.FakeInstance
       void instance.exited.then(process.end)
