@@ -441,6 +441,10 @@ export const LogQuery = {
   since: optionalKey(String),
   /** The number of most recent lines to return. */
   tail: optionalKey(Finite),
+  /** Whether to read the request log instead. */
+  requests: optionalKey(Boolean),
+  /** A status such as `404`, or a class such as `5xx`. Implies `requests`. */
+  status: optionalKey(String),
   /** Whether to keep streaming new lines. */
   follow: optionalKey(Boolean)
 }

@@ -67,6 +67,8 @@ export interface NodeConfig {
   readonly keepAliveMs?: number | undefined
   /** Whether to serve simple function calls on a fast path that bypasses `node:http`. Default: true. */
   readonly fastHttp?: boolean | undefined
+  /** Whether the request log has successful requests as well as errors. Default: false. */
+  readonly logsAllRequests?: boolean | undefined
   /** Proxies whose `Forwarded` and `X-Forwarded-For`, `-Proto` and `-Host` headers are trusted. Each entry is an IP
    * address, a subnet such as `10.0.0.0/8`, `loopback` or `none`. By default, proxies on loopback are trusted, but the
    * host that they forward is ignored. */

@@ -128,6 +128,13 @@ export const rows = {
     default: "on",
     parse: choice({ on: undefined, off: false })
   },
+  requestLog: {
+    usage: "--request-log errors|all",
+    description: "Which requests to record for `shoal logs --requests`",
+    default: "errors",
+    field: "logsAllRequests",
+    parse: choice({ errors: undefined, all: true })
+  },
   trustProxy: {
     usage: "--trust-proxy ADDRESS",
     description:

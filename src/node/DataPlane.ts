@@ -89,6 +89,7 @@ export const make = Effect.fnUntraced(function*(options: {
           clients: {
             keepAliveMs: config.keepAliveMs,
             fastHttp: config.fastHttp,
+            logsAllRequests: config.logsAllRequests,
             spoolDirectory: `${config.dataDir}/spool`,
             trustProxy: config.trustProxy,
             pageToken,

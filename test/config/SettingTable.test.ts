@@ -35,6 +35,7 @@ const samples: Required<Values> = {
   cgroup: "delegated",
   keepAlive: "75s",
   fastHttp: "off",
+  requestLog: "all",
   trustProxy: ["loopback", "10.0.0.0/8"],
   rpc: "127.0.0.1:6",
   data: "127.0.0.1:7",

@@ -121,4 +121,19 @@ describe("the cluster log", () => {
       assert.strictEqual(await exited, 0, "Ctrl-C is the usual end")
     }
   })
+
+  it("lists the requests that each node received, without printing control characters", async () => {
+    const running = cluster = await LocalCluster.start(2, { args: ["--request-log=all"] })
+    const [first, second] = [running.node("n1"), running.node("n2")]
+    await deploy(first)
+    await first.call("/function/hello/fine?token=secret")
+    await second.call("/function/missing/%1b[2J", { headers: { host: "a\u009bb\tc" } })
+    const read = async (...flags: ReadonlyArray<string>) =>
+      (await shoal(["logs", ...flags, "--server", first.http])).stdout.trim().split("\n")
+    const all = await waitUntil("both requests", () => read("--requests").then((all) => all.length > 1 && all))
+    assert.match(all[0] ?? "", /n1 hello info +127.0.0.1 GET 127.0.0.1:\d+\/function\/hello\/fine 200 0B [\d.]+ms$/)
+    assert.match(all[1] ?? "", /n2 - warn +127.0.0.1 GET \P{Cc}+\/function\/missing\/%1b\[2J 404 \d+B .* not-found$/u)
+    assert.deepStrictEqual(await read("--status", "4xx"), [all[1]])
+    assert.notMatch((await read()).join("\n"), / 404 /)
+  })
 })

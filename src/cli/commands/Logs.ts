@@ -20,6 +20,8 @@ export interface LogsFlags extends Flags {
   readonly call: string | undefined
   readonly since: string | undefined
   readonly tail: string | undefined
+  readonly requests: boolean
+  readonly status: string | undefined
 }
 
 export const logs = Effect.fn("Logs.logs")(function*(flags: LogsFlags) {
@@ -34,21 +36,29 @@ export const logs = Effect.fn("Logs.logs")(function*(flags: LogsFlags) {
     server,
     query,
     onEvent: (event, json) => {
+      // A node older than 0.5.0 has no request log, and sends its other lines instead.
+      if (query.requests && event.event === "line" && event.request === undefined) return Effect.void
       isEmpty = false
       return session.print(`${flags.json ? json : LogText.render(event, style)}\n`)
     },
     onMove: ({ origin }) => session.printError(`shoal: the node closed the log stream; reconnecting to ${origin}\n`)
   })
-  if (isEmpty && !flags.json) yield* session.printError("shoal: no matching log lines\n")
+  const hint = query.requests ? "; nodes record only errors unless they run with --request-log all" : ""
+  if (isEmpty && !flags.json) yield* session.printError(`shoal: no matching log lines${hint}\n`)
 })
 
-const queryOf = Effect.fnUntraced(function*({ call, follow, level, name, since, tail }: LogsFlags) {
+const queryOf = Effect.fnUntraced(function*({ call, follow, level, name, requests, since, status, tail }: LogsFlags) {
   const known = Line.levels.find((each) => each === level)
   if (known !== level) {
     return yield* new UsageError({ message: `--level: "${level}" is not one of ${Line.levels.join(", ")}` })
   }
   if (tail !== undefined && !/^\d{1,9}$/.test(tail)) {
     return yield* new UsageError({ message: `--tail: "${tail}" is not a non-negative integer` })
+  }
+  if (status !== undefined && Line.parseStatus(status) === undefined) {
+    return yield* new UsageError({
+      message: `--status: "${status}" is neither a status such as 404 nor a class such as 5xx`
+    })
   }
   // Relative times use the client's clock.
   const from = since === undefined ? Option.none() : Since.parse(since, yield* Clock.currentTimeMillis)
@@ -61,6 +71,8 @@ const queryOf = Effect.fnUntraced(function*({ call, follow, level, name, since, 
     function: name,
     follow: follow || undefined,
     level: known,
+    requests: requests || status !== undefined || undefined,
+    status,
     call,
     since: Option.getOrUndefined(Option.map(from, Since.format)),
     tail: tail === undefined ? undefined : Number(tail)

@@ -182,8 +182,14 @@ export const logs = Command.make("logs", {
     description: "Show logs since this time, either relative (10m) or absolute (2026-01-31T12:00:00Z)"
   }),
   tail: text({ flag: "tail", metavar: "N", description: "Number of recent log lines to show", default: "all" }),
+  requests: toggle("requests", "Show the request log instead"),
+  status: text({
+    flag: "status",
+    metavar: "STATUS",
+    description: "Show only requests with this status, such as 404 or 5xx"
+  }),
   ...client
 }, (flags) => runClient(flags, () => import("../commands/Logs.ts"), (_) => _.logs(flags))).pipe(
   Command.withDescription("Show function logs from all nodes"),
-  Command.withExamples([{ command: "shoal logs hello -f" }])
+  Command.withExamples([{ command: "shoal logs hello -f" }, { command: "shoal logs --requests --status 5xx" }])
 )

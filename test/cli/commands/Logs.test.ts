@@ -5,7 +5,15 @@ import * as Failure from "../../../src/cli/Failure.ts"
 import { Session } from "../../../src/cli/Session.ts"
 import * as Sessions from "../fixtures/Sessions.ts"
 
-const none = { follow: false, level: undefined, call: undefined, since: undefined, tail: undefined }
+const none = {
+  follow: false,
+  requests: false,
+  status: undefined,
+  level: undefined,
+  call: undefined,
+  since: undefined,
+  tail: undefined
+}
 
 describe("shoal logs", () => {
   it.effect("validates arguments before contacting a node", () =>
@@ -17,6 +25,7 @@ describe("shoal logs", () => {
           Effect.map(Failure.render)
         )
       assert.match(yield* refused({ name: "<b>" }), /"<b>" is not a valid function name/)
+      assert.match(yield* refused({ status: "50x" }), /--status: "50x" is neither a status such as 404 nor a class/)
       assert.match(yield* refused({ tail: "x" }), /--tail: "x" is not a non-negative integer/)
       assert.match(yield* refused({ since: "yesterday" }), /--since: "yesterday" is neither/)
     }))
