@@ -34,6 +34,7 @@ import type { Answer, Input, Output } from "./state/ClusterMessage.ts"
 import * as ClusterState from "./state/ClusterState.ts"
 import type { ClusterView } from "./state/ClusterView.ts"
 import * as ElectionState from "./state/ElectionState.ts"
+import * as LookupTimes from "./state/LookupTimes.ts"
 import * as NodeMeta from "./state/NodeMeta.ts"
 import * as Reign from "./state/Reign.ts"
 import * as Replica from "./state/Replica.ts"
@@ -93,9 +94,6 @@ export const itemKey = "reign"
 const nodeTiers: Tiers = { itemKey, readMeta: NodeMeta.decode, retireMs: 2000 }
 
 const granted: Found = { _tag: "Granted", home: undefined }
-/** A replica may have to ask the home node before it responds, so this timeout is longer than `homeMillis`. */
-const replicaMillis = 50
-const homeMillis = 40
 const headStart = "15 millis"
 
 type Post = (input: LocalEvent) => Effect.Effect<void>
@@ -194,8 +192,8 @@ export const make = Effect.fnUntraced(function*(options: Options) {
     view: Effect.sync(() => currentView(shell)),
     views: views(shell),
     calls,
-    replicaAnswer: yield* Deadline.make<Found>(replicaMillis, granted),
-    homeAnswer: yield* Deadline.make<Found>(homeMillis, granted),
+    replicaAnswer: yield* Deadline.make<Found>(() => LookupTimes.replicaMs(roundTripOf(shell)), granted),
+    homeAnswer: yield* Deadline.make<Found>(() => LookupTimes.homeMs(roundTripOf(shell)), granted),
     replication,
     marks: Effect.suspend(() => HandoverParts.marks(shell.parts)),
     parts: shell.parts,
@@ -208,6 +206,8 @@ export const layer = (
   options: Options
 ): Layer.Layer<ClusterActor, Store.StoreError, Membership | Peers.Peers | Store.Store> =>
   Layer.effect(ClusterActor, PriorityLane.provide(make(options)))
+
+const roundTripOf = ({ membership }: Shell): number => LookupTimes.roundTripMs(membership.roundTrips ?? [0])
 
 /** Caches parsed addresses by node metadata. */
 const peers = new WeakMap<NodeMeta.NodeMeta, Peers.Peer>()
@@ -236,6 +236,7 @@ const loop = Effect.fnUntraced(function*(
         continue
       }
       const now = Alarm.monotonicMillis(shell.clock)
+      shell.state.leaseMs = LookupTimes.leaseMs(roundTripOf(shell))
       ClusterState.step(shell.state, { ...mail, now } as Input, out)
       inputCounter(mail._tag).updateUnsafe(1, context)
       for (const output of out) if (isUrgent(output)) yield* perform(output)

@@ -25,11 +25,12 @@ export interface Deadline<A> {
   readonly forked: <E>(call: Effect.Effect<A, E>) => CancelableCall<A>
 }
 
-export const make = Effect.fnUntraced(function*<A>(millis: number, fallback: A) {
+export const make = Effect.fnUntraced(function*<A>(millis: () => number, fallback: A) {
   const clock = yield* Clock.Clock
   const fork = Effect.runForkWith(yield* Effect.context<never>())
   const fallbackExit = Exit.succeed(fallback)
-  // All calls share one timeout, so insertion order is also expiry order.
+  // All calls share one timeout, so insertion order is also expiry order. If the timeout shrinks, a call can
+  // get as long as its predecessor.
   const all = new Set<PendingCall>()
   const some = Latch.makeUnsafe(false)
   const watch = Effect.suspend(() => {
@@ -62,7 +63,7 @@ export const make = Effect.fnUntraced(function*<A>(millis: number, fallback: A) 
       if (!over) {
         // Start the timeout after `begin`, because one-time setup during the first call could take longer than the
         // timeout.
-        waiting.until = Alarm.monotonicMillis(clock) + millis
+        waiting.until = Alarm.monotonicMillis(clock) + millis()
         all.add(waiting)
         some.openUnsafe()
       }

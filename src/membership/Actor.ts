@@ -25,6 +25,7 @@ export type Mail =
   | { readonly _tag: "Wake" }
   | StreamInput
 
+const maxRoundTrips = 16
 /** The maximum number of outstanding pings tracked for round-trip times. */
 const maxTrackedPings = 256
 /** The maximum number of rejected datagrams to log per turn. */
@@ -129,6 +130,8 @@ export class Actor {
     const sentAt = this.pings.get(seq)
     if (sentAt === undefined) return
     this.pings.delete(seq)
+    const { roundTrips } = this.counters
+    if (roundTrips.push(now - sentAt) > maxRoundTrips) roundTrips.shift()
     this.counters.onRoundTrip(now - sentAt)
   }
 

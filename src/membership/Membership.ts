@@ -144,6 +144,9 @@ export interface Service extends Added<Merging> {
    * keep the highest value. Keys cannot be removed, and a cluster can have at most 32. Adding another key fails with
    * `TooLarge`. */
   readonly setItem: (key: string, value: Uint8Array) => Effect.Effect<void, TooLarge>
+  /** The round-trip times of the latest probes, in milliseconds. The array is updated in place.
+   * @internal */
+  readonly roundTrips?: ReadonlyArray<number>
   /** The highest value known for `key`. */
   readonly item: (key: string) => Effect.Effect<Option.Option<Uint8Array>>
   /** Completes on first contact with a peer, whichever side starts it. Also completes if there is no peer to contact, because there are no seeds,
@@ -246,6 +249,7 @@ const make = Effect.fnUntraced(function*(
     setMetadata: announce,
     updateMetadata: (change) => Effect.suspend(() => announce(change(announced.slice()))),
     setItem: setItem(shell),
+    roundTrips: shell.counters.roundTrips,
     item: (key) => Effect.sync(() => Option.fromUndefinedOr(Swim.item(swim, key)?.slice())),
     ready: Deferred.await(signals.ready),
     conflict: Effect.mapError(

@@ -73,6 +73,8 @@ export class Counters {
   turns = 0
   readonly rejected = new Map<string, number>()
   readonly unsent = new Map<string, number>()
+  /** The round-trip times of the latest acknowledged pings, in milliseconds. */
+  readonly roundTrips: Array<number> = []
   /** Called with the round-trip time of each acknowledged ping. */
   onRoundTrip: (millis: number) => void = noop
   /** Called the first time a rejection reason occurs. */

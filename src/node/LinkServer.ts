@@ -130,8 +130,9 @@ const makeHandlers = (
   },
   started: (version) => enqueue("started", Effect.suspend(() => cluster.register(version))),
   stopped: (version) => enqueue("stopped", Effect.suspend(() => cluster.deregister(version))),
-  leaseRenew: (version) => enqueue("leaseRenew", Effect.suspend(() => cluster.renewLease(version))),
-  leaseEnd: (version) => enqueue("leaseEnd", Effect.suspend(() => cluster.endLease(version))),
+  // These two begin in order, but then wait for another node, which must not delay registrations.
+  leaseRenew: (version) => enqueue("leaseRenew", Effect.sync(() => fork("leaseRenew", cluster.renewLease(version)))),
+  leaseEnd: (version) => enqueue("leaseEnd", Effect.sync(() => fork("leaseEnd", cluster.endLease(version)))),
   evicted: (evicted) => enqueue("evicted", Effect.sync(() => gateway.onEvicted(evicted))),
   crashed: (crash) => enqueue("crashed", recordCrash(crash)),
   shortage: (shortage) => enqueue("shortage", recordShortage(shortage)),

@@ -6,6 +6,7 @@ import * as Logger from "effect/Logger"
 import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
 import { NotMaster } from "../../src/cluster/ClusterError.ts"
+import type { ClusterManager } from "../../src/cluster/ClusterManager.ts"
 import type { ClusterView } from "../../src/cluster/state/ClusterView.ts"
 import { ControlWorld } from "./ControlWorld.ts"
 
@@ -177,12 +178,37 @@ describe("ClusterManager", () => {
     assert.strictEqual(success(sim.run("n2", (manager) => manager.locate("other"))).lease, "granted")
   })
 
-  it("allows a local start within 50 ms if no replica responds", () => {
+  it.each([2, 30, 90, 200])("grants one lease to concurrent lookups at a round trip of %i ms", (rttMs) => {
+    const sim = new ControlWorld(rttMs, { latency: [0.45 * rttMs, 0.55 * rttMs] })
+    for (let i = 1; i <= 5; i++) {
+      sim.start(`n${i}`)
+      sim.world.runFor(2000)
+    }
+    for (const version of ["a", "b", "c", "d", "e", "f"]) {
+      const grants: Array<string> = []
+      for (const { id } of sim.running()) {
+        // Each node behaves like a gateway: it either starts the version in a second, or keeps asking.
+        const start = Effect.fnUntraced(function*(manager: ClusterManager["Service"]) {
+          let { lease } = yield* manager.locate(version)
+          while (lease === "wait") lease = (yield* Effect.delay(manager.locate(version), 15)).lease
+          if (lease === "none") return
+          grants.push(id)
+          for (let i = 0; i < 10; i++) yield* Effect.delay(Effect.forkDetach(manager.renewLease(version)), 100)
+          yield* manager.register(version)
+        })
+        sim.run(id, (manager) => Effect.forkDetach(start(manager)))
+      }
+      sim.world.runFor(5000)
+      assert.lengthOf(grants, 1, version)
+    }
+  })
+
+  it("allows a local start soon after a retransmission if no replica responds", () => {
     const sim = five(6)
     for (const id of ["n1", "n2", "n3"]) sim.net.pause(sim.node(id).ip)
     const from = sim.world.now
     assert.strictEqual(success(sim.run("n5", (manager) => manager.locate("f"))).lease, "granted")
-    assert.isAtMost(sim.world.now - from, 51)
+    assert.closeTo(sim.world.now - from, 310, 10)
   })
 
   it("queries the next replica if the first was killed", () => {

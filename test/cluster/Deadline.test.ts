@@ -6,7 +6,7 @@ import * as TestClock from "effect/testing/TestClock"
 import * as Deadline from "../../src/cluster/Deadline.ts"
 
 const bounding = Effect.map(
-  Deadline.make(50, "instead"),
+  Deadline.make(() => 50, "instead"),
   ({ bound, forked }) => <E>(call: Effect.Effect<string, E>) => bound(forked(call))
 )
 
@@ -50,7 +50,7 @@ describe("Deadline", () => {
       const working: Clock.Clock = Object.create(clock, {
         monotonicTimeNanosUnsafe: { value: () => clock.monotonicTimeNanosUnsafe() + worked }
       })
-      const { bound } = yield* Effect.provideService(Deadline.make(50, "instead"), Clock.Clock, working)
+      const { bound } = yield* Effect.provideService(Deadline.make(() => 50, "instead"), Clock.Clock, working)
       const waiting = yield* Effect.forkChild(
         bound(() => {
           worked += 40_000_000n

@@ -63,6 +63,7 @@ export const make = (options: Options): ClusterState => ({
     ? Registrations.make(options.self)
     : Registrations.restore(options.registrations, options.now),
   leases: Leases.make(),
+  leaseMs: Leases.ttl,
   succession: HandoverDriver.make(options.self, options.succession),
   heir: PendingRegistrations.make(),
   role: "worker",

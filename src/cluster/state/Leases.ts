@@ -1,7 +1,7 @@
 /** A start lease keeps several nodes from cold-starting the same version. Leases are granted by the version's home
  * node. The home node is chosen from among the master and the replicas by hashing the version. PURE.
  *
- * A lease lasts 300 ms, is renewed every 100 ms, and ends when its holder registers the version. A version can
+ * A lease lasts at least `ttl`, is renewed every 100 ms, and ends when its holder registers the version. A version can
  * still start twice if the home node is unreachable or the registration arrives after the grace period. */
 import type { Run } from "../../swim/Member.ts"
 
@@ -35,7 +35,8 @@ export const acquire = (
   version: string,
   asker: Run,
   now: number,
-  counts: (run: Run) => boolean
+  counts: (run: Run) => boolean,
+  duration = ttl
 ): Answer => {
   const lease = self.get(version)
   if (lease !== undefined && !sameRun(lease.holder, asker) && counts(lease.holder)) {
@@ -50,17 +51,17 @@ export const acquire = (
     expire(self, now)
     if (self.size >= maxLeases) return granted
   }
-  self.set(version, { holder: asker, until: now + ttl })
+  self.set(version, { holder: asker, until: now + duration })
   return granted
 }
 
 /** Renews a lease and returns whether that succeeded. Even if the renewal fails, the holder continues to start the
  * version. */
-export const renew = (self: Leases, version: string, holder: Run, now: number): boolean => {
+export const renew = (self: Leases, version: string, holder: Run, now: number, duration = ttl): boolean => {
   const lease = self.get(version)
   if (lease !== undefined && lease.until > now && !sameRun(lease.holder, holder)) return false
   if (lease === undefined && self.size >= maxLeases) return false
-  self.set(version, { holder, until: now + ttl })
+  self.set(version, { holder, until: now + duration })
   return true
 }
 

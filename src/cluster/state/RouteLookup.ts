@@ -19,6 +19,8 @@ export interface Parts {
   readonly replica: Replica.Replica
   readonly registrations: Registrations.Registrations
   readonly leases: Leases.Leases
+  /** The duration of new leases. The actor keeps it in step with the network. */
+  leaseMs: number
   readonly role: Role
   /** When each node was last asked to register again. */
   readonly reminded: Map<MemberId, number>
@@ -61,7 +63,9 @@ const where = (self: Parts, version: string, asker: Run, now: number): Where => 
 const lease = (self: Parts, version: string, asker: Run, now: number): Where => {
   const counts = (run: Run) => Topology.isActive(self.topology, run)
   const nodes = RoutingTable.nodes(self.replica.table, version, counts)
-  return nodes.length > 0 ? { _tag: "Known", nodes } : Leases.acquire(self.leases, version, asker, now, counts)
+  return nodes.length > 0
+    ? { _tag: "Known", nodes }
+    : Leases.acquire(self.leases, version, asker, now, counts, self.leaseMs)
 }
 
 export const isLookup = ({ _tag }: Input): boolean =>
@@ -89,7 +93,7 @@ export const apply = (
     case "LeaseRenewed":
       return reply(out, input.ask, {
         _tag: "Renewed",
-        held: Leases.renew(self.leases, version, input.from, now)
+        held: Leases.renew(self.leases, version, input.from, now, self.leaseMs)
       })
     case "LeaseEnded":
       return Leases.end(self.leases, version, input.from)
