@@ -38,21 +38,17 @@ import * as Unsealer from "./Unsealer.ts"
 
 /** Internal timeouts and limits. See `tuning` for the defaults. */
 export interface Tuning {
-  /** Route lookup timeout, after which the call runs locally. The control plane waits at most 50 ms for its peers, so
-   * this timeout expires only if the control plane itself is stalled. */
+  /** Route lookup timeout, after which the call runs locally. The control plane has shorter timeouts for its peers, so
+   * this one expires only if the control plane itself is stalled. */
   readonly locateMs: number
-  /** If a lookup takes at least this long and grants a start lease, the lookup is repeated once to confirm the
-   * result. */
-  readonly doubtMs: number
   /** Lookup interval while another node is starting the version. */
   readonly waitMs: number
-  /** How long to assume that another node still holds a start lease after a lookup last confirmed it. */
-  readonly leaseMs: number
   readonly resolveMs: number
   readonly bundleMs: number
   readonly adminMs: number
   /** How long to skip a peer after a connection failure. */
   readonly skipMs: number
+  /** Time limit for a handshake with a peer. Calls stop waiting for it much sooner; see `PeerLiveness`. */
   readonly connectMs: number
   /** Idle timeout of peer connections. */
   readonly idleMs: number
@@ -75,15 +71,13 @@ export interface Tuning {
 const holdMs = 30_000
 
 export const tuning: Tuning = {
-  locateMs: 150,
-  doubtMs: 30,
+  locateMs: 5000,
   waitMs: 15,
-  leaseMs: 300,
   resolveMs: 3000,
   bundleMs: 120_000,
   adminMs: 30_000,
   skipMs: 1000,
-  connectMs: 1000,
+  connectMs: 5000,
   idleMs: 60_000,
   pingAfterIdleMs: 1000,
   freshMs: 2000,

@@ -23,6 +23,8 @@ export interface Hello {
   readonly serializations: ReadonlyArray<string>
   /** The application service to call. Absent for control plane connections. */
   readonly service?: string
+  /** The largest flow control window that the sender accepts on a data connection. Absent before 0.5.0. */
+  readonly window?: number
   /** Why the server rejected the connection. Absent if the server accepted it. */
   readonly refused?: string
 }
@@ -47,12 +49,12 @@ const decode = (text: string): Hello | undefined => {
 
 const isHello = (value: unknown): value is Hello => {
   if (typeof value !== "object" || value === null) return false
-  const { bootId, epoch, id, kind, label, max, min, refused, serializations, service }: {
+  const { bootId, epoch, id, kind, label, max, min, refused, serializations, service, window = 0 }: {
     readonly [field: string]: unknown
   } = {
     ...value
   }
-  return [min, max, bootId, epoch].every(Number.isSafeInteger) && (kind === "control" || kind === "data")
+  return [min, max, bootId, epoch, window].every(Number.isSafeInteger) && (kind === "control" || kind === "data")
     && isText(label) && isText(id) && (refused === undefined || isText(refused)) &&
     (service === undefined || isText(service))
     && Array.isArray(serializations) && serializations.every(isText)

@@ -85,9 +85,7 @@ const makeDispatcher = (link: ControlLink, metrics: GatewayMetrics): Dispatcher 
     idleMs: 1,
     pingAfterIdleMs: 1,
     locateMs: 1,
-    doubtMs: 1,
     waitMs: 1,
-    leaseMs: 1,
     bundleMs: 1
   }
   const hello = () => {

@@ -123,6 +123,8 @@ export class FakeExecutor implements Executor.Executor {
   readonly started: Array<FakeInstance> = []
   /** Starts wait for this promise. */
   gate: Promise<void> = Promise.resolve()
+  /** Called for each start, which then waits for the result. */
+  boot: (() => Promise<void>) | undefined
   failure: Executor.StartError | undefined
   /** The instance limit. */
   places = Infinity
@@ -140,7 +142,10 @@ export class FakeExecutor implements Executor.Executor {
   }
 
   async start(spec: Executor.StartSpec): Promise<Executor.Instance> {
-    await Promise.race([this.gate, new Promise((done) => spec.signal?.addEventListener("abort", done))])
+    await Promise.race([
+      this.boot?.() ?? this.gate,
+      new Promise((done) => spec.signal?.addEventListener("abort", done))
+    ])
     if (spec.signal?.aborted === true) throw new Executor.StartError({ reason: "stopped", message: "given up" })
     if (this.isFull) throw new Executor.StartError({ reason: "capacity", message: `${this.places} run already` })
     if (this.failure !== undefined) throw this.failure

@@ -14,6 +14,8 @@ const readBytes = 64 * 1024
 export interface Conditions {
   /** The round trip between two hosts. */
   rttMs: number
+  /** Returns the extra delay of one write. */
+  jitterMs: () => number
   /** The rate of each direction of a connection between two hosts. */
   bytesPerMs: number
   /** How much a connection accepts before it applies backpressure. */
@@ -77,10 +79,10 @@ class Socket extends Duplex {
     const { peer } = this
     if (this.#hasEnded || peer.destroyed) return
     this.#hasEnded = chunk === null
-    const { clock, conditions: { bytesPerMs, rttMs } } = this.#network
+    const { clock, conditions: { bytesPerMs, jitterMs, rttMs } } = this.#network
     const isLocal = this.hosts.includes(client)
     this.freeAt = Math.max(this.freeAt, clock.now()) + (isLocal ? 0 : (chunk?.length ?? 0) / bytesPerMs)
-    peer.#incoming.push({ at: this.freeAt + (isLocal ? 0 : rttMs / 2), chunk })
+    peer.#incoming.push({ at: this.freeAt + (isLocal ? 0 : rttMs / 2 + jitterMs()), chunk })
     peer.#incomingBytes += chunk?.length ?? 0
     peer.schedule()
   }
@@ -130,7 +132,7 @@ class Socket extends Duplex {
 const asSocket = (socket: Duplex): Net.Socket => socket as Net.Socket
 
 export class MemoryNetwork {
-  readonly conditions: Conditions = { rttMs: 0, bytesPerMs: Infinity, bufferBytes: 1 << 20 }
+  readonly conditions: Conditions = { rttMs: 0, jitterMs: () => 0, bytesPerMs: Infinity, bufferBytes: 1 << 20 }
   readonly sockets = new Set<Socket>()
   readonly frozen = new Set<string>()
   readonly clock: Clock.Clock
@@ -174,8 +176,13 @@ export class MemoryNetwork {
     // The handshakes of TCP and TLS take one round trip each.
     const setupMs = from === client ? 0 : 2 * this.conditions.rttMs
     near.freeAt = this.clock.now() + setupMs
-    if (setupMs === 0) accept()
-    else this.clock.setTimer(setupMs, accept)
+    if (setupMs === 0) {
+      accept()
+      setImmediate(() => near.emit("connect"))
+    } else {
+      this.clock.setTimer(setupMs / 2, () => near.emit("connect"))
+      this.clock.setTimer(setupMs, accept)
+    }
     return asSocket(near)
   }
 

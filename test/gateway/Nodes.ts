@@ -1,6 +1,7 @@
 /** Runs gateways with fake backends, on loopback sockets or in memory, and provides an HTTP test client. */
 import * as Http from "node:http"
 import * as Net from "node:net"
+import * as FeatureLevel from "../../src/cluster/state/FeatureLevel.ts"
 import type * as Link from "../../src/functions/protocol/Link.ts"
 import * as Gateway from "../../src/gateway/Gateway.ts"
 import type { Log } from "../../src/gateway/Log.ts"
@@ -100,7 +101,7 @@ const addNode = async (
   const { bootId, clients, handler, id, isRestart, network, telemetry, tuning } = options
   const executor = new Fakes.FakeExecutor(id, handler)
   const log: Node["log"] = []
-  const member: Link.Member = { id, bootId, status: "alive", data: undefined }
+  const member: Link.Member = { id, bootId, status: "alive", data: undefined, level: FeatureLevel.v2.level }
   const control = new Fakes.FakeControl(cluster, member, network?.clock)
   if (network !== undefined) options.prepare?.(executor, network.clock)
   const gateway = await Gateway.makeGateway({
@@ -137,9 +138,6 @@ const addNode = async (
 }
 
 type Tuning = Partial<Gateway.Tuning>
-
-/** Generous lookup timeouts, so that a busy test machine does not trigger them. */
-const patient: Tuning = { locateMs: 5000, doubtMs: 5000 }
 
 interface Options {
   readonly handler: Fakes.Handler
@@ -183,8 +181,7 @@ const launch = async (options: Options, network?: MemoryNetwork): Promise<Nodes>
 }
 
 /** Starts nodes on loopback sockets and real time. */
-export const start = (options: Options): Promise<Nodes> =>
-  launch({ ...options, tuning: { ...patient, ...options.tuning } })
+export const start = (options: Options): Promise<Nodes> => launch(options)
 
 export interface Simulation extends Nodes {
   readonly clock: SimulatedClock.RunningClock

@@ -12,6 +12,7 @@ import type { Allocator, Release } from "../../os/BufferLease.ts"
 import * as Frame from "./Frame.ts"
 import { type MuxStream, type Role, Stream, type StreamError, type TextMessage, WholeChars } from "./MuxStream.ts"
 import { StreamTable } from "./StreamTable.ts"
+import type { WindowTuner } from "./WindowTuner.ts"
 
 export type { Release }
 export { makeNullStream, type MuxStream, type Role, Window } from "./MuxStream.ts"
@@ -41,6 +42,8 @@ export interface Options {
   /** Receives `Load` frames. Without this callback, a `Load` frame is a protocol violation. */
   readonly onLoad?: (payload: Uint8Array) => void
   readonly maxStreams?: number
+  /** Lets windows grow. Without it, they keep their initial size. */
+  readonly tuner?: WindowTuner
 }
 
 const nothing = new Uint8Array(0)
@@ -52,6 +55,7 @@ const ArenaBytes = 64 * 1024
 const PendingBytes = 128 * 1024
 
 export class Mux {
+  readonly tuner: WindowTuner | undefined
   readonly #options: Options
   readonly #maxStreams: number
   readonly #streams = new StreamTable<Stream>()
@@ -76,6 +80,7 @@ export class Mux {
 
   constructor(options: Options) {
     this.#options = options
+    this.tuner = options.tuner
     this.#maxStreams = options.maxStreams ?? MaxStreams
     this.#decoder = new Frame.Decoder(options.buffers)
     this.#onFrame = (type, id, payload, release) => this.#frame(type, id, payload, release)
@@ -221,6 +226,7 @@ export class Mux {
 
   forget(stream: Stream): void {
     this.#streams.remove(stream)
+    this.tuner?.forget(stream.id)
   }
 
   #sealArena(): void {

@@ -1,11 +1,12 @@
 /** One stream of a `Mux`: the order of its frames, and its flow control. PURE.
  *
- * Flow control is per stream and direction: a sender may have `Window` bytes outstanding until the receiver calls
- * `consumed`. Stream callbacks must not throw, and must be assigned in `onOpen` or right after `open`. */
+ * Flow control is per stream and direction: a sender may have one window of bytes outstanding until the receiver
+ * calls `consumed`. Stream callbacks must not throw, and must be assigned in `onOpen` or right after `open`. */
 import type { Release } from "../../os/BufferLease.ts"
 import * as Frame from "./Frame.ts"
+import { maxWindow, type WindowTuner } from "./WindowTuner.ts"
 
-/** Maximum unacknowledged bytes per stream and direction. */
+/** Maximum unacknowledged bytes per stream and direction, unless a `WindowTuner` raises it. */
 export const Window = 256 * 1024
 /** Maximum length of a message sent as a single `Whole` frame. */
 export const WholeChars = 4096
@@ -21,6 +22,7 @@ export type StreamError = "frame-parts" | "credit-exceeded" | "credit-overflow" 
 
 /** The part of `Mux` that its streams use. */
 interface Connection {
+  readonly tuner: WindowTuner | undefined
   send(type: Frame.Type, id: number, payload: Uint8Array, release?: Release): void
   sendWhole(id: number, message: TextMessage): void
   forget(stream: Stream): void
@@ -46,7 +48,7 @@ export interface MuxStream {
   answer(reply: TextMessage): void
   error(code: string, message: string): void
   cancel(): void
-  /** Acknowledges bytes received through `onData`. The peer stops sending once `Window` bytes are unacknowledged. */
+  /** Acknowledges bytes received through `onData`. The peer stops sending once a window is unacknowledged. */
   consumed(bytes: number): void
   /** Once true, callbacks no longer fire and writes are dropped. */
   readonly finished: boolean
@@ -109,6 +111,7 @@ export class Stream implements MuxStream {
   #credit = Window
   #queue: Array<{ bytes: Uint8Array; readonly release: Release | undefined }> | undefined
   #starved = false
+  #window = Window
   #allowance = Window
   #owed = 0
 
@@ -193,8 +196,10 @@ export class Stream implements MuxStream {
     if (this.#finished || this.#endReceived) return
     this.#owed += bytes
     if (this.#owed < CreditStep) return
+    const added = this.#mux.tuner?.grow(this.id, { bytes: this.#owed, window: this.#window }) ?? 0
+    this.#window += added
     // Cap the credit at the bytes received, so that a miscounting caller cannot overflow the peer's window.
-    const grant = Math.min(this.#owed, Window - this.#allowance)
+    const grant = Math.min(this.#owed + added, this.#window - this.#allowance)
     this.#owed = 0
     if (grant <= 0) return
     this.#allowance += grant
@@ -265,7 +270,9 @@ export class Stream implements MuxStream {
 
   #credited(bytes: number): StreamError | undefined {
     this.#credit += bytes
-    if (this.#credit > Window) return "credit-overflow"
+    const { tuner } = this.#mux
+    if (this.#credit > (tuner === undefined ? Window : maxWindow)) return "credit-overflow"
+    tuner?.noteCredit()
     this.#drain()
     if (this.#queue !== undefined || this.#finished) return undefined
     if (this.#ended) {

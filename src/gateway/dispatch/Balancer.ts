@@ -72,6 +72,12 @@ export class Balancer {
     return this.#picked = RouteCache.pick(routes, this.#pool.manifest.version, { load: this.#responseMs, tried })
   }
 
+  /** Like `pick`, but only if the peer is responding normally. */
+  pickHealthy(tried: ReadonlyArray<string>): Link.NodeRef | undefined {
+    const node = this.pick(tried)
+    return node !== undefined && this.#options.load(node) < suspectLoad ? node : undefined
+  }
+
   /** Picks a peer to take a call from this node. The peer must be expected to finish the call sooner than this node
    * would, and within `withinMs`. */
   offload(withinMs = suspectLoad): Link.NodeRef | undefined {

@@ -3,6 +3,7 @@
  * A call runs on a warm local instance unless a peer is clearly less loaded. If no local instance can take the call, it
  * goes to a peer from the route cache. If the cache has no usable peer, a lookup decides whether to forward the call,
  * start the version locally, or wait for another node to start it. A node at capacity asks a peer to start the version.
+ * While the first local instance is starting, calls go to a warm peer as soon as there is one.
  * A forwarded call is never forwarded again, so exceeding the hop limit indicates a bug.
  *
  * A call is retried only if its body can be replayed. It must also be idempotent, or be known not to have started.
@@ -61,8 +62,10 @@ export interface DispatchState {
   awaiting: boolean
   /** True once a peer has been asked to start the version because this node cannot. */
   delegated: boolean
-  /** True if the call has been offloaded to a less loaded peer. A call is offloaded at most once. */
+  /** True if the call has been offloaded to a less loaded peer. */
   offloaded: boolean
+  /** True once any peer has refused the call. */
+  refused: boolean
 }
 
 export const make = (options: {
@@ -83,7 +86,8 @@ export const make = (options: {
   missed: false,
   awaiting: false,
   delegated: false,
-  offloaded: false
+  offloaded: false,
+  refused: false
 })
 
 export const isIdempotent = (method: string): boolean =>
@@ -97,6 +101,8 @@ export interface RoutingView {
   readonly canQueue?: () => boolean
   /** Picks a peer that would complete the call sooner than the local instances. */
   readonly offload?: () => Link.NodeRef | undefined
+  /** Picks a responsive peer with a running instance, unless this node has one too. */
+  readonly bypass?: (tried: ReadonlyArray<string>) => Link.NodeRef | undefined
   /** Picks a peer that is known to have a running instance. */
   readonly pick: (tried: ReadonlyArray<string>) => Link.NodeRef | undefined
   /** Picks any available peer, warm or not. */
@@ -243,6 +249,16 @@ export const offload = (self: DispatchState, node: Link.NodeRef): Action & { rea
   return { _tag: "Forward", node, starts: false }
 }
 
+/** Sends a call to a warm peer instead of letting it wait for a cold start. Returns undefined if it has to wait. */
+export const bypass = (
+  self: DispatchState,
+  routing: RoutingView,
+  tried: ReadonlyArray<string>
+): Action & { readonly _tag: "Forward" } | undefined => {
+  const node = self.entry && !self.refused && self.forwards < maxForwards ? routing.bypass?.(tried) : undefined
+  return node === undefined ? undefined : offload(self, node)
+}
+
 /** Routes a client's call, preferring a local instance to a warm peer. */
 const place = (self: DispatchState, routing: RoutingView): Action => {
   const canary = self.wantsCanary ? forwardToCanary(self, routing) : undefined
@@ -251,7 +267,7 @@ const place = (self: DispatchState, routing: RoutingView): Action => {
   if (peer !== undefined) return offload(self, peer)
   const local = routing.local()
   const here = runHere(local)
-  if (here !== undefined) return here
+  if (here !== undefined) return (here === join ? bypass(self, routing, self.tried) : undefined) ?? here
   const there = forward(self, routing)
   if (there !== undefined) return there
   if (self.lookups < maxLookups) {
@@ -327,6 +343,7 @@ const onLocated = (self: DispatchState, lease: Link.Lease, routing: RoutingView)
 }
 
 const onRefused = (self: DispatchState, event: Event & { readonly _tag: "Refused" }, routing: RoutingView): Action => {
+  self.refused = true
   if (!event.replayable) return fail("no-capacity")
   if (self.wantsCanary || (self.offloaded && event.refusal === "failing")) {
     self.tried.push(event.node)

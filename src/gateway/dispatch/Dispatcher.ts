@@ -200,6 +200,7 @@ export class Dispatcher implements CallLifecycle {
     for (const [version, pool] of this.pools) {
       if (pool.isSingle) this.#sticky.sweep(pool, this.connections, now)
       pool.sweep(now, late)
+      if (pool.slots.length === 0 && pool.queue.size > 0 && !pool.isSticky) this.#bypassColdStart(pool, now)
       if (pool.policy.isHot && !pool.isSingle) this.#rebalance(pool, now)
       if (!this.draining && !pool.retired && !pool.isSingle) pool.balancer.sweep(now)
       if (pool.queue.size > 0) this.#shed(pool, now)
@@ -219,6 +220,18 @@ export class Dispatcher implements CallLifecycle {
     if (call.replied) this.local.logStreamTimeout(call)
     if (call.slot !== undefined) call.pool.check(call.slot)
     this.fail(call, "timeout")
+  }
+
+  /** Moves the calls that are waiting for a cold start to a warm peer, including one that was silent earlier. */
+  #bypassColdStart(pool: Pool, now: number): void {
+    this.#lookup.discover(pool, now)
+    this.#lookup.refresh(pool, now)
+    for (const call of [...pool.queue]) {
+      const action = DispatchState.bypass(call.dispatchState, pool.routing, [])
+      if (action === undefined) continue
+      this.release(call)
+      this.forwarder.forward(call, action, now)
+    }
   }
 
   /** Moves queued calls to peers with short queues, such as peers that have just started the version. */

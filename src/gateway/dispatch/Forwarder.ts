@@ -89,6 +89,7 @@ export class Forwarder {
     call.startedAt = call.placedAt = now
     call.offered = call.body?.large === true
     metrics.forwarded++
+    this.#followVisitors(call, peers.distanceMs(node.id), now)
     this.#options.tracing?.leaves(call)
     const { base, callId, client, depth, headers, hops, method, origin, path, url } = call.info
     const head = Hop.encodeRequest({
@@ -110,6 +111,14 @@ export class Forwarder {
       upgrade: upgrade || undefined
     })
     peers.open(node, head, (stream) => this.#onOpen(call, node, stream))
+  }
+
+  /** Starts an instance in the background if calls keep crossing a slow link. Sessions and WebSockets often rely on one
+   * process's memory, so they are never split just to save time. */
+  #followVisitors({ info, pool }: Call, distanceMs: number, now: number): void {
+    pool.hasWebSockets ||= info.upgrade === true
+    if (!pool.locality.forwarded(distanceMs, now) || pool.isSticky || pool.hasWebSockets) return
+    if (this.canaries === undefined && !this.#lifecycle.draining && !pool.isReplaced) void pool.warmTo(1)
   }
 
   #onOpen(call: Call, node: Link.NodeRef, stream: Mux.MuxStream | undefined): void {

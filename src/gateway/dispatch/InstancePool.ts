@@ -11,6 +11,7 @@ import { ResponseHeadCache } from "../http/ResponseHeadCache.ts"
 import { Balancer, type Options as BalancerOptions } from "./Balancer.ts"
 import type * as DispatchState from "./DispatchState.ts"
 import { InstanceSet, maxBackoffMs, type Owner as SetOwner, workMs } from "./InstanceSet.ts"
+import { Locality } from "./Locality.ts"
 import * as ScalingPolicy from "./ScalingPolicy.ts"
 import type { Slot } from "./Slot.ts"
 
@@ -45,6 +46,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
   readonly routing: DispatchState.RoutingView
   readonly policy: ScalingPolicy.ScalingPolicy
   readonly balancer: Balancer
+  readonly locality = new Locality()
   /** True if `StickyRouting` routes the version's calls. */
   readonly isSticky: boolean
   /** WebSockets and long-lived streams that pass through this node, including pending handshakes. */
@@ -55,13 +57,15 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
   locating: Array<Call> | undefined
   /** Calls waiting for another node to start the version. */
   waiting: Array<Call> = []
-  /** When another node's start lease is expected to expire. */
-  leasedUntil = 0
+  /** True if the last lookup found a node that was still starting the version. */
+  isLeased = false
+  /** True once a WebSocket handshake has been forwarded from this node. */
+  hasWebSockets = false
   /** The number of instances to keep running even when idle. */
   minimum = 0
   /** The recent mean time that calls spent in the queue. */
   queueMs = 0
-  /** When a background lookup last searched for warm peers. */
+  /** When a lookup last searched for warm peers. */
   discoveredAt = -Infinity
   readonly #owner: Owner<Call>
   #costMs = 0
@@ -85,6 +89,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
       local: () => this.local(),
       canQueue: () => this.#canQueue(),
       offload: () => this.balancer.offload(),
+      bypass: (tried) => this.slots.length > 0 || this.isLeased ? undefined : this.balancer.pickHealthy(tried),
       pick: (tried) => this.balancer.pick(tried),
       pickAny: (tried) => peers.peers.pickAny(tried),
       canary: peers.canary

@@ -15,9 +15,7 @@ export interface Options extends Clock.Clock {
   readonly metrics: GatewayMetrics
   readonly routes: RouteCache.RouteCache
   readonly locateMs: number
-  readonly doubtMs: number
   readonly waitMs: number
-  readonly leaseMs: number
 }
 
 export class RouteLookup {
@@ -64,11 +62,10 @@ export class RouteLookup {
     if (RouteCache.isStale(this.#options.routes, version, now) && pool.locating === undefined) this.#refresh(pool)
   }
 
-  /** Searches in the background for peers that run a busy version, if the route cache lists none. */
+  /** Searches in the background for peers that run a busy or starting version, if the route cache lists none. */
   discover(pool: Pool, now: number): void {
     const { routes } = this.#options
     if (now - pool.discoveredAt < routes.freshMs || RouteCache.nodes(routes, pool.manifest.version).length > 0) return
-    pool.discoveredAt = now
     this.#refresh(pool)
   }
 
@@ -81,25 +78,18 @@ export class RouteLookup {
     if (response === "granted" && pool.isIdle) this.#options.link.notify("leaseEnd", pool.manifest.version)
   }
 
-  #request(pool: Pool, lease: boolean, done: (lease: Link.Lease) => void, again = false): void {
-    const { doubtMs, link, locateMs, metrics, routes, self } = this.#options
+  #request(pool: Pool, lease: boolean, done: (lease: Link.Lease) => void): void {
+    const { link, locateMs, metrics, routes, self } = this.#options
     const { version } = pool.manifest
-    const sentAt = this.#options.now()
+    pool.discoveredAt = this.#options.now()
     metrics.lookups++
     link.request("locate", version, { timeoutMs: locateMs }, (response) => {
       const now = this.#options.now()
       if (response === undefined) {
         metrics.lookupsTimedOut++
-        // The lookup timed out. Start locally unless another node is known to hold the lease.
-        return done(now < pool.leasedUntil ? "wait" : "granted")
+        return done("granted")
       }
-      // A slow grant suggests that the control plane timed out while connecting to its peers. It should be connected by
-      // now, so repeat the lookup once. Without this retry, nodes that make their first lookup at the same time would
-      // all start the version.
-      if (response.lease === "granted" && lease && !again && now - sentAt >= doubtMs) {
-        return this.#request(pool, lease, done, true)
-      }
-      if (response.lease === "wait") pool.leasedUntil = now + this.#options.leaseMs
+      pool.isLeased = response.lease === "wait"
       const nodes = response.nodes.filter((node) => node.id !== self)
       // An empty result may just mean that no replica responded, so keep the cached routes. A stale route is removed
       // when its node refuses a call.

@@ -6,11 +6,13 @@ import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import type * as Net from "node:net"
 import * as Mux from "../../functions/protocol/Mux.ts"
+import { maxWindow, WindowTuner } from "../../functions/protocol/WindowTuner.ts"
 import * as BufferPool from "../../os/BufferPool.ts"
 import type * as Clock from "../../os/Clock.ts"
 import { readInto } from "../../os/SocketRead.ts"
 import { writeChunks } from "../../os/SocketWrite.ts"
 import * as Hello from "../../peers/Hello.ts"
+import { nearMs } from "./PeerLiveness.ts"
 
 /** The error code that open streams receive when their connection closes. */
 export const lostCode = "lost"
@@ -20,6 +22,10 @@ export const unsentCode = "unsent"
 /** Maximum length of peer-supplied text in the log. */
 const maxDetail = 200
 const readBytes = 64 * 1024
+/** How often the round trip is measured while data is arriving. */
+const sampleMs = 1000
+/** A connection counts as carrying a large body for this long after a stream needed credit. */
+const bulkMs = 1000
 
 export interface Options {
   readonly socket: Net.Socket
@@ -52,6 +58,10 @@ export interface End {
 
 export class DataSocket {
   readonly mux: Mux.Mux
+  /** The shortest round trip seen. Unlike an average, it reflects the distance to the peer rather than its load. */
+  roundTripMs: number | undefined
+  readonly #tuner: WindowTuner
+  #sampledAt = -Infinity
   readonly #options: Options
   readonly #cancelTimer: Clock.Cancel
   #from: Hello.Hello | undefined
@@ -61,11 +71,13 @@ export class DataSocket {
 
   constructor(options: Options) {
     this.#options = options
-    const { socket } = options
+    const { clock, socket } = options
+    this.#tuner = new WindowTuner(clock.now)
     socket.setNoDelay(true)
     this.mux = new Mux.Mux({
       role: options.role,
       maxStreams: options.isLegacy === true ? 4096 : Mux.MaxCallStreams,
+      tuner: this.#tuner,
       buffers: BufferPool.shared,
       write: (chunks, release) => writeChunks(socket, chunks, release),
       onOpen: (stream, head) => {
@@ -74,14 +86,22 @@ export class DataSocket {
       onBroken: (reason) => this.close(reason),
       onPending: () => this.#pending()
     })
-    this.#cancelTimer = options.clock.setTimer(options.helloMs, () => this.close("hello-timeout"))
+    this.#cancelTimer = clock.setTimer(options.helloMs, () => this.close("hello-timeout"))
     socket.on("data", (chunk: Uint8Array) => this.receive(chunk))
     if (options.role === "server") readInto(socket, Buffer.allocUnsafeSlow(readBytes), (chunk) => this.receive(chunk))
     socket.on("error", () => this.#end(false, undefined))
     // Do not wait for `close`, which fires later. Anything written in between would be lost.
     socket.on("end", () => this.#end(false, undefined))
     socket.on("close", () => this.#end(false, undefined))
-    if (options.role === "client") socket.write(Hello.toBytes(options.hello()))
+    if (options.role === "server") return
+    socket.once("connect", this.#measure())
+    socket.write(Hello.toBytes(this.#hello()))
+  }
+
+  /** Whether a large body is crossing a long link, where anything sent after it would have to wait. */
+  get isBulky(): boolean {
+    const { creditedAt, roundTripMs } = this.#tuner
+    return roundTripMs > 0 && this.mux.inflight > 0 && this.#options.clock.now() - creditedAt < bulkMs
   }
 
   get ready(): boolean {
@@ -107,6 +127,7 @@ export class DataSocket {
     if (this.#closed) return
     if (this.#from !== undefined) {
       this.#options.onHeard?.()
+      this.#sample()
       return this.mux.receive(chunk)
     }
     const bytes = Buffer.concat(this.#held === undefined ? [chunk] : [this.#held, chunk])
@@ -122,7 +143,7 @@ export class DataSocket {
 
   #greeted({ hello, rest }: Hello.Read): void {
     const { onReady, role, socket } = this.#options
-    const own = this.#options.hello()
+    const own = this.#hello()
     const refused = Hello.refusal(own, hello)
     if (role === "server") socket.write(Hello.toBytes(refused === undefined ? own : { ...own, refused }))
     if (refused !== undefined) {
@@ -130,8 +151,37 @@ export class DataSocket {
     }
     this.#cancelTimer()
     this.#from = hello
+    this.#tuner.peerWindow = hello.window ?? 0
+    this.#sample()
     onReady(hello)
     if (rest.length > 0) this.mux.receive(rest)
+  }
+
+  #hello(): Hello.Hello {
+    return { ...this.#options.hello(), window: maxWindow }
+  }
+
+  #sample(): void {
+    const { clock, role } = this.#options
+    // A server needs the round trip only to grow windows.
+    if (role === "server" && this.#tuner.peerWindow === 0) return
+    if (clock.now() - this.#sampledAt < sampleMs) return
+    this.#sampledAt = Infinity
+    const measured = this.#measure()
+    this.mux.ping(() => {
+      this.#sampledAt = clock.now()
+      measured()
+    })
+  }
+
+  /** Returns a function that records the time since this call as a round trip. */
+  #measure(): () => void {
+    const { now } = this.#options.clock
+    const began = now()
+    return () => {
+      const ms = this.roundTripMs = Math.min(this.roundTripMs ?? Infinity, now() - began)
+      this.#tuner.roundTripMs = ms < nearMs ? 0 : ms
+    }
   }
 
   /** Defers the flush until pending input has been read, so that many calls share one write. */

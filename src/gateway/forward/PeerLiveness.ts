@@ -3,7 +3,10 @@
  * Any received data proves that the peer is alive, and gateways answer pings even when their functions are slow. Pings
  * are sent only while calls are in flight and no data is arriving. If a pong is late, new calls are queued. If the peer
  * stays silent, calls are rerouted to other nodes. The timeouts adapt to the peer's round-trip time. Timestamps come
- * from `ActiveClock`, which excludes local event loop stalls. */
+ * from `ActiveClock`, which excludes local event loop stalls.
+ *
+ * Packets are rarely lost on a LAN, so a near peer's silence is acted on at once. A far peer gets time for TCP to
+ * retransmit. In both cases the connection stays open, and calls return to the peer as soon as it responds. */
 
 /** How long a connection with calls in flight may be quiet before it is pinged. */
 export const quietMs = 30
@@ -13,7 +16,11 @@ export const longestQuietMs = 1000
 export const doubtMs = 20
 /** When a pong is overdue by this long, calls are sent to other nodes. */
 export const silentMs = 70
-/** The round-trip time to assume until it has been measured. It includes the time needed to establish the
+/** A peer whose round trip is shorter than this is on the same LAN. */
+export const nearMs = 5
+/** TCP resends a lost packet after this time plus the round trip, and doubles that wait for the next attempt. */
+const retransmitMs = 200
+/** The round-trip time to assume until it has been measured, in addition to the three round trips that establish a
  * connection. */
 export const firstMs = 230
 /** Upper bound on the expected response time. */
@@ -35,17 +42,20 @@ export interface PeerLiveness {
   /** Smoothed round-trip time, as in TCP (RFC 6298). Undefined before the first sample. */
   trip: number | undefined
   deviation: number
+  /** The shortest round trip to the peer, or 0 if it is unknown. */
+  distanceMs: number
 }
 
 /** Creates the state for a new connection. The handshake acts as the first ping. */
-export const make = (now: number): PeerLiveness => ({
+export const make = (now: number, distanceMs = 0): PeerLiveness => ({
   heardAt: now,
   calledAt: now,
   pingedAt: now,
   pause: quietMs,
   silent: false,
   trip: undefined,
-  deviation: 0
+  deviation: 0,
+  distanceMs
 })
 
 export const called = (self: PeerLiveness, now: number): void => {
@@ -74,8 +84,8 @@ export const answered = (self: PeerLiveness, now: number): void => {
   heard(self, now)
 }
 
-const expectedRtt = ({ deviation, trip }: PeerLiveness): number =>
-  trip === undefined ? firstMs : Math.min(slowestMs, trip + 4 * deviation)
+const expectedRtt = ({ deviation, distanceMs, trip }: PeerLiveness): number =>
+  trip === undefined ? firstMs + 3 * distanceMs : Math.min(slowestMs, trip + 4 * deviation)
 
 const overdue = (self: PeerLiveness, now: number): number =>
   self.pingedAt === undefined ? -Infinity : now - Math.max(self.pingedAt, self.heardAt) - expectedRtt(self)
@@ -93,7 +103,8 @@ export const check = (self: PeerLiveness, now: number, busy: boolean): "ask" | "
   }
   const late = overdue(self, now)
   if (self.silent) return late < lostMs ? undefined : "close"
-  if (late < silentMs) return undefined
+  const resendMs = self.distanceMs < nearMs ? 0 : 3 * (retransmitMs + self.distanceMs)
+  if (late < silentMs + resendMs) return undefined
   self.silent = true
   return "leave"
 }

@@ -1,9 +1,10 @@
-/** Maintains one data connection per peer, opened on demand and closed after `idleMs` without use.
+/** Maintains the data connections to peers, opened on demand and closed after `idleMs` without use. A peer normally
+ * has one. While that one is busy with a large body on a long link, new calls move to another.
  *
  * A peer is skipped for `skipMs` after a connection failure, and disconnected as soon as it dies or restarts. An
  * unresponsive peer (see `PeerLiveness`) receives no calls until it recovers.
  *
- * Invariants: M5 (one connection and at most `maxWaiting` queued calls per peer), F1. */
+ * Invariants: M5 (each peer has at most `maxSpares` extra connections and `maxWaiting` queued calls), F1. */
 import type * as Link from "../../functions/protocol/Link.ts"
 import type * as Mux from "../../functions/protocol/Mux.ts"
 import * as HostPort from "../../membership/HostPort.ts"
@@ -11,12 +12,14 @@ import { LogThrottle } from "../../membership/LogThrottle.ts"
 import type * as Clock from "../../os/Clock.ts"
 import type { Tcp } from "../../os/Tcp.ts"
 import type * as Hello from "../../peers/Hello.ts"
+import type { Address } from "../../swim/Member.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import * as DataSocket from "./DataSocket.ts"
 import * as Hop from "./Hop.ts"
 import * as PeerLiveness from "./PeerLiveness.ts"
 
 export const maxWaiting = 1024
+const maxSpares = 3
 /** A load penalty that makes suspect or slow peers the last choice. */
 export const suspectLoad = 1e6
 /** The maximum time that one local event loop stall can count toward a peer's ping timeout. */
@@ -50,9 +53,15 @@ const isLegacy = ({ level = 0 }: Link.Member): boolean => level < 1
 
 class Peer {
   member: Link.Member
+  address: Address = { host: "", port: 0 }
   skippedUntil = 0
   usedAt = 0
+  /** The connection that takes new calls. */
   connection: DataSocket.DataSocket | undefined
+  /** Connections that can take the place of `connection`. They may still be carrying earlier calls. */
+  readonly spares = new Set<DataSocket.DataSocket>()
+  /** When the last spare was opened. */
+  sparedAt = -Infinity
   /** Identifies the cluster key that the connection uses. */
   identity = ""
   /** Connections that use an old key. They stay open until their calls finish. */
@@ -65,6 +74,12 @@ class Peer {
   constructor(member: Link.Member, now: number) {
     this.member = member
     this.liveness = PeerLiveness.make(now)
+  }
+
+  get inflight(): number {
+    let inflight = this.connection?.mux.inflight ?? 0
+    if (this.spares.size > 0) { for (const { mux } of this.spares) inflight += mux.inflight }
+    return inflight
   }
 }
 
@@ -139,10 +154,15 @@ export class PeerPool {
     const { status } = peer.member
     if ((status !== "alive" && status !== "suspect") || peer.leaving === node.bootId) return -1
     if (peer.skippedUntil > this.#options.now()) return -1
-    const load = peer.waiting.length + (peer.connection?.mux.inflight ?? 0)
+    const load = peer.waiting.length + peer.inflight
     if (peer.connection === undefined) return status === "suspect" ? load + suspectLoad : load
     if (peer.liveness.silent) return -1
     return status === "suspect" || PeerLiveness.isDoubtful(peer.liveness, this.#clock.now) ? load + suspectLoad : load
+  }
+
+  /** Returns the shortest round trip to a peer, or 0 if it is unknown. */
+  distanceMs(id: string): number {
+    return this.#peers.get(id)?.liveness.distanceMs ?? 0
   }
 
   /** Looks up a member's current boot ID. */
@@ -177,6 +197,7 @@ export class PeerPool {
     const idleForMs = this.#options.now() - peer.usedAt
     peer.usedAt += idleForMs
     if (peer.connection?.ready === true && peer.identity !== this.#options.tcp.identity()) this.#retire(peer)
+    if (peer.spares.size > 0) this.#avoidBulk(peer)
     const { connection, liveness } = peer
     const at = this.#clock.now
     const needsPing = this.pingsIdlePeers && (peer.waiting.length > 0 || idleForMs >= this.#options.pingAfterIdleMs)
@@ -198,7 +219,10 @@ export class PeerPool {
     peer.leaving = bootId
     this.#refuse(peer)
     // A pong proves that the peer has read everything sent before the ping.
-    if (peer.connection?.ready !== true || !peer.connection.mux.ping(confirm)) confirm()
+    let pending = 1
+    const answered = () => void (--pending === 0 && confirm())
+    for (const each of [peer.connection, ...peer.spares]) if (each?.ready === true && each.mux.ping(answered)) pending++
+    answered()
   }
 
   /** Tells all active peers that this node is leaving, and waits up to `withinMs` for them to confirm. */
@@ -234,9 +258,13 @@ export class PeerPool {
       const { connection, liveness, retired, waiting } = peer
       for (const each of retired) if (each.mux.inflight === 0) each.close()
       isBusy ||= waiting.length > 0 || retired.size > 0
-      if (connection === undefined) continue
-      isBusy ||= !connection.ready || connection.mux.inflight > 0 || liveness.pingedAt !== undefined
-      if (!connection.ready || connection.mux.inflight > 0) continue
+      if (connection === undefined) {
+        for (const each of peer.spares) if (each.mux.inflight === 0) each.close()
+        continue
+      }
+      this.#avoidBulk(peer)
+      isBusy ||= !connection.ready || peer.inflight > 0 || liveness.pingedAt !== undefined
+      if (!connection.ready || peer.inflight > 0) continue
       if (now - peer.usedAt >= this.#options.idleMs) this.#drop(peer)
     }
     return isBusy
@@ -249,19 +277,39 @@ export class PeerPool {
 
   #drop(peer: Peer): void {
     peer.connection?.close()
-    for (const retired of peer.retired) retired.close()
+    for (const other of [...peer.spares, ...peer.retired]) other.close()
   }
 
   /** Stops using a connection for new calls but lets its current ones finish. */
   #retire(peer: Peer): void {
     if (peer.connection !== undefined) peer.retired.add(peer.connection)
+    for (const spare of peer.spares) peer.retired.add(spare)
+    peer.spares.clear()
     peer.connection = undefined
   }
 
+  /** Switches to a spare connection if the current one is busy with a large body. If there is none, opens one. */
+  #avoidBulk(peer: Peer): void {
+    const { connection, liveness, spares } = peer
+    if (connection?.isBulky !== true) return
+    const spare = spares.values().find(({ isBulky }) => !isBulky)
+    if (spare === undefined) {
+      const now = this.#options.now()
+      if (spares.size >= maxSpares || now - peer.sparedAt < this.#options.skipMs) return
+      peer.sparedAt = now
+      spares.add(this.#dial(peer))
+    } else if (spare.ready) {
+      spares.add(connection).delete(spare)
+      peer.connection = spare
+      if (liveness.pingedAt !== undefined) this.#ping(peer, spare, liveness.pingedAt)
+    }
+  }
+
   #checkLiveness(peer: Peer, connection: DataSocket.DataSocket, at: number): void {
-    let inflight = connection.mux.inflight
+    let { inflight } = peer
     for (const retired of peer.retired) inflight += retired.mux.inflight
     const { liveness } = peer
+    liveness.distanceMs = connection.roundTripMs ?? liveness.distanceMs
     switch (PeerLiveness.check(liveness, at, inflight > 0)) {
       case "ask":
         return this.#ping(peer, connection, at)
@@ -270,6 +318,7 @@ export class PeerPool {
         this.#refuse(peer)
         return this.#options.onSilent?.(peer.member.id)
       case "close":
+        for (const spare of peer.spares) spare.close()
         return connection.close("silent", "the peer stopped responding")
       case undefined:
         return
@@ -297,9 +346,15 @@ export class PeerPool {
   #connect(peer: Peer): void {
     const address = HostPort.parse(peer.member.data ?? "")
     if (typeof address === "string" || address.port === 0) return this.#unreachable(peer, this.#options.skipMs)
+    if (peer.identity !== this.#options.tcp.identity()) this.#retire(peer)
+    peer.address = address
     peer.identity = this.#options.tcp.identity()
-    peer.liveness = PeerLiveness.make(this.#clock.now)
-    const socket = this.#options.tcp.connect(address, undefined, (chunk) => connection.receive(chunk))
+    peer.liveness = PeerLiveness.make(this.#clock.now, peer.liveness.distanceMs)
+    peer.connection = this.#dial(peer)
+  }
+
+  #dial(peer: Peer): DataSocket.DataSocket {
+    const socket = this.#options.tcp.connect(peer.address, undefined, (chunk) => connection.receive(chunk))
     const connection: DataSocket.DataSocket = new DataSocket.DataSocket({
       socket,
       clock: this.#options,
@@ -310,18 +365,20 @@ export class PeerPool {
       onReady: (from) => {
         // A different process now owns this address.
         if (from.id !== peer.member.id || from.bootId !== peer.member.bootId) return connection.close("wrong-peer")
+        if (peer.connection !== connection) return
         PeerLiveness.answered(peer.liveness, this.#clock.now)
         this.#send(peer, connection)
       },
       onHeard: () => this.#heard(peer),
       onClosed: ({ broken, detail, local }) => {
         if (broken !== undefined) this.#broken(peer, broken, detail ?? broken)
-        if (peer.retired.delete(connection)) return // Only the current connection determines reachability.
+        // Only the current connection determines reachability.
+        if (peer.retired.delete(connection) || peer.spares.delete(connection)) return
         if (peer.connection === connection) peer.connection = undefined
         this.#unreachable(peer, local ? 0 : this.#options.skipMs)
       }
     })
-    peer.connection = connection
+    return connection
   }
 
   #broken(peer: Peer, kind: string, reason: string): void {

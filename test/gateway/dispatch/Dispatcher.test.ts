@@ -72,15 +72,16 @@ describe("Dispatcher", () => {
     assert.strictEqual(nodes.first.control.count("started"), 1)
   })
 
-  it("repeats the lookup when a lease is granted late", async () => {
-    await using nodes = await Nodes.simulate({
-      handler: (_head, stream) => Fakes.reply(stream, "x"),
-      functions: [hello],
-      tuning: { doubtMs: 0 }
-    })
-    assert.strictEqual((await Nodes.call(nodes.first, path)).status, 200)
-    assert.strictEqual(nodes.first.control.count("locate"), 2)
-    assert.strictEqual(nodes.first.control.count("started"), 1)
+  it("waits for a slow lookup instead of starting a second instance", async () => {
+    const handler: Fakes.Handler = (_head, stream, { id }) => Fakes.reply(stream, id)
+    await using nodes = await Nodes.simulate({ handler, functions: [hello], count: 2 })
+    const { clock, first, second } = nodes
+    await Nodes.call(first, path)
+    second.control.silent.add("locate")
+    const answer = Nodes.call(second, path)
+    await clock.advance(2000)
+    second.control.seen("locate")[0]?.[1].end({ lease: "none", nodes: [{ id: "n1", bootId: 1 }] })
+    assert.strictEqual((await answer).text, "n1-0")
   })
 
   it("adds instances only when all are full, and returns 429 at the limit", async () => {

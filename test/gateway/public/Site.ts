@@ -68,7 +68,7 @@ export const start = async (
     log: () => {},
     sealingKeys: { onSealingKey: (add) => add(keyId, sealingKey) },
     clients: { localToken: { file: "/admin-token", token: adminToken }, ...options.clients },
-    tuning: { locateMs: 5000, doubtMs: 5000, ...options.tuning }
+    tuning: options.tuning ?? {}
   })
   const sync = () => {
     control.link.notify("catalog", { functions: cluster.functions, removed: [], whole: true, values })
