@@ -9,6 +9,7 @@ import { dirname, resolve } from "node:path"
 import { gzipSync } from "node:zlib"
 import * as AdminRequest from "../../admin/AdminRequest.ts"
 import * as Schemas from "../../admin/Schemas.ts"
+import * as WebSocketHint from "../../bundler/WebSocketHint.ts"
 import * as FeatureLevel from "../../cluster/state/FeatureLevel.ts"
 import * as Lifecycle from "../../functions/Lifecycle.ts"
 import * as Manifest from "../../functions/Manifest.ts"
@@ -131,6 +132,7 @@ export const bundle: (
       ...settings.notices,
       ...TasksOption.notices(options, settings.procfile),
       ...sent.notices ?? [],
+      ...(sent.runtime === "process" && options?.singleInstance !== true ? WebSocketHint.notices(dirname(entry)) : []),
       ...(settings.ignored === undefined ? [] : [DeployPath.formatIgnoredSettings(path, settings.ignored)]),
       ...(spa === true && sent.runtime !== "static" ? [`"spa" has no effect because ${path} is not a static site`] : [])
     ]
