@@ -22,7 +22,7 @@ import {
 } from "./ExtractedAssets.ts"
 import * as FeatureGate from "./FeatureGate.ts"
 
-/** Timeouts for replicating a batch of parts and a single part. */
+/** Timeouts for replicating a batch of parts and a single part, unless the transfer is making progress. */
 const keepTimeout = "15 seconds"
 const keepOneTimeout = "5 seconds"
 const maxConcurrency = 4
@@ -101,7 +101,7 @@ const replicate = Effect.fnUntraced(function*({ peers }: Dependencies, name: str
   const ask = (id: string) =>
     Effect.forEach(
       batches,
-      (batch) => peers.call({ id, within }, (client) => client.CatalogKeep({ digests: batch, holder: view.self })),
+      (batch) => peers.transfer({ id, within }, (client) => client.CatalogKeep({ digests: batch, holder: view.self })),
       { discard: true }
     ).pipe(Effect.result)
   let made = 1

@@ -11,9 +11,7 @@ import * as Option from "effect/Option"
 import * as Random from "effect/Random"
 import * as Result from "effect/Result"
 import * as Semaphore from "effect/Semaphore"
-import * as Stream from "effect/Stream"
 import { type Read, readEach, type Store, type StoreError } from "../cluster/Store.ts"
-import { maxBundleBytes } from "../functions/Manifest.ts"
 import { monotonicTime } from "../membership/Alarm.ts"
 import * as CatalogMetrics from "./CatalogMetrics.ts"
 import * as CatalogPeers from "./CatalogPeers.ts"
@@ -24,7 +22,6 @@ import { setAside } from "./RecordStore.ts"
 const graceMs = 10 * 60_000
 /** How long a verified file is trusted without being hashed again. */
 const freshMs = 60_000
-const fetchTimeout = "10 seconds"
 /** The maximum number of peers to ask for one file. */
 const maxPeers = 8
 
@@ -49,12 +46,7 @@ export const split = (bytes: Uint8Array): ReadonlyArray<Uint8Array> =>
 const fetchFrom = Effect.fnUntraced(function*(id: string, digest: string) {
   const peers = yield* CatalogPeers.CatalogPeers
   const digests = yield* Digest.Digest
-  let size = 0
-  const bytes = yield* peers.call({ id, within: fetchTimeout }, (client) =>
-    client.CatalogBundle({ digest }).pipe(
-      Stream.takeWhile((chunk) => (size += chunk.length) <= maxBundleBytes),
-      Stream.mkUint8Array
-    ))
+  const bytes = yield* peers.download(id, digest)
   if ((yield* digests.digestHex(Digest.sha256, bytes)) === digest) return bytes
   yield* Effect.logWarning("a bundle received from a peer does not match its checksum").pipe(
     Effect.annotateLogs({ peer: id, digest })

@@ -4,6 +4,7 @@
  * checks with the master and two other nodes before reporting that it does not exist. Invariants: R4. */
 import * as Cache from "effect/Cache"
 import * as Context from "effect/Context"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
@@ -259,12 +260,12 @@ const publish = (
 ): Effect.Effect<Manifest.Manifest, Invalid | NotDurable | NoMaster> =>
   Effect.flatMap(node.peers.view, ({ self }) => {
     const within = hasAssets || publication.draft.size >= 2 ** 20 ? largeDeployTimeout : masterTimeout
-    return cluster.masterCall(
+    const deploying = cluster.masterCall(
       (master) =>
         master.id === self
           ? node.writer.deploy(publication)
           : Effect.tap(
-            node.peers.call(
+            node.peers.transfer(
               { id: master.id, within },
               (client) => client.CatalogDeploy({ ...publication, epoch: master.reign.epoch })
             ),
@@ -276,8 +277,9 @@ const publish = (
                 (record) => CatalogState.current(record, publication.alias)?.version === version
               )
           ),
-      { within, retryOn: (error) => error._tag === "Unreachable" }
+      { within: Duration.infinity, retryOn: (error) => error._tag === "Unreachable" }
     )
+    return Effect.raceFirst(Effect.andThen(node.peers.progress.stalled(within), noMaster(node)), deploying)
   }).pipe(Effect.catchTag("Unreachable", () => noMaster(node)))
 
 /** Returns the function record and all values with this name. */

@@ -91,9 +91,7 @@ const read = Effect.fnUntraced(function*({ bundles, peers }: Node, digest: strin
   let bytes = yield* Effect.option(collect(bundles.chunks(digest)))
   for (const id of CatalogPeers.others(yield* peers.view)) {
     if (Option.isSome(bytes)) break
-    bytes = yield* Effect.option(
-      peers.call({ id, within: "30 seconds" }, (client) => collect(client.CatalogBundle({ digest })))
-    )
+    bytes = yield* Effect.option(peers.download(id, digest))
   }
   return bytes
 })
@@ -114,7 +112,7 @@ const distribute = Effect.fnUntraced(function*({ bundles, peers }: Node, digest:
   for (const id of others) {
     if (made >= needed) return
     const result = yield* Effect.result(
-      peers.call({ id, within: timeout }, (client) => client.CatalogAdopt({ digest, holder: view.self }))
+      peers.transfer({ id, within: timeout }, (client) => client.CatalogAdopt({ digest, holder: view.self }))
     )
     if (Result.isSuccess(result)) made++
     else {

@@ -149,6 +149,7 @@ const layerOf = Effect.gen(function*() {
       Effect.andThen(checkMaster(cluster, epoch), CatalogBackup.commit(node, options)),
     CatalogPut: ({ epoch, ...put }) => Effect.andThen(checkMaster(cluster, epoch), writer.put(put)),
     CatalogShortfall: () => Effect.sync(writer.shortfall),
+    CatalogProgress: () => node.peers.progress.idleMs,
     CatalogPrepare: (message) => provide(prepare(message)),
     CatalogPush: ({ records, reign }) =>
       provide(

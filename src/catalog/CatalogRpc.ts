@@ -152,6 +152,8 @@ export class CatalogRpc extends RpcGroup.make(
   }),
   /** Asks the master whether its latest write fell short. Since 0.4.0. */
   Rpc.make("CatalogShortfall", { success: Schema.NullOr(Shortfall) }),
+  /** Returns the milliseconds since the node's transfers last made progress, or null. Added in 0.5.0. */
+  Rpc.make("CatalogProgress", { success: Schema.NullOr(Schema.Finite) }),
   /** Stores a change and its bundle without making the change visible. Sent by the master. */
   Rpc.make("CatalogPrepare", {
     payload: { reign: Reign.Wire, change: CatalogRecord, holder: Schema.String },

@@ -40,7 +40,8 @@ import type { RecordStore } from "./RecordStore.ts"
 import * as Stamp from "./Stamp.ts"
 
 /** The timeout for replicating a change. Peers also download its bundle, so each whole MiB adds 2 seconds. They
- * may have to hash or download every asset part of its versions, so every 16 parts add another second. */
+ * may have to hash or download every asset part of its versions, so every 16 parts add another second.
+ * A transfer that is making progress extends it. */
 const deadlineOf = ({ bundles }: Dependencies, { bundleBytes = 0, record }: Change) => {
   const parts = new Set(record.versions.flatMap(({ manifest }) => bundles.partsOf(manifest.bundle)))
   return `${Math.min(2 + 2 * Math.floor(bundleBytes / 2 ** 20) + Math.floor(parts.size / 16), 30)} seconds` as const
@@ -124,7 +125,7 @@ class HandoverNeeded extends Schema.TaggedError<HandoverNeeded>()("HandoverNeede
 const prepareOn = Effect.fnUntraced(function*(parts: Dependencies, change: Change, id: string) {
   const { holder, record, reign } = change
   const { cluster, peers } = parts
-  return yield* peers.call(
+  return yield* peers.transfer(
     { id, within: deadlineOf(parts, change) },
     (client) => client.CatalogPrepare({ reign, change: record, holder })
   ).pipe(
@@ -174,17 +175,11 @@ const replicate = Effect.fnUntraced(function*(parts: Dependencies, change: Chang
       }
     }
   })
-  yield* Effect.raceFirst(Effect.andThen(asking, Effect.never), counting).pipe(
-    Effect.timeoutOrElse({
-      duration: deadline,
-      orElse: () =>
-        Effect.sync(() =>
-          void reasons.push(
-            `${[...silent].sort().join(", ")} did not acknowledge the write within ${deadline}; run \`shoal doctor\``
-          )
-        )
-    })
-  )
+  const late = Effect.map(parts.peers.progress.stalled(deadline), () => {
+    const ids = [...silent].sort().join(", ")
+    reasons.push(`${ids} did not acknowledge the write within ${deadline}; run \`shoal doctor\``)
+  })
+  yield* Effect.raceAllFirst([late, Effect.andThen(asking, Effect.never), counting])
   return { holders, reasons, unwritable }
 })
 

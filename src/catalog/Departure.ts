@@ -21,8 +21,8 @@ export const maxHandoverMs = 10 * 60_000
 /** How long a node keeps retrying a stalled handover when it has the only copy of a bundle. */
 const stallTimeoutMs = 15_000
 const retryDelay = "250 millis"
-/** The timeout for transferring one bundle and its assets. After a timeout, the recipient keeps the assets that it
- * has already received. */
+/** The timeout for transferring one bundle and its assets, unless they keep moving. After a timeout, the recipient
+ * keeps the assets that it has already received. */
 const transferTimeout = "30 seconds"
 const recordsTimeout = "5 seconds"
 const progressEvery = "5 seconds"
@@ -59,7 +59,7 @@ const send = Effect.fnUntraced(function*(
   const target = { id, within: transferTimeout } as const
   const transfer = state === "legacy"
     ? LegacyCopy.make(parts, target)
-    : (digest: string) => peers.call(target, (client) => client.CatalogAdopt({ holder, digest }))
+    : (digest: string) => peers.transfer(target, (client) => client.CatalogAdopt({ holder, digest }))
   yield* Effect.forEach(digests, (digest) =>
     transfer(digest).pipe(
       Effect.map(() => {

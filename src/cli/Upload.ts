@@ -18,6 +18,9 @@ import { type Artifact, Session } from "./Session.ts"
 
 const uploadConcurrency = 4
 const requestTimeout = "60 seconds"
+/** A request that moves files may take this long, provided that the node keeps answering other requests. */
+const transferTimeout = "30 minutes"
+const pingInterval = "15 seconds"
 const renewInterval = "2 minutes"
 
 type OnProgress = (sent: number, total: number) => void
@@ -39,11 +42,15 @@ const findRejection = (reply: Client.BufferedResponse): string | undefined => {
 /** Uploads one part, and retries if the cluster was too busy to replicate it in time. Uploads are idempotent, so
  * retrying is safe. */
 const send = (server: URL, digest: string, payload: Uint8Array) =>
-  AdminClient.perform(server, "PUT /system/files/:digest", { params: { digest }, payload, timeout: requestTimeout })
+  AdminClient.perform(server, "PUT /system/files/:digest", { params: { digest }, payload, timeout: transferTimeout })
     .pipe(Effect.retry({ times: 3, while: ({ answer }) => answer?.["reason"] === "not-durable" }))
 
 const missingRequest = (digests: Iterable<string>) =>
   AdminRequest.make("POST /system/files", { payload: { digests: [...digests] } })
+
+/** Fails if the node stops responding. The node itself ends a transfer that has stalled. */
+const watch = (server: URL) =>
+  Effect.forever(Effect.delay(Client.call(server, missingRequest([]), requestTimeout), pingInterval))
 
 /** Uploads parts, reading each from disk only when its turn comes. */
 const sendAll = Effect.fnUntraced(
@@ -87,7 +94,7 @@ export const upload = Effect.fn("Upload.upload")(
       )
     }
     const request = missingRequest(assets.sizes.keys())
-    const reply = yield* Client.call(server, request, requestTimeout)
+    const reply = yield* Effect.raceFirst(Client.call(server, request, transferTimeout), watch(server))
     const refused = findRejection(reply)
     if (refused !== undefined) {
       if (needsAssets !== false) return yield* new CommandError({ message: refused, retryable: true })
@@ -98,6 +105,7 @@ export const upload = Effect.fn("Upload.upload")(
       return { code, uploaded: 0 }
     }
     const { missing } = yield* (yield* AdminClient.parse(server, request, reply)).read(Missing, "the upload")
-    return { code: assets.index, uploaded: yield* sendAll(server, assets, new Set(missing), onProgress) }
+    const uploaded = yield* Effect.raceFirst(sendAll(server, assets, new Set(missing), onProgress), watch(server))
+    return { code: assets.index, uploaded }
   }
 )

@@ -26,6 +26,8 @@ export interface Conditions {
   duplication: number
   /** Datagrams larger than this many bytes are dropped. Defaults to 1,500. */
   mtu: number
+  /** The rate of each direction of a stream, in bytes per second. Unlimited by default. */
+  bandwidth?: number
 }
 
 /** Cumulative network statistics. */

@@ -13,7 +13,7 @@ interface Host {
 /** The parts of `SimNet` that connections depend on. */
 interface Network {
   readonly world: World
-  readonly conditions: { readonly loss: number }
+  readonly conditions: { readonly loss: number; readonly bandwidth?: number }
   readonly counters: { segments: number; bytes: number }
   latency(): number
   isCut(from: string, to: string): boolean
@@ -40,6 +40,8 @@ export class Pipe {
   private readonly outgoing: Array<
     { readonly at: number; readonly arrive: (peer: Pipe) => void; readonly urgent: boolean }
   > = []
+  /** When the last byte written so far leaves this end. */
+  private sentAt = 0
   private pumping = false
   private waiter: (() => void) | undefined = undefined
   private readonly writers: Array<() => void> = []
@@ -58,6 +60,8 @@ export class Pipe {
     this.unread += bytes.length
     this.net.counters.segments++
     this.net.counters.bytes += bytes.length
+    const { conditions: { bandwidth = Infinity }, world } = this.net
+    this.sentAt = Math.max(this.sentAt, world.now) + 1000 * bytes.length / bandwidth
     this.carry((peer) => {
       peer.inbox.push(bytes)
       peer.wake()
@@ -152,7 +156,11 @@ export class Pipe {
     if (urgent) this.outgoing.length = 0
     const { net } = this
     const lost = net.conditions.loss > 0 && net.world.random() < net.conditions.loss
-    this.outgoing.push({ at: net.world.now + net.latency() + (lost ? retransmitMs : 0), arrive, urgent })
+    this.outgoing.push({
+      at: Math.max(this.sentAt, net.world.now) + net.latency() + (lost ? retransmitMs : 0),
+      arrive,
+      urgent
+    })
     if (!this.pumping) this.pump(0)
   }
 

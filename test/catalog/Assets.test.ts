@@ -213,3 +213,60 @@ describe("Assets", () => {
     cluster.get(cluster.catalog("a").receivePart(digestOf(part(maxWaiting)), part(maxWaiting)))
   })
 })
+
+describe("Assets on a slow link", () => {
+  const megabyte = 1 << 20
+
+  /** Uploads four parts of 2 MB at once, as the CLI does. Each peer needs 80 seconds to fetch them. */
+  const begin = (seed: number) => {
+    const cluster = start(seed, ["a", "b", "c"])
+    Object.assign(cluster.net.conditions, { latency: [40, 50], bandwidth: 100 * 1024 })
+    const parts = [1, 2, 3, 4].map((fill) => Buffer.alloc(2 * megabyte, fill))
+    const send = (bytes: Uint8Array) => cluster.catalog("b").receivePart(digestOf(bytes), bytes)
+    const uploading = cluster.fork(Effect.forEach(parts, send, { concurrency: 4 }))
+    const isolate = () => cluster.net.partition([cluster.node("b").ip], ["a", "c"].map((id) => cluster.node(id).ip))
+    const finish = () => {
+      const from = cluster.world.now
+      while (uploading.pollUnsafe() === undefined) cluster.world.runFor(100)
+      return { exit: uploading.pollUnsafe()?._tag, ms: cluster.world.now - from }
+    }
+    return { cluster, finish, isolate, parts }
+  }
+
+  it("are replicated for as long as they keep moving, even across an outage", () => {
+    const { cluster, finish, isolate, parts } = begin(31)
+    cluster.world.runFor(20_000)
+    isolate()
+    cluster.world.runFor(5000)
+    cluster.net.heal()
+    assert.strictEqual(finish().exit, "Success")
+    for (const part of parts) assert.lengthOf(holdersOf(cluster, digestOf(part)), 3)
+  })
+
+  it("fail soon after they stop moving", () => {
+    const { cluster, finish, isolate } = begin(32)
+    cluster.world.runFor(20_000)
+    isolate()
+    const { exit, ms } = finish()
+    assert.strictEqual(exit, "Failure")
+    assert.isAtLeast(ms, 5000)
+    assert.isAtMost(ms, 15_000)
+  })
+
+  it("do not delay other requests between the same nodes", () => {
+    const { cluster } = begin(33)
+    cluster.world.runFor(3000)
+    const from = cluster.world.now
+    cluster.get(cluster.partsOf("a").peers.call({ id: "b" }, (client) => client.CatalogShortfall()))
+    assert.isAtMost(cluster.world.now - from, 200)
+  })
+
+  it("include a large bundle that the master and then its peers have to fetch", () => {
+    const cluster = start(34, ["a", "b", "c"])
+    Object.assign(cluster.net.conditions, { latency: [40, 50], bandwidth: 100 * 1024 })
+    const deploying = cluster.fork(cluster.catalog("b").deploy({ name: "big", bundle: Buffer.alloc(4 * megabyte, 32) }))
+    while (deploying.pollUnsafe() === undefined) cluster.world.runFor(100)
+    assert.strictEqual(deploying.pollUnsafe()?._tag, "Success")
+    assert.lengthOf(cluster.holders("big"), 3)
+  })
+})
