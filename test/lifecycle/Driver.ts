@@ -49,6 +49,8 @@ export interface Hardware {
   snapshot(machine: number): () => void
   /** Drops packets in one direction, until the next call to `isolate`. */
   cut(from: number, to: number): void
+  /** Gives every link this round trip, with jitter and loss. Returns a function that undoes it. */
+  slowDown?(roundTripMs: number): () => void
   /** Cuts exactly these machines off from the database. */
   blockDatabase(machines: ReadonlyArray<number>): void
   /** Where functions on real machines record their runs. */

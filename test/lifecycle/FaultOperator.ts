@@ -92,6 +92,8 @@ export class FaultOperator {
         return this.#damage(machine, fault)
       case "one-way-link":
         return this.#cutOneWay(machine, rest[0] ?? 0)
+      case "slow-link":
+        return this.#slowLinks(machines, fault)
       case "restart-order":
         return this.#restartInOrder(machine, fault)
       case "split-database":
@@ -252,6 +254,21 @@ export class FaultOperator {
     await this.#workload.checkProgress(this.#all)
     this.#driver.isolate([])
     await this.#workload.finish(ids)
+  }
+
+  async #slowLinks(machines: Machines, { variant, writes }: Fault<"slow-link">): Promise<void> {
+    const restore = this.#hardware.slowDown?.(variant)
+    const ids = await this.#workload.enqueue(this.#all, { delaySeconds: 5 })
+    for (const write of writes) {
+      await this.#driver.sleep(beatMs)
+      this.#driver.isolate(machines)
+      await this.#driver.sleep(400)
+      this.#driver.isolate([])
+      await this.#routine.write(write)
+    }
+    await this.#workload.checkProgress(this.#all)
+    await this.#workload.finish(ids)
+    restore?.()
   }
 
   async #restartInOrder(first: number, { variant }: Fault<"restart-order">): Promise<void> {

@@ -21,7 +21,9 @@ const variants = {
   /** A job outlasts the time that an upgrade gives a node to start. */
   "long-job": ["upgrade"],
   /** The selection loses either its peers or the database, but not both. */
-  "split-database": ["no-peers", "no-database"]
+  "split-database": ["no-peers", "no-database"],
+  /** Every link has this round trip in milliseconds, with jitter and loss, and the selection has short outages. */
+  "slow-link": [30, 90, 200]
 } as const
 
 export type Kind = keyof typeof variants
@@ -44,7 +46,7 @@ export const kinds = Object.keys(variants) as [Kind, ...Array<Kind>]
 /** The other features have checks that assume a steady clock. */
 const features = ["domains", "secrets", "tokens"] as const
 
-/** Each seed starts with the next kind of fault, so that any ten consecutive seeds cover them all. If `only` is given,
+/** Each seed starts with the next kind of fault, so that consecutive seeds cover them all. If `only` is given,
  * every fault is of that kind. */
 export const generate = (seed: number, only?: Kind): Scenario => {
   const dice = new Dice(seed + 2 ** 30)

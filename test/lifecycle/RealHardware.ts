@@ -63,9 +63,12 @@ export class RealHardware implements Hardware {
     }).listen(443, caHost)
   }
 
-  /** A file system cannot be remounted as read-only while a node has files open. */
+  /** A file system cannot be remounted as read-only while a node has files open. Slow links between real
+   * processes are covered by `test/conditions`. */
   supports({ kind, variant }: Fault): boolean {
-    return kind === "split-database" ? this.#options.database !== undefined : variant !== "read-only"
+    return kind === "split-database"
+      ? this.#options.database !== undefined
+      : kind !== "slow-link" && variant !== "read-only"
   }
 
   /** Gives a machine an empty disk and the correct time. */

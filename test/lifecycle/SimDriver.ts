@@ -43,6 +43,12 @@ const hardwareOf = (
   cut: (from, to) => {
     for (const a of addressesOf(from)) for (const b of addressesOf(to)) environment.net.cut(a, b)
   },
+  slowDown: (roundTripMs) => {
+    const { conditions } = environment.net
+    const before = { ...conditions }
+    Object.assign(conditions, { latency: [0.4 * roundTripMs, 0.6 * roundTripMs], loss: 0.005 })
+    return () => void Object.assign(conditions, before)
+  },
   blockDatabase: (blocked) => {
     for (const [machine, each] of machines) each.reachesDatabase = !blocked.includes(machine)
   },
