@@ -37,9 +37,12 @@ export class Malformed extends Schema.TaggedError<Malformed>()("Malformed", {
 /** No master responded in time. `reign` is the last known reign. The call may have taken effect, so retry only if it
  * is idempotent. */
 export class NoMaster extends Schema.TaggedError<NoMaster>()("NoMaster", {
-  reign: Schema.UndefinedOr(Reign.Wire)
+  reign: Schema.UndefinedOr(Reign.Wire),
+  /** The message of the error that ended the last attempt, if it matched `retryOn`. */
+  lastError: Schema.optionalKey(Schema.String)
 }) {
   override get message(): string {
+    if (this.lastError !== undefined) return `gave up calling the master: ${this.lastError}; ${masterOf(this.reign)}`
     return `timed out waiting for a master to respond; ${masterOf(this.reign)}; try again`
   }
 }

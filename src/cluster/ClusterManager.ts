@@ -6,9 +6,10 @@ import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import type { Membership } from "../membership/Membership.ts"
+import { Membership } from "../membership/Membership.ts"
 import type * as Peers from "../peers/Peers.ts"
 import type { MemberId, Run } from "../swim/Member.ts"
 import * as ClusterActor from "./ClusterActor.ts"
@@ -113,7 +114,7 @@ export class ClusterManager extends Context.Service<ClusterManager, {
   readonly observeEpoch: (epoch: number) => Effect.Effect<void>
   /** Runs `call` against the current master, which may be this node. The call must be idempotent: it is retried on
    * `NotMaster`, after a failover, and on errors that match `retryOn`. Fails with `NoMaster` after `within`
-   * (default: 5 s). */
+   * (default: 5 s), and includes the last retried error in the message. */
   readonly masterCall: <A, E, R>(
     call: (master: NodeRef & { readonly reign: Reign.Reign }) => Effect.Effect<A, E, R>,
     options?: {
@@ -133,6 +134,9 @@ const maxHomes = 16_384
 const make = Effect.gen(function*() {
   const actor = yield* ClusterActor.ClusterActor
   const own = yield* Handover.current
+  const scope = yield* Effect.scope
+  const membership = Option.getOrUndefined(yield* Effect.serviceOption(Membership))
+  const left = Effect.ignoreCause(Stream.runDrain(membership?.changes ?? Stream.never))
   /** Maps each version that is starting locally to the node that granted its lease. */
   const homes = new Map<string, Run>()
   const remember = (version: string, home: Run | undefined) => {
@@ -172,7 +176,8 @@ const make = Effect.gen(function*() {
     tenure: Effect.sync(() => actor.peek((state) => state.election.masterSince)),
     handover: (to) => Effect.withSpan(handover(actor, own, to), "ClusterManager.handover", { attributes: { to } }),
     retire: Effect.withSpan(retire(actor, own), "ClusterManager.retire"),
-    takesPart: actor.registerPart,
+    takesPart: (part) =>
+      Effect.tap(actor.registerPart(part), () => part.state ? Effect.forkIn(part.state.run(left), scope) : Effect.void),
     admit: (reign) => admit(actor, reign),
     learn: (reign) => Reign.isValid(reign) ? learn(actor, reign) : Effect.void,
     observeEpoch: (epoch) => actor.post({ _tag: "EpochSeen", epoch, written: true }),
@@ -343,7 +348,11 @@ const retire = (actor: Actor, { retire }: Handover.Handover["Service"]): Effect.
       duration: actor.tiers.retireMs,
       orElse: () =>
         Effect.logWarning("timed out handing over the master role; the remaining members will elect a master")
-    })
+    }),
+    Effect.andThen(Effect.forEach(actor.parts.values(), ({ state }) => state?.retire ?? Effect.void, {
+      concurrency: "unbounded",
+      discard: true
+    }))
   )
 
 const admit = (actor: Actor, reign: Reign.Reign): Effect.Effect<void, LowerReign | Malformed> =>
@@ -401,32 +410,38 @@ const masterCall = <A, E, R>(
     readonly within?: Duration.Input | undefined
     readonly retryOn?: ((error: E) => boolean) | undefined
   }
-): Effect.Effect<A, Exclude<E, NotMaster> | NoMaster, R> => {
-  const again = (former: Reign.Reign, after: Effect.Effect<void>) =>
-    Effect.andThen(after, Effect.andThen(nextReign(actor, former), attempt))
-  const callUntilFailover = (master: Target) =>
-    master.id === actor.self.id
-      ? call(master)
-      : Effect.raceFirst(PeerCalls.runDetached(call(master)), failOnFailover(actor, master))
-  const attempt: Effect.Effect<A, Exclude<E, NotMaster>, R> = Effect.suspend(() =>
-    Effect.flatMap(
-      findMaster(actor),
-      (master) =>
-        Effect.catch(callUntilFailover(master), (error): Effect.Effect<A, Exclude<E, NotMaster>, R> => {
-          if (isNotMaster(error)) {
-            return again(
-              master.reign,
-              error.reign === undefined || !Reign.isValid(error.reign) ? Effect.void : learn(actor, error.reign)
-            )
-          }
-          return options?.retryOn?.(error) === true
-            ? again(master.reign, Effect.void)
-            : Effect.fail(error as Exclude<E, NotMaster>)
-        })
+): Effect.Effect<A, Exclude<E, NotMaster> | NoMaster, R> =>
+  Effect.suspend(() => {
+    let last: unknown
+    const again = (former: Reign.Reign, after: Effect.Effect<void>) =>
+      Effect.andThen(after, Effect.andThen(nextReign(actor, former), attempt))
+    const callUntilFailover = (master: Target) =>
+      master.id === actor.self.id
+        ? call(master)
+        : Effect.raceFirst(PeerCalls.runDetached(call(master)), failOnFailover(actor, master))
+    const attempt: Effect.Effect<A, Exclude<E, NotMaster>, R> = Effect.suspend(() =>
+      Effect.flatMap(
+        findMaster(actor),
+        (master) =>
+          Effect.catch(callUntilFailover(master), (error): Effect.Effect<A, Exclude<E, NotMaster>, R> => {
+            last = isNotMaster(error) ? undefined : error
+            if (isNotMaster(error)) {
+              return again(
+                master.reign,
+                error.reign === undefined || !Reign.isValid(error.reign) ? Effect.void : learn(actor, error.reign)
+              )
+            }
+            return options?.retryOn?.(error) === true
+              ? again(master.reign, Effect.void)
+              : Effect.fail(error as Exclude<E, NotMaster>)
+          })
+      )
     )
-  )
-  return Effect.timeoutOrElse(attempt, {
-    duration: options?.within ?? masterTimeout,
-    orElse: () => Effect.flatMap(currentReign(actor), (reign) => Effect.fail(new NoMaster({ reign })))
+    return Effect.timeoutOrElse(attempt, {
+      duration: options?.within ?? masterTimeout,
+      orElse: () => {
+        const cause = last instanceof Error && last.message !== "" ? { lastError: last.message } : {}
+        return Effect.flatMap(currentReign(actor), (reign) => Effect.fail(new NoMaster({ reign, ...cause })))
+      }
+    })
   })
-}

@@ -11,6 +11,7 @@ import { Busy, HandoverRefused, Malformed, NotMaster, PartUnavailable } from "./
 import * as Columns from "./state/Columns.ts"
 import { Message as HandoverMessage } from "./state/HandoverMessage.ts"
 import * as Reign from "./state/Reign.ts"
+import * as StateRpc from "./StateRpc.ts"
 
 // Schema checks halve the codec's speed, so the receiver validates ranges instead.
 /* oxlint-disable effecttsgo/schema-number */
@@ -134,5 +135,6 @@ export class ClusterRpc extends RpcGroup.make(
     success: Schema.NullOr(Schema.Struct({ mark: Schema.String, bytes: Schema.Uint8Array })),
     error: PartUnavailable
   }),
+  ...StateRpc.rpcs,
   Rpc.make("ClusterEnd", { payload: { version: Schema.String }, error: Busy })
 ) {}

@@ -6,11 +6,14 @@ import * as Layer from "effect/Layer"
 import * as Metric from "effect/Metric"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
-import type { MemberId } from "../swim/Member.ts"
+import { monotonicTime } from "../membership/Alarm.ts"
+import type { BootId, MemberId } from "../swim/Member.ts"
 import { ClusterActor } from "./ClusterActor.ts"
 import { type Busy, HandoverRefused, NotMaster } from "./ClusterError.ts"
 import * as Metrics from "./Metrics.ts"
+import * as HandoverDriver from "./state/HandoverDriver.ts"
 import type { Reign } from "./state/Reign.ts"
+import type { Node, Topology } from "./state/Topology.ts"
 
 export { Busy, HandoverRefused, NotMaster } from "./ClusterError.ts"
 
@@ -61,24 +64,50 @@ const transfer = Effect.fn("Handover.transfer")(function*(actor: Actor, to: Memb
   return yield* new HandoverRefused(answer.refused ?? { reason: "aborted", detail: "the handover was aborted" })
 })
 
-/** How many successors a retiring master tries. The first choice may be shutting down too. */
-const maxSuccessors = 3
+const retryInterval = "100 millis"
+/** How long a master that holds state waits for a successor to appear, in milliseconds. A member that has just
+ * restarted may not have been found yet. */
+const appearanceTime = 3000
 
+/** Lists the members that may succeed this one, in rank order. With `prefersNew`, members that have since started on
+ * another release come first, because the others are likely to stop next. */
+const candidatesOf = ({ active, nodes }: Topology, self: MemberId, prefersNew: boolean): ReadonlyArray<Node> => {
+  const own = nodes.get(self)
+  const isNew = ({ meta, startedAt }: Node) =>
+    Number(prefersNew && own !== undefined && meta?.release !== own.meta?.release && startedAt > own.startedAt)
+  return active.filter((node) => node.eligible && node.id !== self).sort((a, b) => isNew(b) - isNew(a))
+}
+
+/** Tries each successor once. A master that holds an application's state, which would be lost with it, keeps trying until
+ * it is interrupted. */
 const retire = (actor: Actor): Effect.Effect<void> =>
   Effect.gen(function*() {
-    const candidates = yield* actor.read((state) =>
-      state.topology.active.filter((node) =>
-        node.eligible && node.member.status === "alive" && node.id !== actor.self.id
-      )
-    )
-    for (const { id } of candidates.slice(0, maxSuccessors)) {
-      if ((yield* actor.view).role !== "master") return
-      const result = yield* Effect.result(transfer(actor, id))
-      if (Result.isSuccess(result)) return
-      yield* Effect.annotateLogs(Effect.logWarning("could not hand over the master role"), {
-        to: id,
-        reason: result.failure.message
-      })
+    const began = yield* monotonicTime
+    /** The last refusal from each process. */
+    const refusals = new Map<BootId, string>()
+    while (true) {
+      const holdsState = [...actor.parts.values()].some(({ state }) => state?.needsSuccessor())
+      const { isSuccessor, role, topology } = yield* actor.read(({ role, succession, topology }) => ({
+        role,
+        topology,
+        isSuccessor: HandoverDriver.isFollowing(succession)
+      }))
+      // A handover to this member that is already under way can still make it master.
+      if (role !== "master" && !isSuccessor) return
+      const candidates = role === "master" ? candidatesOf(topology, actor.self.id, holdsState) : []
+      const open = candidates.filter(({ bootId }) => !refusals.get(bootId)?.endsWith(HandoverDriver.leaving))
+      for (const { bootId, id, member } of open) {
+        if (member.status !== "alive") continue
+        const result = yield* Effect.result(transfer(actor, id))
+        if (Result.isSuccess(result) || result.failure._tag === "NotMaster") return
+        const { message: reason } = result.failure
+        if (refusals.get(bootId) === reason) continue
+        refusals.set(bootId, reason)
+        yield* Effect.annotateLogs(Effect.logWarning("could not hand over the master role"), { to: id, reason })
+      }
+      const mayAppear = topology.nodes.size > 1 && (yield* monotonicTime) < began + appearanceTime
+      if (role === "master" && !(holdsState && (open.length > 0 || mayAppear))) return
+      yield* Effect.sleep(retryInterval)
     }
   }).pipe(Effect.ignore)
 

@@ -8,6 +8,7 @@ import * as Effect from "effect/Effect"
 import type { Run } from "../swim/Member.ts"
 import type { PartUnavailable } from "./ClusterError.ts"
 import type { Reign } from "./state/Reign.ts"
+import type * as StateRpc from "./StateRpc.ts"
 
 /** A member's response to a reign announcement. It includes the member's state fingerprints only if the member
  * accepted the reign. */
@@ -43,6 +44,15 @@ export interface Part {
   readonly read?: (
     known: string
   ) => Effect.Effect<{ readonly mark: string; readonly bytes: Uint8Array } | null, PartUnavailable>
+  /** Set for an application's state, which exists only in memory. */
+  readonly state?: StateRpc.Handlers & {
+    /** Replicates the state until the cluster manager stops. `left` completes if the member leaves first. */
+    readonly run: (left: Effect.Effect<void>) => Effect.Effect<void>
+    /** Whether this member is a master that has not left, and holds anything other than the initial value. */
+    readonly needsSuccessor: () => boolean
+    /** Runs at shutdown, after any handover. */
+    readonly retire: Effect.Effect<void>
+  }
 }
 
 type Parts = ReadonlyMap<string, Part>

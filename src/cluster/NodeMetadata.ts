@@ -11,7 +11,7 @@ const decode = Schema.decodeUnknownExit(Schema.fromJsonString(Schema.Record(Sche
 const utf8 = new TextEncoder()
 
 /** Reserved fields that the application cannot override. */
-const own = ["http", "rpc", "data", "release", "eligible", "files", "serves"]
+const own = ["http", "rpc", "data", "release", "eligible", "files", "serves", "rolesGroup"]
 
 type Fields = Readonly<Record<string, unknown>>
 
@@ -62,8 +62,8 @@ export const protectMember = (member: Membership["Service"]): Membership["Servic
       Effect.suspend(() => {
         let hasLostTags = false
         const update = member.updateMetadata((current) => {
-          const { eligible, serves = {}, tags = {} } = PeerMeta.read(current)
-          if (eligible !== undefined || Object.keys(serves).length > 0) return merge(current, meta)
+          const { eligible, rolesGroup, serves = {}, tags = {} } = PeerMeta.read(current)
+          if ((eligible ?? rolesGroup) !== undefined || Object.keys(serves).length > 0) return merge(current, meta)
           if (Object.keys(tags).length === 0) return meta
           hasLostTags = fields(meta) === undefined
           return hasLostTags ? meta : merge(current, meta)

@@ -8,6 +8,7 @@ import type { MemberId, Run } from "../swim/Member.ts"
 import { ClusterActor } from "./ClusterActor.ts"
 import * as ClusterView from "./state/ClusterView.ts"
 import * as Reign from "./state/Reign.ts"
+import * as Rendezvous from "./state/Rendezvous.ts"
 
 /** The roles in a cluster as one node sees them. */
 export interface ClusterRoles {
@@ -21,6 +22,8 @@ export interface ClusterRoles {
   readonly master: MemberId | undefined
   /** The replicas in rank order. */
   readonly replicas: ReadonlyArray<MemberId>
+  /** On a worker, the replica that it reads from. Workers are spread over the replicas by hashing. */
+  readonly replica?: MemberId | undefined
 }
 
 /** The roles in the cluster, as this node sees them. */
@@ -35,7 +38,10 @@ const rolesOf = (view: ClusterView.ClusterView): ClusterRoles => ({
   role: view.role,
   reign: view.reign,
   master: ClusterView.master(view)?.id,
-  replicas: view.replicas
+  replicas: view.replicas,
+  ...(view.role === "worker" && view.replicas.length > 0
+    ? { replica: Rendezvous.pick(view.self, view.replicas.map((id) => ({ id })))?.id }
+    : {})
 })
 
 const equals = (a: ClusterRoles, b: ClusterRoles): boolean =>

@@ -29,6 +29,9 @@ export { type ClusterRoles, Roles } from "../cluster/Roles.ts"
 export interface Options extends PeerNetwork.Options {
   /** Whether this member may become master. Default: true. */
   readonly eligible?: boolean | undefined
+  /** Members elect a master only with those in the same group, so that several services can share a cluster. A member
+   * belongs to one group. The name is 1 to 58 bytes long. Default: the group without a name. */
+  readonly group?: string | undefined
 }
 
 /** The services that `layer` provides. */
@@ -42,25 +45,44 @@ export type LayerError = PeerNetwork.NotAnnounced | TransportError | InvalidAddr
 const retireMs = 15_000
 
 /** Reads a tier member's metadata. It lacks the fields of `NodeMeta`, so function nodes never elect such a member. */
-const readMeta = (bytes: Uint8Array): NodeMeta.NodeMeta | undefined => {
-  const { eligible, rpc, tags = {} } = PeerMeta.read(bytes)
+const readMeta = (group: string | undefined) => (bytes: Uint8Array): NodeMeta.NodeMeta | undefined => {
+  const { release, rolesGroup, rpc, tags = {}, ...meta } = PeerMeta.read(bytes)
+  const eligible = rolesGroup?.name === group ? (rolesGroup ?? meta).eligible : undefined
   return rpc === undefined || eligible === undefined || NodeMeta.decode(bytes) !== undefined
     ? undefined
-    : { http: "", data: "", release: "", rpc, eligible, tags, level: FeatureLevel.v2.level }
+    : {
+      http: "",
+      data: "",
+      release: typeof release === "string" ? release : "",
+      rpc,
+      eligible,
+      tags,
+      level: FeatureLevel.v2.level
+    }
 }
 
-const start = Effect.fnUntraced(function*({ eligible = true, ...listener }: Options) {
+const itemKeyOf = (group: string | undefined): string => group === undefined ? "roles" : `roles/${group}`
+const maxItemKeyBytes = 64
+
+const start = Effect.fnUntraced(function*({ eligible = true, group, ...listener }: Options) {
+  const tiers = { itemKey: itemKeyOf(group), readMeta: readMeta(group), retireMs }
+  if (group === "" || new TextEncoder().encode(tiers.itemKey).length > maxItemKeyBytes) {
+    return yield* Effect.die(new Error(`cannot join the group "${group}": its name must be 1 to 58 bytes long`))
+  }
   const { updateMetadata } = yield* Membership
   const store = Option.getOrElse(yield* Effect.serviceOption(Store.Store), () => Store.makeMemory(new Map()))
   const context = yield* Layer.build(Layer.fresh(
     ControlServer.layer(ClusterRpc, ClusterServer.layer).pipe(
-      Layer.provideMerge(ClusterManager.layer({ joining: true, tiers: { itemKey: "roles", readMeta, retireMs } })),
+      Layer.provideMerge(ClusterManager.layer({ joining: true, tiers })),
       Layer.provideMerge(PeerNetwork.layerWithListener({ tags: {}, ...listener })),
       Layer.provide(Layer.succeed(Store.Store, store))
     )
   ))
   const announce = (eligible: boolean | undefined) =>
-    updateMetadata((meta) => PeerMeta.write(meta, { eligible }) ?? meta)
+    updateMetadata((meta) => {
+      const rolesGroup = group === undefined || eligible === undefined ? undefined : { name: group, eligible }
+      return PeerMeta.write(meta, group === undefined ? { eligible } : { rolesGroup }) ?? meta
+    })
   yield* Effect.acquireRelease(
     Effect.mapError(announce(eligible), () => new PeerNetwork.NotAnnounced({ reason: "too-large", service: "" })),
     () => Effect.andThen(Context.get(context, ClusterManager.ClusterManager).retire, Effect.orDie(announce(undefined)))
@@ -73,7 +95,14 @@ export const layerWith = (options: Options): Layer.Layer<Services, LayerError, M
   Layer.effectContext(Effect.gen(function*() {
     const context = yield* Effect.context<never>()
     const hasManager = Option.isSome(Context.getOption(context, ClusterActor))
-    return hasManager ? context as Context.Context<Services> : yield* Shared.part("roles", start(options))
+    const services = hasManager
+      ? context as Context.Context<Services | ClusterActor>
+      : yield* Shared.part("roles", start(options))
+    const { group } = options
+    if (group === undefined || Context.get(services, ClusterActor).tiers.itemKey === itemKeyOf(group)) return services
+    return yield* Effect.die(
+      new Error(`cannot join the group "${group}": this member already elects a master; run one member for each group`)
+    )
   }))
 
 /** Elects the oldest member as master and assigns the other roles. If the master fails, a replica takes over. Closing

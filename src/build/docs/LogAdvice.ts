@@ -220,9 +220,13 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     [
       "timed out handing over the master role",
       "could not hand over the master role",
-      "The remaining members elect a master. With [`Handover.layerState`](../library/layers.md#handover), recent "
-      + "updates may be lost; the `reason` field names the cause."
+      "The remaining members elect a master. The `reason` field names the cause."
     ],
+    [
+      "state updates may be lost",
+      "The `reason` field names one of the [losses](../library/layers.md#losses) of an application's state."
+    ],
+    ["state replication failed", "This is a bug. Restart the member, and report the logged error."],
     [
       "skipped a shutdown step that did not finish",
       "The `step` field names the step. Keep the data directory, and run `shoal doctor` on another node."

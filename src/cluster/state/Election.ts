@@ -60,7 +60,7 @@ export const hear = (
 const suspend = (self: ElectionState, reign: Reign.Reign, now: number): void => {
   if (!Reign.isLower(self.pending, reign)) return
   if (self.pending === undefined) self.pendingSince = now
-  self.pending = reign
+  self.pending = self.rival = reign
   self.contestAt = now
 }
 

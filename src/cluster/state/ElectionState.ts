@@ -83,6 +83,8 @@ export interface ElectionState {
   /** A higher reign that is on hold because the current master is still reachable. */
   pending: Reign.Reign | undefined
   pendingSince: number
+  /** The latest reign that was put on hold, even after the contest is over. */
+  rival: Reign.Reign | undefined
   contestAt: number
   witnesses: ReadonlyArray<MemberId>
   /** The locally computed witness list, cached by topology revision. */
@@ -144,6 +146,7 @@ export const make = (options: {
     reserved: 0,
     pending: undefined,
     pendingSince: 0,
+    rival: undefined,
     contestAt: 0,
     witnesses: [],
     computed: { revision: -1, ids: [] },

@@ -130,19 +130,24 @@ export const apply = (
   }
 }
 
+/** The reason with which a node that is shutting down refuses a handover. */
+export const leaving = "the node is leaving"
+
 const busy: Refused = { reason: "busy", detail: "another handover is in progress" }
 
 const receive = (parts: Parts, { from, message, now }: Of<"HandoverReceived">, out: Array<Output>): void => {
   if (!HandoverMessage.isValid(message)) {
     return void out.push({ _tag: "Rejected", reason: "malformed handover" })
   }
+  // A master that passes its role straight on may not have announced its reign yet.
+  if (message._tag === "Prepare") Election.hear(parts.election, parts.topology, message.reign, from, now, out)
   const refuses = message._tag === "Prepare" && parts.succession.retiring && !isFollowing(parts.succession)
   if (!refuses) return feed(parts, { _tag: "Received", from, message }, now, out)
   const { attempt, reign } = message
   out.push({
     _tag: "SendHandover",
     to: from,
-    message: { _tag: "Abort", reign, attempt, reason: "the node is leaving" }
+    message: { _tag: "Abort", reign, attempt, reason: leaving }
   })
 }
 
