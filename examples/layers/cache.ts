@@ -1,53 +1,25 @@
-// A cache that the master owns and the replicas copy. It survives the replacement of every member.
+// A cache that every member can use. Writes go to the master, and reads go to a local cache and then to a replica.
+// It survives the replacement of every member.
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
-import { Console, Context, Effect, HashMap, Layer, Schedule, Schema } from "effect"
-import { Rpc, RpcGroup } from "effect/rpc"
-import { ClusterManager, Handover, NodeMember, PeerRpc, Roles } from "shoal"
+import { Console, Context, Effect, Layer, Option, Schedule, Schema } from "effect"
+import { Handover, NodeMember, Roles } from "shoal"
 
-class Entries extends Context.Service<Entries, Handover.State<HashMap.HashMap<string, string>>>()("Entries") {}
+export class Cache extends Context.Service<Cache, Handover.ReplicatedMap<string>>()("Cache") {}
 
-const schema = Schema.HashMap(Schema.String, Schema.String)
-const entries = Handover.layerState(Entries, { schema, initial: HashMap.empty() })
-
-const Api = RpcGroup.make(
-  Rpc.make("Get", {
-    payload: { key: Schema.String },
-    success: Schema.Option(Schema.String),
-    error: Handover.NotMaster
-  }),
-  Rpc.make("Set", { payload: { key: Schema.String, value: Schema.String }, error: Handover.NotMaster })
-)
-
-const handlers = Api.toLayer(Effect.map(Entries, ({ get, update }) => ({
-  Get: ({ key }) => Effect.map(get, HashMap.get(key)),
-  Set: ({ key, value }) => update(HashMap.set(key, value))
-})))
-
-const make = Effect.gen(function*() {
-  const { masterCall } = yield* ClusterManager.ClusterManager
-  const { forMember } = yield* PeerRpc.router("cache", Api)
-  const retry = { retryOn: ({ _tag }: { _tag: string }) => _tag === "NoPeer" || _tag === "PeerLost" }
-  return {
-    get: (key: string) => masterCall(({ id }) => forMember(id).Get({ key }), retry),
-    set: (key: string, value: string) => masterCall(({ id }) => forMember(id).Set({ key, value }), retry)
-  }
-})
-
-export class Cache extends Context.Service<Cache, Effect.Success<typeof make>>()("Cache") {}
-
-export const cache = Layer.effect(Cache, make).pipe(
-  Layer.provide(PeerRpc.layerServer("cache", Api)),
-  Layer.provide(handlers),
-  Layer.provide(entries),
-  Layer.provideMerge(Roles.layer)
+export const cache = Handover.layerMap(Cache, { schema: Schema.String }).pipe(
+  Layer.provideMerge(Roles.layerWith({ group: "cache" }))
 )
 
 if (import.meta.main) {
   const visit = Effect.gen(function*() {
     const { get, set } = yield* Cache
-    const { role, self } = yield* (yield* Roles.Roles).current
-    yield* Console.log(`${role}: the last visitor was`, yield* get("visitor"))
+    const { replica, role, self } = yield* (yield* Roles.Roles).current
+    const founder = yield* get("founder")
+    if (Option.isNone(founder) && role === "master") yield* set("founder", self.id)
+    const visitor = yield* get("visitor")
     yield* set("visitor", self.id)
+    const source = replica === undefined ? role : `${role} of ${replica}`
+    yield* Console.log(`${source}: founder ${Option.getOrNull(founder)}, last visitor ${Option.getOrNull(visitor)}`)
   }).pipe(Effect.ignore({ log: true }))
   const layer = Layer.provide(cache, NodeMember.layerFromEnv)
   visit.pipe(Effect.repeat(Schedule.spaced("1 second")), Effect.provide(layer), NodeRuntime.runMain)

@@ -1,0 +1,104 @@
+/** One member of the tiers benchmark. It runs the parent's commands and answers each with a message. */
+import { Context, Effect, Fiber, Layer, Logger, ManagedRuntime, Option, Schema, Stream } from "effect"
+import { monitorEventLoopDelay } from "node:perf_hooks"
+import process from "node:process"
+import { ClusterActor } from "../../../src/cluster/ClusterActor.ts"
+import { Handover, Member, Membership, NodeMember, Roles } from "../../../src/index.ts"
+
+/** Each value is the time of its write. */
+class Times extends Context.Service<Times, Handover.ReplicatedMap<number>>()("Times") {}
+
+const [name = "", ...join] = process.argv.slice(2)
+const runtime = ManagedRuntime.make(
+  Layer.merge(Handover.layerMap(Times, { schema: Schema.Finite }), Handover.layer).pipe(
+    Layer.provideMerge(Roles.layer),
+    Layer.provideMerge(NodeMember.layer({ name, bind: "127.0.0.1:0", join })),
+    Layer.provideMerge(Logger.layer([]))
+  )
+)
+const now = () => performance.timeOrigin + performance.now()
+const role = Roles.Roles.use(({ current }) => Effect.map(current, ({ role }) => role))
+
+/** Counts the reads that other members send to this one. */
+const countReads = Effect.map(Effect.serviceOption(ClusterActor), (actor) => {
+  const state = Option.getOrThrow(actor).parts.get("Times[]")?.state
+  const served = { asMaster: 0, asReplica: 0 }
+  const { get } = state ?? {}
+  Object.assign(state ?? {}, {
+    get: (
+      key: string
+    ) => (served[Option.getOrThrow(actor).peek(({ role }) => role === "master" ? "asMaster" : "asReplica")]++,
+      get?.(key))
+  })
+  return served
+})
+
+/** Tracks the most CPU time between two turns of the event loop. Unlike wall time, it excludes other processes. */
+const watchLoop = () => {
+  const cpu = () => Object.values(process.threadCpuUsage()).reduce((sum, part) => sum + part) / 1000
+  const wall = monitorEventLoopDelay({ resolution: 2 })
+  let [last, most] = [cpu(), 0]
+  const timer = setInterval(() => [most, last] = [Math.max(most, cpu() - last), cpu()], 2)
+  wall.enable()
+  return () => (clearInterval(timer), { cpuMs: most, wallMs: wall.max / 1e6 })
+}
+
+const commands = {
+  address: () =>
+    Membership.Membership.use(({ self }) => Effect.map(self, ({ address }) => `127.0.0.1:${address.port}`)),
+  role: () => role,
+  fill: (keys: number) =>
+    Times.use(({ modify }) =>
+      Effect.forEach(
+        Array(keys).keys(),
+        (key) =>
+          Effect.andThen(
+            modify(`key-${key}`, () => [undefined, Option.some(0)]),
+            key % 500 === 0 ? Effect.sleep(10) : Effect.void
+          ),
+        { discard: true }
+      )
+    ),
+  size: () => Times.use(({ copy }) => Effect.map(copy, (copy) => Option.getOrUndefined(copy)?.size ?? 0)),
+  transfer: (to: string) =>
+    Handover.Handover.use(({ transfer }) => Effect.map(transfer(Member.id(to)), ({ closedMs }) => closedMs)),
+  /** Writes `rate` keys per second from `first` on, and reads as many from a hot set. No key is written twice. */
+  load: ({ first, rate, seconds }: { first: number; rate: number; seconds: number }) =>
+    Effect.gen(function*() {
+      const { changes, get, set } = yield* Times
+      const [served, began, stopWatching] = [yield* countReads, now(), watchLoop()]
+      const [lags, acknowledged] = [[] as Array<number>, [] as Array<readonly [string, number]>]
+      yield* Effect.forkScoped(Stream.runForEach(changes, (change) =>
+        Effect.sync(() =>
+          change._tag === "Set" && lags.push(now() - change.value)
+        )))
+      const calls: Array<Fiber.Fiber<unknown, unknown>> = []
+      while (now() < began + seconds * 1000) {
+        while (calls.length < rate * (now() - began) / 1000) {
+          const [key, at] = [`key-${first + calls.length}`, now()]
+          const write = Effect.map(set(key, at), () =>
+            acknowledged.push([key, at]))
+          calls.push(yield* Effect.forkScoped(Effect.andThen(write, get(`key-${calls.length % 500}`))))
+        }
+        yield* Effect.sleep(10)
+      }
+      const failed = (yield* Fiber.awaitAll(calls)).filter(({ _tag }) => _tag === "Failure").length
+      yield* Effect.sleep(500)
+      return { lags, acknowledged, failed, served, loop: stopWatching() }
+    }).pipe(Effect.scoped),
+  countLost: (written: ReadonlyArray<readonly [string, number]>) =>
+    Times.use(({ copy }) =>
+      Effect.map(copy, (copy) => written.filter(([key, at]) => Option.getOrThrow(copy).get(key) !== at).length)
+    )
+}
+
+export type Commands = typeof commands
+
+process.on("disconnect", () => process.exit(0))
+process.on("message", ({ argument, command, id }: { id: number; command: keyof Commands; argument: never }) => {
+  runtime.runPromise<unknown, unknown>(commands[command](argument)).then(
+    (result) => process.send?.({ id, result }),
+    (error) => process.send?.({ id, error: String(error) })
+  )
+})
+process.send?.({ id: 0 })
