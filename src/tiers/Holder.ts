@@ -131,9 +131,10 @@ export class Holder<A> {
   /** Asks a member about its copy. Returns null if it does not provide the state. */
   ask(member: Run): Effect.Effect<Answer | null, PartUnavailable> {
     const status = this.call<Status | null | undefined, never>(member, statusTimeout, (client) =>
-      Effect.catchCause(
+      Effect.catchCauseIf(
         client.StateStatus({ name: this.options.name }),
-        (cause) => Peers.unknownProcedure(cause) === undefined ? Effect.failCause(cause) : Effect.undefined
+        (cause) => Peers.unknownProcedure(cause) !== undefined,
+        () => Effect.undefined
       ))
     return Effect.flatMap(status, (status) => {
       if (status !== undefined) return Effect.succeed(status && { ...status, isLegacy: false })

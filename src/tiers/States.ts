@@ -5,7 +5,7 @@ import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import { type NoMaster, type NotMaster, PartUnavailable } from "../cluster/ClusterError.ts"
+import type { NoMaster, NotMaster, PartUnavailable } from "../cluster/ClusterError.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as Version from "../cluster/state/Version.ts"
 import { summary, wholeKey } from "./Holder.ts"
@@ -147,7 +147,7 @@ export const makeMap = Effect.fnUntraced(function*<A, I>(
         to.id === holder.actor.self.id
           ? master.whenOpen(() => store(part, entry))
           : holder.call(to, undefined, (client) => client.StateSet({ name, key: entry.key, text: entry.text })),
-      { retryOn: (error) => error instanceof PartUnavailable && error.isTransient }
+      { retryOn: (error) => error._tag === "PartUnavailable" && error.isTransient }
     )
   const invalid = ({ detail }: PartUnavailable) => Effect.fail(new InvalidEntry({ detail }))
   const put = (key: string, value: Option.Option<A>): Effect.Effect<void, InvalidEntry | NoMaster> =>

@@ -32,7 +32,7 @@ it.live("the cache keeps its contents through a rolling restart and a blue-green
       )
     for (const [name, member] of members) yield* write(member, `first from ${name}`)
 
-    for (const [name, former] of [...members]) {
+    for (const [name, former] of members) {
       yield* write(former, `last from ${name}`)
       yield* former.stop
       const member = yield* start(name, former.address, join)

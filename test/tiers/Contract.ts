@@ -6,7 +6,7 @@
  * - `reported` (S4): every loss is logged and emitted.
  * - `converges`: one master remains, and every member reads its state.
  * - `fences`: the master's fence never decreases. */
-import { Context, Effect, Option } from "effect"
+import { Context, Effect, Option, Schema } from "effect"
 import { TestClock } from "effect/testing"
 import { Handover, Leader, Member, Membership } from "../../src/index.ts"
 import * as Trial from "./Trial.ts"
@@ -14,7 +14,7 @@ import * as Trial from "./Trial.ts"
 type Numbers = ReadonlyArray<number>
 
 /** Changes the cluster. A step that includes a fault returns the writes that must survive it. */
-type Step = (trial: Trial.Trial, master: string) => Effect.Effect<Numbers | void, unknown>
+type Step = (trial: Trial.Trial, master: string) => Effect.Effect<Numbers | void, Error>
 
 const pause = ({ below }: Trial.Trial) => TestClock.adjust([0, 100, 400, 2000][below(4)] ?? 0)
 const all = ({ running }: Trial.Trial) => [...running.keys()]
@@ -41,9 +41,9 @@ const restart = Effect.fnUntraced(
 
 const append = Trial.Log.use(({ append }) => append(0))
 
-const refusesWrites = Effect.fnUntraced(function*(name: string, write: Effect.Effect<unknown, unknown>) {
+const refusesWrites = Effect.fnUntraced(function*(name: string, write: Effect.Effect<unknown, Error>) {
   if (Option.isSome(yield* Effect.option(write))) {
-    yield* Trial.violate("departed", `${name} accepted a write after it left`)
+    return yield* Trial.violate("departed", `${name} accepted a write after it left`)
   }
 })
 
@@ -282,7 +282,7 @@ export const run = ({ library = Trial.current, only, seed, upgrade, verbose = fa
       onSuccess: () => undefined,
       onFailure: (error) =>
         `seed ${seed} (${done.join(", ")}): ${
-          error instanceof Trial.Violation ? `[${error.property}] ${error.detail}` : String(error)
+          Schema.is(Trial.Violation)(error) ? `[${error.property}] ${error.detail}` : String(error)
         }`
     }),
     Effect.provide(TestClock.layer())

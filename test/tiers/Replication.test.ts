@@ -97,7 +97,7 @@ describe("reads", () => {
       const key = "\ufeff\"odd\"\ud800"
       for (const change of [set(key, "1"), setCount(1), transfer("c"), Stock.use(({ remove }) => remove(key))]) {
         yield* TestClock.adjust(300)
-        yield* on("a").run(Effect.asVoid<unknown, unknown, Count | Stock | Handover.Handover>(change))
+        yield* on("a").run(Effect.asVoid<unknown, Error, Count | Stock | Handover.Handover>(change))
       }
       yield* on("c").run(setCount(2))
       yield* TestClock.adjust(300)

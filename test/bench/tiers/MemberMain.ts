@@ -72,7 +72,7 @@ const commands = {
         Effect.sync(() =>
           change._tag === "Set" && lags.push(now() - change.value)
         )))
-      const calls: Array<Fiber.Fiber<unknown, unknown>> = []
+      const calls: Array<Fiber.Fiber<unknown, Error>> = []
       while (now() < began + seconds * 1000) {
         while (calls.length < rate * (now() - began) / 1000) {
           const [key, at] = [`key-${first + calls.length}`, now()]
@@ -96,7 +96,7 @@ export type Commands = typeof commands
 
 process.on("disconnect", () => process.exit(0))
 process.on("message", ({ argument, command, id }: { id: number; command: keyof Commands; argument: never }) => {
-  runtime.runPromise<unknown, unknown>(commands[command](argument)).then(
+  runtime.runPromise<unknown, Error>(commands[command](argument)).then(
     (result) => process.send?.({ id, result }),
     (error) => process.send?.({ id, error: String(error) })
   )

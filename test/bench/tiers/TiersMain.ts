@@ -14,7 +14,7 @@ const children: Array<ChildProcess> = []
 const start = async (name: string, join: ReadonlyArray<string>) => {
   const child = fork(Path.join(import.meta.dirname, "MemberMain.ts"), [name, ...join], { serialization: "advanced" })
   children.push(child)
-  const waiting: Array<PromiseWithResolvers<any>> = [Promise.withResolvers()]
+  const waiting: Array<PromiseWithResolvers<unknown>> = [Promise.withResolvers()]
   child.on(
     "message",
     ({ error, id, result }: { id: number; result: unknown; error?: string }) =>
@@ -23,9 +23,9 @@ const start = async (name: string, join: ReadonlyArray<string>) => {
   child.on("exit", () => waiting.forEach(({ reject }) => reject(new Error(`${name} exited`))))
   await waiting[0]?.promise
   return <C extends keyof Commands>(command: C, ...[argument]: Parameters<Commands[C]>) => {
-    const answer = Promise.withResolvers<Effect.Success<ReturnType<Commands[C]>>>()
+    const answer = Promise.withResolvers<unknown>()
     child.send({ id: waiting.push(answer) - 1, command, argument })
-    return answer.promise
+    return answer.promise as Promise<Effect.Success<ReturnType<Commands[C]>>>
   }
 }
 
