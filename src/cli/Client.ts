@@ -5,10 +5,10 @@ import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import type { IncomingMessage, request as httpRequest, RequestOptions } from "node:http"
+import type { IncomingMessage } from "node:http"
 import type { Readable } from "node:stream"
 import * as Endpoint from "../config/Endpoint.ts"
-import * as HttpBody from "../os/HttpBody.ts"
+import * as HttpRequest from "../os/HttpRequest.ts"
 import { authenticate } from "./Credentials.ts"
 import { CommandError, UsageError } from "./Failure.ts"
 import { Session } from "./Session.ts"
@@ -59,36 +59,22 @@ export const open = (server: URL, request: Request): Effect.Effect<IncomingMessa
   authenticate(server, request, (authenticated) => send(server, authenticated))
 
 /** Like `open`, but adds no token. */
-export const send = (server: URL, request: Request): Effect.Effect<IncomingMessage, CommandError> =>
-  Effect.flatMap(
-    Effect.promise((): Promise<{ readonly request: typeof httpRequest }> =>
-      server.protocol === "https:"
-        ? import("node:https")
-        : import("../os/NodeHttp.ts").then(({ NodeHttp }) => NodeHttp)
-    ),
-    (http) =>
-      Effect.callback<IncomingMessage, CommandError>((resume) => {
-        const body = typeof request.body === "string" ? new TextEncoder().encode(request.body) : request.body
-        const length = body instanceof Uint8Array ? body.byteLength : request.length
-        const options: RequestOptions = {
-          method: request.method,
-          headers: {
-            accept: "application/json, */*;q=0.8",
-            ...(body === undefined ? {} : {
-              "content-type": request.contentType ?? "application/octet-stream",
-              ...(length === undefined ? {} : { "content-length": String(length) })
-            }),
-            ...request.headers
-          }
-        }
-        const sent = http.request(new URL(request.path, server), options)
-        sent.on("response", (message) => resume(Effect.succeed(message)))
-        sent.on("error", (error) => resume(unreachable(server, error)))
-        if (body === undefined || body instanceof Uint8Array) sent.end(body)
-        else body.on("error", (error) => sent.destroy(error)).pipe(sent)
-        return Effect.sync(() => sent.destroy())
-      })
+export const send = (server: URL, request: Request): Effect.Effect<IncomingMessage, CommandError> => {
+  const body = typeof request.body === "string" ? new TextEncoder().encode(request.body) : request.body
+  const length = body instanceof Uint8Array ? body.byteLength : request.length
+  const headers = {
+    accept: "application/json, */*;q=0.8",
+    ...(body === undefined ? {} : {
+      "content-type": request.contentType ?? "application/octet-stream",
+      ...(length === undefined ? {} : { "content-length": String(length) })
+    }),
+    ...request.headers
+  }
+  return Effect.catch(
+    HttpRequest.open({ url: new URL(request.path, server), method: request.method, headers, body }),
+    ({ cause }) => unreachable(server, cause as NodeJS.ErrnoException)
   )
+}
 
 export const streamBody = (message: IncomingMessage): Stream.Stream<Uint8Array, CommandError> => {
   const chunks: AsyncIterator<Uint8Array> = message[Symbol.asyncIterator]()
@@ -116,10 +102,12 @@ export const read = (
   message: IncomingMessage,
   maxBytes: number = maxResponseBytes
 ): Effect.Effect<BufferedResponse, CommandError> =>
-  HttpBody.read(streamBody(message), {
-    maxBytes,
-    tooLarge: () => new CommandError({ message: `the response exceeds ${maxBytes} bytes` })
-  }).pipe(Effect.map((body) => ({ status: message.statusCode ?? 0, headers: message.headers, body })))
+  Effect.mapError(HttpRequest.read(message, maxBytes), ({ cause, reason }) =>
+    new CommandError({
+      message: reason === "too-large"
+        ? `the response exceeds ${maxBytes} bytes`
+        : `the response was interrupted: ${messageOf(cause)}`
+    }))
 
 const warned = new WeakSet<Session["Service"]>()
 

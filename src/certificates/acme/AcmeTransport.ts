@@ -3,11 +3,9 @@ import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
-import * as Stream from "effect/Stream"
-import type { IncomingMessage } from "node:http"
 import * as Https from "node:https"
 import * as Tls from "node:tls"
-import * as HttpBody from "../../os/HttpBody.ts"
+import * as HttpRequest from "../../os/HttpRequest.ts"
 import { NodeHttp } from "../../os/NodeHttp.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as AcmeError from "./AcmeError.ts"
@@ -48,36 +46,21 @@ export const make = Effect.fnUntraced(function*({ ca, directory, proxyEnv }: Set
   const toError = unavailable(directory)
   // The agent accepts only URLs with the directory's scheme, so an HTTPS directory cannot send this client to a plain
   // HTTP URL.
-  const { Agent, request } = directory.startsWith("http:") ? NodeHttp : Https
+  const { Agent } = directory.startsWith("http:") ? NodeHttp : Https
   const options = { keepAlive: true, proxyEnv, ca: ca && [ca, ...Tls.getCACertificates()] }
   const agent = yield* Effect.acquireRelease(
     Effect.try({ try: () => new Agent(options), catch: toError }),
     (agent) => Effect.sync(() => agent.destroy())
   )
-  const send = Effect.fnUntraced(function*({ data, method, url }: Request) {
-    const response = yield* Effect.callback<IncomingMessage, AcmeError.AcmeError>((resume) => {
-      const fail = (cause: unknown) => resume(Effect.fail(toError(cause)))
-      try {
-        request(url, { method, headers, agent }, (response) => resume(Effect.succeed(response)))
-          .on("error", fail)
-          .end(data === undefined ? undefined : Formatter.formatJson(data))
-      } catch (cause) {
-        fail(cause) // The CA named an invalid URL.
-      }
-    })
-    const text = String(
-      yield* HttpBody.read(Stream.fromAsyncIterable<Uint8Array, AcmeError.AcmeError>(response, toError), {
-        maxBytes,
-        tooLarge: () => toError("the response is too large")
+  return ({ data, method, url }: Request): Effect.Effect<AcmeError.Response, AcmeError.AcmeError> =>
+    HttpRequest.send(
+      { url, method, headers, agent, body: data === undefined ? undefined : Formatter.formatJson(data) },
+      { maxBytes, within: timeout }
+    ).pipe(Effect.mapBoth({
+      onFailure: ({ cause }) => toError(cause),
+      onSuccess: ({ body, ...rest }) => ({
+        ...rest,
+        data: Option.getOrElse(decodeJson(String(body)), () => String(body))
       })
-    )
-    const result: AcmeError.Response = {
-      status: response.statusCode ?? 0,
-      headers: response.headers,
-      data: Option.getOrElse(decodeJson(text), () => text)
-    }
-    return result
-  })
-  return (request: Request) =>
-    Effect.timeoutOrElse(send(request), { duration: timeout, orElse: () => Effect.fail(toError("timed out")) })
+    }))
 })

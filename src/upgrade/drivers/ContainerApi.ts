@@ -4,13 +4,11 @@
  * repeat. */
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
 import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
-import * as Stream from "effect/Stream"
 import type * as Http from "node:http"
-import * as Https from "node:https"
-import * as HttpBody from "../../os/HttpBody.ts"
-import { NodeHttp } from "../../os/NodeHttp.ts"
+import * as HttpRequest from "../../os/HttpRequest.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import { InfrastructureError } from "../Infrastructure.ts"
 
@@ -45,24 +43,6 @@ export interface Response {
   readonly bytes: Uint8Array
 }
 
-const send = async (
-  { headers, isSecure, options }: Server,
-  { body, headers: more, method, path, type = "application/json" }: Request,
-  signal: AbortSignal
-): Promise<Http.IncomingMessage> => {
-  const content = body === undefined ? undefined : JSON.stringify(body)
-  const all = {
-    ...await headers(),
-    ...more,
-    ...(content === undefined ? {} : { "content-type": type, "content-length": Buffer.byteLength(content) })
-  }
-  return new Promise((resolve, reject) => {
-    const module = isSecure ? Https : NodeHttp
-    module.request({ ...options, path, method, headers: all, signal, agent: false }, resolve)
-      .on("error", reject).end(content)
-  })
-}
-
 const Message = Schema.fromJsonString(Schema.Struct({ message: Schema.String }))
 
 /** Formats the message and status of an error response. */
@@ -79,28 +59,35 @@ export const make = (server: Server): Client => {
     new InfrastructureError({ reason: "unreachable", message: `${name} ${why}: ${remedy}` })
   const failed = (cause: unknown) =>
     unreachable(`cannot be reached (${SystemError.codeOf(cause) ?? (cause instanceof Error ? cause.message : "")})`)
-  const tooLarge = () => unreachable(`sent more than ${maxBytes / 1024 / 1024} MB`)
-  const once = (request: Request) => {
-    const within = request.within ?? "30 seconds"
-    return Effect.gen(function*() {
-      const response = yield* Effect.tryPromise({ try: (signal) => send(server, request, signal), catch: failed })
-      // Closing the iterator would wait for a stalled read, so destroy the response instead.
-      const chunks: AsyncIterator<Uint8Array> = response[Symbol.asyncIterator]()
-      const body = Stream.fromAsyncIterable({ [Symbol.asyncIterator]: () => ({ next: () => chunks.next() }) }, failed)
-        .pipe(Stream.ensuring(Effect.sync(() => response.destroy())))
-      return { status: response.statusCode ?? 0, bytes: yield* HttpBody.read(body, { maxBytes, tooLarge }) }
-    }).pipe(
-      Effect.filterOrFail(
-        ({ status }) => status !== 429 && status < 500,
-        (response) => unreachable(`returned an error: ${describeError(response)}`)
-      ),
-      Effect.timeoutOrElse({
-        duration: within,
-        orElse: () =>
-          Effect.fail(unreachable(`did not respond within ${Duration.format(Duration.fromInputUnsafe(within))}`))
-      })
+  const once = Effect.fnUntraced(function*(request: Request) {
+    const { method, path, type = "application/json", within = "30 seconds" } = request
+    const body = request.body === undefined ? undefined : Formatter.formatJson(request.body)
+    const headers = {
+      ...yield* Effect.tryPromise({ try: server.headers, catch: failed }),
+      ...request.headers,
+      ...(body === undefined ? {} : { "content-type": type, "content-length": Buffer.byteLength(body) })
+    }
+    const target = {
+      url: `${server.isSecure ? "https" : "http"}://localhost`,
+      hostname: server.options.host ?? "localhost"
+    }
+    const { body: bytes, status } = yield* Effect.mapError(
+      HttpRequest.send({ ...server.options, ...target, path, method, headers, body, agent: false }, {
+        maxBytes,
+        within
+      }),
+      ({ cause, reason }) =>
+        reason === "failed" ? failed(cause) : unreachable(
+          reason === "too-large"
+            ? `sent more than ${maxBytes / 1024 / 1024} MB`
+            : `did not respond within ${Duration.format(Duration.fromInputUnsafe(within))}`
+        )
     )
-  }
+    if (status === 429 || status >= 500) {
+      return yield* unreachable(`returned an error: ${describeError({ status, bytes })}`)
+    }
+    return { status, bytes }
+  })
   return (request) =>
     Effect.retry(once(request), Schedule.exponential("250 millis").pipe(Schedule.upTo({ times: maxRetries })))
 }
