@@ -24,6 +24,7 @@ import * as JobRoutes from "./JobRoutes.ts"
 import * as KeyRoutes from "./KeyRoutes.ts"
 import { load as loadSchedules } from "./LazySchedules.ts"
 import * as LogRoute from "./LogRoute.ts"
+import * as Machines from "./Machines.ts"
 import * as MemberRoutes from "./MemberRoutes.ts"
 import * as ReignRecorder from "./ReignRecorder.ts"
 import type * as Schemas from "./Schemas.ts"
@@ -52,12 +53,14 @@ export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalo
   Layer.effect(AdminHandler)(Effect.gen(function*() {
     const { certificates, doctor, enqueue, jobs, keys, logs, sealed, upgrades } = options
     const { view } = yield* ClusterManager
+    const context = yield* Effect.context<Catalog | ClusterManager>()
+    const afterForget = (name: string) => Effect.provideContext(Machines.remove(name), context)
     const beforeScrape = Effect.all([
       jobs ? JobMetrics.makeRefresh(jobs) : Effect.void,
       certificates ? Effect.flatMap(certificates.list, CertificateMetrics.update) : Effect.void
     ])
     return yield* AdminRouter.make<Catalog | ClusterManager>({
-      ...MemberRoutes.make({ ...options, view }),
+      ...MemberRoutes.make({ ...options, view, afterForget }),
       ...ClusterRoutes.make(options.reigns ?? (yield* ReignRecorder.make), upgrades !== undefined),
       ...DomainRoutes.handlers,
       ...FunctionRoutes.make(options),

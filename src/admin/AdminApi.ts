@@ -21,6 +21,7 @@ import * as DomainSchemas from "./DomainSchemas.ts"
 import { Policy } from "./EndpointPolicy.ts"
 import * as GossipSchemas from "./GossipSchemas.ts"
 import * as JobSchemas from "./JobSchemas.ts"
+import { Machine } from "./MachineSchemas.ts"
 import * as ScheduleSchemas from "./ScheduleSchemas.ts"
 import * as Schemas from "./Schemas.ts"
 import * as TaskSchemas from "./TaskSchemas.ts"
@@ -125,6 +126,10 @@ export class ClusterGroup extends HttpApiGroup.make("cluster").add(
       idempotent: true,
       example: `{ "name": "n2" }`
     })),
+  HttpApiEndpoint.get("machines", "/system/machines", { success: Schema.Array(Machine), error })
+    .annotateMerge(summary("List the machines that `shoal machine` manages, including removed ones")),
+  HttpApiEndpoint.put("saveMachine", "/system/machines", { payload: Machine, success: Machine, error })
+    .annotateMerge(summary("Record that a machine was added or removed")),
   HttpApiEndpoint.post("leave", "/system/leave", { success: Schemas.Leaving.pipe(HttpApiSchema.status(202)), error })
     .annotateMerge(summary("Leave the cluster and shut down", { idempotent: true }))
 ) {}

@@ -6,7 +6,7 @@ import type { Membership } from "../membership/Membership.ts"
 import { formatAddress } from "../membership/Transport.ts"
 import * as PeerMeta from "../peers/PeerMeta.ts"
 import * as Member from "../swim/Member.ts"
-import { badRequest } from "./AdminError.ts"
+import { badRequest, type Failure } from "./AdminError.ts"
 import * as AdminResponse from "./AdminResponse.ts"
 import type { Handlers } from "./AdminRouter.ts"
 import * as MemberFilter from "./MemberFilter.ts"
@@ -18,6 +18,7 @@ export interface Options {
   /** Makes the node leave the cluster and stop. */
   readonly leave: Effect.Effect<void>
   readonly membership?: Pick<Membership["Service"], "forget">
+  readonly afterForget?: (name: string) => Effect.Effect<unknown, Failure>
   /** Used to look up the tags of agents, which the cluster view does not include. */
   readonly gossip?: Membership["Service"]
 }
@@ -41,7 +42,7 @@ const toMember = (member: ClusterView.MemberView): Schemas.Member => ({
 
 const byId = (a: ClusterView.MemberView, b: ClusterView.MemberView): number => a.id < b.id ? -1 : 1
 
-export const make = ({ gossip, leave, membership, view }: Options): Handlers => ({
+export const make = ({ afterForget = () => Effect.void, gossip, leave, membership, view }: Options): Handlers => ({
   "cluster.members": Effect.fnUntraced(function*({ query }) {
     const filters = { name: query.getAll("name"), status: query.getAll("status"), tag: query.getAll("tag") }
     const matches = yield* Effect.mapError(Effect.fromResult(MemberFilter.parse(filters)), badRequest)
@@ -55,7 +56,8 @@ export const make = ({ gossip, leave, membership, view }: Options): Handlers => 
     return yield* AdminResponse.page(page, identity, warning === undefined ? undefined : { "X-Shoal-Warning": warning })
   }),
   "cluster.forget": membership &&
-    (({ payload: { name } }) => Effect.as(membership.forget(Member.id(name)), { name, forgotten: true })),
+    (({ payload: { name } }) =>
+      Effect.as(Effect.andThen(membership.forget(Member.id(name)), afterForget(name)), { name, forgotten: true })),
   "cluster.leave": Effect.fnUntraced(function*() {
     const { self } = yield* view
     yield* Effect.forkDetach(leave.pipe(

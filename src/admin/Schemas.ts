@@ -400,8 +400,14 @@ export const Finding = Struct({
   remedy: NullOr(String)
 })
 export type Finding = typeof Finding.Type
-/** The results of all diagnostic checks on a node. */
-export const Checkup = Struct({ node: String, findings: Array(Finding) })
+/** The results of all diagnostic checks. */
+export const Checkup = Struct({
+  /** The responding node. */
+  node: String,
+  /** The nodes that examined themselves and their links. Nodes older than 0.5.0 omit this field. */
+  nodes: optionalKey(Array(String)),
+  findings: Array(Finding)
+})
 export type Checkup = typeof Checkup.Type
 
 /** Confirms that the node has started leaving. */

@@ -10,10 +10,14 @@ import { iso, toStepwise } from "./RolloutView.ts"
 import type * as Schemas from "./Schemas.ts"
 
 const toUpgrade = (
-  { final, launches, leaving, release, settledAt, steps }: Upgrade.Upgrade,
+  { final, launches, leaving, release, settledAt, size, steps }: Upgrade.Upgrade,
   numbers: CanaryAnalysis.Numbers
 ): Schemas.Upgrade => ({
   ...toStepwise(release, numbers),
+  // A single node that has restarted in place shares its calls with no other.
+  ...size === 1 && release.verdict === undefined && launches.some((_) => _.name === _.replaces && _.state !== "failed")
+    ? { share: 100 }
+    : {},
   nodes: launches.map(({ at, detail, name, replaces, state, version }) => ({
     name,
     replaces,
@@ -43,7 +47,7 @@ export const toStatus = (status: Status): Schemas.ReleaseStatus => {
 
 const disabled = AdminError.of(
   "no-releases",
-  "upgrades are not enabled on this node: start all nodes with --releases SOURCE"
+  "upgrades are not enabled on this node: run `shoal machine upgrade`, or start all nodes with --releases SOURCE"
 )
 
 export const make = (upgrades: Upgrades["Service"] | undefined): Handlers =>

@@ -3,6 +3,7 @@
  * Flags take precedence over environment variables, which take precedence over the current context. A saved token is
  * only used with the address that it was saved for. */
 import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
 import type { Context, Machine } from "./Contexts.ts"
 import { Credentials } from "./Credentials.ts"
 import { type CommandError, UsageError } from "./Failure.ts"
@@ -13,6 +14,8 @@ import { Session } from "./Session.ts"
 export interface Flags extends KeyOption.Flags {
   readonly server: string | undefined
   readonly context?: string | undefined
+  /** The machine of an SSH login that must handle the command. */
+  readonly onNode?: string | undefined
 }
 
 type Env = Session["Service"]["env"]
@@ -52,19 +55,24 @@ const withToken = Effect.fnUntraced(function*<A, E, R>(token: string, command: E
   return yield* Effect.provideService(command, Credentials, { token, beforeSend })
 })
 
-/** Opens a tunnel to the machines of an SSH login. A machine that was skipped moves back, so that the next command does
- * not wait for it. */
-const openTunnel = Effect.fnUntraced(function*(context: Context, machines: ReadonlyArray<Machine>) {
-  const { open, pool } = yield* Effect.promise(() => import("./machine/Tunnel.ts"))
-  const { saveMachines } = yield* loadContexts
-  const { route, url } = yield* open(machines, yield* pool)
-  const machine = () => route().machine.name
-  if (route().machine !== machines[0]) {
-    const isUsed = ({ name }: Machine) => Number(name === machine())
-    // The order is only an optimization, and the file may be read-only.
-    yield* Effect.ignore(saveMachines(context, (saved) => saved.toSorted((a, b) => isUsed(b) - isUsed(a))))
-  }
-  return { url, machine }
+/** Opens a tunnel to the machines of an SSH login, or to the one named `only`. The login learns the cluster's machines
+ * while the command runs, or before it if the name is new. */
+const openTunnel = Effect.fnUntraced(function*(context: Context, saved: ReadonlyArray<Machine>, only?: string) {
+  const [Tunnel, { learn }] = yield* Effect.promise(() =>
+    Promise.all([import("./machine/Tunnel.ts"), import("./machine/Roster.ts")])
+  )
+  const connect = yield* Tunnel.pool
+  const named = (machines: ReadonlyArray<Machine>) => machines.filter(({ name }) => name === (only ?? name))
+  const first = yield* Tunnel.open(named(saved).length > 0 ? named(saved) : saved, connect)
+  const learning = yield* Effect.acquireRelease(
+    Effect.forkScoped(learn(context, first.url, first.route().machine.name)),
+    Fiber.await
+  )
+  const machines = Fiber.join(learning)
+  const wanted = named(saved).length > 0 ? undefined : named(yield* machines)
+  if (wanted?.length === 0) return yield* new UsageError({ message: `--node: no machine is named "${only}"` })
+  const { route, url } = wanted === undefined ? first : yield* Tunnel.open(wanted, connect)
+  return { url, machine: () => route().machine.name, machines }
 })
 
 const select = Effect.fnUntraced(function*(flags: Flags) {
@@ -72,7 +80,12 @@ const select = Effect.fnUntraced(function*(flags: Flags) {
   const Contexts = yield* loadContexts
   const context = yield* Contexts.select(flags)
   const machines = context === undefined ? [] : Contexts.machinesOf(context)
-  const tunnel = context === undefined || machines.length === 0 ? undefined : yield* openTunnel(context, machines)
+  const tunnel = context === undefined || machines.length === 0
+    ? undefined
+    : yield* openTunnel(context, machines, flags.onNode)
+  if (tunnel === undefined && flags.onNode !== undefined) {
+    return yield* new UsageError({ message: "--node needs a login from `shoal machine add`; use --server URL instead" })
+  }
   // Commands read the context's address from SHOAL_SERVER.
   const server = tunnel?.url.origin ?? context?.server ??
     (flags.context === undefined ? session.env["SHOAL_SERVER"] : undefined)

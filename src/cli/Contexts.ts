@@ -20,7 +20,9 @@ const Machine = Schema.Struct({
   name: Schema.String,
   destination: Schema.String.check(Schema.makeFilter(isDestination)),
   /** The node's HTTP address, as seen from the machine. */
-  http: Schema.String
+  http: Schema.String,
+  /** The node's gossip address, which shows when the machine has moved. */
+  address: Schema.optionalKey(Schema.String)
 })
 export type Machine = typeof Machine.Type
 

@@ -58,7 +58,10 @@ export class Session extends Context.Service<Session, {
   /** Unsets secret environment variables. If `inArguments` is set, also hides the arguments from process lists. */
   readonly forget: (variables: ReadonlyArray<string>, inArguments: boolean) => Effect.Effect<void>
   /** Set if the command reaches the cluster over SSH, through a local port that closes when the command ends. */
-  readonly tunnel?: { readonly machine: () => string } | undefined
+  readonly tunnel?: {
+    readonly machine: () => string
+    readonly machines?: Effect.Effect<ReadonlyArray<{ readonly name: string; readonly destination: string }>>
+  } | undefined
   readonly hostname: string
   readonly home: string | undefined
   readonly terminal: {

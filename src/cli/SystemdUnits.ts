@@ -21,6 +21,19 @@ type Settings = Pick<NodeConfig, typeof sockets[number]["setting"] | "isolation"
 /** Quotes an `ExecStart` argument and escapes `%` and `$`, which systemd would otherwise expand. */
 const quote = (word: string): string => /^[\w./@+-]+$/.test(word) ? word : JSON.stringify(word).replace(/[%$]/g, "$&$&")
 
+/** Holds the time of the first failure since the node was last ready. */
+export const downFile = "/run/shoal.down"
+
+const refuseWhileDown =
+  `# After failing for 15 seconds, close the sockets for 30 seconds between attempts, so that clients try another machine.
+ExecStartPost=-+/bin/rm -f ${downFile}
+ExecStopPost=-+/bin/sh -c '[ $$SERVICE_RESULT != success ] || exit 0; \\
+  [ -s ${downFile} ] || date +%%s >${downFile}; \\
+  [ $$(($$(date +%%s) - $$(cat ${downFile}))) -ge 15 ] || exit 0; \\
+  systemctl stop --job-mode=ignore-dependencies ${sockets.map(({ unit }) => unit).join(" ")} 2>/dev/null; \\
+  for _ in $$(seq 30); do systemctl list-jobs ${service} | grep -qE " (stop|restart) " && exit; \\
+  systemd-notify EXTEND_TIMEOUT_USEC=20000000; sleep 1; done'`
+
 const isolationOverrides = `
 # Lets bubblewrap build a sandbox for each function, for --isolation required.
 RestrictNamespaces=user mnt pid ipc uts cgroup
@@ -74,8 +87,7 @@ ExecPaths=-/var/lib/private/shoal
 OOMPolicy=continue
 Restart=on-failure
 RestartSec=1
-# Do not restart after a configuration error.
-RestartPreventExitStatus=2
+${refuseWhileDown}
 WatchdogSec=30
 # A new node copies its share of the code before it is ready.
 TimeoutStartSec=30min

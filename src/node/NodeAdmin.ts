@@ -73,7 +73,8 @@ export const make = Effect.fnUntraced(function*(
     membership,
     gossip: membership,
     doctor:
-      (yield* Doctor.make({ certificates, jobs, secrets, tokens, keys, membership, requiresToken, probes })).checkup,
+      (yield* Doctor.make({ ...options, certificates, jobs, secrets, tokens, keys, membership, requiresToken, probes }))
+        .checkup,
     placer: yield* Placer,
     logs: yield* Logs,
     stats: yield* Stats

@@ -21,6 +21,8 @@ import type * as NodeUpgrades from "./upgrade/NodeUpgrades.ts"
 import * as Resume from "./upgrade/Resume.ts"
 
 const pollInterval = "50 millis"
+const rejected =
+  "its peers reject its cluster key; give it the current key with `shoal machine add` or `shoal service install`"
 
 export type Run = (
   config: NodeConfig & { readonly handlers?: Handler.Settings; readonly program: NodeUpgrades.Program },
@@ -88,6 +90,10 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
       pageToken: home.pageToken,
       homeDir: home.dataDir,
       onLeaving,
+      // Only a node that fails lets systemd close the public ports, so that visitors try another machine.
+      onRejected: manager && (sockets.public ?? sockets.publicTls) !== undefined
+        ? () => successor.failure = rejected
+        : undefined,
       releases
     })
   })

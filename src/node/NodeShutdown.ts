@@ -11,6 +11,7 @@ import * as Scope from "effect/Scope"
 import { Catalog } from "../catalog/Catalog.ts"
 import { maxHandoverMs } from "../catalog/Departure.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
+import * as LeftBehind from "../cluster/LeftBehind.ts"
 import type { Store } from "../cluster/Store.ts"
 import { maxLingerMs } from "../config/NodeConfig.ts"
 import { longestCallMs } from "../functions/Manifest.ts"
@@ -45,6 +46,7 @@ export const step = Effect.fnUntraced(
     const exit = Option.getOrUndefined(yield* Fiber.join(timer))
     if (exit !== undefined && Exit.isSuccess(exit)) return
     fiber.interruptUnsafe()
+    yield* LeftBehind.add(`the shutdown step "${name}" did not finish`)
     yield* Effect.annotateLogs(
       Effect.logError("skipped a shutdown step that did not finish", ...(exit === undefined ? [] : [exit.cause])),
       { step: name }

@@ -95,6 +95,8 @@ const decisions: Readonly<Record<string, ReadonlyArray<Probe>>> = {
     "GET /system/doctor",
     "POST /system/handover",
     "POST /system/forget",
+    "GET /system/machines",
+    "PUT /system/machines",
     "POST /system/leave",
     "GET /system/backup",
     "POST /system/backup",

@@ -50,7 +50,8 @@ describe("shoal doctor", () => {
     const found = findings.filter(({ isWell }) => !isWell)
     assert.strictEqual(code, found.length > 0 ? 1 : 0)
     for (const { remedy } of found) assert.match(remedy ?? "", /\w+ .*\.$/)
-    return Object.fromEntries(found.map(({ check, text }) => [check, text]))
+    const groups = Map.groupBy(found, ({ check }) => check)
+    return Object.fromEntries([...groups].map(([check, group]) => [check, group.map(({ text }) => text).join("\n")]))
   }
 
   const joined = async (name: string, env: Readonly<Record<string, string>> = {}): Promise<Node> => {
@@ -67,7 +68,7 @@ describe("shoal doctor", () => {
   it("reports a healthy cluster", async () => {
     const { code, stderr, stdout } = await shoal(["doctor", "--server", cluster.node("n1").http])
     assert.deepStrictEqual([code, stderr], [0, ""], stdout)
-    assert.match(stdout, /^ok +members +2 nodes, n1 is master\n[^]*\nall checks passed on n1\n$/)
+    assert.match(stdout, /^ok +members +2 nodes, n1 is master\n[^]*\nall checks passed on n1, n2\n$/)
     assert.notInclude(cluster.node("n2").stderr, "refused")
   })
 
@@ -78,12 +79,19 @@ describe("shoal doctor", () => {
     })
     const found = await wrong(node)
     assert.match(found["clock"] ?? "", /^the clock on cramped is 90\.\d s ahead of the others$/)
-    assert.match(found["memory"] ?? "", /^only 47 MiB available/)
+    assert.match(found["memory"] ?? "", /^cramped: only 47 MiB available/)
     assert.match(found["descriptors"] ?? "", /limit is only 400/)
     assert.include(found["versions"], "0.1.9 on cramped")
     if (mounts) assert.match(found["disk"] ?? "", /^only \d+ MiB free in /)
     const others = await wrong(cluster.node("n1"))
-    assert.deepStrictEqual(Object.keys(others), ["versions", "clock", ...mounts ? ["disk"] : []])
+    assert.deepStrictEqual(Object.keys(others), [
+      "versions",
+      "clock",
+      ...mounts ? ["disk"] : [],
+      "descriptors",
+      "memory"
+    ])
+    assert.strictEqual(others["descriptors"], "cramped: the open file limit is only 400")
     if (mounts) assert.match(others["disk"] ?? "", /^only \d+ MiB free on cramped$/)
     assert.match(others["clock"] ?? "", /^clocks are out of sync with n1: cramped by 90\.\d s$/)
     await gone(node)
@@ -91,10 +99,11 @@ describe("shoal doctor", () => {
 
   it("detects the loss of large datagrams or all datagrams", async () => {
     const narrow = await joined("narrow", first(losing("bytes > 1000")))
-    assert.match((await wrong(narrow))["packet size"] ?? "", /^\d+-byte datagrams to n1, n2/)
+    // Another node finds the fault too, although its own datagrams arrive.
+    assert.match((await wrong(cluster.node("n1")))["packet size"] ?? "", /^narrow: \d+-byte datagrams to n1, n2/)
     await gone(narrow)
     const mute = await joined("mute", first(losing("true")))
-    assert.match((await wrong(mute))["datagrams"] ?? "", /^UDP datagrams to n1, n2 are not acknowledged$/)
+    assert.include((await wrong(mute))["datagrams"], "mute: UDP datagrams to n1, n2 are not acknowledged")
     await gone(mute)
   })
 

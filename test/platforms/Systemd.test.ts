@@ -93,7 +93,8 @@ describe("examples/systemd", () => {
 
     await systemd.run("sh", "-c", "echo '{ \"jion\": [] }' >/etc/shoal/node.json")
     await systemd.run("systemctl", "start", "shoal").catch(() => "it fails")
-    assert.deepStrictEqual([await property("ActiveState"), await property("ExecMainStatus")], ["failed", "2"])
+    await waitUntil("the node to reject its settings", async () => await property("ExecMainStatus") === "2")
+    assert.notStrictEqual(await property("ActiveState"), "active")
 
     // Installing again protects settings that an earlier release left readable.
     const queue = `postgres://shoal:hunter2@127.0.0.1:${await freePort()}/shoal`

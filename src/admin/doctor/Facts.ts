@@ -19,13 +19,19 @@ export interface Peer {
   readonly datagrams: { readonly short: boolean; readonly long: boolean }
   /** Whether the peer failed to echo a message large enough to fill several TCP packets. */
   readonly dropsFullPackets?: boolean
-  /** Free space in the peer's data directory, in bytes, if known. */
-  readonly freeDisk?: number | undefined
-  /** The ongoing failures that the peer reports about itself. */
-  readonly problems?: ReadonlyArray<Problem> | undefined
-  readonly exposure?: Exposure | undefined
   /** The peer's unreachable listeners, such as `data 10.0.0.2:7948`. */
   readonly closed: ReadonlyArray<string>
+}
+
+/** A node's own account of its health. */
+export interface Report {
+  readonly id: string
+  /** Free space in its data directory, in bytes, if known. */
+  readonly freeDisk?: number | undefined
+  readonly problems?: ReadonlyArray<Problem> | undefined
+  readonly exposure?: Exposure | undefined
+  /** See `SharedSettings.describe`. Nodes older than 0.5.0 report neither their settings nor their links. */
+  readonly settings?: Readonly<Record<string, string>> | undefined
 }
 
 /** The resources of this machine. Values that the operating system does not report are undefined. */
@@ -43,7 +49,15 @@ export interface Keys {
   readonly problem: string | undefined
 }
 
-export interface Facts {
+/** The measurements that every node takes of itself and its links. */
+export interface Local {
+  readonly peers: ReadonlyArray<Peer>
+  /** The size of the full-size probe datagram, in bytes. */
+  readonly long: number
+  readonly machine: Machine
+}
+
+export interface Facts extends Local {
   readonly self: string
   readonly master: string | undefined
   /** True if the node has reached another member, or if it was started without seed addresses. */
@@ -51,10 +65,9 @@ export interface Facts {
   readonly members: ReadonlyArray<
     { readonly id: string; readonly status: Status; readonly release: string | undefined }
   >
-  readonly peers: ReadonlyArray<Peer>
-  /** The size of the full-size probe datagram, in bytes. */
-  readonly long: number
-  readonly machine: Machine
+  /** The nodes that were set up with `shoal machine add`. */
+  readonly machines?: ReadonlyArray<string>
+  readonly reports?: ReadonlyArray<Report>
   readonly replication: Replication
   /** Whether the node runs with `--admin-auth required`. */
   readonly requiresToken?: boolean | undefined

@@ -1,10 +1,12 @@
 /** Turns the doctor's measurements into one finding per check, with a suggested fix for each problem. PURE. */
+import type { Problem } from "../../cluster/state/Problem.ts"
 import * as Member from "../../swim/Member.ts"
 import type * as Schemas from "../Schemas.ts"
-import type { Facts, Peer } from "./Facts.ts"
+import type { Facts, Local, Peer } from "./Facts.ts"
 
 type Finding = Schemas.Finding
 type Check = (facts: Facts) => Finding
+type LocalCheck = (facts: Local) => Finding
 
 /** The largest acceptable clock skew. Skew makes log lines and node start times appear in the wrong order. */
 const maxSkewMs = 1000
@@ -24,7 +26,7 @@ const pluralize = (count: number, what: string): string => `${count} ${what}${co
 const formatSize = (bytes: number): string => `${Math.floor(bytes / mib).toLocaleString("en")} MiB`
 const seconds = (milliseconds: number): string => `${(Math.abs(milliseconds) / 1000).toFixed(1)} s`
 
-const members: Check = ({ hasJoined, master, members, self }) => {
+const members: Check = ({ hasJoined, machines = [], master, members, self }) => {
   if (!hasJoined) {
     return fail(
       "members",
@@ -34,12 +36,11 @@ const members: Check = ({ hasJoined, master, members, self }) => {
   }
   const dead = members.filter(({ status }) => status === "dead").map(({ id }) => id)
   if (dead.length > 0) {
+    const command = machines.includes(dead[0] ?? "") ? `machine remove ${dead[0]} --force` : `forget ${dead[0]}`
     return fail(
       "members",
       `${formatList(dead)} ${dead.length === 1 ? "has" : "have"} failed`,
-      `Restart ${dead.length === 1 ? "it" : "them"}, or run \`shoal forget ${
-        dead[0]
-      }\` if that node is permanently gone.`
+      `Restart ${dead.length === 1 ? "it" : "them"}, or run \`shoal ${command}\` if that node is permanently gone.`
     )
   }
   if (master === undefined) {
@@ -81,7 +82,7 @@ const clock: Check = ({ peers, self }) => {
   )
 }
 
-const streams: Check = ({ peers, self }) => {
+const streams: LocalCheck = ({ peers }) => {
   const silent = peers.filter(({ silent }) => silent !== undefined)
   if (silent.length > 0) {
     const why = silent.map(({ id, silent }) => `${id} (${silent})`)
@@ -95,13 +96,13 @@ const streams: Check = ({ peers, self }) => {
   return closed.length > 0
     ? fail(
       "streams",
-      `${self} cannot connect to ${formatList(closed)}`,
+      `cannot connect to ${formatList(closed)}`,
       "Allow TCP connections to these addresses in the firewall."
     )
     : pass("streams", `connected to ${pluralize(peers.length, "other node")}`)
 }
 
-const datagrams: Check = ({ peers }) => {
+const datagrams: LocalCheck = ({ peers }) => {
   const lost = peers.filter(({ datagrams }) => !datagrams.short)
   return lost.length > 0
     ? fail(
@@ -112,14 +113,12 @@ const datagrams: Check = ({ peers }) => {
     : pass("datagrams", `acknowledged by ${pluralize(peers.length, "other node")}`)
 }
 
-const packetSize: Check = ({ long, peers, self }) => {
+const packetSize: LocalCheck = ({ long, peers }) => {
   const stalled = peers.filter(({ dropsFullPackets, silent }) => silent === undefined && dropsFullPackets === true)
   if (stalled.length > 0) {
     return fail(
       "packet size",
-      `full-size TCP packets are being dropped between ${self} and ${
-        idsOf(stalled)
-      }, so function code cannot be replicated`,
+      `full-size TCP packets to or from ${idsOf(stalled)} are being dropped, so function code cannot be replicated`,
       "Lower the MTU on these machines to match the network, or allow ICMP \"fragmentation needed\" messages."
     )
   }
@@ -133,10 +132,12 @@ const packetSize: Check = ({ long, peers, self }) => {
     : pass("packet size", `datagrams of ${long} bytes and full-size TCP packets arrive`)
 }
 
-const disk: Check = ({ machine: { disk }, peers }) => {
+const disk: Check = ({ machine: { disk }, reports = [], self }) => {
   const low = [
-    ...disk !== undefined && disk.free < minDiskBytes ? [`${formatSize(disk.free)} free in ${disk.folder}`] : [],
-    ...peers.flatMap(({ freeDisk = Infinity, id }) =>
+    ...disk !== undefined && disk.free < minDiskBytes
+      ? [`${formatSize(disk.free)} free in ${disk.folder} on ${self}`]
+      : [],
+    ...reports.flatMap(({ freeDisk = Infinity, id }) =>
       freeDisk < minDiskBytes ? [`${formatSize(freeDisk)} free on ${id}`] : []
     )
   ]
@@ -177,7 +178,7 @@ const replication: Check = (
   )
 }
 
-const descriptors: Check = ({ machine: { descriptors: { limit, open } } }) => {
+const descriptors: LocalCheck = ({ machine: { descriptors: { limit, open } } }) => {
   const remedy =
     "Raise the open file limit: run `ulimit -n 65536` before starting the node, or set LimitNOFILE=65536 in its systemd unit."
   if (limit < minDescriptors) {
@@ -188,7 +189,7 @@ const descriptors: Check = ({ machine: { descriptors: { limit, open } } }) => {
   return pass("descriptors", `${used}${limit === Infinity ? "no limit" : `${limit} allowed`}`)
 }
 
-const memory: Check = ({ machine: { memory } }) =>
+const memory: LocalCheck = ({ machine: { memory } }) =>
   memory < minMemoryBytes
     ? fail(
       "memory",
@@ -231,12 +232,16 @@ const key: Check = ({ keys }) => {
 
 /** Checks whether the admin API requires a token. A finding that passes but includes a remedy is displayed as a
  * warning. */
-const adminApi: Check = ({ keys, requiresToken }) => {
-  if (requiresToken === true) return pass("admin API", "all requests require a token")
+const adminApi: Check = ({ keys, reports = [], requiresToken, self }) => {
+  const open = [
+    ...requiresToken === true ? [] : [self],
+    ...reports.filter(({ settings }) => settings?.["admin-auth"] === "").map(({ id }) => id)
+  ]
+  if (open.length === 0) return pass("admin API", "all requests require a token")
   if (keys === undefined) return pass("admin API", "local programs do not need a token")
   return {
     ...pass("admin API", "loopback requests are not authenticated, so a local proxy could expose the API"),
-    remedy: "Start the node with --admin-auth required."
+    remedy: `Start ${formatList(open)} with --admin-auth required.`
   }
 }
 
@@ -252,19 +257,30 @@ const versions: Check = ({ members }) => {
   )
 }
 
+/** The failures that a node finds in its own measurements, for a `shoal doctor` that runs on another node. */
+export const problemsOf = (facts: Local): ReadonlyArray<Problem> =>
+  [streams, datagrams, packetSize, descriptors, memory].map((check) => check(facts))
+    .flatMap(({ check, remedy, text }) => remedy === null ? [] : [{ check, message: text, remedy }])
+
+/** Names this node in a failure, as `ProblemCheck` names the others. */
+const local = (check: LocalCheck): Check => (facts) => {
+  const finding = check(facts)
+  return finding.isWell ? finding : { ...finding, text: `${facts.self}: ${finding.text}` }
+}
+
 const checks: ReadonlyArray<Check> = [
   members,
   versions,
   clock,
-  streams,
-  datagrams,
-  packetSize,
+  local(streams),
+  local(datagrams),
+  local(packetSize),
   key,
   adminApi,
   replication,
   disk,
-  descriptors,
-  memory
+  local(descriptors),
+  local(memory)
 ]
 
 export const of = (facts: Facts): ReadonlyArray<Finding> => checks.map((check) => check(facts))

@@ -1,5 +1,4 @@
-/** Checks that full-size packets reach another node, and reads that node's free disk space and ongoing
- * failures. */
+/** Asks another node about itself and its links. An older node answers as much as its release supports. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import type { ClusterManager } from "../../cluster/ClusterManager.ts"
@@ -8,14 +7,14 @@ import type { Problem } from "../../cluster/Problems.ts"
 import type { MemberView } from "../../cluster/state/ClusterView.ts"
 import type * as Peers from "../../peers/Peers.ts"
 import type * as Facts from "./Facts.ts"
-import { echoBytes, notExposed, ProbeRpc } from "./ProbeRpc.ts"
+import { notExposed, ProbeRpc } from "./ProbeRpc.ts"
 
 const timeout = "3 seconds"
-
-type Measured = Pick<Facts.Peer, "dropsFullPackets" | "freeDisk" | "problems" | "exposure">
+/** Longer than the node's own probes can take. */
+const checkupTimeout = "10 seconds"
 
 /** An older node rejects a newer RPC as unknown, which still shows that the whole request arrived. */
-const hasFailed = (result: Result.Result<unknown, PeerClient.Unreachable>): boolean =>
+export const hasFailed = (result: Result.Result<unknown, PeerClient.Unreachable>): boolean =>
   Result.isFailure(result) && result.failure.reason !== "Unsupported" && result.failure.reason !== "NoAddress"
 
 const unreadable: Problem = {
@@ -24,26 +23,32 @@ const unreadable: Problem = {
   remedy: "Run `shoal doctor` on that node."
 }
 
-type Probe = (member: MemberView) => Effect.Effect<Measured>
+/** `targets` are the nodes to which the member should test its links. */
+type Probe = (member: MemberView, targets: ReadonlyArray<string>) => Effect.Effect<Facts.Report>
 
 export const make: Effect.Effect<Probe, never, ClusterManager | Peers.Peers> = Effect.map(
   PeerClient.make(ProbeRpc),
   ({ call }) =>
-    Effect.fnUntraced(function*(member) {
+    Effect.fnUntraced(function*(member, targets) {
       const target = { member, within: timeout } as const
-      const padding = "x".repeat(echoBytes)
-      const [disk, problems, exposure, echo] = yield* Effect.all([
+      const [disk, problems, exposure] = yield* Effect.all([
         call(target, (client) => client.ProbeDisk()),
         call(target, (client) => client.ProbeProblems()),
-        call(target, (client) => client.ProbeExposure()),
-        // Use a separate connection. If the echo's packets were dropped, they would stall heartbeats on a shared one.
-        call({ ...target, lane: "probe" }, (client) => client.ProbeEcho({ padding }))
-      ], { concurrency: 4, mode: "result" })
+        call(target, (client) => client.ProbeExposure())
+      ], { concurrency: 3, mode: "result" })
+      const checkup = hasFailed(problems) ? undefined : yield* Effect.result(
+        call({ member, within: checkupTimeout }, (client) => client.ProbeCheckup({ targets }))
+      )
+      const own = checkup && Result.getOrUndefined(checkup)
       return {
+        id: member.id,
         freeDisk: Result.getOrUndefined(disk) ?? undefined,
-        problems: Result.getOrElse(problems, () => hasFailed(problems) ? [unreadable] : []),
+        problems: [
+          ...Result.getOrElse(problems, () => []),
+          ...own?.problems ?? (checkup === undefined || hasFailed(checkup) ? [unreadable] : [])
+        ],
         exposure: Result.getOrElse(exposure, () => hasFailed(exposure) ? undefined : notExposed),
-        dropsFullPackets: hasFailed(echo)
+        settings: own?.settings
       }
     })
 )

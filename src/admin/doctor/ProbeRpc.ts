@@ -17,6 +17,19 @@ export const Exposure = Context.Reference<Facts.Exposure>("shoal/admin/doctor/Ex
   defaultValue: () => notExposed
 })
 
+/** The most links that a node tests for another node. */
+export const maxTargets = 16
+
+/** This node's shared settings, from `SharedSettings.describe`. */
+export const Settings = Context.Reference<Readonly<Record<string, string>>>("shoal/admin/doctor/Settings", {
+  defaultValue: () => ({})
+})
+
+const Checkup = Schema.Struct({
+  problems: Schema.Array(Problems.Problem),
+  settings: Schema.Record(Schema.String, Schema.String)
+})
+
 export class ProbeRpc extends RpcGroup.make(
   /** Echoes `padding` back to the caller, so that full-size packets travel in both directions. */
   Rpc.make("ProbeEcho", {
@@ -27,15 +40,22 @@ export class ProbeRpc extends RpcGroup.make(
   Rpc.make("ProbeDisk", { success: Schema.NullOr(Schema.Finite) }),
   /** Returns the node's ongoing failures. Since 0.4.0. */
   Rpc.make("ProbeProblems", { success: Schema.Array(Problems.Problem) }),
-  Rpc.make("ProbeExposure", { success: Schema.Struct({ isIsolated: Schema.Boolean, isPublic: Schema.Boolean }) })
+  Rpc.make("ProbeExposure", { success: Schema.Struct({ isIsolated: Schema.Boolean, isPublic: Schema.Boolean }) }),
+  /** Makes the node examine its resources, and its links to `targets`. Since 0.5.0. */
+  Rpc.make("ProbeCheckup", {
+    payload: { targets: Schema.Array(Schema.String).check(Schema.isMaxLength(maxTargets)) },
+    success: Checkup
+  })
 ) {}
 
 export const layer = (
-  freeBytes: Effect.Effect<number | null>
+  freeBytes: Effect.Effect<number | null>,
+  examine: (targets: ReadonlyArray<string>) => Effect.Effect<typeof Checkup.Type>
 ): Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof ProbeRpc>>> =>
   ProbeRpc.toLayer(ProbeRpc.of({
     ProbeEcho: ({ padding }) => Effect.succeed(padding),
     ProbeDisk: () => freeBytes,
     ProbeProblems: () => Problems.list,
-    ProbeExposure: () => Exposure
+    ProbeExposure: () => Exposure,
+    ProbeCheckup: ({ targets }) => examine(targets)
   }))

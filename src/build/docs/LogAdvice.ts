@@ -84,6 +84,10 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
   ],
   Storage: [
     [
+      "cannot record the state of the node's process",
+      "Fix the file error. Until then, `shoal doctor` may miss a crash."
+    ],
+    [
       "cannot write to disk",
       "cannot write the catalog",
       "could not save the current master and epoch to disk",

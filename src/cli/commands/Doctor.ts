@@ -1,22 +1,26 @@
-/** `shoal doctor`: prints a node's diagnostics with suggested fixes. Exits with 1 if a check fails or the node is
- * unreachable. */
+/** `shoal doctor`: prints the cluster's diagnostics with suggested fixes. Exits with 1 if a check fails or no node
+ * responds. */
 import * as Effect from "effect/Effect"
+import { formatList } from "../../admin/doctor/Findings.ts"
 import * as Schemas from "../../admin/Schemas.ts"
 import * as AdminClient from "../AdminClient.ts"
+import * as Connection from "../Connection.ts"
+import * as Contexts from "../Contexts.ts"
 import { CommandError } from "../Failure.ts"
+import * as Diagnosis from "../machine/Diagnosis.ts"
 import { pick } from "../Responses.ts"
 import { Session } from "../Session.ts"
 import * as Table from "../Table.ts"
 import * as Inspect from "./Inspect.ts"
 
-const Checkup = pick(Schemas.Checkup, "node", "findings")
+const Checkup = pick(Schemas.Checkup, "node", "nodes", "findings")
 
 const tooOld = new CommandError({
   message: "this node's version of Shoal does not support `shoal doctor`",
   remedy: "Choose a newer node with --server URL; `shoal members` shows each node's version."
 })
 
-export const render = ({ findings, node }: typeof Checkup.Type, style: Table.Style): string => {
+export const render = ({ findings, node, nodes }: typeof Checkup.Type, style: Table.Style): string => {
   const width = Math.max(...findings.map(({ check }) => check.length))
   const lines = findings.flatMap(({ check, isWell, remedy, text }) => {
     const passed = remedy === null ? Table.paint("ok    ", "green", style) : Table.paint("warn  ", "yellow", style)
@@ -27,19 +31,46 @@ export const render = ({ findings, node }: typeof Checkup.Type, style: Table.Sty
       : [line, `${" ".repeat(width + 10)}${Table.paint(Table.clean(remedy), "bold", style)}`]
   })
   const wrong = findings.filter(({ isWell }) => !isWell).length
-  const sum = wrong === 0 ? `all checks passed on ${node}` : `${wrong} of ${findings.length} checks failed on ${node}`
+  const where = formatList(nodes ?? [node])
+  const sum = wrong === 0 ? `all checks passed on ${where}` : `${wrong} of ${findings.length} checks failed on ${where}`
   return [...lines, "", Table.clean(sum)].join("\n")
 }
 
-export const doctor = Effect.fn("Doctor.doctor")(function*(flags: Inspect.Flags) {
+const examine = Effect.fnUntraced(function*(flags: Inspect.Flags) {
   const server = yield* AdminClient.server(flags)
-  const { json, read } = yield* AdminClient.send(server, "GET /system/doctor", {}).pipe(
+  const { json, read } = yield* AdminClient.send(server, "GET /system/doctor", { timeout: "1 minute" }).pipe(
     Effect.mapError((error) => error.answer?.["reason"] === "not-found" ? tooOld : error)
   )
+  const session = yield* Session
   const checkup = yield* read(Checkup)
-  yield* Inspect.report(flags, json, render(checkup, Inspect.style(yield* Session)))
-  const wrong = checkup.findings.filter(({ isWell }) => !isWell).map(({ check }) => check)
+  const machines = session.tunnel?.machines
+  const findings = machines ? yield* Diagnosis.refine(server, yield* machines, checkup.findings) : checkup.findings
+  const value = machines ? { ...json as object, findings } : json
+  yield* Inspect.report(flags, value, render({ ...checkup, findings }, Inspect.style(session)))
+  const wrong = findings.filter(({ isWell }) => !isWell).map(({ check }) => check)
   if (wrong.length > 0) {
     return yield* new CommandError({ message: `checks failed: ${wrong.join(", ")}`, printed: true })
   }
 })
+
+/** Asks the machines of an SSH login why no node responds. */
+const explainOutage = Effect.fnUntraced(function*(flags: Connection.Flags, error: CommandError) {
+  const context = yield* Contexts.select(flags)
+  const machines = context === undefined ? [] : Contexts.machinesOf(context)
+  const findings = yield* Diagnosis.examine(machines.filter(({ name }) => name === (flags.onNode ?? name)))
+  const [first] = findings
+  return yield* first === undefined ? error : new CommandError({
+    reason: "unreachable",
+    retryable: true,
+    message: ["no node responds", ...findings.map(({ text }) => text)].join("\n"),
+    remedy: first.remedy ?? ""
+  })
+})
+
+export const doctor = Effect.fn("Doctor.doctor")((flags: Inspect.Flags & Connection.Flags) =>
+  Effect.catchTag(
+    Connection.provide(flags, examine(flags)),
+    "CommandError",
+    (error) => error.reason === "unreachable" ? explainOutage(flags, error) : Effect.fail(error)
+  )
+)

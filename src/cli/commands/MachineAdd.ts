@@ -2,7 +2,6 @@
  *
  * Each run compares the machine with the plan and performs only the missing steps, so it can always be repeated. */
 import * as Effect from "effect/Effect"
-import * as Formatter from "effect/Formatter"
 import * as Result from "effect/Result"
 import { randomBytes } from "node:crypto"
 import * as Path from "node:path"
@@ -11,8 +10,6 @@ import * as Endpoint from "../../config/Endpoint.ts"
 import type { Cipher } from "../../membership/Cipher.ts"
 import * as ClusterKey from "../../membership/ClusterKey.ts"
 import * as NodeCipher from "../../node/NodeCipher.ts"
-import * as Interfaces from "../../os/Interfaces.ts"
-import * as TextFile from "../../os/TextFile.ts"
 import * as Contexts from "../Contexts.ts"
 import { CommandError, usage } from "../Failure.ts"
 import * as KeyOption from "../KeyOption.ts"
@@ -21,6 +18,10 @@ import * as Archives from "../machine/Archives.ts"
 import * as Cluster from "../machine/Cluster.ts"
 import * as MachinePlan from "../machine/MachinePlan.ts"
 import * as PortCheck from "../machine/PortCheck.ts"
+import { changeSeeds } from "../machine/RemoteFunctions.ts"
+import * as Requirements from "../machine/Requirements.ts"
+import * as Rolling from "../machine/Rolling.ts"
+import * as Roster from "../machine/Roster.ts"
 import * as Scripts from "../machine/Scripts.ts"
 import * as Ssh from "../machine/Ssh.ts"
 import * as SshText from "../machine/SshText.ts"
@@ -30,7 +31,7 @@ import { Session } from "../Session.ts"
 import * as Inspect from "./Inspect.ts"
 import { configuration, type UpFlags } from "./Up.ts"
 
-interface Flags extends Omit<UpFlags, "dieWithParent">, Cluster.Flags, Archives.NodeSource {
+interface Flags extends Omit<UpFlags, "dieWithParent">, Rolling.Flags, Archives.NodeSource {
   readonly destination: string
   readonly nodeVersion: string | undefined
 }
@@ -52,18 +53,61 @@ const checkFlags = Effect.fnUntraced(function*({ destination, nodeArchive, nodeV
 
 /** Finds a running member, preferring one on another machine. */
 const findPeer = Effect.fnUntraced(function*(context: Contexts.Context, destination: string, connect: Tunnel.Connect) {
-  const machines = Contexts.machinesOf(context)
-  const others = machines.filter((each) => each.destination !== destination)
-  if (others.length === 0) return undefined
-  const cluster = yield* Cluster.open(
-    context,
-    [...others, ...machines.filter((each) => !others.includes(each))],
-    connect
+  const { found, route } = yield* Cluster.enter(context, connect, destination)
+  const { link, machine } = route()
+  const address = Endpoint.parse(found.members.find(({ id }) => id === machine.name)?.address ?? "")
+  const host = link.destination === destination ? undefined : Result.getOrUndefined(address)?.host
+  return { ...found, link, survey: yield* Cluster.survey(link), host }
+})
+
+/** None of the login's machines responds. The named one may be a member that the login has not learned of, or one of
+ * its machines at a new destination. A known machine can be repaired even if the whole cluster is down. */
+const findPeerInstead = Effect.fnUntraced(
+  function*(context: Contexts.Context, link: Ssh.Link, connect: Tunnel.Connect, error: CommandError) {
+    const { destination } = link
+    const saved = Contexts.machinesOf(context)
+    const warn = Effect.as(
+      saved.some((each) => each.destination !== destination) ? Cluster.warn(error.message) : Effect.void,
+      undefined
+    )
+    if (saved.some((each) => each.destination === destination)) return yield* warn
+    const own = yield* Cluster.survey(link)
+    const name = String(own.settings["name"])
+    if (own.isActive) {
+      const http = String(own.settings["http"] ?? "127.0.0.1:8080").replace(/^(?:0\.0\.0\.0|\[::\])?:/, "127.0.0.1:")
+      const machines = [{ name, destination, http }, ...saved.filter((each) => each.name !== name)]
+      return yield* findPeer({ ...context, machines }, "", connect).pipe(
+        Effect.map((peer) => ({ ...peer, host: undefined }))
+      )
+    }
+    if (own.keys.length > 0 && saved.some((each) => each.name === name)) return yield* warn
+    return yield* new CommandError({
+      ...Cluster.fieldsOf(error),
+      message: `no machine of the login ${context.name} responds: ${error.message}`,
+      remedy: "Try again once one is back. To create a new cluster instead, for example to restore a backup, " +
+        `run \`shoal logout ${context.name}\` first, or pass --context with a new name.`
+    })
+  }
+)
+
+/** A new machine does without an inherited grant whose path it lacks, because its node would not start. */
+const makePlan = Effect.fnUntraced(function*(input: MachinePlan.Input, link: Ssh.Link) {
+  const { destination, own, peer } = input
+  const plan = yield* Effect.fromResult(MachinePlan.make(input))
+  if (own.keys.length > 0 || peer?.settings["grant"] === undefined) return plan
+  const missing = yield* Rolling.findMissingPaths(link, plan)
+  const { grant = [], lost = [] } = Object.groupBy(
+    [peer.settings["grant"]].flat(),
+    (text) => missing.includes(/=([^:]*)/.exec(text)?.[1] ?? "") ? "lost" : "grant"
   )
-  const { link, machine } = cluster.route()
-  const members = yield* Cluster.eventually(cluster.members)
-  const address = Endpoint.parse(members.find(({ id }) => id === machine.name)?.address ?? "")
-  return { link, members, survey: yield* Cluster.survey(link), host: Result.getOrUndefined(address)?.host }
+  for (const text of lost) {
+    yield* Cluster.warn(
+      `${destination} lacks the path of a grant; create it, and run \`shoal machine set --grant ${text}\``
+    )
+  }
+  return yield* Effect.fromResult(
+    MachinePlan.make({ ...input, peer: { ...peer, settings: { ...peer.settings, grant } } })
+  )
 })
 
 const chooseKeys = Effect.fnUntraced(
@@ -84,12 +128,11 @@ const inspect = Effect.fnUntraced(function*(flags: Flags, connect: Tunnel.Connec
   const file = yield* configuration(flags.config ?? env["SHOAL_CONFIG"])
   const login = yield* Cluster.findLogin(flags)
   const link = yield* connect(destination)
-  const isKnown = login.context?.machines?.some((each) => each.destination === destination) === true
-  // A known machine can be repaired even if the whole cluster is down.
-  const peer = login.context && (yield* Effect.catchIf(
-    findPeer(login.context, destination, connect),
-    ({ reason }) => isKnown && reason === "unreachable",
-    ({ message }) => Effect.as(Cluster.warn(message), undefined)
+  const { context } = login
+  const peer = context && (yield* Effect.catchIf(
+    findPeer(context, destination, connect),
+    ({ reason }) => reason === "unreachable",
+    (error) => findPeerInstead(context, link, connect, error)
   ))
   const own = yield* Cluster.survey(link, peer?.host)
   if (login.context !== undefined && (peer?.survey ?? own).keys.length === 0) {
@@ -98,25 +141,31 @@ const inspect = Effect.fnUntraced(function*(flags: Flags, connect: Tunnel.Connec
       remedy: `Start one. To create a new cluster instead, run \`shoal logout ${login.name}\` first.`
     })
   }
-  const interfaces = Object.groupBy(
-    own.addresses.map((each) => ({ ...each, family: Endpoint.isIPv4(each.address) ? "IPv4" : "IPv6" })),
-    ({ device }) => device
-  )
-  const addressOn = (place: string) => Interfaces.find(place, interfaces)
-  const given = { flags, env, file, addressOn, textOf: TextFile.readSync }
+  const known = peer?.machines ?? (context === undefined ? [] : Contexts.machinesOf(context))
+  const isSelf = (each: Contexts.Machine) =>
+    each.destination === destination || (own.keys.length > 0 && each.name === own.settings["name"])
+  const others = known.filter((each) => !isSelf(each))
   // A machine that is only stopped has left, but keeps its name.
-  const stopped = login.context?.machines?.filter((each) => each.destination !== destination) ?? []
   const members = (peer?.members ?? []).map((each) =>
-    each.status === "left" && stopped.some(({ name }) => name === each.id) ? { ...each, status: "dead" } : each
+    each.status === "left" && others.some(({ name }) => name === each.id) ? { ...each, status: "dead" } : each
   )
-  const input = { destination, given, own, peer: peer?.survey, members }
-  const plan = yield* Effect.fromResult(MachinePlan.make(input))
+  const isVouchedFor = flags.force === true && known.some(({ name }) => name === own.settings["name"])
+  const given = Cluster.given(own, { flags, env, file })
+  const input = { destination, given, own, peer: peer?.survey, members, isVouchedFor }
+  const plan = yield* makePlan(input, link)
+  if (!own.isSettled) yield* Effect.fromResult(Requirements.check(destination, own, plan.config))
+  // Every later command needs forwarding, which is refused whether or not a node is listening.
+  yield* Effect.catchIf(
+    Ssh.isReady(link, MachinePlan.httpOf(plan.config)),
+    ({ reason }) => reason !== "ssh-denied",
+    () => Effect.void
+  )
   const node = MachinePlan.chooseNode(input, { local: process.versions.node, wanted })
   if (!MachinePlan.isSupportedNode(node.version)) {
     return yield* usage(`--node-version: required, because nodes cannot use this computer's Node.js ${node.version}`)
   }
   const keys = yield* chooseKeys(yield* KeyOption.read(flags, env, file?.values), peer?.survey.keys ?? own.keys)
-  return { flags, connect, login, link, peer, own, plan, node, keys }
+  return { flags, connect, login, link, peer, own, plan, node, keys, others }
 })
 type Found = Effect.Success<ReturnType<typeof inspect>>
 
@@ -135,7 +184,7 @@ const fetchRelease = Effect.fnUntraced(function*({ own, peer }: Found) {
 
 /** Lists the steps that bring the machine in line with the plan. */
 const prepare = Effect.fnUntraced(function*(found: Found) {
-  const { connect, flags, keys, link, login, node, own, peer, plan } = found
+  const { connect, flags, keys, link, node, others, own, peer, plan } = found
   const { config } = plan
   const release = yield* fetchRelease(found)
   const folder = `${Scripts.root}/releases/${release?.version}`
@@ -144,18 +193,32 @@ const prepare = Effect.fnUntraced(function*(found: Found) {
   const needsNode = isNewNode && !own.files.includes(node.path)
   const hasPg = own.files.includes(`${Scripts.root}/node_modules/pg`)
   const pg = String(plan.values["queue"]).startsWith("postgres") && !hasPg ? yield* Archives.pg : undefined
-  const restarts = isNewNode || release !== undefined || pg !== undefined || plan.isChanged || !own.isSettled
+  const lacksKey = keys.slice(0, 1).some((key) => !own.keys.includes(key))
+  const restarts = lacksKey || isNewNode || release !== undefined || pg !== undefined || plan.isChanged ||
+    !own.isSettled
   const unpack = (to: string, { bytes, sha256 }: Archives.Archive, test?: string) =>
     Ssh.run(link, Scripts.unpack(to, { sha256, test }), bytes)
   const build = yield* Effect.cached(Archives.node(node.version, own.arch, flags))
   const members = (peer?.members ?? []).filter(({ id, status }) => status === "alive" && id !== config.name)
-  const probers = yield* Cluster.reach(login.context ? Contexts.machinesOf(login.context) : [], members, connect)
+  const probers = yield* Cluster.reach(others, members, connect)
   const targets = members.map((each) => ({
     ...each,
     others: each.metadata ? [each.metadata.rpc, each.metadata.data] : []
   }))
-  const machine = { name: config.name, link, node: node.path }
-  const settings = Formatter.formatJson(plan.values)
+  const machine = {
+    name: config.name,
+    destination: link.destination,
+    http: MachinePlan.httpOf(config),
+    address: plan.address
+  }
+  const installed = release?.version ?? own.installed
+  const change: Rolling.Change = { machine, link, own, plan, program, installed, keys }
+  const isServing = own.isActive && !lacksKey
+  if (restarts && !flags.dryRun) yield* Rolling.lock([link, ...isServing ? probers.map((each) => each.link) : []])
+  if (restarts && isServing) {
+    const fleet = { flags: { ...flags, force: flags.force ?? false }, connect, machines: others }
+    yield* Rolling.requireUp(fleet, peer?.members ?? [], config.name)
+  }
   const steps: Array<readonly [label: string, work: Effect.Effect<unknown, CommandError, Session | Cipher>]> = []
   if (needsNode) steps.push([`fetch and verify Node.js ${node.version}`, build])
   if (restarts) {
@@ -169,68 +232,65 @@ const prepare = Effect.fnUntraced(function*(found: Found) {
   if (release !== undefined) steps.push([`upload Shoal ${release.version}`, unpack(folder, release)])
   if (pg !== undefined) steps.push(["upload the PostgreSQL driver", unpack(`${Scripts.root}/node_modules`, pg)])
   if (members.length > 0) {
-    steps.push(["check the cluster ports", PortCheck.run({ machine, plan, keys, members: targets, probers })])
+    steps.push([
+      "check the cluster ports",
+      PortCheck.run({ machine: { name: config.name, link, node: node.path }, plan, keys, members: targets, probers })
+    ])
   }
   if (restarts) {
     const label = `${own.keys.length > 0 ? "restart" : "start"} ${config.name} at ${plan.address}`
-    steps.push([label, Ssh.run(link, Scripts.install(program, settings, keys))])
+    steps.push([label, Effect.andThen(Rolling.validate(change), Rolling.install(change))])
   }
   const seeds = { add: [plan.address], remove: [] }
-  const tell = Effect.forEach(probers, (each) => Ssh.run(each.link, Scripts.changeSeeds(each.node, seeds)))
+  const tell = Effect.forEach(probers, (each) => Ssh.run(each.link, changeSeeds(each.node, seeds)))
+  const tidy = isNewNode && own.entry !== undefined ? Ssh.run(link, Scripts.prune(node.path)) : Effect.void
   const version = peer?.survey.release?.version ?? release?.version ?? own.release?.version
-  return { steps, program, restarts, version, tell }
+  return { steps, change, restarts, version, tell: Effect.andThen(tell, tidy) }
 })
 
-/** Saves the machine in the login. For a new login, also creates its token and saves the cluster's keys. */
-const remember = Effect.fnUntraced(function*({ flags, keys, link, login, plan }: Found, program: Scripts.Program) {
-  const { destination } = flags
-  const machine = { name: plan.config.name, destination, http: MachinePlan.httpOf(plan.config) }
-  const tokenName = `ssh-${(yield* Session).hostname.replace(/[^\w-].*/, "").slice(0, 24)}-${
-    randomBytes(3).toString("hex")
-  }`
-  const token = login.context?.token ??
-    String(yield* Ssh.run(link, Scripts.createToken(program, tokenName, machine.http))).trim()
-  const id = yield* KeyToken.fingerprint(Result.getOrThrow(ClusterKey.parse(keys[0] ?? "")))
-  const keyFile = login.context !== undefined
-    ? undefined
-    : yield* Contexts.writeFile(`${login.name}-${id}.key`, `${keys.join("\n")}\n`)
-  if (keyFile !== undefined && !flags.json) {
-    yield* (yield* Session).printError(
-      `The cluster key is in ${keyFile}. Back it up: it controls the cluster and decrypts its backups.\n`
-    )
+/** Returns the login's token. For a new login, creates one and saves the cluster's keys. */
+const authorize = Effect.fnUntraced(
+  function*({ flags, keys, link, login }: Found, { machine, program }: Rolling.Change) {
+    const tokenName = `ssh-${(yield* Session).hostname.replace(/[^\w-].*/, "").slice(0, 24)}-${
+      randomBytes(3).toString("hex")
+    }`
+    const token = login.context?.token ??
+      String(yield* Ssh.run(link, Scripts.createToken(program, tokenName, machine.http))).trim()
+    const id = yield* KeyToken.fingerprint(Result.getOrThrow(ClusterKey.parse(keys[0] ?? "")))
+    const keyFile = login.context !== undefined
+      ? undefined
+      : yield* Contexts.writeFile(`${login.name}-${id}.key`, `${keys.join("\n")}\n`)
+    if (keyFile !== undefined && !flags.json) {
+      yield* (yield* Session).printError(
+        `The cluster key is in ${keyFile}. Back it up: it controls the cluster and decrypts its backups.\n`
+      )
+    }
+    return { token, keyFile }
   }
-  const machines = yield* Contexts.saveMachines({ name: login.name, token }, (saved) => [
-    ...saved.filter((each) => each.name !== machine.name && each.destination !== destination),
-    machine
-  ], { use: login.context === undefined || flags.context === undefined })
-  return { machine, machines, token, keyFile }
-})
+)
 
-/** Waits until the node is ready, and another member sees it alive on the cluster's release. */
-const verify = Effect.fnUntraced(function*(
-  { connect, link, login, plan }: Found,
-  { machine, machines, token }: Effect.Success<ReturnType<typeof remember>>,
-  version: string | undefined
+/** Verifies the node, and only then records the machine in the cluster and in the login. Counts the members. */
+const record = Effect.fnUntraced(function*(
+  { connect, flags, login, others, plan: { address } }: Found,
+  { change, restarts, version }: Effect.Success<ReturnType<typeof prepare>>,
+  token: string
 ) {
-  const cluster = yield* Cluster.open({ name: login.name, token }, machines, connect)
-  const failed = (problem: string) =>
-    new CommandError({
-      reason: "not-joined",
-      retryable: true,
-      message: `${machine.name} was installed, but ${problem}`,
-      remedy: "See `journalctl -u shoal` on the machine, and run this command again."
-    })
-  return yield* Cluster.eventually(Effect.gen(function*() {
-    if (!(yield* Ssh.isReady(link, machine.http))) return yield* failed("is not ready")
-    const alive = (yield* cluster.members).filter(({ status }) => status === "alive")
-    const witness = cluster.route().machine.name
-    const self = alive.find(({ address, id }) => id === machine.name && address === plan.address)
-    if (self === undefined) return yield* failed(`${witness} does not see it as a member`)
-    if (machines.length > 1 && alive.length === 1) return yield* failed("it sees no other member")
-    const release = plan.values["release"] ?? version
-    if (self.release !== release) return yield* failed(`runs ${self.release} instead of ${String(release)}`)
-    return alive.length
-  }))
+  const { machine } = change
+  const fleet = {
+    flags,
+    connect,
+    login: { name: login.name, token },
+    machines: [...others.filter(({ name }) => name !== machine.name), machine]
+  }
+  const { alive, cluster } = yield* (restarts ? Rolling.confirm : Rolling.verify)(fleet, change, version)
+  yield* Cluster.eventually(cluster.authorized(Roster.write(cluster.url, { ...machine, address })))
+  yield* Cluster.publish(cluster, fleet.machines)
+  const listed = yield* cluster.authorized(Roster.read(cluster.url))
+  const machines = Roster.merge(fleet.machines, listed.filter(({ name }) => name !== machine.name))
+  yield* Contexts.saveMachines(fleet.login, () => machines, {
+    use: login.context === undefined || flags.context === undefined
+  })
+  return alive.length
 })
 
 export const add = Effect.fn("MachineAdd.add")(
@@ -242,26 +302,40 @@ export const add = Effect.fn("MachineAdd.add")(
       Effect.flatMap(Tunnel.pool, (_) => inspect(flags, _))
     )
     const { login, node, own, plan: { address, config: { name } } } = found
-    const { program, restarts, steps, tell, version } = yield* prepare(found)
+    const prepared = yield* prepare(found)
+    const { change, restarts, steps, tell, version } = prepared
+    const changes = own.keys.length > 0 ? Rolling.describe(change) : []
+    yield* Rolling.announce(flags, name, changes)
     const created = login.context === undefined && own.keys.length === 0
     const labels = steps.map(([label]) => label)
-    const summary = { name, destination, address, context: login.name, release: version, node: node.version, created }
+    const summary = {
+      name,
+      destination,
+      address,
+      context: login.name,
+      release: version,
+      node: node.version,
+      created,
+      changes
+    }
     if (dryRun) {
       const heading = `would ${created ? "create a cluster on" : "add"} ${name}; nothing was changed`
       const value = { dryRun, ...summary, changed: restarts, steps: labels }
       return yield* Inspect.report(flags, value, [heading, ...labels].join("\n  "))
     }
     for (const [label, work] of steps) yield* Cluster.step(flags, label, work)
-    const saved = yield* remember(found, program)
-    const members = yield* Cluster.step(flags, "verify the node", Effect.tap(verify(found, saved, version), tell))
+    const { keyFile, token } = yield* authorize(found, change)
+    const members = yield* Cluster.step(flags, "verify the node", Effect.tap(record(found, prepared, token), tell))
+    const cli = (yield* Session).version
     yield* Inspect.report(
       flags,
-      { ...summary, changed: restarts, steps: labels, members, keyFile: saved.keyFile },
+      { ...summary, changed: restarts, steps: labels, members, keyFile },
       `${name} is ${
         restarts ? "ready" : "up to date"
       } at ${address}, with Shoal ${version} on Node.js ${node.version}\n` +
         `The ${created ? "new " : ""}cluster has ${members} member${members === 1 ? "" : "s"}, ` +
-        `and commands now reach it over SSH (context ${login.name}).`
+        `and commands now reach it over SSH (context ${login.name}).` +
+        (Survey.isNewer(cli, version ?? cli) ? `\nTo move it to Shoal ${cli}, run \`shoal machine upgrade\`.` : "")
     )
   },
   Effect.scoped,

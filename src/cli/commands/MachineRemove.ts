@@ -6,8 +6,13 @@ import * as AdminClient from "../AdminClient.ts"
 import * as Contexts from "../Contexts.ts"
 import { CommandError, usage } from "../Failure.ts"
 import * as Cluster from "../machine/Cluster.ts"
+import * as MachinePlan from "../machine/MachinePlan.ts"
+import { changeSeeds } from "../machine/RemoteFunctions.ts"
+import * as Rolling from "../machine/Rolling.ts"
+import * as Roster from "../machine/Roster.ts"
 import * as Scripts from "../machine/Scripts.ts"
 import * as Ssh from "../machine/Ssh.ts"
+import { isDestination } from "../machine/SshText.ts"
 import * as Tunnel from "../machine/Tunnel.ts"
 import * as Report from "../Report.ts"
 import { Session } from "../Session.ts"
@@ -29,34 +34,37 @@ export const list = Effect.fn("MachineRemove.list")(function*(flags: Omit<Cluste
 
 const inspect = Effect.fnUntraced(function*({ force, name, ...flags }: Flags, connect: Tunnel.Connect) {
   const { context } = yield* Cluster.findLogin(flags)
-  const machines = context === undefined ? [] : Contexts.machinesOf(context)
-  const machine = machines.find((each) => each.name === name)
-  if (context === undefined || machine === undefined) {
-    return yield* usage(`the login has no machine named "${name}"; \`shoal machine list\` shows its machines`)
-  }
-  const others = machines.filter((each) => each !== machine)
+  const unknown = usage(`the login has no machine named "${name}"; \`shoal machine list\` shows its machines`)
+  if (context === undefined) return yield* unknown
   const refusal = new CommandError({
     reason: "last-machine",
     message: `${name} is the last running machine, so its data has nowhere to go; nothing was changed`,
     remedy: "Add another machine first. To shut down the cluster, run `sudo shoal service uninstall` on the machine."
   })
+  const { machines } = (yield* Cluster.enter(context, connect, name)).found
+  const others = machines.filter((each) => each.name !== name)
   if (others.length === 0) return yield* refusal
   const cluster = yield* Cluster.open(context, others, connect)
+  // A machine that `shoal forget` has marked as removed may still have to be uninstalled.
+  const listed = yield* cluster.authorized(Roster.read(cluster.url))
+  const machine = [...machines, ...Contexts.machinesOf(context), ...listed].find((each) => each.name === name)
+  if (machine === undefined || !isDestination(machine.destination)) return yield* unknown
   const members = yield* Cluster.eventually(cluster.members)
   const { link: peerLink, machine: { http } } = cluster.route()
   if (!(yield* Ssh.isReady(peerLink, http))) return yield* refusal
   const member = members.find(({ id }) => id === name)
-  const found = { context, others, cluster, members, member, destination: machine.destination }
+  const found = { context, others, cluster, members, member, machine, destination: machine.destination }
   if (force && member?.status !== "alive") return { ...found, target: undefined }
   const link = yield* Effect.mapError(connect(machine.destination), ({ message, reason = "failed", remedy }) => {
     const advice = "If the machine is gone for good, pass --force once the cluster has noticed."
     return new CommandError({ reason, message, remedy: `${remedy} ${advice}` })
   })
+  if (!flags.dryRun) yield* Rolling.lock([link, peerLink])
   const [own, peer] = [yield* Cluster.survey(link), yield* Cluster.survey(peerLink)]
-  if (own.keys.length > 0 && !own.keys.some((key) => peer.keys.includes(key))) {
+  if (own.keys.length > 0 && (!MachinePlan.isKin(own, peer) || (own.settings["name"] ?? name) !== name)) {
     return yield* new CommandError({
       reason: "other-cluster",
-      message: `${machine.destination} now belongs to another cluster; nothing was changed`,
+      message: `${machine.destination} now belongs to another cluster or node; nothing was changed`,
       remedy: "Pass --force to forget the machine without touching it."
     })
   }
@@ -113,7 +121,7 @@ export const remove = Effect.fn("MachineRemove.remove")(
     const { dryRun, name } = flags
     const connect = yield* Tunnel.pool
     const found = yield* Cluster.step(flags, "inspect the cluster", inspect(flags, connect))
-    const { context, destination, member, members, others, target } = found
+    const { cluster, context, destination, machine, member, members, others, target } = found
     const summary = { name, destination, context: context.name, uninstalled: target !== undefined }
     if (dryRun) {
       const action = target === undefined ? "forget" : "hand over the data of, and uninstall,"
@@ -123,10 +131,12 @@ export const remove = Effect.fn("MachineRemove.remove")(
     yield* Cluster.step(flags, "confirm with the other members", Cluster.eventually(confirm(name, found)))
     const seeds = { add: [], remove: member === undefined ? [] : [member.address] }
     for (const { link, node } of yield* Cluster.reach(others, members, connect)) {
-      yield* Ssh.run(link, Scripts.changeSeeds(node, seeds))
+      yield* Ssh.run(link, changeSeeds(node, seeds))
     }
     const kept = target && (yield* Cluster.step(flags, "delete Shoal", Ssh.run(target.link, Scripts.clear)))
     const dataDir = String(kept ?? "").trim() || undefined
+    const address = member?.address ?? machine.address ?? "unknown"
+    yield* Cluster.eventually(cluster.authorized(Roster.write(cluster.url, { ...machine, address, removed: true })))
     yield* Contexts.saveMachines(context, (saved) => saved.filter((each) => each.name !== name))
     const note = dataDir === undefined ? "" : `; its old data, which includes the cluster key, is in ${dataDir} there`
     yield* Inspect.report(

@@ -10,16 +10,17 @@ import process from "node:process"
 import * as Endpoint from "../../config/Endpoint.ts"
 import type * as NodeSettings from "../../config/NodeSettings.ts"
 import * as ClusterKey from "../../membership/ClusterKey.ts"
+import * as NodeIsolation from "../../node/NodeIsolation.ts"
 import * as DataDirectory from "../../os/DataDirectory.ts"
 import * as Interfaces from "../../os/Interfaces.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as TextFile from "../../os/TextFile.ts"
-import { CommandError, UsageError } from "../Failure.ts"
+import { CommandError, fromSettings, UsageError } from "../Failure.ts"
 import * as KeyOption from "../KeyOption.ts"
 import * as SecretInput from "../SecretInput.ts"
 import * as ServicePlan from "../ServicePlan.ts"
 import { Session } from "../Session.ts"
-import { configFile, keyFile, service, sockets, user } from "../SystemdUnits.ts"
+import { configFile, downFile, keyFile, service, sockets, user } from "../SystemdUnits.ts"
 import { configuration, type UpFlags } from "./Up.ts"
 
 const dataDir = "/var/lib/shoal"
@@ -110,6 +111,22 @@ const warnIfExposed = Effect.gen(function*() {
   )
 })
 
+/** A change of isolation makes systemd rename the data directory. Across mounts that fails, and the node would then
+ * start without its data. */
+const checkDataMove = Effect.fnUntraced(function*(isIsolated: boolean) {
+  const hidden = "/var/lib/private/shoal"
+  const [from, to] = isIsolated ? [hidden, dataDir] : [dataDir, hidden]
+  if (!Fs.existsSync(`${dataDir}/membership`) || Fs.realpathSync(dataDir) !== from) return
+  const mountOf = (path: string) => run("findmnt", ["--noheadings", "--output=TARGET", `--target=${path}`])
+  if ((yield* mountOf(from)) === (yield* mountOf(Fs.existsSync(Path.dirname(to)) ? Path.dirname(to) : "/var/lib"))) {
+    return
+  }
+  return yield* new CommandError({
+    message: `--isolation: systemd cannot move the data from ${from} to ${to}, which is on another mount`,
+    remedy: `Stop the service and its sockets, move or mount the data at ${to}, and run this command again.`
+  })
+})
+
 const describe = ({ config }: ServicePlan.Plan): string => {
   const ports = [config.public, config.publicTls].flatMap((address) => address?.port ?? [])
   const server = config.http.port === 8080 && config.http.host === "127.0.0.1"
@@ -125,37 +142,53 @@ const describe = ({ config }: ServicePlan.Plan): string => {
   ].join("\n")
 }
 
-export const install = Effect.fn("Service.install")(function*(flags: Omit<UpFlags, "dieWithParent">) {
-  const session = yield* Session
-  const { entry, env, home, hostname, version } = session
-  yield* requireSystemd
-  const path = flags.config ?? env["SHOAL_CONFIG"] ?? (Fs.existsSync(configFile) ? configFile : undefined)
-  const file = yield* configuration(path)
-  const input = { flags, env, file, home, hostname, version, addressOn: Interfaces.find, textOf: TextFile.readSync }
-  const plan = yield* Effect.mapError(
-    Effect.fromResult(ServicePlan.make(input, [process.execPath, entry])),
-    (message) => new UsageError({ message })
-  )
-  const keys = yield* readKeys(flags, file)
-  if (plan.config.isolation === "required") yield* run("systemd-sysusers", ["--inline", `u ${user}`])
-  const installed = installedUnits()
-  // Only stop the socket units if their addresses change. Open sockets queue requests while the node restarts.
-  if (installed.some((unit) => unit !== service && TextFile.readSync(pathOf(unit)) !== plan.units.get(unit))) {
-    yield* systemctl("stop", ...installed)
+export const install = Effect.fn("Service.install")(
+  function*(flags: Omit<UpFlags, "dieWithParent"> & { readonly dryRun?: boolean }) {
+    const session = yield* Session
+    const { entry, env, home, hostname, version } = session
+    yield* requireSystemd
+    const path = flags.config ?? env["SHOAL_CONFIG"] ?? (Fs.existsSync(configFile) ? configFile : undefined)
+    const file = yield* configuration(path)
+    const input = { flags, env, file, home, hostname, version, addressOn: Interfaces.find, textOf: TextFile.readSync }
+    const plan = yield* Effect.mapError(
+      Effect.fromResult(ServicePlan.make(input, [process.execPath, entry])),
+      (message) => new UsageError({ message })
+    )
+    if (plan.config.isolation === "required") {
+      const checked = NodeIsolation.prepare({ ...plan.config, dataDir }, { hasKey: true, homeDir: undefined })
+      yield* Effect.mapError(checked, fromSettings)
+    }
+    yield* checkDataMove(plan.config.isolation === "required")
+    const dropped = [file?.values["grant"] ?? []].flat().filter((each) => !plan.values["grant"]?.includes(each))
+    if (dropped.length > 0) {
+      yield* session.printError(`warning: --grant replaces all grants, so this removes ${dropped.join(", ")}\n`)
+    }
+    if (flags.dryRun === true) {
+      return yield* session.print(flags.json ? `{"dryRun":true}\n` : "the settings are valid; nothing was changed\n")
+    }
+    const keys = yield* readKeys(flags, file)
+    if (plan.config.isolation === "required") yield* run("systemd-sysusers", ["--inline", `u ${user}`])
+    const installed = installedUnits()
+    // Only stop the socket units if their addresses change. Open sockets queue requests while the node restarts.
+    if (installed.some((unit) => unit !== service && TextFile.readSync(pathOf(unit)) !== plan.units.get(unit))) {
+      yield* systemctl("stop", ...installed)
+    }
+    yield* remove(installed.filter((unit) => !plan.units.has(unit)))
+    yield* warnIfExposed
+    yield* write(configFile, `${Formatter.formatJson(plan.values, { space: 2 })}\n`, 0o600)
+    if (keys.length > 0) yield* write(keyFile, keys.map((key) => `${ClusterKey.format(key)}\n`).join(""), 0o600)
+    for (const [unit, text] of plan.units) yield* write(pathOf(unit), text)
+    yield* systemctl("enable", ...plan.units.keys())
+    if (!flags.json) {
+      yield* session.printError(`starting ${plan.config.name}; follow its logs with journalctl -fu shoal\n`)
+    }
+    // Otherwise, a failure would be reported only after the pause between attempts.
+    yield* change(downFile, () => Fs.promises.rm(downFile, { force: true }))
+    yield* Effect.catch(systemctl("restart", service), explainFailure)
+    const summary = { name: plan.config.name, config: configFile, dataDir, units: [...plan.units.keys()] }
+    yield* session.print(`${flags.json ? Formatter.formatJson(summary) : describe(plan)}\n`)
   }
-  yield* remove(installed.filter((unit) => !plan.units.has(unit)))
-  yield* warnIfExposed
-  yield* write(configFile, `${Formatter.formatJson(plan.values, { space: 2 })}\n`, 0o600)
-  if (keys.length > 0) yield* write(keyFile, keys.map((key) => `${ClusterKey.format(key)}\n`).join(""), 0o600)
-  for (const [unit, text] of plan.units) yield* write(pathOf(unit), text)
-  yield* systemctl("enable", ...plan.units.keys())
-  if (!flags.json) {
-    yield* session.printError(`starting ${plan.config.name}; follow its logs with journalctl -fu shoal\n`)
-  }
-  yield* Effect.catch(systemctl("restart", service), explainFailure)
-  const summary = { name: plan.config.name, config: configFile, dataDir, units: [...plan.units.keys()] }
-  yield* session.print(`${flags.json ? Formatter.formatJson(summary) : describe(plan)}\n`)
-})
+)
 
 export const uninstall = Effect.fn("Service.uninstall")(function*(flags: { readonly json: boolean }) {
   const session = yield* Session

@@ -150,7 +150,7 @@ const keyOf = ({ at, text }: Upgrade["steps"][number]): string => `${at} ${text}
 
 /** Prints new steps until the upgrade finishes, starting from the last step in `before`, the status returned by the
  * initial request. */
-const follow = Effect.fnUntraced(function*(server: URL, isJson: boolean, before: Status | undefined) {
+export const follow = Effect.fnUntraced(function*(server: URL, isJson: boolean, before: Status | undefined) {
   const session = yield* Session
   const style = Inspect.style(session)
   const poll = makePoller(server)

@@ -1,6 +1,6 @@
 /** Flags and help for the commands that inspect and manage a cluster. */
 import { Argument, Command, Flag, optionalArgument, text, texts, toggle } from "../Cli.ts"
-import { client, runClient } from "./Shared.ts"
+import { client, loadAndRun, onNode, runClient } from "./Shared.ts"
 
 export const members = Command.make(
   "members",
@@ -21,7 +21,7 @@ export const members = Command.make(
 
 export const status = Command.make(
   "status",
-  client,
+  { onNode, ...client },
   (flags) => runClient(flags, () => import("../commands/Inspect.ts"), (_) => _.status(flags))
 ).pipe(
   Command.withDescription("Show the cluster's status as seen by one node")
@@ -29,10 +29,10 @@ export const status = Command.make(
 
 export const doctor = Command.make(
   "doctor",
-  client,
-  (flags) => runClient(flags, () => import("../commands/Doctor.ts"), (_) => _.doctor(flags))
+  { onNode, ...client },
+  (flags) => loadAndRun(() => import("../commands/Doctor.ts"), (_) => _.doctor(flags))
 ).pipe(
-  Command.withDescription("Diagnose a running node and suggest fixes")
+  Command.withDescription("Diagnose every node and suggest fixes")
 )
 
 export const ui = Command.make("ui", {
@@ -91,7 +91,7 @@ export const restore = Command.make("restore", {
 
 export const leave = Command.make(
   "leave",
-  client,
+  { onNode, ...client },
   (flags) => runClient(flags, () => import("../commands/Leave.ts"), (_) => _.leave(flags))
 ).pipe(
   Command.withDescription("Gracefully leave the cluster and shut down the node")

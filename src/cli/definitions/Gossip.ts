@@ -1,6 +1,6 @@
 /** Flags and help for events, queries, tags and joins, which work against both nodes and agents. */
 import { Argument, Command, optionalArgument, text, texts, toggle } from "../Cli.ts"
-import { client, runClient } from "./Shared.ts"
+import { client, onNode, runClient } from "./Shared.ts"
 
 const load = () => import("../commands/Gossip.ts")
 
@@ -33,6 +33,7 @@ export const query = Command.make("query", {
 export const tags = Command.make("tags", {
   set: Argument.String("tag").pipe(Argument.variadic(), Argument.withDescription("Tags to set, as KEY=VALUE")),
   delete: texts({ flag: "delete", metavar: "KEY", description: "Tag to delete; repeatable" }),
+  onNode,
   ...client
 }, (flags) => runClient(flags, load, (_) => _.tags(flags))).pipe(
   Command.withDescription("Show or change the tags of a running member"),
@@ -44,6 +45,7 @@ export const join = Command.make("join", {
     Argument.variadic(),
     Argument.withDescription("Gossip addresses, as HOST:PORT")
   ),
+  onNode,
   ...client
 }, (flags) => runClient(flags, load, (_) => _.join(flags))).pipe(
   Command.withDescription("Tell a running member to join a cluster"),

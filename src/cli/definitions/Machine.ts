@@ -1,4 +1,5 @@
 /** Flags and help for `shoal machine` and its subcommands. */
+import * as Struct from "effect/Struct"
 import { settings } from "../../config/SettingTable.ts"
 import { Argument, Command, text, toggle } from "../Cli.ts"
 import { nodeFlags } from "./Service.ts"
@@ -9,11 +10,14 @@ const loadRemove = () => import("../commands/MachineRemove.ts")
 const { context, json } = client
 const shared = { context, dryRun: toggle("dry-run", "Show what would be done, and change nothing"), json }
 
+const force = toggle("force", "Restart a node even if another machine is down")
+
 const add = Command.make("add", {
   destination: Argument.String("destination").pipe(
     Argument.withDescription("USER@HOST, an alias from your SSH configuration, or ssh://USER@HOST:PORT")
   ),
   ...shared,
+  force,
   nodeVersion: text({
     flag: "node-version",
     metavar: "VERSION",
@@ -46,6 +50,61 @@ const add = Command.make("add", {
   ])
 )
 
+const loadSet = () => import("../commands/MachineSet.ts")
+
+const set = Command.make("set", {
+  ...Struct.omit(nodeFlags, [
+    "name",
+    "bind",
+    "advertise",
+    "join",
+    "http",
+    "rpc",
+    "data",
+    "tag",
+    "membersFile",
+    "key",
+    "keyFile"
+  ]),
+  config: text({ flag: "config", metavar: "FILE", description: "JSON file with the settings to change" }),
+  ...shared,
+  force
+}, (flags) => loadAndRun(loadSet, (_) => _.set(flags))).pipe(
+  Command.withDescription("Change settings on every machine, one at a time, and undo the change if it fails"),
+  Command.withExamples([
+    { command: "shoal machine set --admin-domain admin.example.com" },
+    { command: "shoal machine set --grant shop=/srv/uploads:rw", description: "Add a grant and keep the others" }
+  ])
+)
+
+const unset = Command.make("unset", {
+  names: Argument.String("setting").pipe(
+    Argument.variadic(),
+    Argument.withDescription("Flag name without dashes, or NAME=VALUE for one value of a repeatable flag")
+  ),
+  ...shared,
+  force
+}, (flags) => loadAndRun(loadSet, (_) => _.unset(flags))).pipe(
+  Command.withDescription("Remove settings from every machine"),
+  Command.withExamples([
+    { command: "shoal machine unset admin-domain" },
+    { command: "shoal machine unset grant=shop", description: "Remove the grants of one function" }
+  ])
+)
+
+const upgrade = Command.make("upgrade", {
+  finalize: toggle("finalize", "Give up the rollback, enable new features, and update each machine's service and CLI"),
+  releaseHold: text({
+    flag: "release-hold",
+    metavar: "DURATION",
+    description: "Change how long the canary is watched",
+    default: "1m"
+  }),
+  ...shared
+}, (flags) => loadAndRun(() => import("../commands/MachineUpgrade.ts"), (_) => _.upgrade(flags))).pipe(
+  Command.withDescription("Upgrade every machine to this CLI's release, starting with a canary")
+)
+
 const remove = Command.make("remove", {
   name: Argument.String("name").pipe(Argument.withDescription("Name of the machine's node")),
   force: toggle("force", "If the node is down, forget the machine without connecting to it"),
@@ -59,6 +118,6 @@ const list = Command.make("list", { context, json }, (flags) => loadAndRun(loadR
 )
 
 export const machine = Command.make("machine").pipe(
-  Command.withDescription("Add and remove servers over SSH"),
-  Command.withSubcommands([add, remove, list])
+  Command.withDescription("Add, change, upgrade and remove servers over SSH"),
+  Command.withSubcommands([add, set, unset, upgrade, remove, list])
 )

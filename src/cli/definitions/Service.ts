@@ -1,6 +1,6 @@
 /** Flags and help for `shoal service` and its subcommands. */
 import * as Struct from "effect/Struct"
-import { Command } from "../Cli.ts"
+import { Command, toggle } from "../Cli.ts"
 import { upFlags } from "./Nodes.ts"
 import { client, loadAndRun } from "./Shared.ts"
 
@@ -10,7 +10,11 @@ export const nodeFlags = Struct.omit(upFlags, ["dataDir", "dieWithParent", "json
 
 const install = Command.make(
   "install",
-  { ...nodeFlags, json: client.json },
+  {
+    ...nodeFlags,
+    dryRun: toggle("dry-run", "Check the settings on this machine, and change nothing"),
+    json: client.json
+  },
   (flags) => loadAndRun(load, (_) => _.install(flags))
 ).pipe(
   Command.withDescription("Install or reconfigure a node that starts at boot; accepts the same flags as `shoal up`"),

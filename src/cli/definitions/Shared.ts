@@ -30,6 +30,9 @@ export const runClient = <M, A, E, R>(
   use: (module: M) => Effect.Effect<A, E, R>
 ) => Connection.provide(flags, suggestNames(flags, loadAndRun(load, use)))
 
+/** For commands that act on one node. */
+export const onNode = text({ flag: "node", metavar: "NAME", description: "Machine of an SSH login to act on" })
+
 export const client = {
   server: text({
     flag: "server",

@@ -1,4 +1,4 @@
-/** The parts that `shoal machine add` and `remove` share: the saved login, the way to the members, and progress. */
+/** The parts that the `shoal machine` commands share: the saved login, the way to the members, and progress. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
@@ -6,9 +6,12 @@ import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
 import * as Schemas from "../../admin/Schemas.ts"
 import * as Store from "../../cluster/Store.ts"
+import * as Endpoint from "../../config/Endpoint.ts"
 import { Cipher } from "../../membership/Cipher.ts"
 import * as ClusterKey from "../../membership/ClusterKey.ts"
 import * as Keyring from "../../membership/Keyring.ts"
+import * as Interfaces from "../../os/Interfaces.ts"
+import * as TextFile from "../../os/TextFile.ts"
 import * as AdminClient from "../AdminClient.ts"
 import * as Contexts from "../Contexts.ts"
 import { Credentials } from "../Credentials.ts"
@@ -17,6 +20,7 @@ import * as Progress from "../Progress.ts"
 import { pick } from "../Responses.ts"
 import { Session } from "../Session.ts"
 import * as Table from "../Table.ts"
+import * as Roster from "./Roster.ts"
 import * as Scripts from "./Scripts.ts"
 import * as Ssh from "./Ssh.ts"
 import * as Survey from "./Survey.ts"
@@ -59,10 +63,28 @@ export const survey = Effect.fnUntraced(function*(link: Ssh.Link, peer?: string)
     const ring = Option.getOrUndefined(
       Option.flatMap(Store.unseal(file), (text) => decodeRing(String(Buffer.from(text))))
     )
-    return ring?.keys.toSorted((a, b) => Number(idOf(b) === ring.primary) - Number(idOf(a) === ring.primary))
+    if (ring === undefined) return undefined
+    const keys = ring.keys.toSorted((a, b) => Number(idOf(b) === ring.primary) - Number(idOf(a) === ring.primary))
+    return { keys, keyIds: keys.flatMap((key) => idOf(key) ?? []), removedKeyIds: ring.removed }
   }
   const output = yield* Ssh.run(link, Scripts.survey(peer))
   return yield* Effect.fromResult(Survey.parse(link.destination, String(output), readKeys))
+})
+
+/** Resolves the user's settings with the machine's addresses and this computer's files. */
+export const given = <A>({ addresses }: Survey.Survey, sources: A) => {
+  const interfaces = Object.groupBy(
+    addresses.map((each) => ({ ...each, family: Endpoint.isIPv4(each.address) ? "IPv4" : "IPv6" })),
+    ({ device }) => device
+  )
+  return { ...sources, addressOn: (place: string) => Interfaces.find(place, interfaces), textOf: TextFile.readSync }
+}
+
+export const fieldsOf = ({ message, reason = "failed", remedy, retryable = false }: CommandError) => ({
+  message,
+  reason,
+  retryable,
+  ...remedy === undefined ? {} : { remedy }
 })
 
 const Members = Schema.Array(pick(Schemas.Member, "id", "address", "status", "release", "metadata"))
@@ -99,6 +121,30 @@ export const eventually = <A, R>(check: Effect.Effect<A, CommandError, R>): Effe
     while: ({ retryable }) => retryable === true,
     schedule: Schedule.upTo(Schedule.spaced("500 millis"), { duration: "1 minute" })
   })
+
+/** Opens the login's cluster, through another machine than `avoid` if possible, and learns its machines. */
+export const enter = Effect.fnUntraced(function*(context: Contexts.Context, connect: Tunnel.Connect, avoid?: string) {
+  const isAvoided = ({ destination, name }: Contexts.Machine) => Number(name === avoid || destination === avoid)
+  const saved = Contexts.machinesOf(context).toSorted((a, b) => isAvoided(a) - isAvoided(b))
+  const cluster = yield* open(context, saved, connect)
+  const members = yield* eventually(cluster.members)
+  const machines = yield* Roster.learn(context, cluster.url, cluster.route().machine.name)
+  return { ...cluster, found: { machines, members }, publish: publish(cluster, machines) }
+})
+
+/** Tells the cluster about the running machines that it does not list, such as those that 0.4.0 added. */
+export const publish = (
+  { authorized, members, url }: Effect.Success<ReturnType<typeof open>>,
+  machines: ReadonlyArray<Contexts.Machine>
+) =>
+  eventually(authorized(Effect.gen(function*() {
+    const listed = yield* Roster.read(url)
+    for (const { address, id, status } of yield* members) {
+      const machine = machines.find(({ name }) => name === id)
+      if (machine === undefined || status !== "alive" || listed.some(({ name }) => name === id)) continue
+      yield* Roster.write(url, { ...machine, address })
+    }
+  })))
 
 export const warn = (text: string) =>
   Session.use(({ printError }) => printError(`shoal: warning: ${Table.clean(text)}\n`))

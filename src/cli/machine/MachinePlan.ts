@@ -1,9 +1,10 @@
-/** Decides the settings and the Node.js build of a machine that is being added. PURE. */
+/** Decides the settings and the Node.js build of a machine that is being added or changed. PURE. */
 import * as Equal from "effect/Equal"
 import * as Result from "effect/Result"
 import * as Struct from "effect/Struct"
 import * as Endpoint from "../../config/Endpoint.ts"
 import * as NodeSettings from "../../config/NodeSettings.ts"
+import { perMachine } from "../../config/SharedSettings.ts"
 import { CommandError, usage, type UsageError } from "../Failure.ts"
 import * as ServicePlan from "../ServicePlan.ts"
 import { root } from "./Scripts.ts"
@@ -17,14 +18,21 @@ export interface Member {
   readonly status: string
 }
 
+/** The user's changes. `unset` holds flag names, each optionally followed by `=` and the start of one value. */
+export interface Request extends Partial<Pick<NodeSettings.Input, "flags" | "file">> {
+  readonly unset?: ReadonlyArray<string>
+}
+
 export interface Input {
   readonly destination: string
   /** The user's flags, variables and configuration file. */
-  readonly given: Pick<NodeSettings.Input, "flags" | "env" | "file" | "textOf" | "addressOn">
+  readonly given: Pick<NodeSettings.Input, "flags" | "env" | "file" | "textOf" | "addressOn"> & Request
   readonly own: Survey
   /** A running member, unless the machine creates the cluster. It may be the machine itself. */
   readonly peer: Survey | undefined
   readonly members: ReadonlyArray<Member>
+  /** Whether the user insists that the node belongs to the cluster. */
+  readonly isVouchedFor?: boolean
 }
 
 export interface Plan {
@@ -37,7 +45,6 @@ export interface Plan {
 }
 
 const defaults: Values = { public: ":80", "public-tls": ":443", isolation: "required" }
-const perMachine = ["name", "bind", "advertise", "join", "rpc", "data", "tag", "grant", "members-file"] as const
 const maxSeeds = 8
 
 const isAny = (host: string): boolean => /^(?:0\.0\.0\.0|[0:]*|\*)$/.test(host)
@@ -72,20 +79,51 @@ const chooseName = (hostname: string, isTaken: (name: string) => boolean): strin
   return name
 }
 
+/** Whether a machine no longer has the address that its node listens on. */
+const hasMoved = ({ addresses, isActive, settings }: Survey): boolean => {
+  const { host = "" } = Result.getOrUndefined(Endpoint.parse(String(settings["bind"]))) ?? {}
+  return !isActive && (Endpoint.isIPv4(host) || Endpoint.isIPv6(host)) && !isAny(host) && !Endpoint.isLoopback(host) &&
+    addresses.length > 0 && !addresses.some(({ address }) => address === host)
+}
+
+const without = (settings: Values, unset: ReadonlyArray<string>): Values => {
+  const isUnset = (name: string, value: string) =>
+    unset.some((each) => each === name || ["=", ":"].some((end) => `${name}=${value}${end}`.startsWith(each + end)))
+  return Object.fromEntries(
+    Object.entries(settings).flatMap(([name, value]) => {
+      const kept = [value].flat().filter((each) => !isUnset(name, each))
+      // The other upgrade settings are invalid without a source.
+      const isOrphan = unset.includes("releases") && /^(?:release-|infrastructure)/.test(name)
+      return kept.length === 0 || isOrphan ? [] : [[name, typeof value === "string" ? value : kept]]
+    })
+  )
+}
+
 /** The settings to which the user's are added: a node's own, or else the cluster's. */
 const baseOf = ({ given, members, own, peer }: Input): Values => {
-  if (own.keys.length > 0) {
-    const isMoved = NodeSettings.isGiven(given, "bind") && portOf(own.settings["bind"]) !== undefined
-    return isMoved ? Struct.omit(own.settings, ["rpc", "data"]) : own.settings
-  }
   const host = chooseHost(own)
-  const port = Number(portOf(peer?.settings["bind"])?.slice(1) ?? 7946)
+  const port = Number(portOf((own.keys.length > 0 ? own : peer)?.settings["bind"])?.slice(1) ?? 7946)
   const bind = host === undefined ? undefined : Endpoint.format({ host, port })
+  if (own.keys.length > 0) {
+    const settings = given.unset === undefined ? own.settings : without(own.settings, given.unset)
+    if (bind !== undefined && hasMoved(own)) return { ...Struct.omit(settings, ["rpc", "data"]), bind }
+    const isMoved = NodeSettings.isGiven(given, "bind") && portOf(settings["bind"]) !== undefined
+    return isMoved ? Struct.omit(settings, ["rpc", "data"]) : settings
+  }
   const others = members.filter(({ address, status }) => status !== "left" && address !== bind)
   return {
     ...peer === undefined ? defaults : shared(peer.settings),
     name: chooseName(own.hostname, (name) => others.some(({ id }) => id === name)),
     ...bind === undefined ? {} : { bind }
+  }
+}
+
+/** A grant adds to the existing ones, and replaces only one for the same function and path. An empty one clears them. */
+const addGrants = ({ env, flags }: Input["given"], existing: Values[string] = []): NodeSettings.Flags => {
+  const { texts = [] } = NodeSettings.lookUp({ env, flags }, "grant") ?? {}
+  if (texts.length === 0 || texts.includes("")) return {}
+  return {
+    grant: [...new Map([existing, texts].flat().filter(Boolean).map((text) => [text.split(":")[0], text])).values()]
   }
 }
 
@@ -95,7 +133,7 @@ const resolve = ({ given, own }: Input, base: Values) => {
   const input = { ...given, file, hostname: own.hostname, home: "/", version: "0" }
   const off = (["public", "publicTls"] as const).filter((key) => given.flags[key] === "none")
   const values = Struct.omit(file.values, off.map((key) => key === "public" ? key : "public-tls"))
-  const flags = Struct.omit(given.flags, off)
+  const flags = { ...Struct.omit(given.flags, off), ...addGrants(given, values["grant"]) }
   return Result.flatMap(
     ServicePlan.make({ ...input, flags, file: { ...file, values } }, []),
     // The plan's own configuration lacks the ports that it assigned.
@@ -123,16 +161,34 @@ const findConflict = ({ destination, members, own }: Input, { address, config }:
   return undefined
 }
 
+/** Whether a node belongs to the cluster of `peer`, even if it has missed a key rotation. */
+export const isKin = ({ keyIds }: Survey, peer: Survey): boolean =>
+  keyIds.some((id) => peer.keyIds.includes(id) || peer.removedKeyIds.includes(id))
+
+const show = (value: Values[string] | undefined): string =>
+  [value ?? "(not set)"].flat().map((text) =>
+    text.startsWith("-----")
+      ? "(a certificate)"
+      : text.replace(/(:\/\/[^:/]*:).*@|(password=)[^&]*/gi, (_, user, key) => key ? `${key}***` : `${user}***@`)
+  ).join(", ")
+
+/** Describes each changed setting, without passwords. Seeds change without a restart, and are left out. */
+export const difference = (before: Values, after: Values): ReadonlyArray<string> =>
+  Object.keys({ ...before, ...after })
+    .filter((name) => name !== "join" && !Equal.equals([before[name]].flat(), [after[name]].flat()))
+    .map((name) => `${name}: ${show(before[name])} -> ${show(after[name])}`)
+
 export const make = (input: Input): Result.Result<Plan, CommandError | UsageError> =>
   Result.gen(function*() {
     const { destination, members, own, peer } = input
-    if (peer !== undefined && own.keys.length > 0 && !own.keys.some((key) => peer.keys.includes(key))) {
+    if (peer !== undefined && own.keys.length > 0 && !isKin(own, peer) && input.isVouchedFor !== true) {
       return yield* Result.fail(
         new CommandError({
           reason: "other-cluster",
-          message: `${destination} belongs to another cluster, or has missed a key rotation; nothing was changed`,
+          message: `${destination} belongs to another cluster; nothing was changed`,
           remedy: "Remove it with the login of that cluster, or run `sudo shoal service uninstall` there and move " +
-            "/var/lib/shoal away. To log in to that cluster instead, pass --context with a new name."
+            "/var/lib/shoal away. To log in to that cluster instead, pass --context with a new name. " +
+            "If it is one of this login's machines, and has only missed key rotations, pass --force."
         })
       )
     }

@@ -15,7 +15,7 @@ import * as Envelope from "../../wire/Envelope.ts"
 import * as Packet from "../../wire/Packet.ts"
 import { CommandError } from "../Failure.ts"
 import type { Plan } from "./MachinePlan.ts"
-import * as Scripts from "./Scripts.ts"
+import { evaluate, listen, probe } from "./RemoteFunctions.ts"
 import * as Ssh from "./Ssh.ts"
 
 /** A node's gossip address, and the addresses of its other TCP listeners. */
@@ -31,27 +31,6 @@ export interface Prober {
   readonly link: Ssh.Link
   readonly node: string
 }
-
-/** Stands in for a node that is not running yet. If it is running, it answers the probes itself. */
-const listen =
-  `const failed = (error) => { if (error.code !== "EADDRINUSE") console.error(error.message), process.exit(1) }
-const ready = (server) => new Promise((done) => server.on("listening", done).on("error", failed).on("error", done))
-const udp = require("dgram").createSocket(input[0].host.includes(":") ? "udp6" : "udp4")
-udp.on("message", (_, from) => udp.send("1", from.port, from.address)).bind(input[0].port, input[0].host)
-const tcp = input.map((at) => require("net").createServer((socket) => socket.destroy()).listen(at))
-Promise.all([udp, ...tcp].map(ready)).then(() => console.log("ready"))
-process.stdin.on("end", () => process.exit()).resume()`
-
-/** Prints the label of each probe that gets no answer within four seconds. */
-const probe =
-  `const open = new Set(input), end = () => process.stdout.write([...open].map((each) => each.label + "\\n").join(""), () => process.exit())
-for (const each of input) {
-const pass = () => open.delete(each) && open.size === 0 && end(), { host, pings, port } = each
-if (!pings) { require("net").connect(port, host, pass).on("error", () => {}); continue }
-const udp = require("dgram").createSocket(host.includes(":") ? "udp6" : "udp4", pass).on("error", () => {})
-pings.forEach((ping, at) => setTimeout(() => udp.send(Buffer.from(ping, "base64"), port, host), at * 700))
-}
-setTimeout(end, 4000)`
 
 const endpoints = (addresses: ReadonlyArray<string>) =>
   addresses.map(Endpoint.parse).filter(Result.isSuccess).map(({ success }) => success).filter(({ port }) => port > 0)
@@ -87,7 +66,7 @@ export const run = Effect.fnUntraced(
           ...endpoints([address, ...others]).map((at) => ({ ...at, label: label("TCP", at) }))
         ]
       })
-      return Effect.map(Ssh.run(link, Scripts.evaluate("probe", node, probe, probes)), String)
+      return Effect.map(Ssh.run(link, evaluate("probe", node, probe, probes)), String)
     }
     const { host } = config.advertise ?? config.bind
     const others = [config.rpc, config.data].map(({ port }) => Endpoint.format({ host, port }))
@@ -95,16 +74,17 @@ export const run = Effect.fnUntraced(
       blocked(machine, members),
       ...probers.map((each) => blocked(each, [{ id: config.name, address, others }]))
     ]
-    const lines = yield* Ssh.during(
+    yield* Ssh.hold(
       machine.link,
-      Scripts.evaluate("listen", machine.node, listen, [config.bind, config.rpc, config.data]),
-      Effect.all(checks, { concurrency: 8 })
+      evaluate("listen", machine.node, listen, [config.bind, config.rpc, config.data])
     )
+    const lines = yield* Effect.all(checks, { concurrency: 8 })
     if (lines.join("") === "") return
     return yield* new CommandError({
       reason: "ports-blocked",
       message: `these cluster ports are blocked:\n${lines.join("").trim()}`,
       remedy: "Open them in the firewall, or choose another address with --bind, and run this command again."
     })
-  }
+  },
+  Effect.scoped
 )

@@ -4,14 +4,24 @@ import { configFile, service } from "../SystemdUnits.ts"
 import { quote } from "./SshText.ts"
 
 export const root = "/opt/shoal"
+/** The release source that `shoal machine upgrade` sets up. */
+export const offers = `${root}/offers`
 const dataDir = "/var/lib/shoal"
 const launcher = "/usr/local/bin/shoal"
 /** Holds the settings until the node has started with them, and so marks an unfinished installation. */
 const pendingFile = "/etc/shoal/pending.json"
+const installLock = "/run/shoal-install.lock"
+const timeoutFile = `/run/systemd/system/${service}.d/change.conf`
 const profileFile = "/etc/apparmor.d/shoal-bwrap"
 
 /** The paths of the Node.js executable and of the CLI's entry point. */
 export type Program = readonly [node: string, entry: string]
+
+/** A program, and the contents of its configuration file. */
+export interface Setup {
+  readonly program: Program
+  readonly settings: string
+}
 
 const shoal = (program: Program, ...args: ReadonlyArray<string>): string => [...program, ...args].map(quote).join(" ")
 
@@ -36,6 +46,10 @@ say settings cat ${configFile}
 say files ls -d ${pendingFile} ${launcher} ${root}/node_modules/pg ${root}/node/v*/bin/node
 say addresses ip -o address show scope global
 say listening ss -Hltnp
+say bubblewrap sh -c 'bwrap --version || LC_ALL=C apt-cache policy bubblewrap | grep Candidate || dnf -qC repoquery --qf "%{version}" --latest-limit 1 bubblewrap'
+say namespaces grep -lx 0 /proc/sys/user/max_user_namespaces /proc/sys/kernel/unprivileged_userns_clone
+say free df -Pm /opt /var/lib
+say missing sh -c 'for each in tar gzip flock; do command -v $each >/dev/null || echo $each; done'
 ${peer === undefined ? "" : `say route ip -o route get ${quote(peer)}`}`
 
 /** Installs the system packages that are missing. Official Node.js builds need libatomic. */
@@ -86,46 +100,96 @@ mv "$new/files" "$to"`
 export const pack = (folder: string): string =>
   `# pack\ntar -czf - --hard-dereference --exclude=node_modules -C ${quote(folder)} .`
 
-/** Runs `shoal service install`, then deletes unused Node.js builds. */
-export const install = (program: Program, settings: string, keys: ReadonlyArray<string>): string =>
-  `# install
-mkdir -p /etc/shoal /usr/local/bin
-(umask 077; printf %s ${quote(settings)} >${pendingFile})
-printf '#!/bin/sh\\nexec %s "$@"\\n' ${quote(shoal(program))} >${launcher}.new
-chmod 755 ${launcher}.new
-mv ${launcher}.new ${launcher}
-printf %s ${quote(keys.join("\n"))} |
-${shoal(program, "service", "install", "--json", `--config=${pendingFile}`, "--key-file=/dev/stdin")}
-rm ${pendingFile}
-for old in ${root}/node/v*; do [ "$old/bin/node" = ${quote(program[0])} ] || rm -rf "$old"; done`
+export const busy = "another command holds the lock"
+
+/** Holds the machine's lock until stdin closes or falls silent. First waits for an installation that has lost its
+ * connection. */
+export const lock = `# lock
+exec 9>/run/shoal-change.lock
+flock -w 2 9 || { echo ${busy} >&2; exit 1; }
+flock ${installLock} echo
+while timeout 60 sh -c 'read -r _'; do :; done`
+
+/** Prints those of the paths that do not exist. */
+export const findMissing = (paths: ReadonlyArray<string>): string =>
+  `# paths\nfor path in ${paths.map(quote).join(" ")}; do [ -e "$path" ] || printf '%s\\n' "$path"; done`
+
+export const validate = ({ program, settings }: Setup): string =>
+  `# validate
+file=$(mktemp /etc/shoal/.check-XXXXXX)
+trap 'rm -f "$file"' EXIT
+printf %s ${quote(settings)} >"$file"
+${shoal(program, "service", "install", "--dry-run")} --config="$file"`
+
+export const restored = "The previous state was restored, and the node is running again."
+
+/** Runs `shoal service install`, unless the configuration file is no longer `surveyed` (in base64). If the node is not
+ * ready within two minutes, installs `previous`. The script prints nothing until it is done, and so runs to its end if
+ * the connection drops. */
+export const install = (next: Setup, { keys, previous, surveyed }: {
+  readonly keys: ReadonlyArray<string>
+  readonly previous?: Setup | undefined
+  readonly surveyed?: string
+}): string => {
+  const setUp = ({ program, settings }: Setup) => `set_up ${quote(settings)} ${quote(shoal(program))}`
+  return `# install
+trap '' HUP PIPE
+exec 8>${installLock}; flock 8
+current() { cat ${configFile} 2>/dev/null | base64 | tr -d '\\n'; }
+before=$(current)
+[ "$before" = ${surveyed === undefined ? `"$before"` : quote(surveyed)} ] ||
+{ echo "${configFile} was changed while this command ran; run it again" >&2; exit 1; }
+mkdir -p /etc/shoal /usr/local/bin ${offers}
+set_up() {
+(umask 077; printf %s "$1" >${pendingFile}) &&
+printf %s ${quote(keys.join("\n"))} | eval "$2 service install --json --config=${pendingFile} --key-file=/dev/stdin" &&
+printf '#!/bin/sh\\nexec %s "$@"\\n' "$2" >${launcher}.new && chmod 755 ${launcher}.new &&
+mv ${launcher}.new ${launcher} && rm ${pendingFile}
+}
+` + (previous === undefined ? `said=$(${setUp(next)} 2>&1) || { printf '%s\\n' "$said" >&2; exit 1; }` : `
+mkdir -p "$(dirname ${timeoutFile})"; printf '[Service]\\nTimeoutStartSec=2min\\n' >${timeoutFile}
+trap 'rm -f ${timeoutFile}; systemctl daemon-reload' EXIT
+! said=$(${setUp(next)} 2>&1) || exit 0
+if [ "$before" = "$(current)" ] && systemctl -q is-active ${service}; then rm ${pendingFile}; outcome="The node keeps running."
+elif outcome=$(${setUp(previous)} 2>&1); then outcome=${quote(restored)}
+else outcome="The node does not start in its previous state either."; fi
+printf '%s\\n' "$said" "$outcome" >&2; exit 1`)
+}
+
+/** Deletes the Node.js builds other than `node`. */
+export const prune = (node: string): string =>
+  `# prune\nfor old in ${root}/node/v*; do [ "$old/bin/node" = ${quote(node)} ] || rm -rf "$old"; done`
+
+/** Stores the archive on stdin next to `file`, under a name that a release source ignores. */
+export const stage = (file: string, sha256: string): string =>
+  `# stage
+file=${quote(file)}; mkdir -p "\${file%/*}"; cat >"$file.part"
+[ "$(sha256sum <"$file.part")" = "${sha256}  -" ] || { echo "the upload is incomplete" >&2; exit 1; }
+sync "$file.part"`
+
+/** Puts the staged archive in place. Nodes keep their own copy of the previous release, so earlier offers are deleted. */
+export const offer = (file: string): string =>
+  `# offer
+file=${quote(file)}; mv "$file.part" "$file"
+for old in ${offers}/*; do [ "$old" = "$file" ] || rm -f "$old"; done`
+
+/** Prints the state of the service, and the end of its journal. */
+export const diagnose = `# diagnose
+systemctl show -p LoadState,ActiveState,Result ${service}
+journalctl -q -b -o cat -n 80 -u ${service} -u 'shoal*.socket' || :`
 
 export const createToken = (program: Program, name: string, http: string): string =>
   `# token\n${shoal(program, "token", "create", name, "--scope=admin", "--expires=never", `--server=http://${http}`)}`
 
-/** Runs JavaScript, in which `input` is the given value. */
-export const evaluate = (name: string, node: string, code: string, input: unknown): string =>
-  `# ${name}\n${quote(node)} -e ${quote(`const input = JSON.parse(process.argv[1])\n${code}`)} ${
-    quote(JSON.stringify(input))
-  }`
-
-/** Edits the seeds that the node uses at its next start. The node keeps running. */
-export const changeSeeds = (node: string, change: Record<"add" | "remove", ReadonlyArray<string>>): string =>
-  evaluate(
-    "seeds",
-    node,
-    `const fs = require("fs"), { add, file, remove } = input, settings = JSON.parse(fs.readFileSync(file, "utf8"))
-settings.join = [...new Set([settings.join ?? [], add].flat())].filter((seed) => !remove.includes(seed)).slice(-64)
-fs.writeFileSync(file + ".new", JSON.stringify(settings, null, 2) + "\\n", { mode: 0o600, flush: true })
-fs.renameSync(file + ".new", file)`,
-    { ...change, file: configFile }
-  )
-
-/** Stops the node, which hands over its data and leaves. Prints the log lines about anything that it left behind,
- * because the other members cannot know of a job that they never received. */
+/** Stops the node, which hands over its data and leaves. Prints a line for anything that it left behind, because the
+ * other members cannot know of a job that they never received. Nodes older than 0.5.0 say so only in their log. */
 export const uninstall = (program: Program): string =>
   `# uninstall
 since=$(date +%s)
 ${shoal(program, "service", "uninstall")} >/dev/null
+[ ! -e ${dataDir}/running ] || echo "the node did not finish its shutdown"
+cat ${dataDir}/left-behind 2>/dev/null || :
+[ -z "$(find ${dataDir}/left-behind -newermt "@$since" 2>/dev/null)" ] || exit 0
 journalctl --sync || :
 journalctl -q -o cat -u ${service} --since "@$since" |
 grep -E 'could not be handed over|cannot hand over this node|skipped a shutdown step' | head -n 3`
@@ -135,5 +199,5 @@ export const clear = `# clear
 data=$(readlink -f ${dataDir}) kept=${dataDir}.removed-$(date -u +%Y%m%dT%H%M%S)
 [ ! -d "$data" ] || { chown root: "$data"; chmod 700 "$data"; mv "$data" "$kept"; echo "$kept"; }
 ! grep -qs '^exec .*"$@"$' ${launcher} || rm ${launcher}
-rm -rf ${dataDir} /etc/shoal ${root}/node ${root}/releases ${root}/node_modules ${root}/.upload-*
+rm -rf ${dataDir} /etc/shoal ${root}/node ${root}/releases ${offers} ${root}/node_modules ${root}/.upload-*
 rmdir ${root} 2>/dev/null || :`

@@ -16,6 +16,8 @@ export interface Link {
   readonly destination: string
   readonly isRoot: boolean
   readonly isOpen: () => boolean
+  /** Whether the server has refused to forward a connection. Only the shared connection's process is told why. */
+  readonly forbidsForwarding: () => boolean
   /** The options that select the shared connection. */
   readonly shared: ReadonlyArray<string>
 }
@@ -80,10 +82,13 @@ const socketFolder = Effect.acquireRelease(
 export const connect = Effect.fnUntraced(function*(destination: string) {
   const socket = platform() === "win32" ? [] : ["-S", Path.join(yield* socketFolder, "ssh")]
   const master = socket.length === 0 ? [] : [...socket, "-o", "ControlMaster=yes", "-o", "ControlPersist=no"]
-  const child = yield* scoped(() => start(destination, master, SshText.holdCommand))
+  const child = yield* scoped(() => start(destination, [...master, "-o", "LogLevel=INFO"], SshText.holdCommand))
+  let isForbidden = false
+  child.stderr.on("data", (chunk) => isForbidden ||= String(chunk).includes(SshText.prohibited))
   const isRoot = String(afterMarker(yield* output(child, destination, firstLine))).trim() === "0"
   const isOpen = () => child.exitCode === null && child.signalCode === null
-  return { destination, isRoot, isOpen, shared: [...socket, "-o", "ControlMaster=no"] } satisfies Link
+  const shared = [...socket, "-o", "ControlMaster=no"]
+  return { destination, isRoot, isOpen, forbidsForwarding: () => isForbidden, shared } satisfies Link
 })
 
 const startScript = ({ destination, isRoot, shared }: Link, script: string) =>
@@ -99,17 +104,17 @@ export const run = (link: Link, script: string, input?: Uint8Array): Effect.Effe
     return Effect.map(output(child, link.destination), afterMarker)
   }))
 
-/** Runs a script as root while `use` runs. The script must print a line once it is ready, and exit when stdin closes. */
-export const during = <A, E, R>(link: Link, script: string, use: Effect.Effect<A, E, R>) =>
-  Effect.scoped(Effect.gen(function*() {
-    const child = yield* startScript(link, script)
-    yield* output(child, link.destination, firstLine)
-    const ended = yield* Effect.forkScoped(output(child, link.destination), { startImmediately: true })
-    const result = yield* use
-    child.stdin.end()
-    yield* Effect.timeoutOption(Fiber.await(ended), "10 seconds")
-    return result
-  }))
+/** Runs a script as root until the scope closes. The script must print a line once it is ready, and exit when stdin
+ * closes. It receives a line every ten seconds, so that it can tell when this computer has gone away. */
+export const hold = Effect.fnUntraced(function*(link: Link, script: string) {
+  const child = yield* startScript(link, script)
+  yield* output(child, link.destination, firstLine)
+  const ended = yield* Effect.forkScoped(output(child, link.destination), { startImmediately: true })
+  yield* Effect.addFinalizer(() =>
+    Effect.andThen(Effect.sync(() => child.stdin.end()), Effect.timeoutOption(Fiber.await(ended), "10 seconds"))
+  )
+  yield* Effect.forkScoped(Effect.forever(Effect.delay(Effect.sync(() => child.stdin.write("\n")), "10 seconds")))
+})
 
 /** Starts a process whose stdin and stdout are a TCP connection from the machine to `address`. */
 export const forward = ({ destination, shared }: Link, address: string): Child =>
@@ -125,12 +130,17 @@ export const isReady = (link: Link, address: string): Effect.Effect<boolean, Com
       duration: "10 seconds",
       orElse: () => Effect.fail(SshText.explain(link.destination, 255, ""))
     }),
+    Effect.tapError(() => Effect.sleep("20 millis")), // The shared connection's message arrives on another pipe.
     Effect.mapError((error) =>
-      error.reason !== "unreachable" || !link.isOpen() ? error : new CommandError({
-        reason: "unreachable",
-        retryable: true,
-        message: `the node on ${link.destination} does not respond at ${address}`,
-        remedy: `Run \`shoal machine add ${link.destination}\` to start it, or see \`journalctl -u shoal\` there.`
-      })
+      link.forbidsForwarding() ?
+        SshText.explain(link.destination, 255, `TCP forwarding is ${SshText.prohibited}`) :
+        error.reason !== "unreachable" || !link.isOpen() ?
+        error :
+        new CommandError({
+          reason: "unreachable",
+          retryable: true,
+          message: `the node on ${link.destination} does not respond at ${address}`,
+          remedy: `Run \`shoal machine add ${link.destination}\` to start it, or see \`journalctl -u shoal\` there.`
+        })
     )
   )

@@ -27,6 +27,8 @@ export const scriptCommand = (isRoot: boolean): string =>
 export const frame = (script: string): string =>
   `${Base64.encode(`set -eu; umask 022; cd /; PATH=$PATH:/usr/sbin:/sbin; printf ${marker}\n${script}`)}\n`
 
+export const prohibited = "administratively prohibited"
+
 const causes: ReadonlyArray<readonly [pattern: RegExp, reason: string, remedy: string]> = [
   [
     /IDENTIFICATION HAS CHANGED/,
@@ -36,7 +38,11 @@ const causes: ReadonlyArray<readonly [pattern: RegExp, reason: string, remedy: s
   ],
   [/Host key verification failed/, "host-key", "Connect once with `ssh DESTINATION` to check and accept its host key."],
   [/Permission denied \(/, "ssh-denied", "Authorize your SSH key, so that `ssh DESTINATION` works."],
-  [/administratively prohibited/, "ssh-denied", "Set `AllowTcpForwarding local` in the machine's sshd_config."],
+  [
+    new RegExp(prohibited),
+    "ssh-denied",
+    "Set `AllowTcpForwarding local` in the machine's sshd_config, and check `DisableForwarding`, `PermitOpen` and the options of your authorized key."
+  ],
   [/^sudo[:-]|sudo: (?:command )?not found|sudoers/m, "not-root", "Connect as root, or allow sudo without a password."]
 ]
 

@@ -14,22 +14,41 @@ export interface Release {
   readonly folder: string
 }
 
-export interface Survey {
+export interface Keys {
+  /** The node's current keys, primary first. Empty if no node has run here. */
+  readonly keys: ReadonlyArray<string>
+  /** The fingerprints of `keys`, and of the keys that a rotation has removed. */
+  readonly keyIds: ReadonlyArray<string>
+  readonly removedKeyIds: ReadonlyArray<string>
+}
+
+export interface Survey extends Keys {
   readonly hostname: string
   readonly arch: string
   /** The service's Node.js, or else the system's. */
   readonly node: { readonly path: string; readonly version: string } | undefined
   /** The service's entry point, if it is installed. */
   readonly entry: string | undefined
+  /** The version of `entry`. */
+  readonly installed: string | undefined
   /** The release that the node runs, which is not the installed one after an upgrade. */
   readonly release: Release | undefined
+  readonly isActive: boolean
   /** Whether the service is running, and its last installation finished. */
   readonly isSettled: boolean
   /** The Node.js executables and the PostgreSQL driver that have been uploaded, among other paths. */
   readonly files: ReadonlyArray<string>
-  /** The node's current keys, primary first. Empty if no node has run here. */
-  readonly keys: ReadonlyArray<string>
   readonly settings: NodeSettings.File["values"]
+  /** The configuration file in base64, for detecting a concurrent change. */
+  readonly settingsFile: string
+  readonly system: {
+    /** The version that is installed, or else the one that the package manager offers. */
+    readonly bubblewrap: string | undefined
+    /** The kernel setting that forbids user namespaces, if any. */
+    readonly namespaceSetting: string | undefined
+    readonly freeMb: number | undefined
+    readonly missingTools: ReadonlyArray<string>
+  }
   readonly addresses: ReadonlyArray<{ readonly device: string; readonly address: string }>
   /** The address from which the machine reaches the cluster. */
   readonly source: string | undefined
@@ -64,7 +83,7 @@ const minSystemd = 247
 export const parse = (
   destination: string,
   output: string,
-  readKeys: (file: Uint8Array) => ReadonlyArray<string> | undefined
+  readKeys: (file: Uint8Array) => Keys | undefined
 ): Result.Result<Survey, CommandError> => {
   const facts = new Map(Array.from(output.matchAll(/^(\w+)=(.*)$/gm), ([, name, value = ""]) => [name, value]))
   const bytes = (name: string) => Result.getOrElse(Base64.decode(facts.get(name) ?? ""), () => new Uint8Array())
@@ -84,20 +103,30 @@ export const parse = (
     Result.fail(new CommandError({ reason: "machine-failed", message: `on ${destination}, ${problem}` }))
   const file = NodeSettings.parseFile(configFile, fact("settings") || "{}")
   if (Result.isFailure(file)) return damaged(file.failure)
-  const keys = bytes("keyring").length === 0 ? [] : readKeys(bytes("keyring"))
+  const keys = bytes("keyring").length === 0 ? { keys: [], keyIds: [], removedKeyIds: [] } : readKeys(bytes("keyring"))
   if (keys === undefined) return damaged("the node's keyring file is damaged")
   const [version, files] = [/^v(\d+\.\d+\.\d+)$/.exec(fact("nodeVersion"))?.[1], fact("files")]
   const release = releaseOf(fact("installed"), fact("served"))
+  const free = Array.from(fact("free").matchAll(/ (\d+) +\d+% /g), ([, mb]) => Number(mb))
   return Result.succeed({
     hostname: fact("hostname"),
     arch,
     node: version === undefined ? undefined : { path: fact("node"), version },
     entry: release === undefined ? undefined : fact("entry"),
+    installed: releaseOf(fact("installed"), "")?.version,
     release,
+    isActive: fact("active") === "active",
     isSettled: fact("active") === "active" && !files.includes("pending") && files.includes("bin/shoal"),
     files: files.split("\n"),
-    keys,
+    ...keys,
     settings: file.success.values,
+    settingsFile: facts.get("settings") ?? "",
+    system: {
+      bubblewrap: /\d+\.\d+\.\d+/.exec(fact("bubblewrap"))?.[0],
+      namespaceSetting: /^\/proc\/sys\/(.+)/.exec(fact("namespaces"))?.[1]?.replaceAll("/", "."),
+      freeMb: free.length === 0 ? undefined : Math.min(...free),
+      missingTools: fact("missing").match(/\S+/g) ?? []
+    },
     addresses: Array.from(
       fact("addresses").matchAll(/^\d+: (\S+)\s+inet6? ([\da-f.:]+)/gm),
       ([, device = "", address = ""]) => ({ device, address })

@@ -13,6 +13,7 @@ import * as Option from "effect/Option"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import type { ClusterManager } from "../../cluster/ClusterManager.ts"
+import * as LeftBehind from "../../cluster/LeftBehind.ts"
 import * as Problems from "../../cluster/Problems.ts"
 import type { Peers } from "../../peers/Peers.ts"
 import * as Stalls from "../Stalls.ts"
@@ -185,6 +186,7 @@ export const make = Effect.fnUntraced(function*(
     if (roster.others().length === 0) return
     const jobs = yield* repair.evacuate
     if (jobs > 0) {
+      yield* LeftBehind.add(`${jobs} jobs could not be handed over`)
       yield* Effect.annotateLogs(
         Effect.logInfo("some jobs could not be handed over and remain in this node's data directory"),
         { jobs }
@@ -192,7 +194,10 @@ export const make = Effect.fnUntraced(function*(
     }
   }).pipe(
     Effect.catch(({ message }) =>
-      Effect.annotateLogs(Effect.logWarning("cannot hand over this node's jobs"), { message })
+      Effect.andThen(
+        LeftBehind.add(`its jobs could not be handed over: ${message}`),
+        Effect.annotateLogs(Effect.logWarning("cannot hand over this node's jobs"), { message })
+      )
     )
   )
 

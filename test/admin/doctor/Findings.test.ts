@@ -71,8 +71,8 @@ describe("Findings", () => {
   })
 
   it("name another node whose disk is full or whose network drops full-size packets", () => {
-    only("disk", "only 0 MiB free on b", { peers: [peer("b", { freeDisk: 0 }), peer("c", { freeDisk: 1e10 })] })
-    only("packet size", /between a and c,/, { peers: [peer("b"), peer("c", { dropsFullPackets: true })] })
+    only("disk", "only 0 MiB free on b", { reports: [{ id: "b", freeDisk: 0 }, { id: "c", freeDisk: 1e10 }] })
+    only("packet size", /^a: .* to or from c are/, { peers: [peer("b"), peer("c", { dropsFullPackets: true })] })
     only("streams", /c/, { peers: [peer("c", { dropsFullPackets: true, silent: "no response" })] })
   })
 
@@ -89,10 +89,10 @@ describe("Findings", () => {
     only("streams", /control connection to b \(refused\)/, {
       peers: [peer("b", { silent: "refused", clock: undefined }), peer("c")]
     })
-    only("streams", "a cannot connect to c (data 10.0.0.3:7948)", {
+    only("streams", "a: cannot connect to c (data 10.0.0.3:7948)", {
       peers: [peer("b"), peer("c", { closed: ["data 10.0.0.3:7948"] })]
     })
-    only("datagrams", /^UDP .* to c are/, {
+    only("datagrams", /^a: UDP .* to c are/, {
       peers: [peer("b"), peer("c", { datagrams: { short: false, long: false } })]
     })
     only("packet size", /1144-byte datagrams to c are/, {
@@ -101,10 +101,10 @@ describe("Findings", () => {
   })
 
   it("report resource shortages", () => {
-    only("disk", "only 1 MiB free in /data", machine({ disk: { folder: "/data", free: 2 ** 20 } }))
-    only("memory", /^only 1 MiB available/, machine({ memory: 2 ** 20 }))
+    only("disk", "only 1 MiB free in /data on a", machine({ disk: { folder: "/data", free: 2 ** 20 } }))
+    only("memory", /^a: only 1 MiB available/, machine({ memory: 2 ** 20 }))
     only("descriptors", /only 256/, machine({ descriptors: { limit: 256, open: 3 } }))
-    only("descriptors", "3990 of 4096 are in use", machine({ descriptors: { limit: 4096, open: 3990 } }))
+    only("descriptors", "a: 3990 of 4096 are in use", machine({ descriptors: { limit: 4096, open: 3990 } }))
   })
 
   it("report an unfinished key rotation", () => {

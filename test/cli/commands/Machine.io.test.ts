@@ -6,9 +6,12 @@ import * as Net from "node:net"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest"
+import { doctor } from "../../../src/cli/commands/Doctor.ts"
 import * as Inspect from "../../../src/cli/commands/Inspect.ts"
 import { add } from "../../../src/cli/commands/MachineAdd.ts"
 import { remove } from "../../../src/cli/commands/MachineRemove.ts"
+import { set, unset as unsetting } from "../../../src/cli/commands/MachineSet.ts"
+import { upgrade } from "../../../src/cli/commands/MachineUpgrade.ts"
 import * as Connection from "../../../src/cli/Connection.ts"
 import { toJson } from "../../../src/cli/Failure.ts"
 import * as KeyToken from "../../../src/cli/KeyToken.ts"
@@ -32,12 +35,24 @@ const member = (id: string, address: string, release = "0.4.0") => ({
   startedAt: 0
 })
 
+const notFound = { component: "admin", reason: "not-found", callId: "", retryable: false }
+
+const fingerprint = (text: string) =>
+  Effect.runPromise(Effect.flatMap(Effect.fromResult(ClusterKey.parse(text)), KeyToken.fingerprint))
+const listed = (name: string, more = {}) => ({
+  name,
+  destination: `root@${name}`,
+  http: "127.0.0.1:8080",
+  address: "10.0.0.1:7946",
+  ...more
+})
+
 let folder = ""
 let machine: ReturnType<typeof FakeMachines.install>
 let served: Record<string, unknown> = {}
 const node = answering(({ url }) => {
   const body = served[url]
-  return { status: body === undefined ? 404 : 200, body: typeof body === "function" ? body() : body ?? {} }
+  return { status: body === undefined ? 404 : 200, body: typeof body === "function" ? body() : body ?? notFound }
 })
 const port = () => new URL(node.url).port
 const put = (path: string, text: string | Uint8Array) => {
@@ -81,7 +96,7 @@ const run = async (command: Effect.Effect<void, Parameters<typeof toJson>[0], Se
     Effect.match({ onFailure: toJson, onSuccess: () => JSON.parse(printed.stdout) }),
     Effect.provideService(Session, { ...session, version: "0.4.0", entry, env })
   ))
-  return { ...result, stderr: printed.stderr }
+  return { ...result, stderr: printed.stderr, stdout: printed.stdout }
 }
 const shared = { context: undefined, dryRun: false, json: true }
 const unset = { config: undefined, key: undefined, keyFile: undefined }
@@ -121,9 +136,7 @@ describe("shoal machine add", { concurrent: false }, () => {
 
   it("gives a later machine the cluster's current keys and release", async () => {
     logIn("web")
-    const primary = await Effect.runPromise(
-      Effect.flatMap(Effect.fromResult(ClusterKey.parse(key(2))), KeyToken.fingerprint)
-    )
+    const primary = await fingerprint(key(2))
     const upgraded = JSON.stringify({ version: "0.5.0", entry: "/var/lib/shoal/programs/0.5.0-ab/cli/shoal.js" })
     release("next", "0.5.0")
     const web = existing("web", { ...running(first, { keys: [key(1), key(2)], primary }), served: upgraded })
@@ -160,6 +173,10 @@ describe("shoal machine add", { concurrent: false }, () => {
     ["unsupported-machine", "Darwin", {}, { system: "Darwin arm64" }],
     ["unsupported-machine", "armv7l", {}, { system: "Linux armv7l" }],
     ["unsupported-machine", "no systemd", {}, { systemd: "" }],
+    ["unsupported-machine", "bubblewrap 0.4.1, but", {}, { bubblewrap: "  Candidate: 0.4.1-3" }],
+    ["unsupported-machine", "user.max_user_namespaces is 0", {}, { namespaces: "/proc/sys/user/max_user_namespaces" }],
+    ["unsupported-machine", "only 90 MB free", {}, { free: "/dev/vda1 9000 8910 90 99% /" }],
+    ["unsupported-machine", "lacks tar", {}, { missing: "tar" }],
     ["port-in-use", "port 80 on root@new is in use by nginx", {}, { listening: nginx }]
   ])("fails with %s and mentions %s", async (reason, text, files, facts) => {
     const own = fresh(files, facts)
@@ -185,6 +202,35 @@ describe("shoal machine add", { concurrent: false }, () => {
     existing("web")
     const own = fresh({}, running(first, { keys: [key(9)] }))
     expect([(await adding("root@new")).reason, own.changes()]).toEqual(["other-cluster", []])
+  })
+
+  it("gives the current key to a machine that missed a rotation", async () => {
+    logIn("web", "old")
+    existing("web", running(first, { keys: [key(2)], removed: [await fingerprint(key(1))] }))
+    const old = existing("old")
+    served["/system/members"] = [member("web", "10.0.0.2:7946"), member("old", "10.0.0.1:7946")]
+    expect(await adding("root@old")).toMatchObject({ changed: true })
+    expect(old.read("install.script")).toContain(`'${key(2)}'`)
+  })
+
+  it("passes grants on to a new machine, except those whose path it lacks", async () => {
+    logIn("web")
+    existing("web", running({ ...first, grant: ["shop=/srv/uploads:rw", "geo=/srv/geo"] }))
+    fresh({ paths: "/srv/geo\n" }, { route: "10.0.0.1 dev eth1 src 10.0.0.2 uid 0" })
+    served["/system/members"] = [member("web", "10.0.0.1:7946")]
+    const { stderr } = await adding("root@new", { dryRun: true })
+    expect(stderr).toMatch(/^[^\n]*`shoal machine set --grant geo=\/srv\/geo`\n$/)
+  })
+
+  it("uses a member that the login does not know when its own machines are gone", async () => {
+    logIn("gone")
+    existing("gone").write({ "connect.fail": "255\nNo route to host" })
+    const own = fresh()
+    expect(await adding("root@new")).toMatchObject({ remedy: expect.stringMatching(/logout default.*--context/) })
+    own.write({ survey: survey(running(first)) })
+    served["/system/machines"] = [listed("gone", { removed: true }), listed("web")]
+    expect(await adding("root@new")).toMatchObject({ name: "web", changed: false })
+    expect(saved().machines).toMatchObject([{ name: "web", destination: "root@new" }])
   })
 
   it("finishes the work after a dropped connection, with the key that the node already has", async () => {
@@ -236,6 +282,35 @@ describe("a login over SSH", { concurrent: false }, () => {
     expect(await members()).toMatchObject({ 0: { id: "web" }, stderr: "" })
   })
 
+  it("learns new, moved and removed machines, but keeps its own destinations", async () => {
+    logIn("a", "b", "c")
+    existing("a")
+    served["/system/machines"] = [listed("a", { destination: "other@a" }), listed("b"), listed("c")]
+    await members()
+    served["/system/machines"] = [
+      listed("a", { destination: "other@a" }),
+      listed("b", { removed: true }),
+      listed("c", { destination: "root@moved", address: "10.0.0.9:7946" }),
+      listed("d")
+    ]
+    await members()
+    expect(saved().machines).toMatchObject(["a", "moved", "d"].map((host) => ({ destination: `root@${host}` })))
+  })
+
+  it("lets doctor say why a machine is down, even if no node responds", async () => {
+    logIn("web", "b")
+    const diagnose = "ActiveState=failed\nResult=exit-code\nshoal: b cannot run: the disk is full\nFailed to start.\n"
+    const web = existing("web")
+    existing("b").write({ diagnose, port: "1" })
+    served["/system/doctor"] = { node: "web", findings: [{ check: "members", isWell: true, text: "", remedy: null }] }
+    const text = "b should be running, but cannot start: b cannot run: the disk is full"
+    const { message, stdout } = await run(doctor(flags))
+    expect([message, JSON.parse(stdout).findings[1].text]).toEqual(["checks failed: machines", text])
+    web.write({ port: "1", diagnose: "ActiveState=inactive\nResult=success\n" })
+    expect((await run(doctor(flags))).message)
+      .toBe(`no node responds\nweb should be running, but its service was stopped\n${text}`)
+  })
+
   it("still works after 0.3.0 has dropped the list of machines", async () => {
     put(
       "shoal/contexts.json",
@@ -243,6 +318,79 @@ describe("a login over SSH", { concurrent: false }, () => {
     )
     existing("a")
     expect(await members()).toMatchObject({ 0: { id: "web" } })
+  })
+})
+
+describe("changing every machine", { concurrent: false }, () => {
+  const names = ["a", "b", "c"]
+  const cluster = (settings = {}) => {
+    logIn(...names)
+    served["/system/members"] = names.map((name) => member(name, "10.0.0.1:7946"))
+    const start = (name: string) => existing(name, running({ ...first, name, ...settings }))
+    return [start("a"), start("b"), start("c")] as const
+  }
+  const setting = (flags: object) => run(set({ ...shared, force: false, config: undefined, ...flags }))
+  const changesOf = ({ machines }: { machines: Array<{ changes: Array<string> }> }) => machines[0]?.changes
+
+  it("shows the difference without passwords, and keeps other grants", async () => {
+    const machines = cluster({ grant: ["shop=/srv/a", "shop=/srv/b:rw", "geo=/srv/geo"], queue: "postgres://u:p@db/x" })
+    const flags = { dryRun: true, grant: ["shop=/srv/a:rw", "new=/srv/new"], queue: "postgres://db/x?password=hunter2" }
+    expect(changesOf(await setting(flags))).toEqual([
+      "grant: shop=/srv/a, shop=/srv/b:rw, geo=/srv/geo -> shop=/srv/a:rw, shop=/srv/b:rw, geo=/srv/geo, new=/srv/new",
+      "queue: postgres://u:***@db/x -> postgres://db/x?password=***"
+    ])
+    expect(changesOf(await run(unsetting({ ...shared, dryRun: true, names: ["grant=shop", "grant=ge"] }))))
+      .toEqual(["grant: shop=/srv/a, shop=/srv/b:rw, geo=/srv/geo -> geo=/srv/geo"])
+    expect(await run(unsetting({ ...shared, names: ["bind"] }))).toMatchObject({ reason: "usage" })
+    expect(machines.flatMap(({ changes }) => changes())).toEqual([])
+  })
+
+  it("restores the earlier machines when one fails, but not when its connection drops", async () => {
+    const [a, b, c] = cluster()
+    b.write({ "install.fail": "1\nthe service did not start" })
+    expect(await setting({ linger: "9s" })).toMatchObject({ reason: "machine-failed" })
+    expect([a.changes(), a.read("install.script").includes("9s"), c.changes()]).toEqual([
+      ["install", "install"],
+      false,
+      []
+    ])
+    b.write({ "install.fail": "255\nBroken pipe" })
+    expect(await setting({ linger: "9s" })).toMatchObject({ message: expect.stringContaining("in place on a.") })
+    expect([a.changes(), c.changes()]).toEqual([["install"], []])
+  })
+
+  it.each([
+    ["machine-down", () => served["/system/members"] = [member("a", "x"), member("b", "x")]],
+    ["machine-failed", () => machine("root@c", { paths: "/srv/a\n" })],
+    ["busy", () => machine("root@c", { "lock.fail": "1\nanother command holds the lock" })],
+    ["other-cluster", () => existing("c", running(first, { keys: [key(9)] }))],
+    ["unknown-machine", () => {
+      const metadata = { http: "", rpc: "", data: "", eligible: true, tags: {} }
+      served["/system/members"] = [...names, "d"].map((name) => ({ ...member(name, "x"), metadata }))
+    }]
+  ])("stops nothing after %s", async (reason, prepare) => {
+    const machines = cluster()
+    prepare()
+    expect(await setting({ grant: ["shop=/srv/a"] })).toMatchObject({ reason })
+    expect(machines.flatMap(({ changes }) => changes())).toEqual([])
+  })
+
+  it("does not send a release to a cluster that has a source of its own", async () => {
+    const machines = cluster({ releases: "npm:shoal" })
+    served["/system/members"] = names.map((name) => member(name, "x", "0.3.0"))
+    served["/system/release"] = {
+      running: "0.3.0",
+      source: "",
+      policy: "",
+      found: null,
+      problem: null,
+      failed: [],
+      release: null
+    }
+    expect(await run(upgrade({ ...shared, finalize: false, releaseHold: undefined }))).toMatchObject({
+      reason: "other-source"
+    })
+    expect(machines.flatMap(({ changes }) => changes())).toEqual([])
   })
 })
 

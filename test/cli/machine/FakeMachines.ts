@@ -16,13 +16,16 @@ export const survey = (changes: Record<string, string | Uint8Array> = {}): strin
   }).map(([name, value]) => `${name}=${Buffer.from(value).toString("base64")}\n`).join("")
 
 /** The facts of a machine whose node is running. */
-export const running = (settings: object, { keys = [key(1)], primary = "", version = "0.4.0" } = {}) => ({
+export const running = (
+  settings: object,
+  { keys = [key(1)], primary = "", removed = [] as Array<string>, version = "0.4.0" } = {}
+) => ({
   active: "active",
   node: `/opt/shoal/node/${process.version}/bin/node`,
   nodeVersion: process.version,
   entry: `/opt/shoal/releases/${version}/cli/main.js`,
   installed: `/opt/shoal/releases/${version}\n${JSON.stringify({ version })}`,
-  keyring: Store.seal(Buffer.from(JSON.stringify({ version: 1, primary, keys, removed: [] }))),
+  keyring: Store.seal(Buffer.from(JSON.stringify({ version: 1, primary, keys, removed }))),
   settings: JSON.stringify(settings),
   files: "/usr/local/bin/shoal"
 })
@@ -70,7 +73,9 @@ export const install = (folder: string) => {
       write,
       /** The scripts that could have changed the machine since the last call. */
       changes: () => {
-        const names = read("log").split("\n").filter((name) => !["", "survey", "listen", "probe"].includes(name))
+        const names = read("log").split("\n").filter((name) =>
+          !["", "survey", "listen", "probe", "lock", "paths", "validate"].includes(name)
+        )
         write({ log: "" })
         return names
       }

@@ -4,7 +4,8 @@ import * as MachinePlan from "../../../src/cli/machine/MachinePlan.ts"
 import * as Survey from "../../../src/cli/machine/Survey.ts"
 import { running, survey } from "./FakeMachines.ts"
 
-const facts = (changes = {}) => Result.getOrThrow(Survey.parse("m", survey(changes), () => ["key"]))
+const facts = (changes = {}) =>
+  Result.getOrThrow(Survey.parse("m", survey(changes), () => ({ keys: ["key"], keyIds: ["id"], removedKeyIds: [] })))
 const addresses = (...lines: Array<string>) =>
   facts({ addresses: lines.map((line, at) => `${at}: ${line.replace(" ", "    inet ")}/24 scope global`).join("\n") })
 const make = (input: Partial<MachinePlan.Input>, flags = {}) =>

@@ -1,0 +1,107 @@
+/** Tests this node's links to other nodes. Probes run concurrently and time out within seconds. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import * as PeerClient from "../../cluster/PeerClient.ts"
+import type { MemberView } from "../../cluster/state/ClusterView.ts"
+import * as Broadcast from "../../membership/Broadcast.ts"
+import * as Discovery from "../../membership/Discovery.ts"
+import type { Membership } from "../../membership/Membership.ts"
+import { formatAddress } from "../../membership/Transport.ts"
+import type { Address } from "../../swim/Member.ts"
+import { ClockRpc } from "./ClockRpc.ts"
+import type * as Facts from "./Facts.ts"
+import { hasFailed } from "./PeerProbe.ts"
+import { echoBytes, ProbeRpc } from "./ProbeRpc.ts"
+
+export interface Probes {
+  readonly machine: Effect.Effect<Facts.Machine>
+  /** Checks whether the address accepts TCP connections. */
+  readonly accepts: (address: Address) => Effect.Effect<boolean>
+}
+
+const group = ClockRpc.merge(ProbeRpc)
+const probeTimeout = "2 seconds"
+export const concurrency = 16
+
+/** The message that tests UDP delivery. The receiving node acknowledges it automatically, so no subscriber is
+ * needed. */
+const probe = Broadcast.define({ name: "shoal/probe", schema: Schema.String })
+
+/** Bytes reserved in a probe datagram for everything other than the payload. */
+const overheadBytes = 256
+
+const readClock = Effect.fnUntraced(function*<E>(read: () => Effect.Effect<number, E>) {
+  yield* read() // Connect first, so that connection setup is not measured.
+  const before = yield* Clock.currentTimeMillis
+  const theirs = yield* read()
+  const after = yield* Clock.currentTimeMillis
+  return { ahead: theirs - (before + after) / 2, within: (after - before) / 2 }
+})
+
+export const make = Effect.fnUntraced(function*(membership: Membership["Service"], probes: Probes) {
+  const { call } = yield* PeerClient.make(group)
+
+  const sendProbe = (member: MemberView, size: number): Effect.Effect<boolean> =>
+    membership.send(member.id, probe, "x".repeat(size)).pipe(
+      Effect.as(true),
+      Effect.catchTag("MessageTooLarge", () => size > 64 ? sendProbe(member, size - 16) : Effect.succeed(false)),
+      Effect.orElseSucceed(() => false)
+    )
+
+  const probeDatagram = (member: MemberView, size: number): Effect.Effect<boolean> =>
+    Effect.map(Effect.timeoutOption(sendProbe(member, size), probeTimeout), Option.getOrElse(() => false))
+
+  const probeControl = (member: MemberView): Effect.Effect<Pick<Facts.Peer, "silent" | "clock">> =>
+    Effect.match(call({ member, within: probeTimeout }, (client) => readClock(() => client.ClockRead())), {
+      onSuccess: (clock) => ({ clock, silent: undefined }),
+      // An older node rejects this RPC as unknown, which still shows that the node is reachable.
+      onFailure: (error) => ({
+        clock: undefined,
+        silent: error.reason === "Unsupported" ? undefined : PeerClient.summarize(error)
+      })
+    })
+
+  /** A lost echo is evidence of a wrong MTU only if small ones get through, before and after it. */
+  const dropsFullPackets = Effect.fnUntraced(function*(member: MemberView) {
+    // Use a separate connection. If the echo's packets were dropped, they would stall heartbeats on a shared one.
+    const isLost = (size: number) =>
+      call({ member, within: "3 seconds", lane: "probe" }, (client) => client.ProbeEcho({ padding: "x".repeat(size) }))
+        .pipe(Effect.result, Effect.map(hasFailed))
+    return !(yield* isLost(1)) && (yield* isLost(echoBytes)) && (yield* probeControl(member)).silent === undefined
+  })
+
+  /** Includes the control port, because a new firewall rule does not affect the connection that is already open. */
+  const findClosedPorts = (member: MemberView) =>
+    Effect.forEach(
+      Object.entries({ gossip: formatAddress(member.address), rpc: member.meta?.rpc, data: member.meta?.data }),
+      ([name, text = ""]) =>
+        Result.match(Discovery.parseAddress(text), {
+          onFailure: () => Effect.succeed([]),
+          onSuccess: (address) => Effect.map(probes.accepts(address), (isOpen) => isOpen ? [] : [`${name} ${text}`])
+        }),
+      { concurrency: 3 }
+    ).pipe(Effect.map((closed) => closed.flat()))
+
+  const examine = Effect.fnUntraced(function*(member: MemberView, size: number): Effect.fn.Return<Facts.Peer> {
+    const { control, long, short, ...rest } = yield* Effect.all({
+      control: probeControl(member),
+      short: probeDatagram(member, 1),
+      long: probeDatagram(member, size),
+      closed: findClosedPorts(member),
+      dropsFullPackets: dropsFullPackets(member)
+    }, { concurrency: "unbounded" })
+    return { id: member.id, ...control, ...rest, datagrams: { short, long } }
+  })
+
+  return Effect.fnUntraced(function*(members: ReadonlyArray<MemberView>) {
+    const long = (yield* membership.params).datagramBudget - overheadBytes
+    const [peers, machine] = yield* Effect.all([
+      Effect.forEach(members, (member) => examine(member, long), { concurrency }),
+      probes.machine
+    ], { concurrency: 2 })
+    return { peers, long, machine }
+  })
+})
