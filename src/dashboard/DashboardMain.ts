@@ -2,10 +2,12 @@
  * state up to date.
  *
  * The page is served without authentication, in an isolated origin. See `gateway/admin/Dashboard`. */
+import * as Checkup from "./Checkup.ts"
 import * as Client from "./Client.ts"
 import * as ClusterDiagram from "./ClusterDiagram.ts"
 import * as Deployment from "./Deployment.ts"
 import { type Child, type Element, h, render } from "./Dom.ts"
+import * as FunctionPanel from "./FunctionPanel.ts"
 import * as Functions from "./Functions.ts"
 import * as Jobs from "./Jobs.ts"
 import * as Log from "./Log.ts"
@@ -95,8 +97,7 @@ const banner = (): ReadonlyArray<Child> => {
   const { cluster, trouble } = state
   if (cluster === undefined) return [renderLogin(), ClusterDiagram.view(welcome, false)]
   const { members, status } = cluster
-  const health = Text.health(members)
-  const missingCopies = Text.missingCopies(status.replication)
+  const health = trouble === undefined ? Text.health(members, state.checkup) : { isWell: false, text: "Disconnected." }
   const [current] = status.reigns ?? []
   const calls = [...rates.values()].reduce((sum, values) => sum + (values.at(-1) ?? 0), 0)
   return [
@@ -113,12 +114,11 @@ const banner = (): ReadonlyArray<Child> => {
           ? `${status.reign.master} is master.`
           : `${Text.reign(current, Date.now())}.`
       ),
-      missingCopies !== undefined && h("p", { class: "trouble", role: "alert" }, missingCopies),
       trouble !== undefined &&
-        h("p", { class: "trouble", role: "alert" }, `${trouble} Showing the last known state while reconnecting.`)
+        h("p", { class: "trouble", role: "alert" }, `${trouble} Showing the last known state while reconnecting.`),
+      status.functions > 0 && renderTotals(cluster, calls)
     ),
-    ClusterDiagram.view(members, calls >= busy, Upgrade.arriving(cluster)),
-    status.functions > 0 && renderTotals(cluster, calls)
+    ClusterDiagram.view(members, calls >= busy, Upgrade.arriving(cluster))
   ]
 }
 
@@ -142,6 +142,7 @@ const view = (): ReadonlyArray<Child> => {
       { class: isOpen ? "water" : "water deep" },
       ...isOpen ? banner() : [renderLogin(), ClusterDiagram.view(welcome, false)]
     ),
+    isOpen && Checkup.view(),
     isOpen && Upgrade.view(cluster),
     isOpen &&
     h(
@@ -157,9 +158,13 @@ const view = (): ReadonlyArray<Child> => {
 
 const root = document.querySelector("#page")
 if (root !== null) {
-  onChanged(() => render(root, view()))
+  onChanged(() => {
+    render(root, view())
+    FunctionPanel.afterRender()
+  })
   Deployment.start()
   Polling.start()
   Log.start()
+  FunctionPanel.start()
   changed()
 }

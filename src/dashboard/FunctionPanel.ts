@@ -4,6 +4,7 @@ import * as CallForm from "./CallForm.ts"
 import * as Client from "./Client.ts"
 import { type Element, h } from "./Dom.ts"
 import * as Log from "./Log.ts"
+import * as Overview from "./Overview.ts"
 import * as Polling from "./Polling.ts"
 import { changed, state, type Tab } from "./State.ts"
 import * as Text from "./Text.ts"
@@ -14,22 +15,50 @@ const tabs: ReadonlyArray<readonly [Tab, string]> = [["call", "Call"], ["log", "
   "Load"
 ]]
 
-const show = (tab: Tab): void => {
-  state.tab = tab
-  const { chosen } = state
-  if (tab === "log" && chosen !== undefined) Log.follow(chosen)
+/** Whether the log is not yet followed and the panel not yet in view, because the address was opened before login. */
+let isPending = false
+
+const select = (name: string | undefined, tab: Tab): void => {
+  if (name !== state.chosen) {
+    CallForm.reset()
+    state.described = undefined
+  }
+  Object.assign(state, { chosen: name, tab })
+  isPending = state.phase !== "open"
+  if (isPending) return
+  if (tab === "log" && name !== undefined) Log.follow(name)
   else Log.stop()
-  if (tab === "versions" || tab === "load") void Polling.describe()
+  void Polling.describe()
   changed()
 }
 
-/** Expands or collapses a function's panel. */
-export const toggle = (name: string): void => {
-  CallForm.reset()
-  state.described = undefined
-  state.chosen = state.chosen === name ? undefined : name
-  show(state.chosen === undefined ? "call" : state.tab)
+/** Each app and tab has an address, `#/apps/NAME/TAB`. */
+const readAddress = (): void => {
+  const [, name, tab] = /^#\/apps\/([a-z\d-]{1,63})(?:\/(\w+))?$/.exec(location.hash) ?? []
+  select(name, tabs.find(([each]) => each === tab)?.[0] ?? "call")
 }
+
+const navigate = (name: string | undefined, tab: Tab): void => {
+  history.pushState(null, "", name === undefined ? "#/" : `#/apps/${name}/${tab}`)
+  select(name, tab)
+}
+
+export const start = (): void => {
+  addEventListener("popstate", readAddress)
+  readAddress()
+}
+
+export const afterRender = (): void => {
+  if (!isPending || state.phase !== "open") return
+  readAddress()
+  document.querySelector(".functions .open")?.scrollIntoView({ block: "nearest" })
+}
+
+const show = (tab: Tab): void => navigate(state.chosen, tab)
+
+/** Expands or collapses a function's panel. */
+export const toggle = (name: string): void =>
+  state.chosen === name ? navigate(undefined, "call") : navigate(name, state.tab)
 
 const rollBack = async (name: string, version: string): Promise<void> => {
   const short = version.slice(0, 12)
@@ -93,9 +122,14 @@ const versions = (one: Schemas.Listed): Element => {
         { key: version },
         h("code", {}, version.slice(0, 12)),
         ...renderStatus(one, version),
-        h("span", {}, new Date(createdAt).toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "short" })),
+        h(
+          "span",
+          {},
+          "deployed ",
+          new Date(createdAt).toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "short" })
+        ),
         h("span", {}, Text.size(size)),
-        env.length > 0 && h("span", {}, env.join(", ")),
+        env.length > 0 && h("span", {}, `variables: ${env.join(", ")}`),
         warm.length > 0 && h("span", {}, `warm on ${warm.toSorted().join(", ")}`)
       )
     )
@@ -112,8 +146,8 @@ const load = (): Element => {
       h(
         "li",
         { key: `${node} ${version}` },
-        h("em", {}, node),
-        h("code", {}, version.slice(0, 12)),
+        h("em", {}, `on ${node}`),
+        h("span", {}, "version ", h("code", {}, version.slice(0, 12))),
         ...[
           `${instances} ${instances === 1 ? "instance" : "instances"}`,
           `${Math.round(utilization * 100)}% load`,
@@ -140,7 +174,7 @@ export const view = (one: Schemas.Listed): Element =>
   h(
     "div",
     { class: "panel" },
-    one.domains && h("p", { class: "quiet" }, `Domains: ${one.domains.join(", ")}`),
+    Overview.view(one),
     h(
       "div",
       { class: "tabs", role: "tablist", "aria-label": one.name, on: { keydown: move } },

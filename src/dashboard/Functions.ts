@@ -39,7 +39,8 @@ const stats = ({ calls }: Schemas.Listed): ReadonlyArray<Child> => {
 }
 
 /** Draws one dot per live node, filled if the function is warm there. */
-const renderWarmNodes = ({ warm }: Schemas.Listed, nodes: ReadonlyArray<string>): Element => {
+const renderWarmNodes = ({ options, warm }: Schemas.Listed, nodes: ReadonlyArray<string>): Element => {
+  if (options?.static !== undefined) return h("span", { class: "warmth" }, h("small", {}, "static"))
   const text = warm.length === 0
     ? "no running instance; the next call will start one"
     : `warm on ${warm.toSorted().join(", ")}`
@@ -47,9 +48,10 @@ const renderWarmNodes = ({ warm }: Schemas.Listed, nodes: ReadonlyArray<string>)
     "span",
     { class: "warmth", title: text },
     h("span", { class: "unseen" }, text),
-    ...nodes.length > 16
-      ? [h("b", { "aria-hidden": "true" }, `${warm.length}/${nodes.length}`)]
-      : nodes.map((node) => h("i", { class: warm.includes(node) ? "warm" : undefined, "aria-hidden": "true" }))
+    ...nodes.length > 8
+      ? []
+      : nodes.map((node) => h("i", { class: warm.includes(node) ? "warm" : undefined, "aria-hidden": "true" })),
+    h("small", { "aria-hidden": "true" }, warm.length === 0 ? "idle" : `on ${warm.length} of ${nodes.length}`)
   )
 }
 
@@ -115,7 +117,10 @@ const empty = (): Element =>
 
 export const view = ({ functions, members, next, status }: Cluster): Element => {
   const nodes = members.filter((one) => one.status === "alive" && one.metadata !== null).map(({ id }) => id).sort()
-  const shown = functions.filter(({ name }) => name.startsWith(state.from))
+  const { described } = state
+  // An address can name an app that is not on this page of the list.
+  const linked = described === undefined || functions.some(({ name }) => name === described.name) ? [] : [described]
+  const shown = [...linked, ...functions].filter(({ name }) => name.startsWith(state.from))
   return h(
     "section",
     { class: "functions", "aria-labelledby": "functions" },
@@ -131,7 +136,7 @@ export const view = ({ functions, members, next, status }: Cluster): Element => 
       : h("ul", {}, ...shown.map((one) => row(one, nodes))),
     status.functions > 0 && shown.length === 0 &&
       h("p", { class: "quiet" }, `No functions start with “${state.from}”.`),
-    next !== null && shown.length === functions.length &&
+    next !== null && shown.length >= functions.length &&
       h("p", { class: "quiet" }, `Showing the first ${shown.length} of ${Text.amount(status.functions)} functions.`)
   )
 }

@@ -111,6 +111,8 @@ const renderMore = (count: number, command: string): Child =>
 
 export const view = (): Child => {
   const { error, jobs, queues, schedules } = state
+  const { open = [], succeeded = [] } = Object.groupBy(jobs, ({ state }) => state === "succeeded" ? state : "open")
+  const headings = ["Job", "State", "Attempts", ""]
   return (schedules.length > 0 || queues.length > 0 || error !== undefined) && h(
     "section",
     { class: "jobs", "aria-label": "Schedules and jobs" },
@@ -123,7 +125,14 @@ export const view = (): Child => {
     renderMore(queues.length, "shoal jobs"),
     queues.length > 0 &&
       h("div", { class: "tabs", role: "tablist" }, ...([undefined, "waiting", "running", "dead"] as const).map(tab)),
-    table(["Job", "State", "Attempts", ""], jobs.map(jobRow)) ||
-      queues.length > 0 && h("p", { class: "quiet" }, "No jobs to show.")
+    table(headings, open.map(jobRow)),
+    succeeded.length > 0 &&
+      h(
+        "details",
+        { key: "succeeded" },
+        h("summary", {}, `Succeeded (${succeeded.length})`),
+        table(headings, succeeded.map(jobRow))
+      ),
+    jobs.length === 0 && queues.length > 0 && h("p", { class: "quiet" }, "No jobs to show.")
   )
 }

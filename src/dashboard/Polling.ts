@@ -1,4 +1,5 @@
 /** Polls the node every two seconds while the page is visible, backing off after failures. */
+import * as Checkup from "./Checkup.ts"
 import * as Client from "./Client.ts"
 import * as JobPolling from "./JobPolling.ts"
 import { changed, type Cluster, maxRates, rates, state } from "./State.ts"
@@ -69,6 +70,10 @@ export const describe = async (): Promise<void> => {
     .catch(() => undefined)
   if (response === undefined || state.chosen !== chosen) return
   state.described = response.value
+  if (response.value.domains !== undefined) {
+    // Without HTTPS, or with a limited token, domains are shown without their certificates.
+    state.certificates = await Client.fetchJson("GET /system/certificates", {}).then(({ value }) => value, () => [])
+  }
   changed()
 }
 
@@ -83,7 +88,8 @@ export const refresh = async (): Promise<void> => {
     Object.assign(state, { cluster, phase: "open", trouble: undefined, refusal: undefined })
     failures = 0
     void JobPolling.refresh()
-    if (state.tab === "load") await describe()
+    void Checkup.refresh(cluster)
+    await describe()
   } catch (error) {
     failures++
     onError(error)

@@ -2,6 +2,8 @@
  *
  * Invariants: M5 (all lists are bounded, so the page can stay open indefinitely). */
 import type * as Schemas from "../admin/Schemas.ts"
+import type * as CertificateSchemas from "../certificates/CertificateSchemas.ts"
+import type { Checkup } from "./Text.ts"
 
 export interface Cluster {
   readonly status: Schemas.Status
@@ -32,10 +34,12 @@ export const state = {
   cluster: undefined as Cluster | undefined,
   /** The error from the latest poll, if it failed. */
   trouble: undefined as string | undefined,
+  checkup: "pending" as Checkup,
   /** The name of the selected function. */
   chosen: undefined as string | undefined,
   tab: "call" as Tab,
   described: undefined as Schemas.Described | undefined,
+  certificates: [] as ReadonlyArray<CertificateSchemas.Listed>,
   /** The prefix entered in the search box. */
   from: "",
   /** Whether a file is being dragged over the page. */

@@ -9,6 +9,9 @@ const small = ["No", "One", "Two", "Three", "Four", "Five", "Six", "Seven", "Eig
 /** Spells out a small number for the start of a sentence. */
 const spellCount = (count: number): string => small[count] ?? String(count)
 
+/** The findings of `shoal doctor`. A token that is limited to some functions may not read them. */
+export type Checkup = ReadonlyArray<Schemas.Finding> | "pending" | "forbidden"
+
 export interface Health {
   readonly isWell: boolean
   readonly text: string
@@ -17,8 +20,8 @@ export interface Health {
 /** Capitalizes the text and adds a period. */
 export const sentence = (text: string): string => `${text.slice(0, 1).toUpperCase()}${text.slice(1)}.`
 
-/** Summarizes cluster health in one sentence. */
-export const health = (members: ReadonlyArray<Pick<Schemas.Member, "id" | "status">>): Health => {
+/** Summarizes cluster health in one sentence. Only a checkup without failures counts as healthy. */
+export const health = (members: ReadonlyArray<Pick<Schemas.Member, "id" | "status">>, checkup: Checkup): Health => {
   const of = (status: Schemas.Member["status"]) =>
     members.filter((member) => member.status === status).map(({ id }) => id)
   const [dead, suspect, alive] = [of("dead"), of("suspect"), of("alive")]
@@ -29,7 +32,17 @@ export const health = (members: ReadonlyArray<Pick<Schemas.Member, "id" | "statu
     return { isWell: false, text: `${formatList(suspect)} ${suspect.length === 1 ? "is" : "are"} not responding.` }
   }
   const count = alive.length
-  return { isWell: true, text: count === 1 ? "One node, healthy." : `${spellCount(count)} nodes, all healthy.` }
+  const nodes = count === 1 ? "One node" : `${spellCount(count)} nodes`
+  if (typeof checkup === "string") {
+    return { isWell: true, text: `${nodes}${checkup === "pending" ? ", checking …" : " up."}` }
+  }
+  const failures = checkup.filter(({ isWell }) => !isWell).length
+  return failures === 0
+    ? { isWell: true, text: `${nodes}, ${count === 1 ? "" : "all "}healthy.` }
+    : {
+      isWell: false,
+      text: `${spellCount(failures)} ${failures === 1 ? "problem needs" : "problems need"} attention.`
+    }
 }
 
 const describeCause = ({ cause, former }: Schemas.Reign): string => {
@@ -117,13 +130,3 @@ export const size = (bytes: number): string =>
  * digits. */
 export const functionName = (file: string): string =>
   file.replace(/\.[^.]*$/, "").toLowerCase().replace(/[^a-z0-9]+/g, "-").slice(0, 63).replace(/^-+|-+$/g, "")
-
-/** Returns a warning if any function version is stored on too few nodes. */
-export const missingCopies = (replication: Schemas.Replication | undefined): string | undefined => {
-  if (replication === undefined) return undefined
-  const { target, unavailable, underReplicated } = replication
-  const count = unavailable || underReplicated
-  if (count === 0) return undefined
-  const copies = unavailable > 0 ? "no reachable copy" : `fewer than ${target} copies`
-  return `${amount(count)} ${count === 1 ? "version has" : "versions have"} ${copies}. Run shoal doctor for details.`
-}

@@ -113,7 +113,45 @@ describe("the dashboard", () => {
     await page.click("Run now")
     await page.shows("responded with status 400")
     await page.click("Retry")
+    await page.click("Succeeded (1)")
     await page.shows(/-manual\s+succeeded/)
+    await page.look({ width: 360, height: 740, phone: true })
+    const right =
+      "Math.max(...[...document.querySelectorAll('.jobs .link')].map((_) => _.getBoundingClientRect().right))"
+    assert.isAtMost(await page.run<number>(right), 360)
+    await page.close()
+  })
+
+  it("opens an app by its address, restarts it, and shows a problem with its remedy", async () => {
+    const code = "const id = crypto.randomUUID(); export default () => new Response(id)"
+    await Visit.deploy(node, "shop", code, { domains: ["shop.example.com"], options: { singleInstance: true } })
+    const answer = async () => (await request(`${node.http}/function/shop`)).body
+    const before = await answer()
+    const page = await browser.page()
+    await page.look({ width: 360, height: 740, phone: true })
+    await page.open(`${node.http}/ui#/apps/shop/versions`)
+    await Visit.enter(page, await Visit.tokenOf(node))
+    await page.shows(/Runtime\s+worker thread[^]*Health\s+running on n\d[^]*\blive\s+deployed/)
+    assert.strictEqual(await page.run("document.querySelector('.overview a').href"), "http://shop.example.com/")
+    assert.isBelow(
+      await page.run<number>("document.querySelector('.function').getBoundingClientRect().bottom + scrollY"),
+      740
+    )
+    assert.isAtMost(await page.run<number>("document.documentElement.scrollWidth"), 360)
+    await page.click("Load", "[role=tab]")
+    assert.strictEqual(await page.run("location.hash"), "#/apps/shop/load")
+    await page.run("history.back()")
+    await page.shows("deployed")
+    await page.click("Restart")
+    await page.shows("Restarted shop")
+    assert.notStrictEqual(await answer(), before)
+
+    await Visit.deploy(node, "failing", "export default () => process.exit(1)")
+    for (let call = 0; call < 6; call++) await request(`${node.http}/function/failing`)
+    await page.shows(/attention\.[^]*failing is in a crash loop[^]*shoal logs failing/)
+    assert.notInclude(await page.text(), "all healthy")
+    await request(`${node.http}/system/functions`, { method: "DELETE", body: `{"functionName":"failing"}` })
+    await page.shows("all healthy")
     await page.close()
   })
 
@@ -200,11 +238,13 @@ describe("the dashboard", () => {
     const page = await unlocked()
     await page.run("document.activeElement.blur()")
     await page.shows("loud")
+    await page.shows("all healthy")
     for (let press = 0; press < 12 && !await page.run("document.activeElement.matches('.function')"); press++) {
       await page.press("Tab", 9)
     }
     await page.press("Enter", 13)
     await page.shows("Versions")
+    await page.press("Tab", 9) // Restart
     await page.press("Tab", 9)
     await page.press("ArrowRight", 39)
     await until(
@@ -251,7 +291,7 @@ describe("the dashboard", () => {
     const page = await browser.page()
     await page.open(`${node.http}/ui`)
     await Visit.enter(page, (JSON.parse(created.body) as { readonly token: string }).token)
-    await page.shows("Two nodes, all healthy.")
+    await page.shows("Two nodes up.")
     await page.shows("hello")
     await request(`${node.http}/system/tokens/ci`, { method: "DELETE" })
     await page.shows("the token ci has been revoked")

@@ -7,12 +7,21 @@ const members = (...status: ReadonlyArray<Schemas.Member["status"]>) =>
 
 describe("dashboard text", () => {
   it("reports failed nodes ahead of unresponsive ones", () => {
-    const text = (...status: ReadonlyArray<Schemas.Member["status"]>) => Text.health(members(...status)).text
+    const text = (...status: ReadonlyArray<Schemas.Member["status"]>) => Text.health(members(...status), []).text
     assert.strictEqual(text("alive"), "One node, healthy.")
     assert.strictEqual(text("alive", "alive", "left"), "Two nodes, all healthy.")
     assert.strictEqual(text("alive", "suspect"), "n2 is not responding.")
     assert.strictEqual(text("dead", "suspect", "dead"), "n1 and n3 have failed.")
     assert.strictEqual(text("dead", "dead", "dead", "dead"), "n1, n2 and 2 more have failed.")
+  })
+
+  it("claims health only after a checkup without failures", () => {
+    const text = (checkup: Parameters<typeof Text.health>[1]) => Text.health(members("alive", "alive"), checkup).text
+    const finding = { check: "disk", isWell: false, text: "", remedy: "" }
+    assert.strictEqual(text("pending"), "Two nodes, checking …")
+    assert.strictEqual(text("forbidden"), "Two nodes up.")
+    assert.strictEqual(text([finding, { ...finding, isWell: true }]), "One problem needs attention.")
+    assert.strictEqual(text([{ ...finding, isWell: true }]), "Two nodes, all healthy.")
   })
 
   it("says when and why the master took over", () => {

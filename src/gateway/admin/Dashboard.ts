@@ -35,7 +35,8 @@ const policy = (html: string): string =>
     "frame-ancestors 'none'",
     "require-trusted-types-for 'script'",
     "trusted-types 'none'",
-    "sandbox allow-scripts allow-forms"
+    // An app's domain opens in a new tab, as an ordinary page without an opener.
+    "sandbox allow-scripts allow-forms allow-popups allow-popups-to-escape-sandbox"
   ].join("; ")
 
 const headers = (html: string): ReadonlyArray<string> => [

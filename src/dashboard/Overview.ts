@@ -1,0 +1,75 @@
+/** The summary above an app's tabs: how it runs, its background processes and its domains. */
+import type * as Schemas from "../admin/Schemas.ts"
+import type { Progress } from "../admin/TaskSchemas.ts"
+import * as Client from "./Client.ts"
+import { type Child, type Element, h } from "./Dom.ts"
+import { state } from "./State.ts"
+import * as Text from "./Text.ts"
+import * as Toasts from "./Toasts.ts"
+
+/** A slow restart streams its progress, and reports its outcome on the last line. */
+const restart = async (name: string): Promise<void> => {
+  const id = Toasts.show({ kind: "busy", title: `Restarting ${name} …`, lines: [] })
+  try {
+    const response = await Client.open("POST /system/functions/:name/restart", { params: { name } })
+    const text = await response.text()
+    if (response.headers.get("content-type")?.includes("ndjson") === true) {
+      const last = JSON.parse(text.trim().split("\n").at(-1) || "{}") as Progress
+      if (last.event !== "result") throw new Error("The connection was lost during the restart.")
+      if (last.status !== 200) throw new Error((last.body as { readonly message?: string }).message)
+    }
+    Toasts.show({ kind: "good", title: `Restarted ${name}`, lines: [] }, id)
+    setTimeout(() => Toasts.dismiss(id), 6000)
+  } catch (error) {
+    Toasts.show({ kind: "bad", title: Client.messageOf(error), lines: [] }, id)
+  }
+}
+
+const renderDomain = (domain: string): Element => {
+  const [host = ""] = domain.split("/")
+  const certificate = state.certificates.find((each) => [host, host.replace(/^[^.]+/, "*")].includes(each.host))
+  const href = `${certificate?.expiresAt == null ? "http" : "https"}://${domain}`
+  const isWell = certificate?.error === null && ["valid", "pending"].includes(certificate.status)
+  const until = certificate?.expiresAt == null ? "" : ` until ${certificate.expiresAt.slice(0, 10)}`
+  return h(
+    "li",
+    {},
+    host.includes("*") ? domain : h("a", { href, target: "_blank", rel: "noopener noreferrer" }, domain),
+    certificate && h("small", { class: isWell ? undefined : "bad" }, ` certificate ${certificate.status}${until}`)
+  )
+}
+
+const renderProcess = (
+  { lastExit, node, process, restarts, state }: NonNullable<Schemas.Described["processes"]>[number]
+) =>
+  h(
+    "li",
+    { class: state === "restarting" ? "bad" : undefined },
+    `${process} is ${state} on ${node}`,
+    restarts > 0 &&
+      h("small", {}, ` after ${restarts} exit${restarts === 1 ? "" : "s"} (${Text.sanitize(lastExit ?? "")})`)
+  )
+
+const fact = (name: string, ...items: ReadonlyArray<Child>): Child =>
+  items.length > 0 && h("div", { key: name }, h("dt", {}, name), h("dd", {}, h("ul", {}, ...items)))
+
+export const view = ({ domains = [], limits, name, options = {}, warm }: Schemas.Listed): Element => {
+  const runtime = options.static ? "static site" : `${options.runtime ?? "worker thread"}, ${limits.memoryMb} MB`
+  const health = warm.length === 0
+    ? "no running instance"
+    : `${options.health === undefined ? "running" : `passes ${options.health}`} on ${warm.toSorted().join(", ")}`
+  return h(
+    "div",
+    { class: "overview" },
+    h(
+      "dl",
+      {},
+      fact("Runtime", h("li", {}, runtime)),
+      !options.static && options.web !== false && fact("Health", h("li", {}, health)),
+      fact("Processes", ...(state.described?.processes ?? []).map(renderProcess)),
+      fact("Domains", ...domains.map(renderDomain))
+    ),
+    !options.static &&
+      h("button", { type: "button", class: "choose", on: { click: () => void restart(name) } }, "Restart")
+  )
+}
