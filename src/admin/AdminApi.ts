@@ -206,6 +206,8 @@ export class FunctionsGroup extends HttpApiGroup.make("functions").add(
     .annotateMerge(summary("Describe a function (OpenFaaS-compatible path)", { access: ["read", "functionInPath"] })),
   HttpApiEndpoint.get("start", "/system/functions/:name/start", { params: name, success: TaskSchemas.Start, error })
     .annotateMerge(summary("Get how the live version starts", { access: ["read", "functionInPath"] })),
+  HttpApiEndpoint.get("env", "/system/functions/:name/env", { params: name, success: TaskSchemas.Variables, error })
+    .annotateMerge(summary("List the live version's variables", { access: ["deploy", "functionInPath"] })),
   HttpApiEndpoint.post("deploy", "/system/functions", deploy)
     .annotateMerge(summary("Deploy a version after checking that it starts", deployPolicy)),
   HttpApiEndpoint.put("update", "/system/functions", deploy)

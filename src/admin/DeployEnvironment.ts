@@ -4,13 +4,13 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
-import { Catalog, type Deployment } from "../catalog/Catalog.ts"
+import { Catalog, type Deployment, type Stamp } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import { badRequest } from "./AdminError.ts"
 import * as SettingChanges from "./SettingChanges.ts"
 
-type Deploy = Omit<Deployment, "bundle"> & { readonly keepEnv?: boolean; readonly isEmbedded?: boolean }
+type Deploy = Omit<Deployment, "bundle"> & { readonly keepEnv?: boolean; readonly over?: Stamp }
 type Variables = Pick<Deploy, "env" | "options">
 
 export const namesOf = ({ env, options }: Variables): ReadonlyArray<string> =>
@@ -20,10 +20,9 @@ export const namesOf = ({ env, options }: Variables): ReadonlyArray<string> =>
  * reference with the same name, or the name is in `unset`. */
 export const merge = <D extends Deploy>(deploy: D, previous: Variables, unset: ReadonlyArray<string> = []): D => {
   const replaced = [...namesOf(deploy), ...unset]
-  const kept = (values: Readonly<Record<string, string>> = {}) =>
-    Record.filter(values, (_, name) => !replaced.includes(name))
-  const secrets = { ...kept(previous.options?.secrets), ...deploy.options?.secrets }
-  const env = { ...kept(previous.env), ...deploy.env }
+  const kept = select(previous, (name) => !replaced.includes(name))
+  const secrets = { ...kept.secrets, ...deploy.options?.secrets }
+  const env = { ...kept.env, ...deploy.env }
   return { ...deploy, env, ...(Record.isEmptyRecord(secrets) ? {} : { options: { ...deploy.options, secrets } }) }
 }
 
@@ -33,11 +32,54 @@ const findPrevious = Effect.fnUntraced(function*({ alias = Manifest.live, name }
   return record?.versions.find(({ manifest }) => manifest.version === version)?.manifest
 })
 
-/** Merges the previous version's variables into the deploy if `keepEnv` is set. */
+/** Marks the variables among `names` as kept, and no others. */
+export const withKept = <D extends Deploy>(deploy: D, names: ReadonlyArray<string>): D => {
+  const { keptEnv: _, ...options } = deploy.options ?? {}
+  const keptEnv = namesOf(deploy).filter((name) => names.includes(name)).sort()
+  return { ...deploy, options: keptEnv.length === 0 ? options : { ...options, keptEnv } }
+}
+
+const select = ({ env = {}, options }: Variables, isWanted: (name: string) => boolean) => ({
+  env: Record.filter(env, (_, name) => isWanted(name)),
+  secrets: Record.filter(options?.secrets ?? {}, (_, name) => isWanted(name))
+})
+
+/** Adds the previous version's kept variables, which take precedence, and with `keepEnv` its other variables too. An
+ * update has the variables that it needs. */
 export const resolve = Effect.fnUntraced(function*<D extends Deploy>(deploy: D) {
-  const payload = deploy.keepEnv === true ? merge(deploy, (yield* findPrevious(deploy)) ?? {}) : deploy
-  if (deploy.isEmbedded === true || Schema.is(Manifest.Environment)(payload.env ?? {})) return payload
-  return yield* badRequest("the existing and new variables exceed the limit of 64 variables or 16,384 characters")
+  // A node that lags behind must not drop a variable that was just set.
+  if (deploy.over === undefined) yield* (yield* Catalog).refresh
+  const previous: Variables = (deploy.over === undefined ? yield* findPrevious(deploy) : undefined) ?? {}
+  const names = previous.options?.keptEnv ?? []
+  let request = deploy.keepEnv === true ? merge(deploy, previous) : deploy
+  const ignored = namesOf(deploy).filter((name) =>
+    names.includes(name) &&
+    (deploy.env?.[name] !== previous.env?.[name] ||
+      deploy.options?.secrets?.[name] !== previous.options?.secrets?.[name])
+  )
+  if (names.length > 0) {
+    const { env, secrets } = select(previous, (name) => names.includes(name))
+    const { secrets: _, ...options } = request.options ?? {}
+    const kept = { ...request, env, options: Record.isEmptyRecord(secrets) ? options : { ...options, secrets } }
+    request = withKept(merge(kept, request), names)
+  }
+  const isMerged = request !== deploy || deploy.over !== undefined
+  if (isMerged && !Schema.is(Manifest.Environment)(request.env ?? {})) {
+    return yield* badRequest("the existing and new variables exceed the limit of 64 variables or 16,384 characters")
+  }
+  const warning = `this deploy did not change ${ignored.join(", ")}, because \`shoal env\` takes precedence. ` +
+    `Use \`shoal env set ${deploy.name}\` or \`shoal env unset ${deploy.name}\``
+  return { request, warnings: ignored.length === 0 ? [] : [warning] }
+})
+
+export const list = Effect.fnUntraced(function*(functionName: string) {
+  const catalog = yield* Catalog
+  yield* catalog.refresh
+  const { env, options: { keptEnv = [], secrets = {} } = {} } = yield* catalog.resolve(functionName, undefined)
+  return [
+    ...Object.entries(env).map(([name, value]) => ({ name, value })),
+    ...Object.entries(secrets).map(([name, secret]) => ({ name, secret }))
+  ].map((each) => ({ ...each, kept: keptEnv.includes(each.name) })).sort((a, b) => a.name < b.name ? -1 : 1)
 })
 
 /** Warns about the variables and settings that a version drops. Call this just before publishing, so that it also

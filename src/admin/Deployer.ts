@@ -92,7 +92,7 @@ const deploy = Effect.fn("Deployer.deploy")(function*(services: Services, reques
 
   // Validate the request.
   yield* Permissions.require(grant, "functions", [name])
-  const request = yield* DeployEnvironment.resolve(requested)
+  const { request, warnings: overridden } = yield* DeployEnvironment.resolve(requested)
   yield* Permissions.require(grant, "secrets", Object.values(request.options?.secrets ?? {}))
   if (secrets !== undefined) yield* tolerate(SecretRoutes.checkDeploy(secrets, request))
   yield* TaskRoutes.validate(request)
@@ -114,7 +114,7 @@ const deploy = Effect.fn("Deployer.deploy")(function*(services: Services, reques
       ...yield* domains.commit
     }
     warnings.unshift(...ProcessVariables.warnings(manifest.env), ...(placer ? yield* placer.warnings(manifest) : []))
-    warnings.push(...lost, ...staged.warnings ?? [], ...domains.warnings)
+    warnings.push(...overridden, ...lost, ...staged.warnings ?? [], ...domains.warnings)
     if (request.node !== undefined && request.node !== result.started?.node) {
       warnings.push(
         `node ${request.node.slice(0, 100)} is unknown or unavailable, so the startup check ran on another node`

@@ -13,6 +13,7 @@ import * as AdminError from "./AdminError.ts"
 import { badRequest } from "./AdminError.ts"
 import type { Handlers, RouteRequest } from "./AdminRouter.ts"
 import * as CompressedBundle from "./CompressedBundle.ts"
+import * as DeployEnvironment from "./DeployEnvironment.ts"
 import * as Deployer from "./Deployer.ts"
 import * as Listings from "./Listings.ts"
 import * as Permissions from "./Permissions.ts"
@@ -116,6 +117,7 @@ export const make = (options: Options): Handlers<Catalog | ClusterManager> => {
         start: yield* Effect.catchTag(catalog.startOf(live.value), "NoCopy", () => Effect.succeed("other" as const))
       }
     }),
+    "functions.env": ({ params }) => DeployEnvironment.list(params.name),
     "functions.deploy": (request) => deployUpload(request, options),
     "functions.update": (request) => deployUpload(request, options),
     "functions.change": (request) =>

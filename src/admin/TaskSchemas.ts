@@ -9,6 +9,8 @@ export const Update = Schema.Struct({
   /** The version to change. The request fails if another version is live. */
   version: Schema.optionalKey(Manifest.Digest),
   env: Schema.optionalKey(Manifest.Environment),
+  /** Whether later deploys carry over the variables and secret references that this update sets. */
+  persist: Schema.optionalKey(Schema.Boolean),
   /** The variables and secret references to remove. */
   unset: Schema.optionalKey(Schema.Array(Schema.String)),
   /** The limits and options to reset, such as `memoryMb`, `schedules` or `processes.worker`. */
@@ -17,6 +19,14 @@ export const Update = Schema.Struct({
   options: Manifest.Manifest.fields.options,
   domains: Schema.optionalKey(DomainSchemas.Requested)
 })
+
+/** Each variable has either a `value` or the name of a `secret`. If it is `kept`, deploys carry it over. */
+export const Variables = Schema.Array(Schema.Struct({
+  name: Schema.String,
+  value: Schema.optionalKey(Schema.String),
+  secret: Schema.optionalKey(Schema.String),
+  kept: Schema.Boolean
+}))
 
 export const Run = Schema.Struct({ command: Tasks.Command })
 

@@ -5,6 +5,8 @@ import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
 import { Catalog, type Stamp } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
+import * as FeatureCheck from "../catalog/FeatureCheck.ts"
+import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as Options from "../functions/options/Options.ts"
 import * as RolloutRecord from "../rollout/RolloutRecord.ts"
@@ -64,7 +66,9 @@ export const toDeploy = Effect.fnUntraced(function*(name: string, update: typeof
   if (Option.isNone(bundle)) return yield* unavailable(`no reachable node has the code of ${name}`)
   const changes = { name: live.name, bundle: bundle.value, env, domains, limits }
   const deploy = { ...changes, options: { ...options, ...(secrets && { secrets }) } }
-  return { ...DeployEnvironment.merge(deploy, live, unset), over: move.stamp }
+  if (update.persist === true) yield* FeatureCheck.ensure(FeatureLevel.v3, "keeping variables across deploys")
+  const kept = [...live.options?.keptEnv ?? [], ...update.persist === true ? DeployEnvironment.namesOf(deploy) : []]
+  return { ...DeployEnvironment.withKept(DeployEnvironment.merge(deploy, live, unset), kept), over: move.stamp }
 })
 
 /** Makes the updated version live, unless the live alias has moved since `toDeploy`. */

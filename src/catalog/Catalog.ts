@@ -412,7 +412,11 @@ const resolveOptions = Effect.fnUntraced(function*(node: CatalogNode["Service"],
   if (field.options === undefined) return field
   const gate = checkFeature(
     cluster,
-    Options.needsV2(field.options).length > 0 ? FeatureLevel.v2 : FeatureLevel.v1,
+    field.options.keptEnv !== undefined
+      ? FeatureLevel.v3
+      : Options.needsV2(field.options).length > 0
+      ? FeatureLevel.v2
+      : FeatureLevel.v1,
     Options.describe(field.options)
   )
   return gate._tag === "Failure" ? yield* new Invalid({ detail: gate.failure.message }) : field

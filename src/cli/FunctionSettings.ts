@@ -112,7 +112,7 @@ const list = (value: string | ReadonlyArray<string> = []): ReadonlyArray<string>
 
 /** Returns the directory to read `function.json` from. This is `path` if it is a directory, or its parent if it is a
  * file named index, handler or main. Any other file has no `function.json`. */
-const findDirectory = (path: string): Promise<string | undefined> =>
+export const findDirectory = (path: string): Promise<string | undefined> =>
   stat(path).then(
     (found) =>
       found.isDirectory() ? path : /^(index|handler|main)\.[^.]+$/.test(basename(path)) ? dirname(path) : undefined,

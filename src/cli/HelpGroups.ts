@@ -14,7 +14,7 @@ const commands: Groups = {
 }
 
 const functionFlags: Groups = {
-  "COMMON FLAGS": "name domain env env-file secret unset reset keep keep-env health memory volume dry-run",
+  "COMMON FLAGS": "name domain env env-file secret unset reset keep keep-env replace save health memory volume dry-run",
   RUNTIME: "runtime spa start-script external startup-timeout shutdown-grace",
   REQUESTS: "timeout body buffering keep-prefix affinity",
   SCALING: "concurrency instances min-instances single-instance idle",

@@ -16,6 +16,7 @@ import {
   upgrade
 } from "./definitions/Cluster.ts"
 import { domains } from "./definitions/Domains.ts"
+import { env } from "./definitions/Env.ts"
 import { deploy, functions, invoke, logs, remove, rollback, rollout, versions } from "./definitions/Functions.ts"
 import { event, join, query, tags } from "./definitions/Gossip.ts"
 import { init } from "./definitions/Init.ts"
@@ -50,6 +51,7 @@ const command = Command.make("shoal").pipe(
     doctor,
     deploy,
     update,
+    env,
     restart,
     runTask,
     domains,

@@ -34,6 +34,7 @@ export const synonyms: ReadonlyMap<string, string> = new Map([
   ["nodes", "members"],
   ["delete", "remove"],
   ["rm", "remove"],
+  ["config", "env"],
   ["new", "init"],
   ["start", "up"]
 ])

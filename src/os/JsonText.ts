@@ -10,6 +10,8 @@ export interface Mistake {
 export interface Value {
   /** The index in the text at which the value starts. For an object field, this is where the field's name starts. */
   readonly at: number
+  /** The index after the value's last character. */
+  end: number
   readonly value: unknown
   /** Present only for objects. */
   readonly fields?: Map<string, Value>
@@ -73,7 +75,12 @@ export const parse = (text: string, { depth = 64, lenient = false } = {}): Value
   const add = (value: unknown, isObject = false): void => {
     if (closing.length >= depth) return
     const parent = open[closing.length - 1]
-    const node = { at: parent?.fields === undefined ? at : field.at, value, ...(isObject ? { fields: new Map() } : {}) }
+    const node = {
+      at: parent?.fields === undefined ? at : field.at,
+      end: at,
+      value,
+      ...(isObject ? { fields: new Map() } : {})
+    }
     open[closing.length] = node
     if (Array.isArray(parent?.value)) parent.value.push(value)
     if (parent?.fields === undefined) return
@@ -121,9 +128,11 @@ export const parse = (text: string, { depth = 64, lenient = false } = {}): Value
       at += token.length
       next = isName ? "colon" : "comma"
     }
+    const finished = next === "comma" ? open[closing.length] : undefined
+    if (finished !== undefined) finished.end = at
     at += match(syntax.space, text, at).length
   }
-  return open[0] ?? { at: 0, value: undefined }
+  return open[0] ?? { at: 0, end: 0, value: undefined }
 }
 
 /** Finds the first syntax error. Returns undefined exactly when `JSON.parse` accepts the text. */

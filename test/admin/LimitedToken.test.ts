@@ -86,6 +86,7 @@ const decisions: Readonly<Record<string, ReadonlyArray<Probe>>> = {
     "POST /system/functions/:name/rollback",
     "GET /system/functions/:name/rollout",
     "GET /system/functions/:name/start",
+    "GET /system/functions/:name/env",
     "POST /system/functions/:name/rollout",
     "DELETE /system/functions/:name/versions/:version",
     "POST /system/functions/:name/update",

@@ -24,6 +24,7 @@ const expected: Readonly<Record<string, readonly [Scope, Limited]>> = {
   "GET /system/function/:name": ["read", "own"],
   "GET /system/functions/:name/rollout": ["read", "own"],
   "GET /system/functions/:name/start": ["read", "own"],
+  "GET /system/functions/:name/env": ["deploy", "own"],
   "GET /system/domains": ["read", "always"],
   "GET /system/certificates": ["read", "never"],
   "GET /system/schedules": ["read", "always"],

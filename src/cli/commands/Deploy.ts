@@ -24,6 +24,7 @@ import * as EntryFallback from "../EntryFallback.ts"
 import * as EnvFile from "../EnvFile.ts"
 import { CommandError, render, toJson, UsageError } from "../Failure.ts"
 import * as FunctionSettings from "../FunctionSettings.ts"
+import * as LiveSettings from "../LiveSettings.ts"
 import * as OldNodes from "../OldNodes.ts"
 import * as DeployOption from "../options/DeployOption.ts"
 import * as DeployOptions from "../options/DeployOptions.ts"
@@ -36,6 +37,7 @@ import * as Progress from "../Progress.ts"
 import * as ProgressStream from "../ProgressStream.ts"
 import * as Report from "../Report.ts"
 import { pick } from "../Responses.ts"
+import * as SavedSettings from "../SavedSettings.ts"
 import { type Bundled, Session } from "../Session.ts"
 import * as StartupReport from "../StartupReport.ts"
 import type * as Table from "../Table.ts"
@@ -49,6 +51,9 @@ export interface DeployFlags extends Flags, Rollout.StepFlags, BundleFlags {
   readonly name: string | undefined
   readonly env: ReadonlyArray<string>
   readonly keepEnv?: boolean
+  readonly keep?: boolean
+  readonly replace?: boolean
+  readonly save?: boolean
   readonly dryRun?: boolean
   readonly envFile?: ReadonlyArray<string>
 }
@@ -58,6 +63,8 @@ export interface Bundle extends EntryFallback.Candidate<Bundle> {
   readonly folder: string
   /** Settings from `function.json`. */
   readonly settings: Pick<FunctionSettings.Settings, "env" | "limits">
+  /** The live version, if the bundle inherits its settings. */
+  readonly live?: LiveSettings.Live | undefined
   /** The source and settings files that went into the bundle. */
   readonly inputs: ReadonlyArray<string>
   /** A warning to print, or an empty string. */
@@ -78,6 +85,9 @@ interface BundleFlags extends OptionFlags.Values {
   readonly external?: ReadonlyArray<string>
   readonly runtime?: string | undefined
   readonly spa?: boolean
+  readonly name?: string | undefined
+  /** The node whose live version supplies the settings that the project and the flags leave out. */
+  readonly inheritFrom?: URL | undefined
   readonly startScript?: boolean
   readonly start?: "entry" | "legacy"
 }
@@ -101,7 +111,13 @@ export const bundle: (
   function*(path: string, flags: BundleFlags = {}) {
     const session = yield* Session
     const bundler = yield* session.loadBundler
-    const settings = yield* FunctionSettings.read(path)
+    const own = yield* FunctionSettings.read(path)
+    const usesProcfile = flags.procfile === true || own.fields.procfile === true
+    const expected = flags.name ?? own.name ?? bundler.nameOf(path)
+    const live = flags.inheritFrom && isName(expected)
+      ? yield* LiveSettings.read(flags.inheritFrom, expected)
+      : undefined
+    const settings = live === undefined ? own : LiveSettings.inherit(live, own, usesProcfile)
     const [options, runtime = settings.build?.runtime] = yield* Effect.catchTag(
       Effect.all([
         DeployOptions.resolve(flags, settings.fields, settings.procfile),
@@ -122,7 +138,10 @@ export const bundle: (
       }),
       ({ message }) => new CommandError({ message, reason: "not-bundled" })
     )
-    const wantsScript = flags.startScript === true || flags.procfile === true || settings.fields.procfile === true
+    // A build is named after its project, which only the bundler finds.
+    const name = flags.name ?? own.name ?? sent.name ?? expected
+    if (flags.inheritFrom !== undefined && name !== expected) return yield* bundle(path, { ...flags, name })
+    const wantsScript = flags.startScript === true || usesProcfile
     if (wantsScript && sent.scriptProblem !== undefined) {
       return yield* new CommandError({ message: sent.scriptProblem, reason: "not-bundled" })
     }
@@ -138,7 +157,8 @@ export const bundle: (
     ]
     return {
       ...sent,
-      name: settings.name ?? sent.name ?? bundler.nameOf(path),
+      name,
+      live,
       hasDefaultName: settings.name === undefined,
       notices,
       folder: dirname(entry),
@@ -161,14 +181,14 @@ export const bundle: (
 /** Bundles every path up front, so that compile errors and duplicate names are reported before anything is deployed. */
 export const bundleAll = Effect.fn("Deploy.bundleAll")(function*(
   paths: ReadonlyArray<string>,
-  { name, remedy, target, ...flags }: BundleFlags & {
+  { remedy, target, ...flags }: BundleFlags & {
     /** The node that will receive the deploy. */
     readonly target?: URL | undefined
-    readonly name?: string | undefined
     readonly remedy?: string
     readonly json?: boolean
   }
 ) {
+  const { name } = flags
   if (paths.includes("")) return yield* new UsageError({ message: "the path to deploy must not be empty" })
   const results = yield* Effect.forEach(
     paths,
@@ -177,6 +197,8 @@ export const bundleAll = Effect.fn("Deploy.bundleAll")(function*(
   const failures = results.filter(Result.isFailure).map(({ failure }) => failure)
   const misuse = failures.find(({ reason }) => reason === "usage")
   if (misuse !== undefined) return yield* new UsageError({ message: misuse.message })
+  const refusal = failures.find(({ answer, reason }) => answer !== undefined || reason === "unreachable")
+  if (refusal !== undefined) return yield* refusal
   if (failures.length > 0) {
     return yield* new CommandError({
       message: failures.map(({ message }) => message).join("\n"),
@@ -184,10 +206,10 @@ export const bundleAll = Effect.fn("Deploy.bundleAll")(function*(
       reason: "not-bundled"
     })
   }
-  const bundles = yield* Effect.forEach(results.filter(Result.isSuccess), ({ success }) => {
-    const named = { ...success, name: name ?? success.name }
-    return EntryFallback.choose<Bundle>(isName(named.name) ? target : undefined, named)
-  })
+  const bundles = yield* Effect.forEach(
+    results.filter(Result.isSuccess),
+    ({ success }) => EntryFallback.choose<Bundle>(isName(success.name) ? target : undefined, success)
+  )
   const { printError } = yield* Session
   yield* Effect.forEach(bundles, ({ warning }) => warning === "" ? Effect.void : printError(warning), { discard: true })
   for (const each of bundles) {
@@ -343,18 +365,46 @@ export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
       message: `--domain: cannot use the same domain for ${flags.paths.length} functions`
     })
   }
-  const bundles = yield* bundleAll(flags.paths, { ...flags, target: flags.dryRun === true ? undefined : server })
-  const deployOne = (bundle: Bundle): Effect.Effect<unknown, CommandError, Session> => {
-    const request = { bundle, name: bundle.name, env, limits, steps, keepEnv: flags.keepEnv }
-    return flags.dryRun === true ? preview(request, flags.json) : deployAndReport(server, request, flags.json)
+  if (flags.keep === true && flags.replace === true) {
+    return yield* new UsageError({ message: "--keep and --replace cannot be combined" })
   }
+  if (flags.save === true) yield* Effect.forEach(flags.paths, SavedSettings.directoryOf)
+  const target = flags.dryRun === true && flags.keep !== true ? undefined : server
+  const bundles = yield* bundleAll(flags.paths, { ...flags, target, inheritFrom: flags.keep ? server : undefined })
+  const deployOne = Effect.fnUntraced(function*(bundle: Bundle, at: number) {
+    const path = flags.paths[at] ?? ""
+    let request: DeployRequest = { bundle, name: bundle.name, env, limits, steps, keepEnv: flags.keep || flags.keepEnv }
+    if (flags.dryRun === true) return yield* preview(request, flags.json)
+    if (flags.keep !== true && (yield* wantsToKeep(server, request, flags))) {
+      const [kept = bundle] = yield* bundleAll([path], { ...flags, name: bundle.name, target, inheritFrom: server })
+      request = { ...request, bundle: kept, keepEnv: true }
+    }
+    const value = yield* deployAndReport(server, request, flags.json)
+    if (flags.save === true) {
+      yield* SavedSettings.save(path, flags, { live: request.bundle.live, variables: resolveSettings(request).env })
+    }
+    return value
+  }, Effect.catchTag("UsageError", ({ message }) => Effect.fail(new CommandError({ message, reason: "usage" }))))
   const [only, ...others] = bundles
   if (only === undefined) return
   if (others.length > 0) {
-    return yield* reportResults(yield* Effect.forEach(bundles, (each) => attempt(deployOne(each))), flags.json)
+    return yield* reportResults(yield* Effect.forEach(bundles, (each, at) => attempt(deployOne(each, at))), flags.json)
   }
-  const value = yield* deployOne(only)
+  const value = yield* deployOne(only, 0)
   if (flags.json) yield* Inspect.printJson(value)
+})
+
+/** Tells the user about the settings that a deploy would remove, before anything changes. */
+const wantsToKeep = Effect.fnUntraced(function*(server: URL, request: DeployRequest, { json, replace }: DeployFlags) {
+  // The deploy itself reports any other problem, and repeats the warning.
+  const live = yield* Effect.catchIf(
+    LiveSettings.read(server, request.name),
+    ({ reason }) => reason !== "unreachable",
+    () => Effect.undefined
+  )
+  const next = { ...resolveSettings(request), options: request.bundle.options, keepsEnv: request.keepEnv === true }
+  const lost = live === undefined || replace === true ? [] : LiveSettings.dropped(live, next)
+  return lost.length > 0 && (yield* LiveSettings.confirm(request.name, lost, !json))
 })
 
 /** Prints what a deploy would send, without contacting the cluster. Also returns the plan as a JSON value. */

@@ -25,7 +25,8 @@ interface Flags extends Inspect.Flags {
   readonly name: string
 }
 
-interface UpdateFlags extends Flags, OptionFlags.Values {
+export interface UpdateFlags extends Flags, OptionFlags.Values {
+  readonly persist?: true
   readonly env: ReadonlyArray<string>
   readonly envFile: ReadonlyArray<string>
   readonly unset: ReadonlyArray<string>
@@ -74,7 +75,7 @@ export const update = Effect.fn("Tasks.update")(function*(flags: UpdateFlags) {
   if (Object.values(changes).every((part) => part === undefined)) {
     return yield* new UsageError({ message: `nothing to change; see "shoal update --help"` })
   }
-  const payload = { ...changes, version: live.version ?? undefined }
+  const payload = { ...changes, persist: flags.persist, version: live.version ?? undefined }
   const { json, read } = yield* post(server, "POST /system/functions/:name/update", { params, payload })
   const { schedules, version, warnings = [] } = yield* read(Updated, "the update")
   const outcome = version === live.version ? `${flags.name} already has these settings` : `updated ${flags.name}`

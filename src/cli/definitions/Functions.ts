@@ -38,6 +38,9 @@ export const deploy = Command.make("deploy", {
   startScript: toggle("start-script", "Run the project's start script or Procfile, even if the live version does not"),
   dryRun: toggle("dry-run", "Show the runtime and the files to upload without deploying"),
   ...envFlags,
+  keep: toggle("keep", "Start from the live version's variables, secrets and settings; new values take precedence"),
+  replace: toggle("replace", "Remove the settings that this deploy leaves out, without asking"),
+  save: toggle("save", "Write the flags to function.json after a successful deploy"),
   keepEnv: toggle("keep-env", "Inherit the live version's variables and secrets; new values take precedence"),
   ...OptionFlags.limits,
   external: texts({
@@ -70,7 +73,9 @@ export const deploy = Command.make("deploy", {
 }, (flags) => {
   const load = () => import("../commands/Deploy.ts")
   // A dry run does not contact the cluster, so it must not wait for an SSH connection.
-  return flags.dryRun ? loadAndRun(load, (_) => _.deploy(flags)) : runClient(flags, load, (_) => _.deploy(flags))
+  return flags.dryRun && !flags.keep
+    ? loadAndRun(load, (_) => _.deploy(flags))
+    : runClient(flags, load, (_) => _.deploy(flags))
 }).pipe(
   Command.withDescription("Deploy functions after checking that they start"),
   Command.withExamples([

@@ -40,6 +40,10 @@ const Directory = Schema.String.check(
 /** A version's optional settings. They require Shoal 0.3.0 or later on every node. */
 export const Options = Schema.Struct({
   secrets: Schema.optionalKey(Secrets),
+  /** The variables and secret references that `shoal env` set. Each deploy carries them over. */
+  keptEnv: Schema.optionalKey(
+    Schema.Array(Schema.String.check(Schema.isMaxLength(128))).check(Schema.isMaxLength(128))
+  ),
   schedules: Schema.optionalKey(Schedules),
   /** Limits on WebSockets. If `streams` is set, the limits also apply to streaming responses. */
   connections: Schema.optionalKey(Connections),
