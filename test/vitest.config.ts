@@ -18,7 +18,7 @@ import { defineConfig, type TestProjectInlineConfiguration } from "vitest/config
 const root = Path.resolve(import.meta.dirname, "..")
 
 /** Catches hung tests only. Wall time is too unreliable on a busy machine to enforce speed. */
-const hangs = 600_000
+const hangs = 1_200_000
 
 const smoke = ["test/e2e/Deploy.test.ts"]
 const extended = ["test/**/*.extended.test.ts"]

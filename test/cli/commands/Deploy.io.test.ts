@@ -51,7 +51,8 @@ const answers: Record<string, readonly [number, Readonly<Record<string, unknown>
   }]
 }
 /** A fake node whose response depends on the function name. */
-const node = answering(({ body }) => {
+const node = answering(({ body, method }) => {
+  if (method === "GET") return { status: 404, body: { reason: "not-found", message: "no such function" } }
   const { service } = JSON.parse(body.toString())
   const [status, answer] = answers[service] ?? [200, { name: service, version: "abcdef0123456789", nodes: ["n1"] }]
   return { status, body: answer }
