@@ -28,9 +28,10 @@ const restart = async (name: string): Promise<void> => {
 const renderDomain = (domain: string): Element => {
   const [host = ""] = domain.split("/")
   const certificate = state.certificates.find((each) => [host, host.replace(/^[^.]+/, "*")].includes(each.host))
-  const href = `${certificate?.expiresAt == null ? "http" : "https"}://${domain}`
+  const expiresAt = certificate?.expiresAt ?? null
+  const href = `${expiresAt === null ? "http" : "https"}://${domain}`
   const isWell = certificate?.error === null && ["valid", "pending"].includes(certificate.status)
-  const until = certificate?.expiresAt == null ? "" : ` until ${certificate.expiresAt.slice(0, 10)}`
+  const until = expiresAt === null ? "" : ` until ${expiresAt.slice(0, 10)}`
   return h(
     "li",
     {},

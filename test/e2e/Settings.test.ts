@@ -57,7 +57,9 @@ describe("settings", () => {
 
   const flags = [
     ...`--domain shop.test --secret DB --env LEVEL=info --health / --memory 300 --job-attempts 2`.split(" "),
-    ...["--schedule", "0 3 * * *", "--release", "node migrate.js", "--process", "worker=node worker.js"]
+    "--schedule=0 3 * * *",
+    "--release=node migrate.js",
+    "--process=worker=node worker.js"
   ]
   const shop = {
     "index.js": handler,

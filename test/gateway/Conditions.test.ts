@@ -126,7 +126,10 @@ describe("An app whose visitors use another node", () => {
 })
 
 describe("A large body on a 90 ms link", () => {
-  const functions = [{ ...Fakes.manifestOf("app", { bodyBytes: 64 * megabyte }), options: { singleInstance: true as const } }]
+  const functions = [{
+    ...Fakes.manifestOf("app", { bodyBytes: 64 * megabyte }),
+    options: { singleInstance: true as const }
+  }]
   const bytesPerMs = 10_000
   const transfers = {
     download: ["/download", {}],

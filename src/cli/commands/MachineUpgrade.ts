@@ -35,6 +35,9 @@ const readStatus = ({ cluster }: Found) =>
     Cluster.eventually
   )
 
+const isUpgrading = (status: Schemas.ReleaseStatus | undefined): boolean =>
+  status !== undefined && status.release !== null && UpgradeText.isRunning(status.release)
+
 const tell = ({ cluster: { authorized, url } }: Found, payload: typeof Schemas.ReleaseCommand.Type) =>
   authorized(
     AdminClient.call(url, "POST /system/release", { payload, reads: Schemas.ReleaseStatus, timeout: "30 seconds" })
@@ -75,7 +78,7 @@ const begin = Effect.fnUntraced(function*(flags: Flags, found: Found, release: R
   yield* Effect.forEach(targets, ({ link }) => Ssh.run(link, Scripts.offer(file)), { concurrency: 16 })
   const status = yield* readStatus(found)
   // Unless its policy is to announce releases, the cluster may have started already.
-  if (status?.release != null && UpgradeText.isRunning(status.release)) return status
+  if (isUpgrading(status)) return status
   const isUnfinished = status?.release?.to === version && status.release.verdict?.outcome === "promoted"
   const hasFailed = status?.failed.at(-1)?.digest === `sha256:${release.sha256}`
   return yield* Cluster.eventually(
@@ -135,7 +138,7 @@ export const upgrade = Effect.fn("MachineUpgrade.upgrade")(
     }
     const from = running.find((each) => each !== version)
     const before = yield* readStatus(found)
-    const isRunning = before?.release != null && UpgradeText.isRunning(before.release)
+    const isRunning = isUpgrading(before)
     const begun = isRunning || from === undefined ? undefined : yield* begin(flags, found, release)
     const summary = { from: from ?? version, to: version, machines: found.targets.map(({ machine }) => machine.name) }
     if (flags.dryRun) {

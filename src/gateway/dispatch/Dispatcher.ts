@@ -226,7 +226,7 @@ export class Dispatcher implements CallLifecycle {
   #bypassColdStart(pool: Pool, now: number): void {
     this.#lookup.discover(pool, now)
     this.#lookup.refresh(pool, now)
-    for (const call of [...pool.queue]) {
+    for (const call of Array.from(pool.queue)) {
       const action = DispatchState.bypass(call.dispatchState, pool.routing, [])
       if (action === undefined) continue
       this.release(call)
