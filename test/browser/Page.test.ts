@@ -150,7 +150,12 @@ describe("the dashboard", () => {
     for (let call = 0; call < 6; call++) await request(`${node.http}/function/failing`)
     await page.shows(/attention\.[^]*failing is in a crash loop[^]*shoal logs failing/)
     assert.notInclude(await page.text(), "all healthy")
-    await request(`${node.http}/system/functions`, { method: "DELETE", body: `{"functionName":"failing"}` })
+    const body = `{"functionName":"failing"}`
+    const headers = { "content-type": "application/json", "content-length": String(body.length) }
+    assert.strictEqual(
+      (await request(`${node.http}/system/functions`, { method: "DELETE", body, headers })).status,
+      200
+    )
     await page.shows("all healthy")
     await page.close()
   })

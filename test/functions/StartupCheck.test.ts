@@ -49,7 +49,7 @@ describe("StartupCheck", () => {
       const tookMs = yield* starter(manifest, Effect.succeed)
       assert.strictEqual(tookMs, 7)
       assert.deepStrictEqual(told, [
-        { manifest },
+        { manifest, domains: [] },
         { live: true }
       ])
     }))

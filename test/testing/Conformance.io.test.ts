@@ -160,9 +160,9 @@ describe("The tiered cache", () => {
       }
       const keys = Array.from({ length: written }, (_, i) => i)
       const read = Cache.use(({ get }) => Effect.forEach(keys, (i) => get(`key ${i}`)))
-      assert.deepStrictEqual(
-        yield* running[3]?.run(read) ?? Effect.succeed([]),
-        keys.map((i) => Option.some(`value ${i}`))
-      )
+      const values = running[3]?.run(read) ?? Effect.succeed([])
+      // Replicas receive the last writes with the next batch.
+      yield* driver.until(Effect.map(values, (all) => all.every(Option.isSome)))
+      assert.deepStrictEqual(yield* values, keys.map((i) => Option.some(`value ${i}`)))
     }))
 })

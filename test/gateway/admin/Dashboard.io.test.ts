@@ -37,7 +37,7 @@ describe("the dashboard", () => {
     )
     assert.strictEqual(policy.get("default-src"), "'none'")
     assert.strictEqual(policy.get("frame-ancestors"), "'none'")
-    assert.strictEqual(policy.get("sandbox"), "allow-scripts allow-forms")
+    assert.strictEqual(policy.get("sandbox"), "allow-scripts allow-forms allow-popups allow-popups-to-escape-sandbox")
     const script = /<script>([^]*)<\/script>/.exec(text)?.[1] ?? ""
     const hash = Crypto.createHash("sha256").update(script).digest("base64")
     assert.strictEqual(policy.get("script-src"), `'sha256-${hash}'`)

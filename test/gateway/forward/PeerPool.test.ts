@@ -227,14 +227,14 @@ describe("PeerPool", () => {
     assert.isTrue((await answer).cut)
   })
 
-  it("streams 20 MB through two nodes no faster than the client reads", async () => {
+  it("streams 20 MB of events through two nodes no faster than the client reads", async () => {
     const total = 20 * 1024 * 1024
     const chunk = new Uint8Array(64 * 1024).fill(120)
     let written = 0
     await using nodes = await warmOnFirst({
       handler: (head, stream) => {
         if (head.url === "/warm-up") return Fakes.reply(stream, "")
-        stream.head(Fakes.bytesOf(JSON.stringify({ status: 200, headers: [["content-length", String(total)]] })))
+        stream.head(Fakes.bytesOf(JSON.stringify({ status: 200, headers: [["content-type", "text/event-stream"]] })))
         const pump = () => {
           let open = true
           while (open && written < total) {

@@ -76,7 +76,7 @@ it.each(["http", "https", "h2"] as const)("sends a browser a platform error as a
   await using site = await Site.start(document)
   const typeFor = async (accept: string) =>
     (await site.call(protocol, "/", { method: "TRACE", headers: { accept } })).headers["content-type"]
-  expect([await typeFor("text/html,*/*"), await typeFor("*/*")]).toEqual([
+  expect([await typeFor("text/html,*/*;q=0.8"), await typeFor("*/*")]).toEqual([
     "text/html; charset=utf-8",
     "application/json"
   ])
