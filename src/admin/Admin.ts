@@ -31,6 +31,7 @@ import type * as Schemas from "./Schemas.ts"
 import * as SecretRoutes from "./SecretRoutes.ts"
 import * as TokenRoutes from "./TokenRoutes.ts"
 import * as UpgradeRoutes from "./UpgradeRoutes.ts"
+import * as VolumeRoutes from "./VolumeRoutes.ts"
 
 /** Omitting a service disables the routes that need it. */
 export interface Options extends FunctionRoutes.Options, Omit<MemberRoutes.Options, "view"> {
@@ -71,6 +72,7 @@ export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalo
       ...(certificates && CertificateRoutes.make(certificates)),
       ...(jobs && JobRoutes.make(jobs)),
       ...UpgradeRoutes.make(upgrades),
+      ...VolumeRoutes.make(options.placer),
       "cluster.doctor": doctor && (() => doctor),
       "cluster.logs": logs && ((request) => LogRoute.read(logs, request)),
       "functions.backup": ({ query }) => Effect.flatMap(loadBackup, (_) => _.backup(query, sealed)),

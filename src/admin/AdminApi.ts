@@ -25,6 +25,7 @@ import { Machine } from "./MachineSchemas.ts"
 import * as ScheduleSchemas from "./ScheduleSchemas.ts"
 import * as Schemas from "./Schemas.ts"
 import * as TaskSchemas from "./TaskSchemas.ts"
+import * as VolumeSchemas from "./VolumeSchemas.ts"
 
 export * from "./Schemas.ts"
 
@@ -194,6 +195,7 @@ const deployPolicy: Policy = {
   example: `{ "service": "hello", "bundle": "BASE64", "env": {}, "limits": { "timeoutMs": 30000 } }`
 }
 const progress = HttpApiSchema.StreamNdjson({ schema: TaskSchemas.Progress })
+const stopped = { params: name, success: TaskSchemas.Stopped, error }
 const describe = { params: name, success: Schemas.Described, error }
 
 /** Endpoints for deploying and managing functions. */
@@ -233,6 +235,24 @@ export class FunctionsGroup extends HttpApiGroup.make("functions").add(
     access: ["deploy", "functionInPath"],
     example: `{ "command": "node migrate.js" }`
   })),
+  HttpApiEndpoint.post("input", "/system/functions/:name/input", {
+    params: name,
+    payload: TaskSchemas.Input,
+    success: TaskSchemas.Written,
+    error
+  }).annotateMerge(
+    summary("Write to the standard input of a running command", { access: ["deploy", "functionInPath"] })
+  ),
+  HttpApiEndpoint.post("stop", "/system/functions/:name/stop", { ...stopped, payload: TaskSchemas.Stop })
+    .annotateMerge(summary("Take a function offline behind a maintenance page", {
+      access: ["deploy", "functionInPath"],
+      idempotent: true,
+      optionalBody: true
+    })),
+  HttpApiEndpoint.post("resume", "/system/functions/:name/start", stopped)
+    .annotateMerge(
+      summary("Bring a stopped function back", { access: ["deploy", "functionInPath"], idempotent: true })
+    ),
   HttpApiEndpoint.post("rollback", "/system/functions/:name/rollback", {
     params: name,
     payload: Schemas.Rollback,
@@ -482,6 +502,40 @@ export class TokensGroup extends HttpApiGroup.make("tokens").add(
   }))
 ) {}
 
+const changed = { params: name, success: VolumeSchemas.Changed, error }
+
+/** Endpoints for volumes. A deploy with `options.volumes` creates one, which is named after its function. */
+export class VolumesGroup extends HttpApiGroup.make("volumes").add(
+  HttpApiEndpoint.get("list", "/system/volumes", { success: Schema.Array(VolumeSchemas.Volume), error })
+    .annotateMerge(summary("List the volumes and their snapshots", { access: ["read", "inHandler"] })),
+  HttpApiEndpoint.post("snapshot", "/system/volumes/:name/snapshot", changed)
+    .annotateMerge(summary("Take a snapshot of a volume", { access: ["deploy", "functionInPath"], idempotent: true })),
+  HttpApiEndpoint.post("restore", "/system/volumes/:name/restore", { ...changed, payload: VolumeSchemas.Restore })
+    .annotateMerge(summary("Return a volume to a snapshot", {
+      access: ["deploy", "functionInPath"],
+      example: `{ "snapshot": "3f2a9c" }`,
+      optionalBody: true
+    })),
+  HttpApiEndpoint.post("move", "/system/volumes/:name/move", { ...changed, payload: VolumeSchemas.Target })
+    .annotateMerge(summary("Move a volume to another node", { example: `{ "node": "n2" }`, optionalBody: true })),
+  HttpApiEndpoint.get("export", "/system/volumes/:name/export", {
+    params: name,
+    query: { snapshot: Schema.optionalKey(Schema.String) },
+    success: HttpApiSchema.StreamUint8Array({ contentType: "application/x-tar" }),
+    error
+  }).annotateMerge(summary("Stream a snapshot of a volume as a tar file", { access: ["deploy", "functionInPath"] })),
+  HttpApiEndpoint.put("sendBlob", "/system/volume-blobs/:digest", {
+    params: { digest: Schema.String },
+    payload: Schema.Uint8Array.pipe(HttpApiSchema.asUint8Array()),
+    success: Schemas.Received,
+    error
+  }).annotateMerge(summary("Upload one blob of a snapshot")),
+  HttpApiEndpoint.post("import", "/system/volumes/:name/import", { ...changed, payload: VolumeSchemas.Import })
+    .annotateMerge(summary("Replace a volume's data with an uploaded snapshot")),
+  HttpApiEndpoint.delete("remove", "/system/volumes/:name", { params: name, success: Schemas.Removed, error })
+    .annotateMerge(summary("Delete a volume that is not in use, and its snapshots"))
+) {}
+
 /** Endpoints that support the dashboard at `/ui`. */
 export class PageGroup extends HttpApiGroup.make("page").add(
   HttpApiEndpoint.post("token", "/system/token", { success: Schemas.PageToken, error })
@@ -499,7 +553,7 @@ export class PageGroup extends HttpApiGroup.make("page").add(
 export class Api
   extends HttpApi.make("shoal").add(ClusterGroup).add(FunctionsGroup).add(ReleaseGroup).add(KeysGroup).add(PageGroup)
     .add(GossipGroup).add(SecretsGroup).add(DomainsGroup).add(TokensGroup).add(JobsGroup).add(CertificatesGroup)
-    .add(SchedulesGroup)
+    .add(SchedulesGroup).add(VolumesGroup)
     .annotateMerge(
       annotations({
         title: "Shoal",

@@ -10,7 +10,7 @@ import * as Manifest from "../functions/Manifest.ts"
 import { badRequest } from "./AdminError.ts"
 import * as SettingChanges from "./SettingChanges.ts"
 
-type Deploy = Omit<Deployment, "bundle"> & { readonly keepEnv?: boolean; readonly over?: Stamp }
+export type Deploy = Omit<Deployment, "bundle"> & { readonly keepEnv?: boolean; readonly over?: Stamp }
 type Variables = Pick<Deploy, "env" | "options">
 
 export const namesOf = ({ env, options }: Variables): ReadonlyArray<string> =>
@@ -26,7 +26,7 @@ export const merge = <D extends Deploy>(deploy: D, previous: Variables, unset: R
   return { ...deploy, env, ...(Record.isEmptyRecord(secrets) ? {} : { options: { ...deploy.options, secrets } }) }
 }
 
-const findPrevious = Effect.fnUntraced(function*({ alias = Manifest.live, name }: Deploy) {
+export const findPrevious = Effect.fnUntraced(function*({ alias = Manifest.live, name }: Deploy) {
   const record = Option.getOrUndefined(yield* (yield* Catalog).describe(name))
   const version = record && CatalogState.current(record, alias)?.version
   return record?.versions.find(({ manifest }) => manifest.version === version)?.manifest

@@ -23,6 +23,7 @@ import * as SecretRoutes from "./SecretRoutes.ts"
 import * as StartupError from "./StartupError.ts"
 import * as TaskRoutes from "./TaskRoutes.ts"
 import * as UpdateRequest from "./UpdateRequest.ts"
+import * as VolumeDeploy from "./VolumeDeploy.ts"
 
 /** Omitting a service skips the steps that need it. */
 export interface Services {
@@ -32,7 +33,7 @@ export interface Services {
 }
 
 export interface Request
-  extends Deployment, Pick<typeof Schemas.Deploy.Type, "domains" | "keepEnv" | "node" | "rollout">
+  extends Deployment, Pick<typeof Schemas.Deploy.Type, "detachVolumes" | "domains" | "keepEnv" | "node" | "rollout">
 {
   readonly grant?: Grant | undefined
   /** Set for an update, which must not replace any version but the one that it is based on. */
@@ -92,7 +93,8 @@ const deploy = Effect.fn("Deployer.deploy")(function*(services: Services, reques
 
   // Validate the request.
   yield* Permissions.require(grant, "functions", [name])
-  const { request, warnings: overridden } = yield* DeployEnvironment.resolve(requested)
+  const { request: withVariables, warnings: overridden } = yield* DeployEnvironment.resolve(requested)
+  const request = yield* VolumeDeploy.resolve(withVariables)
   yield* Permissions.require(grant, "secrets", Object.values(request.options?.secrets ?? {}))
   if (secrets !== undefined) yield* tolerate(SecretRoutes.checkDeploy(secrets, request))
   yield* TaskRoutes.validate(request)
@@ -123,12 +125,13 @@ const deploy = Effect.fn("Deployer.deploy")(function*(services: Services, reques
     return { ...result, warnings } satisfies Result
   }, Effect.uninterruptible)
 
-  // Run the release command, check that the version starts and keeps running, and then publish it.
+  // Prepare the volume, run the release command, check that the version starts and keeps running, and then publish it.
+  const goesLive = alias === Manifest.live
+  warnings.push(...yield* VolumeDeploy.prepare(placer, staged.manifest, { isLive: goesLive, node: request.node }))
   const starter = yield* StartupCheck.CurrentStarter
   if (starter === undefined) return yield* publish(undefined)
   if (placer !== undefined) yield* TaskRoutes.release(placer, staged.manifest)
   const { self } = yield* (yield* ClusterManager).view
-  const goesLive = alias === Manifest.live
   const start = placer?.spread(starter, { node: request.node, goesLive }) ?? starter
   return yield* start(
     staged.manifest,

@@ -12,7 +12,7 @@ export const reasons = {
   "domain-taken": [409, ["catalog"], false, "Another function owns the domain. See `shoal domains add --force`."],
   draining: [503, ["admin", "executor"], true, "The node is shutting down. The change may have been applied."],
   full: [409, ["admin"], false, "The keyring is full."],
-  "in-use": [409, ["admin", "catalog"], false, "The key or version is still in use."],
+  "in-use": [409, ["admin", "catalog"], false, "The key, version or volume is still in use."],
   internal: [500, ["admin"], false, "Shoal hit a bug. Check the node's log for details."],
   "job-state": [409, ["admin"], false, "The job cannot be retried or cancelled in its current state."],
   "method-not-allowed": [405, ["admin"], false, "The route supports only the methods in the `Allow` header."],
@@ -28,6 +28,7 @@ export const reasons = {
   "no-secret": [404, ["admin"], false, "The secret is not set."],
   "no-token": [404, ["admin"], false, "No access token has this name or ID."],
   "no-version": [404, ["catalog"], false, "The version does not exist, or there is none to roll back to."],
+  "no-volume": [404, ["admin"], false, "The function has no volume, or the volume has no such snapshot."],
   "not-a-member": [404, ["cluster"], false, "The cluster has no member with that name."],
   "not-a-node": [404, ["admin"], false, "An agent received a request that only a node can serve."],
   "not-alive": [409, ["cluster"], false, "The handover target is not alive."],
@@ -50,9 +51,11 @@ export const reasons = {
   "secret-in-use": [409, ["admin"], false, "A live, aliased or canary version uses the secret."],
   "start-failed": [422, ["executor"], false, "The version failed its startup check, so nothing was changed."],
   "token-exists": [409, ["admin"], false, "An active access token already has this name."],
-  "too-large": [413, ["admin"], false, "The payload or tags exceed the size limit."],
+  "too-large": [413, ["admin"], false, "The payload, tags or volume exceed the size limit."],
   unavailable: [503, ["catalog"], true, "The job store, a peer, or the function's record or code is unavailable."],
-  "unknown-key": [404, ["admin"], false, "The key is not in the keyring."]
+  "unknown-key": [404, ["admin"], false, "The key is not in the keyring."],
+  "volume-down": [409, ["admin"], false, "The node that has the function's volume is not running."],
+  "volume-failed": [409, ["admin"], false, "A disk or a copy of the volume is unusable. No data was changed."]
 } as const
 
 export type Reason = keyof typeof reasons

@@ -22,6 +22,7 @@ import type * as Schemas from "./Schemas.ts"
 import * as StartupError from "./StartupError.ts"
 import * as TaskRoutes from "./TaskRoutes.ts"
 import * as UpdateRequest from "./UpdateRequest.ts"
+import * as VolumeDeploy from "./VolumeDeploy.ts"
 
 export interface Options extends Deployer.Services {
   /** Strips TypeScript types from a module, or fails with the syntax error. */
@@ -128,6 +129,7 @@ export const make = (options: Options): Handlers<Catalog | ClusterManager> => {
     "functions.remove": Effect.fnUntraced(function*({ grant, payload: { functionName: name } }) {
       yield* Permissions.require(grant, "functions", [name])
       yield* (yield* Catalog).remove(name)
+      yield* TaskRoutes.setStopped(Manifest.FunctionName.make(name), null)
       yield* Domains.remove((domain) => domain.function === name)
       return { name, removed: true }
     }),
@@ -142,7 +144,7 @@ export const make = (options: Options): Handlers<Catalog | ClusterManager> => {
       const local = yield* StartupCheck.CurrentStarter
       const starter = local && (placer?.spread(local, { goesLive: true }) ?? local)
       const { former, manifest, unconfirmed } = yield* Effect.catchTag(
-        Rollback.rollback({ name, version, starter, rollouts }),
+        Rollback.rollback({ name, version, starter, rollouts, check: VolumeDeploy.checkRollback }),
         "NotStarted",
         (error) => rejectFailedStart(error, Manifest.live)
       )

@@ -11,6 +11,7 @@ import * as Domains from "../domains/Domains.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as Options from "../functions/options/Options.ts"
 import * as Grant from "../functions/protocol/Grant.ts"
+import * as Maintenance from "../placement/Maintenance.ts"
 import type { Placer } from "../placement/Placer.ts"
 import * as RolloutRecord from "../rollout/RolloutRecord.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
@@ -74,6 +75,7 @@ interface RuntimeState {
   readonly warm: ReadonlyMap<string, Warm>
   /** Rollouts in progress, keyed by function name. */
   readonly releases: ReadonlyMap<string, RolloutState.RolloutState>
+  readonly stopped: ReadonlySet<string>
 }
 
 const toShare = (release: RolloutState.RolloutState): NonNullable<Schemas.Listed["rollout"]> => ({
@@ -83,7 +85,10 @@ const toShare = (release: RolloutState.RolloutState): NonNullable<Schemas.Listed
 })
 
 /** Extends the OpenFaaS listing format with Shoal's own fields. */
-const toListed = (record: CatalogState.FunctionRecord, { domains, releases, warm }: RuntimeState): Schemas.Listed => {
+const toListed = (
+  record: CatalogState.FunctionRecord,
+  { domains, releases, stopped, warm }: RuntimeState
+): Schemas.Listed => {
   const own = domains.get(record.name)
   const release = releases.get(record.name)
   const move = CatalogState.current(record, Manifest.live) ?? Object.values(record.aliases)[0]?.[0]
@@ -96,6 +101,7 @@ const toListed = (record: CatalogState.FunctionRecord, { domains, releases, warm
     version: move?.version ?? null,
     aliases: CatalogState.targets(record),
     ...(own && { domains: own }),
+    ...(stopped.has(record.name) && { stopped: true }),
     replicas: nodes.length,
     availableReplicas: nodes.length,
     warm: nodes,
@@ -119,7 +125,8 @@ const readRuntimeState: Effect.Effect<RuntimeState, never, Catalog> = Effect.gen
   return {
     warm: new Map((yield* catalog.warm).map((one) => [one.version, one])),
     domains: yield* Domains.byFunction,
-    releases: yield* activeRollouts
+    releases: yield* activeRollouts,
+    stopped: new Set((yield* catalog.values(Maintenance.kind)).flatMap(([name, _]) => _.message === null ? [] : name))
   }
 })
 

@@ -21,7 +21,7 @@ const Reporter = Context.Reference<(event: Progress) => Effect.Effect<void>>("sh
   defaultValue: () => () => Effect.void
 })
 
-const report = (event: Progress): Effect.Effect<void> => Effect.flatMap(Reporter, (send) => send(event))
+export const report = (event: Progress): Effect.Effect<void> => Effect.flatMap(Reporter, (send) => send(event))
 
 export const step = (message: string): Effect.Effect<void> => report({ event: "step", message })
 
@@ -31,7 +31,7 @@ export const output = ({ data, stream }: TaskLink.Output): Effect.Effect<void> =
 }
 
 export const isWanted = ({ method, path, query }: Request): boolean =>
-  method !== "GET" && path.startsWith("/system/functions") &&
+  method !== "GET" && /^\/system\/(?:functions|volumes)/.test(path) &&
   (new URLSearchParams(query).get("stream") === "true" || /^\/system\/functions\/[^/]+\/(?:run|restart)$/.test(path))
 
 export const wrap = Effect.fnUntraced(function*(handle: Effect.Effect<Reply>): Effect.fn.Return<Reply> {

@@ -9,6 +9,8 @@ export const Schedule = Schema.Struct({
   cron: Schema.String,
   timezone: Schema.String,
   path: Schema.String,
+  /** The command that runs instead of a call to `path`. */
+  command: Schema.optionalKey(Schema.String),
   missed: Schema.String,
   missedWindowMs: Schema.Finite,
   overlap: Schema.String,

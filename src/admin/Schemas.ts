@@ -117,6 +117,8 @@ export const Listed = Struct({
   version: NullOr(String),
   aliases: Record(String, NullOr(String)),
   replicas: Finite,
+  /** Set while `shoal stop` keeps the function offline. */
+  stopped: optionalKey(Boolean),
   availableReplicas: Finite,
   /** The nodes that have a running instance. */
   warm: Array(String),
@@ -294,6 +296,8 @@ export const Deploy = Struct({
   env: optionalKey(Manifest.Environment),
   /** Whether to keep the live version's variables and secret references. Values in this deploy take precedence. */
   keepEnv: optionalKey(Boolean),
+  /** The paths of the volume to stop using. A deploy keeps all others, and the volume keeps the data of these. */
+  detachVolumes: optionalKey(Array(String).check(Schema.isMaxLength(32))),
   limits: optionalKey(Manifest.PartialLimits),
   options: Manifest.Manifest.fields.options,
   alias: optionalKey(Manifest.Alias),

@@ -44,7 +44,8 @@ const findMissing = (before: unknown, after: unknown, path: string): ReadonlyArr
 export const lost = (before: Settings, after: Settings): ReadonlyArray<string> => {
   const limits: Tree = after.limits
   const unchanged = Object.entries(before.limits).filter(([name, value]) => limits[name] === value)
-  const { hashedAssets: _, ...declared } = explicitOptions(before) // The CLI infers this option from the build.
+  // The CLI infers the first option from the build, and a deploy carries over the second.
+  const { hashedAssets: _, volumes: __, ...declared } = explicitOptions(before)
   return findMissing(
     { ...explicitLimits(before), ...declared },
     { ...Object.fromEntries(unchanged), ...explicitLimits(after), ...explicitOptions(after) },

@@ -28,7 +28,18 @@ export const Variables = Schema.Array(Schema.Struct({
   kept: Schema.Boolean
 }))
 
-export const Run = Schema.Struct({ command: Tasks.Command })
+/** With `hasInput`, the response has an `input` event, and the command's input stays open until it is closed. */
+export const Run = Schema.Struct({ command: Tasks.Command, hasInput: Schema.optionalKey(Schema.Boolean) })
+
+/** `node` and `id` come from the `input` event. Empty data closes the input. */
+export const Input = Schema.Struct({ node: Schema.String, id: Schema.String, base64: Schema.Uint8ArrayFromBase64 })
+
+export const Written = Schema.Struct({ isOpen: Schema.Boolean })
+
+/** `message` is shown to visitors. */
+export const Stop = Schema.Struct({ message: Schema.optionalKey(Schema.NonEmptyString.check(Schema.isMaxLength(300))) })
+
+export const Stopped = Schema.Struct({ name: Schema.String, stopped: Schema.Boolean })
 
 /** One line of a streamed response. `result` is the last line, and carries the response's real status and body. Output
  * is sent as `base64` if it is not valid UTF-8. */
@@ -40,6 +51,7 @@ export const Progress = Schema.Union([
     text: Schema.optionalKey(Schema.String),
     base64: Schema.optionalKey(Schema.String)
   }),
+  Schema.Struct({ event: Schema.Literal("input"), node: Schema.String, id: Schema.String }),
   Schema.Struct({ event: Schema.Literal("result"), status: Schema.Int, body: Schema.Json })
 ])
 export type Progress = typeof Progress.Type

@@ -68,7 +68,14 @@ export const toDeploy = Effect.fnUntraced(function*(name: string, update: typeof
   const deploy = { ...changes, options: { ...options, ...(secrets && { secrets }) } }
   if (update.persist === true) yield* FeatureCheck.ensure(FeatureLevel.v3, "keeping variables across deploys")
   const kept = [...live.options?.keptEnv ?? [], ...update.persist === true ? DeployEnvironment.namesOf(deploy) : []]
-  return { ...DeployEnvironment.withKept(DeployEnvironment.merge(deploy, live, unset), kept), over: move.stamp }
+  const detachVolumes = update.reset?.includes("volumes") === true
+    ? live.options?.volumes?.filter((path) => options.volumes?.includes(path) !== true) ?? []
+    : []
+  return {
+    ...DeployEnvironment.withKept(DeployEnvironment.merge(deploy, live, unset), kept),
+    detachVolumes,
+    over: move.stamp
+  }
 })
 
 /** Makes the updated version live, unless the live alias has moved since `toDeploy`. */

@@ -16,7 +16,8 @@ export const executor = [
   "src/executor/SupervisorMain.ts",
   "src/executor/ProcessMain.ts",
   "src/executor/PreloadMain.ts",
-  "src/executor/ScriptMain.ts"
+  "src/executor/ScriptMain.ts",
+  "src/executor/ScanMain.ts"
 ]
 export const gateway = ["src/gateway/GatewayMain.ts"]
 export const handlers = ["src/hooks/StarterMain.ts"]

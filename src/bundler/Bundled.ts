@@ -14,6 +14,8 @@ export interface Options {
   readonly start?: "entry" | "legacy" | undefined
   /** The shell lines of the release command and the background processes. Set if the function has either. */
   readonly tasks?: ReadonlyArray<string> | undefined
+  /** The paths that the function's volume keeps, relative to its working directory. */
+  readonly volumes?: ReadonlyArray<string> | undefined
   /** Whether the function may consist of background processes alone. */
   readonly hasProcesses?: boolean
   /** The directory that contains the function's `function.json`, if any. */

@@ -50,7 +50,8 @@ const isValidScript = ({ file, line, message }: Problem): boolean => {
 }
 
 const packFunction = async (entry: string, options: Options): Promise<Bundled> => {
-  const setting = options.tasks === undefined ? options.staticDirectory && "it has a static directory" : hasTasks
+  const setting = (options.tasks && hasTasks) ?? (options.volumes && "it has a volume") ??
+    (options.staticDirectory && "it has a static directory")
   const isRequested = options.runtime === "process" || (options.runtime === undefined && setting !== undefined)
   const bundle = await WorkerBundle.make(entry, options).catch((cause: unknown) => {
     const isProcess = isRequested ||

@@ -15,13 +15,14 @@ interface Known {
   readonly run?: ReadonlyArray<string>
   /** The directory of `function.json`. Default: the root. */
   readonly cwd?: string
+  readonly volumes?: ReadonlyArray<string> | undefined
 }
 
 /** Names every ignored path under `root` but packages, build output and credentials, which have their own warning. */
 export const describe = (
   tree: FileTree.FileTree,
   root: string,
-  { cwd = root, listed = [], run = [] }: Known = {}
+  { cwd = root, listed = [], run = [], volumes }: Known = {}
 ): ReadonlyArray<string> => {
   const [known, findIgnored] = [new Set(listed), GitIgnore.make()]
   const relative = (path: string): string => `/${FileTree.relativeTo(root, path)}`
@@ -40,8 +41,9 @@ export const describe = (
   return [...Map.groupBy(found, ({ isData }) => isData)].map(([isData, group]) => {
     const paths = group.map(({ path }) => path)
     const what = isData
-      ? `local data that Git ignores: ${listPaths(paths, 50)}. Each instance starts from this copy, and ` +
-        "its changes are lost when it stops"
+      ? `local data that Git ignores: ${listPaths(paths, 50)}. ` + (volumes === undefined
+        ? "Each instance starts from this copy, and its changes are lost when it stops"
+        : "A new volume starts from this copy")
       : `files that Git ignores: ${listPaths(paths, 50)}`
     return `the deploy includes ${what}. Exclude a path with "files": ["!${
       FileTree.relativeTo(cwd, paths[0] ?? cwd)

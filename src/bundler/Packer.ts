@@ -23,7 +23,7 @@ import * as WorkerBundle from "./WorkerBundle.ts"
 
 export const codeName = "shoal-function.mjs"
 const privateDirectory = "relative paths refer to a private copy of the app, which is deleted when the instance " +
-  "stops. Store persistent data in a database or at an absolute path"
+  "stops. Keep a directory with --volume, or use a database"
 const workerDirectory = ", or pass --runtime worker to use the node's working directory"
 
 /** Creates a file tree that initially contains the files that the user listed. */
@@ -155,7 +155,16 @@ export const packApp = async ({ server, start, ...app }: App, options: Options) 
   const commands = lines.length === 0 && start.entry !== undefined ? undefined : Requirements.of(lines, cwd)
   const modules = [...app.modules, ...commands?.modules ?? []]
   const isProject = app.isProject || (tasks !== undefined && app.modules.length > 0)
-  const selection = await ProjectFiles.select({ ...app, tree, isProject, modules, external, commands, listed })
+  const selection = await ProjectFiles.select({
+    ...app,
+    tree,
+    isProject,
+    modules,
+    external,
+    commands,
+    listed,
+    volumes: options.volumes
+  })
   const { compiler, graph: { readsPort, required, writesFiles }, path } = selection
   const platforms = bundle === undefined ? platformsOf(required) : checkPlatforms(bundle, start.entry ?? cwd)
   const port = server !== undefined ? { readsPort: true } : modules.length === 0 ? {} : { readsPort }
@@ -175,7 +184,10 @@ export const packApp = async ({ server, start, ...app }: App, options: Options) 
   const described = describeTree(tree, ProcessApp.pack({ tree, cwd, compiler, platforms, start: launcher }))
   const mayBeWorker = bundle !== undefined && options.runtime === undefined
   const directories = [cwd, ...modules.map((module) => Path.dirname(module))]
-  if ((writesFiles && server === undefined) || (mayBeWorker && Needs.readsMissingFile(bundle, directories))) {
+  if (
+    (writesFiles && server === undefined && options.volumes === undefined) ||
+    (mayBeWorker && Needs.readsMissingFile(bundle, directories))
+  ) {
     described.notices.push(privateDirectory + (mayBeWorker ? workerDirectory : ""))
   }
   return {
@@ -205,7 +217,7 @@ export const packCommand = (cwd: string, command: NonNullable<Launch["command"]>
   const listed = tree.sources
   tree.addAll(cwd, { boundary: cwd, skip })
   const run = [command].flat().flatMap((word) => word.split(" ")).map((word) => Path.resolve(cwd, word))
-  const local = IgnoredFiles.describe(tree, cwd, { listed, run })
+  const local = IgnoredFiles.describe(tree, cwd, { listed, run, volumes: options.volumes })
   // In a workspace, the packages are outside the directory.
   const dependencies = new Dependencies(tree)
   dependencies.addDeclared(cwd)

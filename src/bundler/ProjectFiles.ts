@@ -32,6 +32,7 @@ export interface Options {
   readonly commands?: Requirements | undefined
   readonly bundle?: WorkerBundle | undefined
   readonly isHandler?: boolean
+  readonly volumes?: ReadonlyArray<string> | undefined
   /** The files that the user listed. */
   readonly listed: ReadonlyArray<string>
 }
@@ -149,7 +150,12 @@ export const select = async (options: Options): Promise<Selection> => {
   const extra = listed.filter((file) => Entry.sources.includes(Path.extname(file)) && !Packages.isInstalled(file))
   await addModules(graph, dependencies, { ...options, modules: [...options.modules, ...extra] })
   notices.push(
-    ...IgnoredFiles.describe(tree, root ?? cwd, { listed, run: [...graph.usage.keys(), ...commands?.files ?? []], cwd })
+    ...IgnoredFiles.describe(tree, root ?? cwd, {
+      listed,
+      run: [...graph.usage.keys(), ...commands?.files ?? []],
+      cwd,
+      volumes: options.volumes
+    })
   )
   await addBundled(graph, dependencies, options)
   for (const name of [...external, ...commands?.packages ?? []]) dependencies.add(Packages.nameOf(name), cwd)

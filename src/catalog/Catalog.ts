@@ -412,7 +412,7 @@ const resolveOptions = Effect.fnUntraced(function*(node: CatalogNode["Service"],
   if (field.options === undefined) return field
   const gate = checkFeature(
     cluster,
-    field.options.keptEnv !== undefined
+    Options.needsV3(field.options).length > 0
       ? FeatureLevel.v3
       : Options.needsV2(field.options).length > 0
       ? FeatureLevel.v2

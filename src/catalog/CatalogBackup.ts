@@ -13,6 +13,7 @@ import { NoMaster } from "../cluster/ClusterError.ts"
 import type { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as Manifest from "../functions/Manifest.ts"
+import * as Options from "../functions/options/Options.ts"
 import type { CatalogNode } from "./CatalogNode.ts"
 import * as CatalogPeers from "./CatalogPeers.ts"
 import { Invalid, NotDurable } from "./CatalogRpc.ts"
@@ -212,7 +213,8 @@ const restore = Effect.fnUntraced(function*(node: Node, cluster: Cluster, option
     if ((draft.options ?? draft.limits.minInstances ?? draft.limits.maxInstances) !== undefined) {
       const current = { view: yield* peers.view, state: node.recordStore.state }
       const settings = draft.options === undefined ? "instance limits" : "options"
-      yield* Effect.fromResult(checkFeature(current, FeatureLevel.v1, `restoring the ${settings} of ${name}`))
+      const level = Options.needsV3(draft.options ?? {}).length > 0 ? FeatureLevel.v3 : FeatureLevel.v1
+      yield* Effect.fromResult(checkFeature(current, level, `restoring the ${settings} of ${name}`))
     }
     if ((yield* writer.manifest(draft)).version === version) continue
     return yield* new Invalid({

@@ -6,6 +6,7 @@ import { randomUUID } from "node:crypto"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import * as Archive from "../admin/backup/Archive.ts"
+import type { SavedVolume } from "../admin/backup/BackupSchemas.ts"
 import * as DataDirectory from "../os/DataDirectory.ts"
 import * as SystemError from "../os/SystemError.ts"
 import type * as SecretSchemas from "../secrets/SecretSchemas.ts"
@@ -19,6 +20,7 @@ export class Inventory {
   readonly functions = new Map<string, { readonly versions: number; readonly missing: ReadonlyArray<string> }>()
   readonly secrets: Array<SecretSchemas.Saved> = []
   readonly tokens: Array<TokenRecord> = []
+  readonly volumes: Array<SavedVolume> = []
   /** The names of the secrets that each function's versions use. */
   readonly #references = new Map<string, ReadonlyArray<string>>()
   createdAt = ""
@@ -34,8 +36,10 @@ export class Inventory {
         this.secrets.push(event.saved)
       } else if (event._tag === "Token") {
         this.tokens.push(event.saved)
-      } else if (event._tag === "Blob") {
-        this.#bytes += event.blob.bytes.length
+      } else if (event._tag === "Volume") {
+        this.volumes.push(event.saved)
+      } else if (event._tag === "Blob" || event._tag === "VolumeBlob") {
+        this.#bytes += ("blob" in event ? event.blob : event).bytes.length
       } else if (event._tag === "End") {
         const { missing, saved: { function: { name, versions } } } = event
         this.#references.set(name, versions.flatMap(({ options }) => Object.values(options?.secrets ?? {})))
@@ -53,11 +57,17 @@ export class Inventory {
     return names.length === 0 ? this.secrets : this.secrets.filter(({ name }) => used.has(name))
   }
 
-  /** Lists the incomplete versions of these functions as `NAME@VERSION`. */
-  missing(names: Iterable<string> = this.functions.keys()): ReadonlyArray<string> {
-    return [...names].flatMap((name) =>
-      this.functions.get(name)?.missing.map((id) => `${name}@${id.slice(0, 12)}`) ?? []
-    )
+  /** The functions, and the volumes that outlived theirs. */
+  get names(): ReadonlyArray<string> {
+    return [...new Set([...this.functions.keys(), ...this.volumes.map(({ name }) => name)])]
+  }
+
+  /** Lists the incomplete versions of these functions as `NAME@VERSION`, and their volumes that have no snapshot. */
+  missing(names: Iterable<string> = this.names): ReadonlyArray<string> {
+    return [...names].flatMap((name) => [
+      ...this.functions.get(name)?.missing.map((id) => `${name}@${id.slice(0, 12)}`) ?? [],
+      ...this.volumes.some((each) => each.name === name && each.snapshot === null) ? [`the volume of ${name}`] : []
+    ])
   }
 }
 

@@ -94,7 +94,11 @@ const check = (root: JsonText.Value): FunctionJson.Decoded => {
   if (limits !== undefined) checkNames(limits, Object.keys(Manifest.PartialLimits.fields))
   const decoded: Record<string, unknown> = {}
   for (const [name, { at, fields: inner, value }] of root.fields) {
-    const input = name === "env" && inner !== undefined ? toVariables(inner) : value
+    const input = name === "env" && inner !== undefined
+      ? toVariables(inner)
+      : name === "volumes"
+      ? [value].flat().map((path) => typeof path === "string" ? FunctionJson.normalizePath(path) : path)
+      : value
     const result = Schema.decodeUnknownResult(schemas[name] ?? Schema.Never)(input, { onExcessProperty: "error" })
     if (Result.isSuccess(result)) {
       decoded[name] = result.success

@@ -14,13 +14,14 @@ const commands: Groups = {
 }
 
 const functionFlags: Groups = {
-  "COMMON FLAGS": "name domain env env-file secret unset reset keep keep-env replace save health memory volume dry-run",
+  "COMMON FLAGS":
+    "name domain env env-file secret unset reset keep keep-env replace save health memory volume detach-volume dry-run",
   RUNTIME: "runtime spa start-script external startup-timeout shutdown-grace",
   REQUESTS: "timeout body buffering keep-prefix affinity",
   SCALING: "concurrency instances min-instances single-instance idle",
   "RELEASE COMMAND AND BACKGROUND PROCESSES": "release release-timeout process scale procfile no-web",
   "CANARY ROLLOUT": "share hold calls by-hand deadline",
-  SCHEDULES: "schedule timezone schedule-path missed missed-window overlap",
+  SCHEDULES: "schedule timezone schedule-path schedule-command missed missed-window overlap",
   JOBS: "job-attempts job-backoff job-concurrency callback-host",
   "WEBSOCKETS AND STREAMS": "max-connections connection-idle connection-drain long-streams",
   "CLUSTER CONNECTION": "server context key key-file"

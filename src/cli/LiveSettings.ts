@@ -11,7 +11,7 @@ import * as AdminClient from "./AdminClient.ts"
 import * as DeployReport from "./DeployReport.ts"
 import { CommandError } from "./Failure.ts"
 import type { Settings } from "./FunctionSettings.ts"
-import type * as FunctionJson from "./options/FunctionJson.ts"
+import * as FunctionJson from "./options/FunctionJson.ts"
 import { pick } from "./Responses.ts"
 import { Session } from "./Session.ts"
 import * as Table from "./Table.ts"
@@ -51,12 +51,18 @@ export const toFields = (options: Options = {}): FunctionJson.Decoded => {
 }
 
 /** Puts the live version's limits and options underneath a project's settings. The node carries over the variables. */
-export const inherit = (live: Live, settings: Settings, usesProcfile: boolean): Settings => {
-  const { processes, release, secrets: _, ...options } = live.options ?? {}
+export const inherit = (
+  live: Live,
+  settings: Settings,
+  usesProcfile: boolean,
+  detached: ReadonlyArray<string> = []
+): Settings => {
+  const { processes, release, secrets: _, volumes, ...options } = live.options ?? {}
   // The Procfile's commands take precedence too.
   const isDeclared = (type: string): boolean => usesProcfile && settings.procfile.has(type)
   const inherited = {
     ...toFields(options),
+    ...volumes && { volumes: volumes.filter((path) => !detached.map(FunctionJson.normalizePath).includes(path)) },
     ...release &&
       { release: isDeclared("release") ? { ...release, command: settings.procfile.get("release") } : release },
     ...processes &&

@@ -23,6 +23,7 @@ export const print = (event: Event, usesStdout = false): Effect.Effect<void, nev
   Effect.flatMap(Session, ({ print, printError, terminal }) => {
     // Erase the progress line, which shares the terminal.
     const erase = terminal.interactive && !usesStdout ? "\r\u001b[K" : ""
+    if (event.event === "input") return Effect.void
     if (event.event === "step") return Effect.andThen(print(erase), printError(`${LogText.clean(event.message)}\n`))
     const data = event.text ?? Buffer.from(event.base64 ?? "", "base64")
     if (usesStdout && event.stream === "stdout") return print(data)

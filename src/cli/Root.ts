@@ -27,8 +27,9 @@ import { agent, dev, simulate, up } from "./definitions/Nodes.ts"
 import { schedules } from "./definitions/Schedules.ts"
 import { secret } from "./definitions/Secrets.ts"
 import { service } from "./definitions/Service.ts"
-import { restart, run as runTask, update } from "./definitions/Tasks.ts"
+import { restart, run as runTask, start, stop, update } from "./definitions/Tasks.ts"
 import { context, login, logout, token } from "./definitions/Tokens.ts"
+import { volume } from "./definitions/Volumes.ts"
 
 const command = Command.make("shoal").pipe(
   Command.withDescription("Run web apps, functions and jobs on your own machines, without a database or containers"),
@@ -53,10 +54,13 @@ const command = Command.make("shoal").pipe(
     update,
     env,
     restart,
+    stop,
+    start,
     runTask,
     domains,
     cert,
     secret,
+    volume,
     versions,
     rollout,
     rollback,

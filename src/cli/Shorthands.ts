@@ -35,6 +35,5 @@ export const synonyms: ReadonlyMap<string, string> = new Map([
   ["delete", "remove"],
   ["rm", "remove"],
   ["config", "env"],
-  ["new", "init"],
-  ["start", "up"]
+  ["new", "init"]
 ])

@@ -2,8 +2,10 @@
  * each worker's own socket.
  *
  * Messages from a worker must be validated, because user code can post to the worker's message port too. */
+import * as Path from "node:path"
 import type * as Executor from "../functions/protocol/Executor.ts"
 import type * as TaskLink from "../functions/protocol/TaskLink.ts"
+import type { Mount } from "../functions/protocol/Volume.ts"
 
 /** Log lines are truncated to this many characters. */
 export const MaxLine = 8192
@@ -36,7 +38,17 @@ export interface AppSpec {
   /** How long the app may take to start listening. */
   readonly listenMs: number
   readonly graceMs: number
+  readonly volume?: Mount | undefined
 }
+
+/** Describes the files that an app or a task runs in. */
+export const originOf = (
+  { bundlePath, name, volume }: Executor.StartSpec
+): Pick<AppSpec, "name" | "source" | "volume"> => ({
+  name,
+  source: Path.dirname(bundlePath),
+  volume
+})
 
 export interface Spawn {
   readonly _tag: "Spawn"
@@ -48,7 +60,7 @@ export interface Spawn {
 }
 
 /** A task for the supervisor to run. */
-export interface Run extends TaskLink.Invocation, Pick<AppSpec, "name" | "source" | "graceMs"> {
+export interface Run extends TaskLink.Invocation, Pick<AppSpec, "name" | "source" | "graceMs" | "volume"> {
   readonly _tag: "Run"
   readonly id: number
   /** All of the function's variables. */
@@ -65,6 +77,8 @@ export type ToHost =
   | Run
   /** Asks for the next chunk of a task's output. */
   | { readonly _tag: "Acknowledge"; readonly id: number; readonly stream: TaskLink.Output["stream"] }
+  /** Writes to a task's input, or closes it if `base64` is empty. `Written` follows. */
+  | { readonly _tag: "Input"; readonly id: number; readonly base64: string }
   /** Starts enforcing the memory limit of a worker that has been assigned a function. */
   | { readonly _tag: "Assign"; readonly id: number; readonly memoryMb: number }
   /** Asks for the `Load` of an app that has received `started` calls on its port. */
@@ -101,6 +115,7 @@ export type ToAgent =
     readonly stream: TaskLink.Output["stream"]
     readonly base64: string
   }
+  | { readonly _tag: "Written"; readonly id: number; readonly isOpen: boolean }
   /** A task's last message. */
   | { readonly _tag: "Finished"; readonly id: number; readonly exit: TaskLink.Exit; readonly wasKilled: boolean }
   /** After an uncaught exception, the worker finishes its calls and takes no new ones. */
@@ -112,6 +127,8 @@ export type ToAgent =
     readonly message: string
     /** True if the app received SIGKILL from outside Shoal. */
     readonly wasKilled?: boolean
+    /** The paths of the data that is lost with the app's files. */
+    readonly discarded?: ReadonlyArray<string>
   }
 
 /** To ask whether a worker has background work, the node opens a stream with `isIdle` as its head. A worker with no

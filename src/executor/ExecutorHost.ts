@@ -84,6 +84,7 @@ export class ExecutorWorker {
   /** Set if calls go directly to the app's port. `mux` then stays unconnected. */
   upstream: Upstream | undefined
   onListening: (() => void) | undefined
+  discarded: ReadonlyArray<string> | undefined
   readonly #socket: Net.Socket
   readonly #resolve: (reason: Executor.ExitReason) => void
   readonly #retire: (reason: Executor.ExitReason) => void
@@ -299,6 +300,10 @@ export class ExecutorHost {
     this.#send({ _tag: "Acknowledge", id, stream })
   }
 
+  writeInput(id: number, data: Uint8Array): void {
+    this.#send({ _tag: "Input", id, base64: Buffer.from(data).toString("base64") })
+  }
+
   /** Starts enforcing a worker's memory limit. */
   assign(id: number, memoryMb: number): void {
     this.#send({ _tag: "Assign", id, memoryMb })
@@ -360,6 +365,7 @@ export class ExecutorHost {
     this.#tasks.get(message.id)?.(message)
     switch (message._tag) {
       case "Output":
+      case "Written":
         return undefined
       case "Finished":
         this.#groups.delete(message.id)
@@ -402,6 +408,7 @@ export class ExecutorHost {
         this.#failBoot(message.id, reason)
         const worker = this.#workers.get(message.id)
         this.#workers.delete(message.id)
+        if (worker !== undefined && this.runtime === "process") worker.discarded = message.discarded
         return worker?.ended(reason)
       }
     }

@@ -70,6 +70,10 @@ export class ExecutorInstance implements Executor.Instance {
     return this.#worker.memoryMb || Executor.guessMemoryMb(this.#spec)
   }
 
+  get discarded(): ReadonlyArray<string> | undefined {
+    return this.#worker.discarded
+  }
+
   get costMs(): number {
     return this.#report.costMs
   }

@@ -12,7 +12,7 @@ import * as Lifecycle from "../functions/Lifecycle.ts"
 import * as Executor from "../functions/protocol/Executor.ts"
 import * as Clock from "../os/Clock.ts"
 import * as Memory from "../os/Memory.ts"
-import type * as Control from "./Control.ts"
+import * as Control from "./Control.ts"
 import * as ExecutorHost from "./ExecutorHost.ts"
 import { ExecutorInstance } from "./ExecutorInstance.ts"
 import * as HealthCheck from "./HealthCheck.ts"
@@ -396,7 +396,7 @@ export class ExecutorPool implements Executor.Executor {
 
   #spawnApp(spec: Executor.StartSpec, env: Control.AppSpec["env"] = {}): Promise<ExecutorHost.ExecutorWorker> {
     const { graceMs, startupMs: listenMs } = this.#timesOf(spec)
-    const app = { name: spec.name, source: Path.dirname(spec.bundlePath), env, variables: spec.env, listenMs, graceMs }
+    const app = { ...Control.originOf(spec), env, variables: spec.env, listenMs, graceMs }
     return this.#supervise().spawnWorker(spec.limits.memoryMb, this.#settings.nice, app)
   }
 

@@ -29,6 +29,7 @@ const send = (message: Control.ToAgent): void => {
 const receive = (message: Control.ToHost): void => {
   if (message._tag === "Kill") return (apps.get(message.id) ?? tasks.get(message.id))?.stop()
   if (message._tag === "Acknowledge") return tasks.get(message.id)?.acknowledge(message.stream)
+  if (message._tag === "Input") return tasks.get(message.id)?.write(Buffer.from(message.base64, "base64"))
   if (message._tag === "Run") {
     const task = new TaskRun(message, profile, send)
     tasks.set(message.id, task)

@@ -27,6 +27,10 @@ export interface ControlApi {
     Link.AdminHead & { readonly body: Uint8Array } | boolean,
     Link.AdminHead | Uint8Array
   >
+  /** Returns the directory of a function's volume, if this node may use it. */
+  readonly volume: Request<string, string | Link.Failure>
+  /** Runs a scheduled command, on the node that has the function's volume if there is one. */
+  readonly command: Request<TaskLink.Run, TaskLink.Exit>
   readonly offerJob: Request<JobLink.Offer, JobLink.Refusal | { readonly shortfall?: JobLink.Shortfall | undefined }>
   /** Records that this node has a running instance of a version, and releases the start lease. */
   readonly started: Notification<string>
@@ -36,6 +40,8 @@ export interface ControlApi {
   readonly evicted: Notification<{ readonly name: string; readonly version: string }>
   /** An instance of a deployed version crashed or failed to start. */
   readonly crashed: Notification<{ readonly name: string; readonly reason: Executor.StartReason }>
+  /** An instance has stopped, and its data at `paths` is lost. `volumes` are the paths that its version keeps. */
+  readonly discarded: Notification<{ readonly name: string } & Record<"paths" | "volumes", ReadonlyArray<string>>>
   readonly shortage: Notification<Executor.Shortage>
   /** Extends a version's start lease. Sent every 100 ms while an instance is starting. */
   readonly leaseRenew: Notification<string>
@@ -67,6 +73,8 @@ export interface GatewayApi {
   readonly deliverJob: Request<{ readonly job: JobLink.Job; readonly attempt: number }, JobLink.Outcome>
   /** Canceling stops the task. */
   readonly task: Request<TaskLink.Request, TaskLink.Exit, TaskLink.Event>
+  /** Responds once the data has been written, or with false if the task no longer reads it. */
+  readonly taskInput: Request<TaskLink.Input, boolean>
 }
 
 /** The gateway's link to the control plane. */

@@ -7,6 +7,7 @@ import type * as Net from "node:net"
 import type { ControlLink, GatewayApi } from "../functions/LinkApi.ts"
 import type * as Executor from "../functions/protocol/Executor.ts"
 import type * as Link from "../functions/protocol/Link.ts"
+import type * as Volume from "../functions/protocol/Volume.ts"
 import { LogThrottle } from "../membership/LogThrottle.ts"
 import type * as Channel from "../os/Channel.ts"
 import * as Clock from "../os/Clock.ts"
@@ -137,6 +138,8 @@ export const makeGateway = async (options: Options): Promise<Gateway> => {
   const parts = assemble(options, bound)
   const { dispatcher: { local, pools }, router, listener, listeners, unsealer } = parts
   local.routes = router.values.view("domain")
+  parts.dispatcher.stopped = router.values.view("stopped")
+  router.values.subscribe<Volume.Location>("volume", (name, location) => local.volumes.update(name, location))
   local.secrets = new SecretInjector({ values: router.values, unsealer, pools, masks: options.masks, clock: parts })
   const http = await listeners.open(options.http)
   bound.add(http.host)
@@ -312,6 +315,7 @@ const makeHandlers = ({ dispatcher, known, masks, peers, prewarm, router }: Part
     deliverJob: ({ attempt, job }, { end }) =>
       router.withJobs((jobs) => jobs.delivery.deliver({ job, attempt, report: end })),
     task: (request, reply) => void loadTasks().then((relay) => relay.start(request, reply)),
+    taskInput: (input, { end }) => void loadTasks().then((relay) => relay.write(input)).then(end),
     view: (view) => {
       known.view = true
       known.epoch = view.epoch

@@ -250,6 +250,8 @@ export class Router {
 
   #serve(exchange: Exchange.Exchange<Exchange.ResponseSink>, routed: Routed): void {
     const { arrivedAt, counted, manifest, target } = routed
+    const message = target.isAsync ? undefined : this.#options.dispatcher.stopped.get(target.name)
+    if (message !== undefined) return this.#reject(exchange, arrivedAt, "unavailable", { message })
     if (target.isAsync || !StaticRequest.mayBeFile(manifest, exchange)) return this.#call(exchange, routed)
     const rollout = counted === undefined ? undefined : this.directory.entries.get(target.name)
     const peer = manifest === rollout?.live ? rollout.next : rollout?.live

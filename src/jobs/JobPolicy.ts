@@ -3,6 +3,7 @@ import * as DateTime from "effect/DateTime"
 import * as Option from "effect/Option"
 import type { Manifest } from "../functions/Manifest.ts"
 import type { Outcome } from "../functions/protocol/JobLink.ts"
+import * as Volume from "../functions/protocol/Volume.ts"
 
 export const defaults = { attempts: 10, backoffMs: 1000, concurrency: 64 }
 
@@ -17,7 +18,9 @@ const jobShare = 0.75
 type Settings = Pick<Manifest, "limits" | "options">
 
 export const concurrency = ({ limits, options }: Settings): number => {
-  const instances = options?.singleInstance === true ? 1 : limits.instances
+  const instances = options?.singleInstance === true || Volume.isExclusive({ limits, ...options && { options } })
+    ? 1
+    : limits.instances
   const share = Math.max(1, Math.floor(limits.concurrency * instances * jobShare))
   return options?.jobs?.concurrency ?? Math.min(defaults.concurrency, share)
 }

@@ -12,6 +12,7 @@ import * as LocalGateway from "../placement/LocalGateway.ts"
 import { Placer } from "../placement/Placer.ts"
 import { Sealing } from "../secrets/Sealing.ts"
 import type * as Secrets from "../secrets/Secrets.ts"
+import * as Volumes from "../volumes/Volumes.ts"
 
 type Services = ClusterManager | Placer | Secrets.Dependencies
 
@@ -64,7 +65,9 @@ export const layer: Layer.Layer<Catalog, never, Services> = Layer.effect(Catalog
   Effect.gen(function*() {
     const gateway = yield* LocalGateway.current
     const services = Context.pick(Catalog, CatalogNode, ClusterManager, Digest.Digest, Placer, Sealing)
-    const provide = Effect.provideContext(services(yield* Effect.context<Services>()))
+    const provide = Effect.provideContext(
+      Context.add(services(yield* Effect.context<Services>()), Volumes.Loader, yield* Volumes.Loader)
+    )
     return Catalog.of({ ...yield* Catalog, deploy: (deployment) => provide(deploy(gateway, deployment)) })
   })
 )

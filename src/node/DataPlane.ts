@@ -31,6 +31,7 @@ export class GatewayEnded extends Schema.TaggedError<GatewayEnded>()("GatewayEnd
 
 export interface DataPlane extends Gateway.Gateway {
   readonly link: GatewayLink
+  readonly isolation: Isolation | undefined
   readonly failed: Effect.Effect<never, GatewayEnded>
   /** The interval between OpenTelemetry metric exports, or undefined if metric export is disabled. */
   readonly exportIntervalMs: number | undefined
@@ -114,7 +115,13 @@ export const make = Effect.fnUntraced(function*(options: {
   const failed = Effect.promise(() => thread.ended).pipe(
     Effect.flatMap((cause) => Effect.fail(new GatewayEnded({ cause })))
   )
-  return { ...gateway, failed, link: thread.link, exportIntervalMs: NodeTelemetry.exportIntervalMs(telemetry) }
+  return {
+    ...gateway,
+    failed,
+    isolation: options.isolation,
+    link: thread.link,
+    exportIntervalMs: NodeTelemetry.exportIntervalMs(telemetry)
+  }
 })
 
 const publicSettings = (

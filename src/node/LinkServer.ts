@@ -21,11 +21,15 @@ import * as CatalogState from "../catalog/CatalogState.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import type { ClusterView } from "../cluster/state/ClusterView.ts"
 import type { ControlApi, GatewayApi, GatewayLink } from "../functions/LinkApi.ts"
+import * as Manifest from "../functions/Manifest.ts"
 import { StartupChecks } from "../functions/StartupCheck.ts"
 import type * as Channel from "../os/Channel.ts"
 import * as LocalGateway from "../placement/LocalGateway.ts"
+import { Placer } from "../placement/Placer.ts"
 import { StatsStore } from "../telemetry/stats/StatsRpc.ts"
+import * as Volumes from "../volumes/Volumes.ts"
 import * as CrashLoops from "./CrashLoops.ts"
+import * as DiscardedData from "./DiscardedData.ts"
 import * as MemoryShortages from "./MemoryShortages.ts"
 import * as ResponseStreams from "./ResponseStreams.ts"
 
@@ -63,6 +67,8 @@ interface Services {
   readonly administration: AdminHandler["Service"]
   readonly stats: StatsStore["Service"]
   readonly gateway: LocalGateway.Connection
+  readonly runner: Placer["Service"]["runner"] | undefined
+  readonly volumes: typeof Volumes.get
   /** Completes when the node starts leaving. */
   readonly leaving: Effect.Effect<void>
 }
@@ -99,11 +105,14 @@ const makeRunner = Effect.gen(function*() {
 })
 
 const makeHandlers = (
-  { administration, catalog, cluster, gateway, leaving, stats }: Services,
+  { administration, catalog, cluster, gateway, leaving, runner, stats, volumes }: Services,
   { enqueue, fork }: Runner,
   checks: StartupChecks,
-  recordCrash: CrashLoops.Recorder,
-  recordShortage: MemoryShortages.Recorder
+  record: {
+    readonly crash: CrashLoops.Recorder
+    readonly shortage: MemoryShortages.Recorder
+    readonly discarded: DiscardedData.Recorder
+  }
 ): Channel.Handlers<Omit<ControlApi, "offerJob">> => ({
   locate: (version, { end }) =>
     fork(
@@ -123,6 +132,11 @@ const makeHandlers = (
   },
   repair: (digest, { end }) =>
     fork("repair", Effect.match(catalog.repairBundle(digest), { onSuccess: end, onFailure: () => end(false) })),
+  volume: (name, { end }) => {
+    const opening = Effect.flatMap(volumes, ({ open }) => open(name))
+    fork("volume", Effect.match(opening, { onSuccess: end, onFailure: ({ message }) => end({ error: message }) }))
+  },
+  command: (run, { end }) => fork("command", Effect.map((runner ?? gateway.tasks).run(run, () => Effect.void), end)),
   admin: (request, reply) => {
     const starter = checks.starter(ResponseStreams.watchClient(reply))
     const handled = Effect.suspend(() => administration.handle(request, starter))
@@ -134,23 +148,31 @@ const makeHandlers = (
   leaseRenew: (version) => enqueue("leaseRenew", Effect.sync(() => fork("leaseRenew", cluster.renewLease(version)))),
   leaseEnd: (version) => enqueue("leaseEnd", Effect.sync(() => fork("leaseEnd", cluster.endLease(version)))),
   evicted: (evicted) => enqueue("evicted", Effect.sync(() => gateway.onEvicted(evicted))),
-  crashed: (crash) => enqueue("crashed", recordCrash(crash)),
-  shortage: (shortage) => enqueue("shortage", recordShortage(shortage)),
+  crashed: (crash) => enqueue("crashed", record.crash(crash)),
+  shortage: (shortage) => enqueue("shortage", record.shortage(shortage)),
+  discarded: (discarded) => enqueue("discarded", record.discarded(discarded)),
   counted: (histograms) => enqueue("counted", Effect.sync(() => histograms.forEach((each) => stats.add(each)))),
   drained: () => enqueue("drained", Effect.logInfo("all in-flight calls have finished"))
 })
 
 const serve = Effect.fnUntraced(function*(services: Services, link: GatewayLink) {
   const { catalog, cluster, gateway } = services
-  const recordCrash = yield* CrashLoops.make((name) =>
+  const findLive = (name: string) =>
     Effect.map(
       catalog.describe(name),
-      (record) => Option.isSome(record) ? CatalogState.current(record.value, "live")?.version : undefined
+      (found) =>
+        Option.getOrUndefined(
+          Option.flatMap(found, (_) => CatalogState.resolve(_, { _tag: "Alias", alias: Manifest.live }))
+        )
     )
-  )
+  const record = {
+    crash: yield* CrashLoops.make((name) => Effect.map(findLive(name), (live) => live?.version)),
+    shortage: yield* MemoryShortages.make,
+    discarded: yield* DiscardedData.make(findLive)
+  }
   const runner: Runner = yield* makeRunner
   const checks = new StartupChecks(link, (apply) => runner.enqueue("startupCheck", apply))
-  link.handle(makeHandlers(services, runner, checks, recordCrash, yield* MemoryShortages.make))
+  link.handle(makeHandlers(services, runner, checks, record))
   gateway.link = { channel: link, checks }
   yield* gateway.tasks.connect(link)
   return yield* Effect.raceAllFirst([
@@ -176,6 +198,8 @@ const make = Effect.gen(function*() {
     administration: yield* AdminHandler,
     stats: yield* StatsStore,
     gateway: yield* LocalGateway.current,
+    runner: Option.getOrUndefined(yield* Effect.serviceOption(Placer))?.runner,
+    volumes: (yield* Volumes.Loader).get,
     leaving: Deferred.await(leaving)
   }
   const links = new Set<GatewayLink>()

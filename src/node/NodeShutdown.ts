@@ -18,6 +18,7 @@ import { longestCallMs } from "../functions/Manifest.ts"
 import { JobStore } from "../jobs/store/JobStore.ts"
 import { Membership } from "../membership/Membership.ts"
 import { Placer } from "../placement/Placer.ts"
+import * as Volumes from "../volumes/Volumes.ts"
 import { LinkServer } from "./LinkServer.ts"
 import * as SavedMembers from "./SavedMembers.ts"
 
@@ -66,7 +67,10 @@ const leave = Effect.fnUntraced(function*({ drain, flushLogs }: Gateway) {
   yield* Effect.all([
     step("save the member list", SavedMembers.save(member)),
     step("finish jobs", jobs.handOver), // before the rest, because running jobs still need this node's instances
-    step("hand over", Effect.all([retire, handOver, placer.handOver], { concurrency: 3 })),
+    step(
+      "hand over",
+      Effect.all([retire, handOver, placer.handOver, (yield* Volumes.Loader).handOver], { concurrency: 4 })
+    ),
     step("announce the departure", Effect.andThen(link.drain, member.leave)),
     step("drain calls", drain),
     step("hand over late arrivals", Effect.all([handOver, jobs.handOver])),

@@ -74,6 +74,7 @@ const walk = async (root: string, folder: string, prefix: string, found: Array<s
 const clean = async (folder: string): Promise<void> => {
   for (const entry of await Fs.readdir(folder, { withFileTypes: true })) {
     if (entry.name === "next") continue // the data directory of another node during an upgrade
+    if (entry.name === "data" && Path.basename(folder) === "volumes") continue // the files of apps
     const path = Path.join(folder, entry.name)
     if (entry.isDirectory()) await clean(path)
     else if (entry.name.startsWith(".") && entry.name.endsWith(suffix)) await Fs.rm(path, { force: true })
@@ -171,7 +172,8 @@ const removeFile = async (file: string): Promise<void> => {
   }
 }
 
-const make = (root: string): Store["Service"] => {
+/** A store in a directory that the caller has locked. */
+export const make = (root: string): Store["Service"] => {
   let temporaries = 0
   const at = (path: string): string => Path.join(root, path)
   const temporaryFor = (path: string): string =>

@@ -160,7 +160,9 @@ export const run = Effect.fnUntraced(function*(
     yield* gateway.processesChanged.await
     gateway.processesChanged.closeUnsafe()
     const isAble = !["starting", "rejected"].includes(yield* trust.standing) && gateway.link !== undefined
-    const wanted = Placement.assign(yield* cluster.view, isAble ? [...gateway.withProcesses.values()] : [])
+    const view = yield* cluster.view
+    const manifests = [...gateway.withProcesses.values()].filter(({ name }) => isAble && !gateway.stopped.has(name))
+    const wanted = Placement.assign(view, manifests, (name) => gateway.holderOf(view, name))
     for (const key of slots.keys()) if (!wanted.has(key)) retire(key)
     for (const [key, { manifest, process }] of wanted) {
       if (slots.get(key)?.manifest.version !== manifest.version) start(key, manifest, process)

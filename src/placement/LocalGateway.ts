@@ -3,10 +3,13 @@
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
+import type { ClusterView } from "../cluster/state/ClusterView.ts"
 import type { GatewayLink } from "../functions/LinkApi.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import type * as Link from "../functions/protocol/Link.ts"
+import * as Volume from "../functions/protocol/Volume.ts"
 import { type StartupChecks, unavailable } from "../functions/StartupCheck.ts"
+import { isActive } from "../swim/Member.ts"
 import { LocalTasks } from "./LocalTasks.ts"
 
 const maxEvicted = 64
@@ -26,6 +29,10 @@ export class Connection {
   readonly withProcesses = new Map<string, Link.Version>()
   /** Opens when `withProcesses` changes, but not before the node has synced its catalog. */
   readonly processesChanged = Latch.makeUnsafe()
+  /** The location of each function's volume. */
+  readonly volumes = new Map<string, Volume.Location>()
+  /** The functions that `shoal stop` has taken offline. */
+  readonly stopped = new Set<string>()
   isUpgrading = false
   #isSynced = false
 
@@ -41,7 +48,18 @@ export class Connection {
     this.hasEvicted.openUnsafe()
   }
 
-  onCatalog({ canaries, functions, removed, whole }: Link.Functions): void {
+  /** Returns the running node that has a function's volume. */
+  holderOf({ members }: ClusterView, name: string): string | undefined {
+    const { node } = this.volumes.get(name) ?? {}
+    return node === undefined ? undefined : Volume.findOwner(members.filter(({ status }) => isActive(status)), node)?.id
+  }
+
+  onCatalog({ canaries, functions, removed, values = [], whole }: Link.Functions): void {
+    for (const { kind, name, value } of values) {
+      if (kind === "stopped") this.stopped[value === undefined ? "delete" : "add"](name)
+      else if (kind === "volume" && value === undefined) this.volumes.delete(name)
+      else if (kind === "volume") this.volumes.set(name, value as Volume.Location)
+    }
     this.isUpgrading = canaries !== undefined
     const hadProcesses = this.withProcesses.size > 0
     for (const name of removed) {

@@ -77,6 +77,10 @@ export class LocalTasks {
     })
   }
 
+  write(input: TaskLink.Input): Effect.Effect<boolean> {
+    return Effect.map(Effect.promise(() => Promise.resolve(this.#link?.ask("taskInput", input))), Boolean)
+  }
+
   /** Replaces a function's instances on this node, and then its background processes. */
   restart(name: string): Effect.Effect<Restarted> {
     return Effect.gen({ self: this }, function*() {

@@ -5,19 +5,32 @@ import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as Rendezvous from "../cluster/state/Rendezvous.ts"
 import { guessMemoryMb } from "../functions/protocol/Executor.ts"
 import type { NodeLoad, PoolLoad, Version } from "../functions/protocol/Link.ts"
+import * as Volume from "../functions/protocol/Volume.ts"
 import { isActive, type Status } from "../swim/Member.ts"
 
 export interface Node extends NodeLoad {
   readonly id: string
   /** True for the node that has been up the longest, where gateways send all calls to `singleInstance` versions. */
   readonly isOldest?: boolean
+  /** The functions whose volumes are on the node. */
+  readonly volumes?: ReadonlyArray<string>
 }
 
-export const isSingle = ({ options }: Version): boolean => options?.singleInstance === true
+/** Whether all of a version's instances run on one node. */
+export const isPinned = ({ options }: Version): boolean =>
+  options?.singleInstance === true || options?.volumes !== undefined
+
+export const isPinnedTo = ({ name, options }: Version, { isOldest, volumes }: Node): boolean =>
+  options?.volumes === undefined
+    ? options?.singleInstance === true && isOldest === true
+    : volumes?.includes(name) === true
 
 /** The number of instances to keep running across the cluster. */
 export const minimumOf = (manifest: Version): number =>
-  Math.min(manifest.limits.minInstances ?? 0, isSingle(manifest) ? 1 : Infinity)
+  Math.min(
+    manifest.limits.minInstances ?? 0,
+    manifest.options?.singleInstance === true || Volume.isExclusive(manifest) ? 1 : Infinity
+  )
 
 /** The amount of free memory, in megabytes, that is considered equivalent to one spare CPU core. */
 const mbPerCore = 512
@@ -32,6 +45,10 @@ export const sizeOf = (nodes: ReadonlyArray<Node>, manifest: Version): number =>
 const cost = (node: Node, sizeMb: number, added = 0): number =>
   (node.instances + added + 1) / Math.max(0.01, Math.min(node.spareCores, node.freeMb / mbPerCore)) *
   (node.freeMb < sizeMb ? 1000 : 1)
+
+/** Sorts the nodes for a new volume, best first. Each volume counts as an instance, even while its app is idle. */
+export const byHeadroom = (nodes: ReadonlyArray<Node>): ReadonlyArray<Node> =>
+  nodes.toSorted((a, b) => cost(a, 0, a.volumes?.length) - cost(b, 0, b.volumes?.length))
 
 export const poolOf = (node: Node, version: string | undefined): PoolLoad | undefined =>
   node.pools.find((pool) => pool.version === version)
@@ -121,7 +138,7 @@ const reserveOne = (budgets: ReadonlyArray<Budget>, manifest: Version, sizeMb: n
     const count = budget.counts.get(name) ?? 0
     const isRunning = count < (budget.running.get(version) ?? 0)
     if (count >= limits.instances || budget.slots === 0 || budget.memoryMb < sizeMb) continue
-    if ((budget.node.isFull && !isRunning) || (isSingle(manifest) && budget.node.isOldest !== true)) continue
+    if ((budget.node.isFull && !isRunning) || (isPinned(manifest) && !isPinnedTo(manifest, budget.node))) continue
     const isKept = count < (budget.before.get(name) ?? 0)
     const rank = count * 3 + (isKept ? 0 : isRunning ? 1 : 2)
     // Ignore the load for an existing reservation, so that changes in load do not move it to another node.
@@ -171,10 +188,12 @@ interface Member {
 }
 
 /** Lists the copies of background processes that this node should run, under keys that are stable across versions.
- * The copies are spread evenly, and rendezvous hashing keeps most of them in place when a node joins or leaves. */
+ * The copies are spread evenly, and rendezvous hashing keeps most of them in place when a node joins or leaves. A
+ * function with a volume runs them all on the node that `holderOf` returns. */
 export const assign = (
   { members, self }: { readonly self: string; readonly members: ReadonlyArray<Member> },
-  manifests: ReadonlyArray<Version>
+  manifests: ReadonlyArray<Version>,
+  holderOf: (name: string) => string | undefined = () => undefined
 ): ReadonlyMap<string, { readonly manifest: Version; readonly process: string }> => {
   const nodes = members.filter(({ meta, status }) => isActive(status) && FeatureLevel.supports(meta, FeatureLevel.v2))
   if (!nodes.some(({ id }) => id === self)) return new Map()
@@ -183,7 +202,11 @@ export const assign = (
       Object.entries(manifest.options?.processes ?? {}).flatMap(([process, { count }]) => {
         const key = `${manifest.name} ${process}`
         const hasExtra = Rendezvous.order(key, nodes, count % nodes.length).some(({ id }) => id === self)
-        const length = Math.floor(count / nodes.length) + Number(hasExtra)
+        const length = manifest.options?.volumes === undefined
+          ? Math.floor(count / nodes.length) + Number(hasExtra)
+          : holderOf(manifest.name) === self
+          ? count
+          : 0
         return Array.from({ length }, (_, index) => [`${key} ${index}`, { manifest, process }] as const)
       })
     )

@@ -1,12 +1,16 @@
 /** The RPCs for reading a peer's load and starting instances on it. They require feature level 1. */
 import * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
+import * as Queue from "effect/Queue"
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
+import * as RpcSchema from "effect/rpc/RpcSchema"
 import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
 import { CatalogNode } from "../catalog/CatalogNode.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import { startReasons } from "../functions/protocol/Executor.ts"
+import * as TaskLink from "../functions/protocol/TaskLink.ts"
 import { CurrentDomains, unavailable } from "../functions/StartupCheck.ts"
 import * as LocalGateway from "./LocalGateway.ts"
 import * as TaskStatus from "./TaskStatus.ts"
@@ -33,6 +37,16 @@ const NodeLoad = Schema.Struct({
     isActive: Schema.Boolean
   }))
 })
+
+const TaskUpdate = Schema.Union([
+  Schema.TaggedStruct("Started", {}),
+  Schema.TaggedStruct("Output", { stream: Schema.Literals(["stdout", "stderr"]), data: Schema.Uint8Array }),
+  Schema.TaggedStruct("Exit", {
+    kind: Schema.Literals(["exited", "timeout", "stopped", "failed"]),
+    code: Schema.Int,
+    message: Schema.String
+  })
+])
 
 export class PlacementRpc extends RpcGroup.make(
   Rpc.make("PlacementLoad", { success: Schema.NullOr(NodeLoad) }),
@@ -65,7 +79,21 @@ export class PlacementRpc extends RpcGroup.make(
   Rpc.make("PlacementHasFiles", { payload: { bundle: Schema.String }, success: Schema.Boolean }),
   /** Reports a function's tasks on the node. Requires feature level 2, as does `PlacementRestart`. */
   Rpc.make("PlacementTasks", { payload: { name: Schema.String }, success: TaskStatus.Status }),
-  Rpc.make("PlacementRestart", { payload: { name: Schema.String }, success: TaskStatus.Restarted })
+  Rpc.make("PlacementRestart", { payload: { name: Schema.String }, success: TaskStatus.Restarted }),
+  /** Runs a command until it exits or the stream is interrupted. Requires feature level 3, as does `PlacementInput`. */
+  Rpc.make("PlacementRun", {
+    payload: {
+      manifest: Manifest.Manifest,
+      holder: Schema.String,
+      isStreamed: Schema.Boolean,
+      command: Schema.UndefinedOr(Schema.String),
+      timeoutMs: Schema.optional(Schema.Finite),
+      label: Schema.optional(Schema.String),
+      input: Schema.optional(Schema.String)
+    },
+    success: RpcSchema.Stream(TaskUpdate, Schema.Never)
+  }),
+  Rpc.make("PlacementInput", { payload: { input: Schema.String, data: Schema.Uint8Array }, success: Schema.Boolean })
 ) {}
 
 export const layer: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof PlacementRpc>>, never, CatalogNode> = PlacementRpc
@@ -84,6 +112,16 @@ export const layer: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof PlacementRpc>
       PlacementReserve: ({ reserved }) => gateway.reserve(reserved),
       PlacementHasFiles: ({ bundle }) => Effect.sync(() => assets.hasLarge(bundle)),
       PlacementTasks: ({ name }) => Effect.sync(() => gateway.tasks.status(name)),
-      PlacementRestart: ({ name }) => gateway.tasks.restart(name)
+      PlacementRestart: ({ name }) => gateway.tasks.restart(name),
+      PlacementRun: ({ holder, ...run }) =>
+        Stream.callback<typeof TaskUpdate.Type>((updates) =>
+          bundles.ensure(run.manifest.bundle, holder).pipe(
+            Effect.andThen(gateway.tasks.run({ _tag: "Run", ...run }, (_) => Effect.asVoid(Queue.offer(updates, _)))),
+            Effect.catch(({ detail }) => Effect.succeed(TaskLink.failed(`could not start: ${detail}`))),
+            Effect.flatMap((exit) => Queue.offer(updates, { _tag: "Exit", ...exit })),
+            Effect.andThen(Queue.end(updates)),
+            Effect.forkScoped
+          ), { bufferSize: 4 }),
+      PlacementInput: (input) => gateway.tasks.write(input)
     })
   }))

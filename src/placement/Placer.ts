@@ -25,6 +25,7 @@ import type { LocalTasks } from "./LocalTasks.ts"
 import * as Placement from "./Placement.ts"
 import { PlacementRpc } from "./PlacementRpc.ts"
 import type { TaskPeers } from "./TaskPeers.ts"
+import * as TaskRunner from "./TaskRunner.ts"
 
 export interface DeployOptions {
   /** The preferred node for starting the version. If that node is unavailable, another node is chosen. */
@@ -45,6 +46,7 @@ export class Placer extends Context.Service<Placer, {
   readonly handOver: Effect.Effect<void>
   readonly tasks: LocalTasks
   readonly peers: TaskPeers
+  readonly runner: TaskRunner.TaskRunner
 }>()("shoal/placement/Placer") {}
 
 const loadMs = 500
@@ -74,7 +76,9 @@ const connect = Effect.gen(function*() {
   const load = (id: string): Effect.Effect<Link.NodeLoad | null | undefined> =>
     id === self ? attempt(gateway.load, loadMs) : call(id, loadMs, (client) => client.PlacementLoad())
   const survey: Effect.Effect<ReadonlyArray<Placement.Node>> = Effect.gen(function*() {
-    const { lost, members } = yield* cluster.view
+    const view = yield* cluster.view
+    const { lost, members } = view
+    const volumes = Map.groupBy(gateway.volumes.keys(), (name) => gateway.holderOf(view, name))
     // Members are sorted by ID, so ties are broken as in `StickyRouting`.
     const [oldest] = members.filter(({ meta, status }) =>
       Member.isActive(status) && FeatureLevel.supports(meta, FeatureLevel.v1)
@@ -83,7 +87,11 @@ const connect = Effect.gen(function*() {
       members.filter(({ id, meta, status }) =>
         status === "alive" && id !== lost && FeatureLevel.supports(meta, FeatureLevel.v1)
       ),
-      ({ id }) => Effect.map(load(id), (report) => report ? [{ ...report, id, isOldest: id === oldest?.id }] : []),
+      ({ id }) =>
+        Effect.map(
+          load(id),
+          (report) => report ? [{ ...report, id, isOldest: id === oldest?.id, volumes: volumes.get(id) ?? [] }] : []
+        ),
       { concurrency: "unbounded" }
     )
     return reports.flat()
@@ -154,12 +162,14 @@ const planDeploy = Effect.fnUntraced(function*(parts: Parts, manifest: Link.Vers
   const preferred = warm.length > 0 || bundle === undefined || manifest.options === undefined
     ? warm
     : yield* Effect.filter(eligible, ({ id }) => parts.hasFiles(id, bundle), { concurrency: "unbounded" })
-  const isSingle = Placement.isSingle(manifest)
-  const best = nodes.find(({ id }) => id === options.node) ?? nodes.find(({ isOldest }) => isSingle && isOldest) ??
+  const best = nodes.find(({ id }) => id === options.node) ?? nodes.find((node) =>
+    Placement.isPinnedTo(manifest, node)
+  ) ??
     Placement.choose(preferred.length > 0 ? preferred : eligible, manifest, pending, self)
-  const id = best === undefined || options.node === self ? self : best.id
+  const holder = manifest.options?.volumes && parts.gateway.holderOf(yield* cluster.view, manifest.name)
+  const id = holder ?? (best === undefined || options.node === self ? self : best.id)
   Placement.increment(pending, id)
-  const prewarm = Effect.forEach(options.goesLive && !isSingle ? nodes : [], (node) => {
+  const prewarm = Effect.forEach(options.goesLive && !Placement.isPinned(manifest) ? nodes : [], (node) => {
     const pool = Placement.poolOf(node, live)
     const isNeeded = pool?.isActive === true && (node.id !== id || pool.instances > 1)
     return isNeeded ? Effect.asVoid(start(node.id, manifest, pool.instances)) : Effect.void
@@ -193,7 +203,7 @@ const handOver = Effect.fnUntraced(function*(parts: Parts) {
   const pending = new Map<string, number>()
   const move = Effect.fnUntraced(function*({ instances, name, version }: Link.PoolLoad) {
     const manifest = yield* findManifest(parts, name, version)
-    if (manifest === undefined || Placement.isSingle(manifest)) return
+    if (manifest === undefined || Placement.isPinned(manifest)) return
     const target = Placement.replace(nodes, manifest, instances, pending)
     if (target !== undefined) yield* start(target.id, manifest, target.instances)
   })
@@ -263,7 +273,8 @@ const warnings = Effect.fnUntraced(function*({ gateway, survey }: Parts, manifes
   const { limits: { minInstances }, name } = manifest
   if (minInstances === undefined) return []
   if (Placement.minimumOf(manifest) < minInstances) {
-    return [`minInstances is ${minInstances}, but singleInstance allows only one instance`]
+    const cause = manifest.options?.singleInstance === true ? "singleInstance" : "a volume without --instances"
+    return [`minInstances is ${minInstances}, but ${cause} allows only one instance`]
   }
   const all = new Map(gateway.minimums).set(name, manifest)
   const missing = Placement.reserve(yield* survey, [...all.values()]).missing.get(name)
@@ -288,6 +299,7 @@ export const layer: Layer.Layer<Placer | LocalGateway, never, Catalog | CatalogN
       return Placer.of({
         tasks,
         peers,
+        runner: yield* TaskRunner.make,
         survey: parts.survey,
         spread: (starter, options) => spread(parts, starter, options),
         warnings: (manifest) => warnings(parts, manifest),

@@ -10,3 +10,8 @@ export const concat = (chunks: ReadonlyArray<Uint8Array>): Uint8Array => {
   }
   return bytes
 }
+
+export const equals = (a: Uint8Array, b: Uint8Array): boolean => {
+  for (let at = 0; at < a.length; at++) if (a[at] !== b[at]) return false
+  return a.length === b.length
+}

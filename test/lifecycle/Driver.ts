@@ -11,6 +11,8 @@ export interface Request {
   readonly host?: string | undefined
   /** The X-Shoal-Delay header of an async call. */
   readonly delay?: `${number}${"d" | "s"}` | undefined
+  /** Returns without a response, and leaves the request running. */
+  readonly isDetached?: boolean
 }
 
 export interface Response {
@@ -60,8 +62,17 @@ export interface Hardware {
   readonly authority: Authority
 }
 
+/** The part of each machine's disk that holds volumes. */
+export interface VolumeDisks {
+  /** Returns a function that restores the current contents. */
+  copy(machine: number): () => void
+  setFull(machine: number, isFull: boolean): void
+}
+
 /** Machines are numbered from 1. */
 export interface Driver {
+  /** Set only in simulations. */
+  readonly volumes?: VolumeDisks
   /** Set only in scenarios with faults. */
   readonly hardware: Hardware | undefined
   /** Gives a new or stopped machine an empty disk. */

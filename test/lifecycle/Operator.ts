@@ -10,6 +10,7 @@ import type { Change, Feature } from "./Feature.ts"
 import * as Features from "./Features.ts"
 import * as Model from "./Model.ts"
 import * as Scenario from "./Scenario.ts"
+import { VolumeOperator } from "./VolumeOperator.ts"
 
 export interface Failure {
   readonly violation: Violation
@@ -31,6 +32,7 @@ class Operator {
   readonly #client: Client
   readonly #cluster: Checks.Side = { machines: [], functions: new Map(), log: [] }
   readonly #faults: FaultOperator | undefined
+  readonly #volumes: VolumeOperator | undefined
   #machinesAdded = 0
   #crashes = 0
   #writes = 0
@@ -42,6 +44,14 @@ class Operator {
   constructor(driver: Driver) {
     this.#driver = driver
     this.#client = new Client(driver)
+    this.#volumes = driver.volumes && new VolumeOperator({
+      client: this.#client,
+      cluster: this.#cluster,
+      disks: driver.volumes,
+      start: (machines) => this.#start(machines),
+      powerOff: (machines, crash) => this.#powerOff(machines, crash),
+      replaceDisks: (machines, crash) => this.#replaceDisks(machines, crash)
+    })
     this.#faults = driver.hardware && new FaultOperator({
       client: this.#client,
       cluster: this.#cluster,
@@ -62,6 +72,7 @@ class Operator {
     await Checks.converged(this.#client, this.#cluster)
     await Checks.replicated(this.#client, this.#cluster)
     await Checks.features(this.#client, this.#cluster, false)
+    await this.#volumes?.check()
   }
 
   async setUp(feature: Feature): Promise<void> {
@@ -80,6 +91,8 @@ class Operator {
     switch (step.op) {
       case "fault":
         return this.#faults?.perform(step)
+      case "volume":
+        return this.#volumes?.perform(step)
       case "join":
         return this.#join(Math.min(step.count, Scenario.maxMachines - machines.length))
       case "leave":

@@ -5,6 +5,7 @@
 import { Dice } from "./Dice.ts"
 import type { Fault } from "./Faults.ts"
 import * as Features from "./Features.ts"
+import type { VolumeStep } from "./VolumeOperator.ts"
 
 /** A change to one function. `promote` sends traffic to a rollout until the cluster promotes it; `cancel` aborts the rollout. */
 export interface Write {
@@ -33,6 +34,7 @@ export interface Selection {
 export type Step =
   | AnyWrite
   | Fault
+  | VolumeStep
   /** `migrate` adds machines, then stops all the old ones at once. */
   | { readonly op: "join" | "migrate"; readonly count: number }
   | Selection & { readonly op: "leave" }

@@ -79,6 +79,11 @@ export const make = (scenario: Scenario): Driver => {
   const machines = new Map<number, SimMachine>()
   return {
     hardware: authority && hardwareOf(machines, environment, authority),
+    volumes: {
+      copy: (machine) => machines.get(machine)?.volumes.snapshot() ?? (() => {}),
+      setFull: (machine, isFull) =>
+        Object.assign(machines.get(machine)?.volumes ?? {}, { condition: isFull ? "full" : "healthy" })
+    },
     provision: async (machine, image) => void machines.set(machine, new SimMachine(machine, image, environment)),
     start: (machine, peers) => machines.get(machine)?.start(peers),
     stop: (machine) => machines.get(machine)?.stop(),
@@ -95,7 +100,7 @@ export const make = (scenario: Scenario): Driver => {
     },
     request: async (machine, request) => {
       const fiber = machines.get(machine)?.request(request)
-      const exit = fiber && world.join(fiber)
+      const exit = request.isDetached === true ? undefined : fiber && world.join(fiber)
       if (exit === undefined) return { status: 0, body: "no response" }
       return Exit.isSuccess(exit) ? exit.value : { status: 500, body: String(exit.cause) }
     },

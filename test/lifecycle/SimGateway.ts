@@ -25,6 +25,7 @@ import { StatsStore } from "../../src/telemetry/stats/StatsRpc.ts"
 import type { Credential } from "../../src/tokens/TokenRecord.ts"
 import * as TokenText from "../../src/tokens/TokenText.ts"
 import type { Request, Response } from "./Driver.ts"
+import * as SimVolumes from "./SimVolumes.ts"
 
 const unconfirmed: Response = { status: 503, body: JSON.stringify({ reason: "unavailable", retryable: true }) }
 
@@ -40,6 +41,7 @@ const enqueue = Effect.fnUntraced(function*(name: string, { body = "", delay = "
 export class SimGateway {
   readonly #splits = new Map<string, Link.Split | undefined>()
   readonly #values = new ValueFeed()
+  readonly #app: ReturnType<typeof SimVolumes.makeApp>
   #hasCatalog = false
   #hasView = false
   #isDraining = false
@@ -49,13 +51,15 @@ export class SimGateway {
   /** The control plane's end of the link. */
   readonly port: GatewayLink
 
-  constructor() {
+  constructor(volumes: Store["Service"], fork: (effect: Effect.Effect<unknown>) => unknown) {
     const [control, gateway] = Channel.pair<GatewayApi, ControlApi>()
+    this.#app = SimVolumes.makeApp(volumes, gateway)
     this.port = control
     gateway.handle({
       view: () => this.#hasView = true,
       draining: () => this.#isDraining = true,
       catalog: (change) => this.#update(change),
+      task: (_, { end }) => fork(Effect.map(this.#app.release, () => end({ kind: "exited", code: 0, message: "" }))),
       sync: (_, reply) => reply.end(true)
     })
   }
@@ -77,6 +81,7 @@ export class SimGateway {
   ): Effect.Effect<Response, never, AdminHandler | Catalog | StatsStore | JobStore | Keyring | Sealing | Store> {
     const { host, path } = request
     if (path.startsWith("/async-function/")) return enqueue(path.slice("/async-function/".length), request)
+    if (path.startsWith("/volume/")) return this.#app.call(path.slice("/volume/".length), request.body ?? "")
     if (path === "/readyz") return Effect.succeed({ status: this.isReady ? 200 : 503, body: "" })
     if (host !== undefined) {
       const route = this.#values.view<Route>("domain").values().find(({ domain }) => domain === host)

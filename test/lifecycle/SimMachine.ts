@@ -76,6 +76,8 @@ const probesOf = (storage: SimStorage): Probes => ({
 
 export class SimMachine {
   readonly skew: Skew
+  /** Both slots use the same volumes. */
+  readonly volumes: SimStorage
   reachesDatabase = true
   readonly #environment: Environment
   readonly #machine: number
@@ -94,6 +96,7 @@ export class SimMachine {
     const [first, second] = addressesOf(machine)
     this.#slots = [slot(`n${machine}`, first), slot(`n${machine}.b`, second)]
     this.#active = { slot: this.#slots[0], version: image.version }
+    this.volumes = new SimStorage(world, latency)
     this.#environment = environment
     this.#image = image
     this.#machine = machine
@@ -131,6 +134,7 @@ export class SimMachine {
       this.#kill(slot)
       slot.storage.disk.powerLoss()
     }
+    this.volumes.disk.powerLoss()
   }
 
   hasBundle(digest: string): boolean {
@@ -175,6 +179,7 @@ export class SimMachine {
       launch,
       authority,
       image: this.#image,
+      volumes: this.volumes.store(process.runtime.gate),
       tls: { ip, net, servers },
       jobs: {
         table: storage.jobs,

@@ -5,6 +5,7 @@ import type { Driver } from "./Driver.ts"
 import * as Faults from "./Faults.ts"
 import * as Operator from "./Operator.ts"
 import * as Scenario from "./Scenario.ts"
+import * as VolumeOperator from "./VolumeOperator.ts"
 
 export interface Options {
   readonly makeDriver: (scenario: Scenario.Scenario) => Driver
@@ -29,6 +30,7 @@ const report = async (scenario: Scenario.Scenario, failure: Operator.Failure, op
   const { seed } = scenario
   const candidates = [
     ["routine", Scenario.generate(seed)],
+    ["volumes", VolumeOperator.generate(seed)],
     ["faults", Faults.generate(seed)],
     ...Faults.kinds.map((kind) => [kind, Faults.generate(seed, kind)] as const)
   ] as const

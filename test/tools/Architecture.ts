@@ -12,7 +12,8 @@ export type Rule = (files: Files) => ReadonlyArray<string>
 /** A folder may import itself and the folders before it. */
 const folders = [
   "swim os wire actor membership peers events cluster tiers hooks functions catalog secrets tokens domains certificates",
-  "placement telemetry jobs rollout config upgrade admin dashboard bundler deploy executor gateway testing node cli build"
+  "placement volumes telemetry jobs rollout config upgrade admin dashboard bundler deploy executor gateway testing",
+  "node cli build"
 ].join(" ").split(" ")
 
 /** Keeps code that runs in its own thread or process from loading the control plane. */

@@ -3,6 +3,8 @@
  *     shoal-backup.json                 format version and creation time
  *     secrets/SHA256                    an encrypted secret or private key
  *     tokens/SHA256                     an access token's hash and permissions
+ *     volumes/NAME/record/SHA256        a volume's paths and its latest snapshot (format 2)
+ *     volumes/NAME/blobs/SHA256         a blob of that snapshot
  *     functions/NAME/record/SHA256      versions, environments, aliases and history
  *     functions/NAME/files/SHA256       an asset part (stored before the first bundle that uses it)
  *     functions/NAME/bundles/SHA256     the code of a version
@@ -23,20 +25,28 @@ import * as AssetIndex from "../../functions/AssetIndex.ts"
 import * as Manifest from "../../functions/Manifest.ts"
 import * as SecretSchemas from "../../secrets/SecretSchemas.ts"
 import { TokenRecord } from "../../tokens/TokenRecord.ts"
-import { SavedFunction } from "./BackupSchemas.ts"
+import { SavedFunction, SavedVolume } from "./BackupSchemas.ts"
 
-const format = 1
+/** A backup without volumes uses format 1, which earlier releases can read. */
+const format = 2
 const headerPath = "shoal-backup.json"
 const endPath = "end.json"
 /** The maximum combined number of secrets, private keys and tokens. */
 const maxCredentials = 40_000
 const entryPath = /^functions\/([a-z0-9-]{1,63})\/(record|files|bundles)\/([0-9a-f]{64})$/
 
+const volumePath = /^volumes\/([a-z0-9-]{1,63})\/(record|blobs)\/([0-9a-f]{64})$/
+
 const FormatJson = Schema.fromJsonString(Schema.Struct({ format: Schema.Int }))
 const HeaderJson = Schema.fromJsonString(
-  Schema.Struct({ format: Schema.Literal(format), createdAt: Schema.DateTimeUtcFromString, functions: Schema.Int })
+  Schema.Struct({
+    format: Schema.Literals([1, format]),
+    createdAt: Schema.DateTimeUtcFromString,
+    functions: Schema.Int
+  })
 )
 const RecordJson = Schema.fromJsonString(SavedFunction)
+const VolumeJson = Schema.fromJsonString(SavedVolume)
 const SecretJson = Schema.fromJsonString(SecretSchemas.Saved)
 const TokenJson = Schema.fromJsonString(TokenRecord)
 const EndJson = Schema.fromJsonString(Schema.Struct({ entries: Schema.Int }))
@@ -81,6 +91,8 @@ export interface Contents<E> {
   readonly functions: ReadonlyArray<SavedFunction>
   readonly secrets?: ReadonlyArray<SecretSchemas.Saved> | undefined
   readonly tokens?: ReadonlyArray<TokenRecord> | undefined
+  /** Each volume's record is followed by its blobs. */
+  readonly volumes?: ReadonlyArray<readonly [SavedVolume, Stream.Stream<Omit<Blob, "kind">, E>]>
   /** Loads a bundle or an asset part. If it is not found, it is left out of the archive, and `read` later reports the
    * affected versions as missing. */
   readonly load: (digest: string) => Effect.Effect<Option.Option<Uint8Array>, E>
@@ -108,7 +120,7 @@ const blobsOf = <E>(saved: SavedFunction, load: Contents<E>["load"]): Stream.Str
 
 /** Encodes a backup. Blobs are loaded only as fast as the output is consumed. */
 export const write = <E>(
-  { createdAt, functions, load, secrets = [], tokens = [] }: Contents<E>
+  { createdAt, functions, load, secrets = [], tokens = [], volumes = [] }: Contents<E>
 ): Stream.Stream<Uint8Array, E | Tar.TarError> =>
   Stream.suspend(() => {
     let entries = secrets.length + tokens.length
@@ -130,10 +142,17 @@ export const write = <E>(
         })
       )
     })
-    return Stream.succeed(file(headerPath, toJson(HeaderJson, { format, createdAt, functions: functions.length })))
+    const data = Stream.flatMap(Stream.fromIterable(volumes), ([saved, blobs]) =>
+      Stream.concat(
+        directory(`volumes/${saved.name}/record`, VolumeJson, [saved]),
+        Stream.map(blobs, ({ bytes, digest }) => file(`volumes/${saved.name}/blobs/${digest}`, bytes))
+      )).pipe(Stream.tap(() => Effect.sync(() => entries++)))
+    const header = { format: volumes.length === 0 ? 1 : format, createdAt, functions: functions.length } as const
+    return Stream.succeed(file(headerPath, toJson(HeaderJson, header)))
       .pipe(
         Stream.concat(directory("secrets", SecretJson, secrets)),
         Stream.concat(directory("tokens", TokenJson, tokens)),
+        Stream.concat(data),
         Stream.concat(body),
         Stream.concat(Stream.sync(() => file(endPath, toJson(EndJson, { entries })))),
         Stream.pipeThroughChannel(Tar.encode<E>())
@@ -145,6 +164,8 @@ export type Event =
   | { readonly _tag: "Header"; readonly createdAt: DateTime.Utc; readonly functions: number }
   | { readonly _tag: "Secret"; readonly saved: SecretSchemas.Saved }
   | { readonly _tag: "Token"; readonly saved: TokenRecord }
+  | { readonly _tag: "Volume"; readonly saved: SavedVolume }
+  | { readonly _tag: "VolumeBlob"; readonly name: string; readonly digest: string; readonly bytes: Uint8Array }
   | { readonly _tag: "Begin"; readonly saved: SavedFunction }
   | { readonly _tag: "Blob"; readonly blob: Blob }
   /** `missing` lists the versions whose code or assets are not in the archive. */
@@ -168,7 +189,7 @@ const endFunction = ({ current }: Reader): ReadonlyArray<Event> => {
 const readHeader = Effect.fnUntraced(function*(reader: Reader, bytes: Uint8Array): Step {
   const found = yield* fromJson(FormatJson, bytes, headerPath)
   if (found.format > format) {
-    const message = `uses backup format ${found.format}, but this version of Shoal only reads format ${format}`
+    const message = `uses backup format ${found.format}, but this version of Shoal only reads up to format ${format}`
     return yield* new ArchiveError({ reason: "newer-format", message })
   }
   reader.phase = "body"
@@ -190,6 +211,14 @@ const readCredential = Effect.fnUntraced(function*(reader: Reader, path: string,
   return path.startsWith("secrets/")
     ? [{ _tag: "Secret", saved: yield* fromJson(SecretJson, bytes, path) }]
     : [{ _tag: "Token", saved: yield* fromJson(TokenJson, bytes, path) }]
+})
+
+const readVolume = Effect.fnUntraced(function*(reader: Reader, path: string, bytes: Uint8Array): Step {
+  const [, name = "", kind, digest = ""] = volumePath.exec(path) ?? []
+  if (digest !== (yield* checksum(bytes))) return yield* corrupt(`${path.slice(0, 200)} does not match its checksum`)
+  reader.entries++
+  if (kind === "blobs") return [{ _tag: "VolumeBlob", name, digest, bytes }]
+  return [{ _tag: "Volume", saved: yield* fromJson(VolumeJson, bytes, path) }]
 })
 
 const readEntry = Effect.fnUntraced(function*(reader: Reader, path: string, bytes: Uint8Array): Step {
@@ -227,6 +256,7 @@ export const read = <E>(input: Stream.Stream<Uint8Array, E>): Stream.Stream<Even
       const bytes = yield* Stream.mkUint8Array(body)
       if (reader.phase === "header") return yield* readHeader(reader, bytes)
       if (/^(secrets|tokens)\//.test(path)) return yield* readCredential(reader, path, bytes)
+      if (path.startsWith("volumes/")) return yield* readVolume(reader, path, bytes)
       return yield* path === endPath ? readEnd(reader, bytes) : readEntry(reader, path, bytes)
     })
     const endedEarly = (): ArchiveError => isBackup ? truncated() : notABackup()

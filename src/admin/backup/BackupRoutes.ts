@@ -21,6 +21,9 @@ import * as RolloutState from "../../rollout/RolloutState.ts"
 import type { SealedBackup } from "../../secrets/SealedBackup.ts"
 import type { PassphraseKey } from "../../secrets/SecretSchemas.ts"
 import * as Tokens from "../../tokens/Tokens.ts"
+import * as Snapshots from "../../volumes/Snapshots.ts"
+import * as VolumePeers from "../../volumes/VolumePeers.ts"
+import * as Volumes from "../../volumes/Volumes.ts"
 import { unavailable } from "../AdminError.ts"
 import * as AdminResponse from "../AdminResponse.ts"
 import type { RouteRequest } from "../AdminRouter.ts"
@@ -29,6 +32,23 @@ import * as Archive from "./Archive.ts"
 import type { Restore, Restored, SavedFunction } from "./BackupSchemas.ts"
 
 type Query = RouteRequest<"functions.backup">["query"]
+
+/** Lists each volume with the blobs of its latest snapshot. */
+const saveVolumes = Effect.flatMap(
+  VolumePeers.all,
+  Effect.forEach(Effect.fnUntraced(function*([name, { paths, snapshots: [last] }]) {
+    const { read } = (yield* Volumes.get).blobs
+    if (last === undefined || !(yield* Effect.isSuccess(read(last.index)))) {
+      return [{ name, paths, snapshot: null }, Stream.empty] as const
+    }
+    const blobs = Stream.mapEffect(
+      Stream.suspend(() => Snapshots.blobsOf(read, last.index, new Set())),
+      (digest) => Effect.map(read(digest), (bytes) => ({ digest, bytes })),
+      { concurrency: 4 }
+    )
+    return [{ name, paths, snapshot: last }, Stream.orDie(blobs)] as const
+  }))
+)
 
 /** Streams the archive. If a blob cannot be found on any node, the response is aborted unless the query has
  * `allowMissing=true`. */
@@ -54,7 +74,8 @@ export const backup = Effect.fnUntraced(function*(query: Query, sealed?: SealedB
       }
     }))
   const secrets = sealed && (yield* sealed.save(passphrase))
-  let isComplete = true
+  const volumes = yield* saveVolumes
+  let isComplete = volumes.every(([{ snapshot }]) => snapshot !== null)
   const recordSuccess = Effect.flatMap(
     Clock.currentTimeMillis,
     (now) => isComplete ? Metric.update(CatalogMetrics.lastBackup, now / 1000) : Effect.void
@@ -74,6 +95,7 @@ export const backup = Effect.fnUntraced(function*(query: Query, sealed?: SealedB
     createdAt: yield* DateTime.now,
     functions,
     secrets,
+    volumes,
     tokens: yield* Tokens.records,
     load
   }).pipe(

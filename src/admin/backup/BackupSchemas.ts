@@ -1,6 +1,7 @@
 /** Request and response bodies of the restore routes. PURE. */
 import * as Schema from "effect/Schema"
 import * as Snapshot from "../../catalog/Snapshot.ts"
+import * as Manifest from "../../functions/Manifest.ts"
 import * as RolloutState from "../../rollout/RolloutState.ts"
 
 /** A function with its domains and most recent rollout, as stored in a backup. */
@@ -10,6 +11,14 @@ export const SavedFunction = Schema.Struct({
   rollout: Schema.optionalKey(RolloutState.RolloutState)
 })
 export type SavedFunction = typeof SavedFunction.Type
+
+/** A volume as stored in a backup. `snapshot` is null if the volume has none, or if no reachable node has it. */
+export const SavedVolume = Schema.Struct({
+  name: Manifest.FunctionName,
+  paths: Schema.Array(Schema.String),
+  snapshot: Schema.NullOr(Schema.Struct({ index: Manifest.Digest, at: Schema.Finite, bytes: Schema.Finite }))
+})
+export type SavedVolume = typeof SavedVolume.Type
 
 export const Restore = Schema.Struct({
   ...SavedFunction.fields,

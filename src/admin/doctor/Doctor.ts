@@ -31,6 +31,7 @@ import * as ProblemCheck from "./ProblemCheck.ts"
 import * as SecretCheck from "./SecretCheck.ts"
 import * as TokenCheck from "./TokenCheck.ts"
 import * as UpgradeCheck from "./UpgradeCheck.ts"
+import * as VolumeCheck from "./VolumeCheck.ts"
 
 export type { Probes } from "./LinkProbe.ts"
 
@@ -104,7 +105,8 @@ export const make = Effect.fnUntraced(
           ...TokenCheck.examine(listed, now),
           ...IsolationCheck.examine(nodes, listed),
           ...jobs ? yield* JobCheck.examine(jobs) : [],
-          ...yield* DomainCheck.examine
+          ...yield* DomainCheck.examine,
+          ...yield* VolumeCheck.examine
         ], nodes)
       } satisfies Schemas.Checkup
     })

@@ -1,5 +1,6 @@
 /** `shoal backup FILE`: downloads a backup of the cluster from one node, and verifies the archive while writing it
  * to disk. */
+import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import * as AdminRequest from "../../admin/AdminRequest.ts"
@@ -104,9 +105,14 @@ export const backup = Effect.fn("Backup.backup")(function*({ allowMissing, file,
     inventory
   const versions = [...inventory.functions.values()].reduce((sum, entry) => sum + entry.versions, 0)
   const details = `${BackupFile.count(versions, "version")}, ${BackupFile.size(bytes)}`
+  const volumes = inventory.volumes.flatMap(({ name, snapshot }) =>
+    snapshot === null ? [] : { name, takenAt: DateTime.formatIso(DateTime.makeUnsafe(snapshot.at)) }
+  )
   if (flags.json) {
-    return yield* Inspect.printJson({ file, createdAt, functions, versions, secrets, tokens, bytes, missing })
+    const result = { file, createdAt, functions, versions, secrets, tokens, bytes, missing }
+    return yield* Inspect.printJson({ ...result, ...volumes.length > 0 && { volumes } })
   }
   yield* print(`backed up ${BackupFile.count(functions, "function")} (${details}) to ${file}\n`)
+  for (const { name, takenAt } of volumes) yield* print(`it has the volume of ${name} as of ${takenAt}\n`)
   if (secrets > 0) yield* print(`${BackupSecrets.describe(inventory.secrets)}\n`)
 }, Effect.scoped)

@@ -13,7 +13,7 @@ import * as WebSocketHint from "../../bundler/WebSocketHint.ts"
 import * as FeatureLevel from "../../cluster/state/FeatureLevel.ts"
 import * as Lifecycle from "../../functions/Lifecycle.ts"
 import * as Manifest from "../../functions/Manifest.ts"
-import type * as Options from "../../functions/options/Options.ts"
+import * as Options from "../../functions/options/Options.ts"
 import * as AdminClient from "../AdminClient.ts"
 import * as AdminDomain from "../AdminDomain.ts"
 import * as CertificateWait from "../CertificateWait.ts"
@@ -29,6 +29,7 @@ import * as OldNodes from "../OldNodes.ts"
 import * as DeployOption from "../options/DeployOption.ts"
 import * as DeployOptions from "../options/DeployOptions.ts"
 import * as Domains from "../options/Domains.ts"
+import * as FunctionJson from "../options/FunctionJson.ts"
 import type * as OptionFlags from "../options/OptionFlags.ts"
 import * as ScheduleOption from "../options/ScheduleOption.ts"
 import * as StaticFiles from "../options/StaticFiles.ts"
@@ -89,6 +90,7 @@ interface BundleFlags extends OptionFlags.Values {
   /** The node whose live version supplies the settings that the project and the flags leave out. */
   readonly inheritFrom?: URL | undefined
   readonly startScript?: boolean
+  readonly detachVolume?: ReadonlyArray<string>
   readonly start?: "entry" | "legacy"
 }
 
@@ -97,11 +99,10 @@ const runtimeOptions = ({ runtime, style }: Bundled, spa = style === "spa"): Opt
   runtime === "process" ? { runtime } : runtime === "static" ? { static: spa ? { spa } : {} } : {}
 
 /** Tells the bundler which commands the function runs besides its server. */
-const tasksOf = ({ processes, release }: Options.Options) =>
-  processes === undefined && release === undefined ? {} : {
-    tasks: [release, ...Object.values(processes ?? {})].flatMap((task) => task?.command ?? []),
-    hasProcesses: processes !== undefined
-  }
+const tasksOf = ({ processes, release, schedules = [] }: Options.Options) => {
+  const tasks = [release, ...Object.values(processes ?? {}), ...schedules].flatMap((task) => task?.command ?? [])
+  return processes === undefined && tasks.length === 0 ? {} : { tasks, hasProcesses: processes !== undefined }
+}
 
 /** Bundles a file or directory. Compile errors include `file:line:column`. */
 export const bundle: (
@@ -117,7 +118,7 @@ export const bundle: (
     const live = flags.inheritFrom && isName(expected)
       ? yield* LiveSettings.read(flags.inheritFrom, expected)
       : undefined
-    const settings = live === undefined ? own : LiveSettings.inherit(live, own, usesProcfile)
+    const settings = live === undefined ? own : LiveSettings.inherit(live, own, usesProcfile, flags.detachVolume)
     const [options, runtime = settings.build?.runtime] = yield* Effect.catchTag(
       Effect.all([
         DeployOptions.resolve(flags, settings.fields, settings.procfile),
@@ -133,6 +134,7 @@ export const bundle: (
         start: flags.start,
         procfile: settings.procfile,
         ...tasksOf(options),
+        volumes: options.volumes,
         external: [...flags.external ?? [], ...settings.external],
         files: settings.files
       }),
@@ -151,7 +153,9 @@ export const bundle: (
       ...settings.notices,
       ...TasksOption.notices(options, settings.procfile),
       ...sent.notices ?? [],
-      ...(sent.runtime === "process" && options?.singleInstance !== true ? WebSocketHint.notices(dirname(entry)) : []),
+      ...(sent.runtime === "process" && (options.singleInstance ?? options.volumes) === undefined
+        ? WebSocketHint.notices(dirname(entry))
+        : []),
       ...(settings.ignored === undefined ? [] : [DeployPath.formatIgnoredSettings(path, settings.ignored)]),
       ...(spa === true && sent.runtime !== "static" ? [`"spa" has no effect because ${path} is not a static site`] : [])
     ]
@@ -240,6 +244,7 @@ export interface DeployRequest {
   /** Whether the caller already displays function output, so that errors can omit it. */
   readonly omitOutput?: boolean
   readonly keepEnv?: boolean | undefined
+  readonly detachVolumes?: ReadonlyArray<string> | undefined
   /** Receives a description of each step, for a progress line. */
   readonly onProgress?: (text: string) => void
 }
@@ -266,6 +271,8 @@ export const send = Effect.fn("Deploy.send")((server: URL, wanted: DeployRequest
 const sendBundle = Effect.fnUntraced(function*(server: URL, wanted: DeployRequest) {
   const { fallback, runtime = "worker" } = wanted.bundle
   if (wanted.keepEnv === true) yield* OldNodes.reject(server, "--keep-env")
+  const { options } = wanted.bundle
+  if (Options.needsV3(options).length > 0) yield* OldNodes.reject(server, Options.describe(options), FeatureLevel.v3)
   if (wanted.bundle.needsScripts === true) yield* OldNodes.reject(server, "running a start script", FeatureLevel.v2)
   if (runtime === "worker") return yield* post(server, wanted)
   const sending = Effect.andThen(
@@ -304,6 +311,7 @@ const post = Effect.fnUntraced(function*(server: URL, wanted: DeployRequest) {
       domains: DeployValues.nonEmpty(wanted.bundle.domains),
       options: DeployValues.nonEmpty(options),
       keepEnv: wanted.keepEnv === true || undefined,
+      detachVolumes: DeployValues.nonEmpty(wanted.detachVolumes?.map(FunctionJson.normalizePath) ?? []),
       rollout: wanted.steps
     }
   })
@@ -373,7 +381,15 @@ export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
   const bundles = yield* bundleAll(flags.paths, { ...flags, target, inheritFrom: flags.keep ? server : undefined })
   const deployOne = Effect.fnUntraced(function*(bundle: Bundle, at: number) {
     const path = flags.paths[at] ?? ""
-    let request: DeployRequest = { bundle, name: bundle.name, env, limits, steps, keepEnv: flags.keep || flags.keepEnv }
+    let request: DeployRequest = {
+      bundle,
+      name: bundle.name,
+      env,
+      limits,
+      steps,
+      keepEnv: flags.keep || flags.keepEnv,
+      detachVolumes: flags.detachVolume
+    }
     if (flags.dryRun === true) return yield* preview(request, flags.json)
     if (flags.keep !== true && (yield* wantsToKeep(server, request, flags))) {
       const [kept = bundle] = yield* bundleAll([path], { ...flags, name: bundle.name, target, inheritFrom: server })

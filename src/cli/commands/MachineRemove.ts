@@ -1,6 +1,7 @@
 /** `shoal machine remove` and `shoal machine list`. Removal never deletes a node's data: it is only moved aside, and
  * only after the remaining members have confirmed that they do not need it. */
 import * as Effect from "effect/Effect"
+import { machineOf } from "../../functions/protocol/Volume.ts"
 import * as NodeCipher from "../../node/NodeCipher.ts"
 import * as AdminClient from "../AdminClient.ts"
 import * as Contexts from "../Contexts.ts"
@@ -18,6 +19,7 @@ import * as Report from "../Report.ts"
 import { Session } from "../Session.ts"
 import * as Table from "../Table.ts"
 import * as Inspect from "./Inspect.ts"
+import * as Volume from "./Volume.ts"
 
 interface Flags extends Cluster.Flags {
   readonly name: string
@@ -79,6 +81,23 @@ const inspect = Effect.fnUntraced(function*({ force, name, ...flags }: Flags, co
 })
 type Found = Effect.Success<ReturnType<typeof inspect>>
 
+/** Moves the machine's volumes to the others. Returns a warning for each one that stays behind with --force. */
+const moveVolumes = Effect.fnUntraced(function*(flags: Flags, { cluster: { authorized, url } }: Found) {
+  const all = yield* Cluster.eventually(authorized(Volume.readAll(url)))
+  const warnings: Array<string> = []
+  for (const { isAvailable, name } of all.filter(({ node }) => machineOf(node) === flags.name)) {
+    const problem = `the volume of ${name} is on ${flags.name}, which is not running`
+    const remedy = `Start the machine, or return to the latest snapshot with \`shoal volume restore ${name}\`.`
+    if (isAvailable) {
+      const moving = Volume.change(url, "POST /system/volumes/:name/move", { params: { name }, payload: {} })
+      yield* Cluster.step(flags, `move the volume of ${name}`, authorized(moving))
+    } else if (flags.force) warnings.push(`${problem}. ${remedy}`)
+    else return yield* new CommandError({ reason: "not-removed", message: `${problem}; nothing was removed`, remedy })
+  }
+  yield* Effect.forEach(warnings, Cluster.warn)
+  return warnings
+})
+
 /** Stops and uninstalls the service, and returns the node's own warnings about its handover. */
 const leave = Effect.fnUntraced(function*(flags: Flags, { target }: Found) {
   if (target?.own.node === undefined || target.own.entry === undefined) return []
@@ -127,7 +146,7 @@ export const remove = Effect.fn("MachineRemove.remove")(
       const action = target === undefined ? "forget" : "hand over the data of, and uninstall,"
       return yield* Inspect.report(flags, { dryRun, ...summary }, `would ${action} ${name}; nothing was changed`)
     }
-    const warnings = yield* leave(flags, found)
+    const warnings = [...yield* moveVolumes(flags, found), ...yield* leave(flags, found)]
     yield* Cluster.step(flags, "confirm with the other members", Cluster.eventually(confirm(name, found)))
     const seeds = { add: [], remove: member === undefined ? [] : [member.address] }
     for (const { link, node } of yield* Cluster.reach(others, members, connect)) {

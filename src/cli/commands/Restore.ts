@@ -2,6 +2,7 @@
  *
  * Each function is restored atomically, and repeating the command is safe. */
 import * as Arr from "effect/Array"
+import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
@@ -22,6 +23,7 @@ import { Session } from "../Session.ts"
 import * as Table from "../Table.ts"
 import * as Backup from "./Backup.ts"
 import * as Inspect from "./Inspect.ts"
+import * as Volume from "./Volume.ts"
 
 export interface Flags extends Backup.Flags {
   readonly names: ReadonlyArray<string>
@@ -108,6 +110,8 @@ const apply = (run: Run, event: Archive.Event): Effect.Effect<void, CommandError
     case "Header":
     case "Secret":
     case "Token":
+    case "Volume":
+    case "VolumeBlob":
       return Effect.void
     case "Begin":
       return begin(run, event.saved)
@@ -121,8 +125,8 @@ const apply = (run: Run, event: Archive.Event): Effect.Effect<void, CommandError
 /** Returns the names of the functions to restore. Fails if a requested function is not in the backup. Also fails if a
  * function's code or assets are missing, unless --allow-missing is set. */
 const select = Effect.fnUntraced(function*(inventory: BackupFile.Inventory, { allowMissing, file, names }: Flags) {
-  const all = [...inventory.functions.keys()]
-  const unknown = names.filter((name) => !inventory.functions.has(name))
+  const all = inventory.names
+  const unknown = names.filter((name) => !all.includes(name))
   if (unknown.length > 0) {
     return yield* new CommandError({
       reason: "not-in-backup",
@@ -208,6 +212,39 @@ const restoreTokens = Effect.fnUntraced(function*(server: URL, inventory: Backup
   return rows
 })
 
+/** Volumes come before their functions, which cannot start without them. An existing volume is never replaced. */
+const restoreVolumes = Effect.fnUntraced(function*(
+  { flags, inventory, selected, server }: Run,
+  events: Stream.Stream<Archive.Event, CommandError>
+) {
+  const saved = inventory.volumes.filter(({ name, snapshot }) => selected.has(name) && snapshot !== null)
+  if (saved.length === 0) return []
+  const existing = new Set((yield* Volume.readAll(server)).map(({ name }) => name))
+  const wanted = flags.dryRun ? [] : saved.filter(({ name }) => !existing.has(name))
+  const blobs = events.pipe(
+    Stream.filter((event) => event._tag === "VolumeBlob"),
+    Stream.filter((blob) => wanted.some(({ name }) => name === blob.name)),
+    Stream.mapEffect(({ bytes, digest }) => Volume.sendBlob(server, digest, bytes), { concurrency: 4 })
+  )
+  yield* Progress.unless(flags.json, "uploading volumes", Stream.runDrain(blobs))
+  for (const { name, paths, snapshot } of wanted) {
+    if (snapshot === null) continue
+    yield* Volume.change(server, "POST /system/volumes/:name/import", {
+      params: { name },
+      payload: { ...snapshot, paths }
+    })
+  }
+  const rows = saved.map(({ name, snapshot }) => ({
+    name,
+    outcome: existing.has(name) ? "kept the existing volume" : "restored",
+    takenAt: DateTime.formatIso(DateTime.makeUnsafe(snapshot?.at ?? 0))
+  }))
+  const session = yield* Session
+  const table = Table.render(["VOLUME", "RESULT", "DATA IN BACKUP"], rows.map(Object.values), Inspect.style(session))
+  if (!flags.json) yield* session.print(`${table}\n\n`)
+  return rows
+})
+
 export const restore = Effect.fn("Restore.restore")(function*(flags: Flags) {
   const { dryRun, file } = flags
   const server = yield* AdminClient.server(flags)
@@ -220,6 +257,7 @@ export const restore = Effect.fn("Restore.restore")(function*(flags: Flags) {
   const secrets = yield* restoreSecrets(server, inventory, flags)
   const tokens = yield* restoreTokens(server, inventory, flags)
   const run: Run = { server, flags, inventory, selected, rows: [], warnings }
+  const volumes = yield* restoreVolumes(run, events)
   yield* Effect.forkScoped(keepUploads(run))
   const progress = (): string => `${run.rows.length} of ${BackupFile.count(selected.size, "function")}`
   yield* Progress.unless(
@@ -233,7 +271,16 @@ export const restore = Effect.fn("Restore.restore")(function*(flags: Flags) {
     ),
     Effect.ensuring(report(run))
   )
-  const result = { file, createdAt: inventory.createdAt, dryRun, functions: run.rows, secrets, tokens, missing }
+  const result = {
+    file,
+    createdAt: inventory.createdAt,
+    dryRun,
+    functions: run.rows,
+    secrets,
+    tokens,
+    missing,
+    ...volumes.length > 0 && { volumes }
+  }
   const conflicts = run.rows.filter(({ outcome }) => outcome === "conflict").map(({ name }) => name)
   if (conflicts.length > 0 && !dryRun) {
     return yield* new CommandError({

@@ -1,22 +1,26 @@
-/** `shoal update`, `shoal restart` and `shoal run`. */
+/** `shoal update`, `shoal restart`, `shoal stop`, `shoal start` and `shoal run`. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as AdminRequest from "../../admin/AdminRequest.ts"
 import * as Schemas from "../../admin/Schemas.ts"
 import * as TaskSchemas from "../../admin/TaskSchemas.ts"
+import * as FeatureLevel from "../../cluster/state/FeatureLevel.ts"
 import * as Scripts from "../../functions/Scripts.ts"
 import * as AdminClient from "../AdminClient.ts"
 import * as DeployReport from "../DeployReport.ts"
 import * as DeployValues from "../DeployValues.ts"
 import * as EnvFile from "../EnvFile.ts"
 import { CommandError, UsageError } from "../Failure.ts"
+import * as OldNodes from "../OldNodes.ts"
 import * as DeployOptions from "../options/DeployOptions.ts"
 import * as Domains from "../options/Domains.ts"
 import type * as OptionFlags from "../options/OptionFlags.ts"
 import * as ScheduleOption from "../options/ScheduleOption.ts"
+import * as Progress from "../Progress.ts"
 import * as ProgressStream from "../ProgressStream.ts"
 import * as Report from "../Report.ts"
 import { pick } from "../Responses.ts"
+import * as RunInput from "../RunInput.ts"
 import { Session } from "../Session.ts"
 import * as Inspect from "./Inspect.ts"
 import * as Versions from "./Versions.ts"
@@ -97,14 +101,37 @@ export const restart = Effect.fn("Tasks.restart")(function*(flags: Flags) {
   )
 })
 
-export const run = Effect.fn("Tasks.run")(function*(flags: Flags & { readonly command: ReadonlyArray<string> }) {
-  const session = yield* Session
+export const stop = Effect.fn("Tasks.stop")(function*(flags: Flags & { readonly message: string | undefined }) {
   const { params, server } = yield* connect(flags)
-  const command = (flags.command.length === 1 ? flags.command : flags.command.map(Scripts.quote)).join(" ")
-  const printJson = (event: object) => session.print(`${Formatter.formatJson(event)}\n`)
-  const onEvent: typeof ProgressStream.print = flags.json ? printJson : (event) => ProgressStream.print(event, true)
-  const { read } = yield* post(server, "POST /system/functions/:name/run", { params, payload: { command } }, onEvent)
-  const { exitCode, message } = yield* read(TaskSchemas.Ran, "the command")
-  if (flags.json) yield* printJson({ event: "exit", exitCode, message })
-  if (exitCode !== 0) return yield* new CommandError({ message: `the command ${message}`, exitCode, printed: true })
+  yield* OldNodes.reject(server, "shoal stop", FeatureLevel.v3)
+  const stopping = post(server, "POST /system/functions/:name/stop", { params, payload: { message: flags.message } })
+  const { json } = yield* Progress.unless(flags.json, `waiting for ${flags.name} to finish its work`, stopping)
+  yield* Inspect.report(flags, json, `stopped ${flags.name}; \`shoal start ${flags.name}\` brings it back`)
 })
+
+export const start = Effect.fn("Tasks.start")(function*(flags: Flags) {
+  const { params, server } = yield* connect(flags)
+  yield* OldNodes.reject(server, "shoal start", FeatureLevel.v3)
+  const { json } = yield* post(server, "POST /system/functions/:name/start", { params })
+  yield* Inspect.report(flags, json, `${flags.name} is online`)
+})
+
+export const run = Effect.fn("Tasks.run")(
+  function*(flags: Flags & RunInput.Flags & { readonly command: ReadonlyArray<string> }) {
+    const session = yield* Session
+    const { params, server } = yield* connect(flags)
+    const line = (flags.command.length === 1 ? flags.command : flags.command.map(Scripts.quote)).join(" ")
+    const { payload, forward, failed } = yield* RunInput.make(server, params, { ...flags, line })
+    const printJson = (event: object) => session.print(`${Formatter.formatJson(event)}\n`)
+    const onEvent: typeof ProgressStream.print = (event) =>
+      event.event === "input" ? forward(event) : flags.json ? printJson(event) : ProgressStream.print(event, true)
+    const { read } = yield* Effect.raceFirst(
+      post(server, "POST /system/functions/:name/run", { params, payload }, onEvent),
+      failed
+    )
+    const { exitCode, message } = yield* read(TaskSchemas.Ran, "the command")
+    if (flags.json) yield* printJson({ event: "exit", exitCode, message })
+    if (exitCode !== 0) return yield* new CommandError({ message: `the command ${message}`, exitCode, printed: true })
+  },
+  Effect.scoped
+)

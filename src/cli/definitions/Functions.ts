@@ -42,6 +42,11 @@ export const deploy = Command.make("deploy", {
   replace: toggle("replace", "Remove the settings that this deploy leaves out, without asking"),
   save: toggle("save", "Write the flags to function.json after a successful deploy"),
   keepEnv: toggle("keep-env", "Inherit the live version's variables and secrets; new values take precedence"),
+  detachVolume: texts({
+    flag: "detach-volume",
+    metavar: "PATH",
+    description: "Stop using a path of the volume, which keeps its data; repeatable"
+  }),
   ...OptionFlags.limits,
   external: texts({
     flag: "external",

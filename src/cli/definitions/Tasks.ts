@@ -1,5 +1,5 @@
 /** Flags and help for the commands that change, restart and run commands of a deployed function. */
-import { Argument, Command, texts } from "../Cli.ts"
+import { Argument, Command, text, texts, toggle } from "../Cli.ts"
 import * as OptionFlags from "../options/OptionFlags.ts"
 import { envFlags, functionName } from "./Functions.ts"
 import { client, runClient } from "./Shared.ts"
@@ -34,14 +34,30 @@ export const restart = Command.make(
   (flags) => runClient(flags, load, (_) => _.restart(flags))
 ).pipe(Command.withDescription("Replace a function's instances and background processes without losing a call"))
 
+export const stop = Command.make("stop", {
+  name: functionName,
+  message: text({ flag: "message", metavar: "TEXT", description: "What visitors see on the maintenance page" }),
+  ...client
+}, (flags) => runClient(flags, load, (_) => _.stop(flags))).pipe(
+  Command.withDescription("Take a function offline behind a maintenance page; its jobs wait")
+)
+
+export const start = Command.make(
+  "start",
+  { name: functionName, ...client },
+  (flags) => runClient(flags, load, (_) => _.start(flags))
+).pipe(Command.withDescription("Bring a stopped function back online. To start a node, use `shoal up`"))
+
 export const run = Command.make("run", {
   name: functionName,
   command: Argument.String("command").pipe(
     Argument.withDescription("After --, a program and its arguments, or one shell command line in quotes"),
     Argument.atLeast(1)
   ),
+  tty: toggle("tty", "Give the command a terminal, for a shell or a console"),
+  noInput: toggle("no-input", "Do not forward a pipe or a file on stdin"),
   ...client
 }, (flags) => runClient(flags, load, (_) => _.run(flags))).pipe(
   Command.withDescription("Run a command on a node with an app's files, variables and secrets"),
-  Command.withExamples([{ command: "shoal run shop -- npm run seed" }])
+  Command.withExamples([{ command: "shoal run shop -- npm run seed" }, { command: "shoal run shop --tty -- bash" }])
 )

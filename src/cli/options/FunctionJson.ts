@@ -72,10 +72,14 @@ const Jobs = Schema.Struct({
   callbackHosts: field(Hosts, "The hosts that may receive [callbacks](jobs.md#callbacks).", "callbackHost")
 })
 
+export const normalizePath = (path: string): string => path.replace(/^(?:\.\/)+|\/+$/g, "")
+const Volumes = List(stored.volumes.schema.value).annotateKey({ normalize: normalizePath })
+
 /** The fields that are stored as the option of the same name. `DeployOption.applyFlags` applies their flags, so they
  * need no code of their own. */
 export const Direct = Schema.Struct(
   {
+    volumes: field(Volumes, "The directories and SQLite files to keep in a [volume](volumes.md).", "volume"),
     health: field(stored.health, "The URL path of the [health check](runtimes.md#health-checks).", "health"),
     startupMs: field(
       stored.startupMs,
@@ -110,6 +114,7 @@ export const Direct = Schema.Struct(
 export const ScheduleSettings = Schema.Struct({
   timezone: field(timezone, "An IANA time zone.", "timezone", { text: "the top-level `timezone`" }),
   path: field(path, "The URL path to POST to.", "schedulePath", defaults.path),
+  command: field(Tasks.Command, "A [command](schedules.md#scheduled-commands) to run instead.", "scheduleCommand"),
   missed: field(missed, "The [missed runs](schedules.md#missed-runs) to catch up on.", "missed", defaults.missed),
   missedWindowMs: field(missedWindowMs, "The maximum delay of a missed run.", "missedWindow", defaults.missedWindowMs),
   overlap: field(overlap, "What to do if runs [overlap](schedules.md#overlapping-runs).", "overlap", defaults.overlap)

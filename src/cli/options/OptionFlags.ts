@@ -30,6 +30,10 @@ export const flags = {
     "secret NAME",
     "Expose a secret as an environment variable; use VARIABLE=@NAME to choose the variable's name"
   ),
+  volume: many(
+    "volume PATH",
+    "Keep a directory or a SQLite file of the project across restarts and deploys; repeatable"
+  ),
   health: one("health PATH", "Send calls only to instances that answer PATH with a 2xx or 3xx status"),
   startupTimeout: one(
     "startup-timeout DURATION",
@@ -54,6 +58,7 @@ export const flags = {
   schedule: many("schedule CRON", "Run the function on a cron schedule, such as \"0 3 * * *\"; repeatable"),
   timezone: one("timezone ZONE", "IANA time zone for schedules", "UTC"),
   schedulePath: one("schedule-path PATH", "URL path to POST to on each scheduled run", "/"),
+  scheduleCommand: one("schedule-command COMMAND", "Command to run on each scheduled run, instead of a call"),
   missed: one("missed POLICY", "Missed runs to catch up on after an outage: one, all or none", "one"),
   missedWindow: one("missed-window DURATION", "Maximum delay before a missed run is skipped", "1d"),
   overlap: one("overlap POLICY", "What to do if the previous run has not finished: skip, queue or allow", "skip"),

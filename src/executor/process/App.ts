@@ -12,6 +12,7 @@ import type { Launch } from "../../functions/Launch.ts"
 import * as Lifecycle from "../../functions/Lifecycle.ts"
 import * as Control from "../Control.ts"
 import { LoadMeter } from "../LoadMeter.ts"
+import * as AppData from "./AppData.ts"
 import * as Command from "./Command.ts"
 import * as CommandLine from "./CommandLine.ts"
 import * as LaunchFile from "./LaunchFile.ts"
@@ -47,6 +48,8 @@ export class App {
   readonly #assigned = Promise.withResolvers<void>()
   readonly #stopping = new AbortController()
   #root: string | undefined
+  /** The working directory, and the time when it was ready. */
+  #files: { readonly cwd: string; readonly since: number } | undefined
   #port = 0
   #group: Supervised | undefined
   #meter: LoadMeter | undefined
@@ -94,10 +97,16 @@ export class App {
     if (!this.#isReady) clearTimeout(prepare)
     await this.#terminate()
     this.#output.writer.reportDropped()
-    send({ _tag: "Exit", id, ...exit })
+    const discarded = this.#isReady ? await this.#findDiscarded() : []
+    send({ _tag: "Exit", id, ...exit, discarded })
     this.#claims?.close()
     Ports.release(this.#port)
     if (this.#root !== undefined) await directories.release(this.#root)
+  }
+
+  async #findDiscarded(): Promise<ReadonlyArray<string>> {
+    await this.#options.sandbox?.kill()
+    return this.#files === undefined ? [] : AppData.findDiscarded(this.#files, this.#options.volume)
   }
 
   async #start(): Promise<void> {
@@ -110,6 +119,9 @@ export class App {
     }
     const { command, script } = launch
     const cwd = Path.join(root, launch.cwd ?? "")
+    const shared = AppData.attach(root, this.#options.volume)
+    this.#options.sandbox?.share(shared)
+    this.#files = { cwd, since: Date.now() }
     this.#kind = script !== undefined ? "script" : command !== undefined ? "command" : "entry"
     if (script !== undefined) return this.#startScript(script, root, cwd)
     if (command !== undefined) return this.#startCommand(command, { launch, root, cwd })

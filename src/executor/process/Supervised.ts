@@ -13,7 +13,7 @@ import type { Sandbox } from "../sandbox/Sandbox.ts"
 import * as Command from "./Command.ts"
 import * as ProcessGroup from "./ProcessGroup.ts"
 
-export type Confinement = Pick<Sandbox, "spawn" | "kill" | "isOutOfMemory">
+export type Confinement = Pick<Sandbox, "spawn" | "share" | "kill" | "isOutOfMemory">
 
 export interface Options {
   /** The program and its arguments. */
@@ -26,6 +26,7 @@ export interface Options {
   readonly isNode?: boolean
   /** Whether to open a pipe at `Control.messageDescriptor`. */
   readonly hasMessagePipe?: boolean
+  readonly hasInput?: boolean
   readonly sandbox?: Confinement | undefined
   /** Called when the group's memory use has changed. */
   readonly onMemory?: (mb: number) => void
@@ -71,10 +72,16 @@ export class Supervised {
     const { args: [program = "", ...args], cwd, env, hasMessagePipe, nice } = options
     this.#sandbox = options.sandbox
     const child = this.child = Pipes.attach((stdout, stderr) => {
-      const stdio = ["ignore", stdout, stderr, hasMessagePipe === true ? "pipe" : "ignore"] as const
+      const stdio = [
+        options.hasInput === true ? "pipe" : "ignore",
+        stdout,
+        stderr,
+        hasMessagePipe === true ? "pipe" : "ignore"
+      ] as const
       return options.sandbox?.spawn({ ...options, stdio }) ??
         spawn(program, args, { cwd, env, stdio: [...stdio], detached: true })
     })
+    child.stdin?.on("error", () => {}) // The callback of the write receives it too.
     const pid = this.pid = child.pid
     const failed = new Promise<Ending>((resolve) =>
       child.on("error", (error) => {

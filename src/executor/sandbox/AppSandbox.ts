@@ -37,13 +37,17 @@ export class AppSandbox {
       // An overlay keeps a file's mode, so the app could not write a file that is read-only in the cache.
       this.#isCopy = !this.#profile.hasOverlay || (Fs.statSync(Path.join(source, Launch.fileName)).mode & 0o200) === 0
       const root = this.#isCopy ? await this.#copies.take(source, name) : overlay(sandbox, source)
-      if (this.#isCopy) sandbox.mounts.push("--bind", root, root)
-      if (this.#sockets !== undefined) sandbox.mounts.push("--bind", this.#sockets, this.#sockets)
+      if (this.#isCopy) sandbox.share([root])
+      if (this.#sockets !== undefined) sandbox.share([this.#sockets])
       return root
     } catch (error) {
       await this.#close()
       throw error
     }
+  }
+
+  share(directories: ReadonlyArray<string>): void {
+    this.#sandbox?.share(directories)
   }
 
   prepare(source: string, name: string): void {

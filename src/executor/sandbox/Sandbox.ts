@@ -80,6 +80,11 @@ export class Sandbox {
     return this.#cgroup?.isOutOfMemory === true
   }
 
+  /** Makes directories of the host writable in the sandbox, at the same paths. */
+  share(directories: ReadonlyArray<string>): void {
+    for (const directory of directories) this.mounts.push("--bind", directory, directory)
+  }
+
   makeDirectory(name: string): string {
     const path = Path.join(this.directory, name)
     Fs.mkdirSync(path)

@@ -1,7 +1,7 @@
 /** The node's handle to a task that the supervisor runs (see `TaskRun`). Invariants: F2. */
-import * as Path from "node:path"
 import type * as Executor from "../../functions/protocol/Executor.ts"
 import * as TaskLink from "../../functions/protocol/TaskLink.ts"
+import * as Control from "../Control.ts"
 import { type ExecutorHost, killedByKernel } from "../ExecutorHost.ts"
 import type { MemoryBudget } from "../MemoryBudget.ts"
 
@@ -14,7 +14,7 @@ export interface Settings {
 }
 
 export const run = (spec: Executor.TaskSpec, { graceMs, memory, nice, onLog, supervisor }: Settings): Executor.Task => {
-  const { command, env, label, limits: { memoryMb }, name, onOutput, timeoutMs, version } = spec
+  const { command, env, input, label, limits: { memoryMb }, name, onOutput, timeoutMs, version } = spec
   const ended = Promise.withResolvers<TaskLink.Exit>()
   const resident = {
     memoryMb: 0,
@@ -25,9 +25,10 @@ export const run = (spec: Executor.TaskSpec, { graceMs, memory, nice, onLog, sup
       supervisor.killGroup(id)
     }
   }
-  const task = { command, env, graceMs, label, memoryMb, name, nice, timeoutMs }
+  const task = { command, env, graceMs, input, label, memoryMb, nice, timeoutMs }
+  const writes: Array<(isOpen: boolean) => void> = []
   const id = supervisor.runTask(
-    { ...task, source: Path.dirname(spec.bundlePath), isStreamed: onOutput !== undefined },
+    { ...task, ...Control.originOf(spec), isStreamed: onOutput !== undefined },
     (message) => {
       switch (message._tag) {
         case "Group":
@@ -44,6 +45,8 @@ export const run = (spec: Executor.TaskSpec, { graceMs, memory, nice, onLog, sup
           const acknowledge = (): void => supervisor.acknowledge(id, stream)
           return void onOutput?.({ stream, data: Buffer.from(base64, "base64") }).then(acknowledge, acknowledge)
         }
+        case "Written":
+          return writes.shift()?.(message.isOpen)
         case "Finished":
           if (message.wasKilled && memory.hasKernelKilled()) resident.reason ??= killedByKernel
           return ended.resolve(
@@ -58,6 +61,10 @@ export const run = (spec: Executor.TaskSpec, { graceMs, memory, nice, onLog, sup
   )
   return {
     exited: ended.promise,
+    write: (data) => {
+      supervisor.writeInput(id, data)
+      return Promise.race([new Promise<boolean>((written) => writes.push(written)), ended.promise.then(() => false)])
+    },
     stop: async () => {
       supervisor.killWorker(id)
       await ended.promise

@@ -8,6 +8,7 @@ import { PassThrough, type Readable } from "node:stream"
 import { setTimeout as sleep } from "node:timers/promises"
 import * as TaskLink from "../../functions/protocol/TaskLink.ts"
 import type * as Control from "../Control.ts"
+import * as AppData from "../process/AppData.ts"
 import * as CommandLine from "../process/CommandLine.ts"
 import * as LaunchFile from "../process/LaunchFile.ts"
 import { Output } from "../process/Output.ts"
@@ -58,6 +59,14 @@ export class TaskRun {
     this.#acknowledge.get(stream)?.()
   }
 
+  write(data: Buffer): void {
+    const stdin = this.#group?.child.stdin
+    const written = (error?: Error | null) => this.#send({ _tag: "Written", id: this.#spec.id, isOpen: !error })
+    if (stdin?.writable !== true) written(new Error("closed"))
+    else if (data.length === 0) stdin.end(written)
+    else stdin.write(data, written)
+  }
+
   async #run(profile: Profile | undefined): Promise<TaskLink.Exit> {
     const directories = new WorkDirectories()
     // An overlay would lose its files, because the cache keeps a version only while it has instances.
@@ -65,6 +74,8 @@ export class TaskRun {
       new (await import("../sandbox/AppSandbox.ts")).AppSandbox({ ...profile, hasOverlay: false }, directories)
     const root = await (sandbox ?? directories).take(this.#spec.source, this.#spec.name)
     try {
+      const shared = AppData.attach(root, this.#spec.volume)
+      sandbox?.share(shared)
       return this.#reason ?? await this.#supervise(root, sandbox)
     } finally {
       await directories.close() // Otherwise, the copy would be kept as a spare.
@@ -82,6 +93,7 @@ export class TaskRun {
       memoryMb,
       nice,
       sandbox,
+      hasInput: this.#spec.input !== undefined,
       onMemory: (mb) => this.#send({ _tag: "Memory", id, mb })
     })
     if (group.pid !== undefined) this.#send({ _tag: "Group", id, pid: group.pid })

@@ -5,6 +5,7 @@
 import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
 import * as Lifecycle from "../Lifecycle.ts"
+import * as Volume from "../protocol/Volume.ts"
 import * as IntRange from "./IntRange.ts"
 import { Jobs } from "./Jobs.ts"
 import { Schedules } from "./Schedules.ts"
@@ -37,6 +38,24 @@ const Directory = Schema.String.check(
   )
 )
 
+const VolumePath = Directory.check(
+  Schema.makeFilter((path: string) =>
+    Volume.directoryOf(path).length <= 80 && !/^(?:node_modules|\.shoal-.*)(?:\/|$)/.test(path)
+      ? undefined
+      : "expected a path of up to 80 characters, outside node_modules"
+  )
+)
+
+/** Paths under the app's working directory, none of which contains another. */
+export const Volumes = Schema.Array(VolumePath).check(
+  Schema.makeFilter((paths: ReadonlyArray<string>) =>
+    paths.length > 0 && paths.length <= 16 &&
+      paths.every((path) => paths.filter((other) => `${other}/`.startsWith(`${path}/`)).length === 1)
+      ? undefined
+      : "expected 1 to 16 paths that do not overlap"
+  )
+)
+
 /** A version's optional settings. They require Shoal 0.3.0 or later on every node. */
 export const Options = Schema.Struct({
   secrets: Schema.optionalKey(Secrets),
@@ -57,6 +76,8 @@ export const Options = Schema.Struct({
   /** How long an instance may take to exit after SIGTERM. */
   graceMs: Schema.optionalKey(IntRange.make([0, Lifecycle.maxGraceMs], "0 seconds to 5 minutes")),
   ...Tasks.fields,
+  /** The directories and SQLite files that the function's volume keeps. Each deploy carries them over. */
+  volumes: Schema.optionalKey(Volumes),
   jobs: Schema.optionalKey(Jobs),
   /** Whether the function receives the full request path, including the prefix that it is served under. */
   keepPrefix: Schema.optionalKey(Schema.Boolean),
@@ -93,8 +114,14 @@ const original = /^(?:secrets|schedules|connections|affinity|singleInstance|jobs
 export const needsV2 = (options: Options): ReadonlyArray<string> =>
   Object.keys(options).filter((name) => name in Options.fields && !original.test(name))
 
+/** Lists the options that require `FeatureLevel.v3`. */
+export const needsV3 = (options: Options): ReadonlyArray<string> => [
+  ...Object.keys(options).filter((name) => /^(?:keptEnv|volumes|buffering)$/.test(name)),
+  ...options.schedules?.some(({ command }) => command !== undefined) === true ? ["command"] : []
+]
+
 /** Formats the names of the newest options for the start of an error message, as in `using "domains"`. */
 export const describe = (options: Options): string => {
-  const newest = needsV2(options)
-  return `using ${(newest.length > 0 ? newest : Object.keys(options)).map((name) => `"${name}"`).join(" and ")}`
+  const newest = [needsV3(options), needsV2(options)].find(({ length }) => length > 0) ?? Object.keys(options)
+  return `using ${newest.map((name) => `"${name}"`).join(" and ")}`
 }

@@ -4,6 +4,7 @@
  * that a stored version can be read on a node with different time zone data. */
 import * as Schema from "effect/Schema"
 import * as IntRange from "./IntRange.ts"
+import { Command } from "./Tasks.ts"
 
 const maxSchedules = 10
 
@@ -20,6 +21,8 @@ export const Schedule = Schema.Struct({
       Schema.isPattern(/^\/[!-~]{0,199}$/, { message: "expected a URL path such as \"/tasks/nightly\"" })
     )
   ),
+  /** A shell command to run instead of calling `path`. Requires feature level 3. */
+  command: Schema.optionalKey(Command),
   /** How many missed runs to catch up on. */
   missed: Schema.optionalKey(Schema.Literals(["one", "all", "none"])),
   /** A missed run is skipped if it is overdue by more than this. */
@@ -37,7 +40,9 @@ export const Schedules = Schema.Array(Schedule).check(
   )
 )
 
-export const defaults: Required<Omit<Schedule, "cron">> = {
+export type Resolved = Required<Omit<Schedule, "command">> & Pick<Schedule, "command">
+
+export const defaults: Omit<Resolved, "cron"> = {
   timezone: "UTC",
   path: "/",
   missed: "one",
@@ -45,9 +50,9 @@ export const defaults: Required<Omit<Schedule, "cron">> = {
   overlap: "skip"
 }
 
-export const withDefaults = (schedule: Schedule): Required<Schedule> => ({ ...defaults, ...schedule })
+export const withDefaults = (schedule: Schedule): Resolved => ({ ...defaults, ...schedule })
 
 /** Identifies a schedule within its function. Changing `missed`, `missedWindowMs` or `overlap` does not change a
  * schedule's identity. */
-export const identity = ({ cron, path = defaults.path, timezone = defaults.timezone }: Schedule): string =>
-  `${cron}\n${timezone}\n${path}`
+export const identity = ({ command, cron, path = defaults.path, timezone = defaults.timezone }: Schedule): string =>
+  `${cron}\n${timezone}\n${path}${command === undefined ? "" : `\n${command}`}`

@@ -7,11 +7,12 @@
 import type { Options } from "../options/Options.ts"
 import type * as Mux from "./Mux.ts"
 import type * as TaskLink from "./TaskLink.ts"
+import type { Mount } from "./Volume.ts"
 
 /** Why an instance failed to start. `import-failed`: the bundle failed to load. `no-handler`: it exports no handler.
  * `init-timeout`: loading timed out. `capacity`: the node lacks memory or has too many instances. `closed`: the executor
- * is shutting down. `missing-secret`: a secret is not set or cannot be decrypted. The remaining reasons mean that the
- * instance exited while loading (see `ExitReason`). */
+ * is shutting down. `missing-secret`: a secret is not set or cannot be decrypted. `no-volume`: this node may not
+ * use the volume. The remaining reasons mean that the instance exited while loading (see `ExitReason`). */
 export const startReasons = [
   "import-failed",
   "no-handler",
@@ -19,6 +20,7 @@ export const startReasons = [
   "capacity",
   "closed",
   "missing-secret",
+  "no-volume",
   "stopped",
   "crashed",
   "out-of-memory",
@@ -57,6 +59,7 @@ export interface StartSpec {
   readonly env: Readonly<Record<string, string>>
   readonly limits: Limits
   readonly options?: Options | undefined
+  readonly volume?: Mount | undefined
   /** The function's domain patterns, for its health checks. */
   readonly domains?: ReadonlyArray<string>
   /** An additional listener for this instance's log lines. It is not called again after a failed start. */
@@ -147,6 +150,8 @@ export interface Instance {
   readonly backlog?: number | undefined
   /** Recent memory use in MiB, or an estimate if the instance has not been measured yet. */
   readonly memoryMb?: number
+  /** The databases and uploads that were lost when the instance exited. */
+  readonly discarded?: ReadonlyArray<string> | undefined
   /** Recent event loop time per call, or 0 if unknown. */
   readonly costMs?: number
   /** Recent event loop utilization, from 0 to 1. */
@@ -178,6 +183,8 @@ export interface TaskSpec extends Omit<StartSpec, "onLog" | "signal" | "isScaleU
 export interface Task {
   /** Resolves once the command's process group is gone and its output has been delivered. */
   readonly exited: Promise<TaskLink.Exit>
+  /** Writes to the task's `input`, or closes it if `data` is empty. Resolves to false if it is closed. */
+  write(data: Uint8Array): Promise<boolean>
   /** Sends SIGTERM, then SIGKILL after the grace period. Resolves once the task has exited. */
   stop(reason: string): Promise<void>
 }

@@ -18,6 +18,8 @@ export interface Request {
   readonly versionKey?: string | undefined
   /** The URL that receives the job's result. */
   readonly callback?: string | undefined
+  /** A shell command to run instead of the request. Only a schedule sets it. */
+  readonly command?: string | undefined
   /** When the version that `ref` resolved to at the time of the request was deployed. */
   readonly deployedAt?: number | undefined
 }
@@ -30,7 +32,7 @@ const isPair = (value: unknown): boolean =>
 const isRequest = (value: unknown): value is Request =>
   Predicate.isObject(value) && Predicate.isString(value["url"]) && Predicate.isString(value["body"]) &&
   Array.isArray(value["headers"]) && value["headers"].every(isPair) &&
-  ["ref", "origin", "client", "versionKey", "callback"].every((key) => Predicate.isString(value[key] ?? ""))
+  ["ref", "origin", "client", "versionKey", "callback", "command"].every((key) => Predicate.isString(value[key] ?? ""))
 
 /** Returns undefined if the stored text is corrupt. Unknown fields are ignored, so later releases can add some. */
 export const decodeRequest = (text: string): Request | undefined => {

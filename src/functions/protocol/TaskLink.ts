@@ -9,6 +9,8 @@ export interface Invocation {
   readonly timeoutMs?: number | undefined
   /** The prefix of the task's log lines. Without a label, the output is not logged. */
   readonly label?: string | undefined
+  /** Names the task's standard input, so that a client can write to it. Without it, the input is empty. */
+  readonly input?: string | undefined
 }
 
 export interface Output {
@@ -25,8 +27,22 @@ export interface Exit {
   readonly message: string
 }
 
+export interface Run extends Invocation {
+  readonly _tag: "Run"
+  readonly manifest: Manifest
+  readonly isStreamed: boolean
+}
+
+/** Data for a task's standard input. Empty data closes it. */
+export interface Input {
+  readonly input: string
+  readonly data: Uint8Array
+}
+
 export type Request =
-  | { readonly _tag: "Run"; readonly manifest: Manifest; readonly isStreamed: boolean } & Invocation
+  | Run
+  /** Stops everything that uses a function's volume. */
+  | { readonly _tag: "Release"; readonly name: string }
   /** Replaces the instances of a function, one at a time. */
   | { readonly _tag: "Replace"; readonly name: string }
 

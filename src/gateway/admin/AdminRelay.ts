@@ -20,7 +20,7 @@ export const maxStreams = 128
 const bodyMs = 300_000
 const metricsMs = 1000
 /** Writes to these paths copy files or run startup checks, which have their own time limits. */
-const slowPaths = /^\/system\/(?:functions|restore|bundles|files)(?:\/|$)/
+const slowPaths = /^\/system\/(?:functions|restore|bundles|files|volumes)(?:\/|$)/
 
 export interface Options extends AccessOptions {
   readonly link: ControlLink

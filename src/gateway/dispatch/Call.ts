@@ -64,7 +64,8 @@ export abstract class Call {
   /** The time spent waiting for the client, which does not count toward the timeout. */
   clientMs = 0
   downloadPace: Pace | undefined
-  readonly pool: Pool
+  /** Changes only for a call that is waiting for a volume, when its version is replaced. */
+  pool: Pool
   body: Body.Body | undefined
   /** Position in `InFlightCalls`. */
   index = 0

@@ -10,6 +10,7 @@ export interface CallLifecycle {
   readonly pools: ReadonlyMap<string, Pool>
   readonly directory: FunctionIndex
   readonly draining: boolean
+  pool(manifest: Pool["manifest"]): Pool
   /** Feeds an event to the call's state machine and carries out the resulting action. */
   step(call: Call, event: DispatchState.Event): void
   /** Detaches the call from its stream, queue and instance. */

@@ -53,6 +53,8 @@ export class Dispatcher implements CallLifecycle {
   readonly spool: Spool
   readonly uploads: Uploads
   draining = false
+  /** The message for the visitors of each function that is stopped. */
+  stopped: ReadonlyMap<string, string> = new Map()
   readonly #sticky: StickyRouting
   readonly #lookup: RouteLookup
   readonly #options: Options
@@ -68,7 +70,7 @@ export class Dispatcher implements CallLifecycle {
     this.spool = options.spool
     this.uploads = new Uploads(this)
     this.forwarder = new Forwarder(options, this)
-    this.#sticky = new StickyRouting(options, this)
+    this.#sticky = new StickyRouting(options, this, this.local.volumes)
     this.#lookup = new RouteLookup(options, this)
   }
 
@@ -198,11 +200,12 @@ export class Dispatcher implements CallLifecycle {
     this.uploads.sweep(Math.min(elapsedMs, lateMs))
     this.connections.sweep(now)
     for (const [version, pool] of this.pools) {
-      if (pool.isSingle) this.#sticky.sweep(pool, this.connections, now)
+      pool.isStopped = this.stopped.has(pool.manifest.name)
+      if (pool.isPinned) this.#sticky.sweep(pool, this.connections, now)
       pool.sweep(now, late)
       if (pool.slots.length === 0 && pool.queue.size > 0 && !pool.isSticky) this.#bypassColdStart(pool, now)
-      if (pool.policy.isHot && !pool.isSingle) this.#rebalance(pool, now)
-      if (!this.draining && !pool.retired && !pool.isSingle) pool.balancer.sweep(now)
+      if (pool.policy.isHot && !pool.isPinned) this.#rebalance(pool, now)
+      if (!this.draining && !pool.retired && !pool.isPinned) pool.balancer.sweep(now)
       if (pool.queue.size > 0) this.#shed(pool, now)
       if (pool.isIdle && (pool.retired || now - pool.usedAt > pool.manifest.limits.idleMs)) this.pools.delete(version)
     }
@@ -250,7 +253,7 @@ export class Dispatcher implements CallLifecycle {
   /** Rejects queued calls that have waited too long because every instance is at its concurrency limit. */
   #shed(pool: Pool, now: number): void {
     for (const call of pool.findExpired(now)) {
-      if (call.info.entry || pool.isSingle || call.findSlot !== undefined) this.fail(call, "concurrency")
+      if (call.info.entry || pool.isPinned || call.findSlot !== undefined) this.fail(call, "concurrency")
       else this.#refuse(call, "busy")
     }
   }
@@ -262,9 +265,9 @@ export class Dispatcher implements CallLifecycle {
 
   step(call: Call, event: DispatchState.Event): void {
     if (call.done) return
-    const { pool } = call
-    const sticky = pool.isSticky ? this.#sticky.step(call, event) : undefined
+    const sticky = call.pool.isSticky ? this.#sticky.step(call, event) : undefined
     if (sticky === "parked") return
+    const { pool } = call
     const action = sticky ?? DispatchState.step(call.dispatchState, event, pool.routing)
     switch (action._tag) {
       case "Run": {

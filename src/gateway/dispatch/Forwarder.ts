@@ -173,7 +173,8 @@ export class Forwarder {
           return this.#onRefused(call, node, "failing")
         }
         return this.#lifecycle.fail(call, CallError.isReason(outcome.reason) ? outcome.reason : "peer-lost", {
-          path: outcome.reason === "loop" ? error.message.split(" ").slice(0, 16) : undefined
+          path: outcome.reason === "loop" ? error.message.split(" ").slice(0, 16) : undefined,
+          message: outcome.reason === "unavailable" && error.message !== "" ? error.message : undefined
         })
       case "Refused":
         return this.#onRefused(call, node, outcome.refusal)

@@ -81,7 +81,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
   constructor(manifest: Link.Version, owner: Owner<Call>, peers: Peers) {
     super(manifest, owner)
     this.#owner = owner
-    this.isSticky = this.isSingle || manifest.options?.affinity !== undefined
+    this.isSticky = this.isPinned || manifest.options?.affinity !== undefined
     this.#concurrency = ScalingPolicy.concurrencyLimit(manifest.limits.concurrency, 0)
     this.policy = ScalingPolicy.make(owner.now())
     this.balancer = new Balancer(this, peers)
@@ -131,7 +131,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
   }
 
   get #floor(): number {
-    return this.retired || this.isStandby ? 0 : this.minimum
+    return this.retired || this.isStandby || this.isStopped ? 0 : this.minimum
   }
 
   get isIdle(): boolean {
@@ -313,7 +313,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
       const idle = slot.inflight === 0 && this.queue.size === 0 && this.heldUntil <= now && slot.workingUntil <= now
       if (slot.connections > 0 && !slot.surplus) continue
       if (slot.surplus) this.#sweepSurplus(slot, now)
-      else if (idle && (this.retired || now - slot.idleSince >= this.#idleMs) && spare-- > 0) {
+      else if (idle && (this.retired || this.isStopped || now - slot.idleSince >= this.#idleMs) && spare-- > 0) {
         void this.stopIfIdle(slot, "idle")
       }
     }

@@ -5,6 +5,7 @@ import { availableParallelism } from "node:os"
 import type { ControlLink } from "../../functions/LinkApi.ts"
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
+import * as Volume from "../../functions/protocol/Volume.ts"
 import * as Clock from "../../os/Clock.ts"
 import * as InstanceStart from "./InstanceStart.ts"
 import * as Replacement from "./Replacement.ts"
@@ -18,8 +19,6 @@ const idleWithinMs = 100
 /** Delay before repeating the idle check on a busy instance. */
 export const workMs = 1000
 export const maxBackoffMs = 5000
-/** Duplicates a value in `Manifest.defaults`, because importing `Manifest` would slow down this thread's startup. */
-const defaultInstances = 4
 const cores = availableParallelism()
 
 export interface Owner extends InstanceStart.Resources {
@@ -39,8 +38,12 @@ export abstract class InstanceSet {
   readonly scaleLimit: number
   /** True if the cluster runs only one instance of the version. */
   readonly isSingle: boolean
-  /** True if the version uses `singleInstance` and its instance should run on another node. */
+  /** True if all of the version's instances run on one node. */
+  readonly isPinned: boolean
+  /** True if the version is pinned to another node. */
   isStandby = false
+  /** True while `shoal stop` keeps the function offline. */
+  isStopped = false
   readonly slots: Array<Slot> = []
   /** True if the version was removed from the catalog. */
   retired = false
@@ -63,10 +66,11 @@ export abstract class InstanceSet {
   constructor(manifest: Link.Version, owner: Owner) {
     this.manifest = manifest
     this.#owner = owner
-    this.isSingle = manifest.options?.singleInstance === true
+    this.isSingle = manifest.options?.singleInstance === true || Volume.isExclusive(manifest)
+    this.isPinned = this.isSingle || manifest.options?.volumes !== undefined
     const { instances } = manifest.limits
     const maxInstances = this.isSingle ? 1 : manifest.limits.maxInstances
-    this.scaleLimit = maxInstances ?? (instances === defaultInstances ? cores : instances)
+    this.scaleLimit = maxInstances ?? (instances === Volume.defaultInstances ? cores : instances)
     this.limit = maxInstances ?? Math.max(instances, this.scaleLimit)
   }
 
@@ -116,6 +120,14 @@ export abstract class InstanceSet {
     this.#remove(slot)
     await Replacement.drain(this.#owner, slot, this.manifest.limits.timeoutMs)
     return undefined
+  }
+
+  /** Stops sending calls to the running instances. The caller must stop them. */
+  withdraw(): void {
+    for (const slot of this.slots.slice()) {
+      slot.outdated = true
+      this.#remove(slot)
+    }
   }
 
   protected canStart(evicts = false): boolean {
@@ -219,6 +231,8 @@ export abstract class InstanceSet {
   #onExit(slot: Slot, reason: Executor.ExitReason): void {
     slot.ended = reason
     this.#remove(slot)
+    const [{ discarded: paths = [] }, { name, options }] = [slot.instance, this.manifest]
+    if (paths.length > 0) this.#owner.link.notify("discarded", { name, paths, volumes: options?.volumes ?? [] })
     if (reason.kind !== "stopped") {
       this.crashedAt = this.#owner.now()
       this.#owner.log("warn", "instance exited unexpectedly", { ...this.fields(slot), ...reason })
@@ -237,7 +251,9 @@ export abstract class InstanceSet {
 
   #onStartFailed(error: Executor.StartError, level: "info" | "error"): void {
     this.starting--
-    if (InstanceStart.isCapacity(error)) {
+    // The control plane reports what is wrong with a volume.
+    if (error.reason === "no-volume") this.fullUntil = this.#owner.now() + minBackoffMs
+    else if (InstanceStart.isCapacity(error)) {
       this.fullUntil = this.#owner.now() + minBackoffMs
       this.#owner.onCapacityError(error, this.slots.length === 0)
     } else this.#backOff(error, level)

@@ -13,6 +13,13 @@ export interface Resources extends Clock.Clock {
   /** Environment variables added to every function. */
   readonly env: Readonly<Record<string, string>>
   readonly secrets?: Pick<SecretInjector, "start"> | undefined
+  readonly volumes?: {
+    use<A extends Executor.Instance>(
+      manifest: Link.Version,
+      kind: "instance",
+      start: (volume: Executor.StartSpec["volume"]) => Promise<A>
+    ): Promise<A>
+  }
   /** The domains in the catalog. */
   readonly routes?: ReadonlyMap<string, Route> | undefined
   readonly bundle: (manifest: Link.Version) => Promise<string>
@@ -66,7 +73,11 @@ export const run = async (
   const routes = options?.health === undefined ? [] : [...resources.routes?.values() ?? []]
   const domains = [...deployed, ...routes.filter((route) => route.function === name).map(({ domain }) => domain)]
   const spec = { version, name, bundlePath, env, limits, options, domains, isScaleUp: !evicts, ...hooks }
-  const launch = async (spec: Executor.StartSpec): Promise<Executor.Instance> => {
+  const launch = (spec: Executor.StartSpec): Promise<Executor.Instance> =>
+    options?.volumes === undefined || resources.volumes === undefined
+      ? launchWithRoom(spec)
+      : resources.volumes.use(manifest, "instance", (volume) => launchWithRoom({ ...spec, volume }))
+  const launchWithRoom = async (spec: Executor.StartSpec): Promise<Executor.Instance> => {
     while (true) {
       try {
         return await executor.start(spec)

@@ -15,6 +15,7 @@ import * as DispatchState from "./DispatchState.ts"
 import type { Owner } from "./InstancePool.ts"
 import * as SessionTag from "./SessionTag.ts"
 import type { Slot } from "./Slot.ts"
+import { VolumeGate } from "./VolumeGate.ts"
 
 export interface Options extends Clock.Clock {
   readonly self: string
@@ -41,6 +42,7 @@ export class LocalDispatch implements Owner<Call> {
   env: Readonly<Record<string, string>> = {}
   secrets: Owner<Call>["secrets"]
   routes: Owner<Call>["routes"]
+  readonly volumes: VolumeGate
   catchUpUntil = 0
   readonly #options: Options
   readonly #lifecycle: CallLifecycle
@@ -54,6 +56,7 @@ export class LocalDispatch implements Owner<Call> {
     this.now = options.now
     this.setTimer = options.setTimer
     this.log = options.log
+    this.volumes = new VolumeGate(options, lifecycle)
     const { memory } = this.executor
     if (memory === undefined) return
     memory.listener = { evict: () => this.makeRoom(false, 0), report: (event) => this.link.notify("shortage", event) }
@@ -176,6 +179,14 @@ export class LocalDispatch implements Owner<Call> {
   }
 
   onStartFailed(call: Call, error: Executor.StartError): void {
+    if (error.reason === "no-volume") {
+      const { manifest } = call.pool
+      if (!this.volumes.isDisplaced(manifest) && this.volumes.isHere(manifest.name)) {
+        return this.#lifecycle.fail(call, "unavailable", { message: error.message })
+      }
+      this.#lifecycle.release(call)
+      return this.#lifecycle.step(call, DispatchState.begin(this.#lifecycle.draining))
+    }
     const isFull = error.reason === "capacity" || error.reason === "closed"
     if (isFull || this.isExecutorDown) {
       const { replayable } = call
@@ -199,7 +210,7 @@ export class LocalDispatch implements Owner<Call> {
       const { pool, slot } = found
       if (!await pool.stopIfIdle(slot, "evicted to make room for another function")) continue
       const { name, version } = pool.manifest
-      const isWanted = !pool.retired && !pool.isReplaced && !pool.isSingle
+      const isWanted = !pool.retired && !pool.isReplaced && !pool.isPinned
       if (isWanted && pool.slots.length === 0) this.link.notify("evicted", { name, version })
       return true
     }

@@ -13,10 +13,10 @@ const sweepMs = 500
 
 export const limitOf = ({ options }: Link.Version): number => options?.connections?.max ?? defaults.max
 
-/** Returns the drain timeout. It defaults to 0 with `singleInstance`, so that clients are never split across
+/** Returns the drain timeout. It defaults to 0 for a single instance, so that clients are never split across
  * versions. */
-const drainMsOf = ({ options }: Link.Version): number =>
-  options?.connections?.drainMs ?? (options?.singleInstance === true ? 0 : defaults.drainMs)
+const drainMsOf = ({ isSingle, manifest }: Pool): number =>
+  manifest.options?.connections?.drainMs ?? (isSingle ? 0 : defaults.drainMs)
 
 interface Activity {
   bytes: number
@@ -79,7 +79,7 @@ export class OpenConnections {
 
   /** Whether a call is holding up a node, a version or an instance that is being replaced. */
   readonly isDraining = ({ info, isFlushing, pool, slot }: Call): boolean =>
-    this.#lifecycle.draining || slot?.outdated === true ||
+    this.#lifecycle.draining || pool.isStopped || slot?.outdated === true ||
     (info.entry && !isFlushing && !FunctionIndex.selects(this.#lifecycle.directory, pool.manifest, info.ref))
 
   /** Closes connections that are idle or have finished draining. */
@@ -91,7 +91,7 @@ export class OpenConnections {
       const bytes = call.sentBytes + (call.body?.received ?? 0)
       if (bytes !== activity.bytes) activity.activeAt = now
       activity.bytes = bytes
-      activity.closeAt = this.isDraining(call) ? Math.min(activity.closeAt, now + drainMsOf(manifest)) : Infinity
+      activity.closeAt = this.isDraining(call) ? Math.min(activity.closeAt, now + drainMsOf(call.pool)) : Infinity
       if (now >= activity.closeAt) this.#lifecycle.fail(call, "draining")
       else if (now - activity.activeAt >= (manifest.options?.connections?.idleMs ?? defaults.idleMs)) {
         this.#lifecycle.fail(call, "timeout")

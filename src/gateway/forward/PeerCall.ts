@@ -76,7 +76,10 @@ export class PeerCall extends Call {
   }
 
   fail(reason: CallError.Reason, detail: CallError.Detail): void {
-    this.#stream.error(Hop.failedCode(reason), detail.path?.join(" ") ?? "")
+    this.#stream.error(
+      Hop.failedCode(reason),
+      detail.path?.join(" ") ?? (reason === "unavailable" ? detail.message ?? "" : "")
+    )
     clearCallbacks(this.#stream)
   }
 

@@ -120,6 +120,10 @@ export class PeerPool {
     )
   }
 
+  hasFailed(id: string): boolean {
+    return this.#peers.get(id)?.member.status === "dead"
+  }
+
   /** Applies a new member list. */
   update(members: ReadonlyArray<Link.Member>): void {
     this.#view = members

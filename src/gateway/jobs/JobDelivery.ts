@@ -42,6 +42,8 @@ interface Resolved extends FunctionIndex.Chosen {
 const maxWaitMs = 10_000
 /** How often to check whether finished synchronous calls have freed capacity for waiting jobs. */
 const recheckMs = 5
+/** How often the jobs of a stopped function are offered again. */
+const stoppedMs = 5000
 
 const { shed } = JobLink
 const stalled = (cause: string): JobLink.Outcome => ({ _tag: "Shed", cause })
@@ -110,11 +112,25 @@ export class JobDelivery {
       const detail = { message: JobPolicy.exhausted, begun: true }
       return this.#finish(resolved, { _tag: "Failed", reason: "host-crash", detail }, this.#options.dispatcher.now())
     }
+    if (this.#options.dispatcher.stopped.has(manifest.name)) {
+      return delivery.report({ _tag: "Shed", delayMs: stoppedMs })
+    }
+    if (resolved.request.command !== undefined) return this.#runCommand(resolved)
     const waiting = this.#waiting.get(manifest.version)
     if (waiting !== undefined) return void waiting.add(resolved)
     if (this.#tryStart(resolved)) return
     this.#waiting.set(manifest.version, new Set([resolved]))
     this.#timer ??= setInterval(this.#resume, recheckMs).unref()
+  }
+
+  #runCommand({ delivery: { attempt, report }, manifest, request: { command } }: Resolved): void {
+    if (this.#options.dispatcher.draining) return report(shed)
+    const run = { command, label: "schedule", timeoutMs: manifest.limits.timeoutMs, isStreamed: false }
+    this.#options.link.request("command", { _tag: "Run", manifest, ...run }, {}, (exit) => {
+      if (exit?.code === 0) return report({ _tag: "Done" })
+      const message = `the command ${exit?.message ?? "was interrupted"}`
+      report(JobPolicy.onFailure(manifest, { attempt, jitter: Math.random() }, message))
+    })
   }
 
   /** A job that was retried under a higher limit than today's still gets its next attempt. */

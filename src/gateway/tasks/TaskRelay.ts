@@ -8,12 +8,14 @@ import type { GatewayApi } from "../../functions/LinkApi.ts"
 import type * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import * as TaskLink from "../../functions/protocol/TaskLink.ts"
+import * as Volume from "../../functions/protocol/Volume.ts"
 import * as Stability from "../../functions/Stability.ts"
 import type * as Channel from "../../os/Channel.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"
 import { OutputMask } from "./OutputMask.ts"
 
 const maxTasks = 128
+const done: TaskLink.Exit = { kind: "exited", code: 0, message: "" }
 
 type Environment = Readonly<Record<string, string>>
 
@@ -21,6 +23,7 @@ type Reply = Channel.Reply<GatewayApi["task"]>
 
 export class TaskRelay {
   readonly #dispatcher: Dispatcher
+  readonly #inputs = new Map<string, Executor.Task>()
   #count = 0
 
   constructor(dispatcher: Dispatcher) {
@@ -29,13 +32,23 @@ export class TaskRelay {
 
   async start(request: TaskLink.Request, reply: Reply): Promise<void> {
     this.#count++
-    const exit = await (request._tag === "Run" ? this.#run(request, reply) : this.#replace(request.name, reply))
+    const exit = await this.#handle(request, reply)
       .catch((error: Error) => TaskLink.failed(`could not start: ${error.message}`))
     this.#count--
     reply.end(exit)
   }
 
-  async #run(request: TaskLink.Request & { readonly _tag: "Run" }, reply: Reply): Promise<TaskLink.Exit> {
+  async write({ data, input }: TaskLink.Input): Promise<boolean> {
+    return await this.#inputs.get(input)?.write(data) ?? false
+  }
+
+  #handle(request: TaskLink.Request, reply: Reply): Promise<TaskLink.Exit> {
+    if (request._tag === "Run") return this.#run(request, reply)
+    if (request._tag === "Replace") return this.#replace(request.name, reply)
+    return this.#dispatcher.local.volumes.release(request.name).then(() => done)
+  }
+
+  async #run(request: TaskLink.Run, reply: Reply): Promise<TaskLink.Exit> {
     const { local } = this.#dispatcher
     const { isStreamed, manifest } = request
     if (this.#count > maxTasks) throw new Error(`the node has reached its limit of ${maxTasks} commands`)
@@ -55,20 +68,24 @@ export class TaskRelay {
     }
     const start = (secrets: Environment): Promise<Executor.Task> => {
       masks = { stdout: new OutputMask(Object.values(secrets)), stderr: new OutputMask(Object.values(secrets)) }
-      return local.executor.run({
-        ...manifest,
-        ...request,
-        bundlePath,
-        env: { ...local.env, ...manifest.env, ...secrets },
-        onStarted: () => reply.write({ _tag: "Started" }),
-        onOutput: isStreamed ? ({ data, stream }) => forward({ stream, data: masks[stream].write(data) }) : undefined
-      })
+      return local.volumes.use(manifest, "task", (volume) =>
+        local.executor.run({
+          ...manifest,
+          ...request,
+          bundlePath,
+          volume,
+          env: { ...local.env, ...manifest.env, ...secrets },
+          onStarted: () => reply.write({ _tag: "Started" }),
+          onOutput: isStreamed ? ({ data, stream }) => forward({ stream, data: masks[stream].write(data) }) : undefined
+        }))
     }
     // A background process is stopped when a secret changes, and is then started again with the new value.
     const onChange = isStreamed ? undefined : stop
     task.running = await (local.secrets?.start(manifest, start, onChange) ?? start({}))
     if (task.isStopped) stop()
+    if (request.input !== undefined) this.#inputs.set(request.input, task.running)
     const exit = await task.running.exited
+    this.#inputs.delete(request.input ?? "")
     for (const stream of ["stdout", "stderr"] as const) await forward({ stream, data: masks[stream].flush() })
     return exit
   }
@@ -88,17 +105,22 @@ export class TaskRelay {
         reply.write({ _tag: "Started" })
       }
     }
-    return { kind: "exited", code: 0, message: "" }
+    return done
   }
 
   /** Watches an instance that receives no calls, as a deploy does. */
   async #isStable(manifest: Link.Version): Promise<boolean> {
     const stableMs = Stability.instanceMs(manifest.options)
-    if (stableMs === 0) return true
+    if (stableMs === 0 || Volume.isExclusive(manifest)) return true
     const { local } = this.#dispatcher
     const bundlePath = await local.bundle(manifest)
     const start = (secrets: Environment) =>
-      local.executor.start({ ...manifest, bundlePath, env: { ...local.env, ...manifest.env, ...secrets } })
+      local.volumes.use(
+        manifest,
+        "instance",
+        (volume) =>
+          local.executor.start({ ...manifest, bundlePath, volume, env: { ...local.env, ...manifest.env, ...secrets } })
+      )
     const instance = await (local.secrets?.start(manifest, start) ?? start({})).catch((error: Error) => {
       const { name, version } = manifest
       local.log("error", "could not start an instance", { function: name, version, cause: error.message })

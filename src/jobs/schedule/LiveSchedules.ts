@@ -12,7 +12,7 @@ import type * as JobLink from "../../functions/protocol/JobLink.ts"
 import * as ScheduledCall from "../../functions/protocol/ScheduledCall.ts"
 import * as ScheduleRecord from "./ScheduleRecord.ts"
 
-export interface LiveSchedule extends Required<Schedules.Schedule> {
+export interface LiveSchedule extends Schedules.Resolved {
   readonly function: string
   readonly key: string
   /** When the schedule last became part of the live version, in milliseconds since the Unix epoch. */
@@ -69,6 +69,12 @@ export const toJob = (
     [ScheduledCall.cronHeader, schedule.cron],
     [ScheduledCall.timeHeader, iso(time)]
   ] as const
-  const request = { origin: "http://localhost", url: schedule.path, headers, body: Base64.encode(body) }
+  const request = {
+    origin: "http://localhost",
+    url: schedule.path,
+    command: schedule.command,
+    headers,
+    body: Base64.encode(body)
+  }
   return { id: runId(schedule, time), function: schedule.function, request: { ...request, deployedAt: schedule.since } }
 }

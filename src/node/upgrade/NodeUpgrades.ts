@@ -7,6 +7,7 @@ import type { Catalog } from "../../catalog/Catalog.ts"
 import { maxHandoverMs } from "../../catalog/Departure.ts"
 import type { ClusterManager } from "../../cluster/ClusterManager.ts"
 import * as NodeMetadata from "../../cluster/NodeMetadata.ts"
+import * as FeatureLevel from "../../cluster/state/FeatureLevel.ts"
 import * as IsolationSettings from "../../config/IsolationSettings.ts"
 import { defaultLingerMs, type NodeConfig, type Releases } from "../../config/NodeConfig.ts"
 import * as Manifest from "../../functions/Manifest.ts"
@@ -29,6 +30,7 @@ import type { SourceError } from "../../upgrade/ReleaseSource.ts"
 import * as Source from "../../upgrade/sources/Source.ts"
 import * as UpgradeNode from "../../upgrade/UpgradeNode.ts"
 import type { Upgrades } from "../../upgrade/Upgrades.ts"
+import * as DataVersion from "../DataVersion.ts"
 import type { Security } from "../NodeSecurity.ts"
 import * as ClientAddress from "./ClientAddress.ts"
 import * as LocalState from "./LocalState.ts"
@@ -127,6 +129,9 @@ const makeLocalNode = (
     launch: launched?.id,
     crashed: process.crashed,
     veto: (version) => {
+      if (FeatureLevel.predates(version, FeatureLevel.v3) && DataVersion.hasVolumes(config.dataDir)) {
+        return `Shoal ${version} would run apps without their volumes; export and remove the volumes first`
+      }
       const reason = IsolationSettings.explainUnsupported(config, version)
       return reason && `${reason}; to run that release, first restart the nodes without isolation`
     },

@@ -1,0 +1,51 @@
+/** Request and response bodies of the volume routes. Times are in ISO 8601 format. PURE. */
+import * as Schema from "effect/Schema"
+import * as Manifest from "../functions/Manifest.ts"
+import { Volumes } from "../functions/options/Options.ts"
+
+export const Snapshot = Schema.Struct({
+  id: Schema.String,
+  takenAt: Schema.String,
+  bytes: Schema.Finite,
+  /** `hourly`, `release`, `manual`, `move`, `import`, or `replaced` for the data that a restore replaced. */
+  reason: Schema.String
+})
+
+export const Volume = Schema.Struct({
+  /** The function's name. */
+  name: Schema.String,
+  node: Schema.String,
+  /** Whether the node is running. */
+  isAvailable: Schema.Boolean,
+  paths: Schema.Array(Schema.String),
+  /** The paths that the live version uses. */
+  attached: Schema.Array(Schema.String),
+  /** Newest first. */
+  snapshots: Schema.Array(Snapshot)
+})
+export type Volume = typeof Volume.Type
+
+export const Changed = Schema.Struct({
+  ...Volume.fields,
+  /** The snapshot that was taken or restored. */
+  snapshot: Schema.optionalKey(Snapshot),
+  warnings: Schema.Array(Schema.String)
+})
+export type Changed = typeof Changed.Type
+
+/** By default, a move picks the node with the most room, and a restore keeps the volume's node if that is running. */
+export const Target = Schema.Struct({ node: Schema.optionalKey(Schema.String) })
+
+/** `snapshot` defaults to the newest. */
+export const Restore = Schema.Struct({ ...Target.fields, snapshot: Schema.optionalKey(Schema.String) })
+
+/** Describes a snapshot whose blobs have been uploaded. */
+export const Import = Schema.Struct({
+  ...Target.fields,
+  index: Manifest.Digest,
+  paths: Schema.Array(Volumes.value).check(Schema.isMaxLength(32)),
+  /** When the data was read, in milliseconds since the Unix epoch. */
+  at: Schema.Finite.check(Schema.isBetween({ minimum: 0, maximum: 8e15 })),
+  bytes: Schema.Finite
+})
+export type Import = typeof Import.Type

@@ -1,0 +1,189 @@
+/** `shoal volume`: lists volumes, and manages their data and snapshots. */
+import * as Clock from "effect/Clock"
+import * as Digest from "effect/crypto/Digest"
+import * as DateTime from "effect/DateTime"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Schedule from "effect/Schedule"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import * as AdminRequest from "../../admin/AdminRequest.ts"
+import * as VolumeSchemas from "../../admin/VolumeSchemas.ts"
+import * as FeatureLevel from "../../cluster/state/FeatureLevel.ts"
+import * as Snapshots from "../../volumes/Snapshots.ts"
+import * as AdminClient from "../AdminClient.ts"
+import * as BackupFile from "../BackupFile.ts"
+import * as Client from "../Client.ts"
+import * as DeployReport from "../DeployReport.ts"
+import { CommandError } from "../Failure.ts"
+import * as LiveSettings from "../LiveSettings.ts"
+import * as OldNodes from "../OldNodes.ts"
+import * as Progress from "../Progress.ts"
+import * as ProgressStream from "../ProgressStream.ts"
+import { Session } from "../Session.ts"
+import * as Table from "../Table.ts"
+import * as VolumeSource from "../VolumeSource.ts"
+import * as Inspect from "./Inspect.ts"
+import * as Versions from "./Versions.ts"
+
+interface Flags extends Inspect.Flags {
+  readonly name: string
+  readonly to?: string | undefined
+  readonly snapshot?: string | undefined
+}
+
+type Route = `POST /system/volumes/:name/${"snapshot" | "move" | "restore" | "import"}`
+
+const connect = (flags: Inspect.Flags) =>
+  Effect.tap(AdminClient.server(flags), (server) => OldNodes.reject(server, "shoal volume", FeatureLevel.v3))
+
+/** Lists the cluster's volumes. A node of an earlier release has none. */
+export const readAll = (server: URL): Effect.Effect<ReadonlyArray<VolumeSchemas.Volume>, CommandError> =>
+  Effect.catchIf(
+    AdminClient.call(server, "GET /system/volumes", { reads: Schema.Array(VolumeSchemas.Volume) }),
+    ({ answer }) => answer?.["reason"] === "not-found",
+    () => Effect.succeed([])
+  )
+
+/** Sends a request that changes a volume, and prints its progress and warnings. */
+export const change = Effect.fnUntraced(
+  function*<R extends Route>(server: URL, route: R, input: AdminRequest.Input<R>) {
+    const { json } = yield* ProgressStream.send(server, AdminRequest.make(route, input))
+    const changed = yield* Effect.orDie(Schema.decodeUnknownEffect(VolumeSchemas.Changed)(json))
+    for (const warning of changed.warnings) yield* DeployReport.warn(warning)
+    return changed
+  }
+)
+
+export const sendBlob = (server: URL, digest: string, payload: Uint8Array): Effect.Effect<void, CommandError> =>
+  AdminClient.perform(server, "PUT /system/volume-blobs/:digest", { params: { digest }, payload, timeout: "2 minutes" })
+    .pipe(
+      Effect.retry({ while: ({ retryable }) => retryable === true, times: 3, schedule: Schedule.exponential(250) })
+    )
+
+/** Formats a time and its age, as in "2027-01-31 03:00:00 UTC, 1h 5m ago". */
+export const formatAge = (iso: string, now: number): string => {
+  const minutes = Math.floor((now - DateTime.toEpochMillis(DateTime.makeUnsafe(iso))) / 60_000)
+  return `${iso.slice(0, 19).replace("T", " ")} UTC, ${
+    minutes < 1 ? "<1m" : Duration.format(Duration.minutes(minutes))
+  } ago`
+}
+
+export const list = Effect.fn("Volume.list")(function*(flags: Inspect.Flags & { readonly name?: string | undefined }) {
+  const [volumes, now] = [yield* readAll(yield* connect(flags)), yield* Clock.currentTimeMillis]
+  const style = Inspect.style(yield* Session)
+  if (flags.name === undefined) {
+    const rows = volumes.map(({ attached, isAvailable, name, node, paths, snapshots: [last] }) => [
+      name,
+      isAvailable ? node : `${node} (down)`,
+      paths.map((path) => attached.includes(path) ? path : `${path} (detached)`).join(", "),
+      last === undefined ? "-" : DeployReport.size(last.bytes),
+      last === undefined ? "none" : formatAge(last.takenAt, now)
+    ])
+    const table = Table.render(["FUNCTION", "NODE", "PATHS", "SIZE", "LAST SNAPSHOT"], rows, style)
+    return yield* Inspect.report(flags, volumes, rows.length > 0 ? table : "no volumes; deploy with --volume DIRECTORY")
+  }
+  const volume = volumes.find(({ name }) => name === flags.name)
+  if (volume === undefined) {
+    return yield* new CommandError({ reason: "no-volume", message: `${flags.name} has no volume` })
+  }
+  const rows = volume.snapshots.map((_) => [_.id, formatAge(_.takenAt, now), DeployReport.size(_.bytes), _.reason])
+  const table = Table.render(["SNAPSHOT", "TAKEN", "SIZE", "REASON"], rows, style)
+  yield* Inspect.report(flags, volume, rows.length > 0 ? table : `the volume of ${volume.name} has no snapshots`)
+})
+
+/** Runs a change with a progress line, and reports its result. */
+const perform = Effect.fnUntraced(function*<E, R>(
+  flags: Flags,
+  changing: (server: URL, params: { readonly name: string }) => Effect.Effect<VolumeSchemas.Changed, E, R>,
+  describe: (changed: VolumeSchemas.Changed, taken: string) => string
+) {
+  const [params, server] = [yield* Versions.checkName(flags.name), yield* connect(flags)]
+  const changed = yield* Progress.unless(flags.json, `working on the volume of ${flags.name}`, changing(server, params))
+  const { snapshot } = changed
+  const taken = snapshot &&
+    `${DeployReport.size(snapshot.bytes)}, ${formatAge(snapshot.takenAt, yield* Clock.currentTimeMillis)}`
+  yield* Inspect.report(flags, changed, describe(changed, `snapshot ${snapshot?.id} (${taken})`))
+})
+
+export const snapshot = (flags: Flags) =>
+  perform(
+    flags,
+    (server, params) => change(server, "POST /system/volumes/:name/snapshot", { params }),
+    (_, taken) => `took ${taken}`
+  )
+
+export const restore = (flags: Flags) =>
+  perform(
+    flags,
+    (server, params) =>
+      change(server, "POST /system/volumes/:name/restore", {
+        params,
+        payload: { node: flags.to, snapshot: flags.snapshot }
+      }),
+    ({ name, node }, taken) => `restored the volume of ${name} on ${node} from ${taken}`
+  )
+
+export const move = (flags: Flags) =>
+  perform(
+    flags,
+    (server, params) => change(server, "POST /system/volumes/:name/move", { params, payload: { node: flags.to } }),
+    ({ name, node }) => `the volume of ${name} is on ${node}`
+  )
+
+const importFrom = Effect.fnUntraced(
+  function*(server: URL, { json, name, path, to }: Flags & { readonly path: string }) {
+    const paths = (yield* LiveSettings.read(server, name))?.options?.volumes ??
+      (yield* readAll(server)).find((volume) => volume.name === name)?.paths
+    if (paths === undefined) {
+      const remedy = "Deploy it with --volume DIRECTORY first."
+      return yield* new CommandError({ reason: "no-volume", message: `${name} has no volume`, remedy })
+    }
+    const [at, sent] = [yield* Clock.currentTimeMillis, { bytes: 0 }]
+    const put = (digest: string, bytes: Uint8Array) =>
+      Effect.map(sendBlob(server, digest, bytes), () => void (sent.bytes += bytes.length))
+    const written = yield* Progress.unless(
+      json,
+      () => `uploading: ${DeployReport.size(sent.bytes)}`,
+      Snapshots.write({ put }, VolumeSource.read(path, paths))
+    )
+    return yield* change(server, "POST /system/volumes/:name/import", {
+      params: { name },
+      payload: { ...written, at, paths, node: to }
+    })
+  },
+  Effect.provide(Digest.layerWebCrypto)
+)
+
+export const upload = Effect.fn("Volume.upload")(function*(flags: Flags & { readonly path: string }) {
+  const changed = yield* Effect.andThen(Versions.checkName(flags.name), importFrom(yield* connect(flags), flags))
+  const size = DeployReport.size(changed.snapshot?.bytes ?? 0)
+  yield* Inspect.report(flags, changed, `imported ${size} into the volume of ${changed.name} on ${changed.node}`)
+})
+
+export const save = Effect.fn("Volume.save")(function*({ file, ...flags }: Flags & { readonly file: string }) {
+  const [params, server] = [yield* Versions.checkName(flags.name), yield* connect(flags)]
+  const output = yield* BackupFile.create(file)
+  const snapshot = flags.snapshot ??
+    (yield* change(server, "POST /system/volumes/:name/snapshot", { params })).snapshot?.id
+  const request = AdminRequest.make("GET /system/volumes/:name/export", { params, query: { snapshot } })
+  const response = yield* Client.open(server, request)
+  if (response.statusCode !== 200) yield* Client.ensureSuccess(server, request, yield* Client.read(response))
+  yield* Progress.unless(
+    flags.json,
+    `downloading ${file}`,
+    Stream.runForEach(Client.streamBody(response), output.append)
+  )
+  const bytes = yield* output.commit
+  yield* Inspect.report(
+    flags,
+    { file, snapshot, bytes },
+    `wrote snapshot ${snapshot} to ${file} (${DeployReport.size(bytes)})`
+  )
+}, Effect.scoped)
+
+export const remove = Effect.fn("Volume.remove")(function*(flags: Flags) {
+  const params = yield* Versions.checkName(flags.name)
+  const { json } = yield* AdminClient.send(yield* connect(flags), "DELETE /system/volumes/:name", { params })
+  yield* Inspect.report(flags, json, `removed the volume of ${flags.name} and its snapshots`)
+})

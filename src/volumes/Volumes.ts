@@ -1,0 +1,97 @@
+/** Gives apps directories that outlive their instances. The implementation is loaded once the cluster has a volume.
+ *
+ * A volume is on one node, and only an operator moves it. Invariants: V1, V2. */
+import * as Context from "effect/Context"
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
+import * as Layer from "effect/Layer"
+import type * as Scope from "effect/Scope"
+import * as Stream from "effect/Stream"
+import { CatalogNode } from "../catalog/CatalogNode.ts"
+import type { NoCopy } from "../catalog/CatalogRpc.ts"
+import type * as Volume from "../functions/protocol/Volume.ts"
+import { kind } from "./VolumeRecord.ts"
+import { type Command, failed, type VolumeError, VolumeRpc } from "./VolumeRpc.ts"
+
+/** Content-addressed storage for snapshots. */
+export interface Blobs<E = VolumeError> {
+  readonly put: (digest: string, bytes: Uint8Array) => Effect.Effect<void, E>
+  readonly read: (digest: string) => Effect.Effect<Uint8Array, E>
+  /** Whether an intact copy is stored locally. */
+  readonly has: (digest: string) => Effect.Effect<boolean>
+}
+
+export interface Volumes {
+  /** Returns the directory of a function's volume, if apps on this node may use it. Waits while it is being moved. */
+  readonly open: (name: string) => Effect.Effect<string, VolumeError>
+  /** Runs a command on a node, and returns its warnings. */
+  readonly send: (node: string, command: Command) => Effect.Effect<ReadonlyArray<string>, VolumeError>
+  readonly handle: (command: Command) => Effect.Effect<ReadonlyArray<string>, VolumeError>
+  /** Reads from any node. Blobs that are put here are kept for a few hours without a snapshot that uses them. */
+  readonly blobs: Blobs
+  readonly serve: (digest: string) => Stream.Stream<Uint8Array, NoCopy>
+  /** Copies this node's snapshots to the nodes that remain. */
+  readonly handOver: Effect.Effect<void>
+}
+
+/** The files of this node's volumes. A `copy` is the name of one volume's directory. */
+export interface Disk {
+  readonly location: (copy: string) => string
+  /** Lists the directories at the top of a copy. */
+  readonly list: (copy: string) => Effect.Effect<ReadonlyArray<string>, VolumeError>
+  /** Whether a copy is within the limits of a snapshot. */
+  readonly fits: (copy: string) => Effect.Effect<boolean, VolumeError>
+  readonly read: (copy: string, options: { readonly isInUse: boolean }) => Stream.Stream<Volume.Item, VolumeError>
+  /** Reads paths of the project whose launch file is given. */
+  readonly readProject: (launchFile: string, paths: ReadonlyArray<string>) => Stream.Stream<Volume.Item, VolumeError>
+  /** Durably adds `directories`, and any others that `items` has, to a copy. It never replaces a directory. */
+  readonly write: (
+    copy: string,
+    directories: ReadonlyArray<string>,
+    items: Stream.Stream<Volume.Item, VolumeError>
+  ) => Effect.Effect<void, VolumeError>
+  readonly remove: (copy: string) => Effect.Effect<void, VolumeError>
+  /** Says whether the cluster has any volume. A release that would run apps without theirs must then refuse to start. */
+  readonly markInUse: (isInUse: boolean) => Effect.Effect<void, VolumeError>
+}
+
+interface Loader {
+  readonly get: Effect.Effect<Volumes, VolumeError>
+  /** Does nothing unless the implementation has been loaded. */
+  readonly handOver: Effect.Effect<void>
+}
+
+export const Loader = Context.Reference<Loader>("shoal/volumes/Loader", {
+  defaultValue: () => ({ get: Effect.fail(failed("this node does not support volumes")), handOver: Effect.void })
+})
+
+export const get: Effect.Effect<Volumes, VolumeError> = Loader.use(({ get }) => get)
+
+/** Runs `make` on first use, or as soon as the catalog has a volume. */
+export const layer = <R>(
+  make: Effect.Effect<Volumes, never, R>
+): Layer.Layer<never, never, CatalogNode | Exclude<R, Scope.Scope>> =>
+  Layer.effect(Loader)(Effect.gen(function*() {
+    const { recordStore: { feed, state } } = yield* CatalogNode
+    const wanted = yield* Deferred.make<void>()
+    const want = () => void Deferred.doneUnsafe(wanted, Exit.void)
+    if (state.values.values().some((record) => record.kind === kind.name)) want()
+    yield* Effect.acquireRelease(
+      Effect.sync(() => feed.onChanged((name) => state.values.has(`${kind.name}/${name}`) && want())),
+      (unsubscribe) => Effect.sync(unsubscribe)
+    )
+    const loading = yield* Effect.forkScoped(Effect.andThen(Deferred.await(wanted), make))
+    const get = Effect.andThen(Effect.sync(want), Fiber.join(loading))
+    const handOver = Effect.suspend(() =>
+      Deferred.isDoneUnsafe(wanted) ? Effect.flatMap(get, (volumes) => volumes.handOver) : Effect.void
+    )
+    return { get, handOver }
+  }))
+
+export const layerRpc = VolumeRpc.toLayer(Effect.map(Effect.service(Loader), ({ get }) =>
+  VolumeRpc.of({
+    VolumeCommand: ({ command }) => Effect.flatMap(get, ({ handle }) => handle(command)),
+    VolumeBlob: ({ digest }) => Stream.unwrap(Effect.map(Effect.orDie(get), ({ serve }) => serve(digest)))
+  })))
