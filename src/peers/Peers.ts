@@ -322,7 +322,22 @@ export const layer = (self: Self): Layer.Layer<Peers, never, Transport> =>
             )),
         idleTimeToLive
       })
-      const get = (key: string) => Effect.onError(RcMap.get(connections, key), () => RcMap.invalidate(connections, key)) // do not cache failures
+      /** The number of callers that are waiting for each connection. */
+      const waiting = new Map<string, number>()
+      // A failed or abandoned attempt is evicted. One that another caller still waits for must stay, or that caller's
+      // next `connect` would return a different connection.
+      const get = (key: string) =>
+        Effect.acquireUseRelease(
+          Effect.sync(() => waiting.set(key, (waiting.get(key) ?? 0) + 1)),
+          () => RcMap.get(connections, key),
+          (_, exit) => {
+            const others = (waiting.get(key) ?? 1) - 1
+            if (others > 0) waiting.set(key, others)
+            else waiting.delete(key)
+            const stays = Exit.isSuccess(exit) || (others > 0 && Exit.hasInterrupts(exit))
+            return stays ? Effect.void : RcMap.invalidate(connections, key)
+          }
+        )
       const connect = Effect.fnUntraced(function*(peer: Peer) {
         const key = toKey(peer, identity())
         if (!(yield* RcMap.has(connections, key)) && [...(yield* RcMap.keys(connections))].length >= capacity) {

@@ -10,6 +10,7 @@ import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as RpcSchema from "effect/rpc/RpcSchema"
 import * as RpcServer from "effect/rpc/RpcServer"
 import * as Schema from "effect/Schema"
+import type * as Scope from "effect/Scope"
 import * as SocketServer from "effect/socket/SocketServer"
 import * as Stream from "effect/Stream"
 import * as Peers from "../../src/peers/Peers.ts"
@@ -131,6 +132,31 @@ describe("RPC over a simulated stream", () => {
     assert.isTrue(exit !== undefined && Exit.isSuccess(exit))
     if (exit !== undefined && Exit.isSuccess(exit)) assert.deepStrictEqual(exit.value, ["Refused", "RpcClientError"])
     assert.isBelow(times.refused ?? Infinity, 110)
+  })
+
+  /** Runs a client while the server starts after `delay`. */
+  const withServerAfter = <A, E>(delay: number, client: Effect.Effect<A, E, Peers.Peers | Scope.Scope>) => {
+    const world = new World({ seed: 3 })
+    const net = new SimNet(world, { latency: [5, 5] })
+    const serving = server({ self: self("a"), trace: () => Effect.void }).pipe(Layer.provide(net.layer("10.0.0.1")))
+    world.fork(Effect.delay(Layer.launch(serving), delay))
+    const peers = Peers.layer(self("b")).pipe(Layer.provide(net.layer("10.0.0.2")))
+    return world.join(world.fork(Effect.provide(Effect.scoped(Effect.delay(client, 10)), peers)), 5000)
+  }
+  const connect = Peers.Peers.use(({ connect }) => connect(peer))
+  const giveUp = Effect.timeoutOption(Effect.scoped(connect), 1)
+
+  it("keeps sharing a connection that another caller stopped waiting for", () => {
+    const isShared = Effect.gen(function*() {
+      const [first] = yield* Effect.all([connect, giveUp], { concurrency: 2 })
+      return first === (yield* connect)
+    })
+    assert.deepStrictEqual(withServerAfter(0, isShared), Exit.succeed(true))
+  })
+
+  it("starts a new attempt once every caller has stopped waiting", () => {
+    const later = Effect.andThen(giveUp, Effect.delay(connect, 200))
+    assert.deepStrictEqual(withServerAfter(100, Effect.map(later, ({ hello }) => hello.id)), Exit.succeed("a"))
   })
 
   it("rejects a peer from another cluster and says why", () => {
