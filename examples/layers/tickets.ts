@@ -13,7 +13,7 @@ const serve = Effect.map(
   Last,
   ({ modify }) => (reply: Request) => Effect.map(Effect.exit(modify((n) => [n + 1, n + 1])), reply)
 )
-const desk = Mailbox.layer(Desk, serve, { capacity: 100, overflow: "reject" })
+const desk = Mailbox.layer(Desk, serve, { capacity: 100, overflow: "reject", askTimeout: "30 seconds" })
 
 export const nextTicket = Desk.use(({ ask }) => ask((reply: Request) => reply))
 

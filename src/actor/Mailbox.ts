@@ -15,6 +15,7 @@ import * as Queue from "effect/Queue"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import { DrainTimeout } from "./DrainTimeout.ts"
+import * as Grace from "./Grace.ts"
 
 /** A message was not handled, or a request got no reply.
  *
@@ -54,7 +55,8 @@ export interface Options {
   readonly capacity?: number | undefined
   /** Default: `wait`. */
   readonly overflow?: Overflow | undefined
-  /** How long `ask` waits for its reply, including the time in the queue. Default: 5 minutes. */
+  /** How long `ask` waits for its reply, including the time in the queue. By default, it logs a warning after 5
+   * minutes and keeps waiting. */
   readonly askTimeout?: Duration.Input | undefined
   /** How long the layer keeps handling queued messages once it starts to close. Default: 5 seconds, or 0 inside a
    * leader's work. */
@@ -97,7 +99,7 @@ export const layer = <I, M, E, R, E2, R2>(
   Layer.effect(
     key,
     Effect.gen(function*() {
-      const inbox = yield* Inbox.make<M>({ ...options, askTimeout: options.askTimeout ?? "5 minutes" })
+      const inbox = yield* Inbox.make<M>(options)
       const named = Effect.annotateLogs("mailbox", key.key)
       const drained = Latch.makeUnsafe()
       let state: "starting" | "waiting" | "handling" = "starting"
@@ -121,15 +123,17 @@ export const layer = <I, M, E, R, E2, R2>(
       yield* Effect.addFinalizer(Effect.fnUntraced(function*() {
         yield* inbox.end
         if (state !== "starting" || inbox.sizeUnsafe() > 0) {
-          yield* Effect.interruptible(Effect.timeoutOption(drained.await, drainTimeout))
+          yield* Effect.interruptible(Effect.raceFirst(drained.await, Grace.sleep(drainTimeout)))
         }
         const lost = { dropped: inbox.sizeUnsafe(), interrupted: Number(state === "handling") }
         yield* inbox.close
         if (lost.dropped + lost.interrupted === 0) return
         yield* named(Effect.annotateLogs(Effect.logWarning("mailbox closed before it handled every message"), lost))
       }))
-      const { ask, size, tell } = inbox
-      return { ask, size, tell }
+      const warn = Effect.delay(named(Effect.logWarning("mailbox request is still waiting for its reply")), slowAskMs)
+      const ask: Mailbox<M>["ask"] = (request, overflow) =>
+        Effect.raceFirst(inbox.ask(request, overflow), Effect.andThen(warn, Effect.never))
+      return { ask: options.askTimeout === undefined ? ask : inbox.ask, size: inbox.size, tell: inbox.tell }
     })
   )
 
@@ -154,6 +158,7 @@ class Request<M> {
 const minRestartMs = 10
 const maxRestartMs = 5000
 const maxReplyMs = 5000
+const slowAskMs = 5 * 60_000
 
 const refuse = (reason: MailboxError["reason"]): Effect.Effect<never, MailboxError> =>
   Effect.suspend(() => Effect.fail(new MailboxError({ reason })))
@@ -256,10 +261,13 @@ export class Inbox<M> implements Mailbox<M> {
   }
 
   /** Waits for the effects that were passed to `reply`. They run in their senders' fibers. */
-  readonly awaitReplies: Effect.Effect<void> = Effect.timeoutOrElse(this.replied.await, {
-    duration: maxReplyMs,
-    orElse: () => Effect.andThen(this.replied.open, Effect.logWarning("mailbox stopped waiting for a slow reply"))
-  })
+  readonly awaitReplies: Effect.Effect<void> = Effect.flatMap(
+    Effect.raceFirst(Effect.as(this.replied.await, false), Effect.as(Grace.sleep(maxReplyMs), true)),
+    (isSlow) =>
+      isSlow
+        ? Effect.andThen(this.replied.open, Effect.logWarning("mailbox stopped waiting for a slow reply"))
+        : Effect.void
+  )
 
   resetBackoff(): void {
     this.failures = 0

@@ -147,9 +147,11 @@ const assemble = Effect.fnUntraced(function*<R, E, Outside>(
   const seeds = options.seeds?.map(machineOf)
   const start: TestCluster<R, E>["start"] = (name, { limit } = {}) =>
     Effect.suspend(() => {
+      // Tests without `seeds` do not expect a new cluster's state to wait for a previous cluster.
+      const mayHaveRestarted = seeds !== undefined || machines.has(name)
       const machine = machineOf(name)
       const others = Array.from(machines.values()).filter((other) => other !== machine)
-      return Effect.as(machine.start(seeds ?? others.slice(0, maxSeeds), limit), machine)
+      return Effect.as(machine.start(seeds ?? others.slice(0, maxSeeds), { limit, mayHaveRestarted }), machine)
     })
   const change = (how: () => void) =>
     Effect.sync(() => {

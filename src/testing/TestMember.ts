@@ -8,6 +8,7 @@ import * as Layer from "effect/Layer"
 import * as Random from "effect/Random"
 import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
+import { MayHaveRestarted } from "../actor/Grace.ts"
 import type { Store } from "../cluster/Store.ts"
 import * as Membership from "../membership/Membership.ts"
 import type { Transport } from "../membership/Transport.ts"
@@ -127,7 +128,10 @@ export class Machine<R, E, Outside> implements TestMember<R> {
     return this.process.state === "running" && this.services !== undefined
   }
 
-  start(seeds: ReadonlyArray<Self>, limit: Limit["limit"]): Effect.Effect<void, E | MemberStalled> {
+  start(
+    seeds: ReadonlyArray<Self>,
+    { limit, mayHaveRestarted }: Limit & { readonly mayHaveRestarted: boolean }
+  ): Effect.Effect<void, E | MemberStalled> {
     return Effect.suspend(() => {
       this.end("kill")
       this.isStopping = false
@@ -144,7 +148,8 @@ export class Machine<R, E, Outside> implements TestMember<R> {
         isStopping: () => this.isStopping
       })
       const building = Layer.buildWithMemoMap(layer, Layer.makeMemoMapUnsafe(), scope).pipe(
-        Effect.onError((cause) => Scope.close(scope, Exit.failCause(cause)))
+        Effect.onError((cause) => Scope.close(scope, Exit.failCause(cause))),
+        Effect.provideService(MayHaveRestarted, mayHaveRestarted)
       )
       return this.settle("start", this.launch(building), limit).pipe(
         Effect.tapCause(() => Effect.sync(() => this.end("kill"))),

@@ -6,6 +6,7 @@ import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Semaphore from "effect/Semaphore"
+import * as Grace from "../actor/Grace.ts"
 import { NotMaster, type PartUnavailable } from "../cluster/ClusterError.ts"
 import * as ElectionState from "../cluster/state/ElectionState.ts"
 import * as HandoverDriver from "../cluster/state/HandoverDriver.ts"
@@ -246,6 +247,7 @@ export class Master<A> {
     return Effect.gen({ self: this }, function*() {
       const { holder } = this
       const began = yield* monotonicTime
+      let mayBeFound = yield* Grace.MayHaveRestarted
       let answers = yield* this.askAll()
       // A master that takes its role back during a handover has replaced a successor that failed.
       const isInDoubt = (hasServed && this.isSealed) || (this.replaced !== undefined &&
@@ -260,12 +262,13 @@ export class Master<A> {
         const isUnsure = answers.some(({ answer, member }) =>
           answer === undefined ? isEmpty && member.member.status !== "left" : answer?.isMaster === true
         )
-        const waits = (isUnsure && now < began + patience) || (isEmpty && now < this.startedAt + discoveryTime)
+        const waits = (isUnsure && now < began + patience) ||
+          (isEmpty && mayBeFound && now < this.startedAt + discoveryTime)
         if (!waits && (yield* this.takeBest(copies, reign, hasServed))) {
           if (isEmpty && isInDoubt) yield* holder.lose("reset", "starts empty, because no reachable member has a copy")
           return
         }
-        yield* Effect.sleep(this.blocked === undefined ? pollInterval : "1 second")
+        if (!(yield* Grace.sleep(this.blocked === undefined ? pollInterval : "1 second"))) mayBeFound = false
         answers = yield* this.askAll()
       }
     })

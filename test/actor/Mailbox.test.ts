@@ -136,7 +136,7 @@ const openWith = Effect.fnUntraced(function*<I, M>(
   const scope = yield* Scope.fork(yield* Effect.scope)
   const layer = Layer.provide(Mailbox.layer(key, Effect.succeed(handle), options), Logger.layer([logger]))
   const mailbox = Context.get(yield* Layer.buildWithScope(layer, scope), key)
-  return { ...mailbox, warnings, close: fork(Scope.close(scope, Exit.void)) }
+  return { ...mailbox, logger, warnings, close: fork(Scope.close(scope, Exit.void)) }
 })
 
 const openJobs = (options?: Mailbox.Options) =>
@@ -215,6 +215,13 @@ describe("Closing a mailbox", () => {
       ]])
     }))
 
+  it.effect("does not hang a test that no longer advances its clock", () =>
+    Effect.gen(function*() {
+      const { closing, handled, warnings } = yield* closeAfter(1000)
+      yield* Fiber.join(closing)
+      assert.deepStrictEqual([handled, warnings.length], [[], 1])
+    }))
+
   it.effect("drains past a failing message", () =>
     Effect.gen(function*() {
       const { close, run, tell, warnings } = yield* openJobs()
@@ -238,17 +245,18 @@ describe("Mailbox.ask", () => {
 
   it.effect("times out if the consumer never replies", () =>
     Effect.gen(function*() {
-      const asked = yield* fork((yield* openJobs()).run(() => Effect.void))
+      const asked = yield* fork((yield* openJobs({ askTimeout: "5 minutes" })).run(() => Effect.void))
       yield* TestClock.adjust("5 minutes")
       assert.deepStrictEqual(asked.pollUnsafe(), timedOut("crashed"))
     }))
 
-  it.effect("can wait indefinitely", () =>
+  it.effect("warns about a slow request by default, and keeps waiting", () =>
     Effect.gen(function*() {
-      const { run } = yield* openJobs({ askTimeout: Infinity })
-      const asked = yield* fork(run((reply) => Effect.delay(Effect.sync(() => reply(Exit.succeed(1))), "1 day")))
+      const { logger, run, warnings } = yield* openJobs()
+      const slow = run((reply) => Effect.delay(Effect.sync(() => reply(Exit.succeed(1))), "1 day"))
+      const asked = yield* fork(Effect.provide(slow, Logger.layer([logger])))
       yield* TestClock.adjust("1 day")
-      assert.deepStrictEqual(asked.pollUnsafe(), Exit.succeed(1))
+      assert.deepStrictEqual([asked.pollUnsafe(), warnings.length], [Exit.succeed(1), 1])
     }))
 
   it.effect("withdraws a request that times out in the queue", () =>

@@ -22,6 +22,17 @@ const startAll = Effect.fnUntraced(function*<R, E>(cluster: TestCluster.TestClus
 
 const quiet = Effect.provide(Logger.layer([]))
 
+it.effect("a new cluster's state waits for a previous cluster only if the test names seeds", () =>
+  Effect.gen(function*() {
+    for (const seeds of [undefined, ["a"]]) {
+      const a = yield* (yield* TestCluster.make({ layer: layerOf(), seeds })).start("a")
+      yield* TestClock.adjust("500 millis")
+      const writing = yield* a.fork(set("first"))
+      yield* TestClock.adjust("500 millis")
+      assert.strictEqual(writing.pollUnsafe()?._tag, seeds === undefined ? "Success" : undefined)
+    }
+  }).pipe(quiet))
+
 describe("Roles.layer", () => {
   it.effect("assigns a master, about sqrt(N) replicas and workers", () =>
     Effect.gen(function*() {

@@ -126,6 +126,7 @@ export const make = Effect.fnUntraced(function*({ host, isMap, library, seed, ve
   const cluster = yield* host.TestCluster.make({
     seed,
     network: { latency: [latency, 2 * latency] },
+    seeds: [], // Each member has its own list.
     membership: ({ name }) => ({ join: setupOf(name).seeds.map((seed) => `10.0.0.${names.indexOf(seed) + 1}:7946`) }),
     layer: ({ name }) => {
       const setup = setupOf(name)

@@ -243,6 +243,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "mailbox closed before it handled every message",
       "`dropped` counts the lost messages, and `interrupted` is 1 if a handler was running. Raise `drainTimeout`."
     ],
+    ["mailbox request is still waiting for its reply", "Make the consumer always call `reply`, and set `askTimeout`."],
     ["mailbox stopped waiting for a slow reply", "Run the effect in your handler, and pass its `Exit` to `reply`."],
     ["setMetadata removed this member's tags", "Pass a JSON object to `setMetadata`, or use tags for the data."],
     [
