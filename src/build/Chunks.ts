@@ -49,6 +49,8 @@ export interface Library {
 
 const maxUses = 100
 
+const isRolldown = (id: string): boolean => /^rolldown(?:\/|$)/.test(id)
+
 interface Chunk {
   readonly name: string
   /** A group also claims its modules' imports, so every chunk ranks below the chunks that it imports. */
@@ -75,15 +77,18 @@ const assign = (startup: Uses, { modules, parts }: Library, context: Context): R
   const fine = divide([...new Set([...modules, ...loadedLater])].map((id) => [id]), 0)
   // A lazy module may import the loader of another, so those others must not share that loader's chunk either.
   const loadedLast = [...reached(loadedLater, eager)].flatMap(lazy)
-  const coarse = divide([...Object.values(startup), ...Object.values(parts), modules, loadedLater, loadedLast], maxUses)
   const atStartup = reached(Object.values(startup).flat(), eager)
+  // Machines have no `node_modules`, so code that can run without Rolldown must not share a chunk with code that cannot.
+  const portable = [...atStartup].filter((id) => !reached([id], eager).values().some(isRolldown))
+  const uses = [...Object.values(startup), ...Object.values(parts), modules, loadedLater, loadedLast, portable]
+  const coarse = divide(uses, maxUses)
   return new Map([...fine, ...[...coarse].filter(([id]) => atStartup.has(id))])
 }
 
 /** Modules that no use needs are left to the bundler. */
 export const groups = (startup: Uses, library: Library = { modules: [], parts: {} }): Array<CodeSplittingGroup> => {
   let chunks: ReadonlyMap<string, Chunk> | undefined
-  const coarseUses = Object.keys(startup).length + Object.keys(library.parts).length + 3
+  const coarseUses = Object.keys(startup).length + Object.keys(library.parts).length + 4
   return Array.from({ length: maxUses + coarseUses }, (_, index) => ({
     priority: index + 1,
     debugName: `rank ${index + 1}`,
