@@ -77,10 +77,12 @@ const state = [
   "cluster",
   "files",
   "folders",
+  "left-behind",
   "logs/recent",
   "membership",
   "prepared",
   "records",
+  "running",
   "values",
   "values-prepared"
 ]
