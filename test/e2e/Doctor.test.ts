@@ -17,6 +17,14 @@ const losing = (condition: string): string => `
     else send.apply(this, args)
   }`
 
+/** Makes the kernel appear to report 47 MiB of available memory. */
+const lowMemory = `
+  import Fs from "node:fs"
+  const { readFileSync } = Fs
+  Fs.readFileSync = (path, ...rest) =>
+    path === "/proc/meminfo" ? "MemTotal: 1048576 kB\\nMemAvailable: 48128 kB" : readFileSync(path, ...rest)
+  process.getBuiltinModule("node:module").syncBuiltinESMExports()`
+
 const small = `for word; do [ "$before" = --data-dir ] && folder=$word; before=$word; done
 mkdir -p "$folder" && mount -t tmpfs -o size=20m tmpfs "$folder" && exec "$@"`
 const mounts =
@@ -75,7 +83,7 @@ describe("shoal doctor", () => {
   it("detects clock skew, low memory, a low file limit, a small disk and mixed releases", async () => {
     const node = await joined("cramped", {
       SHOAL_RELEASE: "0.1.9",
-      ...first("const { now } = Date; Date.now = () => now() + 90_000; process.availableMemory = () => 5e7")
+      ...first(`${lowMemory}; const { now } = Date; Date.now = () => now() + 90_000`)
     })
     const found = await wrong(node)
     assert.match(found["clock"] ?? "", /^the clock on cramped is 90\.\d s ahead of the others$/)

@@ -37,7 +37,7 @@ describe("the embedded job store", () => {
 it("keeps serving calls while PostgreSQL is down, and never reveals its password", async () => {
   const postgres = new LocalPostgres()
   await postgres.start()
-  const cluster = await LocalCluster.start(1, { env: { SHOAL_QUEUE: postgres.url } })
+  const cluster = await LocalCluster.start(1, { env: postgres.env })
   const trial = new JobTrial(urlsOf(cluster))
   try {
     await trial.start()

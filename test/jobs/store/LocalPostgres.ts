@@ -34,6 +34,11 @@ export class LocalPostgres {
     return `postgres://shoal:${password}@127.0.0.1:${this.#port}/postgres`
   }
 
+  /** The environment of a node that uses this server. The driver is optional, so the installed package lacks it. */
+  get env(): Readonly<Record<string, string>> {
+    return { SHOAL_QUEUE: this.url, NODE_PATH: Path.resolve(import.meta.dirname, "../../../node_modules") }
+  }
+
   /** Starts the server, or restarts it with the same data and port. */
   async start(): Promise<void> {
     const options = { cwd: this.#dir, ...user }
