@@ -11,12 +11,11 @@ export const defaultsOf = ({ options }: Settings): Manifest.Limits =>
 
 /** Returns the limits that differ from their defaults, in the form that a deploy would set them. */
 export const explicitLimits = (version: Settings): Tree => {
-  const { maxInstances, ...limits } = version.limits
+  const { maxConcurrency, maxInstances, ...limits } = version.limits
+  const fixed: Tree = { concurrency: maxConcurrency, instances: maxInstances }
   const defaults: Tree = defaultsOf(version)
   return Object.fromEntries(
-    Object.entries(limits).filter(([name, value]) =>
-      value !== defaults[name] || (name === "instances" && maxInstances !== undefined)
-    )
+    Object.entries(limits).filter(([name, value]) => value !== defaults[name] || fixed[name] !== undefined)
   )
 }
 

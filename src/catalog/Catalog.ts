@@ -389,16 +389,15 @@ const update = Effect.fnUntraced(function*<A, E>(
  * because older nodes would drop them. */
 const resolveLimits = Effect.fnUntraced(function*(node: CatalogNode["Service"], given: Deployment["limits"]) {
   const { minInstances = 0, ...limits } = Manifest.withDefaults(given)
-  const gate = checkFeature(
-    { view: yield* node.peers.view, state: node.recordStore.state },
-    FeatureLevel.v1,
-    "minInstances"
-  )
+  const cluster = { view: yield* node.peers.view, state: node.recordStore.state }
+  const gate = checkFeature(cluster, FeatureLevel.v1, "minInstances")
+  const isFixed = given?.concurrency === Manifest.defaults.concurrency && isOpen(cluster, FeatureLevel.v3)
   if (gate._tag === "Failure") return minInstances === 0 ? limits : yield* new Invalid({ detail: gate.failure.message })
   return {
     ...limits,
     ...(minInstances === 0 ? {} : { minInstances }),
-    ...(given?.instances === Manifest.defaults.instances ? { maxInstances: given.instances } : {})
+    ...(given?.instances === Manifest.defaults.instances ? { maxInstances: given.instances } : {}),
+    ...(isFixed ? { maxConcurrency: limits.concurrency } : {})
   }
 })
 

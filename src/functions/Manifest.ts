@@ -67,7 +67,9 @@ export const Limits = Schema.Struct({
   minInstances: Schema.optionalKey(Schema.Finite.check(between(0, 10_000, "instances"))),
   /** A hard limit on instances per node. It is present only if a deploy explicitly set `instances` to its default
    * value, and it distinguishes that case from leaving `instances` unset. */
-  maxInstances: Schema.optionalKey(Schema.Finite.check(between(1, 256, "instances")))
+  maxInstances: Schema.optionalKey(Schema.Finite.check(between(1, 256, "instances"))),
+  /** Like `maxInstances`, for `concurrency`. Added in 0.5.0. */
+  maxConcurrency: Schema.optionalKey(Schema.Finite.check(between(1, 10_000, "calls")))
 })
 export type Limits = typeof Limits.Type
 

@@ -9,6 +9,16 @@ const version = (limits: Partial<Manifest.Limits>, options: Options = {}) => ({
   options
 })
 
+describe("SettingChanges.explicitLimits", () => {
+  it("includes a default value only if a deploy set it", () => {
+    assert.deepStrictEqual(SettingChanges.explicitLimits(version({})), {})
+    assert.deepStrictEqual(SettingChanges.explicitLimits(version({ maxConcurrency: 100, maxInstances: 4 })), {
+      concurrency: 100,
+      instances: 4
+    })
+  })
+})
+
 describe("SettingChanges.lost", () => {
   it("lists removed options and reset limits", () => {
     const before = version({ memoryMb: 900, bodyBytes: 5, minInstances: 1 }, {

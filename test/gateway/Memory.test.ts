@@ -99,11 +99,12 @@ describe("a node with little memory", () => {
   })
 
   it.each([
-    ["its concurrency is set", 99, {}],
-    ["its event loop is busy", 100, { utilization: 0.9 }],
-    ["its server may be synchronous", 100, { backlog: undefined }]
-  ])("starts a copy of a waiting app if %s", async (_, concurrency, load) => {
-    await using nodes = await start({ slow: app(50) }, { limits: { concurrency } })
+    ["its concurrency is set", { concurrency: 99 }, {}],
+    ["its concurrency is set to the default", { concurrency: 100, maxConcurrency: 100 }, {}],
+    ["its event loop is busy", {}, { utilization: 0.9 }],
+    ["its server may be synchronous", {}, { backlog: undefined }]
+  ])("starts a copy of a waiting app if %s", async (_, limits, load) => {
+    await using nodes = await start({ slow: app(50) }, { limits })
     await nodes.call("slow")
     Object.assign(nodes.first.executor.started[0] ?? {}, load)
     await nodes.clock.advance(2000)

@@ -82,7 +82,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
     super(manifest, owner)
     this.#owner = owner
     this.isSticky = this.isPinned || manifest.options?.affinity !== undefined
-    this.#concurrency = ScalingPolicy.concurrencyLimit(manifest.limits.concurrency, 0)
+    this.#concurrency = ScalingPolicy.concurrencyLimit(manifest.limits, 0)
     this.policy = ScalingPolicy.make(owner.now())
     this.balancer = new Balancer(this, peers)
     this.routing = {
@@ -258,10 +258,10 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
 
   /** A server whose queue is not visible may handle one call at a time, so it gets more copies for as long as they fit. */
   #updateConcurrency(): void {
-    const { concurrency } = this.manifest.limits
+    const { limits } = this.manifest
     const prefersCopies = this.slots.some(({ instance }) => instance.backlog === undefined) &&
       this.#owner.executor.memory?.fits(this.manifest) !== false
-    this.#concurrency = prefersCopies ? concurrency : ScalingPolicy.concurrencyLimit(concurrency, this.#busy)
+    this.#concurrency = prefersCopies ? limits.concurrency : ScalingPolicy.concurrencyLimit(limits, this.#busy)
   }
 
   /** Counts the calls that could soon run on instances that are starting or briefly busy. */

@@ -5,6 +5,7 @@
  * instance. Thresholds scale with the event loop time per call, so they work for both short and long calls.
  *
  * Invariants: M5 (each scaling step is bounded, and no step is taken while an instance is starting). */
+import type { Limits } from "../../functions/Manifest.ts"
 import { hash } from "../../swim/TextHash.ts"
 
 /** A pool may grow when its utilization exceeds this value. */
@@ -102,8 +103,8 @@ export const queueTargetMs = (costMs: number): number => Math.max(500, 10 * cost
 
 /** Returns how many calls an instance may have in flight. More copies of an app that mostly waits for I/O would only
  * use more memory, so its default limit is raised. `busy` is the instances' recent event loop utilization. */
-export const concurrencyLimit = (configured: number, busy: number): number =>
-  configured === defaultConcurrency && busy < highUtilization ? waitingConcurrency : configured
+export const concurrencyLimit = ({ concurrency, maxConcurrency }: Limits, busy: number): number =>
+  maxConcurrency ?? (concurrency === defaultConcurrency && busy < highUtilization ? waitingConcurrency : concurrency)
 
 /** Returns how many calls may be waiting inside an instance. A small backlog keeps the instance busy, and leaves the
  * remaining calls free to run elsewhere. */
