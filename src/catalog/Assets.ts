@@ -5,11 +5,14 @@
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
+import * as Queue from "effect/Queue"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
+import type { Unreachable } from "../cluster/PeerClient.ts"
 import type { ClusterView } from "../cluster/state/ClusterView.ts"
 import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as AssetIndex from "../functions/AssetIndex.ts"
+import { monotonicTime } from "../membership/Alarm.ts"
 import * as Member from "../swim/Member.ts"
 import * as CatalogPeers from "./CatalogPeers.ts"
 import { Invalid, maxKept, NoCopy, NotDurable } from "./CatalogRpc.ts"
@@ -25,6 +28,8 @@ import * as FeatureGate from "./FeatureGate.ts"
 /** Timeouts for replicating a batch of parts and a single part, unless the transfer is making progress. */
 const keepTimeout = "15 seconds"
 const keepOneTimeout = "5 seconds"
+/** A peer is not considered slow until it lags by at least this long. */
+const hedgeMs = 50
 const maxConcurrency = 4
 /** The maximum number of parts that a node stores for unfinished or abandoned deploys. */
 export const maxWaiting = AssetIndex.maxParts + 512
@@ -87,7 +92,8 @@ const checkSupported = Effect.fnUntraced(function*({ recordStore, peers }: Depen
   if (gate._tag === "Failure") return yield* new OldNodes({ nodes: gate.failure.nodes, detail: gate.failure.message })
 })
 
-/** Copies parts to peers, starting with the master and replicas, until enough nodes have stored them. */
+/** Copies parts to peers, starting with the master and replicas, until enough nodes have stored them. If a peer takes
+ * twice as long as another, one more is asked, so that a far node does not set the pace. */
 const replicate = Effect.fnUntraced(function*({ peers }: Dependencies, name: string, digests: ReadonlyArray<string>) {
   const view = yield* peers.view
   const others = CatalogPeers.others(view)
@@ -98,26 +104,37 @@ const replicate = Effect.fnUntraced(function*({ peers }: Dependencies, name: str
     (_, i) => digests.slice(i * maxKept, (i + 1) * maxKept)
   )
   const within = digests.length === 1 ? keepOneTimeout : keepTimeout
+  const answers = yield* Queue.unbounded<readonly [id: string, Result.Result<void, NoCopy | Unreachable>]>()
   const ask = (id: string) =>
     Effect.forEach(
       batches,
       (batch) => peers.transfer({ id, within }, (client) => client.CatalogKeep({ digests: batch, holder: view.self })),
       { discard: true }
-    ).pipe(Effect.result)
-  let made = 1
-  for (let next = 0; made < needed && next < others.length;) {
-    const asked = others.slice(next, next + needed - made)
-    next += asked.length
-    for (const [i, answer] of (yield* Effect.forEach(asked, ask, { concurrency: "unbounded" })).entries()) {
-      if (Result.isSuccess(answer)) made++
-      else {
-        reasons.push(`${asked[i]}: ${answer.failure.detail}`)
-        if (Durability.isDiskFailure(answer.failure)) needed = Durability.needed(others.length, ++unwritable)
-      }
+    ).pipe(Effect.result, Effect.flatMap((answer) => Queue.offer(answers, [id, answer])), Effect.forkScoped)
+  const [unasked, began] = [[...others], yield* monotonicTime]
+  let [made, pending, extra, patienceMs] = [1, 0, 0, Infinity]
+  while (made < needed) {
+    for (const id of unasked.splice(0, needed + extra - made - pending)) {
+      pending++
+      yield* ask(id)
+    }
+    if (pending === 0) return yield* new NotDurable({ name, copies: made, needed, detail: reasons.join("; ") })
+    const next = yield* Effect.timeoutOption(Queue.take(answers), extra === 0 ? patienceMs : Infinity)
+    if (Option.isNone(next)) {
+      extra = 1
+      continue
+    }
+    const [id, answer] = next.value
+    pending--
+    if (Result.isSuccess(answer)) {
+      made++
+      patienceMs = (yield* monotonicTime) - began + hedgeMs
+    } else {
+      reasons.push(`${id}: ${answer.failure.detail}`)
+      if (Durability.isDiskFailure(answer.failure)) needed = Durability.needed(others.length, ++unwritable)
     }
   }
-  if (made < needed) return yield* new NotDurable({ name, copies: made, needed, detail: reasons.join("; ") })
-})
+}, Effect.scoped)
 
 /** Counts the local parts that no local bundle references. */
 const countUnreferenced = ({ bundles }: Dependencies): number => {

@@ -24,6 +24,7 @@ const graceMs = 10 * 60_000
 const freshMs = 60_000
 /** The maximum number of peers to ask for one file. */
 const maxPeers = 8
+const firstChunkBytes = 8 * 1024
 
 /** Number of files to verify between pauses. */
 const verifyBatchSize = 64
@@ -36,11 +37,15 @@ const retryMs = 10_000
 
 const isDigest = (text: string): boolean => /^[0-9a-f]{64}$/.test(text)
 
-export const split = (bytes: Uint8Array): ReadonlyArray<Uint8Array> =>
-  Array.from(
-    { length: Math.ceil(bytes.length / chunkBytes) },
-    (_, i) => bytes.subarray(i * chunkBytes, (i + 1) * chunkBytes)
-  )
+/** Splits a file for a transfer. Progress is seen only when a chunk is complete, so the first one is small enough to
+ * cross a slow link before any timeout. */
+export const split = (bytes: Uint8Array): ReadonlyArray<Uint8Array> => {
+  const chunks = []
+  for (let [from, to] = [0, firstChunkBytes]; from < bytes.length; [from, to] = [to, to + chunkBytes]) {
+    chunks.push(bytes.subarray(from, to))
+  }
+  return chunks
+}
 
 /** Fetches a file from one peer and verifies its digest. */
 const fetchFrom = Effect.fnUntraced(function*(id: string, digest: string) {

@@ -1,4 +1,5 @@
 /** Lists the catalog's peers and sends them RPCs with a timeout. */
+import * as Arr from "effect/Array"
 import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -46,6 +47,8 @@ export const others = (view: ClusterView.ClusterView): ReadonlyArray<Member.Memb
 export const hasValues = ({ members }: ClusterView.ClusterView, id: string): boolean =>
   members.find((member) => member.id === id)?.meta?.files === true
 
+/** Packet loss limits the rate of each TCP connection, so concurrent downloads use several. */
+const maxFileLanes = 4
 const pollMs = 2000
 const firstChunkTimeout = "10 seconds"
 
@@ -64,20 +67,24 @@ export const layer: Layer.Layer<CatalogPeers, never, ClusterManager | Peers.Peer
     const transfer: Call = ({ within = Duration.infinity, ...target }, use) => {
       // Releases before 0.5.0 do not report progress, so they get only `within`.
       const ask = Effect.ignore(progress.follow(call(target, (client) => client.CatalogProgress())))
-      const following = Effect.forever(Effect.delay(ask, Math.min(pollMs, Duration.toMillis(within) / 2)))
+      const following = Effect.forever(Effect.delay(ask, Math.min(pollMs, Duration.toMillis(within) / 8)))
       const id = "id" in target ? target.id : target.member.id
       return Effect.raceFirst(call(target, use), Effect.raceFirst(stalled(id, within), following))
     }
+    const lanes = Arr.makeBy(maxFileLanes, (i) => ({ name: `files-${i}`, downloads: 0 }))
     const download = (id: string, digest: string) =>
       Effect.suspend(() => {
+        const lane = lanes.reduce((best, each) => each.downloads < best.downloads ? each : best)
+        lane.downloads++
         let size = 0
-        const reading = call({ id, lane: "files" }, (client) =>
+        const reading = call({ id, lane: lane.name }, (client) =>
           client.CatalogBundle({ digest }).pipe(
             Stream.tap(() => progress.note),
             Stream.takeWhile((chunk) => (size += chunk.length) <= maxBundleBytes),
             Stream.mkUint8Array
           ))
-        return Effect.raceFirst(reading, stalled(id, firstChunkTimeout))
+        const release = Effect.sync(() => lane.downloads--)
+        return Effect.ensuring(Effect.raceFirst(reading, stalled(id, firstChunkTimeout)), release)
       })
     return CatalogPeers.of({ view: cluster.view, call, transfer, download, progress })
   })

@@ -217,7 +217,7 @@ describe("Assets", () => {
 describe("Assets on a slow link", () => {
   const megabyte = 1 << 20
 
-  /** Uploads four parts of 2 MB at once, as the CLI does. Each peer needs 80 seconds to fetch them. */
+  /** Uploads four parts of 2 MB at once, as the CLI does. Each needs 20 seconds on its own connection. */
   const begin = (seed: number) => {
     const cluster = start(seed, ["a", "b", "c"])
     Object.assign(cluster.net.conditions, { latency: [40, 50], bandwidth: 100 * 1024 })
@@ -233,9 +233,15 @@ describe("Assets on a slow link", () => {
     return { cluster, finish, isolate, parts }
   }
 
+  it("use several connections at once", () => {
+    const { exit, ms } = begin(30).finish()
+    assert.strictEqual(exit, "Success")
+    assert.isBelow(ms, 30_000)
+  })
+
   it("are replicated for as long as they keep moving, even across an outage", () => {
     const { cluster, finish, isolate, parts } = begin(31)
-    cluster.world.runFor(20_000)
+    cluster.world.runFor(8000)
     isolate()
     cluster.world.runFor(5000)
     cluster.net.heal()
@@ -245,12 +251,26 @@ describe("Assets on a slow link", () => {
 
   it("fail soon after they stop moving", () => {
     const { cluster, finish, isolate } = begin(32)
-    cluster.world.runFor(20_000)
+    cluster.world.runFor(8000)
     isolate()
     const { exit, ms } = finish()
     assert.strictEqual(exit, "Failure")
     assert.isAtLeast(ms, 5000)
     assert.isAtMost(ms, 15_000)
+  })
+
+  it("go to a further node only while a replica lags behind the other", () => {
+    const cluster = start(35, ["a", "b", "c", "d"])
+    const send = (bytes: Uint8Array) => {
+      const from = cluster.world.now
+      cluster.get(cluster.catalog("a").receivePart(digestOf(bytes), bytes))
+      return { holders: holdersOf(cluster, digestOf(bytes)), ms: cluster.world.now - from }
+    }
+    assert.deepStrictEqual(send(Buffer.from("first")).holders, ["a", "b", "c"])
+    cluster.net.pause(cluster.node("c").ip)
+    const { holders, ms } = send(Buffer.from("second"))
+    assert.deepStrictEqual(holders, ["a", "b", "d"])
+    assert.isBelow(ms, 200)
   })
 
   it("do not delay other requests between the same nodes", () => {
@@ -261,10 +281,11 @@ describe("Assets on a slow link", () => {
     assert.isAtMost(cluster.world.now - from, 200)
   })
 
-  it("include a large bundle that the master and then its peers have to fetch", () => {
+  it.each([300, 4096])("include a bundle of %i KiB that the master and then its peers have to fetch", (kilobytes) => {
     const cluster = start(34, ["a", "b", "c"])
     Object.assign(cluster.net.conditions, { latency: [40, 50], bandwidth: 100 * 1024 })
-    const deploying = cluster.fork(cluster.catalog("b").deploy({ name: "big", bundle: Buffer.alloc(4 * megabyte, 32) }))
+    const bundle = Buffer.alloc(kilobytes * 1024, 32)
+    const deploying = cluster.fork(cluster.catalog("b").deploy({ name: "big", bundle }))
     while (deploying.pollUnsafe() === undefined) cluster.world.runFor(100)
     assert.strictEqual(deploying.pollUnsafe()?._tag, "Success")
     assert.lengthOf(cluster.holders("big"), 3)
