@@ -40,21 +40,11 @@ describe("a paused node", () => {
     return node
   }
 
-  /** Deploys a function that is warm only on `node` and returns its path. Retries if `other` starts its own instance
-   * first. */
-  const warmOnlyAt = async (node: Node, other: Node, service: string): Promise<string> => {
-    for (let i = 0; i < 20; i++) {
-      const path = `/function/${service}-${i}`
-      await deploy(node, `${service}-${i}`)
-      assert.strictEqual(servedBy(await node.call(path)), node.name)
-      if (servedBy(await other.call(path)) === node.name) return path
-    }
-    throw new Error("every function was started twice")
-  }
-
   /** Calls the paused node from one peer with an open connection and one without. */
   const freeze = async (service: string, frozen: Node, known: Node, stranger: Node) => {
-    const path = await warmOnlyAt(frozen, known, service)
+    const path = `/function/${service}`
+    await deploy(frozen, service)
+    for (const entry of [frozen, known]) assert.strictEqual(servedBy(await entry.call(path)), frozen.name)
     const posts: Array<Promise<Answer>> = []
     let answered = 0
     frozen.kill("SIGSTOP")

@@ -51,7 +51,7 @@ export interface Hardware {
   snapshot(machine: number): () => void
   /** Drops packets in one direction, until the next call to `isolate`. */
   cut(from: number, to: number): void
-  /** Gives every link this round trip, with jitter and loss. Returns a function that undoes it. */
+  /** Gives every link this round trip, with jitter, loss and a low rate. Returns a function that undoes it. */
   slowDown?(roundTripMs: number): () => void
   /** Cuts exactly these machines off from the database. */
   blockDatabase(machines: ReadonlyArray<number>): void

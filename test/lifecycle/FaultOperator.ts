@@ -266,6 +266,9 @@ export class FaultOperator {
       this.#driver.isolate([])
       await this.#routine.write(write)
     }
+    // Each copy takes 16 seconds, which is longer than any fixed timeout of a deploy.
+    const bundle = btoa(`export default () => new Response("${this.#serial}")`.padEnd(800_000))
+    await this.#client.send(machines[0] ?? 0, "POST", "/system/functions", { service: "large", bundle })
     await this.#workload.checkProgress(this.#all)
     await this.#workload.finish(ids)
     restore?.()

@@ -215,6 +215,14 @@ export const all: ReadonlyArray<Mutant> = [
     args: ["--only=one-way-link", "--seeds=20"]
   },
   {
+    name: "slow-transfers-time-out",
+    file: "src/catalog/Progress.ts",
+    original: "this.#at > began ?",
+    replacement: "false ?",
+    violates: "available",
+    args: ["--only=slow-link", "--seeds=20"]
+  },
+  {
     name: "long-job-wedges-upgrade",
     file: "src/upgrade/NodeReconciler.ts",
     original: "Effect.andThen(own.leave, reportDraining(store, id))",

@@ -45,8 +45,8 @@ const hardwareOf = (
   },
   slowDown: (roundTripMs) => {
     const { conditions } = environment.net
-    const before = { ...conditions }
-    Object.assign(conditions, { latency: [0.4 * roundTripMs, 0.6 * roundTripMs], loss: 0.005 })
+    const before = { bandwidth: Infinity, ...conditions }
+    Object.assign(conditions, { latency: [0.4 * roundTripMs, 0.6 * roundTripMs], loss: 0.005, bandwidth: 50_000 })
     return () => void Object.assign(conditions, before)
   },
   blockDatabase: (blocked) => {
