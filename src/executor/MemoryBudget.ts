@@ -165,8 +165,11 @@ export class MemoryBudget implements Executor.Memory {
     return this.#versions.get(version)?.mb ?? this.#functions.get(name)
   }
 
+  /** A version that has not been measured yet needs at least as much as its instances already use. */
   #sizeOf(spec: Executor.Sized): number {
-    return this.#measuredSize(spec) ?? Executor.guessMemoryMb(spec)
+    const isCopy = (claim: Claim) => claim.expectedMb > 0 && claim.spec.version === spec.version
+    return this.#measuredSize(spec) ??
+      Math.max(Executor.guessMemoryMb(spec), ...this.#claims.values().filter(isCopy).map(usedBy))
   }
 
   #total(mbOf: (claim: Claim) => number): number {
