@@ -1,7 +1,6 @@
 /** Nodes with less memory than their functions could use. */
 import { assert, describe, it } from "@effect/vitest"
 import type * as Manifest from "../../src/functions/Manifest.ts"
-import * as Prng from "../../src/swim/Prng.ts"
 import * as Fakes from "./Fakes.ts"
 import * as Nodes from "./Nodes.ts"
 import * as SmallMachine from "./SmallMachine.ts"
@@ -27,7 +26,6 @@ const start = async (apps: SmallMachine.Options["apps"], { count = 1, limits, ..
   })
   return {
     ...nodes,
-    functions,
     call: (name: string, waitMs = 0, node = nodes.first) => Nodes.call(node, `/function/${name}/${waitMs}`),
     kernelKills: () => machines.flatMap(({ kernelKills }) => kernelKills),
     aborted: () => machines.flatMap(({ aborted }) => aborted),
@@ -37,44 +35,7 @@ const start = async (apps: SmallMachine.Options["apps"], { count = 1, limits, ..
 
 const app = (mb: number, more?: Partial<SmallMachine.App>) => ({ mb, bootMs: 1000, ...more })
 
-/** Sends random visits and bursts to ten apps of random sizes. Returns the first invariant that is violated. */
-const explore = async (seed: number, isBlind = false): Promise<string | undefined> => {
-  const random = Prng.make(seed)
-  const below = (max: number) => Prng.below(random, max)
-  const apps = Array.from({ length: 10 }, (_, i) => [`f${i}`, app(40 + below(260), { bootMs: 600 + below(3000) })])
-  await using nodes = await start(Object.fromEntries(apps), {
-    count: 1 + below(3),
-    limits: { concurrency: 4 },
-    isBlind
-  })
-  const calls: Array<Promise<Nodes.Answer>> = []
-  for (let step = 0; step < 20; step++) {
-    const [name, node, isBurst] = [`f${below(10)}`, nodes.nodes[below(nodes.nodes.length)], below(4) === 0]
-    for (let i = 0; i < (isBurst ? 14 : 1); i++) calls.push(nodes.call(name, isBurst ? 3000 : 10, node))
-    await nodes.clock.advance(below(3) * below(1000))
-  }
-  const failed = (await Promise.all(calls)).find(({ status }) => ![200, 429, 503].includes(status))
-  if (nodes.kernelKills().length > 0) return `seed ${seed}: the kernel killed ${nodes.kernelKills().join(", ")}`
-  if (failed !== undefined) return `seed ${seed}: a call failed with ${failed.text}`
-  await nodes.clock.advance(1000)
-  for (const { name } of nodes.functions) {
-    const { status, text } = await nodes.call(name)
-    if (status !== 200) return `seed ${seed}: ${name} does not start on an idle cluster: ${text}`
-  }
-  return undefined
-}
-
 describe("a node with little memory", () => {
-  const seeds = Array.from({ length: Number(process.env["SHOAL_SEEDS"] ?? 6) }, (_, i) => i + 1)
-
-  it.each(seeds)("never runs out of it, and serves every app afterwards (seed %i)", async (seed) => {
-    assert.isUndefined(await explore(seed))
-  })
-
-  it("runs out of it if the node ignores memory", async () => {
-    assert.include(await explore(1, true), "the kernel killed")
-  })
-
   it("evicts idle apps to start others", async () => {
     const names = Array.from({ length: 8 }, (_, i) => `f${i}`)
     await using nodes = await start(Object.fromEntries(names.map((name) => [name, app(150)])))

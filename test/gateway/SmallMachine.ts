@@ -1,6 +1,6 @@
 /** Gives a simulated node a machine with little memory: instances grow as they start, the production `MemoryBudget`
  * decides what runs, and a kernel kills the largest instance when memory runs out. */
-import { assert } from "@effect/vitest"
+import assert from "node:assert"
 import { MemoryBudget } from "../../src/executor/MemoryBudget.ts"
 import * as Executor from "../../src/functions/protocol/Executor.ts"
 import * as Clock from "../../src/os/Clock.ts"
@@ -16,18 +16,16 @@ export interface App {
 export interface Options {
   readonly totalMb: number
   readonly apps: Readonly<Record<string, App>>
-  /** A negative control: the node believes that memory is plentiful. */
-  readonly isBlind?: boolean
 }
 
 const nodeMb = 120
 const tickMs = 100
 
-export const install = (executor: Fakes.FakeExecutor, clock: Clock.Clock, { apps, isBlind, totalMb }: Options) => {
+export const install = (executor: Fakes.FakeExecutor, clock: Clock.Clock, { apps, totalMb }: Options) => {
   const running = new Set<ReturnType<typeof spawn>>()
   const machine = { kernelKills: [] as Array<string>, aborted: [] as Array<string> }
   const availableMb = () => running.values().reduce((left, { size }) => left - size(), totalMb - nodeMb)
-  const read = () => isBlind ? { totalMb: 1e6, availableMb: 1e6 } : { totalMb, availableMb: availableMb() }
+  const read = () => ({ totalMb, availableMb: availableMb() })
   const memory = new MemoryBudget(clock, read, () => machine.kernelKills.length)
 
   const spawn = (name: string) => {
@@ -57,7 +55,7 @@ export const install = (executor: Fakes.FakeExecutor, clock: Clock.Clock, { apps
     for (const each of running) each.memoryMb = each.size()
     if (availableMb() >= 0) return
     const [largest] = [...running].sort((a, b) => b.size() - a.size())
-    assert.isDefined(largest)
+    assert.ok(largest)
     machine.kernelKills.push(largest.name)
     largest.end({ kind: "out-of-memory", message: "the kernel killed it", lacksRoom: true })
   })

@@ -19,6 +19,9 @@ export type Property =
   | "safety"
   | "progress"
   | "honesty"
+  | "memory"
+  | "placement"
+  | "latency"
   | "defect"
 
 /** The cluster contradicted the model. */

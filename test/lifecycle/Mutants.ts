@@ -223,6 +223,30 @@ export const all: ReadonlyArray<Mutant> = [
     args: ["--only=slow-link", "--seeds=20"]
   },
   {
+    name: "starts-ignore-memory",
+    file: "src/executor/MemoryBudget.ts",
+    original: "[this.#read(), this.#clock.now()]",
+    replacement: "[{ totalMb: 1e6, availableMb: 1e6 }, this.#clock.now()]",
+    violates: "memory",
+    args: ["--only=conditions", "--seeds=20"]
+  },
+  {
+    name: "packet-loss-starts-a-copy",
+    file: "src/gateway/forward/PeerLiveness.ts",
+    original: "3 * (retransmitMs + self.distanceMs)",
+    replacement: "0",
+    violates: "placement",
+    args: ["--only=conditions", "--seeds=20"]
+  },
+  {
+    name: "calls-wait-for-a-cold-start",
+    file: "src/gateway/dispatch/DispatchState.ts",
+    original: "routing.bypass?.(tried)",
+    replacement: "undefined",
+    violates: "latency",
+    args: ["--only=conditions", "--seeds=20"]
+  },
+  {
     name: "long-job-wedges-upgrade",
     file: "src/upgrade/NodeReconciler.ts",
     original: "Effect.andThen(own.leave, reportDraining(store, id))",

@@ -93,6 +93,8 @@ class Operator {
         return this.#faults?.perform(step)
       case "volume":
         return this.#volumes?.perform(step)
+      case "condition":
+        throw new Error("conditions cannot be mixed with other steps")
       case "join":
         return this.#join(Math.min(step.count, Scenario.maxMachines - machines.length))
       case "leave":

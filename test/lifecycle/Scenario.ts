@@ -2,6 +2,7 @@
  *
  * Steps select machines by index modulo the cluster size, and a step that does not apply is skipped, so every subsequence of a
  * scenario is also a valid scenario. */
+import type { ConditionStep } from "./Conditions.ts"
 import { Dice } from "./Dice.ts"
 import type { Fault } from "./Faults.ts"
 import * as Features from "./Features.ts"
@@ -35,6 +36,7 @@ export type Step =
   | AnyWrite
   | Fault
   | VolumeStep
+  | ConditionStep
   /** `migrate` adds machines, then stops all the old ones at once. */
   | { readonly op: "join" | "migrate"; readonly count: number }
   | Selection & { readonly op: "leave" }

@@ -1,6 +1,7 @@
 /** Runs scenarios until one fails, then shrinks it and prints how to replay it. */
 import { isDeepStrictEqual } from "node:util"
 import * as Summary from "../tools/Summary.ts"
+import * as Conditions from "./Conditions.ts"
 import type { Driver } from "./Driver.ts"
 import * as Faults from "./Faults.ts"
 import * as Operator from "./Operator.ts"
@@ -21,6 +22,18 @@ const progressEveryMs = 5000
 const describe = ({ infrastructure, seed, size }: Scenario.Scenario): string =>
   `seed ${seed} (size ${size}, ${infrastructure})`
 
+/** Runs a scenario, and tells `onStep` about each step with its time and whether the driver has to skip it. */
+const play = (
+  scenario: Scenario.Scenario,
+  { makeDriver }: Options,
+  onStep?: (step: Scenario.Step, ms: number, isSkipped: boolean) => void
+): Promise<Operator.Failure | undefined> => {
+  if (Conditions.includes(scenario)) return Conditions.run(scenario, (step, ms) => onStep?.(step, ms, false))
+  const driver = makeDriver(scenario)
+  const isSkipped = (step: Scenario.Step) => step.op === "fault" && driver.hardware?.supports(step) !== true
+  return Operator.run(scenario, driver, (step) => onStep?.(step, driver.now(), isSkipped(step)))
+}
+
 const report = async (scenario: Scenario.Scenario, failure: Operator.Failure, options: Options): Promise<void> => {
   let { violation } = failure
   let smallest: Scenario.Scenario = { ...scenario, steps: scenario.steps.slice(0, failure.steps) }
@@ -31,6 +44,7 @@ const report = async (scenario: Scenario.Scenario, failure: Operator.Failure, op
   const candidates = [
     ["routine", Scenario.generate(seed)],
     ["volumes", VolumeOperator.generate(seed)],
+    ["conditions", Conditions.generate(seed)],
     ["faults", Faults.generate(seed)],
     ...Faults.kinds.map((kind) => [kind, Faults.generate(seed, kind)] as const)
   ] as const
@@ -40,7 +54,7 @@ const report = async (scenario: Scenario.Scenario, failure: Operator.Failure, op
   if (!options.real && !options.verbose) {
     console.log("Shrinking...")
     smallest = await Scenario.shrink(smallest, async (candidate) => {
-      const result = await Operator.run(candidate, options.makeDriver(candidate))
+      const result = await play(candidate, options)
       if (result?.violation.property !== violation.property) return false
       violation = result.violation
       return true
@@ -61,12 +75,10 @@ export const run = async (scenarios: Iterable<Scenario.Scenario>, options: Optio
       reportedAt = performance.now()
       console.log(`${describe(scenario)}; ${counts.passed} passed in ${Math.round(reportedAt / 1000)} s`)
     }
-    const driver = options.makeDriver(scenario)
-    const failure = await Operator.run(scenario, driver, (step) => {
-      const isSkipped = step.op === "fault" && driver.hardware?.supports(step) !== true
+    const failure = await play(scenario, options, (step, ms, isSkipped) => {
       if (step.op === "fault" && !isSkipped) injected.push(step.kind)
       const text = `${isSkipped ? "(not supported) " : ""}${Scenario.formatStep(step)}`
-      if (showsSteps) console.log(`${(driver.now() / 1000).toFixed(1).padStart(7)} s  ${text}`)
+      if (showsSteps) console.log(`${(ms / 1000).toFixed(1).padStart(7)} s  ${text}`)
     })
     counts[failure === undefined ? "passed" : "failed"]++
     if (failure === undefined) continue

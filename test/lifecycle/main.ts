@@ -5,6 +5,7 @@ import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
 import { parseArgs } from "node:util"
+import * as Conditions from "./Conditions.ts"
 import * as Faults from "./Faults.ts"
 import * as Mutants from "./Mutants.ts"
 import * as Namespaces from "./Namespaces.ts"
@@ -16,9 +17,9 @@ const usage = `Usage: npm run test:lifecycle -- [OPTIONS]
 Runs seeded sequences of routine operations and partial failures, and checks the cluster against a model.
 Each seed has one scenario of each type.
 
-  --seeds N        run N seeds (default: 15 routine scenarios, 10 with faults and 10 with a volume)
+  --seeds N        run N seeds (default: 15 routine scenarios, and ${Faults.kinds.length} of each other type)
   --seed S         start at seed S; on its own, run only that seed
-  --only TYPE      run only "routine" scenarios, only "volumes", only "faults", or one kind of fault:
+  --only TYPE      run only "routine" scenarios, "volumes", "conditions", "faults", or one kind of fault:
                    ${Faults.kinds.join(", ")}
   --minutes M      keep starting seeds for M minutes
   --scenario JSON  replay the steps that a failure printed
@@ -65,8 +66,8 @@ const [seed, seeds, minutes] = (["seed", "seeds", "minutes"] as const).map((name
 
 const { only } = flags
 const kind = Faults.kinds.find((each) => each === only)
-if (only !== undefined && !["routine", "volumes", "faults"].includes(only) && kind === undefined) {
-  exitWithUsage(`--only needs "routine", "volumes", "faults" or a kind of fault, not "${only}"`)
+if (only !== undefined && !["routine", "volumes", "conditions", "faults"].includes(only) && kind === undefined) {
+  exitWithUsage(`--only needs "routine", "volumes", "conditions", "faults" or a kind of fault, not "${only}"`)
 }
 
 function* scenarios(): Generator<Scenario.Scenario, void> {
@@ -78,8 +79,9 @@ function* scenarios(): Generator<Scenario.Scenario, void> {
     if (only === undefined || only === "routine") yield Scenario.generate((seed ?? 1) + i)
     const isExtra = (seed ?? seeds ?? minutes) === undefined && i >= Faults.kinds.length
     if (isExtra) continue
-    if (only !== "routine" && only !== "volumes") yield Faults.generate((seed ?? 1) + i, kind)
+    if (only === undefined || only === "faults" || kind !== undefined) yield Faults.generate((seed ?? 1) + i, kind)
     if (only === "volumes" || (only === undefined && !flags.real)) yield VolumeOperator.generate((seed ?? 1) + i)
+    if (only === "conditions" || (only === undefined && !flags.real)) yield Conditions.generate((seed ?? 1) + i)
   }
 }
 
