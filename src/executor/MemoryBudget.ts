@@ -40,6 +40,8 @@ interface Claim {
   /** The most that it used until it was ready, and until it had settled. */
   readyMb: number
   startupMb: number
+  /** Its latest sample when it became ready, which stands in for `readyMb` until that is known. */
+  sampleMb?: number
   resident: Resident | undefined
 }
 
@@ -115,6 +117,7 @@ export class MemoryBudget implements Executor.Memory {
     try {
       const instance = await start((resident) => this.#track(claim, resident))
       claim.readyAt = this.#clock.now()
+      claim.sampleMb = usedBy(claim)
       return instance
     } catch (error) {
       if (claim.resident === undefined) this.#claims.delete(claim)
@@ -219,7 +222,7 @@ export class MemoryBudget implements Executor.Memory {
       void this.listener.evict().finally(() => this.#isEvicting = false)
     }
     if (availableMb >= criticalMb || claims.some(({ resident }) => resident?.reason?.lacksRoom === true)) return
-    const growth = (claim: Claim): number => usedBy(claim) - claim.readyMb
+    const growth = (claim: Claim): number => usedBy(claim) - (claim.readyMb || (claim.sampleMb ?? 0))
     const message = `the node ran out of memory (${totalMb} MiB), and stopped it`
     claims.sort((a, b) => growth(b) - growth(a))[0]?.resident?.abort({
       kind: "out-of-memory",
