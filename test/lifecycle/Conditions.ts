@@ -152,7 +152,10 @@ class Visitors {
   }
 }
 
-export const run = async (scenario: Scenario, onStep?: (step: Step, ms: number) => void): Promise<Failure | undefined> => {
+export const run = async (
+  scenario: Scenario,
+  onStep?: (step: Step, ms: number) => void
+): Promise<Failure | undefined> => {
   await using world = await start(scenario)
   const visitors = new Visitors(world)
   let steps = 0
