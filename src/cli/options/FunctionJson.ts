@@ -93,6 +93,9 @@ export const Direct = Schema.Struct(
       text: "5000, or 2000 for a worker"
     }),
     connections: field(Connections, "The limits of [WebSockets and long streams](websockets.md#connection-limits)."),
+    buffering: field(stored.buffering, "Buffers bodies for [slow clients](web-apps.md#slow-clients).", "buffering", {
+      text: "all but live streams"
+    }),
     affinity: field(stored.affinity, "Pins [sessions](websockets.md#session-affinity) to an instance.", "affinity"),
     singleInstance: field(
       Schema.Boolean,

@@ -49,6 +49,7 @@ export const flags = {
     "30s"
   ),
   longStreams: toggle("long-streams", "Exempt streaming responses from --timeout and --concurrency"),
+  buffering: one("buffering on|off", "Buffer request and response bodies for slow clients", "all but live streams"),
   affinity: one("affinity KIND", "Pin each session to one instance: cookie or header:NAME"),
   singleInstance: toggle("single-instance", "Run a single instance across the cluster"),
   jobAttempts: one("job-attempts N", "Maximum attempts before a job is marked as dead", "10"),

@@ -81,6 +81,8 @@ export const Options = Schema.Struct({
   jobs: Schema.optionalKey(Jobs),
   /** Whether the function receives the full request path, including the prefix that it is served under. */
   keepPrefix: Schema.optionalKey(Schema.Boolean),
+  /** Whether bodies are buffered for slow clients. By default, they are unless they look like live streams. */
+  buffering: Schema.optionalKey(Schema.Literals(["on", "off"])),
   /** Present if the version runs as its own process instead of as a bundle in a worker thread. */
   runtime: Schema.optionalKey(Schema.Literal("process")),
   /** Present if the version is a static site. If `spa` is set, `index.html` is served for any unknown page. */

@@ -120,7 +120,9 @@ export class HttpCall extends Call.Call {
 
   override bufferResponse(): void {
     const head = this.#head
-    if (this.#pipe !== undefined || head === undefined || isLive(head)) return
+    const { buffering } = this.pool.manifest.options ?? {}
+    if (this.#pipe !== undefined || head === undefined || buffering === "off") return
+    if (buffering === undefined && isLive(head)) return
     this.#sentBytes = this.deliveredBytes
     this.#pipe = new SpoolPipe(this.#driver.spool, {
       write: (chunk, release) => {

@@ -29,7 +29,7 @@ const json = /^\s*application\/json\s*(?:;|$)/i
 
 const mayBeWaiting = ({ options: { exchange, manifest: { options }, needsLength }, pace }: Upload): boolean => {
   const type = exchange.request.headers["content-type"] ?? ""
-  if (needsLength || form.test(type)) return false
+  if (options?.buffering === "on" || needsLength || form.test(type)) return false
   if (exchange.bodyLength !== undefined || json.test(type)) return pace.silentMs >= silenceMs
   return options?.runtime !== "process" || pace.waitedMs >= streamMs
 }
@@ -50,7 +50,9 @@ export class Uploads implements Owner {
   }
 
   begin(options: UploadOptions): void {
-    this.#unfinished.add(new Upload(options, this))
+    const upload = new Upload(options, this)
+    this.#unfinished.add(upload)
+    if (options.manifest.options?.buffering === "off") upload.release()
   }
 
   onEnd(upload: Upload): void {

@@ -97,6 +97,18 @@ describe.each(["local", "forwarded"])("a slow client of a %s call", (route) => {
     expect(await answer).toMatchObject({ status: 200, text: "90000 90000" })
   })
 
+  it("is not timed out without buffering either", async () => {
+    await using site = await start({ buffering: "off" })
+    const answer = site.upload(10, 1000, { "content-length": 10_000 })
+    await site.sleep(3000)
+    expect(await site.isFree()).toBe(false)
+    expect(await answer).toMatchObject({ status: 200, text: "10000 10000" })
+    const bytes = site.download("/download/18")
+    await site.sleep(1000)
+    expect(await site.isFree()).toBe(false)
+    expect(await bytes).toBe(900_000)
+  })
+
   it("does not extend the timeout of a function that hangs", async () => {
     await using site = await start()
     expect(await site.upload(5, 1000, { "content-length": 5000 }, "/hang")).toMatchObject({ status: 504, seconds: 5 })
@@ -115,6 +127,11 @@ describe.each(["local", "forwarded"])("a slow client of a %s call", (route) => {
     expect((await site.upload(4, 1000, { "content-type": "application/json" })).text).toBe("4000 4000")
     expect((await site.upload(4, 1000, {})).text).toBe("undefined 4000")
     await site.call("/wsgi")
+    expect((await site.upload(4, 1000, {})).text).toBe("4000 4000")
+  })
+
+  it("has even a stream buffered if the function asks for that", async () => {
+    await using site = await start({ buffering: "on" })
     expect((await site.upload(4, 1000, {})).text).toBe("4000 4000")
   })
 
