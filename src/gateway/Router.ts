@@ -353,10 +353,7 @@ export class Router {
       this.#reject(exchange, arrivedAt, "body-too-large", { message })
     } else if (exchange.request.body !== undefined || exchange.body !== undefined || target.isAsync) return true
     else if (dispatcher.isFull) this.#reject(exchange, arrivedAt, "no-capacity")
-    else {
-      const needsLength = dispatcher.pools.get(manifest.version)?.heads.needsLength === true
-      dispatcher.beginUpload({ exchange, manifest, needsLength, onRelease })
-    }
+    else dispatcher.beginUpload({ exchange, manifest, onRelease })
     return false
   }
 

@@ -23,6 +23,11 @@ export class RejectionLog {
     this.#write(manifest, callId, `responded with 413: the request body is larger than ${limit} bytes; raise --body`)
   }
 
+  unread(manifest: Link.Version, callId: string): void {
+    const remedy = "if its server needs a Content-Length, deploy with --buffering on"
+    this.#write(manifest, callId, `the app responded without reading the rest of a chunked request body; ${remedy}`)
+  }
+
   failed({ info, node, pool: { manifest }, replied, slot }: Call, reason: CallError.Reason): void {
     if (!info.entry || replied) return
     if (reason === "body-too-large") return this.tooLarge(manifest, info.callId)

@@ -9,6 +9,7 @@ import * as SocketWrite from "../../os/SocketWrite.ts"
 import { inMemory } from "../dispatch/Body.ts"
 import * as Call from "../dispatch/Call.ts"
 import type * as CallError from "../dispatch/CallError.ts"
+import type { RejectionLog } from "../dispatch/RejectionLog.ts"
 import * as Hop from "../forward/Hop.ts"
 import type { Admission } from "./Admission.ts"
 import * as Cors from "./Cors.ts"
@@ -22,6 +23,7 @@ export interface Driver {
   readonly draining: boolean
   readonly spool: Spool
   readonly admission: Pick<Admission, "refuse">
+  readonly rejections: Pick<RejectionLog, "unread">
   readonly abandon: (call: Call.Call) => void
   readonly fail: (call: Call.Call, reason: CallError.Reason) => void
   readonly settle: (call: Call.Call, outcome: string) => void
@@ -157,7 +159,9 @@ export class HttpCall extends Call.Call {
 
   protected take(head: ResponseHeadCache.Head | undefined, execution: Hop.ExecutionInfo | undefined): boolean {
     if (head === undefined || execution === undefined || head.status < 200) return false
-    this.#head = this.pool.heads.last = head
+    this.#head = head
+    // Gunicorn leaves its name out of its own error pages.
+    if (head.status < 400) this.pool.heads.learn(head)
     this.#execution = execution
     // Wait one event loop iteration for the body, so that the response can go out in a single write.
     if (this.upstream?.isWhole !== true && pendingFlush.push(this) === 1) setImmediate(flush)
@@ -173,6 +177,7 @@ export class HttpCall extends Call.Call {
 
   finish(trailer: Uint8Array): void {
     const { response } = this.#exchange
+    if (this.body?.hasEnded === false) this.#checkUnread()
     this.#hasFinished = this.#pipe !== undefined
     if (this.#pipe !== undefined) return this.#pipe.end()
     if (this.#sent) return this.#end()
@@ -183,6 +188,14 @@ export class HttpCall extends Call.Call {
     // A string body is sent in the same write as the headers, which is cheaper than writing two buffers.
     else if (length <= joinedBytes) response.end(latin1(whole), "latin1")
     else response.end(whole, release)
+  }
+
+  /** A server that ignores chunked bodies without naming itself reports success before the body has arrived. */
+  #checkUnread(): void {
+    const { manifest } = this.pool
+    const isAccepted = this.#head?.length !== undefined && this.#head.status < 400
+    if (!isAccepted || manifest.options?.runtime !== "process" || this.#exchange.bodyLength !== undefined) return
+    this.#driver.rejections.unread(manifest, this.info.callId)
   }
 
   #end(): void {

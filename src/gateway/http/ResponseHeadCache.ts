@@ -49,12 +49,16 @@ const isSame = (a: Uint8Array, b: Uint8Array): boolean => {
 export class ResponseHeadCache {
   readonly #known: Array<Known> = []
   #next = 0
-  /** The most recent response head, from any node. */
-  last: Head | undefined
+  #learned: Head | undefined
+  /** Whether the server is one of Python's that ignore a request body without a `Content-Length`. Undefined until
+   * `learn` is called. */
+  needsLength: boolean | undefined
 
-  /** Whether the server is one of Python's that ignore a request body without a `Content-Length`. */
-  get needsLength(): boolean {
-    return this.last !== undefined && /gunicorn|wsgi|basehttp/i.test(headerOf(this.last, "server") ?? "")
+  /** Identifies the server from a response, which may come from any node. */
+  learn(head: Head): void {
+    if (head === this.#learned) return
+    this.#learned = head
+    this.needsLength ||= /gunicorn|wsgi|basehttp|cheroot|werkzeug/i.test(headerOf(head, "server") ?? "")
   }
 
   /** Parses an instance's response head. Returns undefined if it is invalid. */

@@ -13,8 +13,6 @@ import { SpoolPipe } from "./SpoolPipe.ts"
 export interface Options {
   readonly exchange: Exchange.Exchange<Exchange.ResponseSink>
   readonly manifest: Link.Version
-  /** True if the app's server is known to ignore a body that has no `Content-Length`. */
-  readonly needsLength: boolean
   /** Starts the call. */
   readonly onRelease: (body: Body) => void
 }

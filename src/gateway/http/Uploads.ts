@@ -2,16 +2,21 @@
  *
  * A client that streams in both directions waits for the response before it finishes its request, and nothing in HTTP
  * announces that. So a call whose client may be waiting starts early, unless too many such calls are still unanswered.
+ * Some servers read a body without a length as empty, so an app's call starts early only once its server is known.
  *
  * Invariants: M5 (`Pace` limits how long a body is awaited). */
 import type * as Link from "../../functions/protocol/Link.ts"
+import type { Call, Pool } from "../dispatch/Call.ts"
 import type * as CallError from "../dispatch/CallError.ts"
 import * as Pace from "../dispatch/Pace.ts"
 import type { RejectionLog } from "../dispatch/RejectionLog.ts"
+import { type Driver, ServerProbe } from "./ServerProbe.ts"
 import type { Spool } from "./Spool.ts"
 import { type Options as UploadOptions, type Owner, Upload } from "./Upload.ts"
 
-export interface Options {
+export interface Options extends Driver {
+  readonly pool: (manifest: Link.Version) => Pool
+  readonly begin: (call: Call) => void
   readonly spool: Spool
   readonly draining: boolean
   readonly rejections: Pick<RejectionLog, "tooLarge">
@@ -23,13 +28,15 @@ const silenceMs = 2000
 const streamMs = 500
 /** The share of an instance's concurrency that unanswered calls with unfinished bodies may occupy. */
 const earlyShare = 1 / 4
+/** The least time between two probes of a version's server. */
+const probeMs = 5000
 
 const form = /^\s*(?:application\/x-www-form-urlencoded|multipart\/form-data)/i
 const json = /^\s*application\/json\s*(?:;|$)/i
 
-const mayBeWaiting = ({ options: { exchange, manifest: { options }, needsLength }, pace }: Upload): boolean => {
+const mayBeWaiting = ({ options: { exchange, manifest: { options } }, pace }: Upload): boolean => {
   const type = exchange.request.headers["content-type"] ?? ""
-  if (options?.buffering === "on" || needsLength || form.test(type)) return false
+  if (form.test(type)) return false
   if (exchange.bodyLength !== undefined || json.test(type)) return pace.silentMs >= silenceMs
   return options?.runtime !== "process" || pace.waitedMs >= streamMs
 }
@@ -39,6 +46,7 @@ export class Uploads implements Owner {
   readonly #options: Options
   /** The bodies that are still arriving, oldest first. */
   readonly #unfinished = new Set<Upload>()
+  readonly #probedAt = new WeakMap<Pool, number>()
 
   constructor(options: Options) {
     this.#options = options
@@ -86,19 +94,35 @@ export class Uploads implements Owner {
     }
     for (const upload of this.#unfinished) {
       if (!upload.isHeld) continue
-      const { exchange, manifest, needsLength } = upload.options
+      const { exchange, manifest } = upload.options
       const { concurrency, timeoutMs } = manifest.limits
       upload.pace.wait(elapsedMs, upload.received, draining)
-      if (upload.isPaused && !upload.pipe.isSpilling) {
-        if (!needsLength || exchange.bodyLength !== undefined) upload.release()
-        else this.fail(upload, "no-capacity", "the node has no room to buffer the request body; send a Content-Length")
-      } else if (upload.pace.lagMs > Pace.patienceMs(timeoutMs)) {
+      const isFull = upload.isPaused && !upload.pipe.isSpilling
+      if (isFull && exchange.bodyLength !== undefined) upload.release()
+      else if (upload.pace.lagMs > Pace.patienceMs(timeoutMs)) {
         if (draining) this.fail(upload, "draining")
         else this.fail(upload, "request-timeout", Pace.tooSlow)
-      } else if ((early.get(manifest.name) ?? 0) < concurrency * earlyShare && mayBeWaiting(upload)) {
-        count(manifest)
-        upload.release()
+      } else if (isFull || ((early.get(manifest.name) ?? 0) < concurrency * earlyShare && mayBeWaiting(upload))) {
+        const needsLength = this.#needsLength(upload.options)
+        if (needsLength === false) {
+          count(manifest)
+          upload.release()
+        } else if (needsLength === true && isFull) {
+          this.fail(upload, "no-capacity", "the node has no room to buffer the request body; send a Content-Length")
+        }
       }
     }
+  }
+
+  /** Returns undefined, and asks the app's server, if that is not known yet. */
+  #needsLength({ exchange, manifest }: UploadOptions): boolean | undefined {
+    if (manifest.options?.buffering === "on") return true
+    if (manifest.options?.runtime !== "process") return false
+    const [pool, now] = [this.#options.pool(manifest), this.#options.now()]
+    if (pool.heads.needsLength === undefined && now >= (this.#probedAt.get(pool) ?? -Infinity) + probeMs) {
+      this.#probedAt.set(pool, now)
+      this.#options.begin(new ServerProbe(exchange, pool, this.#options))
+    }
+    return pool.heads.needsLength
   }
 }

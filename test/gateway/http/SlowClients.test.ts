@@ -39,13 +39,13 @@ const handler: Fakes.Handler = ({ headers, url }, stream) => {
 }
 
 describe.each(["local", "forwarded"])("a slow client of a %s call", (route) => {
-  const start = async (options: Options = {}, limits: Manifest.PartialLimits = {}) => {
+  const start = async (options: Options = {}, limits: Manifest.PartialLimits = {}, serve = handler) => {
     const manifest = Fakes.manifestOf("app", { timeoutMs: 1000, concurrency: 1, instances: 1, ...limits })
     const functions = [{
       ...manifest,
       options: { runtime: "process" as const, singleInstance: true as const, ...options }
     }]
-    const nodes = await Nodes.simulate({ functions, handler, count: 2 })
+    const nodes = await Nodes.simulate({ functions, handler: serve, count: 2 })
     nodes.network.conditions.bufferBytes = 10_000
     nodes.cluster.members.forEach((member) => Object.assign(member, { level: FeatureLevel.current }))
     nodes.push()
@@ -128,6 +128,42 @@ describe.each(["local", "forwarded"])("a slow client of a %s call", (route) => {
     expect((await site.upload(4, 1000, {})).text).toBe("undefined 4000")
     await site.call("/wsgi")
     expect((await site.upload(4, 1000, {})).text).toBe("4000 4000")
+  })
+
+  describe("whose node has not seen a successful response yet", () => {
+    /** Fails a GET without naming the server, as Gunicorn's own error pages do. */
+    const behind = (server: Fakes.Handler): Fakes.Handler => (call, stream, ...rest) =>
+      call.method === "GET" ? Fakes.reply(stream, "", { status: 400 }) : server(call, stream, ...rest)
+    /** Responds at once unless the body has a length, as Django does. */
+    const wsgi = (name: string): Fakes.Handler => (call, stream, ...rest) =>
+      call.headers.some(([name]) => name === "content-length")
+        ? handler(call, stream, ...rest)
+        : Fakes.reply(stream, "empty", { headers: [["server", name], ["content-length", "5"]] })
+
+    it("does not lose a chunked body to a WSGI server", async () => {
+      await using site = await start({}, {}, behind(wsgi("gunicorn")))
+      expect((await site.upload(4, 1000, {})).text).toBe("4000 4000")
+    })
+
+    it("can stream in both directions", async () => {
+      await using site = await start({}, { timeoutMs: 30_000 }, behind(handler))
+      const { request, response } = await site.post("/echo")
+      request.write("ping")
+      expect(String(await once(await response, "data"))).toBe("ping")
+      request.end()
+    })
+
+    it("has its body buffered if the server does not answer the probe", async () => {
+      const silent: Fakes.Handler = (call, ...rest) => call.method === "OPTIONS" ? undefined : handler(call, ...rest)
+      await using site = await start({}, {}, behind(silent))
+      expect((await site.upload(4, 1000, {})).text).toBe("4000 4000")
+    })
+
+    it("has a warning logged if a server that does not name itself ignores the body", async () => {
+      await using site = await start({}, {}, behind(wsgi("")))
+      await site.upload(4, 1000, {})
+      expect(JSON.stringify(site.node.log)).toContain("--buffering on")
+    })
   })
 
   it("has even a stream buffered if the function asks for that", async () => {
