@@ -14,16 +14,20 @@ export class ServerProbe extends Call {
 
   constructor({ callId, request }: Exchange<ResponseSink>, pool: Pool, driver: Driver) {
     const arrivedAt = driver.now()
-    super({
-      callId,
-      method: "OPTIONS",
-      url: "/",
-      headers: [["host", request.headers.host ?? "localhost"]],
-      depth: 0,
-      hops: 0,
-      path: [],
-      entry: true
-    }, pool, { arrivedAt, deadline: arrivedAt + pool.manifest.limits.timeoutMs })
+    super(
+      {
+        callId,
+        method: "OPTIONS",
+        url: "/",
+        headers: [["host", request.headers.host ?? "localhost"]],
+        depth: 0,
+        hops: 0,
+        path: [],
+        entry: true
+      },
+      pool,
+      { arrivedAt, deadline: arrivedAt + pool.manifest.limits.timeoutMs }
+    )
     this.#driver = driver
   }
 
