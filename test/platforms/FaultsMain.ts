@@ -85,6 +85,11 @@ const faults: Record<string, Fault> = {
     finding: /^settings: --grant differs: .*not set on NAME/,
     repair: () => shoal(`machine set ${grant}`)
   },
+  "a second grant on one machine": {
+    cause: () => run("mkdir -p /srv/geo").then(() => add("--grant geo=/srv/geo")),
+    finding: /^settings: --grant differs: .*geo=\/srv\/geo[^;]* on NAME/,
+    repair: () => shoal("machine unset grant=geo")
+  },
   "an admin domain on one machine": {
     cause: () => add("--admin-domain admin.example.com"),
     finding: /^settings: --admin-domain differs: .*admin\.example\.com on NAME/,
