@@ -21,7 +21,7 @@ let isPending = false
 const select = (name: string | undefined, tab: Tab): void => {
   if (name !== state.chosen) {
     CallForm.reset()
-    state.described = undefined
+    state.described = state.details = undefined
   }
   Object.assign(state, { chosen: name, tab })
   isPending = state.phase !== "open"
@@ -110,7 +110,8 @@ const renderStatus = ({ name, rollout, version: live }: Schemas.Listed, version:
     : [link("Roll back", `Roll back to version ${short}`, () => void rollBack(name, version))]
 }
 
-const versions = (one: Schemas.Listed): Element => {
+/** Uses one response only. The function list may be older, and would then mark the wrong version as live. */
+const versions = (): Element => {
   const { described } = state
   if (described === undefined) return h("p", { class: "quiet" }, "Loading …")
   return h(
@@ -121,7 +122,7 @@ const versions = (one: Schemas.Listed): Element => {
         "li",
         { key: version },
         h("code", {}, version.slice(0, 12)),
-        ...renderStatus(one, version),
+        ...renderStatus(described, version),
         h(
           "span",
           {},
@@ -199,6 +200,6 @@ export const view = (one: Schemas.Listed): Element =>
         ? Log.view()
         : state.tab === "load"
         ? load()
-        : versions(one)
+        : versions()
     )
   )

@@ -39,8 +39,10 @@ const stats = ({ calls }: Schemas.Listed): ReadonlyArray<Child> => {
 }
 
 /** Draws one dot per live node, filled if the function is warm there. */
-const renderWarmNodes = ({ options, warm }: Schemas.Listed, nodes: ReadonlyArray<string>): Element => {
-  if (options?.static !== undefined) return h("span", { class: "warmth" }, h("small", {}, "static"))
+const renderWarmNodes = ({ options, stopped, warm }: Schemas.Listed, nodes: ReadonlyArray<string>): Element => {
+  if (stopped === true || options?.static !== undefined) {
+    return h("span", { class: "warmth" }, h("small", {}, stopped === true ? "stopped" : "static"))
+  }
   const text = warm.length === 0
     ? "no running instance; the next call will start one"
     : `warm on ${warm.toSorted().join(", ")}`

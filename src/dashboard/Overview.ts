@@ -1,8 +1,11 @@
-/** The summary above an app's tabs: how it runs, its background processes and its domains. */
+/** The summary above an app's tabs: how it runs, its processes, domains and volumes, and its latest failures. */
+import type * as Endpoints from "../admin/Endpoints.ts"
 import type * as Schemas from "../admin/Schemas.ts"
 import type { Progress } from "../admin/TaskSchemas.ts"
+import type { Volume } from "../admin/VolumeSchemas.ts"
 import * as Client from "./Client.ts"
 import { type Child, type Element, h } from "./Dom.ts"
+import * as Polling from "./Polling.ts"
 import { state } from "./State.ts"
 import * as Text from "./Text.ts"
 import * as Toasts from "./Toasts.ts"
@@ -25,9 +28,17 @@ const restart = async (name: string): Promise<void> => {
   }
 }
 
+const resume = async (name: string): Promise<void> => {
+  await Client.fetchJson("POST /system/functions/:name/start", { params: { name } })
+    .catch((error) => Toasts.show({ kind: "bad", title: Client.messageOf(error), lines: [] }))
+  await Polling.refresh()
+}
+
 const renderDomain = (domain: string): Element => {
   const [host = ""] = domain.split("/")
-  const certificate = state.certificates.find((each) => [host, host.replace(/^[^.]+/, "*")].includes(each.host))
+  const certificate = state.details?.certificates.find((each) =>
+    [host, host.replace(/^[^.]+/, "*")].includes(each.host)
+  )
   const expiresAt = certificate?.expiresAt ?? null
   const href = `${expiresAt === null ? "http" : "https"}://${domain}`
   const isWell = certificate?.error === null && ["valid", "pending"].includes(certificate.status)
@@ -51,14 +62,48 @@ const renderProcess = (
       h("small", {}, ` after ${restarts} exit${restarts === 1 ? "" : "s"} (${Text.sanitize(lastExit ?? "")})`)
   )
 
-const fact = (name: string, ...items: ReadonlyArray<Child>): Child =>
-  items.length > 0 && h("div", { key: name }, h("dt", {}, name), h("dd", {}, h("ul", {}, ...items)))
+const renderVolume = ({ attached, isAvailable, node, paths, snapshots: [newest] }: Volume): Element =>
+  h(
+    "li",
+    { class: isAvailable ? undefined : "bad" },
+    paths.map((path) => attached.includes(path) ? path : `${path} (detached)`).join(", "),
+    ` on ${node}${isAvailable ? "" : ", which is not running"}`,
+    h(
+      "small",
+      {},
+      newest === undefined
+        ? " no snapshot yet"
+        : ` last snapshot ${Text.age(Date.now() - Date.parse(newest.takenAt))} ago, ${Text.size(newest.bytes)}`
+    )
+  )
 
-export const view = ({ domains = [], limits, name, options = {}, warm }: Schemas.Listed): Element => {
+const renderFailure = (line: Endpoints.Line<"GET /system/logs">): Child => {
+  if (line.event === "lost") return undefined
+  if (line.event !== "line") return h("li", { class: "quiet" }, `${line.node}: ${line.problem}`)
+  const { at, node, request } = line
+  return request && h(
+    "li",
+    {},
+    h("b", { class: "bad" }, String(request.status)),
+    Text.sanitize(` ${request.method} ${request.path}`),
+    h("small", {}, ` ${request.reason ?? ""} at ${Text.moment(Date.parse(at), Date.now())} on ${node}`)
+  )
+}
+
+const renderList = <A>(list: ReadonlyArray<A> | string = [], render: (item: A) => Child): ReadonlyArray<Child> =>
+  typeof list === "string" ? [h("li", { class: "quiet" }, `unknown: ${list}`)] : list.map(render)
+
+const fact = (name: string, ...items: ReadonlyArray<Child>): Child =>
+  items.some(Boolean) && h("div", { key: name }, h("dt", {}, name), h("dd", {}, h("ul", {}, ...items)))
+
+export const view = ({ domains = [], limits, name, options = {}, stopped = false, warm }: Schemas.Listed): Element => {
   const runtime = options.static ? "static site" : `${options.runtime ?? "worker thread"}, ${limits.memoryMb} MB`
-  const health = warm.length === 0
+  const health = stopped
+    ? "stopped; visitors see the maintenance page"
+    : warm.length === 0
     ? "no running instance"
     : `${options.health === undefined ? "running" : `passes ${options.health}`} on ${warm.toSorted().join(", ")}`
+  const [label, action] = stopped ? ["Start", resume] : ["Restart", restart]
   return h(
     "div",
     { class: "overview" },
@@ -66,11 +111,13 @@ export const view = ({ domains = [], limits, name, options = {}, warm }: Schemas
       "dl",
       {},
       fact("Runtime", h("li", {}, runtime)),
-      !options.static && options.web !== false && fact("Health", h("li", {}, health)),
+      (stopped || (!options.static && options.web !== false)) && fact("Health", h("li", {}, health)),
       fact("Processes", ...(state.described?.processes ?? []).map(renderProcess)),
-      fact("Domains", ...domains.map(renderDomain))
+      fact("Domains", ...domains.map(renderDomain)),
+      fact("Volumes", ...renderList(state.details?.volumes, renderVolume)),
+      fact("Failures", ...renderList(state.details?.failures, renderFailure))
     ),
-    !options.static &&
-      h("button", { type: "button", class: "choose", on: { click: () => void restart(name) } }, "Restart")
+    (stopped || !options.static) &&
+      h("button", { type: "button", class: "choose", on: { click: () => void action(name) } }, label)
   )
 }

@@ -1,6 +1,7 @@
 /** Polls the node every two seconds while the page is visible, backing off after failures. */
 import * as Checkup from "./Checkup.ts"
 import * as Client from "./Client.ts"
+import * as Details from "./Details.ts"
 import * as JobPolling from "./JobPolling.ts"
 import { changed, type Cluster, maxRates, rates, state } from "./State.ts"
 
@@ -70,10 +71,7 @@ export const describe = async (): Promise<void> => {
     .catch(() => undefined)
   if (response === undefined || state.chosen !== chosen) return
   state.described = response.value
-  if (response.value.domains !== undefined) {
-    // Without HTTPS, or with a limited token, domains are shown without their certificates.
-    state.certificates = await Client.fetchJson("GET /system/certificates", {}).then(({ value }) => value, () => [])
-  }
+  void Details.refresh(response.value)
   changed()
 }
 

@@ -1,7 +1,9 @@
 /** The dashboard's shared state. Call `changed` after modifying it; changes are batched into one render per frame.
  *
  * Invariants: M5 (all lists are bounded, so the page can stay open indefinitely). */
+import type * as Endpoints from "../admin/Endpoints.ts"
 import type * as Schemas from "../admin/Schemas.ts"
+import type { Volume } from "../admin/VolumeSchemas.ts"
 import type * as CertificateSchemas from "../certificates/CertificateSchemas.ts"
 import type { Checkup } from "./Text.ts"
 
@@ -15,6 +17,14 @@ export interface Cluster {
   readonly next: string | null
   /** When this snapshot was fetched, from `performance.now()`. */
   readonly at: number
+}
+
+/** More about the selected function. A string is the reason why a list could not be loaded. */
+export interface Details {
+  readonly certificates: ReadonlyArray<CertificateSchemas.Listed>
+  readonly volumes: ReadonlyArray<Volume> | string
+  /** The latest requests that ended with a server error, newest first. */
+  readonly failures: ReadonlyArray<Endpoints.Line<"GET /system/logs">> | string
 }
 
 export interface Notice {
@@ -39,7 +49,7 @@ export const state = {
   chosen: undefined as string | undefined,
   tab: "call" as Tab,
   described: undefined as Schemas.Described | undefined,
-  certificates: [] as ReadonlyArray<CertificateSchemas.Listed>,
+  details: undefined as Details | undefined,
   /** The prefix entered in the search box. */
   from: "",
   /** Whether a file is being dragged over the page. */

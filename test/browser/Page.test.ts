@@ -1,7 +1,9 @@
 /** Tests the dashboard in a real browser against real nodes. */
+import * as Fs from "node:fs"
+import * as Path from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { afterAll, assert, beforeAll, describe, it } from "vitest"
-import { LocalCluster, type Node, request } from "../e2e/LocalCluster.ts"
+import { LocalCluster, type Node, request, shoal } from "../e2e/LocalCluster.ts"
 import { Browser, type Page, until } from "./Browser.ts"
 import * as Visit from "./Visit.ts"
 
@@ -24,6 +26,11 @@ const loud = `export default async (request) => {
   JSON.stringify(hit)
 } + JSON.stringify([...request.headers]), { headers: { "content-type": "text/html" } })
 }`
+
+/** A server that responds with the status at the end of the path. */
+const ledger = `require("node:http").createServer(({ url }, response) => {
+  response.writeHead(Number(/\\d{3}$/.exec(url) ?? 200)).end("open")
+}).listen(process.env.PORT)`
 
 describe("the dashboard", () => {
   let cluster: LocalCluster
@@ -157,6 +164,49 @@ describe("the dashboard", () => {
       200
     )
     await page.shows("all healthy")
+    await page.close()
+  })
+
+  it("shows an app's volume and failed requests, and starts the app when it is stopped", async () => {
+    const project = Path.join(cluster.folder, "ledger")
+    Fs.mkdirSync(project)
+    Fs.writeFileSync(Path.join(project, "package.json"), JSON.stringify({ scripts: { start: "node server.js" } }))
+    Fs.writeFileSync(Path.join(project, "server.js"), ledger)
+    const run = async (...args: ReadonlyArray<string>) => {
+      const { code, stderr, stdout } = await shoal([...args, "--server", node.http])
+      assert.strictEqual(code, 0, stderr)
+      return stdout
+    }
+    await run("deploy", project, "--volume=data")
+    const [{ node: owner }] = JSON.parse(await run("volume", "list", "--json"))
+    const app = `${node.http}/function/ledger`
+    const page = await browser.page()
+    await page.look({ width: 360, height: 740, phone: true })
+    await page.open(`${node.http}/ui#/apps/ledger`)
+    await Visit.enter(page, await Visit.tokenOf(node))
+    await page.shows(new RegExp(`Volumes\\s+data on ${owner}`))
+    assert.notInclude(await page.text(), "Failures")
+    await run("volume", "snapshot", "ledger")
+    await page.shows(/data on n\d last snapshot \d+ s ago/)
+
+    await request(`${app}/missing/404`)
+    await request(`${app}/${"long".repeat(30)}/500`)
+    await request(`${cluster.node("n2").http}/function/ledger/cart/502`, { method: "POST" })
+    await page.shows(/Failures\s+502 POST \S*\/cart\/502 at [\d:]+ on n2\s+500 GET \S*long\/500 at [\d:]+ on n1/)
+    assert.notInclude(await page.text(), "/missing")
+    assert.isAtMost(await page.run<number>("document.documentElement.scrollWidth"), 360)
+
+    await run("stop", "ledger")
+    await page.shows(/Health\s+stopped; visitors see the maintenance page/)
+    assert.strictEqual((await request(app)).status, 503)
+    await page.click("Start")
+    await page.shows("Restart")
+    assert.strictEqual((await request(app)).body, "open")
+    await page.click("shop")
+    await page.shows("shop.example.com")
+    assert.notMatch(await page.text(), /Volumes|\/cart/)
+    await run("remove", "ledger")
+    assert.strictEqual((await request(`${node.http}/system/volumes/ledger`, { method: "DELETE" })).status, 200)
     await page.close()
   })
 

@@ -1,0 +1,36 @@
+/** Loads the parts of an app's overview that have routes of their own. An unresponsive node can delay them, so the
+ * regular poll does not wait for them. */
+import type * as Endpoints from "../admin/Endpoints.ts"
+import type * as Schemas from "../admin/Schemas.ts"
+import * as Client from "./Client.ts"
+import { changed, type Details, state } from "./State.ts"
+
+const maxFailures = 5
+const timeoutMs = 10_000
+
+let isPolling = false
+
+const readFailures = async (name: string): Promise<Details["failures"]> => {
+  const response = await Client.open("GET /system/logs", {
+    query: { function: name, status: "5xx", tail: maxFailures },
+    signal: AbortSignal.timeout(timeoutMs)
+  })
+  return (await response.text()).split("\n").filter((line) => line !== "")
+    .map((line) => JSON.parse(line) as Endpoints.Line<"GET /system/logs">).reverse()
+}
+
+export const refresh = async ({ domains, name }: Schemas.Described): Promise<void> => {
+  if (isPolling) return
+  isPolling = true
+  const [certificates, volumes, failures] = await Promise.all([
+    // Without HTTPS, or with a limited token, domains are shown without their certificates.
+    domains === undefined ? [] : Client.fetchJson("GET /system/certificates", {}).then(({ value }) => value, () => []),
+    Client.fetchJson("GET /system/volumes", {})
+      .then(({ value }) => value.filter((volume) => volume.name === name), Client.messageOf),
+    readFailures(name).catch(Client.messageOf)
+  ])
+  isPolling = false
+  if (state.chosen !== name) return
+  state.details = { certificates, volumes, failures }
+  changed()
+}
