@@ -1,6 +1,5 @@
 /** The admin API under `/system`, as an `HttpApi`. The node's routes, the typed client and the OpenAPI document are
  * derived from it. */
-import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as HttpApi from "effect/http-api/HttpApi"
 import * as HttpApiClient from "effect/http-api/HttpApiClient"
@@ -18,7 +17,8 @@ import * as SecretSchemas from "../secrets/SecretSchemas.ts"
 import * as TokenSchemas from "../tokens/TokenSchemas.ts"
 import * as BackupSchemas from "./backup/BackupSchemas.ts"
 import * as DomainSchemas from "./DomainSchemas.ts"
-import { Policy } from "./EndpointPolicy.ts"
+import { error, extensible, name, paged, query, refused, repeated, StartFailed, summary } from "./EndpointParts.ts"
+import type { Policy } from "./EndpointPolicy.ts"
 import * as GossipSchemas from "./GossipSchemas.ts"
 import * as JobSchemas from "./JobSchemas.ts"
 import { Machine } from "./MachineSchemas.ts"
@@ -27,74 +27,10 @@ import * as Schemas from "./Schemas.ts"
 import * as TaskSchemas from "./TaskSchemas.ts"
 import * as VolumeSchemas from "./VolumeSchemas.ts"
 
+export { Refused, StartFailed } from "./EndpointParts.ts"
 export * from "./Schemas.ts"
 
-const refusal = {
-  component: Schema.String,
-  reason: Schema.String,
-  callId: Schema.String,
-  retryable: Schema.Boolean,
-  message: Schema.optionalKey(Schema.String)
-}
-
-/** The node rejected a request or could not complete it. Retry if `retryable` is true. After a 4xx status nothing
- * has changed; after a 5xx status a write may still take effect. */
-export class Refused extends Schema.Error<Refused>("Refused")(refusal) {}
-
-/** The version failed its startup check, so nothing changed. Fix the function and deploy again. */
-export class StartFailed extends Schema.Error<StartFailed>("StartFailed")({
-  ...refusal,
-  /** The function's name. */
-  name: Schema.optionalKey(Schema.String),
-  version: Schema.String,
-  node: Schema.String,
-  /** The version that is still serving, if any. */
-  serving: Schema.NullOr(Schema.String),
-  error: Schema.String,
-  source: Schema.NullOr(Schema.Struct({ file: Schema.String, line: Schema.Finite, column: Schema.Finite })),
-  remedy: Schema.NullOr(Schema.String),
-  /** The function's last log lines. */
-  lines: Schema.Array(Schema.String)
-}) {}
-
-const refused = <Status extends number>(status: Status) => Refused.pipe(HttpApiSchema.status(status))
-const error = [
-  refused(400),
-  refused(403),
-  refused(404),
-  refused(409),
-  refused(413),
-  refused(500),
-  refused(503)
-] as const
-
-/** Pagination parameters. `limit` is the page size. To get the next page, set `after` to the value of the previous
- * response's `x-shoal-next` header. */
-const query = { limit: Schema.optionalKey(Schema.Finite), after: Schema.optionalKey(Schema.String) }
-const paged = <S extends Schema.Top>(item: S) =>
-  HttpApiSchema.WithHeaders(Schema.Array(item), { "x-shoal-next": Schema.optionalKey(Schema.String) })
-
-const repeated = Schema.optionalKey(Schema.Array(Schema.String))
-const name = { name: Schema.String }
-const annotations = OpenApi.annotations
 const { maxBodyBytes } = GossipSchemas
-
-/** Gives an endpoint its OpenAPI summary and its policy. */
-const summary = (summary: string, policy: Policy = {}) =>
-  annotations({
-    summary,
-    transform: (operation) => ({
-      ...operation,
-      security: [{}, { clusterKey: [] }],
-      responses: extensible(operation["responses"])
-    })
-  }).pipe(Context.add(Policy, policy))
-
-/** Changes response schemas to allow unknown properties, because later releases may add fields to responses. */
-const extensible = (schemas: unknown): unknown =>
-  JSON.parse(
-    JSON.stringify(schemas, (key, value) => key === "additionalProperties" && value === false ? undefined : value)
-  )
 
 /** Endpoints for membership, status, diagnostics and logs. */
 export class ClusterGroup extends HttpApiGroup.make("cluster").add(
@@ -555,7 +491,7 @@ export class Api
     .add(GossipGroup).add(SecretsGroup).add(DomainsGroup).add(TokensGroup).add(JobsGroup).add(CertificatesGroup)
     .add(SchedulesGroup).add(VolumesGroup)
     .annotateMerge(
-      annotations({
+      OpenApi.annotations({
         title: "Shoal",
         version: "1",
         description:

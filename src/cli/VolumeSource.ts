@@ -32,14 +32,18 @@ const rechunk = <E>(content: Stream.Stream<Uint8Array, E>): Stream.Stream<Uint8A
     return [all.subarray(at), pieces]
   }, { onHalt: (rest) => rest.length === 0 ? [] : [rest] })
 
-async function* unpack(file: string): AsyncGenerator<Uint8Array> {
-  const [start] = await Fs.createReadStream(file, { end: 1 }).toArray()
-  const input = Fs.createReadStream(file)
-  yield* start?.toString("hex") === "1f8b" ? compose(input, createGunzip()) : input
-}
+const unpack = (file: string, unreadable: (cause: unknown) => CommandError): Stream.Stream<Uint8Array, CommandError> =>
+  Stream.unwrap(Effect.map(
+    Effect.tryPromise({ try: () => Fs.createReadStream(file, { end: 1 }).toArray(), catch: unreadable }),
+    ([start]) => {
+      const input = Fs.createReadStream(file)
+      const isCompressed = start?.toString("hex") === "1f8b"
+      return Stream.fromAsyncIterable(isCompressed ? compose(input, createGunzip()) : input, unreadable)
+    }
+  ))
 
 const readArchive = (file: string, unreadable: (cause: unknown) => CommandError): Items =>
-  Stream.fromAsyncIterable(unpack(file), unreadable).pipe(
+  unpack(file, unreadable).pipe(
     Stream.pipeThroughChannel(Tar.decode<CommandError>()),
     Stream.flatMap(({ body, header: { linkTarget: target, mode, mtime, path: given, type } }) => {
       const [kind, path] = [kinds[type], Path.posix.normalize(given).replace(/\/$/, "")]

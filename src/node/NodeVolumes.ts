@@ -102,7 +102,10 @@ const extract = async (root: string, items: AsyncIterable<Volume.Item>): Promise
       for (let each = directory; !directories.has(each); each = Path.dirname(each)) directories.add(each)
       if (item.kind === "directory") await Fs.chmod(path, item.mode & 0o777 | 0o700)
       else if (item.kind === "link") links.set(path, item.target ?? "")
-      else file = { handle: await Fs.open(path, "wx", item.mode & 0o777 | 0o600), mtime: Math.max(0, item.mtimeMs) / 1000 }
+      else {file = {
+          handle: await Fs.open(path, "wx", item.mode & 0o777 | 0o600),
+          mtime: Math.max(0, item.mtimeMs) / 1000
+        }}
     }
     await finishFile()
   } finally {

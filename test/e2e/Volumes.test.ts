@@ -99,7 +99,7 @@ describe("an app with a volume", () => {
 
   it("keeps its rows through deploys without the flag, a rollback and a restart", async () => {
     await run("deploy", write("ledger", Ledger.project("v1")), "--idle=2s")
-    await run("deploy", write("ledger", Ledger.project("v2")), "--release-command=echo migrated > data/release.txt")
+    await run("deploy", write("ledger", Ledger.project("v2")), "--release=echo migrated > data/release.txt")
     expect(await call("ledger")).toMatchObject({ body: "v2" })
     expect((await describeVolume()).snapshots.map(({ reason }) => reason)).toContain("release")
     await run("rollback", "ledger")

@@ -142,6 +142,14 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
   ],
   Functions: [
     [
+      "an app's data was discarded with its instance",
+      "Keep the files in a [volume](../functions/volumes.md)."
+    ],
+    [
+      "could not hand over a volume's snapshots",
+      "Keep this node's disk until `shoal volume snapshot NAME` succeeds without a warning."
+    ],
+    [
       "a function failed",
       "could not start an instance",
       "instance exited unexpectedly",

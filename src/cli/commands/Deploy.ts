@@ -104,6 +104,8 @@ const tasksOf = ({ processes, release, schedules = [] }: Options.Options) => {
   return processes === undefined && tasks.length === 0 ? {} : { tasks, hasProcesses: processes !== undefined }
 }
 
+const canScale = (options: Options.Options): boolean => (options.singleInstance ?? options.volumes) === undefined
+
 /** Bundles a file or directory. Compile errors include `file:line:column`. */
 export const bundle: (
   path: string,
@@ -153,9 +155,7 @@ export const bundle: (
       ...settings.notices,
       ...TasksOption.notices(options, settings.procfile),
       ...sent.notices ?? [],
-      ...(sent.runtime === "process" && (options.singleInstance ?? options.volumes) === undefined
-        ? WebSocketHint.notices(dirname(entry))
-        : []),
+      ...(sent.runtime === "process" && canScale(options) ? WebSocketHint.notices(dirname(entry)) : []),
       ...(settings.ignored === undefined ? [] : [DeployPath.formatIgnoredSettings(path, settings.ignored)]),
       ...(spa === true && sent.runtime !== "static" ? [`"spa" has no effect because ${path} is not a static site`] : [])
     ]
