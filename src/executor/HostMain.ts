@@ -199,6 +199,7 @@ const receive = (message: Control.ToHost): void => {
     case "Measure": // Only the supervisor receives these.
     case "Run":
     case "Acknowledge":
+    case "Input":
       return undefined
     case "Kill": {
       const entry = workers.get(message.id)

@@ -28,7 +28,11 @@ const maxText = 512
 const clientLeft = 499
 
 type Level = keyof typeof perBatch
-type Batch = Record<Level, { readonly lines: Array<Line.Draft>; lost: number }>
+
+/** The lines in the order of their requests, and each level's counts. `last` is the index of its last line. */
+interface Batch extends Record<Level, { kept: number; lost: number; last: number }> {
+  readonly lines: Array<Line.Draft>
+}
 
 const bytesOf = ({ request, response, visit }: AnyExchange, status: number): number | null => {
   if (request.method === "HEAD" || status === 304 || status === clientLeft) return 0
@@ -67,15 +71,18 @@ export class RequestLog {
     const level = status >= 500 || isCutShort ? "error" : status >= 400 ? "warn" : "info"
     if (level === "info" && logsAllRequests !== true) return
     if (this.#batch === undefined) {
-      const batch = { info: { lines: [], lost: 0 }, warn: { lines: [], lost: 0 }, error: { lines: [], lost: 0 } }
+      const counts = () => ({ kept: 0, lost: 0, last: -1 })
+      const batch: Batch = { lines: [], info: counts(), warn: counts(), error: counts() }
       this.#batch = batch
       clock.setTimer(batchMs, () => this.#flush(batch), { ref: false })
     }
     const part = this.#batch[level]
-    if (part.lines.length === perBatch[level]) return void part.lost++
+    if (part.kept === perBatch[level]) return void part.lost++
+    part.kept++
+    part.last = this.#batch.lines.length
     const request = { ...this.#describe(exchange, visit), status, bytes: bytesOf(exchange, status) }
     const durationMs = Math.round((clock.now() - visit.startedAt) * 10) / 10
-    part.lines.push({
+    this.#batch.lines.push({
       at: Date.now(),
       level,
       ...(visit.name === undefined ? {} : { function: visit.name }),
@@ -99,11 +106,12 @@ export class RequestLog {
     }
   }
 
-  #flush(batch: Batch): void {
+  #flush({ lines, ...levels }: Batch): void {
     this.#batch = undefined
-    const lines = Object.values(batch).flatMap(({ lines, lost }) =>
-      lines.map((line, at) => lost > 0 && at === lines.length - 1 ? { ...line, lost } : line)
-    )
-    this.#options.onRequests?.(lines.sort((a, b) => a.at - b.at))
+    const losses = new Map(Object.values(levels).filter(({ lost }) => lost > 0).map(({ last, lost }) => [last, lost]))
+    this.#options.onRequests?.(lines.map((line, at) => {
+      const lost = losses.get(at)
+      return lost === undefined ? line : { ...line, lost }
+    }))
   }
 }
