@@ -36,6 +36,23 @@ export const all: ReadonlyArray<Mutant> = [
     args: ["--only=routine", "--seeds=100"]
   },
   {
+    name: "move-without-freeze",
+    file: "src/volumes/Operations.ts",
+    original: "yield* parts.freeze(copy.name)\n    return { fits, last: yield*",
+    replacement: "return { fits, last: yield*",
+    violates: "safety",
+    args: ["--only=volumes", "--seeds=20"]
+  },
+  {
+    name: "snapshot-without-copies",
+    file: "src/volumes/SnapshotStore.ts",
+    original: "nodes.filter((id) => id !== self),",
+    replacement: "nodes.slice(0, 0),",
+    also: { file: "src/volumes/SnapshotStore.ts", original: "(isKeeper ? keep(", replacement: "(false ? keep(" },
+    violates: "available",
+    args: ["--only=volumes", "--seeds=20"]
+  },
+  {
     name: "ready-without-code",
     file: "src/catalog/AntiEntropy.ts",
     original: "yield* parts.repair.fill",
