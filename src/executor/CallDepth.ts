@@ -4,6 +4,7 @@
  * whose path looks like a function call. Requests over raw sockets do not get the headers, so only timeouts and
  * concurrency limits can stop their recursion. */
 import * as DiagnosticsChannel from "node:diagnostics_channel"
+import * as HeaderBlock from "../functions/protocol/HeaderBlock.ts"
 import * as Target from "../functions/protocol/Target.ts"
 import * as LogCapture from "./LogCapture.ts"
 
@@ -15,7 +16,9 @@ const traceHeaders = ["traceparent", "tracestate"]
 const headersFor = (path: unknown): ReadonlyArray<readonly [string, string]> | undefined => {
   if (typeof path !== "string" || !path.startsWith(Target.prefix)) return undefined
   const head = LogCapture.currentCall.getStore()?.head
-  return head && [[header, String(head.depth + 1)], ...head.headers.filter(([name]) => traceHeaders.includes(name))]
+  if (head === undefined) return undefined
+  const traced = HeaderBlock.toPairs(head.headers).filter(([name]) => traceHeaders.includes(name))
+  return [[header, String(head.depth + 1)], ...traced]
 }
 
 interface Outgoing {

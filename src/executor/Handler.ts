@@ -46,7 +46,7 @@ export const fetchStyle = (fetch: Fetch): Handler => async (call) => {
 export const warm = async (): Promise<void> => {
   const { promise, resolve } = Promise.withResolvers<void>()
   const stream = { ...Mux.makeNullStream(), end: () => resolve(), error: () => resolve() }
-  const head = { callId: "", method: "POST", url: "/", headers: [["a", "b"]], timeoutMs: 1000, depth: 0 } as const
+  const head = { callId: "", method: "POST", url: "/", headers: "\r\na: b", timeoutMs: 1000, depth: 0 }
   const handler = fetchStyle(async (request, { signal }) =>
     new Response(signal.aborted ? null : await request.text(), { headers: { a: new URL(request.url).pathname } })
   )

@@ -1,5 +1,6 @@
 /** Calls an instance's health path, first to admit the instance and then to watch it. Invariants: F2. */
 import * as Executor from "../functions/protocol/Executor.ts"
+import * as HeaderBlock from "../functions/protocol/HeaderBlock.ts"
 import * as Clock from "../os/Clock.ts"
 
 const timeoutMs = 5000
@@ -46,7 +47,7 @@ const request = ({ clock, instance, path }: Target, host: string, withinMs: numb
       callId: "health",
       method: "GET",
       url: path,
-      headers: [["host", host], ["user-agent", "shoal-health-check"]],
+      headers: HeaderBlock.fromPairs([["host", host], ["user-agent", "shoal-health-check"]]),
       timeoutMs: withinMs + 1000,
       depth: 0,
       origin: `http://${host}`,

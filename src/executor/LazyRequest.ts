@@ -2,6 +2,7 @@
  *
  * It implements the method, URL, headers, signal and buffered body reads. Using any other member creates a real request
  * on demand. */
+import * as HeaderBlock from "../functions/protocol/HeaderBlock.ts"
 import * as AbortSignals from "./AbortSignals.ts"
 import type { Call } from "./Call.ts"
 import * as LazyPrototype from "./LazyPrototype.ts"
@@ -42,7 +43,7 @@ const hasBody = ({ body, head: { method } }: Call): boolean =>
 
 const makeHeaders = ({ head }: Call): Headers => {
   const headers = new RealHeaders()
-  for (const [name, value] of head.headers) headers.append(name, value)
+  for (const [name, value] of HeaderBlock.toPairs(head.headers)) headers.append(name, value)
   return headers
 }
 

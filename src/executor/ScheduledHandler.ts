@@ -1,4 +1,5 @@
 /** Sends scheduled runs to a function's `scheduled` export, with the arguments that Cloudflare Workers passes. */
+import * as HeaderBlock from "../functions/protocol/HeaderBlock.ts"
 import * as ScheduledCall from "../functions/protocol/ScheduledCall.ts"
 import type { Call } from "./Call.ts"
 import type * as Control from "./Control.ts"
@@ -13,8 +14,7 @@ export const of = (owner: unknown): Scheduled | undefined => {
   return "scheduled" in owner && typeof owner.scheduled === "function" ? owner.scheduled.bind(owner) : undefined
 }
 
-const headerOf = ({ head }: Call, name: string): string | undefined =>
-  head.headers.find((pair) => pair[0] === name)?.[1]
+const headerOf = ({ head }: Call, name: string): string | undefined => HeaderBlock.get(head.headers, name)
 
 /** Runs `scheduled` and waits for its `waitUntil` tasks, so that the run fails if one of them does. */
 const run = async (scheduled: Scheduled, call: Call, env: object): Promise<Response> => {

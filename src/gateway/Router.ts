@@ -3,6 +3,7 @@
  *
  * Invariants: F1. */
 import type { Route } from "../domains/DomainRecord.ts"
+import * as HeaderBlock from "../functions/protocol/HeaderBlock.ts"
 import * as Clock from "../os/Clock.ts"
 import type * as AdminAccess from "./admin/AdminAccess.ts"
 import { AdminRelay, type Options as AdminOptions } from "./admin/AdminRelay.ts"
@@ -257,7 +258,7 @@ export class Router {
     const peer = manifest === rollout?.live ? rollout.next : rollout?.live
     const base = () => {
       const proxyPrefix = this.#identifyCaller(exchange).caller?.prefix
-      return Mount.apply({ match: target, url: "", origin: "", keepPrefix: false, proxyPrefix }, []).base ?? ""
+      return Mount.apply({ match: target, url: "", origin: "", keepPrefix: false, proxyPrefix }, "").base ?? ""
     }
     const call = (make?: MakeCall) => this.#call(exchange, routed, make)
     this.#sites ??= import("./ingress/StaticSites.ts").then(({ StaticSites }) => new StaticSites(this.#options))
@@ -282,26 +283,26 @@ export class Router {
       })
     }
     if (exchange.hasBody && !this.#takeBody(exchange, wanted, make)) return
-    const { headers, caller } = this.#identifyCaller(exchange)
+    const { headers: sent, caller } = this.#identifyCaller(exchange)
     if (exchange.visit !== undefined) exchange.visit.client = caller?.client
     if (caller === undefined) {
       return this.#reject(exchange, arrivedAt, "bad-request", { message: "the Host header is invalid" })
     }
-    if (headers.length + (request.upgrade === true ? 2 : 0) > Hop.maxHeaders) {
+    if (HeaderBlock.exceeds(sent, Hop.maxHeaders - (request.upgrade === true ? 2 : 0))) {
       const message = `the request has more than ${Hop.maxHeaders - 1} headers`
       return this.#reject(exchange, arrivedAt, "headers-too-large", { message })
     }
     if (target.isAsync) {
-      return this.withJobs(({ intake }) => intake.accept({ exchange, target, manifest, headers, caller }))
+      return this.withJobs(({ intake }) => intake.accept({ exchange, target, manifest, headers: sent, caller }))
     }
     if (dispatcher.isFull) return this.#reject(exchange, arrivedAt, "no-capacity")
-    const { base, url } = Mount.apply({
+    const { base, headers, url } = Mount.apply({
       match: target,
       url: exchange.url,
       origin: caller.origin,
       keepPrefix: manifest.options?.keepPrefix === true,
       proxyPrefix: caller.prefix
-    }, headers)
+    }, sent)
     const pool = dispatcher.pool(manifest)
     const { canaries } = dispatcher.forwarder
     const call = make({
@@ -383,10 +384,9 @@ export class Router {
     const { headers, socket } = request
     const peer = connection?.peer ?? ""
     const trusted = headers["x-forwarded-for"] !== undefined && this.#trust.proxy(peer)
-    const pairs = Headers.request(headers, { address: peer, trusted })
-    if (authority !== undefined) { for (const pair of pairs) if (pair[0] === "host") pair[1] = authority }
+    const block = Headers.request(headers, { address: peer, trusted }, authority)
     const host = authority ?? headers.host ?? Caller.hostOf(socket.localAddress, socket.localPort)
-    return { headers: pairs, caller: Caller.of({ headers, host, peer }, this.#trust) }
+    return { headers: block, caller: Caller.of({ headers, host, peer }, this.#trust) }
   }
 
   #metrics(exchange: Exchange.Exchange): void {

@@ -4,6 +4,7 @@ import { spawn } from "node:child_process"
 import * as Path from "node:path"
 import * as ExecutorPool from "../../src/executor/ExecutorPool.ts"
 import type * as Executor from "../../src/functions/protocol/Executor.ts"
+import * as HeaderBlock from "../../src/functions/protocol/HeaderBlock.ts"
 import { load } from "./Load.ts"
 import { median, type Row, row } from "./Row.ts"
 
@@ -33,7 +34,7 @@ const spec = (memoryMb: number): Executor.StartSpec => ({
   limits: { memoryMb }
 })
 
-const headers = [["host", "127.0.0.1:8080"], ["connection", "keep-alive"], ["accept", "*/*"]] as const
+const headers = HeaderBlock.fromPairs([["host", "127.0.0.1:8080"], ["connection", "keep-alive"], ["accept", "*/*"]])
 
 /** Makes one call and reads the response as a gateway would. */
 const once = (instance: Executor.Instance): Promise<void> =>

@@ -3,6 +3,7 @@ import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
 import type * as Executor from "../../src/functions/protocol/Executor.ts"
+import * as HeaderBlock from "../../src/functions/protocol/HeaderBlock.ts"
 import type * as Mux from "../../src/functions/protocol/Mux.ts"
 
 const fixtures = Path.resolve(import.meta.dirname, "../fixtures/functions")
@@ -43,15 +44,19 @@ export interface Reply {
 
 let calls = 0
 
-export const open = (instance: Executor.Instance, url: string, changes: Partial<Executor.CallHead> = {}) =>
+export type Changes = Partial<Omit<Executor.CallHead, "headers">> & {
+  readonly headers?: ReadonlyArray<Readonly<HeaderBlock.Pair>>
+}
+
+export const open = (instance: Executor.Instance, url: string, changes: Changes = {}) =>
   instance.call({
     callId: `call-${++calls}`,
     method: "GET",
     url,
-    headers: [],
     timeoutMs: 30_000,
     depth: 0,
-    ...changes
+    ...changes,
+    headers: HeaderBlock.fromPairs(changes.headers ?? [])
   })
 
 /** Reads a call until it completes or fails. */
@@ -76,7 +81,7 @@ export const read = (stream: Mux.MuxStream): Promise<Reply> => {
 export const call = (
   instance: Executor.Instance,
   url: string,
-  changes: Partial<Executor.CallHead> & { readonly body?: Uint8Array } = {}
+  changes: Changes & { readonly body?: Uint8Array } = {}
 ): Promise<Reply> => {
   const { body, ...head } = changes
   const stream = open(instance, url, head)

@@ -5,6 +5,7 @@ import * as AbortSignals from "../../src/executor/AbortSignals.ts"
 import { Call } from "../../src/executor/Call.ts"
 import * as LazyRequest from "../../src/executor/LazyRequest.ts"
 import * as LazyResponse from "../../src/executor/LazyResponse.ts"
+import * as HeaderBlock from "../../src/functions/protocol/HeaderBlock.ts"
 import * as Mux from "../../src/functions/protocol/Mux.ts"
 import * as Prng from "../../src/swim/Prng.ts"
 
@@ -135,7 +136,7 @@ const requests = (asked: {
     callId: "c",
     method,
     url,
-    headers: [...headers, ...length],
+    headers: HeaderBlock.fromPairs([...headers, ...length]),
     timeoutMs: 1000,
     depth: 0,
     origin
@@ -206,7 +207,7 @@ describe("LazyRequest", () => {
   it("fails body reads when the call is aborted", async () => {
     for (const read of ["text", "json", "bytes", "arrayBuffer", "blob"] as const) {
       const stream = Mux.makeNullStream()
-      const head = { callId: "c", method: "POST", url: "/", headers: [], timeoutMs: 60_000, depth: 0 }
+      const head = { callId: "c", method: "POST", url: "/", headers: "", timeoutMs: 60_000, depth: 0 }
       const request = LazyRequest.make(new Call(stream, head))
       const { signal } = request
       const copy = new Request(request.url, { signal })

@@ -393,13 +393,13 @@ const hopRequest = fromOptional("hop-request", (random) =>
     callId: `c${Prng.below(random, 1000)}`,
     method: "GET",
     url: "/x?y=1",
-    headers: [["accept", "*/*"]],
+    headers: "\r\naccept: */*",
     timeoutMs: 1000,
     depth: 0,
     hops: Prng.below(random, 3),
     path: ["n1"],
     large: false
-  }), Hop.decodeRequest)
+  }, Prng.below(random, 2) === 0), Hop.decodeRequest)
 
 const hopTrailer = fromOptional(
   "hop-trailer",

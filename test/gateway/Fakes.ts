@@ -2,6 +2,7 @@
 import type { ControlApi, ControlLink, GatewayApi, GatewayLink } from "../../src/functions/LinkApi.ts"
 import * as Manifest from "../../src/functions/Manifest.ts"
 import * as Executor from "../../src/functions/protocol/Executor.ts"
+import * as HeaderBlock from "../../src/functions/protocol/HeaderBlock.ts"
 import type * as Link from "../../src/functions/protocol/Link.ts"
 import * as Mux from "../../src/functions/protocol/Mux.ts"
 import * as Channel from "../../src/os/Channel.ts"
@@ -12,8 +13,10 @@ const decoder = new TextDecoder()
 
 export const bytesOf = (text: string): Uint8Array => encoder.encode(text)
 
+export type Head = Omit<Executor.CallHead, "headers"> & { readonly headers: ReadonlyArray<HeaderBlock.Pair> }
+
 /** Receives the request head and the worker's end of the stream. */
-export type Handler = (head: Executor.CallHead, stream: Mux.MuxStream, instance: FakeInstance) => void
+export type Handler = (head: Head, stream: Mux.MuxStream, instance: FakeInstance) => void
 
 export const reply = (
   stream: Mux.MuxStream,
@@ -75,7 +78,7 @@ export class FakeInstance implements Executor.Instance {
   }
 
   call(head: Executor.CallHead): Mux.MuxStream {
-    const stream = this.#client.open(bytesOf(JSON.stringify(head)))
+    const stream = this.#client.open(bytesOf(JSON.stringify({ ...head, headers: HeaderBlock.toPairs(head.headers) })))
     if (stream === undefined) throw new Error("the fake has no more streams")
     return stream
   }

@@ -1,13 +1,12 @@
 /** Translates between calls and the HTTP/1.1 that an app's server speaks. PURE. */
 import type * as Executor from "../../functions/protocol/Executor.ts"
+import * as HeaderBlock from "../../functions/protocol/HeaderBlock.ts"
 
 export const lastChunk = "0\r\n\r\n"
 export const truncated = "the app closed the connection before sending a complete response"
 
-export const headerOf = ({ headers }: Executor.CallHead, name: string): string | undefined => {
-  for (const pair of headers) if (pair[0] === name) return pair[1]
-  return undefined
-}
+export const headerOf = ({ headers }: Executor.CallHead, name: string): string | undefined =>
+  HeaderBlock.get(headers, name)
 
 /** GET and HEAD requests have a body only if they declare a length. */
 export const hasBody = (head: Executor.CallHead): boolean =>
@@ -26,13 +25,11 @@ export const requestHead = (
   { addsScheme, isChunked }: { readonly addsScheme: boolean; readonly isChunked: boolean }
 ): string => {
   if (origin !== lastOrigin) lastHost = URL.parse((lastOrigin = origin) ?? "")?.host
-  let text = `${line(method)} ${line(url)} HTTP/1.1\r\n${addsScheme ? "x-forwarded-proto: https\r\n" : ""}`
-  let host = lastHost
-  for (const pair of headers) {
-    if (pair[0] === "host") host ??= line(pair[1])
-    else text += `${line(pair[0])}: ${line(pair[1])}\r\n`
-  }
-  return `${text}host: ${host ?? "function"}\r\n${isChunked ? "transfer-encoding: chunked\r\n" : ""}\r\n`
+  const sent = HeaderBlock.get(headers, "host")
+  const host = lastHost ?? sent ?? "function"
+  return `${line(method)} ${line(url)} HTTP/1.1${addsScheme ? "\r\nx-forwarded-proto: https" : ""}${
+    host === sent ? headers : HeaderBlock.set(headers, "host", host)
+  }${isChunked ? "\r\ntransfer-encoding: chunked" : ""}\r\n\r\n`
 }
 
 let lastHead: Executor.ReplyHead | undefined

@@ -3,6 +3,7 @@
  * Request and response bodies are buffered. Account, stage and log stream names are placeholders. */
 import { Buffer, isUtf8 } from "node:buffer"
 import type * as Executor from "../../functions/protocol/Executor.ts"
+import * as HeaderBlock from "../../functions/protocol/HeaderBlock.ts"
 import type { Call } from "../Call.ts"
 import type * as Control from "../Control.ts"
 import type { Handler } from "../Handler.ts"
@@ -58,7 +59,7 @@ const eventOf = (head: Executor.CallHead, bytes: Buffer): Fields => {
   const [rawPath = "/", ...query] = head.url.split("?")
   const rawQueryString = query.join("?")
   const headers: Lists = {}
-  for (const [name, value] of head.headers) add(headers, name, value)
+  for (const [name, value] of HeaderBlock.toPairs(head.headers)) add(headers, name, value)
   const cookies = (headers["cookie"] ?? []).flatMap((line) => line.split(/;\s*/)).filter((cookie) => cookie !== "")
   const parameters: Lists = {}
   for (const [name, value] of new URLSearchParams(rawQueryString)) add(parameters, name, value)

@@ -5,6 +5,7 @@
  *
  * Invariants: F1 (every call's stream ends, even if its instance or host process dies), F2. */
 import type { Options } from "../options/Options.ts"
+import type { HeaderBlock } from "./HeaderBlock.ts"
 import type * as Mux from "./Mux.ts"
 import type * as TaskLink from "./TaskLink.ts"
 import type { Mount } from "./Volume.ts"
@@ -99,7 +100,7 @@ export interface CallHead {
   readonly method: string
   /** Path and query relative to the function, starting with `/`. */
   readonly url: string
-  readonly headers: ReadonlyArray<readonly [name: string, value: string]>
+  readonly headers: HeaderBlock
   readonly timeoutMs: number
   /** Nesting depth when functions call other functions. */
   readonly depth: number

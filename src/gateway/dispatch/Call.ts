@@ -1,9 +1,9 @@
 /** The state of one in-flight call. `HttpCall` and `PeerCall` extend it to respond to a client or a peer.
  *
  * Invariants: F1 (`Dispatcher.settle` finishes each call exactly once). */
+import type { HeaderBlock } from "../../functions/protocol/HeaderBlock.ts"
 import type * as Mux from "../../functions/protocol/Mux.ts"
 import type * as Hop from "../forward/Hop.ts"
-import type * as Headers from "../http/Headers.ts"
 import type * as Body from "./Body.ts"
 import type * as CallError from "./CallError.ts"
 import type { Canaries } from "./Canaries.ts"
@@ -20,7 +20,7 @@ export interface CallInfo {
   readonly callId: string
   readonly method: string
   readonly url: string
-  readonly headers: Array<Headers.Pair>
+  headers: HeaderBlock
   readonly depth: number
   readonly hops: number
   readonly path: ReadonlyArray<string>

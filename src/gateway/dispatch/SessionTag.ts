@@ -3,9 +3,9 @@
  * The client sends the tag with each request, so any node can route the session without shared state. The tag is either
  * stored in a cookie or prefixed to the session ID that the function issued. The prefix is removed before the function
  * sees the ID. */
+import * as HeaderBlock from "../../functions/protocol/HeaderBlock.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import { hash } from "../../swim/TextHash.ts"
-import type * as Headers from "../http/Headers.ts"
 
 export interface Tag {
   readonly node: string
@@ -35,9 +35,9 @@ const headerOf = ({ options }: Version): string | undefined => options?.affinity
 
 const cookieOf = ({ name }: Version): string => `shoal-affinity-${name}=`
 
-export const read = (version: Version, headers: ReadonlyArray<Headers.Pair>): Session => {
+export const read = (version: Version, headers: HeaderBlock.HeaderBlock): Session => {
   const header = headerOf(version)
-  const value = headers.find(([name]) => name === (header ?? "cookie"))?.[1]
+  const value = HeaderBlock.get(headers, header ?? "cookie")
   if (header !== undefined) return { tag: parse(value), key: value?.replace(tagged, "") }
   const prefix = cookieOf(version)
   const cookie = value?.split(";").map((part) => part.trim()).find((part) => part.startsWith(prefix))
@@ -45,18 +45,21 @@ export const read = (version: Version, headers: ReadonlyArray<Headers.Pair>): Se
 }
 
 /** Removes the tag from the session ID in the request headers, which restores the ID that the function issued. */
-export const strip = (version: Version, headers: ReadonlyArray<Headers.Pair>): Array<Headers.Pair> => {
+export const strip = (version: Version, headers: HeaderBlock.HeaderBlock): HeaderBlock.HeaderBlock => {
   const header = headerOf(version)
-  return headers.map(([name, value]) => [name, name === header ? value.replace(tagged, "") : value])
+  const value = header === undefined ? undefined : HeaderBlock.get(headers, header)
+  return header === undefined || value === undefined
+    ? headers
+    : HeaderBlock.set(headers, header, value.replace(tagged, ""))
 }
 
 /** Adds an instance's tag to response headers. If the response only echoes a session key that the client chose, that
  * key is left untagged. */
 export const add = (
   version: Version,
-  headers: ReadonlyArray<Headers.Pair>,
+  headers: ReadonlyArray<HeaderBlock.Pair>,
   { session, tag }: { readonly session: Session; readonly tag: Tag }
-): ReadonlyArray<Headers.Pair> => {
+): ReadonlyArray<HeaderBlock.Pair> => {
   const header = headerOf(version)
   if (header === undefined) {
     if (session.tag?.instance === tag.instance) return headers

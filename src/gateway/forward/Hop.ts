@@ -2,16 +2,17 @@
  *
  * Decoders validate every field and return undefined for invalid input. The function's response head is embedded
  * verbatim, so only the entry node parses it. */
+import * as HeaderBlock from "../../functions/protocol/HeaderBlock.ts"
 import * as Bytes from "../../wire/Bytes.ts"
 import type { Load } from "../dispatch/ScalingPolicy.ts"
-import type * as Headers from "../http/Headers.ts"
 
 export interface Request {
   readonly callId: string
   readonly version: string
   readonly method: string
   readonly url: string
-  readonly headers: Array<Headers.Pair>
+  /** Sent as a list of pairs to nodes below `FeatureLevel.v3`. */
+  readonly headers: HeaderBlock.HeaderBlock
   /** Time remaining when the call was forwarded. */
   readonly timeoutMs: number
   readonly depth: number
@@ -48,7 +49,7 @@ export interface ExecutionInfo {
 
 export interface ReplyHead {
   readonly status: number
-  readonly headers: Array<Headers.Pair>
+  readonly headers: Array<HeaderBlock.Pair>
 }
 
 const encoder = new TextEncoder()
@@ -76,7 +77,10 @@ const copiedUpTo = 4096
 const written = (end: number): Uint8Array => end <= copiedUpTo ? scratch.subarray(0, end) : scratch.slice(0, end)
 
 /** Encodes a request head into a shared buffer. Copy the result if you need it after the next head is encoded. */
-export const encodeRequest = (request: Request): Uint8Array => written(write(JSON.stringify(request), 0))
+export const encodeRequest = (request: Request, takesBlock: boolean): Uint8Array =>
+  written(
+    write(JSON.stringify(takesBlock ? request : { ...request, headers: HeaderBlock.toPairs(request.headers) }), 0)
+  )
 
 const parse = (bytes: Uint8Array): Readonly<Record<string, unknown>> | undefined => {
   try {
@@ -90,13 +94,18 @@ const parse = (bytes: Uint8Array): Readonly<Record<string, unknown>> | undefined
 const isRecord = (value: unknown): value is Readonly<Record<string, unknown>> =>
   typeof value === "object" && value !== null && !Array.isArray(value)
 
-const isPairs = (value: unknown): value is Array<Headers.Pair> => {
+const isPairs = (value: unknown): value is Array<HeaderBlock.Pair> => {
   if (!Array.isArray(value) || value.length > maxHeaders) return false
   for (const pair of value) {
     if (!Array.isArray(pair) || pair.length !== 2) return false
     if (typeof pair[0] !== "string" || typeof pair[1] !== "string" || pair[0].length === 0) return false
   }
   return true
+}
+
+const readHeaders = (value: unknown): HeaderBlock.HeaderBlock | undefined => {
+  if (typeof value !== "string") return isPairs(value) ? HeaderBlock.fromPairs(value) : undefined
+  return !HeaderBlock.exceeds(value, maxHeaders) && HeaderBlock.isValid(value) ? value : undefined
 }
 
 const isText = (value: unknown, maxLength: number): value is string =>
@@ -113,11 +122,11 @@ const isPath = (value: unknown): value is Array<string> =>
 export const decodeRequest = (bytes: Uint8Array): Request | undefined => {
   const read = parse(bytes)
   if (read === undefined) return undefined
-  const { base, callId, client, depth, headers, hops, large, method, origin, path, starts } = read
-  const { timeoutMs, url, version } = read
-  if (typeof large !== "boolean") return undefined
+  const { base, callId, client, depth, hops, large, method, origin, path, starts, timeoutMs, url, version } = read
+  const headers = readHeaders(read["headers"])
+  if (typeof large !== "boolean" || headers === undefined) return undefined
   if (!isText(callId, 128) || !isText(version, 128) || !isText(method, 32) || !isText(url, 65_536)) return undefined
-  if (!isCount(timeoutMs) || !isCount(depth) || !isCount(hops) || !isPath(path) || !isPairs(headers)) return undefined
+  if (!isCount(timeoutMs) || !isCount(depth) || !isCount(hops) || !isPath(path)) return undefined
   if (!isOptionalText(origin, 1024) || !isOptionalText(base, 1024) || !isOptionalText(client, 64)) return undefined
   const common = { callId, version, method, url, headers, timeoutMs, depth, hops, path, large, origin, base, client }
   if (read["upgrade"] === true) return { ...common, starts: starts === true, upgrade: true }

@@ -5,6 +5,7 @@
  * unresponsive peer (see `PeerLiveness`) receives no calls until it recovers.
  *
  * Invariants: M5 (each peer has at most `maxSpares` extra connections and `maxWaiting` queued calls), F1. */
+import type { FeatureLevel } from "../../cluster/state/FeatureLevel.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import type * as Mux from "../../functions/protocol/Mux.ts"
 import * as HostPort from "../../membership/HostPort.ts"
@@ -110,6 +111,10 @@ export class PeerPool {
   /** Lists the nodes that run a release older than 0.3.0. WebSockets cannot be forwarded to them. */
   listLegacy(): ReadonlyArray<string> {
     return this.#view.filter(isLegacy).map(({ id }) => id)
+  }
+
+  supports({ id }: Link.NodeRef, { level }: FeatureLevel): boolean {
+    return (this.#peers.get(id)?.member.level ?? 0) >= level
   }
 
   /** Lists the nodes, including this one, that run functions and are neither dead nor leaving. */

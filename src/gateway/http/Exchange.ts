@@ -2,6 +2,7 @@
 import type * as Http from "node:http"
 import type * as Net from "node:net"
 import type { Writable } from "node:stream"
+import type { HeaderBlock } from "../../functions/protocol/HeaderBlock.ts"
 import type { Release } from "../../os/BufferLease.ts"
 import { NodeHttp } from "../../os/NodeHttp.ts"
 import type { Body } from "../dispatch/Body.ts"
@@ -9,7 +10,6 @@ import type { Call } from "../dispatch/Call.ts"
 import * as CallError from "../dispatch/CallError.ts"
 import type { Caller } from "./Caller.ts"
 import * as ErrorPage from "./ErrorPage.ts"
-import type { Pair } from "./Headers.ts"
 
 /** A response that references its call, so that event handlers need no per-request closure. */
 export class Response extends NodeHttp.ServerResponse {
@@ -104,7 +104,7 @@ export interface State {
 export interface Ingress {
   accept(exchange: Exchange<ResponseSink>): void
   /** Builds the headers passed to the function. The caller is undefined if the host is invalid. */
-  identify(exchange: Exchange<ResponseSink>): { readonly headers: Array<Pair>; readonly caller: Caller | undefined }
+  identify(exchange: Exchange<ResponseSink>): { readonly headers: HeaderBlock; readonly caller: Caller | undefined }
 }
 
 /** The members of `Connection` that an exchange uses. */

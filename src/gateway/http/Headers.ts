@@ -2,8 +2,9 @@
  *
  * Hop-by-hop headers (RFC 9110 7.6.1) are dropped in both directions, and functions cannot set `X-Shoal-*` or
  * `X-Call-Id`. The HTTP server checks for invalid characters. */
+import * as HeaderBlock from "../../functions/protocol/HeaderBlock.ts"
 
-export type Pair = [name: string, value: string]
+export type Pair = HeaderBlock.Pair
 
 const hopByHop = new Set([
   "connection",
@@ -46,7 +47,7 @@ const isOurs = (lower: string): boolean =>
   lower.charCodeAt(0) === 0x78 && (lower === "x-call-id" || lower.startsWith("x-shoal-"))
 
 /** Matches the headers from which frameworks read the client's address or origin. */
-export const forwarding = /^(?:forwarded$|x-forwarded|(?:x-real|(?:x|true)-client)-ip$)/
+const forwarding = /^(?:forwarded$|x-forwarded|(?:x-real|(?:x|true)-client)-ip$)/
 
 const separator = /[^a-z\d-]/
 
@@ -67,25 +68,42 @@ export interface Peer {
   readonly address: string
   /** True for a trusted proxy, whose `X-Forwarded-For` is passed on unchanged. */
   readonly trusted: boolean
+  /** True if none of the peer's forwarding headers may be passed on. */
+  readonly isStranger?: boolean
 }
 
-/** Builds the request headers for a function, adding the peer to `X-Forwarded-For`. */
-export const request = (received: Received, peer: Peer): Array<Pair> => {
+type Treatment = "pass" | "drop" | "forwarding"
+
+/** Caches the treatment of each name, since nearly all requests use the same few. */
+const treatments = new Map<string, Treatment>()
+const maxTreatments = 256
+
+const treatmentOf = (name: string): Treatment => {
+  const known = treatments.get(name)
+  if (known !== undefined) return known
+  const isDropped = hopByHop.has(name) || name === "expect" || isOurs(name) || isAlias(name)
+  const treatment = isDropped ? "drop" : forwarding.test(name) ? "forwarding" : "pass"
+  if (treatments.size >= maxTreatments) treatments.clear()
+  if (name.length <= 64) treatments.set(name, treatment)
+  return treatment
+}
+
+/** Builds the request headers for a function, adding the peer to `X-Forwarded-For`. `host` replaces the value of the
+ * `Host` header. */
+export const request = (received: Received, peer: Peer, host?: string): HeaderBlock.HeaderBlock => {
   const { connection } = received
   const own = listed(typeof connection === "string" ? connection : undefined)
-  const pairs: Array<Pair> = []
-  let callers = false
+  let block = ""
+  let callers = peer.address
   for (const name in received) {
-    if (hopByHop.has(name) || name === "expect" || isOurs(name) || isAlias(name) || own?.has(name) === true) continue
+    const treatment = treatmentOf(name)
+    if (treatment === "drop" || (treatment === "forwarding" && peer.isStranger === true) || own?.has(name)) continue
     const value = received[name]
-    if (typeof value !== "string") { for (const each of value ?? []) pairs.push([name, each]) }
-    else if (name === "x-forwarded-for") {
-      callers = true
-      pairs.push([name, peer.trusted ? value : `${value}, ${peer.address}`])
-    } else pairs.push([name, value])
+    if (typeof value !== "string") { for (const each of value ?? []) block += HeaderBlock.line(name, each) }
+    else if (name === "x-forwarded-for") callers = peer.trusted ? value : `${value}, ${peer.address}`
+    else block += HeaderBlock.line(name, name === "host" ? host ?? value : value)
   }
-  if (!callers) pairs.push(["x-forwarded-for", peer.address])
-  return pairs
+  return block + HeaderBlock.line("x-forwarded-for", callers)
 }
 
 /** Counts the occurrences of a header. `name` must be lowercase. */

@@ -1,4 +1,5 @@
 /** Sends `OPTIONS /` to an app that has not responded on this node yet, to learn which server it uses. */
+import * as HeaderBlock from "../../functions/protocol/HeaderBlock.ts"
 import { Call, type Pool } from "../dispatch/Call.ts"
 import * as Hop from "../forward/Hop.ts"
 import type { Exchange, ResponseSink } from "./Exchange.ts"
@@ -19,7 +20,7 @@ export class ServerProbe extends Call {
         callId,
         method: "OPTIONS",
         url: "/",
-        headers: [["host", request.headers.host ?? "localhost"]],
+        headers: HeaderBlock.line("host", request.headers.host ?? "localhost"),
         depth: 0,
         hops: 0,
         path: [],

@@ -3,6 +3,7 @@
  *
  * Invariants: M5 (each direction buffers at most one flow control window). */
 import type * as Net from "node:net"
+import * as HeaderBlock from "../../functions/protocol/HeaderBlock.ts"
 import { Body } from "../dispatch/Body.ts"
 import type * as CallError from "../dispatch/CallError.ts"
 import type * as Hop from "../forward/Hop.ts"
@@ -21,7 +22,7 @@ export class WebSocketCall extends HttpCall {
   constructor(options: Options) {
     super(options)
     this.#exchange = options.exchange
-    options.info.headers.push(["connection", "Upgrade"], ["upgrade", "websocket"])
+    options.info.headers += HeaderBlock.line("connection", "Upgrade") + HeaderBlock.line("upgrade", "websocket")
   }
 
   override get status(): number | undefined {

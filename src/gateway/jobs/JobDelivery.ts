@@ -7,6 +7,7 @@
  * Invariants: F1 (every delivery gets one outcome), M5 (the job runner's concurrency limit bounds the number of waiting
  * jobs). */
 import type { ControlLink, GatewayApi } from "../../functions/LinkApi.ts"
+import * as HeaderBlock from "../../functions/protocol/HeaderBlock.ts"
 import * as JobLink from "../../functions/protocol/JobLink.ts"
 import * as Target from "../../functions/protocol/Target.ts"
 import * as JobPolicy from "../../jobs/JobPolicy.ts"
@@ -174,10 +175,8 @@ export class JobDelivery {
     const { counted, delivery: { attempt, job }, manifest, request } = resolved
     const { callback, client, origin, ref, url, versionKey } = request
     // A node on 0.3.0 may have stored a reserved header in another spelling.
-    const headers = request.headers.filter(([name]) => !Headers.isAlias(name.toLowerCase())).map((
-      [name, value]
-    ): Headers.Pair => [name, value])
-    headers.push(["x-shoal-attempt", String(attempt)])
+    const stored = request.headers.filter(([name]) => !Headers.isAlias(name.toLowerCase()))
+    const headers = HeaderBlock.fromPairs([...stored, ["x-shoal-attempt", String(attempt)]])
     const base = Target.prefix + Target.format(job.function, ref)
     const mounted = Mount.apply({
       match: { name: job.function, ref, url, base },
@@ -194,7 +193,7 @@ export class JobDelivery {
           callId: job.id,
           method: "POST",
           url: mounted.url,
-          headers,
+          headers: mounted.headers,
           depth: 0,
           hops: 0,
           path: none,

@@ -6,6 +6,7 @@ import * as Duration from "effect/Duration"
 import * as Option from "effect/Option"
 import * as Crypto from "node:crypto"
 import type { ControlLink } from "../../functions/LinkApi.ts"
+import * as HeaderBlock from "../../functions/protocol/HeaderBlock.ts"
 import * as JobLink from "../../functions/protocol/JobLink.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import type * as Target from "../../functions/protocol/Target.ts"
@@ -13,7 +14,6 @@ import * as JobPolicy from "../../jobs/JobPolicy.ts"
 import * as DurationText from "../../os/DurationText.ts"
 import type { Caller } from "../http/Caller.ts"
 import type * as Exchange from "../http/Exchange.ts"
-import type * as Headers from "../http/Headers.ts"
 
 const maxPending = 4096
 const maxPendingBytes = 64 * 1024 * 1024
@@ -36,7 +36,7 @@ export interface Submission {
   readonly target: Target.Target
   readonly manifest: Link.Version
   /** Already filtered by `Headers.request`. */
-  readonly headers: ReadonlyArray<Headers.Pair>
+  readonly headers: HeaderBlock.HeaderBlock
   readonly caller: Caller
 }
 
@@ -163,7 +163,7 @@ export class JobIntake {
       request: JobLink.encodeRequest({
         ref: target.ref,
         url: target.url,
-        headers,
+        headers: HeaderBlock.toPairs(headers),
         body: Buffer.from(body.buffer, body.byteOffset, body.length).toString("base64"),
         origin: caller.origin,
         client: caller.client,

@@ -6,6 +6,7 @@ import * as Headers from "effect/http/Headers"
 import * as HttpTraceContext from "effect/http/HttpTraceContext"
 import * as Option from "effect/Option"
 import type * as Tracer from "effect/Tracer"
+import * as HeaderBlock from "../../functions/protocol/HeaderBlock.ts"
 import type { Sampling } from "../../telemetry/otel/OtelSettings.ts"
 import type { Call } from "../dispatch/Call.ts"
 import * as CallError from "../dispatch/CallError.ts"
@@ -41,9 +42,9 @@ export class CallTracing implements Tracing {
   arrived(call: Call): void {
     const { callId, entry, headers, method, origin, requestUrl = "" } = call.info
     const { name, version } = call.pool.manifest
-    const parent = parentOf(headers.find(([name]) => name === parentHeader)?.[1])
+    const parent = parentOf(HeaderBlock.get(headers, parentHeader))
     // `tracestate` is meaningless without a valid parent.
-    if (Option.isNone(parent)) drop(call, "tracestate")
+    if (Option.isNone(parent)) call.info.headers = HeaderBlock.remove(headers, "tracestate")
     const whole = this.#begin({
       name: entry ? `${verbOf(method)} /function/${name}` : `run ${name}`,
       kind: "server",
@@ -169,15 +170,8 @@ const parentOf = (header: string | undefined): Option.Option<Tracer.AnySpan> =>
     ? Option.none()
     : HttpTraceContext.w3c(Headers.fromRecordUnsafe({ [parentHeader]: header.replace(laterVersion, "00$1") }))
 
-const drop = ({ info: { headers } }: Call, header: string): void => {
-  const at = headers.findIndex(([name]) => name === header)
-  if (at !== -1) headers.splice(at, 1)
-}
-
 /** Sets `traceparent` so that this span becomes the parent of the next hop. */
-const propagate = ({ info: { headers } }: Call, { sampled, spanId, traceId }: Tracer.Span): void => {
+const propagate = ({ info }: Call, { sampled, spanId, traceId }: Tracer.Span): void => {
   const text = `00-${traceId}-${spanId}-${sampled ? "01" : "00"}`
-  const pair = headers.find(([name]) => name === parentHeader)
-  if (pair === undefined) headers.push([parentHeader, text])
-  else pair[1] = text
+  info.headers = HeaderBlock.set(info.headers, parentHeader, text)
 }

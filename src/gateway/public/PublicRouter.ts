@@ -24,9 +24,8 @@ const challengePrefix = "/.well-known/acme-challenge/"
 /** The paths served on the admin domain. `/metrics` is excluded, because it requires no token. */
 const adminPath = /^\/(?:system\/|(?:ui\/?|healthz|readyz)(?:\?|$))/
 
-/** Whether a header names a host without being `X-Forwarded-Host`, which `Mount` replaces. */
-const namesHost = ([name, value]: Headers.Pair): boolean =>
-  name === "x-forwarded-server" || (name === "forwarded" && /host\s*=/i.test(value))
+/** Matches the headers that name a host, except `X-Forwarded-Host`, which `Mount` replaces. */
+const namesHost = /\r\n(?:x-forwarded-server: |forwarded: [^\r]*host[ \t\xa0]*=)[^\r]*/gi
 
 const hostOf = ({ authority, request }: Exchange<ResponseSink>): string => authority ?? request.headers.host ?? ""
 
@@ -65,14 +64,9 @@ export class PublicRouter implements Ingress {
     const host = hostOf(exchange)
     const received = exchange.request.headers
     const trusted = this.#trust.proxy(peer)
-    const headers = Headers.request(received, { address: peer, trusted })
-    for (const pair of headers) if (pair[0] === "host") pair[1] = host
+    const headers = Headers.request(received, { address: peer, trusted, isStranger: !trusted }, host)
     const caller = Caller.of({ headers: received, host, peer, scheme: this.#scheme }, this.#trust)
-    if (trusted) return { caller, headers: this.#trust.host ? headers : headers.filter((pair) => !namesHost(pair)) }
-    return {
-      caller,
-      headers: [...headers.filter(([name]) => !Headers.forwarding.test(name)), ["x-forwarded-for", peer]]
-    }
+    return { caller, headers: trusted && !this.#trust.host ? headers.replace(namesHost, "") : headers }
   }
 
   /** Whether a trusted proxy has terminated TLS for this request. */

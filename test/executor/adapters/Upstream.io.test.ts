@@ -4,7 +4,7 @@ import * as Http from "node:http"
 import * as Net from "node:net"
 import { setImmediate as nextTurn } from "node:timers/promises"
 import { Upstream } from "../../../src/executor/adapters/Upstream.ts"
-import type * as Executor from "../../../src/functions/protocol/Executor.ts"
+import * as HeaderBlock from "../../../src/functions/protocol/HeaderBlock.ts"
 import * as Mux from "../../../src/functions/protocol/Mux.ts"
 import * as Prng from "../../../src/swim/Prng.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
@@ -24,9 +24,17 @@ const connectTo = async (server: Net.Server) => {
     upstream.close("stopped", "tested")
     server.close()
   })
-  const open = (url: string, changes: Partial<Executor.CallHead> = {}) =>
-    upstream.call({ callId: "id", method: "GET", url, headers: [], timeoutMs: 30_000, depth: 0, ...changes })
-  const call = (url: string, changes: Partial<Executor.CallHead> = {}, body = "") => {
+  const open = (url: string, changes: Calls.Changes = {}) =>
+    upstream.call({
+      callId: "id",
+      method: "GET",
+      url,
+      timeoutMs: 30_000,
+      depth: 0,
+      ...changes,
+      headers: HeaderBlock.fromPairs(changes.headers ?? [])
+    })
+  const call = (url: string, changes: Calls.Changes = {}, body = "") => {
     const stream = open(url, changes)
     stream.write(Buffer.from(body))
     stream.end()

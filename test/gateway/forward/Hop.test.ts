@@ -7,7 +7,7 @@ const request: Hop.Request = {
   version: "v",
   method: "POST",
   url: "/a?b",
-  headers: [["a", "1"]],
+  headers: "\r\na: 1",
   timeoutMs: 100,
   depth: 1,
   hops: 1,
@@ -24,10 +24,22 @@ const bytes = (value: unknown) => new TextEncoder().encode(JSON.stringify(value)
 
 describe("Hop", () => {
   it("round-trips heads", () => {
-    assert.deepStrictEqual(Hop.decodeRequest(Hop.encodeRequest(request)), request)
+    assert.deepStrictEqual(Hop.decodeRequest(Hop.encodeRequest(request, true)), request)
     assert.deepInclude(Hop.decodeRequest(bytes(older)), older)
     const head: Hop.ReplyHead = { status: 201, headers: [["x", "y"]] }
     assert.deepStrictEqual(Hop.decodeReply(Hop.encodeReply(told, bytes(head))), { told, head })
+  })
+
+  it("exchanges headers with older nodes as pairs", () => {
+    const sent = JSON.parse(new TextDecoder().decode(Hop.encodeRequest(request, false)))
+    assert.deepStrictEqual(sent, { ...request, headers: [["a", "1"]] })
+    assert.deepStrictEqual(Hop.decodeRequest(bytes(sent)), request)
+  })
+
+  it("rejects a malformed or oversized header block", () => {
+    for (const headers of ["a: 1", "\r\na: 1\r\n\r\nb: 2", "\r\na: 1\nb: 2", "\r\na", "\r\na: ".repeat(513)]) {
+      assert.isUndefined(Hop.decodeRequest(bytes({ ...request, headers })), headers)
+    }
   })
 
   it("carries a load report, and ignores a malformed one", () => {
@@ -51,9 +63,9 @@ describe("Hop", () => {
   })
 
   it("allocates a separate buffer for large heads", () => {
-    const large = Hop.encodeRequest({ ...request, url: `/${"ü".repeat(20_000)}` })
+    const large = Hop.encodeRequest({ ...request, url: `/${"ü".repeat(20_000)}` }, true)
     const before = large.slice()
-    Hop.encodeRequest({ ...request, url: `/${"x".repeat(50_000)}` })
+    Hop.encodeRequest({ ...request, url: `/${"x".repeat(50_000)}` }, true)
     assert.deepStrictEqual(large, before)
     const reply = { status: 200, headers: [["a", "b".repeat(30_000)]] }
     assert.deepStrictEqual<unknown>(Hop.decodeReply(Hop.encodeReply(told, bytes(reply)))?.head, reply)

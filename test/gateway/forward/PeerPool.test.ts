@@ -1,5 +1,4 @@
 import { assert, describe, it } from "@effect/vitest"
-import type * as Executor from "../../../src/functions/protocol/Executor.ts"
 import type * as Mux from "../../../src/functions/protocol/Mux.ts"
 import * as Fakes from "../Fakes.ts"
 import * as Nodes from "../Nodes.ts"
@@ -23,7 +22,7 @@ const warmOnFirst = async (options: Partial<Parameters<typeof Nodes.simulate>[0]
 
 describe("PeerPool", () => {
   it("forwards to the warm node over one connection and passes everything through", async () => {
-    const heads: Array<Executor.CallHead> = []
+    const heads: Array<Fakes.Head> = []
     await using nodes = await warmOnFirst({
       handler: (head, stream) => {
         heads.push(head)

@@ -1,10 +1,11 @@
 import { assert, describe, it } from "@effect/vitest"
+import * as HeaderBlock from "../../../src/functions/protocol/HeaderBlock.ts"
 import * as Headers from "../../../src/gateway/http/Headers.ts"
 
 const peer = { address: "192.0.2.1", trusted: false }
+const pairsOf = (received: Headers.Received, from: Headers.Peer) => HeaderBlock.toPairs(Headers.request(received, from))
 /** Omits the headers that the gateway adds. */
-const request = (received: Headers.Received) =>
-  Headers.request(received, peer).filter(([name]) => name !== "x-forwarded-for")
+const request = (received: Headers.Received) => pairsOf(received, peer).filter(([name]) => name !== "x-forwarded-for")
 
 describe("Headers", () => {
   it("strips hop-by-hop request headers, including those listed in Connection", () => {
@@ -28,9 +29,9 @@ describe("Headers", () => {
 
   it("appends the peer to X-Forwarded-For unless it is a trusted proxy", () => {
     const told = { "x-forwarded-for": "203.0.113.9" }
-    assert.deepStrictEqual(Headers.request({}, peer), [["x-forwarded-for", "192.0.2.1"]])
-    assert.deepStrictEqual(Headers.request(told, peer), [["x-forwarded-for", "203.0.113.9, 192.0.2.1"]])
-    assert.deepStrictEqual(Headers.request(told, { ...peer, trusted: true }), [["x-forwarded-for", "203.0.113.9"]])
+    assert.deepStrictEqual(pairsOf({}, peer), [["x-forwarded-for", "192.0.2.1"]])
+    assert.deepStrictEqual(pairsOf(told, peer), [["x-forwarded-for", "203.0.113.9, 192.0.2.1"]])
+    assert.deepStrictEqual(pairsOf(told, { ...peer, trusted: true }), [["x-forwarded-for", "203.0.113.9"]])
   })
 
   it("strips response headers listed in Connection", () => {
