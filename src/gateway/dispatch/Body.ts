@@ -3,6 +3,7 @@
  * Invariants: M5 (buffers at most one flow control window before a stream is attached, and at most `replayBytes`
  * afterward). */
 import type * as Mux from "../../functions/protocol/Mux.ts"
+import type { Lease } from "../../os/BufferLease.ts"
 import { young } from "../../os/Closures.ts"
 import * as DispatchState from "./DispatchState.ts"
 import type { Pace } from "./Pace.ts"
@@ -22,7 +23,7 @@ export class Body {
   readonly #source: Source
   readonly #limit: number
   readonly #announced: number | undefined
-  #kept: Array<Uint8Array> | undefined = []
+  #kept: Array<Lease> | undefined = []
   #keptBytes = 0
   #owed = 0
   #received = 0
@@ -63,15 +64,15 @@ export class Body {
     this.#kept = undefined
   }
 
-  /** Appends a chunk. Returns false if the body exceeds its size limit. A chunk that is kept for a retry is never
-   * released. */
+  /** Appends a chunk. Returns false if the body exceeds its size limit. A chunk that is sent while it is kept for a
+   * retry is never released. */
   push(chunk: Uint8Array, release?: Mux.Release): boolean {
     this.#received += chunk.length
     if (this.#received > this.#limit) return false
     const stream = this.#stream
     this.#keptBytes += chunk.length
     if (this.#kept !== undefined) {
-      if (stream === undefined || this.#keptBytes <= DispatchState.replayBytes) this.#kept.push(chunk)
+      if (stream === undefined || this.#keptBytes <= DispatchState.replayBytes) this.#kept.push({ bytes: chunk, release })
       else this.#kept = undefined
     }
     if (stream === undefined) {
@@ -94,9 +95,10 @@ export class Body {
   attach(stream: Mux.MuxStream): void {
     this.#stream = stream
     stream.onWritable = young(() => this.#resume())
-    let writable = true
-    for (const chunk of this.#kept ?? []) writable = stream.write(chunk)
+    const kept = this.#kept ?? []
     if (this.#keptBytes > DispatchState.replayBytes) this.#kept = undefined
+    let writable = true
+    for (const { bytes, release } of kept) writable = stream.write(bytes, this.replayable ? undefined : release)
     if (this.#ended) stream.end()
     else if (writable) this.#resume()
   }
