@@ -19,8 +19,9 @@ export interface PlainRequest {
 
 /** Matches the request line, unless the URL has a fragment or characters that must be percent-encoded. */
 const firstLine = /^(GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS) (\/[\w!$%&'()*+,\-./:;=?@~]*) HTTP\/1\.1\r\n/
-/** Matches a header line. The name must start with a letter, because JavaScript objects reorder numeric keys. */
-const field = /([A-Za-z][A-Za-z0-9-]*):[ \t]*([!-~\x80-\xff](?:[\t -~\x80-\xff]*[!-~\x80-\xff])?)[ \t]*\r\n/y
+/** Matches the header lines and the blank line. A name must start with a letter, because JavaScript objects reorder
+ * numeric keys. */
+const fields = new RegExp(String.raw`(?:[A-Za-z][A-Za-z0-9-]*:[\t -~\x80-\xff]*\r\n){1,${maxHeaders}}\r\n`, "y")
 
 /** Headers that affect framing or that `node:http` treats specially. */
 const special = new Set([
@@ -35,19 +36,26 @@ const special = new Set([
   "upgrade"
 ])
 
+const isBlank = (code: number): boolean => code === 0x20 || code === 0x09
+
 /** `text` is the input decoded as Latin-1 and may be truncated to `maxHead`. `size` is the full input length. */
 export const read = (text: string, size: number): PlainRequest | undefined => {
   const first = firstLine.exec(text)
   if (first === null) return undefined
+  let at = fields.lastIndex = first[0].length
+  if (!fields.test(text)) return undefined
+  const head = fields.lastIndex
   const headers: Record<string, string> = {}
-  let at = first[0].length
   let bodyLength = 0
-  for (let count = 0; text.charCodeAt(at) !== 13; count++) {
-    field.lastIndex = at
-    const found = field.exec(text)
-    if (found === null || count === maxHeaders) return undefined
-    const [line, name = "", value = ""] = found
-    const lower = name.toLowerCase()
+  while (at < head - 2) {
+    let start = text.indexOf(":", at) + 1
+    let end = text.indexOf("\r", start)
+    const lower = text.slice(at, start - 1).toLowerCase()
+    at = end + 2
+    while (isBlank(text.charCodeAt(start))) start++
+    if (start === end) return undefined
+    while (isBlank(text.charCodeAt(end - 1))) end--
+    const value = text.slice(start, end)
     if (Object.hasOwn(headers, lower)) return undefined
     if (special.has(lower) && (lower !== "connection" || value.toLowerCase() !== "keep-alive")) return undefined
     if (lower === "content-length") {
@@ -55,11 +63,8 @@ export const read = (text: string, size: number): PlainRequest | undefined => {
       bodyLength = Number(value)
     }
     headers[lower] = value
-    at += line.length
   }
-  if (text.charCodeAt(at + 1) !== 10 || headers["host"] === undefined) return undefined
-  const head = at + 2
-  return head <= maxHead && head + bodyLength === size
+  return headers["host"] !== undefined && head <= maxHead && head + bodyLength === size
     ? { method: first[1] ?? "", url: first[2] ?? "", headers, head, bodyLength }
     : undefined
 }

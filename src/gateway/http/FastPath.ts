@@ -14,8 +14,11 @@ import type { Call } from "../dispatch/Call.ts"
 import { Connection } from "./Connection.ts"
 import * as Exchange from "./Exchange.ts"
 import * as FastParser from "./FastParser.ts"
+import * as LargeReads from "./LargeReads.ts"
 
 const maxHead = Math.min(FastParser.maxHead, NodeHttp.maxHeaderSize)
+/** A connection switches to the shared read buffer once it is reused. */
+const lendAfterCalls = 2
 
 class Request implements Exchange.Request {
   readonly method: string
@@ -25,16 +28,16 @@ class Request implements Exchange.Request {
   readonly socket: Net.Socket
   readonly httpVersionMinor = 1
   readonly complete = true
-  /** The raw request, kept for a handoff to `node:http`. */
-  readonly bytes: Buffer
+  /** The raw head, kept for a handoff to `node:http`. */
+  readonly head: string
 
-  constructor(socket: Net.Socket, { head, headers, method, url }: FastParser.PlainRequest, bytes: Buffer) {
+  constructor(socket: Net.Socket, { headers, method, url }: FastParser.PlainRequest, head: string, body: Uint8Array) {
     this.socket = socket
     this.method = method
     this.url = url
     this.headers = headers
-    this.body = bytes.subarray(head)
-    this.bytes = bytes
+    this.body = body
+    this.head = head
   }
 
   /** The request is already complete, so these are no-ops. */
@@ -199,6 +202,7 @@ class FastConnection {
   readonly #serve: () => void
   /** The response in progress. */
   #answer: FastResponse | undefined
+  #calls = 0
 
   constructor(socket: TaggedSocket, options: Options, serve: () => void) {
     this.#socket = socket
@@ -212,6 +216,7 @@ class FastConnection {
     socket.setTimeout(options.headMs, onTimeout)
   }
 
+  /** `bytes` is valid only until this returns. */
   take(bytes: Buffer): void {
     const { accept, isCall, read = FastParser.read, state } = this.#options
     const socket = this.#socket
@@ -219,10 +224,16 @@ class FastConnection {
     if (this.#answer !== undefined || socket.writableLength > 0 || state.draining || connection?.surplus !== false) {
       return this.leave(bytes)
     }
-    const request = read(bytes.toString("latin1", 0, maxHead), bytes.length)
+    const text = bytes.toString("latin1", 0, maxHead)
+    const request = read(text, bytes.length)
     if (request === undefined || !isCall(request)) return this.leave(bytes)
     if (socket.timeout !== 0) socket.setTimeout(0, onTimeout)
-    const answer = this.#answer = new FastResponse(this, new Request(socket, request, bytes))
+    if (++this.#calls === lendAfterCalls) LargeReads.lend(socket, (chunk) => onData.call(socket, chunk))
+    const body = request.bodyLength === 0 ? nothing : Buffer.from(bytes.subarray(request.head))
+    const answer = this.#answer = new FastResponse(
+      this,
+      new Request(socket, request, text.slice(0, request.head), body)
+    )
     accept(answer.req, answer)
   }
 
@@ -238,10 +249,10 @@ class FastConnection {
     socket.setTimeout(0, onTimeout)
     socket.off("data", onData).off("end", onEnd).off("close", onClose).off("error", onError)
     this.#serve()
-    if (answer === undefined) return void socket.emit("data", more)
+    if (answer === undefined) return void socket.emit("data", Buffer.from(more))
     const connection = Connection.of(socket)
     if (connection !== undefined) connection.moving = answer.exchange
-    socket.emit("data", Buffer.concat([answer.req.bytes, more]))
+    socket.emit("data", Buffer.concat([Buffer.from(answer.req.head, "latin1"), answer.req.body, more]))
   }
 
   ended(): void {
@@ -255,8 +266,10 @@ class FastConnection {
   }
 }
 
-function onData(this: TaggedSocket, bytes: Buffer): void {
-  this[key]?.take(bytes)
+function onData(this: TaggedSocket, bytes: Buffer): boolean {
+  const connection = this[key]
+  connection?.take(bytes)
+  return connection !== undefined
 }
 function onEnd(this: TaggedSocket): void {
   this[key]?.ended()

@@ -41,8 +41,9 @@ interface Known {
 }
 
 const isSame = (a: Uint8Array, b: Uint8Array): boolean => {
-  if (a.length !== b.length) return false
-  for (let at = 0; at < a.length; at++) if (a[at] !== b[at]) return false
+  const { length } = a
+  if (length !== b.length) return false
+  for (let at = 0; at < length; at++) if (a[at] !== b[at]) return false
   return true
 }
 

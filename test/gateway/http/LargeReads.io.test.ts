@@ -40,6 +40,17 @@ it("keeps pipelined uploads on several connections apart", async () => {
   }))
 })
 
+it("keeps the bodies of reused connections apart, before and after they leave the fast path", async () => {
+  await using nodes = await start()
+  await Promise.all([1, 2, 3].map(async () => {
+    await using wire = new Wire(nodes.first)
+    for (const size of [9000, 9000, 9000, 9000]) await wire.until(new RegExp(upload(wire, size)))
+    const sums = [9000, 900_000, 10, 300_000].map((size) => upload(wire, size))
+    await wire.half().ended
+    expect(wire.text.match(/<\d+>/g)?.slice(4)).toEqual(sums)
+  }))
+})
+
 it("keeps the early data of a WebSocket that follows an upload", async () => {
   await using nodes = await start()
   await using wire = new Wire(nodes.first)
