@@ -72,8 +72,9 @@ export class Body {
     const stream = this.#stream
     this.#keptBytes += chunk.length
     if (this.#kept !== undefined) {
-      if (stream === undefined || this.#keptBytes <= DispatchState.replayBytes) this.#kept.push({ bytes: chunk, release })
-      else this.#kept = undefined
+      if (stream === undefined || this.#keptBytes <= DispatchState.replayBytes) {
+        this.#kept.push({ bytes: chunk, release })
+      } else this.#kept = undefined
     }
     if (stream === undefined) {
       this.#owed += chunk.length

@@ -11,7 +11,7 @@ export interface Request {
   readonly version: string
   readonly method: string
   readonly url: string
-  /** Sent as a list of pairs to nodes below `FeatureLevel.v3`. */
+  /** Follows the JSON verbatim. Nodes below `FeatureLevel.v3` get a list of pairs inside the JSON instead. */
   readonly headers: HeaderBlock.HeaderBlock
   /** Time remaining when the call was forwarded. */
   readonly timeoutMs: number
@@ -77,14 +77,14 @@ const copiedUpTo = 4096
 const written = (end: number): Uint8Array => end <= copiedUpTo ? scratch.subarray(0, end) : scratch.slice(0, end)
 
 /** Encodes a request head into a shared buffer. Copy the result if you need it after the next head is encoded. */
-export const encodeRequest = (request: Request, takesBlock: boolean): Uint8Array =>
-  written(
-    write(JSON.stringify(takesBlock ? request : { ...request, headers: HeaderBlock.toPairs(request.headers) }), 0)
-  )
+export const encodeRequest = (request: Request, takesBlock: boolean): Uint8Array => {
+  const json = JSON.stringify({ ...request, headers: takesBlock ? undefined : HeaderBlock.toPairs(request.headers) })
+  return written(write(takesBlock ? json + request.headers : json, 0))
+}
 
-const parse = (bytes: Uint8Array): Readonly<Record<string, unknown>> | undefined => {
+const parse = (json: Uint8Array | string): Readonly<Record<string, unknown>> | undefined => {
   try {
-    const value: unknown = JSON.parse(decoder.decode(bytes))
+    const value: unknown = JSON.parse(typeof json === "string" ? json : decoder.decode(json))
     return isRecord(value) ? value : undefined
   } catch {
     return undefined
@@ -103,9 +103,9 @@ const isPairs = (value: unknown): value is Array<HeaderBlock.Pair> => {
   return true
 }
 
-const readHeaders = (value: unknown): HeaderBlock.HeaderBlock | undefined => {
-  if (typeof value !== "string") return isPairs(value) ? HeaderBlock.fromPairs(value) : undefined
-  return !HeaderBlock.exceeds(value, maxHeaders) && HeaderBlock.isValid(value) ? value : undefined
+const readHeaders = (pairs: unknown, block: string): HeaderBlock.HeaderBlock | undefined => {
+  if (pairs !== undefined) return isPairs(pairs) ? HeaderBlock.fromPairs(pairs) : undefined
+  return !HeaderBlock.exceeds(block, maxHeaders) && HeaderBlock.isValid(block) ? block : undefined
 }
 
 const isText = (value: unknown, maxLength: number): value is string =>
@@ -120,10 +120,13 @@ const isPath = (value: unknown): value is Array<string> =>
   Array.isArray(value) && value.length <= maxPath && value.every((id) => isText(id, 256))
 
 export const decodeRequest = (bytes: Uint8Array): Request | undefined => {
-  const read = parse(bytes)
+  const text = decoder.decode(bytes)
+  // JSON escapes the line break that starts a header block.
+  const end = text.includes("\r") ? text.indexOf("\r") : text.length
+  const read = parse(text.slice(0, end))
   if (read === undefined) return undefined
   const { base, callId, client, depth, hops, large, method, origin, path, starts, timeoutMs, url, version } = read
-  const headers = readHeaders(read["headers"])
+  const headers = readHeaders(read["headers"], text.slice(end))
   if (typeof large !== "boolean" || headers === undefined) return undefined
   if (!isText(callId, 128) || !isText(version, 128) || !isText(method, 32) || !isText(url, 65_536)) return undefined
   if (!isCount(timeoutMs) || !isCount(depth) || !isCount(hops) || !isPath(path)) return undefined
@@ -158,7 +161,13 @@ export const encodeReply = (told: ExecutionInfo, replyHead: Uint8Array, load?: L
   }
   scratch.set(replyHead, start)
   // Our fields come last, so that they override any that a malicious head adds.
-  return written(write(`,"told":${JSON.stringify(told)},"load":${load === undefined ? null : encodeLoad(load)}}`, end))
+  return written(write(`,"told":${encodeExecution(told)},"load":${load === undefined ? null : encodeLoad(load)}}`, end))
+}
+
+/** Rounds durations to the precision of `Server-Timing`, because long fractions are slow to write and to parse. */
+const encodeExecution = ({ exec, init, node, queue, start }: ExecutionInfo): string => {
+  const round = (ms: number): number => Math.round(ms * 100) / 100
+  return JSON.stringify({ start, node, queue: round(queue), init: round(init), exec: round(exec) })
 }
 
 /** Encodes the load as integers, which convert to text much faster than fractions. Nodes older than 0.3.0 neither send

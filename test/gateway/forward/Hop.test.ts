@@ -20,25 +20,27 @@ const request: Hop.Request = {
 /** A request from a 0.1.0 node. */
 const { base: _, client: __, origin: ___, ...older } = request
 const told: Hop.ExecutionInfo = { start: "warm", node: "n2", queue: 0, init: 0, exec: 1.5 }
+/** The JSON that an older node sends. */
+const json = { ...request, headers: [["a", "1"]] }
 const bytes = (value: unknown) => new TextEncoder().encode(JSON.stringify(value))
 
 describe("Hop", () => {
   it("round-trips heads", () => {
     assert.deepStrictEqual(Hop.decodeRequest(Hop.encodeRequest(request, true)), request)
-    assert.deepInclude(Hop.decodeRequest(bytes(older)), older)
+    assert.deepInclude(Hop.decodeRequest(Hop.encodeRequest(older, false)), older)
     const head: Hop.ReplyHead = { status: 201, headers: [["x", "y"]] }
     assert.deepStrictEqual(Hop.decodeReply(Hop.encodeReply(told, bytes(head))), { told, head })
   })
 
   it("exchanges headers with older nodes as pairs", () => {
     const sent = JSON.parse(new TextDecoder().decode(Hop.encodeRequest(request, false)))
-    assert.deepStrictEqual(sent, { ...request, headers: [["a", "1"]] })
+    assert.deepStrictEqual(sent, json)
     assert.deepStrictEqual(Hop.decodeRequest(bytes(sent)), request)
   })
 
   it("rejects a malformed or oversized header block", () => {
     for (const headers of ["a: 1", "\r\na: 1\r\n\r\nb: 2", "\r\na: 1\nb: 2", "\r\na", "\r\na: ".repeat(513)]) {
-      assert.isUndefined(Hop.decodeRequest(bytes({ ...request, headers })), headers)
+      assert.isUndefined(Hop.decodeRequest(Hop.encodeRequest({ ...request, headers }, true)), headers)
     }
   })
 
@@ -58,7 +60,7 @@ describe("Hop", () => {
   })
 
   it("marks a request as empty, unless it has a large body or is a WebSocket", () => {
-    const isEmpty = (change: object) => Hop.decodeRequest(bytes({ ...request, empty: true, ...change }))?.empty
+    const isEmpty = (change: object) => Hop.decodeRequest(bytes({ ...json, empty: true, ...change }))?.empty
     assert.deepStrictEqual([{}, { large: true }, { upgrade: true }].map(isEmpty), [true, undefined, undefined])
   })
 
@@ -73,13 +75,15 @@ describe("Hop", () => {
 
   it("rejects missing, oversized and mistyped fields", () => {
     for (const field of Object.keys(request)) {
-      if (field in older) assert.isUndefined(Hop.decodeRequest(bytes({ ...request, [field]: undefined })), field)
-      assert.isUndefined(Hop.decodeRequest(bytes({ ...request, [field]: {} })), field)
+      if (field in older && field !== "headers") {
+        assert.isUndefined(Hop.decodeRequest(bytes({ ...json, [field]: undefined })), field)
+      }
+      assert.isUndefined(Hop.decodeRequest(bytes({ ...json, [field]: {} })), field)
     }
-    assert.isUndefined(Hop.decodeRequest(bytes({ ...request, hops: -1 })))
-    assert.isUndefined(Hop.decodeRequest(bytes({ ...request, url: "x".repeat(100_000) })))
-    assert.isUndefined(Hop.decodeRequest(bytes({ ...request, path: Array(100).fill("n") })))
-    assert.isUndefined(Hop.decodeRequest(bytes({ ...request, headers: [["a"]] })))
+    assert.isUndefined(Hop.decodeRequest(bytes({ ...json, hops: -1 })))
+    assert.isUndefined(Hop.decodeRequest(bytes({ ...json, url: "x".repeat(100_000) })))
+    assert.isUndefined(Hop.decodeRequest(bytes({ ...json, path: Array(100).fill("n") })))
+    assert.isUndefined(Hop.decodeRequest(bytes({ ...json, headers: [["a"]] })))
     for (const status of [99, 101, 600, 200.5, "200"]) {
       assert.isUndefined(Hop.decodeReplyHead(bytes({ status, headers: [] })))
     }
