@@ -1,5 +1,4 @@
 /** Chooses peers, forwards calls to them, and retries calls that a peer refuses or loses. */
-import * as FeatureLevel from "../../cluster/state/FeatureLevel.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import type * as Mux from "../../functions/protocol/Mux.ts"
 import { young } from "../../os/Closures.ts"
@@ -110,7 +109,7 @@ export class Forwarder {
       client,
       starts: starts || undefined,
       upgrade: upgrade || undefined
-    }, peers.supports(node, FeatureLevel.v3))
+    }, peers.takesHeaderBlock(node))
     peers.open(node, head, (stream) => this.#onOpen(call, node, stream))
   }
 

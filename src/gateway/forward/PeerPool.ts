@@ -5,7 +5,6 @@
  * unresponsive peer (see `PeerLiveness`) receives no calls until it recovers.
  *
  * Invariants: M5 (each peer has at most `maxSpares` extra connections and `maxWaiting` queued calls), F1. */
-import type { FeatureLevel } from "../../cluster/state/FeatureLevel.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import type * as Mux from "../../functions/protocol/Mux.ts"
 import * as HostPort from "../../membership/HostPort.ts"
@@ -113,8 +112,9 @@ export class PeerPool {
     return this.#view.filter(isLegacy).map(({ id }) => id)
   }
 
-  supports({ id }: Link.NodeRef, { level }: FeatureLevel): boolean {
-    return (this.#peers.get(id)?.member.level ?? 0) >= level
+  /** Whether a peer has feature level 3, and so accepts headers as text. */
+  takesHeaderBlock({ id }: Link.NodeRef): boolean {
+    return (this.#peers.get(id)?.member.level ?? 0) >= 3
   }
 
   /** Lists the nodes, including this one, that run functions and are neither dead nor leaving. */
