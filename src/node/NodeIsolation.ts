@@ -1,9 +1,12 @@
-/** Checks at startup that the node can keep the promises of `--isolation required`. */
+/** Checks that the node can keep the promises of `--isolation required`. */
 import * as Effect from "effect/Effect"
+import * as Schedule from "effect/Schedule"
+import type * as Scope from "effect/Scope"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
+import * as Problems from "../cluster/Problems.ts"
 import { formatGrant } from "../config/IsolationSettings.ts"
 import type { NodeConfig, PathGrant } from "../config/NodeConfig.ts"
 import { keyAdvice } from "../config/Setting.ts"
@@ -106,3 +109,28 @@ export const prepare = Effect.fnUntraced(function*(
   }
   return { ...isolation, hidden }
 })
+
+const checkGrant = ({ function: name, path, writable }: Mount): Effect.Effect<void> =>
+  Effect.tryPromise(() => Fs.promises.access(path, writable ? Fs.constants.W_OK : Fs.constants.F_OK)).pipe(
+    Problems.track(`grant ${name}=${path}`, ({ cause }) => {
+      const code = SystemError.codeOf(cause)
+      return {
+        check: "grants",
+        message: code === "ENOENT"
+          ? `${name} cannot start until ${path} exists`
+          : `${name} cannot ${writable ? "write to" : "use"} ${path} (${code})`,
+        remedy: "Create the path and give the node's user access to it. Under systemd, then restart the node.",
+        // The function may need to write only to the entries of the directory.
+        isWarning: code === "EACCES"
+      }
+    }),
+    Effect.ignore
+  )
+
+/** Tells `shoal doctor` about granted paths that functions cannot use, for as long as the scope is open. */
+export const watchGrants = ({ grants }: Isolation): Effect.Effect<void, never, Scope.Scope> =>
+  grants.length === 0 ? Effect.void : Effect.forEach(grants, checkGrant, { discard: true }).pipe(
+    Effect.repeat(Schedule.spaced("5 seconds")),
+    Effect.forkScoped,
+    Effect.asVoid
+  )

@@ -7,6 +7,7 @@ import * as Fs from "node:fs"
 import * as Net from "node:net"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
+import * as Problems from "../../src/cluster/Problems.ts"
 import type { PathGrant } from "../../src/config/NodeConfig.ts"
 import * as ProgramSettings from "../../src/config/ProgramSettings.ts"
 import * as NodeIsolation from "../../src/node/NodeIsolation.ts"
@@ -55,6 +56,17 @@ describe("NodeIsolation", () => {
     assert.include(logged[0], `shop cannot start until ${at("to-srv/run/db")} exists`)
     assert.include(logged[1], "grant its directory")
   })
+
+  it("reports a granted path for as long as it is missing", () =>
+    Effect.gen(function*() {
+      const messages = Effect.map(Problems.list, (all) => all.map(({ message }) => message))
+      const until = (count: number) =>
+        Effect.repeat(Effect.delay(messages, "20 millis"), { until: ({ length }) => length === count })
+      yield* NodeIsolation.watchGrants(yield* prepare([grant("srv/late", true), grant("var/database")]))
+      assert.deepStrictEqual(yield* until(1), [`shop cannot start until ${at("srv/late")} exists`])
+      Fs.mkdirSync(at("srv/late"))
+      yield* until(0)
+    }).pipe(Effect.scoped, Effect.provide([Problems.layer, Logger.layer([])]), Effect.runPromise))
 
   it("needs a cluster key", () => assert.include(refusalOf([], false), "shoal key generate"))
 

@@ -19,7 +19,7 @@ const { address, run } = servers.find((server) => server.name === name) ?? asser
 const grant = "--grant shop=/srv/uploads:rw"
 await Operator.step("create the cluster", async () => {
   for (const server of servers) {
-    await server.run("mkdir /srv/uploads")
+    await server.run("mkdir -m 777 /srv/uploads")
     await shoal(`machine add admin@${server.address} --linger 0s --public-tls none ${grant}`)
   }
   await deploy()
@@ -56,9 +56,14 @@ interface Fault {
 const faults: Record<string, Fault> = {
   "a stopped service": { cause: stop, finding: /^machines: NAME .* its service was stopped/, repair: add },
   "a granted path that is gone": {
-    cause: () => run("rmdir /srv/uploads").then(restart).then(refusal),
+    cause: () => run("rmdir /srv/uploads"),
+    finding: /^grants: NAME: shop cannot start until \/srv\/uploads exists/,
+    repair: () => run("mkdir -m 777 /srv/uploads; systemctl restart shoal")
+  },
+  "a setting with which the node does not start": {
+    cause: () => run("chmod 700 /srv").then(restart).then(refusal),
     finding: /^machines: NAME .* cannot start: .*--grant shop=\/srv\/uploads/,
-    repair: () => run("mkdir /srv/uploads") // The service keeps trying.
+    repair: () => run("chmod 755 /srv") // The service keeps trying.
   },
   "a missed key rotation": {
     cause: () => stop().then(rotateKey).then(restart).then(refusal),

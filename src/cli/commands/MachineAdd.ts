@@ -90,7 +90,7 @@ const findPeerInstead = Effect.fnUntraced(
   }
 )
 
-/** A new machine does without an inherited grant whose path it lacks, because its node would not start. */
+/** A new machine does without an inherited grant whose path it lacks, because the function could not start there. */
 const makePlan = Effect.fnUntraced(function*(input: MachinePlan.Input, link: Ssh.Link) {
   const { destination, own, peer } = input
   const plan = yield* Effect.fromResult(MachinePlan.make(input))
