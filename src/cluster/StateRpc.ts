@@ -14,6 +14,8 @@ export const Status = Schema.Struct({
   /** Null if the member holds no copy. */
   version: Schema.NullOr(Version),
   isMaster: Schema.Boolean,
+  /** Whether it is a master that has finished its recovery. */
+  isServing: Schema.Boolean,
   /** Why the member's latest value cannot be copied. */
   problem: Text
 })

@@ -140,7 +140,7 @@ export class Holder<A> {
       if (status !== undefined) return Effect.succeed(status && { ...status, isLegacy: false })
       return Effect.map(this.fetchLegacy(member, ""), (copy): Answer => {
         const version = copy && Version.fromMark(copy.mark, this.table.held)
-        return { version, isMaster: false, problem: null, isLegacy: true }
+        return { version, isMaster: false, isServing: false, problem: null, isLegacy: true }
       })
     })
   }

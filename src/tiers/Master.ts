@@ -47,6 +47,8 @@ export class Master<A> {
   isSealed = false
   /** Counts the offers of a better copy, each of which restarts the recovery. */
   offers = 0
+  /** Whether this member still had the role when it left or stopped. */
+  retiredAsMaster = false
   private served: { readonly reign: Reign.Reign; readonly tenure: number; readonly offers: number } | undefined
   private recoveries = 0
   private led: Reign.Reign | undefined
@@ -71,6 +73,7 @@ export class Master<A> {
 
   /** Rejects all further writes. */
   retire(): void {
+    this.retiredAsMaster ||= this.reign !== undefined
     this.isRetired = true
     this.holder.notify()
   }

@@ -71,9 +71,10 @@ const run = Effect.fnUntraced(function*<A>(part: StatePart<A>, left: Effect.Effe
   }
 }, Effect.scoped)
 
-/** Stops accepting writes, and waits until another member has everything that this member holds. */
+/** Stops accepting writes, and waits until another member has everything that this member holds. A master that has left
+ * also waits for its successor's recovery, which would otherwise take its silence for a crash. */
 const retire = Effect.fnUntraced(function*<A>({ follower, holder, master }: StatePart<A>) {
-  const wasMaster = master.reign !== undefined
+  const [wasMaster, leftAsMaster] = [master.reign !== undefined, master.retiredAsMaster]
   master.retire()
   yield* master.flush
   const { held } = holder.table
@@ -81,7 +82,8 @@ const retire = Effect.fnUntraced(function*<A>({ follower, holder, master }: Stat
   let isCopied = false
   const check = Effect.map(Effect.suspend(() => master.askAll()), (answers) => {
     isCopied = answers.some(({ answer }) => Version.contains(answer?.version ?? undefined, held))
-    return isCopied || answers.every(({ answer }) => answer === null)
+    const isReplaced = !leftAsMaster || answers.some(({ answer }) => answer?.isServing)
+    return (isCopied && isReplaced) || answers.every(({ answer }) => answer === null)
   })
   yield* Effect.repeat(Effect.tap(check, (done) => done ? Effect.void : Effect.sleep("50 millis")), {
     until: (done) => done
@@ -97,6 +99,7 @@ const handlersOf = <A>({ follower, holder, master }: StatePart<A>, set: Handlers
     () => ({
       version: master.reign !== undefined && master.blocked !== undefined ? null : holder.table.held ?? null,
       isMaster: master.reign !== undefined,
+      isServing: master.isServing,
       problem: master.problem
     })
   ),

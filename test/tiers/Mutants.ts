@@ -79,6 +79,7 @@ export const all: Readonly<Record<string, Mutant>> = {
     "Effect.map(left, () => master.retire())",
     "Effect.void"
   ),
+  "leaver-exits-early": mutant("leave", "reported", "tiers/StatePart.ts", "(isCopied && isReplaced)", "isCopied"),
   "writes-after-stop": mutant("ineligible", "departed", "tiers/StatePart.ts", "  master.retire()\n", ""),
   "silent-failover": mutant("crash", "reported", "tiers/Master.ts", "if (isInDoubt) yield*", "if (false) yield*"),
   "silent-conflict": mutant("lone-seed", "reported", "tiers/Master.ts", "loser.epoch === 0 ?", "true ?"),
