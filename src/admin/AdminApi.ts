@@ -344,7 +344,7 @@ export class JobsGroup extends HttpApiGroup.make("jobs").add(
 /** Endpoints for TLS certificates. They never return a private key. */
 export class CertificatesGroup extends HttpApiGroup.make("certificates").add(
   HttpApiEndpoint.get("list", "/system/certificates", { query, success: paged(CertificateSchemas.Listed), error })
-    .annotateMerge(summary("List the certificate status of each host", { access: ["read", "clusterWide"] })),
+    .annotateMerge(summary("List the certificate status of each host", { access: ["read", "inHandler"] })),
   HttpApiEndpoint.post("add", "/system/certificates", {
     payload: CertificateSchemas.Add,
     success: CertificateSchemas.Added,

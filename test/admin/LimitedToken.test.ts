@@ -57,6 +57,7 @@ const decisions: Readonly<Record<string, ReadonlyArray<Probe>>> = {
   "GET /system/status": readable,
   "GET /system/functions": readable,
   "GET /system/domains": readable,
+  "GET /system/certificates": readable,
   "GET /system/secrets": readable,
   "GET /system/queues": readable,
   "GET /system/volumes": readable,
@@ -131,7 +132,6 @@ const decisions: Readonly<Record<string, ReadonlyArray<Probe>>> = {
     "GET /system/tokens",
     "POST /system/tokens",
     "DELETE /system/tokens/:name",
-    "GET /system/certificates",
     "POST /system/certificates",
     "DELETE /system/certificates",
     "POST /system/certificates/renew"
@@ -163,7 +163,12 @@ const setUp = async () => {
   const keys = Effect.runSync(Effect.provide(Keys, Layer.mock(Keys)({})))
   const idle: Partial<Placer["Service"]> = { survey: Effect.succeed([]), warnings: () => Effect.succeed([]) }
   const placer = idle as Placer["Service"]
-  const { cluster, send } = started(undefined, { secrets, jobs, keys, placer })
+  const unset = { source: null, issuer: null, expiresAt: null, nextOrderAt: null, error: null, remedy: null }
+  const listed = ["bank.test", "shop.test"]
+    .map((host) => ({ ...unset, host, status: "pending" as const, inUse: true, ordering: true }))
+  const unused = () => Effect.die("unused")
+  const certificates = { list: Effect.succeed(listed), add: unused, remove: unused, renew: unused }
+  const { cluster, send } = started(undefined, { certificates, secrets, jobs, keys, placer })
   /** Lets routes that are loaded on demand finish loading, which takes real time. */
   const ask = async (...request: Parameters<typeof send>) => {
     const fiber = cluster.fork(send(...request))
@@ -174,7 +179,7 @@ const setUp = async () => {
   const options = { schedules: [{ cron: "0 3 * * *" }] }
   for (
     const body of [
-      deployment("shop"),
+      deployment("shop", { domains: ["shop.test/api"] }),
       deployment("bank", { domains: ["bank.test", "listed.test"], options }),
       deployment("bank", { bundle: btoa("// next"), rollout: { shares: [10] }, options })
     ]
@@ -216,6 +221,11 @@ describe("a token that is limited to one function", () => {
       expect(state()).toEqual(before)
     }
   )
+
+  it("lists the certificates of its own domains", async () => {
+    const { body } = await world.ask("b", "GET", "/system/certificates", undefined, grant)
+    expect(body).toMatchObject([{ host: "shop.test" }])
+  })
 
   it("sees only its own function in the cluster's totals", async () => {
     const { ask } = world

@@ -26,7 +26,7 @@ const expected: Readonly<Record<string, readonly [Scope, Limited]>> = {
   "GET /system/functions/:name/start": ["read", "own"],
   "GET /system/functions/:name/env": ["deploy", "own"],
   "GET /system/domains": ["read", "always"],
-  "GET /system/certificates": ["read", "never"],
+  "GET /system/certificates": ["read", "always"],
   "GET /system/schedules": ["read", "always"],
   "POST /system/schedules/:name/run": ["deploy", "own"],
   "GET /system/secrets": ["read", "always"],
