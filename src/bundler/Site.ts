@@ -1,11 +1,11 @@
 /** Packs a static site. Its `_redirects` and `_headers` files are checked, and stored as settings instead of as pages. */
 import * as Path from "node:path"
 import * as SiteIndex from "../functions/SiteIndex.ts"
-import type * as SitePattern from "../functions/SitePattern.ts"
+import * as SitePattern from "../functions/SitePattern.ts"
 import * as SiteRedirects from "../functions/SiteRedirects.ts"
 import * as TextFile from "../os/TextFile.ts"
 import * as AssetPack from "./AssetPack.ts"
-import { displayPath, fileError } from "./Diagnostic.ts"
+import { displayPath, fileError, listPaths } from "./Diagnostic.ts"
 import * as PackedFile from "./PackedFile.ts"
 
 const maxRulesBytes = 8 * 1024 * 1024
@@ -18,7 +18,8 @@ const findLoop = (site: SiteIndex.Site, { pattern }: SiteRedirects.Redirect): Re
   const paths = [pattern.text.replace(/\*|(?<=\/):[a-z]\w*/gi, "example")]
   for (let path = paths[0]; path !== undefined; path = paths.at(-1)) {
     if (paths.length > maxHops || paths.indexOf(path) < paths.length - 1) return paths
-    const found = SiteIndex.resolve(site, { path, hasSlash: path.endsWith("/"), acceptsHtml: true, spa: false })
+    const [url, hasSlash] = [SiteIndex.encodePath(path), path.endsWith("/")]
+    const found = SiteIndex.resolve(site, { path, url, hasSlash, acceptsHtml: true, spa: false })
     const next = found._tag === "AddSlash" ? `${path}/` : found._tag === "Redirect" ? found.target : ""
     const decoded = next.startsWith("/") ? SiteIndex.pathOf(next.replace(/#.*/, "")) : undefined
     if (decoded === undefined) return undefined
@@ -27,19 +28,37 @@ const findLoop = (site: SiteIndex.Site, { pattern }: SiteRedirects.Redirect): Re
   return undefined
 }
 
-/** Rejects redirect loops, and returns the rules that serve a file that does not exist. */
+/** Rejects redirect loops, and returns the rules that never apply, because their target is missing or a file shadows them. */
 const checkRedirects = (site: SiteIndex.Site, file: string): ReadonlyArray<SitePattern.Problem> =>
   (site.settings?.redirects.rules ?? []).flatMap((rule) => {
-    const { line, pattern, status, target } = rule
+    const { isForced, line, pattern, status, target } = rule
     const loop = SiteRedirects.isRedirect(status) ? findLoop(site, rule) : undefined
     if (loop !== undefined) {
       const shown = [...loop.slice(0, 4), ...(loop.length > 4 ? ["..."] : [])].join(" -> ")
       throw fileError(file, `has a redirect loop that starts on line ${line}: ${shown}. Change or remove the rule`)
     }
-    const isMissing = !SiteRedirects.isRedirect(status) && !pattern.names.some((name) => target.includes(`:${name}`)) &&
-      SiteIndex.find(site.files, SiteIndex.pathOf(target)) === undefined
-    return isMissing ? [{ line, message: `${target} does not exist` }] : []
+    const found = SiteIndex.find(site.files, SiteIndex.pathOf(target))
+    const shadow = isForced || pattern.names.length > 0 ? undefined : SiteIndex.find(site.files, pattern.text)
+    if (shadow !== undefined && shadow !== found) {
+      return [{ line, message: `${shadow} takes precedence. Delete the file, or end the rule with ${status}!` }]
+    }
+    const isFixed = !SiteRedirects.isRedirect(status) && !pattern.names.some((name) => target.includes(`:${name}`))
+    return isFixed && found === undefined ? [{ line, message: `${target} does not exist` }] : []
   })
+
+/** Returns a test for the files that the ignored lines of `_redirects` were meant to hide, under any of their URLs. */
+const isProtectedBy = (text: string, problems: ReadonlyArray<SitePattern.Problem>) => {
+  const ignored = new Set(problems.map(({ line }) => line))
+  const table = new SitePattern.Table()
+  for (const [line, each] of SitePattern.linesOf(text)) {
+    const pattern = ignored.has(line) ? SiteRedirects.protectedBy(each) : undefined
+    if (pattern !== undefined) table.add({ line, pattern })
+  }
+  return ({ path }: AssetPack.Input): boolean => {
+    const url = `/${path}`.normalize()
+    return [url, url.replace(/(?:(?<=\/)index)?\.html$/, "")].some((each) => table.match(each).length > 0)
+  }
+}
 
 const describe = (file: string, problems: ReadonlyArray<SitePattern.Problem>): ReadonlyArray<string> => [
   ...problems.slice(0, maxWarnings).map(({ line, message }) => `${displayPath(file)}:${line} is ignored: ${message}`),
@@ -69,14 +88,27 @@ export const pack = (
   const pages = inputs.filter(({ path }) => path !== "_redirects" && path !== "_headers")
   const settings = SiteIndex.parseSettings(texts)
   const files = new Set(pages.map(({ path }) => `/${path}`.normalize()))
-  notices.push(
-    ...describe(redirectsFile, [...settings.problems.redirects, ...checkRedirects({ files, settings }, redirectsFile)]),
-    ...describe(headersFile, settings.problems.headers)
+  const problems = [...settings.problems.redirects, ...checkRedirects({ files, settings }, redirectsFile)]
+  notices.push(...describe(redirectsFile, problems), ...describe(headersFile, settings.problems.headers))
+  const isProtected = isProtectedBy(texts.redirects, problems)
+  const { withheld = [], published = [] } = Object.groupBy(
+    pages,
+    (page) => isProtected(page) ? "withheld" : "published"
   )
+  if (withheld.length > 0) {
+    notices.push(
+      `these files were not published, because an ignored rule in ${displayPath(redirectsFile)} protects them: ` +
+        `${listPaths(withheld.map(({ path }) => Path.join(output, path)))}. To make them public, remove the rule`
+    )
+  }
   const assets = AssetPack.pack({
     source: output,
-    entry: files.has("/index.html") ? "index.html" : SiteIndex.settingsFile,
-    files: [...pages, { path: SiteIndex.settingsFile, bytes: Buffer.from(JSON.stringify(texts)), executable: false }]
+    entry: published.some(({ path }) => path === "index.html") ? "index.html" : SiteIndex.settingsFile,
+    files: [...published, {
+      path: SiteIndex.settingsFile,
+      bytes: Buffer.from(JSON.stringify(texts)),
+      executable: false
+    }]
   })
   const hasRules = settings.redirects.rules.length + settings.headers.rules.length > 0
   const listing = assets.listing.filter(({ path }) => path !== SiteIndex.settingsFile)

@@ -55,6 +55,8 @@ export const pathOf = (url: string): string | undefined => {
 
 export interface Request {
   readonly path: string | undefined
+  /** The URL that `path` was decoded from. */
+  readonly url: string
   /** Whether the client's URL ends with a slash. At the root of a mounted site, `path` is `/` either way. */
   readonly hasSlash: boolean
   readonly acceptsHtml: boolean
@@ -67,11 +69,14 @@ export const find = (files: Files, path: string | undefined): string | undefined
   return [`${path}.html`, `${path.replace(/\/$/, "")}/index.html`].find((each) => files.has(each))
 }
 
-const applyRules = ({ files, settings }: Site, path: string, exists: boolean): Resolution | undefined => {
+export const encodePath = (path: string): string => path.toWellFormed().replace(/[^/]+/g, encodeURIComponent)
+
+const applyRules = ({ files, settings }: Site, path: string, url: string): Resolution | undefined => {
+  const exists = find(files, path) !== undefined
   for (const [rule, captures] of settings?.redirects.match(path) ?? []) {
     if (exists && !rule.isForced) continue
     const { pattern, status } = rule
-    const target = SiteRedirects.targetOf(rule, captures)
+    const target = SiteRedirects.targetOf(rule, captures, url.split("?", 1)[0] ?? "")
     if (SiteRedirects.isRedirect(status)) {
       // A rule that only adds or removes a trailing slash also matches its own target.
       const isDone = pathOf(target) === path && pattern.text.endsWith("/") !== path.endsWith("/") &&
@@ -94,14 +99,19 @@ const notFound = ({ files, settings }: Site, path = "/"): Resolution => {
   return page === undefined ? { _tag: "NotFound" } : { _tag: "File", path: page, status: 404 }
 }
 
-export const resolve = (site: Site, { acceptsHtml, hasSlash, path, spa }: Request): Resolution => {
+export const resolve = (site: Site, { acceptsHtml, hasSlash, path, spa, url }: Request): Resolution => {
   if (path === undefined) return notFound(site)
   const found = find(site.files, path)
-  const ruled = applyRules(site, path, found !== undefined)
+  const ruled = applyRules(site, path, url)
   if (ruled !== undefined) return ruled
   if (found !== undefined) {
     const isDirectory = found !== path && found !== `${path}.html`
     return isDirectory && !hasSlash ? { _tag: "AddSlash" } : { _tag: "File", path: found, status: 200 }
+  }
+  // A redirect keeps the page's relative links working. It could loop if a rule applied to its target.
+  const page = path.slice(0, -1)
+  if (path.endsWith("/") && site.files.has(`${page}.html`) && applyRules(site, page, encodePath(page)) === undefined) {
+    return { _tag: "Redirect", target: encodePath(page), status: 301 }
   }
   // Only pages fall back to index.html. For a missing script or image, the browser needs a 404 rather than HTML.
   const isPage = (acceptsHtml || !path.includes(".", path.lastIndexOf("/"))) && !path.startsWith("/.well-known/")

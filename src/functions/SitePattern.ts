@@ -54,13 +54,22 @@ export const parse = (source: string): Result.Result<Pattern, string> => {
   return Result.succeed({ text, names, expression: names.length === 0 ? undefined : new RegExp(`^${body}/?$`, "s") })
 }
 
+const encodeStrictly = (text: string): string =>
+  encodeURIComponent(text).replace(/%(?:2[BCF]|3D|40)/g, decodeURIComponent)
+
 /** Replaces each `:name` in `template` with its capture. Captures are percent-encoded, so a URL cannot add a header, a
  * query or a fragment. */
-export const fill = (template: string, captures: Captures): string =>
-  template.replace(/:([a-z]\w*)/gi, (token, name: string) =>
-    Object.hasOwn(captures, name)
-      ? encodeURIComponent(captures[name]?.toWellFormed() ?? "").replace(/%(?:2[BCF]|3D|40)/g, decodeURIComponent)
-      : token)
+export const fill = (template: string, captures: Captures, encode = encodeStrictly): string =>
+  template.replace(
+    /:([a-z]\w*)/gi,
+    (token, name: string) => Object.hasOwn(captures, name) ? encode(captures[name]?.toWellFormed() ?? "") : token
+  )
+
+/** Returns undefined if the path does not match, or if the pattern is a plain path. */
+export const capture = ({ expression, names }: Pattern, path: string): Captures | undefined => {
+  const values = expression?.exec(path) ?? undefined
+  return values && Object.fromEntries(names.map((name, at) => [name, values[at + 1] ?? ""]))
+}
 
 interface Rule {
   readonly line: number
@@ -88,9 +97,8 @@ export class Table<A extends Rule> {
   match(path: string): ReadonlyArray<readonly [A, Captures]> {
     const found = (this.#plain.get(withoutSlash(path)) ?? []).map((rule): readonly [A, Captures] => [rule, {}])
     for (const rule of this.#dynamic) {
-      const values = rule.pattern.expression?.exec(path)
-      if (!values) continue
-      found.push([rule, Object.fromEntries(rule.pattern.names.map((name, at) => [name, values[at + 1] ?? ""]))])
+      const captures = capture(rule.pattern, path)
+      if (captures !== undefined) found.push([rule, captures])
     }
     return found.sort(([a], [b]) => a.line - b.line)
   }

@@ -1,4 +1,4 @@
-/** Parses a site's `_redirects` file, in the format of Netlify and Cloudflare Pages. PURE. */
+/** Parses a site's `_redirects` file, with Netlify's format and semantics. PURE. */
 import * as Result from "effect/Result"
 import * as SitePattern from "./SitePattern.ts"
 
@@ -19,9 +19,18 @@ const statuses = [200, 301, 302, 303, 307, 308, 404, 410, 451]
 
 export const isRedirect = (status: number): boolean => status >= 300 && status < 400
 
+const wordsOf = (text: string): ReadonlyArray<string> => text.replace(/\s#.*/s, "").trim().split(/\s+/)
+
+/** Returns the path of a line that hides existing files, either from everyone or from visitors who lack a role. */
+export const protectedBy = (text: string): SitePattern.Pattern | undefined => {
+  const [source = "", ...rest] = wordsOf(text.slice(0, SitePattern.maxLineLength))
+  const isProtective = /^(?:[^\s=]+ )?(?:4\d\d!$|200! (?:.* )?role=)/i.test(rest.join(" "))
+  return isProtective ? Result.getOrUndefined(SitePattern.parse(source)) : undefined
+}
+
 const parseRule = (line: number, text: string): Result.Result<Redirect, string> => {
   if (text.length > SitePattern.maxLineLength) return Result.fail("the line is too long")
-  const [source = "", to, code = "301", ...rest] = text.replace(/\s#.*/s, "").trim().split(/\s+/)
+  const [source = "", to, code = "301", ...rest] = wordsOf(text)
   if (to === undefined) return Result.fail("expected a path, a target and an optional status")
   if ([to, code, ...rest].some((word) => /^[\w-]+=/.test(word))) {
     return Result.fail("conditions and query parameters are not supported")
@@ -51,9 +60,17 @@ export const parse = (text: string): { redirects: Redirects; problems: ReadonlyA
   return { redirects, problems }
 }
 
-/** Returns a rule's target for a request. A local target never starts with `//`, which would name another host. */
-export const targetOf = ({ target }: Redirect, captures: SitePattern.Captures): string =>
-  SitePattern.fill(target, captures).replace(/^\/+/, "/")
+/** Returns a rule's target for a request. `sent` is the request's path before decoding, and must be well formed. A local
+ * target never starts with `//`, which would name another host. */
+export const targetOf = ({ pattern, target }: Redirect, captures: SitePattern.Captures, sent: string): string => {
+  const [path = "", rest = ""] = target.split(/([?#].*)/)
+  // `%2F` and `/` are different URLs, so captures keep the client's spelling. Only what is always escaped is decoded.
+  const raw = SitePattern.capture(pattern, sent.replace(/(?:%(?:20|[89a-f]\w))+/gi, decodeURIComponent))
+  const filled = raw === undefined
+    ? SitePattern.fill(path, captures)
+    : SitePattern.fill(path, raw, (text) => text.replace(/[^\w!$-/:;=@~]+/g, encodeURIComponent))
+  return filled.replace(/^\/+/, "/") + SitePattern.fill(rest, captures)
+}
 
 /** Adds a request's query to a target, unless the target has its own. */
 export const withQuery = (target: string, query: string): string =>

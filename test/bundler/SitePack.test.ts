@@ -37,6 +37,28 @@ describe("packing a site", () => {
     ])
   })
 
+  it("warns about a plain rule that a file shadows", () => {
+    assert.deepStrictEqual(withRules("/docs /manual 302\n/docs /manual 302!").notices, [
+      "site/_redirects:1 is ignored: /docs/index.html takes precedence. Delete the file, or end the rule with 302!"
+    ])
+  })
+
+  it.each([
+    ["/docs/* 200! Role=admin", ["index.html"]],
+    ["/docs/* /docs/:splat 200! Country=de Role=admin,editor", ["index.html"]],
+    ["/docs/* /login 401!", ["index.html"]],
+    ["/docs /404 404! # drafts", ["index.html"]],
+    ["/* /login 403!", []],
+    ["/docs/* /index.html 404!", ["docs/index.html", "index.html"]],
+    ["/docs/* /login 401", ["docs/index.html", "index.html"]],
+    ["/* /blocked 451! Country=de", ["docs/index.html", "index.html"]],
+    ["/ /docs 302! Role=user", ["docs/index.html", "index.html"]]
+  ])("withholds only the pages that an ignored rule protects: %j", (rules, published) => {
+    const { assets, notices } = withRules(rules)
+    assert.sameMembers(Object.keys(Project.filesOf({ assets })), [".shoal-site.json", ...published])
+    assert.strictEqual(/were not published.*docs\/index\.html/.test(notices.join()), published.length < 2)
+  })
+
   it.each([
     ["/x /y\n/a /b\n/b /a", /line 2: \/a -> \/b -> \/a\./],
     ["/a /a", /line 1: \/a -> \/a\./],

@@ -11,6 +11,7 @@ const files = new Set(["/index.html", "/old.html", "/docs/index.html", "/404.htm
 const resolve = (redirects: string, url: string) =>
   SiteIndex.resolve({ files, settings: SiteIndex.parseSettings({ redirects, headers: "" }) }, {
     path: SiteIndex.pathOf(url),
+    url,
     hasSlash: url.endsWith("/"),
     acceptsHtml: true,
     spa: false
@@ -34,6 +35,12 @@ describe("_redirects", () => {
     ["/blog/* https://blog.example.com/:splat 308", "/blog/x/y%20z", { target: "https://blog.example.com/x/y%20z" }],
     ["/blog/* /news/:splat", "/blog", { target: "/news/" }],
     ["/:year/:slug /posts/:slug?year=:year", "/2020/a%26b", { target: "/posts/a%26b?year=2020" }],
+    ["/wiki/* /w/:splat", "/wiki/a%2Fb/Help:Contents;v=1", { target: "/w/a%2Fb/Help:Contents;v=1" }],
+    ["/über/* /w/:splat", "/%C3%BCber/%C3%A4%3Ab%2Fc?x=%ff", { target: "/w/%C3%A4%3Ab%2Fc" }],
+    ["/wiki/* /w/:splat", "/%77iki/100%25", { target: "/w/100%25" }],
+    ["/s/* /find?q=:splat", "/s/a&b", { target: "/find?q=a%26b" }],
+    ["", "/old/", { target: "/old", status: 301 }],
+    ["/old /old/ 301!", "/old/", { path: "/404.html" }],
     ["/über /größe", "/%C3%BCber", { target: "/gr%C3%B6%C3%9Fe" }],
     ["/a.b(* /c", "/axb(", { path: "/404.html" }],
     ["/old /new", "/old", { path: "/old.html", status: 200 }],

@@ -146,6 +146,7 @@ export class StaticSites {
     const query = exchange.url.slice(sent.length)
     const found = SiteIndex.resolve({ files: site.files, settings }, {
       path,
+      url,
       hasSlash: sent.endsWith("/"),
       acceptsHtml: headers.accept?.includes("text/html") === true,
       spa: manifest.options?.static?.spa === true
