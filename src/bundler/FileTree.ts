@@ -117,6 +117,11 @@ export class FileTree {
     return [...this.#sources.values()].flatMap((content) => "source" in content ? content.source : [])
   }
 
+  /** Whether the tree has half as many files or bytes as a function may have. */
+  get isHalfFull(): boolean {
+    return this.#bytes * 2 >= AssetIndex.maxBytes || this.#sources.size * 2 >= AssetIndex.maxFiles
+  }
+
   has(path: string): boolean {
     return this.#sources.has(path)
   }

@@ -36,6 +36,21 @@ exec "$bin/.python" "$@"
 const shebang = /^#!(?:\/bin\/sh\n'''exec' .*python.*\n' '''|.*python.*)\n/
 const relativeShebang = `#!/bin/sh\n'''exec' "$(dirname "$0")/python" "$0" "$@"\n' '''\n`
 
+/** Adds the bytecode of a module, if it is current. Python validates bytecode by its source's modification time, which a
+ * deploy does not preserve, so the copy is marked as one that needs no validation (PEP 552). */
+const addBytecode = (tree: FileTree.FileTree, source: string, as: string, version: string): void => {
+  const name = Path.join("__pycache__", `${Path.basename(source, ".py")}.cpython-${version.replace(".", "")}.pyc`)
+  const file = Path.join(source, "..", name)
+  if (!FileTree.isFile(file) || tree.isExcluded(file)) return
+  const [bytes, { mtimeMs, size }] = [FileTree.read(file), Fs.statSync(source)]
+  if (bytes.length < 16) return
+  if (bytes.readUInt32LE(4) === 0) {
+    if (bytes.readUInt32LE(8) !== Math.floor(mtimeMs / 1000) || bytes.readUInt32LE(12) !== size) return
+    bytes.fill(0, 8, 16).writeUInt32LE(1, 4)
+  }
+  tree.add(Path.join(as, "..", name), bytes)
+}
+
 /** Adds the virtual environment in `project`, if there is one, and returns its directory of programs. */
 export const add = (tree: FileTree.FileTree, project: string): ReadonlyArray<string> => {
   const root = [".venv", "venv", ...Fs.readdirSync(project).sort()].map((name) => Path.join(project, name))
@@ -55,7 +70,12 @@ export const add = (tree: FileTree.FileTree, project: string): ReadonlyArray<str
   if (Fs.existsSync(Path.join(root, "lib64"))) tree.links.set(Path.join(root, "lib64"), Path.join(root, "lib"))
   const suffix = tree.sources.values().map((file) => /\.cpython-[\w-]+\.so$/.exec(file)?.[0]).find(Boolean)
   const home = /^home *= *(.*)/m.exec(settings)?.[1] ?? ""
-  const python = Buffer.from(launcher(/3\.\d+/.exec(packages)?.[0] ?? "3", home, suffix))
+  const version = /3\.\d+/.exec(packages)?.[0] ?? "3"
+  for (const file of tree.sources.filter((file) => file.endsWith(".py") && FileTree.isInside(real, file))) {
+    // Bytecode is optional, so it must not take a large app over the limits.
+    if (!tree.isHalfFull) addBytecode(tree, file, root + file.slice(real.length), version)
+  }
+  const python = Buffer.from(launcher(version, home, suffix))
   for (const path of Fs.readdirSync(bin).map((name) => Path.join(bin, name))) {
     if (/^python[\d.]*$/.test(Path.basename(path))) tree.add(path, python)
     else if (FileTree.isFile(path) && Fs.lstatSync(path).isFile()) {
