@@ -27,6 +27,8 @@ import * as VolumeDeploy from "./VolumeDeploy.ts"
 export interface Options extends Deployer.Services {
   /** Strips TypeScript types from a module, or fails with the syntax error. */
   readonly strip?: (source: Uint8Array) => Effect.Effect<Uint8Array, string>
+  /** The version of Node.js that runs this node's functions. */
+  readonly nodeVersion?: string
   readonly stats?: Stats["Service"]
   /** Returns the public URLs of domains. */
   readonly urls?: (domains: ReadonlyArray<string>) => Effect.Effect<ReadonlyArray<string>>
@@ -36,7 +38,7 @@ const deploy = Effect.fnUntraced(function*(request: Deployer.Request, options: O
   const { manifest: { name, version }, warnings, ...result } = yield* Effect.catchTag(
     Deployer.make(options).deploy(request),
     "NotStarted",
-    (error) => rejectFailedStart(error, request.alias ?? Manifest.live)
+    (error) => rejectFailedStart(error, request.alias ?? Manifest.live, options.nodeVersion)
   )
   const { members } = yield* (yield* ClusterManager).view
   const urls = result.domains && options.urls ? yield* options.urls(result.domains) : []
@@ -44,6 +46,7 @@ const deploy = Effect.fnUntraced(function*(request: Deployer.Request, options: O
     name,
     version,
     nodes: members.filter((member) => member.status === "alive").map((member): string => member.id).sort(),
+    ...(options.nodeVersion !== undefined && { nodeVersion: options.nodeVersion }),
     ...result,
     ...(urls.length > 0 && { urls }),
     ...(warnings.length > 0 && { warnings })
@@ -70,35 +73,38 @@ const stripTypes = (source: Uint8Array, strip: Options["strip"]): Effect.Effect<
 
 /** Reports a failed startup check. The status is a retryable 503 if the node could not run the check, or 422 if the
  * function did not start. */
-const rejectFailedStart = Effect.fnUntraced(function*(error: StartupCheck.NotStarted, alias: string) {
-  const { detail, lines, manifest: { name, version }, reason: cause, tookMs } = error
-  const node = error.node ?? (yield* (yield* ClusterManager).view).self
-  const record = Option.getOrUndefined(yield* (yield* Catalog).describe(name))
-  const serving = record === undefined ? undefined : CatalogState.current(record, alias)?.version
-  const more = { name, version, node, cause, tookMs, serving: serving ?? null }
-  if (cause === "capacity" || cause === "closed") {
-    const message = `${node} cannot run the startup check for ${name}: ${detail}`
-    return yield* AdminError.of(cause === "capacity" ? "no-capacity" : "draining", message, {
-      component: "executor",
-      more
-    })
-  }
-  const { error: what, remedy, source } = StartupError.of(error)
-  return yield* AdminError.of(
-    "start-failed",
-    `${name} does not start: ${AdminError.truncate(what)}${StartupError.where(source)}`,
-    {
-      more: {
-        ...more,
-        error: what,
-        source: source === undefined ? null : { ...source },
-        remedy: remedy ?? null,
-        stack: detail,
-        lines
-      }
+const rejectFailedStart = Effect.fnUntraced(
+  function*(error: StartupCheck.NotStarted, alias: string, nodeVersion?: string) {
+    const { detail, lines, manifest: { name, version }, reason: cause, tookMs } = error
+    const node = error.node ?? (yield* (yield* ClusterManager).view).self
+    const record = Option.getOrUndefined(yield* (yield* Catalog).describe(name))
+    const serving = record === undefined ? undefined : CatalogState.current(record, alias)?.version
+    const more = { name, version, node, cause, tookMs, serving: serving ?? null }
+    if (cause === "capacity" || cause === "closed") {
+      const message = `${node} cannot run the startup check for ${name}: ${detail}`
+      return yield* AdminError.of(cause === "capacity" ? "no-capacity" : "draining", message, {
+        component: "executor",
+        more
+      })
     }
-  )
-})
+    const { error: what, remedy, source } = StartupError.of(error)
+    return yield* AdminError.of(
+      "start-failed",
+      `${name} does not start: ${AdminError.truncate(what)}${StartupError.where(source)}`,
+      {
+        more: {
+          ...more,
+          error: what,
+          source: source === undefined ? null : { ...source },
+          remedy: remedy ?? null,
+          ...(nodeVersion !== undefined && { nodeVersion }),
+          stack: detail,
+          lines
+        }
+      }
+    )
+  }
+)
 
 export const make = (options: Options): Handlers<Catalog | ClusterManager> => {
   const { stats, placer, rollouts } = options

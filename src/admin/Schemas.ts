@@ -322,6 +322,8 @@ export const Deployed = Struct({
   nodes: Array(String),
   /** The node that ran the startup check, and how long startup took. */
   started: optionalKey(Struct({ node: String, tookMs: Finite })),
+  /** The Node.js version of the node that received the deploy. */
+  nodeVersion: optionalKey(String),
   /** The rollout that the deploy started, or null if the version was already serving. */
   rollout: optionalKey(NullOr(Rollout)),
   /** Warnings about settings that were accepted but could not be applied as requested. */

@@ -61,6 +61,8 @@ export interface Bundled {
   readonly style?: "framework" | "server" | "lambda" | "spa" | undefined
   /** Environment variables that the framework needs. */
   readonly defaultEnv?: Readonly<Record<string, string>> | undefined
+  /** The Node.js versions that the project supports. Absent if the node's Node.js does not run the function. */
+  readonly nodeRange?: string | undefined
   /** The files and directories to watch for changes. */
   readonly inputs: ReadonlyArray<string>
   /** Unresolved imports that may be optional. */

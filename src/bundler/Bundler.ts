@@ -11,6 +11,7 @@ import { maxBundleBytes } from "../functions/Manifest.ts"
 import * as AssetPack from "./AssetPack.ts"
 import type { Bundled, Options } from "./Bundled.ts"
 import { Compiler } from "./Compiler.ts"
+import * as Declarations from "./Declarations.ts"
 import { BundleError, fileError, type Problem, toBundleError } from "./Diagnostic.ts"
 import * as Entry from "./Entry.ts"
 import * as FileTree from "./FileTree.ts"
@@ -236,10 +237,23 @@ const make = async (given: string, settings: Options): Promise<Bundled> => {
   return start.notice === undefined ? bundled : { ...bundled, notices: [start.notice, ...bundled.notices ?? []] }
 }
 
+const withDeclarations = (bundled: Bundled, path: string, options: Options): Bundled => {
+  const project = options.directory ?? (FileTree.isDirectory(path) ? path : undefined)
+  const unapplied = project === undefined ? [] : Declarations.notices(Path.resolve(project), bundled, options)
+  return {
+    ...bundled,
+    nodeRange: Declarations.nodeRange(Path.resolve(project ?? Path.dirname(path)), bundled, options),
+    ...unapplied.length === 0 ? {} : { notices: [...bundled.notices ?? [], ...unapplied] }
+  }
+}
+
 /** Prepares the file or directory at `path` for deployment. */
 export const bundle = Effect.fn("Bundler.bundle")((
   path: string,
   options: Options = {}
 ): Effect.Effect<Bundled, BundleError> =>
-  Effect.tryPromise({ try: () => make(path, options), catch: (cause) => toBundleError(path, cause) })
+  Effect.tryPromise({
+    try: async () => withDeclarations(await make(path, options), path, options),
+    catch: (cause) => toBundleError(path, cause)
+  })
 )

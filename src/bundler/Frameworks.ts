@@ -272,9 +272,13 @@ export const findSite = (folder: string): Site | undefined => {
   )
 }
 
-/** Suggests how to run a Python app, given the servers in its virtual environment. */
+/** Suggests how to run an app, given its compiled program or the servers in its virtual environment. */
 export const suggestCommand = (folder: string): string => {
   const source = serverSourceIn(folder) ?? ""
+  if (has(folder, "go.mod")) {
+    const [program, ...others] = Fs.globSync("bin/*", { cwd: folder })
+    if (program !== undefined && others.length === 0) return Path.basename(program)
+  }
   const [server] = Fs.globSync("{.venv,venv}/bin/{gunicorn,uvicorn}", { cwd: folder }).sort().slice(-1)
   if (server === undefined || !source.endsWith(".py")) return "COMMAND"
   const isAsgi = server.endsWith("uvicorn")
@@ -286,12 +290,17 @@ export const suggestCommand = (folder: string): string => {
 
 /** Suggests what to deploy when a directory has nothing that Shoal recognizes. */
 export const advise = (folder: string): string | undefined => {
-  const server = serverSourceIn(folder)
-  if (server !== undefined) {
-    return `to run ${displayPath(server)}, add a Procfile with a line such as "web: ${suggestCommand(folder)}"`
+  const procfile = `add a Procfile with a line such as "web: ${suggestCommand(folder)}"`
+  // Hugo uses go.mod for its themes.
+  if (has(folder, "go.mod") && Fs.globSync(generatorConfigs, { cwd: folder }).length === 0) {
+    const build = has(folder, "bin") ? "" : "build it with `go build -o bin/ ./...`, then "
+    return `to run this Go project, ${build}${procfile}. The program must listen on $PORT`
   }
+  const server = serverSourceIn(folder)
+  if (server !== undefined) return `to run ${displayPath(server)}, ${procfile}`
   const exclude = (path: string): boolean => /(?:^|[\\/])(?:node_modules|src|templates|layouts|themes)$/.test(path)
   const [page] = Fs.globSync("{*,*/*,*/*/*}/index.html", { cwd: folder, exclude }).sort((a, b) => a.length - b.length)
+  if (page === undefined && has(folder, "_redirects")) return "to serve its _redirects file, pass --runtime static"
   return page && `to publish the static site in it, deploy ${displayPath(Path.join(folder, page, ".."))}. ` +
       `To run a server, add a start script or a Procfile`
 }

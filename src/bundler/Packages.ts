@@ -18,6 +18,7 @@ export interface Manifest {
   readonly peerDependenciesMeta?: Readonly<Record<string, { readonly optional?: boolean }>>
   /** A list of globs, which Yarn also accepts under `packages`. */
   readonly workspaces?: ReadonlyArray<string> & { readonly packages?: ReadonlyArray<string> }
+  readonly engines?: { readonly node?: unknown }
   readonly os?: unknown
   readonly cpu?: unknown
 }

@@ -1,7 +1,10 @@
 /** Decodes and formats the result of the startup check that runs before a version goes live. Nodes running 0.1.0 do
  * not report this result. PURE. */
 import type * as Option from "effect/Option"
+import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
+import * as SemVer from "effect/SemVer"
+import * as SemVerRange from "effect/SemVerRange"
 
 const SourceLocation = Schema.Struct({ file: Schema.String, line: Schema.Finite, column: Schema.Finite })
 export type SourceLocation = typeof SourceLocation.Type
@@ -16,6 +19,8 @@ export const StartupFailure = Schema.Struct({
   error: Schema.String,
   source: Schema.NullOr(SourceLocation),
   remedy: Schema.NullOr(Schema.String),
+  /** Absent before 0.5.0. */
+  nodeVersion: Schema.optionalKey(Schema.String),
   /** The function's last lines of output. */
   lines: Schema.Array(Schema.String),
   /** The version that is still live, if any. */
@@ -30,6 +35,17 @@ export const decodeFailure = (answer: unknown): Option.Option<StartupFailure> =>
 /** Formats a duration as `43 ms` or `1.2 s`. */
 export const duration = (millis: number): string =>
   millis < 1000 ? `${Math.round(millis)} ms` : `${(millis / 1000).toFixed(1)} s`
+
+/** Explains that the cluster's Node.js is outside a project's `engines`. Returns undefined if it is not, or if either is
+ * unknown. */
+export const engineMismatch = (nodeRange = "*", nodeVersion = ""): string | undefined => {
+  const parsed = Result.all([SemVerRange.parse(nodeRange), SemVer.parse(nodeVersion)])
+  if (Result.isFailure(parsed) || SemVerRange.matches(parsed.success[0], SemVer.release(parsed.success[1]))) {
+    return undefined
+  }
+  return `package.json asks for Node.js ${nodeRange}, but the cluster runs ${nodeVersion}. To use another version, run ` +
+    `\`npm install node@VERSION\` and start the app with node_modules/node/bin/node`
+}
 
 /** Maximum lines of function output to print. The rest is available with --json and in the node's log. */
 const maxOutputLines = 10
@@ -52,9 +68,13 @@ export const excerpt = ({ column, line }: SourceLocation, text: string, width = 
 export const describe = (
   start: StartupFailure,
   code: ReadonlyArray<string>,
-  omitOutput = false
+  omitOutput = false,
+  nodeRange?: string
 ): ReadonlyArray<string> => {
-  const { error, lines, name, node, remedy, serving, source } = start
+  const { error, lines, name, node, nodeVersion, remedy, serving, source } = start
+  const engine = nodeRange === undefined || nodeVersion === undefined
+    ? []
+    : [engineMismatch(nodeRange, nodeVersion) ?? `The cluster runs Node.js ${nodeVersion}.`]
   const [first = "", ...more] = error.split("\n")
   return [
     `${name} failed to start on ${node}: ${first}`,
@@ -66,6 +86,7 @@ export const describe = (
     ...(lines.length === 0 || omitOutput
       ? []
       : ["Output:", ...lines.slice(-maxOutputLines).map((text) => `  ${text}`)]),
+    ...engine,
     serving === null ? `${name} was not deployed.` : `Version ${serving.slice(0, 12)} is still serving.`
   ]
 }

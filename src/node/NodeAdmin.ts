@@ -3,6 +3,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
+import process from "node:process"
 import * as Admin from "../admin/Admin.ts"
 import { AdminHandler } from "../admin/AdminHandler.ts"
 import * as Doctor from "../admin/doctor/Doctor.ts"
@@ -58,6 +59,7 @@ export const make = Effect.fnUntraced(function*(
   const probes = Machine.probes(dataDir)
   const admin = Admin.layer({
     ...options,
+    nodeVersion: process.versions.node,
     strip: TypeScript.strip,
     jobs,
     enqueue: (yield* Jobs).enqueue,

@@ -142,6 +142,10 @@ describe("Start", () => {
       assert.match(yield* error(starting("npm run serve")), /has no "serve" script/)
       assert.match(yield* error(starting("node dist/web.js")), /dist\/web\.js, which does not exist.*build/)
       assert.match(yield* error({ "Procfile": "web: shop", "go.mod": "module a/shop" }), /go build -o bin\/shop/)
+      assert.match(yield* error({ "go.mod": "module a/shop" }), /go build -o bin\/ /)
+      assert.match(yield* error({ "go.mod": "module a/shop", "bin/api": "" }), /project, add a Procfile .*"web: api"/)
+      assert.notMatch(yield* error({ "go.mod": "module a/blog", "hugo.toml": "" }), /Go project/)
+      assert.match(yield* error({ "_redirects": "/* https://a.test/:splat" }), /pass --runtime static/)
     }).pipe(Effect.scoped))
 
   it.live("runs a Go program from bin, and a built copy of a project from its directory", () =>

@@ -72,6 +72,26 @@ if (require.main === module) createServer((_, res) => res.end(next())).listen(30
     assert.strictEqual(await get("heroku"), "hello")
   })
 
+  it("compares engines with the cluster's Node.js, and names its version when an app fails to start", async () => {
+    const app = (node: string) => ({
+      "package.json": JSON.stringify({ engines: { node } }),
+      "index.js": "module.exports = () => new Response()"
+    })
+    const mismatch = `asks for Node.js 18.x, but the cluster runs ${process.versions.node}`
+    assert.include((await deploy("engines", app("18.x"))).stderr, mismatch)
+    for (const range of [">= 18", "lts"]) assert.notInclude((await deploy("engines", app(range))).stderr, "Node.js")
+    const folder = Path.join(cluster.folder, "engines")
+    for (const [range, text] of [["18.x", mismatch], ["*", `runs Node.js ${process.versions.node}`]] as const) {
+      Project.write(folder, { ...app(range), "index.js": "module.exports = require('buffer').Gone.prototype" })
+      assert.include((await shoal(["deploy", folder, "--server", cluster.node("n1").http])).stderr, text)
+    }
+  })
+
+  it("names the app.json fields that it ignores, even in a dry run", async () => {
+    const files = { "index.js": "module.exports = () => new Response()", "app.json": `{ "cron": [] }` }
+    assert.include((await deploy("dokku", files, "--dry-run")).stderr, "app.json is not applied: cron")
+  })
+
   it("sends an app's new domain in its health checks", async () => {
     const files = {
       "package.json": "{}",

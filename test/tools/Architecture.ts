@@ -35,7 +35,7 @@ const pureEffectModules = new Set(
     "Array BigInt Boolean Brand ByteSize Chunk Combiner Cron Data DateTime Duration Equal Equivalence Exit Filter Function Hash",
     "HashMap HashSet Iterable Match MutableHashMap MutableHashSet MutableList Newtype NonEmptyIterable Number Option Order",
     "Ordering Pipeable Predicate Record Redacted Reducer Result Schema SchemaGetter SchemaIssue SchemaTransformation SemVer",
-    "String Struct Tuple Types UndefinedOr"
+    "SemVerRange String Struct Tuple Types UndefinedOr"
   ].join(" ").split(" ")
 )
 const wireEffectModules = new Set(["Cause", "encoding/SchemaBinary"])

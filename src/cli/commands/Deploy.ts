@@ -76,7 +76,8 @@ export interface Bundle extends EntryFallback.Candidate<Bundle> {
 
 /** The response to a deploy request. */
 export const Deployed = Schema.Struct({
-  ...pick(Schemas.Deployed, "name", "version", "started", "domains", "urls", "schedules", "warnings").fields,
+  ...pick(Schemas.Deployed, "name", "version", "nodeVersion", "started", "domains", "urls", "schedules", "warnings")
+    .fields,
   /** The rollout started by a canary deploy, or null if the version was already live. */
   rollout: Schema.optional(Schema.NullOr(Rollout.Rollout))
 })
@@ -106,6 +107,17 @@ const tasksOf = ({ processes, release, schedules = [] }: Options.Options) => {
 
 const canScale = (options: Options.Options): boolean => (options.singleInstance ?? options.volumes) === undefined
 
+/** Returns a function's options, and the runtime that the flags request. */
+const resolveFlags = (flags: BundleFlags, { fields, procfile }: FunctionSettings.Settings) =>
+  Effect.catchTag(
+    Effect.all([
+      DeployOptions.resolve(flags, fields, procfile),
+      DeployOption.decodeFlag("runtime", Schema.UndefinedOr(FunctionSettings.Runtime), flags.runtime)
+    ]),
+    "UsageError",
+    ({ message }) => Effect.fail(new CommandError({ message, reason: "usage" }))
+  )
+
 /** Bundles a file or directory. Compile errors include `file:line:column`. */
 export const bundle: (
   path: string,
@@ -121,14 +133,7 @@ export const bundle: (
       ? yield* LiveSettings.read(flags.inheritFrom, expected)
       : undefined
     const settings = live === undefined ? own : LiveSettings.inherit(live, own, usesProcfile, flags.detachVolume)
-    const [options, runtime = settings.build?.runtime] = yield* Effect.catchTag(
-      Effect.all([
-        DeployOptions.resolve(flags, settings.fields, settings.procfile),
-        DeployOption.decodeFlag("runtime", Schema.UndefinedOr(FunctionSettings.Runtime), flags.runtime)
-      ]),
-      "UsageError",
-      ({ message }) => Effect.fail(new CommandError({ message, reason: "usage" }))
-    )
+    const [options, runtime = settings.build?.runtime] = yield* resolveFlags(flags, settings)
     const { entry = path, inputs = [entry], warnings = [], ...sent } = yield* Effect.mapError(
       bundler.bundle(settings.path, {
         ...settings.build,
@@ -334,7 +339,7 @@ const margin = 12
 
 /** Adds the offending source line to a startup error. */
 const addSourceExcerpt = Effect.fnUntraced(
-  function*(error: CommandError, { bundle: { folder }, omitOutput }: DeployRequest) {
+  function*(error: CommandError, { bundle: { folder, nodeRange }, omitOutput }: DeployRequest) {
     const start = StartupReport.decodeFailure(error.answer)
     if (Option.isNone(start)) return yield* error
     const { source } = start.value
@@ -345,7 +350,7 @@ const addSourceExcerpt = Effect.fnUntraced(
     const width = terminal.interactive ? (terminal.columns() || 80) - margin : undefined
     const code = source === null || Option.isNone(text) ? [] : StartupReport.excerpt(source, text.value, width)
     return yield* new CommandError({
-      message: StartupReport.describe(start.value, code, omitOutput).join("\n"),
+      message: StartupReport.describe(start.value, code, omitOutput, nodeRange).join("\n"),
       reason: start.value.reason,
       ...(error.answer === undefined ? {} : { answer: error.answer })
     })
@@ -445,6 +450,8 @@ const deployAndReport = Effect.fnUntraced(function*(server: URL, request: Deploy
   }
   yield* DeployReport.advise({ ...request.bundle, domains: deployed.domains ?? [] }, resolveSettings(request))
   for (const warning of deployed.warnings ?? []) yield* DeployReport.warn(warning)
+  const mismatch = StartupReport.engineMismatch(sent.nodeRange, deployed.nodeVersion)
+  if (mismatch !== undefined) yield* DeployReport.warn(mismatch)
   const { command, reason, runtime } = sent
   return runtime === undefined
     ? value
