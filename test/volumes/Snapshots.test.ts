@@ -17,7 +17,7 @@ const makeStore = () => {
   const blobs = {
     put: (digest: string, bytes: Uint8Array) => Effect.sync(() => void stored.set(digest, new Uint8Array(bytes))),
     has: (digest: string) => Effect.sync(() => stored.has(digest)),
-    read: (digest: string) => Effect.sync(() => stored.get(digest)!)
+    read: (digest: string) => Effect.sync(() => stored.get(digest) ?? assert.fail(`no blob ${digest}`))
   }
   const take = Effect.fnUntraced(function*(file: Uint8Array, base?: string) {
     const items: Array<Volume.Item> = [{ path: "data/app.db", kind: "file", mode: 0o644, mtimeMs: 0 }]
