@@ -12,7 +12,7 @@ export type Uses = Readonly<Record<string, ReadonlyArray<string>>>
 export const command: Uses = {
   first: ["gateway/GatewayWorker.ts"],
   command: ["cli/Program.ts"],
-  client: ["cli/Program.ts", "cli/Root.ts", "cli/Client.ts"],
+  client: ["cli/Program.ts", "cli/Root.ts", "cli/client/Client.ts"],
   deploy: ["cli/Program.ts", "cli/commands/Deploy.ts", "bundler/Bundler.ts"],
   node: ["cli/Program.ts", "cli/commands/Up.ts", "node/NodeProgram.ts", "node/NodeProcess.ts"],
   prepare: ["cli/Program.ts", "cli/commands/Up.ts", "node/NodeProgram.ts"]

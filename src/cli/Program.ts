@@ -13,10 +13,10 @@ import { homedir, hostname } from "node:os"
 import manifest from "../../package.json" with { type: "json" }
 import * as SystemError from "../os/SystemError.ts"
 import * as LaunchInfo from "../upgrade/drivers/LaunchInfo.ts"
-import type { RunOptions } from "./Cli.ts"
 import { CommandError, exitCode, render, toJson, UsageError } from "./Failure.ts"
+import type { RunOptions } from "./parser/Cli.ts"
+import * as UpArguments from "./parser/UpArguments.ts"
 import { type BundlerModule, type NodeModule, Session } from "./Session.ts"
-import * as UpArguments from "./UpArguments.ts"
 
 export interface Options {
   readonly args: ReadonlyArray<string>

@@ -1,6 +1,5 @@
 /** Lists the commands. Their flags and help text are in `definitions/`, `HelpGroups` orders them, and their
  * implementations are loaded on demand to keep startup fast. */
-import { Command, run as runCommand, type RunOptions } from "./Cli.ts"
 import { cert } from "./definitions/Certificates.ts"
 import {
   backup,
@@ -30,6 +29,7 @@ import { service } from "./definitions/Service.ts"
 import { restart, run as runTask, start, stop, update } from "./definitions/Tasks.ts"
 import { context, login, logout, token } from "./definitions/Tokens.ts"
 import { volume } from "./definitions/Volumes.ts"
+import { Command, run as runCommand, type RunOptions } from "./parser/Cli.ts"
 
 const command = Command.make("shoal").pipe(
   Command.withDescription("Run web apps, functions and jobs on your own machines, without a database or containers"),

@@ -9,9 +9,9 @@ import process from "node:process"
 import { Worker } from "node:worker_threads"
 import * as IdleHeap from "../os/IdleHeap.ts"
 import * as OpenFiles from "../os/OpenFiles.ts"
-import * as Control from "./Control.ts"
-import * as MemoryWatch from "./MemoryWatch.ts"
-import * as WorkerSource from "./WorkerSource.ts"
+import * as Control from "./channel/Control.ts"
+import * as MemoryWatch from "./host/MemoryWatch.ts"
+import * as WorkerSource from "./host/WorkerSource.ts"
 
 const WatchMs = 100
 /** The memory sampling interval while all instances are idle. */

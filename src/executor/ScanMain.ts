@@ -5,7 +5,7 @@
 import * as Fs from "node:fs"
 import process from "node:process"
 import { pipeline } from "node:stream/promises"
-import * as Priority from "./Priority.ts"
+import * as Priority from "./host/Priority.ts"
 import * as Scan from "./Scan.ts"
 
 const [root = "", scratch] = process.argv.slice(2)

@@ -6,8 +6,8 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { fileURLToPath, pathToFileURL } from "node:url"
 import { inspect } from "node:util"
-import * as Control from "./Control.ts"
-import * as SourceMap from "./SourceMap.ts"
+import * as Control from "./channel/Control.ts"
+import * as SourceMap from "./guest/SourceMap.ts"
 
 interface Map3 {
   readonly mappings: string

@@ -2,7 +2,7 @@
  * separate process. */
 import { spawn } from "node:child_process"
 import * as Path from "node:path"
-import * as ExecutorPool from "../../src/executor/ExecutorPool.ts"
+import * as ExecutorPool from "../../src/executor/pool/ExecutorPool.ts"
 import type * as Executor from "../../src/functions/protocol/Executor.ts"
 import * as HeaderBlock from "../../src/functions/protocol/HeaderBlock.ts"
 import { load } from "./Load.ts"

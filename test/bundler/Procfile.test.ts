@@ -3,7 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
 import * as Path from "node:path"
 import * as Procfile from "../../src/bundler/Procfile.ts"
-import * as FunctionSettings from "../../src/cli/FunctionSettings.ts"
+import * as FunctionSettings from "../../src/cli/deploy/FunctionSettings.ts"
 import * as Project from "./Project.ts"
 
 const randomText = Effect.fnUntraced(function*(tokens: ReadonlyArray<string>, max: number) {

@@ -3,7 +3,7 @@ import { assert, describe, expectTypeOf, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as AdminRequest from "../../src/admin/AdminRequest.ts"
-import * as AdminClient from "../../src/cli/AdminClient.ts"
+import * as AdminClient from "../../src/cli/client/AdminClient.ts"
 import * as Dashboard from "../../src/dashboard/Client.ts"
 
 const server = new URL("http://node.invalid")

@@ -1,6 +1,6 @@
 import * as Effect from "effect/Effect"
 import { expect, it } from "vitest"
-import * as CertificateWait from "../../src/cli/CertificateWait.ts"
+import * as CertificateWait from "../../src/cli/deploy/CertificateWait.ts"
 import { Session } from "../../src/cli/Session.ts"
 import { type Answer, answering } from "./fixtures/Answering.ts"
 import * as Sessions from "./fixtures/Sessions.ts"

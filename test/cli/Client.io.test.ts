@@ -1,6 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Client from "../../src/cli/Client.ts"
+import * as Client from "../../src/cli/client/Client.ts"
 import * as TlsServer from "../tools/TlsServer.ts"
 
 describe("Client behind a proxy", () => {

@@ -1,6 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as DeployPath from "../../src/cli/DeployPath.ts"
+import * as DeployPath from "../../src/cli/deploy/DeployPath.ts"
 
 describe("DeployPath", () => {
   it.effect("asks for --name if no name can be derived from the path", () =>

@@ -1,6 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as DeployValues from "../../src/cli/DeployValues.ts"
+import * as DeployValues from "../../src/cli/deploy/DeployValues.ts"
 
 describe("DeployValues", () => {
   it.effect("copies a variable without a value from the shell", () =>

@@ -3,7 +3,7 @@ import * as Dotenv from "dotenv"
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
 import * as Result from "effect/Result"
-import * as EnvFile from "../../src/cli/EnvFile.ts"
+import * as EnvFile from "../../src/cli/deploy/EnvFile.ts"
 
 const parse = (text: string): EnvFile.Parsed => Result.getOrThrow(EnvFile.parse(text))
 const errorLine = (text: string): number => Result.getOrThrow(Result.flip(EnvFile.parse(text))).line

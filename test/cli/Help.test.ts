@@ -1,6 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Option from "effect/Option"
-import * as Help from "../../src/cli/Help.ts"
+import * as Help from "../../src/cli/parser/Help.ts"
 
 const doc: Help.Doc = {
   description: "Deploy functions from files",

@@ -1,6 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as LocalFallback from "../../src/cli/LocalFallback.ts"
+import * as LocalFallback from "../../src/cli/client/LocalFallback.ts"
 import { answering } from "./fixtures/Answering.ts"
 
 const stranger = answering(() => ({ body: { status: "ok" } }))

@@ -1,7 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Logger from "effect/Logger"
-import * as LogFormat from "../../src/cli/LogFormat.ts"
+import * as LogFormat from "../../src/cli/output/LogFormat.ts"
 
 describe("LogFormat", () => {
   it.effect.each(["x\u001b[31mred", "a\u009b31m", "a=b \"c\" \u009b\u007f", "C:\\dir\u0007", "one\ntwo\u2028"])(

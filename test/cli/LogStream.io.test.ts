@@ -1,7 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Http from "node:http"
-import * as LogStream from "../../src/cli/LogStream.ts"
+import * as LogStream from "../../src/cli/client/LogStream.ts"
 
 const line = (text: string, at = "2026-01-31T12:00:00.000Z") =>
   `${

@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import * as LogText from "../../src/cli/LogText.ts"
+import * as LogText from "../../src/cli/output/LogText.ts"
 import type * as Event from "../../src/telemetry/logs/Event.ts"
 
 const at = "2026-01-31T12:00:00.123Z"

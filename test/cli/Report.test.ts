@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import * as Report from "../../src/cli/Report.ts"
+import * as Report from "../../src/cli/output/Report.ts"
 
 const plain = { color: false }
 const member = (id: string, more: Partial<Report.Member> = {}): Report.Member => ({

@@ -1,8 +1,8 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { Readable } from "node:stream"
-import * as PlainHttp from "../../src/cli/PlainHttp.ts"
-import * as SecretInput from "../../src/cli/SecretInput.ts"
+import * as PlainHttp from "../../src/cli/client/PlainHttp.ts"
+import * as SecretInput from "../../src/cli/input/SecretInput.ts"
 
 const read = (chunks: Iterable<Uint8Array>) => SecretInput.fromStream(() => Readable.from(chunks), "stdin")
 

@@ -1,5 +1,5 @@
 import { assert, it } from "@effect/vitest"
-import * as Shorthands from "../../src/cli/Shorthands.ts"
+import * as Shorthands from "../../src/cli/parser/Shorthands.ts"
 
 it.each([
   ["help", "--help"],

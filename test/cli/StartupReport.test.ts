@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import * as StartupReport from "../../src/cli/StartupReport.ts"
+import * as StartupReport from "../../src/cli/deploy/StartupReport.ts"
 
 describe("StartupReport.excerpt", () => {
   const text = `first\n\tconst settings = JSON.parse(readFileSync("/nowhere/settings.json", "utf8"))\n`

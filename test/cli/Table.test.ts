@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import * as Table from "../../src/cli/Table.ts"
+import * as Table from "../../src/cli/output/Table.ts"
 
 describe("Table", () => {
   const rows: ReadonlyArray<ReadonlyArray<Table.Cell>> = [

@@ -1,8 +1,8 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Cli from "../../src/cli/Cli.ts"
 import { upFlags } from "../../src/cli/definitions/Nodes.ts"
-import * as UpArguments from "../../src/cli/UpArguments.ts"
+import * as Cli from "../../src/cli/parser/Cli.ts"
+import * as UpArguments from "../../src/cli/parser/UpArguments.ts"
 import { settings } from "../../src/config/SettingTable.ts"
 
 /** Parses the arguments with the full parser. */

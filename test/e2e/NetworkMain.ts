@@ -4,7 +4,7 @@ import * as Effect from "effect/Effect"
 import { execFileSync } from "node:child_process"
 import { mkdirSync } from "node:fs"
 import { setTimeout as sleep } from "node:timers/promises"
-import { tokenOf } from "../../src/cli/KeyToken.ts"
+import { tokenOf } from "../../src/cli/client/KeyToken.ts"
 import { LocalCluster, type Node, waitUntil } from "./LocalCluster.ts"
 
 const size = 5

@@ -178,7 +178,7 @@ describe("a cluster with a key", () => {
 
 /** Uses the product's token derivation rather than duplicating it. */
 const tokenOf = async (text: string): Promise<string> => {
-  const { tokenOf } = await import("../../src/cli/KeyToken.ts")
+  const { tokenOf } = await import("../../src/cli/client/KeyToken.ts")
   const { runPromise } = await import("effect/Effect")
   return await runPromise(tokenOf({ key: text, keyFile: undefined }, {})) ?? ""
 }

@@ -1,5 +1,5 @@
 /** A process with a pool and a spinning function, to be killed. Prints the process id of the executor host. */
-import * as ExecutorPool from "../../src/executor/ExecutorPool.ts"
+import * as ExecutorPool from "../../src/executor/pool/ExecutorPool.ts"
 import * as Calls from "./Calls.ts"
 
 const pool = ExecutorPool.make()

@@ -1,6 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Http from "node:http"
-import * as ExecutorPool from "../../src/executor/ExecutorPool.ts"
+import * as ExecutorPool from "../../src/executor/pool/ExecutorPool.ts"
 import * as Headers from "../../src/gateway/http/Headers.ts"
 import * as Calls from "./Calls.ts"
 

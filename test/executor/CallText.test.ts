@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import * as CallText from "../../src/executor/CallText.ts"
+import * as CallText from "../../src/executor/channel/CallText.ts"
 import type * as Executor from "../../src/functions/protocol/Executor.ts"
 
 const head: Executor.CallHead = {

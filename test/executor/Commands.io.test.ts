@@ -1,7 +1,7 @@
 /** Servers whose calls go to their port. */
 import { afterAll, assert, describe, it } from "@effect/vitest"
 import process from "node:process"
-import * as ExecutorPool from "../../src/executor/ExecutorPool.ts"
+import * as ExecutorPool from "../../src/executor/pool/ExecutorPool.ts"
 import { waitUntil } from "../tools/Waiting.ts"
 import * as Apps from "./Apps.ts"
 import * as Calls from "./Calls.ts"

@@ -1,6 +1,6 @@
 /** The behavior that the gateway relies on, checked against every way of running a function. */
 import { afterAll, assert, describe, it } from "@effect/vitest"
-import * as ExecutorPool from "../../src/executor/ExecutorPool.ts"
+import * as ExecutorPool from "../../src/executor/pool/ExecutorPool.ts"
 import * as Sandboxes from "../../src/executor/sandbox/Sandboxes.ts"
 import { waitUntil } from "../tools/Waiting.ts"
 import * as Apps from "./Apps.ts"

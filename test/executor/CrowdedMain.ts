@@ -4,7 +4,7 @@ import type { ChildProcess } from "node:child_process"
 import * as DiagnosticsChannel from "node:diagnostics_channel"
 import * as Fs from "node:fs"
 import process from "node:process"
-import * as ExecutorPool from "../../src/executor/ExecutorPool.ts"
+import * as ExecutorPool from "../../src/executor/pool/ExecutorPool.ts"
 import * as Executor from "../../src/functions/protocol/Executor.ts"
 import * as Calls from "./Calls.ts"
 

@@ -5,7 +5,7 @@ import { once } from "node:events"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { text } from "node:stream/consumers"
-import * as ExecutorPool from "../../src/executor/ExecutorPool.ts"
+import * as ExecutorPool from "../../src/executor/pool/ExecutorPool.ts"
 import type * as Executor from "../../src/functions/protocol/Executor.ts"
 import * as Calls from "./Calls.ts"
 

@@ -1,7 +1,7 @@
 import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
 import * as Http from "node:http"
 import * as Zlib from "node:zlib"
-import * as ExecutorPool from "../../src/executor/ExecutorPool.ts"
+import * as ExecutorPool from "../../src/executor/pool/ExecutorPool.ts"
 import type * as Executor from "../../src/functions/protocol/Executor.ts"
 import * as Calls from "./Calls.ts"
 

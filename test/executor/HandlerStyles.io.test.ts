@@ -1,6 +1,6 @@
 /** Handlers that resemble another style. */
 import { afterAll, assert, describe, it } from "@effect/vitest"
-import * as ExecutorPool from "../../src/executor/ExecutorPool.ts"
+import * as ExecutorPool from "../../src/executor/pool/ExecutorPool.ts"
 import * as Calls from "./Calls.ts"
 
 const pool = ExecutorPool.make()

@@ -1,5 +1,5 @@
 import { afterAll, assert, describe, it } from "@effect/vitest"
-import * as ExecutorPool from "../../src/executor/ExecutorPool.ts"
+import * as ExecutorPool from "../../src/executor/pool/ExecutorPool.ts"
 import * as SimulatedClock from "../tools/SimulatedClock.ts"
 import { waitUntil } from "../tools/Waiting.ts"
 import * as Apps from "./Apps.ts"

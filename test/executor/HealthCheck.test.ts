@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import * as HealthCheck from "../../src/executor/HealthCheck.ts"
+import * as HealthCheck from "../../src/executor/pool/HealthCheck.ts"
 import * as Fakes from "../gateway/Fakes.ts"
 import * as SimulatedClock from "../tools/SimulatedClock.ts"
 import * as Calls from "./Calls.ts"

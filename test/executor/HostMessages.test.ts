@@ -1,8 +1,8 @@
 import { assert, describe, it } from "@effect/vitest"
 import { Duplex, PassThrough } from "node:stream"
 import { setImmediate as nextTurn } from "node:timers/promises"
-import * as Control from "../../src/executor/Control.ts"
-import * as HostMessages from "../../src/executor/HostMessages.ts"
+import * as Control from "../../src/executor/channel/Control.ts"
+import * as HostMessages from "../../src/executor/channel/HostMessages.ts"
 import * as Output from "../../src/executor/process/Output.ts"
 
 const lineWith = (fields: object = {}) => ({

@@ -1,6 +1,6 @@
 /** Checks when an instance reports that it is idle and can be evicted. */
 import { afterAll, assert, describe, it } from "@effect/vitest"
-import * as ExecutorPool from "../../src/executor/ExecutorPool.ts"
+import * as ExecutorPool from "../../src/executor/pool/ExecutorPool.ts"
 import type * as Executor from "../../src/functions/protocol/Executor.ts"
 import * as Calls from "./Calls.ts"
 

@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import * as MemoryWatch from "../../src/executor/MemoryWatch.ts"
+import * as MemoryWatch from "../../src/executor/host/MemoryWatch.ts"
 
 const MiB = 1024 * 1024
 

@@ -3,7 +3,7 @@ import { afterAll, assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Https from "node:https"
 import * as Path from "node:path"
-import * as ExecutorPool from "../../src/executor/ExecutorPool.ts"
+import * as ExecutorPool from "../../src/executor/pool/ExecutorPool.ts"
 import * as Calls from "./Calls.ts"
 
 const log = Calls.lines()

@@ -1,6 +1,6 @@
 import { afterAll, assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
-import * as ExecutorPool from "../../src/executor/ExecutorPool.ts"
+import * as ExecutorPool from "../../src/executor/pool/ExecutorPool.ts"
 import type * as Executor from "../../src/functions/protocol/Executor.ts"
 import { waitUntil } from "../tools/Waiting.ts"
 import * as Apps from "./Apps.ts"

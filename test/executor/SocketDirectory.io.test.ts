@@ -2,9 +2,9 @@ import { assert, describe, it } from "@effect/vitest"
 import { spawnSync } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import { SocketDirectory } from "../../src/executor/SocketDirectory.ts"
+import { SocketDirectory } from "../../src/executor/pool/SocketDirectory.ts"
 
-const source = new URL("../../src/executor/SocketDirectory.ts", import.meta.url).href
+const source = new URL("../../src/executor/pool/SocketDirectory.ts", import.meta.url).href
 
 describe("SocketDirectory", () => {
   it("removes the folders of killed nodes and nothing else", async () => {

@@ -1,7 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
 import * as Module from "node:module"
-import * as SourceMap from "../../src/executor/SourceMap.ts"
+import * as SourceMap from "../../src/executor/guest/SourceMap.ts"
 
 const digits = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
 

@@ -1,5 +1,5 @@
 import { afterAll, assert, describe, it } from "@effect/vitest"
-import * as ExecutorPool from "../../src/executor/ExecutorPool.ts"
+import * as ExecutorPool from "../../src/executor/pool/ExecutorPool.ts"
 import type { Launch } from "../../src/functions/Launch.ts"
 import type * as Executor from "../../src/functions/protocol/Executor.ts"
 import * as Apps from "./Apps.ts"

@@ -1,7 +1,7 @@
 /** Gives a simulated node a machine with little memory: instances grow as they start, the production `MemoryBudget`
  * decides what runs, and a kernel kills the largest instance when memory runs out. */
 import assert from "node:assert"
-import { MemoryBudget } from "../../src/executor/MemoryBudget.ts"
+import { MemoryBudget } from "../../src/executor/pool/MemoryBudget.ts"
 import * as Executor from "../../src/functions/protocol/Executor.ts"
 import * as Clock from "../../src/os/Clock.ts"
 import type * as Fakes from "./Fakes.ts"

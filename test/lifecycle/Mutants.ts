@@ -241,7 +241,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "starts-ignore-memory",
-    file: "src/executor/MemoryBudget.ts",
+    file: "src/executor/pool/MemoryBudget.ts",
     original: "[this.#read(), this.#clock.now()]",
     replacement: "[{ totalMb: 1e6, availableMb: 1e6 }, this.#clock.now()]",
     violates: "memory",

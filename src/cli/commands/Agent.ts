@@ -11,7 +11,7 @@ import * as Interfaces from "../../os/Interfaces.ts"
 import * as TextFile from "../../os/TextFile.ts"
 import type { Member } from "../../swim/Member.ts"
 import { fromNode, UsageError } from "../Failure.ts"
-import * as KeyOption from "../KeyOption.ts"
+import * as KeyOption from "../input/KeyOption.ts"
 import { Session } from "../Session.ts"
 import { configuration, logger } from "./Up.ts"
 

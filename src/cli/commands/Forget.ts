@@ -1,6 +1,6 @@
 /** `shoal forget NAME`: marks a permanently failed member as having left. */
 import * as Effect from "effect/Effect"
-import * as AdminClient from "../AdminClient.ts"
+import * as AdminClient from "../client/AdminClient.ts"
 import * as Inspect from "./Inspect.ts"
 
 export const forget = Effect.fn("Forget.forget")(function*(flags: Inspect.Flags & { readonly name: string }) {

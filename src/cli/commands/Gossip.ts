@@ -9,10 +9,10 @@ import type { Route } from "../../admin/AdminRequest.ts"
 import * as Schemas from "../../admin/GossipSchemas.ts"
 import * as MemberFilter from "../../admin/MemberFilter.ts"
 import * as DurationText from "../../os/DurationText.ts"
-import * as AdminClient from "../AdminClient.ts"
+import * as AdminClient from "../client/AdminClient.ts"
 import { CommandError, usage, type UsageError } from "../Failure.ts"
+import * as Table from "../output/Table.ts"
 import { Session } from "../Session.ts"
-import * as Table from "../Table.ts"
 import type * as Inspect from "./Inspect.ts"
 
 type List = ReadonlyArray<string>

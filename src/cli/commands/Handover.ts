@@ -1,8 +1,8 @@
 /** `shoal handover --to NODE`: transfers the master role. Any node can accept the request. */
 import * as Effect from "effect/Effect"
 import * as Schemas from "../../admin/Schemas.ts"
+import { pick } from "../client/Responses.ts"
 import { UsageError } from "../Failure.ts"
-import { pick } from "../Responses.ts"
 import { Session } from "../Session.ts"
 import * as Inspect from "./Inspect.ts"
 

@@ -4,11 +4,11 @@ import * as Formatter from "effect/Formatter"
 import * as Schema from "effect/Schema"
 import type { Route } from "../../admin/AdminRequest.ts"
 import * as MemberFilter from "../../admin/MemberFilter.ts"
-import * as AdminClient from "../AdminClient.ts"
+import * as AdminClient from "../client/AdminClient.ts"
 import { usage } from "../Failure.ts"
-import * as Report from "../Report.ts"
+import * as Report from "../output/Report.ts"
+import type * as Table from "../output/Table.ts"
 import { Session } from "../Session.ts"
-import type * as Table from "../Table.ts"
 
 export interface Flags {
   readonly server: string | undefined

@@ -1,7 +1,7 @@
 /** `shoal leave`: makes a node leave the cluster gracefully and exit. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
-import * as AdminClient from "../AdminClient.ts"
+import * as AdminClient from "../client/AdminClient.ts"
 import { Session } from "../Session.ts"
 import type { Flags } from "./Inspect.ts"
 

@@ -1,7 +1,7 @@
 /** `shoal remove`: removes a function, or erases one of its versions. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
-import * as AdminClient from "../AdminClient.ts"
+import * as AdminClient from "../client/AdminClient.ts"
 import { Session } from "../Session.ts"
 import type { Flags } from "./Inspect.ts"
 import * as Versions from "./Versions.ts"

@@ -10,8 +10,8 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as DurationText from "../../os/DurationText.ts"
 import { CommandError, UsageError } from "../Failure.ts"
+import * as Table from "../output/Table.ts"
 import { Session } from "../Session.ts"
-import * as Table from "../Table.ts"
 import * as Inspect from "./Inspect.ts"
 
 export interface Flags {

@@ -12,8 +12,8 @@ import * as NodeSettings from "../../config/NodeSettings.ts"
 import * as Interfaces from "../../os/Interfaces.ts"
 import * as TextFile from "../../os/TextFile.ts"
 import { fromNode, fromSettings, UsageError } from "../Failure.ts"
-import * as KeyOption from "../KeyOption.ts"
-import * as LogFormat from "../LogFormat.ts"
+import * as KeyOption from "../input/KeyOption.ts"
+import * as LogFormat from "../output/LogFormat.ts"
 import { type Ready, Session } from "../Session.ts"
 
 export interface UpFlags extends NodeSettings.Flags, KeyOption.Flags {

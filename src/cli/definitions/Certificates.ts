@@ -1,5 +1,5 @@
 /** Flags and help for `shoal cert` and its subcommands. */
-import { Argument, Command } from "../Cli.ts"
+import { Argument, Command } from "../parser/Cli.ts"
 import { client, runClient } from "./Shared.ts"
 
 const load = () => import("../commands/Cert.ts")

@@ -1,5 +1,5 @@
 /** Flags and help for the commands that inspect and manage a cluster. */
-import { Argument, Command, Flag, optionalArgument, text, texts, toggle } from "../Cli.ts"
+import { Argument, Command, Flag, optionalArgument, text, texts, toggle } from "../parser/Cli.ts"
 import { client, loadAndRun, onNode, runClient } from "./Shared.ts"
 
 export const members = Command.make(

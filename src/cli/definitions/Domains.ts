@@ -1,5 +1,5 @@
 /** Flags and help for `shoal domains` and its subcommands. */
-import { Argument, Command, toggle } from "../Cli.ts"
+import { Argument, Command, toggle } from "../parser/Cli.ts"
 import { client, runClient } from "./Shared.ts"
 
 const load = () => import("../commands/Domains.ts")

@@ -1,6 +1,6 @@
 /** Flags and help for `shoal env` and its subcommands. */
-import { Argument, Command, optionalArgument } from "../Cli.ts"
 import * as OptionFlags from "../options/OptionFlags.ts"
+import { Argument, Command, optionalArgument } from "../parser/Cli.ts"
 import { envFlags, functionName } from "./Functions.ts"
 import { client, runClient } from "./Shared.ts"
 

@@ -1,6 +1,6 @@
 /** Flags and help for the commands that deploy, call and manage functions. */
-import { Argument, Command, Flag, optionalArgument, text, texts, toggle } from "../Cli.ts"
 import * as OptionFlags from "../options/OptionFlags.ts"
+import { Argument, Command, Flag, optionalArgument, text, texts, toggle } from "../parser/Cli.ts"
 import { client, loadAndRun, runAnonymous, runClient } from "./Shared.ts"
 
 export const functions = Command.make(

@@ -1,5 +1,5 @@
 /** Flags and help for events, queries, tags and joins, which work against both nodes and agents. */
-import { Argument, Command, optionalArgument, text, texts, toggle } from "../Cli.ts"
+import { Argument, Command, optionalArgument, text, texts, toggle } from "../parser/Cli.ts"
 import { client, onNode, runClient } from "./Shared.ts"
 
 const load = () => import("../commands/Gossip.ts")

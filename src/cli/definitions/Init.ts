@@ -1,5 +1,5 @@
 /** Flags and help for `shoal init`. */
-import { Command, optionalArgument } from "../Cli.ts"
+import { Command, optionalArgument } from "../parser/Cli.ts"
 import { client, loadAndRun } from "./Shared.ts"
 
 export const init = Command.make("init", {

@@ -1,5 +1,5 @@
 /** Flags and help for `shoal jobs` and its subcommands. */
-import { Argument, Command, optionalArgument, text, texts, toggle } from "../Cli.ts"
+import { Argument, Command, optionalArgument, text, texts, toggle } from "../parser/Cli.ts"
 import { client, runClient } from "./Shared.ts"
 
 const load = () => import("../commands/Jobs.ts")

@@ -1,5 +1,5 @@
 /** Flags and help for `shoal key` and its subcommands. */
-import { Argument, Command, optionalArgument, text, toggle } from "../Cli.ts"
+import { Argument, Command, optionalArgument, text, toggle } from "../parser/Cli.ts"
 import { client, loadAndRun, runClient } from "./Shared.ts"
 
 const keyGenerate = Command.make("generate", {

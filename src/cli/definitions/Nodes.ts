@@ -1,8 +1,8 @@
 /** Flags and help for the commands that run real or simulated nodes. */
 import * as Struct from "effect/Struct"
 import { type Key, settings } from "../../config/SettingTable.ts"
-import { Argument, Command, Flag, text, texts, toggle } from "../Cli.ts"
-import * as KeyOption from "../KeyOption.ts"
+import * as KeyOption from "../input/KeyOption.ts"
+import { Argument, Command, Flag, text, texts, toggle } from "../parser/Cli.ts"
 import { loadAndRun } from "./Shared.ts"
 
 const config = text({

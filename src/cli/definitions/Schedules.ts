@@ -1,5 +1,5 @@
 /** Flags and help for `shoal schedules` and its subcommands. */
-import { Argument, Command, optionalArgument } from "../Cli.ts"
+import { Argument, Command, optionalArgument } from "../parser/Cli.ts"
 import { client, runClient } from "./Shared.ts"
 
 const load = () => import("../commands/Schedules.ts")

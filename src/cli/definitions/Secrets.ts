@@ -1,5 +1,5 @@
 /** Flags and help for `shoal secret` and its subcommands. */
-import { Argument, Command, toggle } from "../Cli.ts"
+import { Argument, Command, toggle } from "../parser/Cli.ts"
 import { client, runClient } from "./Shared.ts"
 
 const name = Argument.String("name").pipe(Argument.withDescription("Name of the secret, such as DATABASE_URL"))

@@ -1,6 +1,6 @@
 /** Flags and help for `shoal service` and its subcommands. */
 import * as Struct from "effect/Struct"
-import { Command, toggle } from "../Cli.ts"
+import { Command, toggle } from "../parser/Cli.ts"
 import { upFlags } from "./Nodes.ts"
 import { client, loadAndRun } from "./Shared.ts"
 

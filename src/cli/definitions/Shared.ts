@@ -1,8 +1,8 @@
 /** Flags and helpers shared by the command definitions. */
 import * as Effect from "effect/Effect"
-import { text, toggle } from "../Cli.ts"
-import * as Connection from "../Connection.ts"
-import * as KeyOption from "../KeyOption.ts"
+import * as Connection from "../client/Connection.ts"
+import * as KeyOption from "../input/KeyOption.ts"
+import { text, toggle } from "../parser/Cli.ts"
 
 export const loadAndRun = <M, A, E, R>(
   load: () => Promise<M>,
@@ -13,7 +13,8 @@ export const loadAndRun = <M, A, E, R>(
 const suggestNames = <A, E, R>(flags: Connection.Flags, command: Effect.Effect<A, E, R>) =>
   Effect.catch(
     command,
-    (error) => loadAndRun(() => import("../KnownNames.ts"), (_) => Effect.flatMap(_.explain(error, flags), Effect.fail))
+    (error) =>
+      loadAndRun(() => import("../client/KnownNames.ts"), (_) => Effect.flatMap(_.explain(error, flags), Effect.fail))
   )
 
 /** Loads a client command that needs no credentials, and runs it. */

@@ -1,6 +1,6 @@
 /** Flags and help for the commands that change, restart and run commands of a deployed function. */
-import { Argument, Command, text, texts, toggle } from "../Cli.ts"
 import * as OptionFlags from "../options/OptionFlags.ts"
+import { Argument, Command, text, texts, toggle } from "../parser/Cli.ts"
 import { envFlags, functionName } from "./Functions.ts"
 import { client, runClient } from "./Shared.ts"
 

@@ -1,5 +1,5 @@
 /** Flags and help for `shoal token`, `shoal login`, `shoal logout` and `shoal context`. */
-import { Argument, Command, optionalArgument, text, texts } from "../Cli.ts"
+import { Argument, Command, optionalArgument, text, texts } from "../parser/Cli.ts"
 import { client, loadAndRun, runClient } from "./Shared.ts"
 
 const loadToken = () => import("../commands/Token.ts")

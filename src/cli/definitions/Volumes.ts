@@ -1,5 +1,5 @@
 /** Flags and help for `shoal volume` and its subcommands. */
-import { Argument, Command, optionalArgument, text } from "../Cli.ts"
+import { Argument, Command, optionalArgument, text } from "../parser/Cli.ts"
 import { functionName as name } from "./Functions.ts"
 import { client, runClient } from "./Shared.ts"
 

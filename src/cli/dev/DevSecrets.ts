@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import { existsSync } from "node:fs"
 import * as Secret from "../commands/Secret.ts"
-import * as EnvFile from "../EnvFile.ts"
+import * as EnvFile from "../deploy/EnvFile.ts"
 import { Session } from "../Session.ts"
 
 /** Sets the named secrets from the environment or the current directory's `.env` file. Secrets with no value in either

@@ -2,9 +2,9 @@
 import type * as Schemas from "../../admin/Schemas.ts"
 import * as UpgradeText from "../../admin/UpgradeText.ts"
 import * as LogEvent from "../../telemetry/logs/Event.ts"
-import * as Report from "../Report.ts"
-import * as StartupReport from "../StartupReport.ts"
-import * as Table from "../Table.ts"
+import * as StartupReport from "../deploy/StartupReport.ts"
+import * as Report from "../output/Report.ts"
+import * as Table from "../output/Table.ts"
 
 /** The cluster's state as seen by one node. */
 export interface Snapshot {

@@ -6,7 +6,7 @@ import * as Endpoint from "../../config/Endpoint.ts"
 import * as NodeSettings from "../../config/NodeSettings.ts"
 import { perMachine } from "../../config/SharedSettings.ts"
 import { CommandError, usage, type UsageError } from "../Failure.ts"
-import * as ServicePlan from "../ServicePlan.ts"
+import * as ServicePlan from "../service/ServicePlan.ts"
 import { root } from "./Scripts.ts"
 import { isNewer, type Survey } from "./Survey.ts"
 

@@ -3,7 +3,7 @@
 /* oxlint-disable effecttsgo/global-timers, effecttsgo/new-promise */
 import type Process from "node:process"
 import type { Endpoint } from "../../config/Endpoint.ts"
-import { configFile } from "../SystemdUnits.ts"
+import { configFile } from "../service/SystemdUnits.ts"
 import { quote } from "./SshText.ts"
 
 type RemoteFunction<Input> = (input: Input, process: typeof Process) => void

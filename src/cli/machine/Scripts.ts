@@ -1,6 +1,6 @@
 /** The shell scripts that `shoal machine` runs as root on a machine. Each one can be repeated after an interruption.
  * PURE. */
-import { configFile, service } from "../SystemdUnits.ts"
+import { configFile, service } from "../service/SystemdUnits.ts"
 import { quote } from "./SshText.ts"
 
 export const root = "/opt/shoal"

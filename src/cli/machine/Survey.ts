@@ -7,7 +7,7 @@ import * as SemVer from "effect/SemVer"
 import * as NodeSettings from "../../config/NodeSettings.ts"
 import * as Policy from "../../upgrade/sources/Policy.ts"
 import { CommandError } from "../Failure.ts"
-import { configFile } from "../SystemdUnits.ts"
+import { configFile } from "../service/SystemdUnits.ts"
 
 export interface Release {
   readonly version: string

@@ -6,10 +6,10 @@ import * as FiberSet from "effect/FiberSet"
 import * as Result from "effect/Result"
 import * as Scope from "effect/Scope"
 import * as Net from "node:net"
-import type { Machine } from "../Contexts.ts"
+import type { Machine } from "../client/Contexts.ts"
 import { CommandError } from "../Failure.ts"
+import * as Table from "../output/Table.ts"
 import { Session } from "../Session.ts"
-import * as Table from "../Table.ts"
 import * as Ssh from "./Ssh.ts"
 
 export interface Route {

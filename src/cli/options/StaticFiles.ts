@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as FeatureLevel from "../../cluster/state/FeatureLevel.ts"
 import type { Options } from "../../functions/options/Options.ts"
-import * as OldNodes from "../OldNodes.ts"
+import * as OldNodes from "../client/OldNodes.ts"
 
 /** Fails if a node cannot serve the static directory. Drops `hashedAssets` instead, because it is a default. */
 export const supportedBy = Effect.fnUntraced(function*(server: URL, options: Options) {

@@ -4,10 +4,10 @@
 import { Buffer, isUtf8 } from "node:buffer"
 import type * as Executor from "../../functions/protocol/Executor.ts"
 import * as HeaderBlock from "../../functions/protocol/HeaderBlock.ts"
-import type { Call } from "../Call.ts"
-import type * as Control from "../Control.ts"
-import type { Handler } from "../Handler.ts"
-import * as ResponseWriter from "../ResponseWriter.ts"
+import type * as Control from "../channel/Control.ts"
+import type { Call } from "../guest/Call.ts"
+import type { Handler } from "../guest/Handler.ts"
+import * as ResponseWriter from "../guest/ResponseWriter.ts"
 import * as StackTraces from "../StackTraces.ts"
 
 type Method = (...values: ReadonlyArray<unknown>) => unknown

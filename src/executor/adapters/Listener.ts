@@ -2,9 +2,9 @@
  * connection. */
 import * as Http from "node:http"
 import { young } from "../../os/Closures.ts"
-import type { Handler } from "../Handler.ts"
-import * as ListenInterceptor from "../ListenInterceptor.ts"
-import * as ResponseWriter from "../ResponseWriter.ts"
+import type { Handler } from "../guest/Handler.ts"
+import * as ListenInterceptor from "../guest/ListenInterceptor.ts"
+import * as ResponseWriter from "../guest/ResponseWriter.ts"
 import { CallSocket } from "./CallSocket.ts"
 
 /** After an unhandled rejection, a call fails unless it starts to respond within this time. Without this limit, the

@@ -1,9 +1,9 @@
 /** Passes calls from a Node.js app's process to the app's port, which a child process or a native add-on has opened.
  *
  * Invariants: F1. */
-import type { Handler } from "../Handler.ts"
-import * as LogCapture from "../LogCapture.ts"
-import { RequestBody } from "../RequestBody.ts"
+import type { Handler } from "../guest/Handler.ts"
+import * as LogCapture from "../guest/LogCapture.ts"
+import { RequestBody } from "../guest/RequestBody.ts"
 import * as StackTraces from "../StackTraces.ts"
 import * as HttpText from "./HttpText.ts"
 import { type Options, Upstream } from "./Upstream.ts"

@@ -8,7 +8,7 @@ import * as Path from "node:path"
 import process from "node:process"
 import { fileURLToPath } from "node:url"
 import * as Scripts from "../../functions/Scripts.ts"
-import * as MemoryWatch from "../MemoryWatch.ts"
+import * as MemoryWatch from "../host/MemoryWatch.ts"
 import * as LaunchFile from "./LaunchFile.ts"
 import * as ScriptRunner from "./ScriptRunner.ts"
 

@@ -1,8 +1,8 @@
 /** Reads the pipes of an app's process. Invariants: F2 (excessive output slows only the app that writes it), M5. */
 import type { Readable } from "node:stream"
-import * as Control from "../Control.ts"
-import * as HostMessages from "../HostMessages.ts"
-import * as LogCapture from "../LogCapture.ts"
+import * as Control from "../channel/Control.ts"
+import * as HostMessages from "../channel/HostMessages.ts"
+import * as LogCapture from "../guest/LogCapture.ts"
 
 const PauseMs = 10
 /** Fits the longest log line, even if JSON escapes every character. */

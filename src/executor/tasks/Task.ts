@@ -1,9 +1,9 @@
 /** The node's handle to a task that the supervisor runs (see `TaskRun`). Invariants: F2. */
 import type * as Executor from "../../functions/protocol/Executor.ts"
 import * as TaskLink from "../../functions/protocol/TaskLink.ts"
-import * as Control from "../Control.ts"
-import { type ExecutorHost, killedByKernel } from "../ExecutorHost.ts"
-import type { MemoryBudget } from "../MemoryBudget.ts"
+import * as Control from "../channel/Control.ts"
+import { type ExecutorHost, killedByKernel } from "../pool/ExecutorHost.ts"
+import type { MemoryBudget } from "../pool/MemoryBudget.ts"
 
 export interface Settings {
   readonly supervisor: ExecutorHost

@@ -6,7 +6,7 @@ import * as Http from "node:http"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { afterAll, beforeAll } from "vitest"
-import { detectContentType } from "../../../src/cli/CallBody.ts"
+import { detectContentType } from "../../../src/cli/input/CallBody.ts"
 import * as Spawned from "../fixtures/Spawned.ts"
 
 const folder = mkdtempSync(join(tmpdir(), "shoal-cli-invoke-"))

@@ -7,7 +7,7 @@ import * as Http from "node:http"
 import type { AddressInfo } from "node:net"
 import * as Os from "node:os"
 import * as Path from "node:path"
-import * as KeyOption from "../../../src/cli/KeyOption.ts"
+import * as KeyOption from "../../../src/cli/input/KeyOption.ts"
 import * as ClusterKey from "../../../src/membership/ClusterKey.ts"
 import { bundled } from "../../tools/Command.ts"
 

@@ -1,6 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as DevView from "../../../src/cli/dev/DevView.ts"
-import type * as Report from "../../../src/cli/Report.ts"
+import type * as Report from "../../../src/cli/output/Report.ts"
 
 const member = (id: string, role: string, status = "alive", startedAt = 3_000): Report.Member => ({
   id,

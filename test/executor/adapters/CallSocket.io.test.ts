@@ -1,5 +1,5 @@
 import { afterAll, assert, describe, it } from "@effect/vitest"
-import * as ExecutorPool from "../../../src/executor/ExecutorPool.ts"
+import * as ExecutorPool from "../../../src/executor/pool/ExecutorPool.ts"
 import * as Calls from "../Calls.ts"
 
 const log = Calls.lines()

@@ -1,5 +1,5 @@
 import { expect, it } from "@effect/vitest"
-import * as LogText from "../../../src/cli/LogText.ts"
+import * as LogText from "../../../src/cli/output/LogText.ts"
 import * as Event from "../../../src/telemetry/logs/Event.ts"
 import type * as Line from "../../../src/telemetry/logs/Line.ts"
 import * as Fakes from "../Fakes.ts"

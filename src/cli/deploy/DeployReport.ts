@@ -1,0 +1,115 @@
+/** Tells the user what a deploy does: the chosen runtime, the dry-run plan, and warnings about likely mistakes. */
+import * as Effect from "effect/Effect"
+import type * as Manifest from "../../functions/Manifest.ts"
+import type { Options } from "../../functions/options/Options.ts"
+import * as Table from "../output/Table.ts"
+import { type Bundled, Session } from "../Session.ts"
+
+/** The function that a report describes. */
+export interface Subject extends Bundled {
+  readonly name: string
+  /** Whether the name was derived from the path. */
+  readonly hasDefaultName?: boolean
+  readonly options: Options
+  readonly domains: ReadonlyArray<string>
+}
+
+interface Settings {
+  readonly env: Readonly<Record<string, string>>
+  readonly limits: Manifest.PartialLimits
+}
+
+export const size = (bytes: number): string =>
+  bytes < 1000 ? `${bytes} B` : bytes < 999_500 ? `${Math.round(bytes / 1000)} kB` : `${(bytes / 1e6).toFixed(1)} MB`
+
+export const countFiles = (files: number, bytes: number): string =>
+  `${files} file${files === 1 ? "" : "s"} totaling ${size(bytes)}`
+
+/** Formats the line that says how a function will run, and why. */
+export const runtime = (name: string, { command, options, reason, runtime }: Subject): string => {
+  const kind = runtime !== "static" ? runtime : options.static?.spa === true ? "static single-page app" : "static site"
+  const lines = [
+    `${name} runs as a ${kind} because ${reason}`,
+    ...typeof command === "string" ? [`command: ${command}`] : []
+  ]
+  return kind === undefined ? "" : lines.map((line) => `${Table.clean(line)}\n`).join("")
+}
+
+export const warn = Effect.fnUntraced(function*(text: string) {
+  const { printError, terminal } = yield* Session
+  const line = `warning: ${Table.clean(text)}`
+  yield* printError(`${terminal.color ? `\u001b[1;33m${line}\u001b[0m` : line}\n`)
+})
+
+/** Directory names that are too generic to make good function names. */
+const genericNames = ["src", "dist", "build", "lib"]
+
+/** Warns about settings that often have unintended effects. */
+export const advise = Effect.fnUntraced(function*(bundle: Subject, { env, limits }: Settings) {
+  const { domains, hasDefaultName, name, style } = bundle
+  if (hasDefaultName === true && genericNames.includes(name)) {
+    yield* warn(
+      `the function is named "${name}" after its directory, so deploying another project the same way will replace it. ` +
+        "Pass --name, or deploy the project's directory"
+    )
+  }
+  if (bundle.options.web === false) return
+  if (style === "lambda" && limits.concurrency === undefined) {
+    yield* warn(
+      `${name} is a Lambda handler; unlike on AWS, concurrent calls share module-level state. ` +
+        "Pass --concurrency 1 to run one call per instance, or another value to silence this warning"
+    )
+  }
+  if ((style === "framework" || style === "spa") && domains.length === 0) {
+    yield* (yield* Session).printError(
+      `hint: ${name} is only served under /function/${name}/, where its absolute links will break. Pass --domain HOST\n`
+    )
+  }
+  if (style === "server" && domains.length === 0 && env["NODE_ENV"] === undefined) {
+    yield* (yield* Session).printError(
+      `hint: ${name} does not have NODE_ENV set, so its framework may send stack traces to clients. ` +
+        "Pass --env NODE_ENV=production, or --domain, which sets it for you\n"
+    )
+  }
+})
+
+/** Describes what a deploy would send. It lists the names of variables but not their values. */
+export const plan = (
+  { assets, code, command, domains, name, options, reason, runtime = "worker" }: Subject,
+  settings: Settings
+) => {
+  const files = assets?.listing ?? []
+  const [bytes, env] = [assets?.bytes ?? code.length, Object.keys(settings.env).sort()]
+  return {
+    dryRun: true,
+    name,
+    runtime,
+    runtimeReason: reason,
+    command,
+    bytes,
+    env,
+    limits: settings.limits,
+    options,
+    domains,
+    files
+  }
+}
+
+/** Formats a plan, with one line for each of the user's files and for each package. */
+export const formatPlan = ({ bytes, domains, env, files, name }: ReturnType<typeof plan>): string => {
+  const groups = Map.groupBy(
+    files,
+    ({ path }) => /^(?:.*\/)?node_modules\/(?:@[^/]+\/)?[^/]+\//.exec(path)?.[0] ?? path
+  )
+  const lines = [
+    ...[...groups].map(([path, group]) =>
+      `${size(group.reduce((sum, file) => sum + file.bytes, 0)).padStart(10)}  ${Table.clean(path)}`
+    ),
+    ...(env.length === 0 ? [] : [`variables: ${env.join(", ")}`]),
+    ...(domains.length === 0 ? [] : [`domains: ${domains.join(", ")}`]),
+    `would deploy ${name} (${
+      files.length === 0 ? `${bytes} bytes` : countFiles(files.length, bytes)
+    }); nothing was changed`
+  ]
+  return `${lines.join("\n")}\n`
+}

@@ -1,0 +1,125 @@
+/** Compares a deploy with the live version before anything changes, and carries over that version's settings. */
+import * as Effect from "effect/Effect"
+import * as Record from "effect/Record"
+import * as Schema from "effect/Schema"
+import { createInterface } from "node:readline"
+import * as Schemas from "../../admin/Schemas.ts"
+import * as SettingChanges from "../../admin/SettingChanges.ts"
+import * as Manifest from "../../functions/Manifest.ts"
+import type { Options } from "../../functions/options/Options.ts"
+import * as AdminClient from "../client/AdminClient.ts"
+import { pick } from "../client/Responses.ts"
+import { CommandError } from "../Failure.ts"
+import * as FunctionJson from "../options/FunctionJson.ts"
+import * as Table from "../output/Table.ts"
+import { Session } from "../Session.ts"
+import * as DeployReport from "./DeployReport.ts"
+import type { Settings } from "./FunctionSettings.ts"
+
+export interface Live extends Pick<Manifest.Manifest, "limits" | "options"> {
+  /** The names of the plain variables. */
+  readonly env: ReadonlyArray<string>
+  readonly hasDomains: boolean
+}
+
+const Described = Schema.Struct({
+  ...pick(Schemas.Described, "aliases", "domains").fields,
+  versions: Schema.Array(pick(Schemas.Described.fields.versions.value, "version", "limits", "options", "env"))
+})
+
+/** Returns undefined if the function has no live version. */
+export const read = (server: URL, name: string): Effect.Effect<Live | undefined, CommandError> =>
+  AdminClient.call(server, "GET /system/functions/:name", { params: { name }, reads: Described }).pipe(
+    Effect.map(({ aliases, domains = [], versions }) => {
+      const live = versions.find(({ version }) => version === aliases[Manifest.live])
+      return live && { ...live, hasDomains: domains.length > 0 }
+    }),
+    Effect.catchIf(({ answer }) => answer?.["reason"] === "not-found", () => Effect.undefined)
+  )
+
+/** Converts options to the fields of `function.json` that produce them, leaving out those that describe the code. */
+export const toFields = (options: Options = {}): FunctionJson.Decoded => {
+  const { hashedAssets: _, keptEnv: __, runtime: ___, staticDirectory: ____, ...settings } = options
+  const { schedules, secrets, static: site, ...same } = settings
+  const references = Object.entries(secrets ?? {}).map(([key, name]) => key === name ? name : `${key}=@${name}`)
+  return {
+    ...same,
+    ...schedules && { schedule: schedules },
+    ...secrets && { secrets: references },
+    ...site?.spa === true && { spa: true }
+  }
+}
+
+/** Puts the live version's limits and options underneath a project's settings. The node carries over the variables. */
+export const inherit = (
+  live: Live,
+  settings: Settings,
+  usesProcfile: boolean,
+  detached: ReadonlyArray<string> = []
+): Settings => {
+  const { processes, release, secrets: _, volumes, ...options } = live.options ?? {}
+  // The Procfile's commands take precedence too.
+  const isDeclared = (type: string): boolean => usesProcfile && settings.procfile.has(type)
+  const inherited = {
+    ...toFields(options),
+    ...volumes && { volumes: volumes.filter((path) => !detached.map(FunctionJson.normalizePath).includes(path)) },
+    ...release &&
+      { release: isDeclared("release") ? { ...release, command: settings.procfile.get("release") } : release },
+    ...processes &&
+      { processes: Record.map(processes, (each, type) => isDeclared(type) ? { count: each.count } : each) }
+  }
+  const own = settings.fields.processes &&
+    { processes: Record.map(settings.fields.processes, (each) => typeof each === "string" ? { command: each } : each) }
+  const fields: FunctionJson.Decoded = SettingChanges.merge(inherited, { ...settings.fields, ...own })
+  return {
+    ...settings,
+    fields,
+    spa: fields.spa,
+    limits: { ...SettingChanges.explicitLimits(live), ...settings.limits }
+  }
+}
+
+interface Next {
+  readonly env: Readonly<Record<string, string>>
+  readonly limits: Manifest.PartialLimits
+  readonly options: Options
+  readonly keepsEnv: boolean
+}
+
+/** Describes the variables and settings that a deploy would remove or reset. */
+export const dropped = (live: Live, { env, keepsEnv, limits, options }: Next): ReadonlyArray<string> => {
+  const { keptEnv = [], secrets } = live.options ?? {}
+  const remaining = [...Object.keys({ ...env, ...options.secrets }), ...keptEnv, ...live.hasDomains ? ["NODE_ENV"] : []]
+  const names = keepsEnv ? [] : [...live.env, ...Object.keys(secrets ?? {})].filter((name) => !remaining.includes(name))
+  return [...names.sort(), ...SettingChanges.lost(live, { limits: Manifest.withDefaults(limits), options })]
+}
+
+/** Warns about the `lost` settings, or asks in a terminal. Returns whether the user wants to keep them. */
+export const confirm = Effect.fnUntraced(
+  function*(name: string, lost: ReadonlyArray<string>, mayAsk: boolean) {
+    const { env, input, printError, terminal } = yield* Session
+    const stdin = mayAsk && terminal.interactive && !env["CI"] ? input() : undefined
+    if (stdin === undefined || !("isTTY" in stdin) || stdin.isTTY !== true) {
+      yield* DeployReport.warn(`about to remove from ${name}: ${lost.join("; ")}. To keep them, pass --keep`)
+      return false
+    }
+    const list = lost.map((each) => `  ${Table.clean(each)}\n`).join("")
+    yield* printError(`This deploy would remove these settings from ${name}:\n${list}`)
+    const reader = yield* Effect.acquireRelease(
+      Effect.sync(() => createInterface({ input: stdin, terminal: false })),
+      (reader) => Effect.sync(() => reader.close())
+    )
+    const lines = reader[Symbol.asyncIterator]()
+    while (true) {
+      yield* printError("Keep them, remove them, or cancel? [K/r/c] ")
+      const { value = "c" } = yield* Effect.promise(() => lines.next())
+      const answer = String(value).trim()
+      if (/^(?:k|keep|)$/i.test(answer)) return true
+      if (/^(?:r|remove)$/i.test(answer)) return false
+      if (/^(?:c|cancel)$/i.test(answer)) {
+        return yield* new CommandError({ message: `canceled; ${name} was not changed` })
+      }
+    }
+  },
+  Effect.scoped
+)

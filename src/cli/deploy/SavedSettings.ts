@@ -1,0 +1,100 @@
+/** `shoal deploy --save`: writes a deploy's flags to `function.json`. */
+import * as Effect from "effect/Effect"
+import * as Equal from "effect/Equal"
+import * as Record from "effect/Record"
+import { existsSync, readFileSync, writeFileSync } from "node:fs"
+import { join, relative } from "node:path"
+import * as JsonEdit from "../../os/JsonEdit.ts"
+import * as SystemError from "../../os/SystemError.ts"
+import * as TextFile from "../../os/TextFile.ts"
+import { CommandError, UsageError } from "../Failure.ts"
+import * as DeployOptions from "../options/DeployOptions.ts"
+import type * as OptionFlags from "../options/OptionFlags.ts"
+import { Session } from "../Session.ts"
+import * as DeployReport from "./DeployReport.ts"
+import * as DeployValues from "./DeployValues.ts"
+import * as FunctionSettings from "./FunctionSettings.ts"
+import * as LiveSettings from "./LiveSettings.ts"
+
+type Tree = Readonly<Record<string, unknown>>
+
+interface Flags extends OptionFlags.Values {
+  readonly name: string | undefined
+  readonly env: ReadonlyArray<string>
+  readonly envFile?: ReadonlyArray<string>
+  readonly external?: ReadonlyArray<string>
+  readonly runtime?: string | undefined
+  readonly spa?: boolean
+}
+
+/** Returns the directory whose `function.json` a deploy of `path` reads. */
+export const directoryOf = (path: string): Effect.Effect<string, UsageError> =>
+  Effect.filterOrFail(
+    Effect.promise(() => FunctionSettings.findDirectory(path)),
+    (directory) => directory !== undefined,
+    () =>
+      new UsageError({
+        message: `--save: ${path} has no function.json; deploy a directory, or a file named index, handler or main`
+      })
+  )
+
+/** Saves the flags, and the options of `live` if the deploy kept them. `variables` are the deploy's plain variables. */
+export const save = Effect.fnUntraced(
+  function*(
+    path: string,
+    flags: Flags,
+    { live, variables }: { live: LiveSettings.Live | undefined; variables: object }
+  ) {
+    const directory = yield* directoryOf(path)
+    const own = yield* FunctionSettings.read(path)
+    const { fields, procfile } = own
+    const usesProcfile = flags.procfile === true || fields.procfile === true
+    const merged = live === undefined ? own : LiveSettings.inherit(live, own, usesProcfile)
+    const { keptEnv = [], secrets: bound = {} } = live?.options ?? {}
+    const kept = Record.filter(bound, (_, name) => !(name in variables) && !keptEnv.includes(name))
+    const { secrets, ...options } = yield* DeployOptions.resolve(flags, merged.fields, procfile)
+    const before: Tree = LiveSettings.toFields(
+      yield* DeployOptions.resolve({ procfile: usesProcfile }, fields, procfile)
+    )
+    const after: Tree = LiveSettings.toFields({
+      ...options,
+      ...(secrets ?? DeployValues.nonEmpty(kept)) && { secrets: { ...kept, ...secrets } },
+      ...options.schedules && fields.timezone &&
+        { schedules: options.schedules.map((each) => ({ timezone: "UTC", ...each })) }
+    })
+    const written: Tree = fields
+    const add = (old: string | ReadonlyArray<string> = [], more: ReadonlyArray<string> = []) =>
+      more.length === 0 ? undefined : [...new Set([old, more].flat())]
+    const changes = Record.filter({
+      name: flags.name,
+      runtime: flags.runtime,
+      spa: flags.spa || merged.spa,
+      domains: add(fields.domains, flags.domain),
+      env: DeployValues.nonEmpty(yield* DeployValues.parseEnv(flags.env.filter((text) => text.includes("=")), {})),
+      envFile: add(fields.envFile, flags.envFile?.map((file) => relative(directory, file))),
+      external: add(fields.external, flags.external),
+      limits: DeployValues.nonEmpty({ ...merged.limits, ...yield* DeployValues.parseLimits(flags) }),
+      procfile: flags.procfile || undefined,
+      ...Record.filter(after, (value, name) => !Equal.equals(value, before[name]))
+    }, (value, name) => value !== undefined && !Equal.equals(value, written[name]))
+    const file = join(directory, "function.json")
+    const names = Object.keys(changes)
+    yield* Effect.try({
+      try: () => {
+        const text = existsSync(file) ? TextFile.decode(readFileSync(file)) ?? "" : "{}\n"
+        if (names.length > 0) writeFileSync(file, JsonEdit.merge(text, changes))
+      },
+      catch: (cause) =>
+        new CommandError({
+          message: `deployed, but could not save the settings: ${SystemError.explainFile(cause, file)}`
+        })
+    })
+    const { printError } = yield* Session
+    yield* printError(
+      names.length === 0 ? `${file} has these settings already\n` : `saved ${names.join(", ")} in ${file}\n`
+    )
+    const copied = flags.env.filter((text) => !text.includes("=")).join(", ")
+    if (copied === "") return
+    yield* DeployReport.warn(`${copied} came from your shell, and was not saved. Use \`shoal env set\` or a secret`)
+  }
+)
