@@ -4,7 +4,7 @@
  * `X-Call-Id`. The HTTP server checks for invalid characters. */
 import * as HeaderBlock from "../../functions/protocol/HeaderBlock.ts"
 
-export type Pair = HeaderBlock.Pair
+type Pair = HeaderBlock.Pair
 
 const hopByHop = new Set([
   "connection",
