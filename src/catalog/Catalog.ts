@@ -282,6 +282,13 @@ const publish = (
     return Effect.raceFirst(Effect.andThen(node.peers.progress.stalled(within), noMaster(node)), deploying)
   }).pipe(Effect.catchTag("Unreachable", () => noMaster(node)))
 
+/** Follows a failover, because a frozen master would hold the pull until it times out. */
+const refresh = (node: CatalogNode["Service"], cluster: ClusterManager["Service"]): Effect.Effect<void> =>
+  Effect.flatMap(node.peers.view, ({ reign, self }) =>
+    reign === undefined || reign.id === self
+      ? Effect.void
+      : Effect.ignore(cluster.masterCall(({ id }) => id === self ? Effect.void : node.sync.pull(id))))
+
 /** Returns the function record and all values with this name. */
 const recordsOf = (
   recordStore: CatalogNode["Service"]["recordStore"],
@@ -495,7 +502,8 @@ const erase = Effect.fn("Catalog.erase")(function*(
 
 const make = Effect.gen(function*() {
   const node = yield* CatalogNode
-  const cluster = Durability.observe(node, yield* ClusterManager)
+  const manager = yield* ClusterManager
+  const cluster = Durability.observe(node, manager)
   const { bundles, assets, recordStore } = node
   const lookups = yield* Cache.makeWith((name: string) => queryPeers(node, name), {
     capacity: 4096,
@@ -527,11 +535,7 @@ const make = Effect.gen(function*() {
         ([{ self }, author]) => publish(node, cluster, { draft, alias, holder: self, ...only, ...author })
       ),
     follow: (name) => follow(node, name),
-    refresh: Effect.flatMap(
-      node.peers.view,
-      ({ reign, self }) =>
-        reign === undefined || reign.id === self ? Effect.void : Effect.ignore(node.sync.pull(reign.id))
-    ),
+    refresh: refresh(node, manager),
     value: (kind, name) => Effect.sync(() => valueIn(kind, recordStore.get(`${kind.name}/${name}`))),
     values: (kind) =>
       Effect.sync(() =>
