@@ -7,6 +7,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as FiberSet from "effect/FiberSet"
 import * as Semaphore from "effect/Semaphore"
+import * as Alarm from "../../membership/Alarm.ts"
 import * as Batcher from "./Batcher.ts"
 import type { DiskHealth } from "./DiskHealth.ts"
 import type { JobDisk } from "./JobDisk.ts"
@@ -82,7 +83,9 @@ export const make = Effect.fnUntraced(function*({ disk, health, onDamage, onWait
     const node = nodeOf(id)
     const live = [...new Set(records.flatMap(({ holders }) => holders))]
       .filter((holder) => holder !== self && roster.isLive(holder)).map(nodeOf)
+    const began = Alarm.monotonicMillis(clock)
     const { results, ...status } = yield* call(id, (_) => _.JobMerge({ from, live, ...roster.status, records }))
+    roster.measured(id, Alarm.monotonicMillis(clock) - began)
     const now = clock.currentTimeMillisUnsafe()
     const hasChanged = roster.heard(node, status, now)
     const isFull = results.includes("full") && status.condition !== "broken"

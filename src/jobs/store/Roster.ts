@@ -35,6 +35,9 @@ interface Peer extends Node {
   trouble: { readonly kind: Trouble; readonly until: number } | undefined
   /** Changes whenever the peer may have missed an update. */
   session: number
+  /** The shortest of `exchanges` exchanges. Unlike an average, it reflects distance rather than load. */
+  fastestMs: number
+  exchanges: number
 }
 
 export const copies = 3
@@ -45,8 +48,20 @@ const troubleMs = { silent: 10_000, full: 15_000, broken: 30_000, gone: 30_000 }
 /** How long to wait for gossip to confirm a node that a peer has reported as live. */
 const announcementMs = 5000
 
+/** A peer's first exchanges may include opening a connection, so they do not show that it is far. */
+const minExchanges = 4
+/** A peer is far if it takes twice as long as the nearest peers that could hold a job, plus this margin. */
+const farMarginMs = 20
+
 /** Whether a period that lasts at most `maxMs` has ended. If its end is further away, the clock was set back. */
 export const isOver = (until: number, now: number, maxMs: number): boolean => until <= now || until > now + maxMs
+
+/** Omits the peers that would slow every write. A peer counts as near until it has been measured. */
+const nearest = (peers: ReadonlyArray<Peer>): ReadonlyArray<Peer> => {
+  const timeOf = ({ exchanges, fastestMs }: Peer): number => exchanges < minExchanges ? 0 : fastestMs
+  const neededMs = peers.map(timeOf).sort((a, b) => a - b)[copies - 2] ?? Infinity
+  return peers.filter((peer) => timeOf(peer) <= 2 * neededMs + farMarginMs)
+}
 
 export class Roster {
   readonly self: string
@@ -68,7 +83,8 @@ export class Roster {
     this.#peers = new Map(nodes.map(({ bootId, id }) => {
       const known = before.get(id)
       if (known?.bootId === bootId) return [id, known]
-      return [id, { id, bootId, leaving: false, rebuilds: 0, trouble: undefined, session: ++this.#sessions }]
+      const unknown = { leaving: false, rebuilds: 0, trouble: undefined, fastestMs: Infinity, exchanges: 0 }
+      return [id, { id, bootId, ...unknown, session: ++this.#sessions }]
     }))
     for (const [id, peer] of this.#peers) if (before.get(id) !== peer) this.#expected.delete(id)
     return before.size !== nodes.length || nodes.some(({ id }) => before.get(id) !== this.#peers.get(id))
@@ -108,6 +124,14 @@ export class Roster {
     if (peer?.bootId !== bootId) return
     peer.trouble = { kind, until: now + troubleMs[kind] }
     peer.session = ++this.#sessions
+  }
+
+  /** Records how long an exchange with a peer took. */
+  measured(id: string, tookMs: number): void {
+    const peer = this.#peers.get(id)
+    if (peer === undefined) return
+    peer.fastestMs = Math.min(peer.fastestMs, tookMs)
+    peer.exchanges++
   }
 
   /** Records a response or a request from a peer. Returns whether some jobs may now need new holders or copies. */
@@ -181,18 +205,18 @@ export class Roster {
 
   /** Chooses `min(N, 3)` holders, starting with this node and the current holders. If `isUrgent` is set, peers with a
    * recent failure are replaced as well. A full node is never added, and stays a holder only if `keepsFull` is set.
-   * Returns no holders if every node is leaving or degraded. */
+   * A far peer is added only if the near ones are too few. Returns no holders if every node is leaving or degraded. */
   choose(current: ReadonlyArray<string>, isUrgent: boolean, keepsFull = true): ReadonlyArray<string> {
     const canHold = (id: string): boolean =>
       this.isStaying(id) && (this.troubleOf(id) !== "full" || (current.includes(id) && (keepsFull || id === this.self)))
     const spare = [...this.#peers.values()].filter(({ id }) => !current.includes(id) && canHold(id))
-    const best = (isTroubled: boolean) =>
-      Rendezvous.order(this.self, spare.filter(({ trouble }) => (trouble !== undefined) === isTroubled), copies)
-        .map(({ id }) => id)
+    const best = (peers: ReadonlyArray<Peer>) => Rendezvous.order(this.self, peers, copies).map(({ id }) => id)
+    const healthy = spare.filter(({ trouble }) => trouble === undefined)
+    const troubled = spare.filter(({ trouble }) => trouble !== undefined)
     const kept = [...new Set([this.self, ...current])].filter(canHold)
     const avoided = isUrgent ? kept.filter((id) => id !== this.self && this.troubleOf(id) !== undefined) : []
-    const order = [...kept.filter((id) => !avoided.includes(id)), ...best(false), ...avoided, ...best(true)]
-    const chosen = order.slice(0, copies)
+    const preferred = [...kept.filter((id) => !avoided.includes(id)), ...best(nearest(healthy)), ...best(healthy)]
+    const chosen = [...new Set([...preferred, ...avoided, ...best(troubled)])].slice(0, copies)
     return chosen.length === current.length && chosen[0] === current[0] && chosen.every((id) => current.includes(id))
       ? current
       : chosen

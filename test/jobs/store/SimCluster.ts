@@ -40,6 +40,8 @@ export interface Options {
   readonly maxPending?: number
   /** The longest that a message takes to arrive. */
   readonly latencyMs?: number
+  /** A node whose messages take another 100 ms. */
+  readonly far?: string
   /** Replaces each node's table, to inject faults. */
   readonly wrap?: (table: JobTable.JobTable, id: string) => JobTable.JobTable
 }
@@ -92,8 +94,11 @@ export class SimCluster {
   }
 
   #peersOf(node: Node): JobPeers {
-    const deliver = (from: string, to: string, run: () => void) =>
-      this.world.after(this.between(0.2, this.#options.latencyMs ?? 3), () => this.#canReach(from, to) && run())
+    const { far, latencyMs = 3 } = this.#options
+    const deliver = (from: string, to: string, run: () => void) => {
+      const delay = this.between(0.2, latencyMs) + (from === far || to === far ? 100 : 0)
+      return this.world.after(delay, () => this.#canReach(from, to) && run())
+    }
     return {
       self: node.id,
       bootId: node.bootId,
