@@ -4,8 +4,6 @@
  * `X-Call-Id`. The HTTP server checks for invalid characters. */
 import * as HeaderBlock from "../../functions/protocol/HeaderBlock.ts"
 
-type Pair = HeaderBlock.Pair
-
 const hopByHop = new Set([
   "connection",
   "keep-alive",
