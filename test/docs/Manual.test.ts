@@ -61,6 +61,12 @@ describe("the manual", () => {
     ])
   })
 
+  it("shows every command and flag of the grouped help under a heading", () => {
+    const ungrouped = capture(read("docs/reference/cli.md"), /^OTHER \w+\n((?: .*\n)+)/gm)
+      .flatMap((section) => capture(section, /^ {2}([\w-]+)/gm))
+    assert.sameMembers([...new Set(ungrouped)], ["--json", "--help"], "add these to src/cli/parser/HelpGroups.ts")
+  })
+
   it("describes every source directory", () => {
     assert.sameMembers([...capture(read("docs/internals/architecture.md"), /^\| `src\/(\w+)`/gm)], directories)
   })

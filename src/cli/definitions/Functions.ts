@@ -27,7 +27,7 @@ export const deploy = Command.make("deploy", {
     Argument.withDescription("A .ts or .js file, a built project or a static site; each path becomes a function"),
     Argument.atLeast(1)
   ),
-  name: text({ flag: "name", metavar: "NAME", description: "Function name", default: "the file name" }),
+  name: text({ flag: "name", metavar: "NAME", description: "Function name", default: "from the path" }),
   runtime: text({
     flag: "runtime",
     metavar: "KIND",

@@ -18,7 +18,7 @@ export const limits = {
     "Memory limit per instance, in MiB or with a unit such as 1GiB",
     "128, or 512 for a process"
   ),
-  concurrency: one("concurrency N", "Maximum concurrent calls per instance", "100"),
+  concurrency: one("concurrency N", "Maximum concurrent calls per instance", "100, or 1000 while it mostly waits"),
   instances: one("instances N", "Maximum instances per node", "based on the CPU count"),
   minInstances: one("min-instances N", "Number of instances to keep warm across the cluster", "0"),
   body: one("body SIZE", "Maximum request body size, such as 10MiB", "6MiB"),

@@ -14,9 +14,9 @@ const commands: Groups = {
 }
 
 const functionFlags: Groups = {
-  "COMMON FLAGS":
-    "name domain env env-file secret unset reset keep keep-env replace save health memory volume detach-volume dry-run",
-  RUNTIME: "runtime spa start-script external startup-timeout shutdown-grace",
+  "COMMON FLAGS": "name domain env env-file secret unset reset health memory volume dry-run",
+  "KEEPING SETTINGS": "keep keep-env replace save",
+  RUNTIME: "runtime spa start-script external startup-timeout shutdown-grace detach-volume",
   REQUESTS: "timeout body buffering keep-prefix affinity",
   SCALING: "concurrency instances min-instances single-instance idle",
   "RELEASE COMMAND AND BACKGROUND PROCESSES": "release release-timeout process scale procfile no-web",
@@ -31,16 +31,21 @@ const nodeGroups: Groups = {
   "HTTP AND HTTPS": "http public public-tls acme-email acme-directory acme-ca admin-domain trust-proxy keep-alive "
     + "linger fast-http",
   SECURITY: "key-file key admin-auth isolation grant cgroup",
-  "CLUSTER NETWORK": "bind advertise join profile label rpc data datagram-size",
+  "CLUSTER NETWORK": "bind advertise join profile label rpc data datagram-size master-timeout",
+  JOBS: "queue",
+  LOGS: "log-level request-log",
   "MEMBERSHIP AND EVENTS": "tag release members-file on event-handler handler-timeout",
   UPGRADES: "releases release-policy release-key release-shares release-hold release-calls release-deadline "
     + "infrastructure",
   "NODE.JS INSTALLATION": "node-version node-mirror node-archive"
 }
 
-const nodeFlags: Groups = { "COMMON FLAGS": "name join bind http data-dir key-file config", ...nodeGroups }
+const nodeFlags: Groups = { "COMMON FLAGS": "name join bind http data-dir key-file config dry-run", ...nodeGroups }
 
-const machineFlags: Groups = { "COMMON FLAGS": "acme-email admin-domain name bind context dry-run", ...nodeGroups }
+const machineFlags: Groups = {
+  "COMMON FLAGS": "acme-email admin-domain name bind config context dry-run force",
+  ...nodeGroups
+}
 
 const flags: Readonly<Record<string, Groups>> = {
   deploy: functionFlags,
