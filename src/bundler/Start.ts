@@ -82,6 +82,14 @@ const ofModule = (start: Start & { readonly script: string }, path: string, isDi
   }
 }
 
+/** A start script is often meant for development, but a Procfile is expected to run as written. */
+const skipped = (declared: Start, web: string | undefined): Start =>
+  web === undefined ? declared : {
+    ...declared,
+    notice: `its Procfile runs \`${web}\`, which is for development, so Shoal does not run it. ` +
+      `Deploy a build, or set "command" in function.json to run it anyway`
+  }
+
 /** Returns undefined if the project declares no command. */
 export const of = (cwd: string, web: string | undefined): Start | undefined => {
   const line = web ?? Entry.startScriptOf(cwd)
@@ -94,7 +102,7 @@ export const of = (cwd: string, web: string | undefined): Start | undefined => {
   const main = Scripts.mainCommand(written)
   if (written.errors.length > 0) return start
   const isPlaceholder = written.commands.every(({ words }) => /^(?:echo|exit)$/.test(words[0] ?? ""))
-  if (main === undefined || isPlaceholder || isDevelopmentTool(main)) return declared
+  if (main === undefined || isPlaceholder || isDevelopmentTool(main)) return skipped(declared, web)
   const [program = "", subcommand] = main.words
   if (fileServers.test(program)) {
     const served = main.words.slice(1).map((word) => Path.resolve(main.cwd, word))
@@ -125,7 +133,7 @@ export const of = (cwd: string, web: string | undefined): Start | undefined => {
   const isGlobal = files.length === 0 && Packages.missingOf(cwd).length === 0 && Entry.findIn(cwd) !== undefined &&
     !/^(?:ba)?sh$/.test(program) && !isFile(Path.join(cwd, "index.html"))
   if (isAlone && (supervisors.test(program) || (!isInstalled && (isGlobal || otherRunners.test(program))))) {
-    if (program === "nest" && subcommand === "start") return declared
+    if (program === "nest" && subcommand === "start") return skipped(declared, web)
     const entry = files.find((file) => Entry.sources.includes(Path.extname(file)) && !/\.config\.\w+$/.test(file))
     const notice = `${declared.source} uses ${program}, but Shoal runs the app with Node.js instead. ` +
       `To run something else, set "command" in function.json`

@@ -34,6 +34,15 @@ describe("Start", () => {
       assert.strictEqual((yield* bundle(declared, { command: "./run" })).command, "./run")
     }).pipe(Effect.scoped))
 
+  it.live("warns if it skips a Procfile's development server, but not a start script's", () =>
+    Effect.gen(function*() {
+      const files = { "index.js": handler }
+      const skipped = yield* bundle({ ...files, "Procfile": "web: vite --port $PORT" })
+      assert.strictEqual(skipped.runtime, "worker")
+      assert.match(skipped.notices?.join() ?? "", /Procfile runs `vite --port \$PORT`, which is for development/)
+      assert.isEmpty((yield* bundle({ ...files, ...starting("vite") })).notices ?? [])
+    }).pipe(Effect.scoped))
+
   it.live("publishes the directory that a file server names, unless the project has a function", () =>
     Effect.gen(function*() {
       const site = { ...starting("sirv public --no-clear"), "public/index.html": "<h1>Hi</h1>" }
