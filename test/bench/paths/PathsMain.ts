@@ -2,9 +2,10 @@
  * `h2load`, `nginx`, `caddy` and `go`.
  *
  *     npm run bench:paths [-- --only REGEXP --rounds N --seconds N --warmup SECONDS --proxies nginx,Caddy]
- *                         [--beside RELEASE|NAME=FILE]
+ *                         [--beside RELEASE|NAME=FILE] [--request-log]
  *
- * `--only` matches row names. `--beside` adds a recorded release such as 0.3.0, or another build's `cli/main.js`. */
+ * `--only` matches row names. `--beside` adds a recorded release such as 0.3.0, or another build's `cli/main.js`.
+ * `--request-log` adds a cluster that logs every request. */
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
@@ -35,7 +36,8 @@ const { values } = parseArgs({
     seconds: { type: "string", default: "1" },
     warmup: { type: "string", default: "8" },
     proxies: { type: "string", default: "nginx,Caddy" },
-    beside: { type: "string", multiple: true, default: [] }
+    beside: { type: "string", multiple: true, default: [] },
+    "request-log": { type: "boolean", default: false }
   }
 })
 
@@ -54,6 +56,9 @@ stack.defer(() => Fs.rmSync(folder, { recursive: true, force: true }))
 const context = { stack, folder, servers: [...new Set(rows.map(({ server }) => server))] }
 Proxies.prepare(context)
 const contestants = [await Proxies.shoal(context, "Shoal", Builds.current())]
+if (values["request-log"]) {
+  contestants.push(await Proxies.shoal(context, "logged", Builds.current(), { SHOAL_REQUEST_LOG: "all" }))
+}
 for (const build of values.beside) {
   const [name = "", file = Builds.recorded(name)] = build.split("=")
   contestants.push(await Proxies.shoal(context, name, Path.resolve(file)))

@@ -45,8 +45,13 @@ export const prepare = ({ folder, servers }: Context): void => {
   write("key.pem", key)
 }
 
-export const shoal = async ({ folder, servers, stack }: Context, name: string, entry: string): Promise<Contestant> => {
-  const { cluster, deploy } = await TwoNodes.start(servers, { entry })
+export const shoal = async (
+  { folder, servers, stack }: Context,
+  name: string,
+  entry: string,
+  env: Readonly<Record<string, string>> = {}
+): Promise<Contestant> => {
+  const { cluster, deploy } = await TwoNodes.start(servers, { entry, env })
   stack.defer(() => cluster.stop())
   const routes = new Map<Server, TwoNodes.Routes>()
   for (const server of servers) {
