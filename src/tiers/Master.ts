@@ -18,8 +18,8 @@ import type { BootId, Run } from "../swim/Member.ts"
 import { type Answer, type Holder, summary, wholeKey } from "./Holder.ts"
 import * as Table from "./Table.ts"
 
-/** A member that has just started may be a seed that its cluster has not found yet. It waits this long, in
- * milliseconds, before it serves the initial value. */
+/** A member that has just started may be a seed that has found only part of its cluster, or none of it. Unless a master
+ * hands it the state, it serves only once it has run this long, in milliseconds. */
 const discoveryTime = 3000
 /** How long a new master waits for a rival to step down, or for silent members if no other member has a copy. */
 const patience = 4000
@@ -250,7 +250,7 @@ export class Master<A> {
     return Effect.gen({ self: this }, function*() {
       const { holder } = this
       const began = yield* monotonicTime
-      let mayBeFound = yield* Grace.MayHaveRestarted
+      let mayBeFound = this.served === undefined && (yield* Grace.MayHaveRestarted)
       let answers = yield* this.askAll()
       // A master that takes its role back during a handover has replaced a successor that failed.
       const isInDoubt = (hasServed && this.isSealed) || (this.replaced !== undefined &&
@@ -265,9 +265,10 @@ export class Master<A> {
         const isUnsure = answers.some(({ answer, member }) =>
           answer === undefined ? isEmpty && member.member.status !== "left" : answer?.isMaster === true
         )
-        const waits = (isUnsure && now < began + patience) ||
-          (isEmpty && mayBeFound && now < this.startedAt + discoveryTime)
-        if (!waits && (yield* this.takeBest(copies, reign, hasServed))) {
+        const isEarly = mayBeFound && now < this.startedAt + discoveryTime
+        // Copy even if it is too early to serve, because the members that hold the state may be stopping.
+        const hasBest = !(isUnsure && now < began + patience) && (yield* this.takeBest(copies, reign, hasServed))
+        if (hasBest && !isEarly) {
           if (isEmpty && isInDoubt) yield* holder.lose("reset", "starts empty, because no reachable member has a copy")
           return
         }

@@ -23,7 +23,7 @@ describe("the contract of replicated state", () => {
 
   for (const [name, { violates }] of Object.entries(Mutants.all)) {
     it(`detects the mutant ${name}`, () =>
-      assert.include(sweep(`--seeds 100 --first --mutant ${name}`), `[${violates}]`))
+      assert.include(sweep(`--seeds 300 --first --mutant ${name}`), `[${violates}]`))
   }
 
   for (const [step, violates] of [["rolling", "graceful"], ["blue-green", "graceful"], ["picky", "kept"]]) {

@@ -26,6 +26,9 @@ const together = <E>(names: ReadonlyArray<string>, f: (name: string) => Effect.E
 const startAll = (trial: Trial.Trial, names: ReadonlyArray<string>, setup?: Partial<Trial.Setup>) =>
   Effect.forEach(names, (name) => trial.start(name, setup), { discard: true })
 
+/** Identifies a member that is not running. */
+const addressOf = (name: string) => ({ name, ip: `10.0.0.${name.charCodeAt(0) - 96}` })
+
 /** The newest copy among `names`. */
 const newest = (trial: Trial.Trial, names: ReadonlyArray<string>) =>
   Effect.map(Effect.forEach(names, trial.copyOf), (copies) => copies.sort((a, b) => b.length - a.length)[0] ?? [])
@@ -145,15 +148,22 @@ export const steps = {
     yield* trial.cluster.heal
     return kept
   }),
+  /** A seed restarts, and reaches the master later than the other members. */
+  "half-found-seed": Effect.fnUntraced(function*(trial) {
+    const seed = all(trial).sort()[0] ?? ""
+    yield* trial.stop(seed)
+    const { master } = yield* trial.settle
+    yield* trial.cluster.partition([addressOf(seed)], [trial.member(master)])
+    yield* trial.start(seed)
+    yield* TestClock.adjust("1 second")
+    yield* trial.cluster.heal
+  }),
   /** A seed restarts where its cluster cannot find it, and serves a state of its own. */
   "lone-seed": Effect.fnUntraced(function*(trial) {
     const seed = all(trial).sort()[0] ?? ""
     yield* trial.stop(seed)
     const kept = [...trial.record.acknowledged]
-    yield* trial.cluster.partition(
-      [{ name: seed, ip: `10.0.0.${seed.charCodeAt(0) - 96}` }],
-      all(trial).map(trial.member)
-    )
+    yield* trial.cluster.partition([addressOf(seed)], all(trial).map(trial.member))
     yield* trial.start(seed)
     yield* TestClock.adjust("6 seconds")
     yield* trial.cluster.heal

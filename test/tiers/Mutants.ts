@@ -28,6 +28,13 @@ export const all: Readonly<Record<string, Mutant>> = {
     "const discoveryTime = 3000",
     "const discoveryTime = 0"
   ),
+  "seed-trusts-first-copy": mutant(
+    "half-found-seed",
+    "graceful",
+    "tiers/Master.ts",
+    "hasBest && !isEarly",
+    "hasBest && !(isEarly && isEmpty)"
+  ),
   "empty-side-wins": mutant(
     "lone-seed",
     "kept",
