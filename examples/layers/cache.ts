@@ -1,5 +1,7 @@
 // A cache that every member can use. Writes go to the master, and reads go to a local cache and then to a replica.
-// It survives the replacement of every member.
+// It survives the replacement of every member. Start four members, so that the last is a worker:
+//   export SHOAL_JOIN=127.0.0.1:7946 SHOAL_LOG_LEVEL=error
+//   for n in 6 7 8 9; do SHOAL_NAME=m$n SHOAL_BIND=127.0.0.1:794$n node cache.ts & sleep 2; done
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import { Console, Context, Effect, Layer, Option, Schedule, Schema } from "effect"
 import { Handover, NodeMember, Roles } from "shoal"

@@ -6,6 +6,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
+import * as References from "effect/References"
 import { ClusterActor } from "../cluster/ClusterActor.ts"
 import * as ClusterManager from "../cluster/ClusterManager.ts"
 import { ClusterRpc } from "../cluster/ClusterRpc.ts"
@@ -18,6 +19,7 @@ import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as NodeMeta from "../cluster/state/NodeMeta.ts"
 import * as Store from "../cluster/Store.ts"
 import type { InvalidAddress } from "../membership/Discovery.ts"
+import * as LibraryLog from "../membership/LibraryLog.ts"
 import { Membership } from "../membership/Membership.ts"
 import type { Transport, TransportError } from "../membership/Transport.ts"
 import * as PeerMeta from "../peers/PeerMeta.ts"
@@ -71,13 +73,19 @@ const start = Effect.fnUntraced(function*({ eligible = true, group, ...listener 
   }
   const { updateMetadata } = yield* Membership
   const store = Option.getOrElse(yield* Effect.serviceOption(Store.Store), () => Store.makeMemory(new Map()))
+  const level = (yield* LibraryLog.Level) ?? (yield* References.MinimumLogLevel)
+  // The listener runs the application's RPC handlers, so only the manager gets Shoal's log level.
+  const manager = ClusterManager.layer({ joining: true, tiers }).pipe(
+    Layer.provide(Layer.succeed(References.MinimumLogLevel, level))
+  )
   const context = yield* Layer.build(Layer.fresh(
     ControlServer.layer(ClusterRpc, ClusterServer.layer).pipe(
-      Layer.provideMerge(ClusterManager.layer({ joining: true, tiers })),
+      Layer.provideMerge(manager),
       Layer.provideMerge(PeerNetwork.layerWithListener({ tags: {}, ...listener })),
       Layer.provide(Layer.succeed(Store.Store, store))
     )
   ))
+  const { retire } = Context.get(context, ClusterManager.ClusterManager)
   const announce = (eligible: boolean | undefined) =>
     updateMetadata((meta) => {
       const rolesGroup = group === undefined || eligible === undefined ? undefined : { name: group, eligible }
@@ -85,7 +93,7 @@ const start = Effect.fnUntraced(function*({ eligible = true, group, ...listener 
     })
   yield* Effect.acquireRelease(
     Effect.mapError(announce(eligible), () => new PeerNetwork.NotAnnounced({ reason: "too-large", service: "" })),
-    () => Effect.andThen(Context.get(context, ClusterManager.ClusterManager).retire, Effect.orDie(announce(undefined)))
+    () => Effect.andThen(LibraryLog.at(level, retire), Effect.orDie(announce(undefined)))
   )
   return Context.pick(ClusterActor, Handover, Roles, ClusterManager.ClusterManager, PeerNetwork.PeerNetwork)(context)
 })

@@ -11,6 +11,7 @@ import type { Part } from "../cluster/HandoverParts.ts"
 import * as Version from "../cluster/state/Version.ts"
 import type { Handlers } from "../cluster/StateRpc.ts"
 import { monotonicTime } from "../membership/Alarm.ts"
+import * as LibraryLog from "../membership/LibraryLog.ts"
 import { Follower } from "./Follower.ts"
 import { Holder, type Loss, type Options, wholeKey } from "./Holder.ts"
 import { Master } from "./Master.ts"
@@ -151,6 +152,7 @@ export const make = Effect.fnUntraced(function*<A>(options: Options<A>, set: (pa
   const follower = new Follower(holder, master)
   const part: StatePart<A> = { holder, master, follower }
   const mark = Effect.sync(() => master.blocked === undefined ? Version.mark(holder.table.held ?? Version.initial) : "")
+  const level = yield* LibraryLog.Level
   const registered: Part = {
     name,
     mark,
@@ -164,7 +166,7 @@ export const make = Effect.fnUntraced(function*<A>(options: Options<A>, set: (pa
     load: ({ from, mark }) => follower.load(from, mark),
     state: {
       ...handlersOf(part, set(part)),
-      run: (left) => run(part, left),
+      run: (left) => LibraryLog.at(level, run(part, left)),
       needsSuccessor: () =>
         master.reign !== undefined &&
         (Version.isWritten(holder.table.held) || master.draft !== undefined || master.pending.size > 0),

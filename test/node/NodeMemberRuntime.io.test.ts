@@ -4,9 +4,13 @@ import * as ConfigProvider from "effect/ConfigProvider"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Logger from "effect/Logger"
+import { Rpc, RpcGroup } from "effect/rpc"
 import process from "node:process"
+import * as ClusterManager from "../../src/cluster/ClusterManager.ts"
 import * as Leader from "../../src/cluster/Leader.ts"
 import * as NodeMember from "../../src/node/NodeMember.ts"
+import * as PeerRpc from "../../src/peers/PeerRpc.ts"
+import * as Roles from "../../src/tiers/Roles.ts"
 
 describe("NodeMember", () => {
   for (const runtime of ["Bun", "Deno"]) {
@@ -41,6 +45,27 @@ describe("NodeMember", () => {
         )
         assert.include(lines, "working")
         assert.strictEqual(lines.includes("became leader"), level === "info")
+      }))
+
+    it.live(`applies SHOAL_LOG_LEVEL=${level} to roles, but not to the program's RPC handlers`, () =>
+      Effect.gen(function*() {
+        const lines: Array<string> = []
+        const env = { SHOAL_NAME: "a", SHOAL_BIND: "127.0.0.1:0", SHOAL_LOG_LEVEL: level }
+        const group = RpcGroup.make(Rpc.make("Ping"))
+        const layer = PeerRpc.layerServer("ping", group).pipe(
+          Layer.provide(group.toLayer({ Ping: () => Effect.log("handling") })),
+          Layer.provideMerge(Roles.layer),
+          Layer.provideMerge(NodeMember.layerFromEnv),
+          Layer.provide(ConfigProvider.layer(ConfigProvider.fromUnknown(env))),
+          Layer.provideMerge(Logger.layer([Logger.make(({ message }) => lines.push(String(message)))]))
+        )
+        yield* Effect.gen(function*() {
+          const { forMember } = yield* PeerRpc.router("ping", group)
+          yield* (yield* ClusterManager.ClusterManager).masterCall(({ id }) => forMember(id).Ping())
+          yield* Effect.log("working")
+        }).pipe(Effect.scoped, Effect.provide(layer))
+        assert.includeMembers(lines, ["handling", "working"])
+        assert.strictEqual(lines.includes("became master"), level === "info")
       }))
   }
 })
