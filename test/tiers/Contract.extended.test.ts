@@ -1,33 +1,39 @@
 /** Checks the contract over 2,000 seeds, and proves that it detects each known bug. */
 import { assert, describe, it } from "@effect/vitest"
-import { spawnSync } from "node:child_process"
+import { execFile } from "node:child_process"
 import * as Path from "node:path"
 import process from "node:process"
 import * as Mutants from "./Mutants.ts"
 
-const sweep = (args: string) => {
-  const command = ["--max-semi-space-size=64", Path.join(import.meta.dirname, "main.ts"), ...args.split(" ")]
-  const { stderr, stdout } = spawnSync(process.execPath, command, { encoding: "utf8" })
-  return stdout + stderr
+/** Returns the output of `main.ts`, whether or not it found a violation. */
+const sweep = (args: string) =>
+  new Promise<string>((resolve) => {
+    const command = ["--max-semi-space-size=64", Path.join(import.meta.dirname, "main.ts"), ...args.split(" ")]
+    execFile(process.execPath, command, (_error, stdout, stderr) => resolve(stdout + stderr))
+  })
+
+/** On failure, the message has the whole output, which names the seeds. */
+const holds = async (args: string) => {
+  const output = await sweep(args)
+  assert.match(output, /^0 violations/m, output)
 }
 
-describe("the contract of replicated state", () => {
-  for (let from = 1; from < 2000; from += 250) {
-    it(`holds for 250 seeds from ${from}`, () => assert.match(sweep(`--seeds 250 --from ${from}`), /^0 violations/m))
-  }
-
-  for (const release of ["upgrade", "rollback"]) {
-    it(`holds through the ${release} with 0.4.0`, () =>
-      assert.match(sweep(`--seeds 50 --release ${release}`), /^0 violations/m))
-  }
-
+describe.concurrent("the contract of replicated state", () => {
   for (const [name, { violates }] of Object.entries(Mutants.all)) {
-    it(`detects the mutant ${name}`, () =>
-      assert.include(sweep(`--seeds 300 --first --mutant ${name}`), `[${violates}]`))
+    it(`detects the mutant ${name}`, async () =>
+      assert.include(await sweep(`--seeds 300 --first --mutant ${name}`), `[${violates}]`))
   }
 
   for (const [step, violates] of [["rolling", "graceful"], ["blue-green", "graceful"], ["picky", "kept"]]) {
-    it(`fails on 0.4.0 in ${step}`, () =>
-      assert.include(sweep(`--seeds 20 --release old --only ${step}`), `[${violates}]`))
+    it(`fails on 0.4.0 in ${step}`, async () =>
+      assert.include(await sweep(`--seeds 20 --release old --only ${step}`), `[${violates}]`))
+  }
+
+  for (const release of ["upgrade", "rollback"]) {
+    it(`holds through the ${release} with 0.4.0`, () => holds(`--seeds 50 --release ${release}`))
+  }
+
+  for (let from = 1; from < 2000; from += 250) {
+    it(`holds for 250 seeds from ${from}`, () => holds(`--seeds 250 --from ${from}`))
   }
 })

@@ -69,14 +69,14 @@ export const steps = {
     yield* pause(trial)
     yield* together(blue, trial.stop)
   }),
+  /** The master stops while its only successor is still building its layers. */
   "slow-successor": Effect.fnUntraced(function*(trial, master) {
     const rest = others(trial, master)
     const [first = "", ...later] = rest.toSorted()
     yield* together(rest, trial.stop)
-    yield* Effect.all([
-      trial.start(first, { delay: 3000 + trial.below(4000) }),
-      Effect.andThen(trial.member(master).run(Effect.sleep(1000)), trial.stop(master))
-    ], { concurrency: "unbounded" })
+    // Begin both at once: while a member starts, the test's own fibers do not run.
+    const start = trial.start(first, { delay: 3000 + trial.below(4000) })
+    yield* Effect.all([start, trial.stop(master)], { concurrency: "unbounded" })
     yield* startAll(trial, [master, ...later].sort())
   }),
   transfer: Effect.fnUntraced(function*(trial, master) {

@@ -46,8 +46,8 @@ export const all: Readonly<Record<string, Mutant>> = {
     "blue-green",
     "graceful",
     "cluster/Handover.ts",
-    "candidatesOf(topology, actor.self.id, holdsState)",
-    "(refusals.size < 3 ? candidatesOf(topology, actor.self.id, holdsState) : [])"
+    "refusals.set(bootId, reason)",
+    "if (refusals.set(bootId, reason).size === 3) return"
   ),
   "one-round": mutant("slow-successor", "graceful", "cluster/Handover.ts", "open.length > 0 || mayAppear", "mayAppear"),
   "no-wait-for-successor": mutant(
@@ -59,7 +59,7 @@ export const all: Readonly<Record<string, Mutant>> = {
   ),
   "successor-leaves": mutant(
     "transfer",
-    "graceful",
+    "reported",
     "cluster/Handover.ts",
     `role !== "master" && !isSuccessor`,
     `role !== "master"`
