@@ -147,7 +147,7 @@ describe("NodeStore on disk", () => {
       const later = Store.seal(bytes("{}"))
       later[4] = 2
       for (
-        const [file, content] of [["version", bytes("2\n")], ["cluster/reign", later], ["records/a", later]] as const
+        const [file, content] of [["version", bytes("3\n")], ["cluster/reign", later], ["records/a", later]] as const
       ) {
         const dir = yield* temporary
         Fs.mkdirSync(Path.dirname(Path.join(dir, file)), { recursive: true })
