@@ -11,28 +11,14 @@ export type Keys = Pick<KeyringMirror, "onSealingKey">
 
 export class Unsealer {
   readonly #chain = new KeyChain.KeyChain(AesGcm)
-  readonly #listeners = new Set<() => void>()
 
   constructor(values: ValueFeed, keys: Keys | undefined) {
-    keys?.onSealingKey((id, key) => this.#extend(() => this.#chain.addKey(id, key)))
-    values.subscribe<KeyChain.Links>(
-      KeyChain.kindName,
-      (id, links) => this.#extend(() => this.#chain.addLinks(id, links ?? {}))
-    )
+    keys?.onSealingKey((id, key) => this.#chain.addKey(id, key))
+    values.subscribe<KeyChain.Links>(KeyChain.kindName, (id, links) => this.#chain.addLinks(id, links ?? {}))
   }
 
-  /** Decrypts a value, or returns undefined if its key is missing. Use `onNewKey` to retry when more keys arrive. */
+  /** Decrypts a value, or returns undefined if its key is missing. */
   open(sealed: string): string | undefined {
     return this.#chain.open(sealed)
-  }
-
-  onNewKey(listener: () => void): void {
-    this.#listeners.add(listener)
-  }
-
-  #extend(change: () => void): void {
-    const { size } = this.#chain
-    change()
-    if (this.#chain.size > size) { for (const listener of this.#listeners) listener() }
   }
 }

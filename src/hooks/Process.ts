@@ -7,6 +7,7 @@ import { readdir, readFile } from "node:fs/promises"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 import * as Pipes from "../os/Pipes.ts"
+import * as Signal from "../os/Signal.ts"
 import type { Input } from "./Handler.ts"
 
 /** Why a run failed and how to fix it. */
@@ -109,17 +110,9 @@ const notStarted = (error: unknown): RunFailure => ({
 
 type Pid = ChildProcess["pid"]
 
-const send = (group: Pid, signal: NodeJS.Signals | 0): boolean => {
-  try {
-    return group !== undefined && process.kill(-group, signal)
-  } catch {
-    return false
-  }
-}
-
 /** Checks whether any process in the group is running. Ignores zombies, which may never be reaped. */
 const isAlive = async (group: Pid): Promise<boolean> => {
-  if (!send(group, 0)) return false
+  if (!Signal.sendToGroup(group, 0)) return false
   const listed = await readdir("/proc").catch(() => undefined)
   if (listed === undefined) return true
   for (const pid of listed) {
@@ -132,10 +125,10 @@ const isAlive = async (group: Pid): Promise<boolean> => {
 }
 
 const end = async (group: Pid): Promise<void> => {
-  send(group, "SIGTERM")
+  Signal.sendToGroup(group, "SIGTERM")
   let waited = 0
   for (let wait = pollMs; waited < exitTimeoutMs && await isAlive(group); wait = backOff(wait)) {
-    if (waited >= killMs) send(group, "SIGKILL")
+    if (waited >= killMs) Signal.sendToGroup(group, "SIGKILL")
     await sleep(wait)
     waited += wait
   }

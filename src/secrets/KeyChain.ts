@@ -48,10 +48,6 @@ export class KeyChain {
     this.#primitives = primitives
   }
 
-  get size(): number {
-    return this.#keys.size
-  }
-
   has(id: string): boolean {
     return this.#keys.has(id)
   }

@@ -9,6 +9,7 @@ import * as Schema from "effect/Schema"
 import { spawn as spawnChild } from "node:child_process"
 import { createInterface } from "node:readline"
 import * as ProcessIdentity from "../../os/ProcessIdentity.ts"
+import * as Signal from "../../os/Signal.ts"
 import { CommandError } from "../Failure.ts"
 import type { Ready } from "../Session.ts"
 
@@ -141,11 +142,11 @@ export const start = (options: Options): Effect.Effect<DevProcess, CommandError>
     state.pid = pid
     const stop = Effect.gen(function*() {
       if (!state.running) return false
-      signal(state.pid, "SIGTERM")
-      for (const { mark } of successors) signal((yield* Effect.promise(() => mark)).pid, "SIGTERM")
+      Signal.send(state.pid, "SIGTERM")
+      for (const { mark } of successors) Signal.send((yield* Effect.promise(() => mark)).pid, "SIGTERM")
       const left = yield* Effect.timeoutOption(Deferred.await(ended), stopTimeout)
       if (Option.isSome(left)) return false
-      signal(-pid, "SIGKILL")
+      Signal.sendToGroup(pid, "SIGKILL")
       yield* Effect.timeoutOption(Deferred.await(ended), "500 millis")
       return true
     })
@@ -173,12 +174,3 @@ const startFailure = (name: string, how: ExitStatus, lines: ReadonlyArray<string
       "\n"
     )
   })
-
-/** Signals a process, or its group if `pid` is negative. */
-const signal = (pid: number, name: "SIGTERM" | "SIGKILL"): void => {
-  try {
-    process.kill(pid, name)
-  } catch {
-    // The process has already exited.
-  }
-}

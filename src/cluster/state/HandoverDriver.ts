@@ -3,7 +3,7 @@
  *
  * Invariants: H1 (no write starts or is acknowledged while it is queued). */
 import type { MemberId, Run } from "../../swim/Member.ts"
-import type { Answer, Input, Output, Refused } from "./ClusterMessage.ts"
+import { type Input, type Output, type Refused, reply } from "./ClusterMessage.ts"
 import * as Election from "./Election.ts"
 import * as ElectionState from "./ElectionState.ts"
 import type * as HandoverEvent from "./HandoverEvent.ts"
@@ -62,8 +62,6 @@ export const isOpen = (self: HandoverDriver): boolean => HandoverState.isOpen(se
 
 /** Whether this node is replicating the routing table as a handover target. */
 export const isFollowing = (self: HandoverDriver): boolean => HandoverState.isFollowing(self.hand)
-
-const reply = (out: Array<Output>, ask: number, answer: Answer): void => void out.push({ _tag: "Reply", ask, answer })
 
 /** Queues a request until the handover completes or is aborted. Returns false if the queue is full. */
 export const hold = (self: HandoverDriver, input: Held): boolean =>

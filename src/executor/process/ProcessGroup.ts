@@ -2,19 +2,14 @@
 import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
 import process from "node:process"
+import * as Signal from "../../os/Signal.ts"
 
 /** Linux reports CPU time in hundredths of a second. */
 const TickMs = 10
 const hasProc = process.platform === "linux"
 
 /** Returns false if the group no longer exists. */
-export const signal = (leader: number, name: NodeJS.Signals | 0): boolean => {
-  try {
-    return process.kill(-leader, name)
-  } catch {
-    return false
-  }
-}
+export const signal = Signal.sendToGroup
 
 const read = (pid: number, file: string): string => {
   try {
@@ -44,13 +39,8 @@ export const enclose = (leader: number, init: number): void =>
 export const killEnclosed = (leader: number): boolean => {
   const init = inits.get(leader)
   const stat = init === undefined ? [] : statOf(init.pid)
-  try {
-    if (init?.startTime !== undefined && stat[19] === init.startTime && stat[0] !== "Z") {
-      return process.kill(init.pid, "SIGKILL")
-    }
-  } catch {
-    // It has just exited.
-  }
+  const isSame = init?.startTime !== undefined && stat[19] === init.startTime
+  if (isSame && stat[0] !== "Z" && Signal.send(init.pid, "SIGKILL")) return true
   inits.delete(leader)
   return false
 }

@@ -10,6 +10,7 @@ import * as Path from "node:path"
 import process from "node:process"
 import * as ClusterKey from "../../membership/ClusterKey.ts"
 import * as DataDirectory from "../../os/DataDirectory.ts"
+import * as Signal from "../../os/Signal.ts"
 import { Infrastructure, InfrastructureError, type Launch, type LaunchStatus } from "../Infrastructure.ts"
 import { attempt, refuse } from "./DriverError.ts"
 import * as LaunchEnv from "./LaunchEnv.ts"
@@ -32,15 +33,6 @@ const environment = (): Readonly<Record<string, string | undefined>> =>
   Object.fromEntries(
     Object.entries(process.env).filter(([name]) => !name.startsWith("SHOAL_") && !name.startsWith("npm_"))
   )
-
-/** Kills the script's whole process group. */
-const kill = (pid: number | undefined): void => {
-  try {
-    if (pid !== undefined) process.kill(-pid, "SIGKILL")
-  } catch {
-    // The process has already exited.
-  }
-}
 
 /** Runs the script and returns its output. The output is captured in files instead of pipes, because a background
  * process that the script starts could keep a pipe open indefinitely. */
@@ -69,7 +61,7 @@ const run = async (
       detached: true,
       stdio: ["ignore", out, err]
     })
-    const stop = () => kill(child.pid)
+    const stop = () => Signal.sendToGroup(child.pid, "SIGKILL")
     signal.addEventListener("abort", stop, { once: true })
     const code = await new Promise<number | null>((resolve, reject) => {
       child.once("error", reject)

@@ -16,6 +16,7 @@ import { formatAddress } from "../../membership/Transport.ts"
 import * as DataDirectory from "../../os/DataDirectory.ts"
 import * as ProcessIdentity from "../../os/ProcessIdentity.ts"
 import type { Sockets } from "../../os/ServiceManager.ts"
+import * as Signal from "../../os/Signal.ts"
 import type { Address } from "../../swim/Member.ts"
 import { Infrastructure, type Launch, type LaunchStatus as Found } from "../Infrastructure.ts"
 import * as Arguments from "./Arguments.ts"
@@ -232,17 +233,9 @@ const end = async (folder: string, patienceMs: number): Promise<void> => {
   const mark = await readPidFile(folder)
   if (mark === undefined || !await ProcessIdentity.isRunning(mark)) return
   const until = performance.now() + patienceMs
-  signal(mark.pid, "SIGTERM")
+  Signal.send(mark.pid, "SIGTERM")
   while (await ProcessIdentity.isRunning(mark)) {
-    if (performance.now() > until) signal(mark.pid, "SIGKILL")
+    if (performance.now() > until) Signal.send(mark.pid, "SIGKILL")
     await sleep(pollMs)
-  }
-}
-
-const signal = (pid: number, name: NodeJS.Signals): void => {
-  try {
-    process.kill(pid, name)
-  } catch {
-    // The process has already exited.
   }
 }
