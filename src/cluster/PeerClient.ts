@@ -41,7 +41,7 @@ export const summarize = ({ detail, reason }: Unreachable): string => {
 }
 
 /** A member to look up in the current view, or one specific process. */
-export type Target = ({ readonly id: string } | { readonly member: MemberView }) & Pick<Peers.Peer, "lane">
+export type Target = ({ readonly id: string } | { readonly member: MemberView }) & Pick<Peers.Peer, "lane" | "unshared">
 
 const idOf = (target: Target): string => "id" in target ? target.id : target.member.id
 
@@ -88,7 +88,7 @@ export const make = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
       return yield* new Unreachable({ id, reason: "NoAddress", detail })
     }
     return yield* Effect.mapError(
-      clients({ ...peer, lane: target.lane }),
+      clients({ ...peer, lane: target.lane, unshared: target.unshared }),
       ({ detail, reason }) => new Unreachable({ id, reason: reason === "Refused" ? reason : "Dial", detail })
     )
   })

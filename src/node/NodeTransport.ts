@@ -73,6 +73,9 @@ const unmapAddress = (address: Address): Address =>
 /** The maximum number of connections that can wait for `run` to be called. Further connections are closed. */
 const maxWaiting = 256
 
+/** Idle time before the kernel probes an accepted connection. A peer that gives up on a broken link cannot say so. */
+const keepAliveMs = 60_000
+
 const ignore = () => {}
 
 /** Stops Node from closing the socket as soon as the peer disconnects; the reader closes it later. If the peer was the
@@ -114,6 +117,7 @@ const listen = (tcp: Tcp.Tcp) =>
     let accept: ((connection: Net.Socket) => void) | undefined
     const server = tcp.createServer((connection) => {
       connection.pause() // until the reader is acquired
+      connection.setKeepAlive(true, keepAliveMs)
       closeLater(connection)
       if (options?.unhurried === true) endLater(connection, always)
       connection.on("error", ignore)

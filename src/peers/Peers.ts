@@ -38,6 +38,8 @@ import { Pongs } from "./Pongs.ts"
 export interface Peer {
   /** @internal Selects a separate connection, for traffic that must not delay other calls. */
   readonly lane?: string | undefined
+  /** @internal Opens a new connection, which closes with the caller's scope, for traffic that may stall it for good. */
+  readonly unshared?: boolean | undefined
   readonly id: string
   readonly bootId: number
   readonly rpc: Address
@@ -306,7 +308,8 @@ export const layer = (self: Self): Layer.Layer<Peers, never, Transport> =>
   Layer.effect(
     Peers,
     Effect.gen(function*() {
-      const { dial, identity = () => "" } = yield* Transport
+      const transport = yield* Transport
+      const { dial, identity = () => "" } = transport
       const checks = new Set<LivenessCheck>()
       const scope = yield* Effect.scope
       const checkAll = Effect.suspend(() =>
@@ -340,6 +343,7 @@ export const layer = (self: Self): Layer.Layer<Peers, never, Transport> =>
         )
       const connect = Effect.fnUntraced(function*(peer: Peer) {
         const key = toKey(peer, identity())
+        if (peer.unshared === true) return yield* Effect.provideService(open(self, key, checks), Transport, transport)
         if (!(yield* RcMap.has(connections, key)) && [...(yield* RcMap.keys(connections))].length >= capacity) {
           return yield* new PeerUnavailable({ id: peer.id, reason: "Closed", detail: "too many connections" })
         }

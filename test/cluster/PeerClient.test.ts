@@ -107,6 +107,19 @@ describe("PeerClient", () => {
     assert.strictEqual(error.reason, "Closed")
   })
 
+  it("gives an unshared call its own connection, and closes it even if the call hangs", () => {
+    const counts = run(({ call }, net) =>
+      Effect.gen(function*() {
+        const count = Effect.delay(Effect.sync(() => net.hostOf("10.0.0.1")?.streams.size), "500 millis")
+        const hang = Effect.flip(call({ id: "old", unshared: true, within: "1 second" }, (client) => client.Hang()))
+        yield* call({ id: "old" }, (client) => client.Ping())
+        const [during] = yield* Effect.all([count, hang, hang], { concurrency: 3 })
+        return [during, yield* count]
+      })
+    )
+    assert.deepStrictEqual(counts, [3, 1])
+  })
+
   it("recognizes a stream that an older peer does not have", () => {
     const name = run(({ connect }) =>
       connect({ id: "old" }).pipe(

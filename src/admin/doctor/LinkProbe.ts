@@ -66,9 +66,9 @@ export const make = Effect.fnUntraced(function*(membership: Membership["Service"
 
   /** A lost echo is evidence of a wrong MTU only if small ones get through, before and after it. */
   const dropsFullPackets = Effect.fnUntraced(function*(member: MemberView) {
-    // Use a separate connection. If the echo's packets were dropped, they would stall heartbeats on a shared one.
+    // Dropped packets stall their connection, which would delay heartbeats or hide the fault from the next checkup.
     const isLost = (size: number) =>
-      call({ member, within: "3 seconds", lane: "probe" }, (client) => client.ProbeEcho({ padding: "x".repeat(size) }))
+      call({ member, within: "3 seconds", unshared: true }, (client) => client.ProbeEcho({ padding: "x".repeat(size) }))
         .pipe(Effect.result, Effect.map(hasFailed))
     return !(yield* isLost(1)) && (yield* isLost(echoBytes)) && (yield* probeControl(member)).silent === undefined
   })
