@@ -22,7 +22,7 @@ const fail = (check: string, text: string, remedy: string): Finding => ({ check,
 export const formatList = (names: ReadonlyArray<string>): string =>
   names.length <= 4 ? names.join(", ") : `${names.slice(0, 3).join(", ")} and ${names.length - 3} more`
 const idsOf = (peers: ReadonlyArray<Peer>): string => formatList(peers.map(({ id }) => id))
-const pluralize = (count: number, what: string): string => `${count} ${what}${count === 1 ? "" : "s"}`
+export const pluralize = (count: number, what: string): string => `${count} ${what}${count === 1 ? "" : "s"}`
 const formatSize = (bytes: number): string => `${Math.floor(bytes / mib).toLocaleString("en")} MiB`
 const seconds = (milliseconds: number): string => `${(Math.abs(milliseconds) / 1000).toFixed(1)} s`
 

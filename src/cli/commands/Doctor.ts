@@ -1,7 +1,7 @@
 /** `shoal doctor`: prints the cluster's diagnostics with suggested fixes. Exits with 1 if a check fails or no node
  * responds. */
 import * as Effect from "effect/Effect"
-import { formatList } from "../../admin/doctor/Findings.ts"
+import { formatList, pluralize } from "../../admin/doctor/Findings.ts"
 import * as Schemas from "../../admin/Schemas.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as Connection from "../client/Connection.ts"
@@ -31,8 +31,14 @@ export const render = ({ findings, node, nodes }: typeof Checkup.Type, style: Ta
       : [line, `${" ".repeat(width + 10)}${Table.paint(Table.clean(remedy), "bold", style)}`]
   })
   const wrong = findings.filter(({ isWell }) => !isWell).length
-  const where = formatList(nodes ?? [node])
-  const sum = wrong === 0 ? `all checks passed on ${where}` : `${wrong} of ${findings.length} checks failed on ${where}`
+  const warnings = findings.filter(({ isWell, remedy }) => isWell && remedy !== null).length
+  const outcome = wrong > 0
+    ? `${wrong} of ${findings.length} checks failed`
+    : warnings > 0
+    ? "no checks failed"
+    : "all checks passed"
+  const rest = warnings === 0 ? "" : `, with ${pluralize(warnings, "warning")}`
+  const sum = `${outcome} on ${formatList(nodes ?? [node])}${rest}`
   return [...lines, "", Table.clean(sum)].join("\n")
 }
 

@@ -40,4 +40,16 @@ describe("shoal doctor", () => {
     const shown = /```\n\$ shoal doctor\n([^]*?)\n```/.exec(page)?.[1]
     assert.strictEqual(Doctor.render({ node: "n1", findings: Findings.of(facts) }, { color: false }), shown)
   })
+
+  const passed = { check: "disk", isWell: true, text: "", remedy: null }
+  const warning = { ...passed, remedy: "Add a volume." }
+  const failure = { ...warning, isWell: false }
+
+  it.each([
+    ["all checks passed on n1", [passed]],
+    ["no checks failed on n1, with 1 warning", [passed, warning]],
+    ["1 of 3 checks failed on n1, with 2 warnings", [warning, failure, warning]]
+  ])("ends with \"%s\"", (summary, findings) => {
+    assert.strictEqual(Doctor.render({ node: "n1", findings }, { color: false }).split("\n").at(-1), summary)
+  })
 })
