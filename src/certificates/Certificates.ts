@@ -37,6 +37,8 @@ type HostError = CertificateError | Invalid | NotDurable | NoMaster
 export interface Certificates {
   /** Empty if the cluster does not handle HTTPS, for example because it runs behind a proxy. */
   readonly list: Effect.Effect<ReadonlyArray<Listed>>
+  /** Like `list`, for a cluster in which no node has ACME settings, so that its unfinished orders are leftovers. */
+  readonly listWithoutOrders: Effect.Effect<ReadonlyArray<Listed>>
   /** Installs a certificate for every host name that it covers, replacing any existing certificates for those hosts.
    * Retrying is safe. */
   readonly add: (pem: Add) => Effect.Effect<Added, Invalid | SealError>
@@ -52,9 +54,12 @@ export type Dependencies = Catalog | Sealing | Digest.Digest
 const orInvalid = <A>(result: Result.Result<A, string>): Effect.Effect<A, Invalid> =>
   Effect.mapError(Effect.fromResult(result), (detail) => new Invalid({ detail }))
 
-const list = Effect.fnUntraced(function*({ acme, adminDomain, publicTls }: Options) {
+const list = Effect.fnUntraced(function*({ acme, adminDomain, publicTls }: Options, hasOrders: boolean) {
   const hasAcme = acme !== undefined
-  const snapshot = yield* Inventory.read(adminDomain)
+  const [stored, now] = [yield* Inventory.read(adminDomain), yield* Clock.currentTimeMillis]
+  // Only nodes with ACME settings delete abandoned orders, and there may be none left.
+  const orders = [...stored.orders].filter(([, order]) => hasAcme || (hasOrders && !Renewal.isAbandoned(order, now)))
+  const snapshot = { ...stored, orders: new Map(orders) }
   const isOrdering = [...snapshot.orders.values()].some((order) => !OrderRecord.isOver(order))
   if (!hasAcme && publicTls === undefined && !isOrdering && snapshot.certificates.size === 0) return []
   const sealing = yield* Sealing
@@ -62,7 +67,7 @@ const list = Effect.fnUntraced(function*({ acme, adminDomain, publicTls }: Optio
   for (const certificate of snapshot.certificates.values()) {
     if (!(yield* Effect.isSuccess(sealing.open(certificate.key)))) unreadable.add(certificate)
   }
-  return CertificateStatus.list(snapshot, { now: yield* Clock.currentTimeMillis, hasAcme, unreadable })
+  return CertificateStatus.list(snapshot, { now, hasAcme, unreadable })
 })
 
 const add = Effect.fn("Certificates.add")(function*(pem: Add) {
@@ -133,7 +138,8 @@ const renew = Effect.fn("Certificates.renew")(function*({ acme, adminDomain }: O
 
 export const make = (options: Options): Effect.Effect<Certificates, never, Dependencies> =>
   Effect.map(Effect.context<Dependencies>(), (context): Certificates => ({
-    list: Effect.provideContext(list(options), context),
+    list: Effect.provideContext(list(options, true), context),
+    listWithoutOrders: Effect.provideContext(list(options, false), context),
     add: (pem) => Effect.provideContext(add(pem), context),
     remove: (host) => Effect.provideContext(remove(host), context),
     renew: (host) => Effect.provideContext(renew(options, host), context)

@@ -101,7 +101,13 @@ export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"], overrides:
           tokens,
           jobs,
           enqueue: unsupported,
-          certificates: { list: Effect.succeed([]), add: unsupported, remove: unsupported, renew: unsupported },
+          certificates: {
+            list: Effect.succeed([]),
+            listWithoutOrders: Effect.succeed([]),
+            add: unsupported,
+            remove: unsupported,
+            renew: unsupported
+          },
           sealed: {
             save: () => Effect.succeed([]),
             restore: unsupported

@@ -167,7 +167,8 @@ const setUp = async () => {
   const listed = ["bank.test", "shop.test"]
     .map((host) => ({ ...unset, host, status: "pending" as const, inUse: true, ordering: true }))
   const unused = () => Effect.die("unused")
-  const certificates = { list: Effect.succeed(listed), add: unused, remove: unused, renew: unused }
+  const list = Effect.succeed(listed)
+  const certificates = { list, listWithoutOrders: list, add: unused, remove: unused, renew: unused }
   const { cluster, send } = started(undefined, { certificates, secrets, jobs, keys, placer })
   /** Lets routes that are loaded on demand finish loading, which takes real time. */
   const ask = async (...request: Parameters<typeof send>) => {

@@ -120,6 +120,13 @@ describe("CertificateStatus", () => {
     ])
   })
 
+  it("counts ACME as off only if every node says so", () => {
+    const [off, on] = [{ settings: { "acme-email": "" } }, { settings: { "acme-email": "ops@shop.test" } }]
+    const [worker, old] = [{ settings: {} }, {}]
+    expect([[off, worker], [off, on], [off, old], [worker]].map(CertificateCheck.isAcmeOff))
+      .toEqual([true, false, false, false])
+  })
+
   it("explains missing certificates, and ignores unused ones", () => {
     expect(list(snapshot({ "old.test": automatic }), 100 * day, false)).toMatchObject([
       { host: "*.other.test", status: "missing", remedy: expect.stringMatching(/Wildcard.*cert add/) },

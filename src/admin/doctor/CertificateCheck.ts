@@ -1,11 +1,17 @@
 /** Reports hosts whose certificate is missing, expiring or failing to renew. */
 import { describeProblem, type Listed } from "../../certificates/CertificateSchemas.ts"
 import type * as Schemas from "../Schemas.ts"
+import type { Report } from "./Facts.ts"
 
 const check = "certificates"
 
 /** A sort key that puts hosts without a usable certificate first. */
 const isServing = ({ status }: Listed): number => Number(status === "valid" || status === "expiring")
+
+/** Whether the nodes report that none of them orders certificates. A node without a public listener omits the setting. */
+export const isAcmeOff = (nodes: ReadonlyArray<Pick<Report, "settings">>): boolean =>
+  nodes.some(({ settings }) => settings?.["acme-email"] === "") &&
+  nodes.every(({ settings }) => settings !== undefined && !settings["acme-email"])
 
 /** Returns no finding if the cluster does not handle HTTPS. */
 export const examine = (all: ReadonlyArray<Listed>): ReadonlyArray<Schemas.Finding> => {

@@ -89,6 +89,7 @@ export const make = Effect.fnUntraced(
         { id: self, problems: yield* Problems.list, exposure: yield* Exposure, settings: yield* Settings },
         ...reports.filter((_, at) => measured.peers[at]?.silent === undefined)
       ]
+      const hosts = CertificateCheck.isAcmeOff(nodes) ? certificates?.listWithoutOrders : certificates?.list
       const listed = tokens ? yield* tokens.list : []
       const now = yield* Clock.currentTimeMillis
       return {
@@ -100,7 +101,7 @@ export const make = Effect.fnUntraced(
           ...MachineCheck.settings(nodes, machines),
           ...upgrades ? UpgradeCheck.examine(yield* upgrades.status, now) : [],
           yield* Effect.flatMap(catalog.list, ConflictCheck.examine),
-          ...CertificateCheck.examine(certificates ? yield* certificates.list : []),
+          ...CertificateCheck.examine(hosts ? yield* hosts : []),
           ...SecretCheck.examine(secrets ? yield* secrets.list : []),
           ...TokenCheck.examine(listed, now),
           ...IsolationCheck.examine(nodes, listed),
