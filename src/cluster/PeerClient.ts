@@ -30,7 +30,9 @@ export class Unreachable extends Schema.TaggedError<Unreachable>()("Unreachable"
     "Interrupted",
     "Defect"
   ]),
-  detail: Schema.String
+  detail: Schema.String,
+  /** Whether `Dial` failed because the peer did not answer in time. */
+  isDialTimeout: Schema.optionalKey(Schema.Boolean)
 }) {}
 
 /** Describes a failure in a few words, for reports that list many nodes. */
@@ -89,7 +91,13 @@ export const make = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
     }
     return yield* Effect.mapError(
       clients({ ...peer, lane: target.lane, unshared: target.unshared }),
-      ({ detail, reason }) => new Unreachable({ id, reason: reason === "Refused" ? reason : "Dial", detail })
+      ({ detail, reason }) =>
+        new Unreachable({
+          id,
+          reason: reason === "Refused" ? reason : "Dial",
+          detail,
+          isDialTimeout: reason === "Timeout"
+        })
     )
   })
   const call: PeerClient<Rpcs>["call"] = (target, use) => {

@@ -151,6 +151,8 @@ export interface Look {
   readonly height: number
   readonly dark?: boolean
   readonly phone?: boolean
+  /** Turns off animations, which are expensive without a GPU. */
+  readonly still?: boolean
 }
 
 export class Page {
@@ -232,7 +234,7 @@ export class Page {
       })()`))
   }
 
-  async look({ dark = false, height, phone = false, width }: Look): Promise<void> {
+  async look({ dark = false, height, phone = false, still = false, width }: Look): Promise<void> {
     await this.send("Emulation.setDeviceMetricsOverride", {
       width,
       height,
@@ -240,7 +242,10 @@ export class Page {
       mobile: phone
     })
     await this.send("Emulation.setEmulatedMedia", {
-      features: [{ name: "prefers-color-scheme", value: dark ? "dark" : "light" }]
+      features: [{ name: "prefers-color-scheme", value: dark ? "dark" : "light" }, {
+        name: "prefers-reduced-motion",
+        value: still ? "reduce" : "no-preference"
+      }]
     })
   }
 

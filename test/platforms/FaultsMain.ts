@@ -132,6 +132,7 @@ const openDashboard = async () => {
   stack.defer(() => void ui.kill())
   const { token, url } = JSON.parse(String(await once(ui.stdout, "data")))
   const page = await stack.use(await Browser.start()).page()
+  await page.look({ width: 1040, height: 900, still: true })
   await page.open(url)
   await Visit.enter(page, token)
   return page

@@ -89,7 +89,9 @@ const streams: LocalCheck = ({ peers }) => {
     return fail(
       "streams",
       `no response on the control connection to ${formatList(why)}`,
-      "Open the --rpc port between the machines, and check whether the other node is overloaded."
+      silent.some(({ closed }) => closed.length > 0)
+        ? "Open the --rpc port between the machines, and check whether the other node is overloaded."
+        : "The port is open, so check whether the other node is overloaded, or the network drops full-size packets."
     )
   }
   const closed = peers.flatMap((peer) => peer.closed.map((address) => `${peer.id} (${address})`))

@@ -13,7 +13,6 @@ import { formatAddress } from "../../membership/Transport.ts"
 import type { Address } from "../../swim/Member.ts"
 import { ClockRpc } from "./ClockRpc.ts"
 import type * as Facts from "./Facts.ts"
-import { hasFailed } from "./PeerProbe.ts"
 import { echoBytes, ProbeRpc } from "./ProbeRpc.ts"
 
 export interface Probes {
@@ -41,6 +40,9 @@ const readClock = Effect.fnUntraced(function*<E>(read: () => Effect.Effect<numbe
   return { ahead: theirs - (before + after) / 2, within: (after - before) / 2 }
 })
 
+const isOpen = ({ closed, silent }: Pick<Facts.Peer, "closed" | "silent">): boolean =>
+  silent === undefined && closed.length === 0
+
 export const make = Effect.fnUntraced(function*(membership: Membership["Service"], probes: Probes) {
   const { call } = yield* PeerClient.make(group)
 
@@ -64,14 +66,15 @@ export const make = Effect.fnUntraced(function*(membership: Membership["Service"
       })
     })
 
-  /** A lost echo is evidence of a wrong MTU only if small ones get through, before and after it. */
-  const dropsFullPackets = Effect.fnUntraced(function*(member: MemberView) {
-    // Dropped packets stall their connection, which would delay heartbeats or hide the fault from the next checkup.
-    const isLost = (size: number) =>
-      call({ member, within: "3 seconds", unshared: true }, (client) => client.ProbeEcho({ padding: "x".repeat(size) }))
-        .pipe(Effect.result, Effect.map(hasFailed))
-    return !(yield* isLost(1)) && (yield* isLost(echoBytes)) && (yield* probeControl(member)).silent === undefined
-  })
+  /** Uses a new connection, because dropped packets stall theirs, which would delay heartbeats and later checkups. A TLS
+   * handshake fills a packet too, so it may be the first to stall. */
+  const isEchoLost = (member: MemberView): Effect.Effect<boolean> =>
+    call({ member, unshared: true }, (client) => client.ProbeEcho({ padding: "x".repeat(echoBytes) })).pipe(
+      Effect.retry({ while: ({ isDialTimeout }) => isDialTimeout === true }),
+      Effect.result,
+      Effect.timeoutOption("3 seconds"),
+      Effect.map(Option.isNone)
+    )
 
   /** Includes the control port, because a new firewall rule does not affect the connection that is already open. */
   const findClosedPorts = (member: MemberView) =>
@@ -80,20 +83,26 @@ export const make = Effect.fnUntraced(function*(membership: Membership["Service"
       ([name, text = ""]) =>
         Result.match(Discovery.parseAddress(text), {
           onFailure: () => Effect.succeed([]),
-          onSuccess: (address) => Effect.map(probes.accepts(address), (isOpen) => isOpen ? [] : [`${name} ${text}`])
+          onSuccess: (address) => Effect.map(probes.accepts(address), (accepts) => accepts ? [] : [`${name} ${text}`])
         }),
       { concurrency: 3 }
     ).pipe(Effect.map((closed) => closed.flat()))
 
+  const probeStreams = (member: MemberView) =>
+    Effect.zipWith(probeControl(member), findClosedPorts(member), (control, closed) => ({ ...control, closed }), {
+      concurrent: true
+    })
+
   const examine = Effect.fnUntraced(function*(member: MemberView, size: number): Effect.fn.Return<Facts.Peer> {
-    const { control, long, short, ...rest } = yield* Effect.all({
-      control: probeControl(member),
+    const { isLost, long, short, streams } = yield* Effect.all({
+      streams: probeStreams(member),
       short: probeDatagram(member, 1),
       long: probeDatagram(member, size),
-      closed: findClosedPorts(member),
-      dropsFullPackets: dropsFullPackets(member)
+      isLost: isEchoLost(member)
     }, { concurrency: "unbounded" })
-    return { id: member.id, ...control, ...rest, datagrams: { short, long } }
+    // A lost echo is evidence of a wrong MTU only if small packets get through, during and after it.
+    const dropsFullPackets = isLost && isOpen(streams) && isOpen(yield* probeStreams(member))
+    return { id: member.id, ...streams, dropsFullPackets, datagrams: { short, long } }
   })
 
   return Effect.fnUntraced(function*(members: ReadonlyArray<MemberView>) {

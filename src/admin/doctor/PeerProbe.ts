@@ -13,8 +13,8 @@ const timeout = "3 seconds"
 /** Longer than the node's own probes can take. */
 const checkupTimeout = "10 seconds"
 
-/** An older node rejects a newer RPC as unknown, which still shows that the whole request arrived. */
-export const hasFailed = (result: Result.Result<unknown, PeerClient.Unreachable>): boolean =>
+/** An older node rejects a newer RPC as unknown, which still shows that it is reachable. */
+const hasFailed = (result: Result.Result<unknown, PeerClient.Unreachable>): boolean =>
   Result.isFailure(result) && result.failure.reason !== "Unsupported" && result.failure.reason !== "NoAddress"
 
 const unreadable: Problem = {

@@ -76,6 +76,14 @@ describe("Findings", () => {
     only("streams", /c/, { peers: [peer("c", { dropsFullPackets: true, silent: "no response" })] })
   })
 
+  it("advise opening the control port only if it is closed", () => {
+    const remedy = (closed: ReadonlyArray<string>) =>
+      Findings.of({ ...well, peers: [peer("b", { silent: "timed out", closed })] }).find(({ isWell }) => !isWell)
+        ?.remedy
+    assert.match(remedy(["rpc 10.0.0.2:7947"]) ?? "", /^Open the --rpc port/)
+    assert.match(remedy([]) ?? "", /^The port is open/)
+  })
+
   it("identify a skewed clock, unless latency makes it uncertain", () => {
     const ahead = (ahead: number, within = 2) => ({ clock: { ahead, within } })
     only("clock", "clocks are out of sync with a: b by 5.0 s", { peers: [peer("b", ahead(5000)), peer("c")] })
