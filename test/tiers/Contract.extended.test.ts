@@ -19,6 +19,14 @@ const holds = async (args: string) => {
 }
 
 describe.concurrent("the contract of replicated state", () => {
+  for (const release of ["upgrade", "rollback"]) {
+    it(`holds through the ${release} with 0.4.0`, () => holds(`--seeds 50 --release ${release}`))
+  }
+
+  for (let from = 1; from < 2000; from += 250) {
+    it(`holds for 250 seeds from ${from}`, () => holds(`--seeds 250 --from ${from}`))
+  }
+
   for (const [name, { violates }] of Object.entries(Mutants.all)) {
     it(`detects the mutant ${name}`, async () =>
       assert.include(await sweep(`--seeds 300 --first --mutant ${name}`), `[${violates}]`))
@@ -26,14 +34,6 @@ describe.concurrent("the contract of replicated state", () => {
 
   for (const [step, violates] of [["rolling", "graceful"], ["blue-green", "graceful"], ["picky", "kept"]]) {
     it(`fails on 0.4.0 in ${step}`, async () =>
-      assert.include(await sweep(`--seeds 20 --release old --only ${step}`), `[${violates}]`))
-  }
-
-  for (const release of ["upgrade", "rollback"]) {
-    it(`holds through the ${release} with 0.4.0`, () => holds(`--seeds 50 --release ${release}`))
-  }
-
-  for (let from = 1; from < 2000; from += 250) {
-    it(`holds for 250 seeds from ${from}`, () => holds(`--seeds 250 --from ${from}`))
+      assert.include(await sweep(`--seeds 20 --first --release old --only ${step}`), `[${violates}]`))
   }
 })

@@ -42,6 +42,11 @@ const restart = Effect.fnUntraced(
   }
 )
 
+const keeps = (kept: Numbers, state: Numbers) =>
+  Trial.missing(kept, state).length > 0
+    ? Trial.violate("kept", `the state has ${state.length} writes, but a copy had ${kept.length}`)
+    : Effect.void
+
 const append = Trial.Log.use(({ append }) => append(0))
 
 const refusesWrites = Effect.fnUntraced(function*(name: string, write: Effect.Effect<unknown, Error>) {
@@ -135,7 +140,8 @@ export const steps = {
     yield* TestClock.adjust("1 second")
     const kept = yield* newest(trial, rest)
     yield* trial.kill(master)
-    yield* trial.settle
+    // Check now, because the picky member's restart would bring the state back.
+    yield* keeps(kept, (yield* trial.settle).state)
     yield* trial.start(master)
     yield* restart(trial, [picky])
     return kept
@@ -199,9 +205,7 @@ const check = Effect.fnUntraced(function*(trial: Trial.Trial, kept: Numbers | vo
   if (kept === undefined && record.losses > 0 && isCurrent) {
     return yield* Trial.violate("reported", "a graceful step reported a loss")
   }
-  if (Trial.missing(kept ?? [], state).length > 0) {
-    return yield* Trial.violate("kept", `the state has ${state.length} writes, but a copy had ${kept?.length}`)
-  }
+  yield* keeps(kept ?? [], state)
   if (isCurrent && lost.length > 0 && (record.losses === 0 || record.logged === 0)) {
     return yield* Trial.violate(
       "reported",
