@@ -35,7 +35,7 @@ export interface Options extends Deployer.Services {
 }
 
 const deploy = Effect.fnUntraced(function*(request: Deployer.Request, options: Options) {
-  const { manifest: { name, version }, warnings, ...result } = yield* Effect.catchTag(
+  const { manifest: { name, options: settings, version }, warnings, ...result } = yield* Effect.catchTag(
     Deployer.make(options).deploy(request),
     "NotStarted",
     (error) => rejectFailedStart(error, request.alias ?? Manifest.live, options.nodeVersion)
@@ -48,6 +48,7 @@ const deploy = Effect.fnUntraced(function*(request: Deployer.Request, options: O
     nodes: members.filter((member) => member.status === "alive").map((member): string => member.id).sort(),
     ...(options.nodeVersion !== undefined && { nodeVersion: options.nodeVersion }),
     ...result,
+    ...(settings?.volumes && { volumes: settings.volumes }),
     ...(urls.length > 0 && { urls }),
     ...(warnings.length > 0 && { warnings })
   } satisfies Schemas.Deployed

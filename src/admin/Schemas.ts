@@ -318,6 +318,8 @@ export const Deployed = Struct({
   urls: optionalKey(Array(String)),
   /** The version's schedules, if it has any. `next` lists the next three run times in ISO 8601 format. */
   schedules: optionalKey(Array(Struct({ cron: String, timezone: String, next: Array(String) }))),
+  /** The paths that the version's volume keeps, if it has one. */
+  volumes: optionalKey(Array(String)),
   /** The names of all live nodes. */
   nodes: Array(String),
   /** The node that ran the startup check, and how long startup took. */

@@ -42,10 +42,12 @@ const execute = Effect.fnUntraced(
     )
     const [node, id] = [yield* runner.nodeOf(manifest), run.input]
     const onStarted = id === undefined ? Effect.void : ProgressStream.report({ event: "input", node, id })
-    return yield* runner.run(
+    const exit = yield* runner.run(
       { _tag: "Run", manifest, isStreamed: true, ...run },
       (event) => event._tag === "Output" ? ProgressStream.output(event) : onStarted
     )
+    if (exit.warning !== undefined) yield* ProgressStream.step(`warning: ${exit.warning}`)
+    return exit
   }
 )
 

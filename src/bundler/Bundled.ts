@@ -49,6 +49,8 @@ export interface Bundled {
   readonly scriptProblem?: string
   /** The function options that refer to the packed files. */
   readonly options?: Pick<FunctionOptions, "hashedAssets" | "staticDirectory">
+  /** The deployed files that look like a database, relative to the app's working directory. */
+  readonly databases?: ReadonlyArray<string>
   /** The worker bundle. Empty for the other runtimes. */
   readonly code: Uint8Array
   /** The code and its supporting files, packed for upload. Absent if `code` is all there is to upload. */

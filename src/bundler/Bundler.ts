@@ -239,7 +239,12 @@ const make = async (given: string, settings: Options): Promise<Bundled> => {
 
 const withDeclarations = (bundled: Bundled, path: string, options: Options): Bundled => {
   const project = options.directory ?? (FileTree.isDirectory(path) ? path : undefined)
-  const unapplied = project === undefined ? [] : Declarations.notices(Path.resolve(project), bundled, options)
+  const unapplied = project === undefined
+    ? []
+    : [
+      ...Declarations.notices(Path.resolve(project), bundled, options),
+      ...Declarations.djangoNotices(project, bundled)
+    ]
   return {
     ...bundled,
     nodeRange: Declarations.nodeRange(Path.resolve(project ?? Path.dirname(path)), bundled, options),

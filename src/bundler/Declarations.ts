@@ -75,6 +75,23 @@ export const notices = (project: string, { command }: Bundled, { excluded = [] }
   })
 }
 
+/** Explains why a Django project's static files will be missing. Heroku collects them in its build, and only Django's
+ * development server serves them without help. */
+export const djangoNotices = (project: string, { assets, command, options }: Bundled): ReadonlyArray<string> => {
+  if (!command || /\brunserver\b/.test(command) || !Fs.existsSync(Path.join(project, "manage.py"))) return []
+  const settings = Fs.globSync("*/{settings,settings/*,wsgi}.py", { cwd: project })
+    .map((name) => TextFile.readSync(Path.join(project, name))).join("\n")
+  if (!settings.includes("django.contrib.staticfiles") || options?.staticDirectory !== undefined) return []
+  const [, root = "staticfiles"] = /^STATIC_ROOT\b.*["'](?:\.?\/)?([\w/-]+?)\/?["']/m.exec(settings) ?? []
+  const isCollected = /\bcollectstatic\b/.test(command) ||
+    assets?.listing.some(({ path }) => path.startsWith(`${root}/`))
+  const collect = "run `python manage.py collectstatic` before each deploy"
+  const remedy = /whitenoise/i.test(settings)
+    ? !isCollected && collect
+    : `set STATIC_ROOT to BASE_DIR / "public/static", ${collect}, and add "static": "public" to function.json`
+  return remedy === false ? [] : [`Django's static files will not be served, unless another host has them: ${remedy}`]
+}
+
 /** Returns the Node.js versions that a function asks for, or undefined if it does not run on the node's Node.js. */
 export const nodeRange = (folder: string, { command, entry, runtime }: Bundled, { procfile }: Options) => {
   const project = Packages.projectOf(folder)

@@ -3,7 +3,8 @@
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as TextFile from "../os/TextFile.ts"
-import { displayPath, fileError } from "./Diagnostic.ts"
+import * as CommandHint from "./CommandHint.ts"
+import { displayPath, fileError, listPaths } from "./Diagnostic.ts"
 import * as Entry from "./Entry.ts"
 import { isDirectory, isFile, isInside, read, relativeTo } from "./FileTree.ts"
 import * as GitIgnore from "./GitIgnore.ts"
@@ -272,32 +273,18 @@ export const findSite = (folder: string): Site | undefined => {
   )
 }
 
-/** Suggests how to run an app, given its compiled program or the servers in its virtual environment. */
-export const suggestCommand = (folder: string): string => {
-  const source = serverSourceIn(folder) ?? ""
-  if (has(folder, "go.mod")) {
-    const [program, ...others] = Fs.globSync("bin/*", { cwd: folder })
-    if (program !== undefined && others.length === 0) return Path.basename(program)
-  }
-  const [server] = Fs.globSync("{.venv,venv}/bin/{gunicorn,uvicorn}", { cwd: folder }).sort().slice(-1)
-  if (server === undefined || !source.endsWith(".py")) return "COMMAND"
-  const isAsgi = server.endsWith("uvicorn")
-  const [django] = Fs.globSync(isAsgi ? "*/asgi.py" : "*/wsgi.py", { cwd: folder })
-  const module = (django ?? relativeTo(folder, source)).slice(0, -3).replaceAll(/[\\/]/g, ".")
-  const app = `${module}:${django === undefined ? "app" : "application"}`
-  return isAsgi ? `uvicorn ${app} --host $HOST --port $PORT` : `gunicorn ${app} --bind $HOST:$PORT`
-}
+export const suggestCommand = (folder: string): string => CommandHint.describe(folder, serverSourceIn(folder))
 
 /** Suggests what to deploy when a directory has nothing that Shoal recognizes. */
 export const advise = (folder: string): string | undefined => {
-  const procfile = `add a Procfile with a line such as "web: ${suggestCommand(folder)}"`
+  const server = serverSourceIn(folder) ?? CommandHint.findMain(folder)
   // Hugo uses go.mod for its themes.
   if (has(folder, "go.mod") && Fs.globSync(generatorConfigs, { cwd: folder }).length === 0) {
-    const build = has(folder, "bin") ? "" : "build it with `go build -o bin/ ./...`, then "
-    return `to run this Go project, ${build}${procfile}. The program must listen on $PORT`
+    return `to run this Go project, ${CommandHint.describe(folder, server)}. The program must listen on $PORT`
   }
-  const server = serverSourceIn(folder)
-  if (server !== undefined) return `to run ${displayPath(server)}, ${procfile}`
+  if (server !== undefined) return `to run ${displayPath(server)}, ${CommandHint.describe(folder, server)}`
+  const apps = Packages.membersOf(folder).filter((member) => Entry.startScriptOf(member) ?? has(member, "index.html"))
+  if (apps.length > 0) return `it is a workspace, so deploy each app by its directory: ${listPaths(apps.sort())}`
   const exclude = (path: string): boolean => /(?:^|[\\/])(?:node_modules|src|templates|layouts|themes)$/.test(path)
   const [page] = Fs.globSync("{*,*/*,*/*/*}/index.html", { cwd: folder, exclude }).sort((a, b) => a.length - b.length)
   if (page === undefined && has(folder, "_redirects")) return "to serve its _redirects file, pass --runtime static"

@@ -24,6 +24,8 @@ import * as WorkerBundle from "./WorkerBundle.ts"
 export const codeName = "shoal-function.mjs"
 const privateDirectory = "relative paths refer to a private copy of the app, which is deleted when the instance " +
   "stops. Keep a directory with --volume, or use a database"
+const database = /\.(?:db3?|sqlite3?)$|[\\/](?:db|database)\.json$/
+const fixture = /(?:^|\/)(?:\.|(?:_*(?:test|spec|fixture|mock|example)s?_*)\/|Thumbs\.db$)/
 const workerDirectory = ", or pass --runtime worker to use the node's working directory"
 
 /** Creates a file tree that initially contains the files that the user listed. */
@@ -86,8 +88,7 @@ export const packSite = ({ isSpa, output, project }: Frameworks.Site, options: O
   if (servers.length > 0) {
     described.notices.push(
       `${listPaths(servers)} is the source of a server, so it was not published. ` +
-        `To publish it, pass --runtime static. To run it, add a Procfile with a line such as ` +
-        `"web: ${Frameworks.suggestCommand(output)}"`
+        `To publish it, pass --runtime static. To run it, ${Frameworks.suggestCommand(output)}`
     )
   }
   return {
@@ -99,6 +100,12 @@ export const packSite = ({ isSpa, output, project }: Frameworks.Site, options: O
     entry
   }
 }
+
+/** Lists the deployed files that look like a database, except for fixtures and the files that the user listed. */
+const findDatabases = (tree: FileTree.FileTree, cwd: string, listed: ReadonlyArray<string>): ReadonlyArray<string> =>
+  [...new Set(tree.sources).difference(new Set(listed))]
+    .filter((file) => database.test(file) && FileTree.isInside(cwd, file) && !FileTree.isThirdParty(file))
+    .map((file) => FileTree.relativeTo(cwd, file)).filter((path) => !fixture.test(path)).sort().slice(0, 5)
 
 type Launcher = ProcessApp.Options["start"]
 
@@ -194,6 +201,7 @@ export const packApp = async ({ server, start, ...app }: App, options: Options) 
     ...described,
     runtime: "process" as const,
     options: served,
+    databases: findDatabases(tree, cwd, listed),
     entry: start.entry ?? modules.at(-1) ?? Path.join(cwd, "package.json"),
     command: commandOf(start, cwd),
     needsScripts: start.script !== undefined && start.entry === undefined,
@@ -228,6 +236,7 @@ export const packCommand = (cwd: string, command: NonNullable<Launch["command"]>
   return {
     ...described,
     options: served,
+    databases: findDatabases(tree, cwd, listed),
     notices: [...notices, ...local],
     runtime: "process",
     reason: "it has a command",

@@ -4,6 +4,7 @@
  * uses relative paths instead, and links itself to a compatible interpreter when it first runs. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import { warningPrefix } from "../functions/Lifecycle.ts"
 import * as FileTree from "./FileTree.ts"
 
 export const isVirtualEnv = (path: string): boolean => FileTree.isFile(Path.join(path, "pyvenv.cfg"))
@@ -15,7 +16,7 @@ const launcher = (version: string, home: string, suffix: string | undefined): st
   const check = "import importlib.machinery as m, os, sys; " +
     `assert "%d.%d" % sys.version_info[:2] == "${version}" and "${suffix ?? ".so"}" in m.EXTENSION_SUFFIXES; ` +
     "print(os.path.realpath(sys.executable))"
-  const problem = `the virtual environment was ignored, because it needs Python ${version}` +
+  const problem = `${warningPrefix}the virtual environment was ignored, because it needs Python ${version}` +
     `${suffix === undefined ? "" : ` (${suffix.slice(1, -3)})`}, which is not in this node's PATH. ` +
     "Install that Python on every node, or create the environment with the nodes' Python"
   return `#!/bin/sh

@@ -197,6 +197,7 @@ const receive = (message: Control.ToHost): void => {
       return undefined
     }
     case "Measure": // Only the supervisor receives these.
+    case "Serve":
     case "Run":
     case "Acknowledge":
     case "Input":

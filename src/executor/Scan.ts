@@ -6,8 +6,7 @@ import * as Volume from "../functions/protocol/Volume.ts"
 import * as SystemError from "../os/SystemError.ts"
 
 const { O_NOFOLLOW, O_NONBLOCK, O_RDONLY } = Fs.constants
-const signature = "SQLite format 3\0"
-const sidecars = ["-wal", "-journal", "-shm"]
+const { sidecars, sqliteSignature: signature } = Volume
 const lockTimeoutMs = 30_000
 const unlockedAttempts = 3
 

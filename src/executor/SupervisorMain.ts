@@ -36,6 +36,7 @@ const receive = (message: Control.ToHost): void => {
     return void task.done.then(() => tasks.delete(message.id))
   }
   if (message._tag === "Assign") return apps.get(message.id)?.assign()
+  if (message._tag === "Serve") return apps.get(message.id)?.watchData()
   if (message._tag === "Measure") return apps.get(message.id)?.measure(message.started)
   if (message.app === undefined) return
   const sockets = Path.dirname(message.path)

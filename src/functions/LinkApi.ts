@@ -5,6 +5,7 @@ import type * as Executor from "./protocol/Executor.ts"
 import type * as JobLink from "./protocol/JobLink.ts"
 import type * as Link from "./protocol/Link.ts"
 import type * as TaskLink from "./protocol/TaskLink.ts"
+import type { UnsavedData } from "./UnsavedData.ts"
 
 /** `LinkServer` handles these methods, except that `Jobs` handles `offerJob`. */
 export interface ControlApi {
@@ -40,8 +41,8 @@ export interface ControlApi {
   readonly evicted: Notification<{ readonly name: string; readonly version: string }>
   /** An instance of a deployed version crashed or failed to start. */
   readonly crashed: Notification<{ readonly name: string; readonly reason: Executor.StartReason }>
-  /** An instance has stopped, and its data at `paths` is lost. `volumes` are the paths that its version keeps. */
-  readonly discarded: Notification<{ readonly name: string } & Record<"paths" | "volumes", ReadonlyArray<string>>>
+  /** An instance has data outside its volume. Once the instance has stopped, that data `isLost`. */
+  readonly discarded: Notification<UnsavedData & { readonly name: string; readonly isLost: boolean }>
   readonly shortage: Notification<Executor.Shortage>
   /** Extends a version's start lease. Sent every 100 ms while an instance is starting. */
   readonly leaseRenew: Notification<string>

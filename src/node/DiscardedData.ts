@@ -1,35 +1,32 @@
-/** Warns that an app's data was lost with an instance, until a volume holds it, the app is removed, or a day passes. */
+/** Warns that an app has data outside its volume, until a volume holds it, the app is removed, or a day passes. */
 import * as Effect from "effect/Effect"
 import * as FiberMap from "effect/FiberMap"
 import * as Schedule from "effect/Schedule"
 import * as Problems from "../cluster/Problems.ts"
 import type { ControlApi } from "../functions/LinkApi.ts"
 import type * as Manifest from "../functions/Manifest.ts"
+import * as Volume from "../functions/protocol/Volume.ts"
+import * as UnsavedData from "../functions/UnsavedData.ts"
 
 export type Recorder = (discarded: ControlApi["discarded"]["input"]) => Effect.Effect<unknown>
 
-const advise = (name: string, paths: ReadonlyArray<string>, isLinked: boolean): string => {
-  if (isLinked) return "The app replaced its volume's link. Make it write inside the directory, or keep its parent."
-  const flags = paths.map((path) => `--volume ${path}`).join(" ")
-  return paths.some((path) => /\.(?!db$|sqlite3?$|data$)\w+$/.test(path))
-    ? "Make the app keep its data in a directory, and deploy it with `--volume DIRECTORY`."
-    : `To keep such data, run \`shoal update ${name} ${flags}\`.`
-}
-
 /** `findLive` returns undefined for a function that has been removed. */
 export const make = (findLive: (name: string) => Effect.Effect<Manifest.Manifest | undefined>) =>
-  Effect.map(FiberMap.make<string>(), (watchers): Recorder => ({ name, paths, volumes }) => {
-    const key = `discarded ${name}`
-    const isLinked = paths.some((path) => volumes.includes(path))
-    const isFixed = Effect.map(findLive(name), (live) =>
-      live === undefined ||
-      (!isLinked && paths.every((path) => live.options?.volumes?.some((each) => `${path}/`.startsWith(`${each}/`)))))
+  Effect.map(FiberMap.make<string>(), (watchers): Recorder => ({ isLost, name, ...data }) => {
+    const [key, { paths }] = [`discarded ${name}`, data]
+    const isLinked = UnsavedData.isUnlinked(data)
+    const isKept = (live: Manifest.Manifest): boolean =>
+      !isLinked && paths.every((path) => Volume.toStored(live.options?.volumes ?? [], path) !== undefined)
+    // A running instance without a live version belongs to a first deploy.
+    const isFixed = Effect.map(findLive(name), (live) => live === undefined ? isLost : isKept(live))
     const report = Problems.report(key, {
       check: "volumes",
-      message: `${name} wrote to ${paths.join(", ")}, and the data was lost when its instance stopped`,
-      remedy: advise(name, paths, isLinked),
+      message: `${name} wrote to ${paths.join(", ")}, and the data ${
+        isLost ? "was lost when its instance stopped" : "will be lost when its instance stops"
+      }`,
+      remedy: UnsavedData.advise(data, name),
       isWarning: true,
-      logAs: ["an app's data was discarded with its instance"]
+      logAs: ["an app writes data outside a volume"]
     })
     const watch = Effect.repeat(isFixed, { until: (fixed) => fixed, schedule: Schedule.spaced("5 seconds") }).pipe(
       Effect.timeoutOption("1 day"),

@@ -1,5 +1,6 @@
 /** Keeps volumes in the `volumes` directory of the machine's data directory, which upgrades do not move. */
 import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { type ChildProcess, spawn } from "node:child_process"
 import { once } from "node:events"
@@ -12,13 +13,14 @@ import * as LaunchFile from "../executor/process/LaunchFile.ts"
 import * as Bubblewrap from "../executor/sandbox/Bubblewrap.ts"
 import { type Profile, Sandbox } from "../executor/sandbox/Sandbox.ts"
 import * as Scan from "../executor/Scan.ts"
+import * as Launch from "../functions/Launch.ts"
 import type { Isolation } from "../functions/protocol/Isolation.ts"
 import * as Volume from "../functions/protocol/Volume.ts"
 import * as DataDirectory from "../os/DataDirectory.ts"
 import * as SystemError from "../os/SystemError.ts"
 import * as DataSlots from "../upgrade/drivers/DataSlots.ts"
 import * as VolumeNode from "../volumes/VolumeNode.ts"
-import { failed, type VolumeError } from "../volumes/VolumeRpc.ts"
+import { failed, VolumeError } from "../volumes/VolumeRpc.ts"
 import type { Disk } from "../volumes/Volumes.ts"
 import * as DataVersion from "./DataVersion.ts"
 import * as NodeStore from "./NodeStore.ts"
@@ -33,6 +35,8 @@ export interface Options {
 }
 
 const scanMain = fileURLToPath(new URL("../executor/ScanMain.ts", import.meta.url))
+
+const singleModule = "a bundle of one module has no directory for a volume; deploy it with `shoal deploy --volume PATH`"
 
 const remove = (path: string): Promise<void> => Fs.rm(path, { recursive: true, force: true })
 
@@ -97,7 +101,10 @@ const extract = async (root: string, items: AsyncIterable<Volume.Item>): Promise
       await finishFile()
       const path = Path.join(root, item.path)
       const directory = item.kind === "directory" ? path : Path.dirname(path)
-      if (directory === root) throw new Error(`${item.path} must be a directory`)
+      if (directory === root) {
+        const types = Volume.fileExtensions.map((extension) => `.${extension}`).join(", ")
+        throw new Error(`${item.path} must be a directory, or a file whose name ends in ${types}`)
+      }
       if (!directories.has(directory)) await Fs.mkdir(directory, { recursive: true })
       for (let each = directory; !directories.has(each); each = Path.dirname(each)) directories.add(each)
       if (item.kind === "directory") await Fs.chmod(path, item.mode & 0o777 | 0o700)
@@ -144,7 +151,8 @@ const fits = async (root: string): Promise<boolean> => {
 
 export const makeDisk = (root: string, { dataDir, isolation, name }: Omit<Options, "homeDir" | "isSlot">): Disk => {
   const location = (copy: string): string => Path.join(root, "data", copy)
-  const explain = (cause: unknown): VolumeError => failed(`${name}: ${SystemError.explainFile(cause, root)}`)
+  const explain = (cause: unknown): VolumeError =>
+    Schema.is(VolumeError)(cause) ? cause : failed(`${name}: ${SystemError.explainFile(cause, root)}`)
   const attempt = <A>(run: () => Promise<A>) => Effect.uninterruptible(Effect.tryPromise({ try: run, catch: explain }))
   let profile: Promise<Profile> | undefined
   const probe = async () => isolation && (profile ??= Bubblewrap.probe({ ...isolation, cgroup: false }))
@@ -160,13 +168,13 @@ export const makeDisk = (root: string, { dataDir, isolation, name }: Omit<Option
         attempt(async () => startScan(location(copy), await probe(), isInUse)),
         ({ close }) => Effect.promise(close)
       ).pipe(Effect.map(({ items }) => Stream.fromAsyncIterable(items, explain)), Stream.unwrap),
-    readProject: (launchFile, paths) =>
-      Stream.unwrap(
-        Effect.map(
-          attempt(async () => LaunchFile.read(Path.dirname(launchFile))),
-          ({ cwd = "" }) => Stream.fromAsyncIterable(Scan.walk(Path.join(launchFile, "..", cwd), paths), explain)
-        )
-      ),
+    readProject: Effect.fnUntraced(function*(entry, paths) {
+      if (!Launch.isLaunchFile(entry)) return yield* new VolumeError({ reason: "bad-request", message: singleModule })
+      const { cwd = "" } = yield* attempt(async () => LaunchFile.read(Path.dirname(entry)))
+      // A database's latest transactions may be in its journal.
+      const journals = paths.filter(Volume.isFile).flatMap((path) => Volume.sidecars.map((suffix) => path + suffix))
+      return Stream.fromAsyncIterable(Scan.walk(Path.join(entry, "..", cwd), [...paths, ...journals]), explain)
+    }),
     write: (copy, directories, items) =>
       attempt(() => write(location(copy), directories, Stream.toAsyncIterable(items))),
     remove: (copy) => attempt(() => remove(`${location(copy)}.partial`).then(() => remove(location(copy)))),

@@ -44,7 +44,8 @@ const TaskUpdate = Schema.Union([
   Schema.TaggedStruct("Exit", {
     kind: Schema.Literals(["exited", "timeout", "stopped", "failed"]),
     code: Schema.Int,
-    message: Schema.String
+    message: Schema.String,
+    warning: Schema.optionalKey(Schema.String)
   })
 ])
 

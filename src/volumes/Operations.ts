@@ -108,16 +108,16 @@ export const prepare = Effect.fnUntraced(function*(parts: Parts, { holder, manif
     ? { name, id: record.id, generation: record.generation, revision: 0, isUnused: true }
     : yield* copies.verify(name, existing)
   const added = options?.volumes?.filter((path) => !record.paths.includes(path)) ?? []
-  if (added.length === 0) return []
   if (record.paths.length + added.length > maxPaths) return yield* failed(`a volume has at most ${maxPaths} paths`)
-  const launchFile = yield* Effect.mapError(
+  const entry = yield* Effect.mapError(
     Effect.andThen((yield* CatalogNode).bundles.ensure(bundle, holder), (yield* Catalog).bundlePath(bundle)),
     ({ detail }) => failed(`${self} cannot fetch the files of ${name}: ${detail}`)
   )
   const seed = Stream.map(
-    disk.readProject(launchFile, added),
+    yield* disk.readProject(entry, added),
     (item) => item instanceof Uint8Array ? item : { ...item, path: Volume.toStored(added, item.path) ?? item.path }
   )
+  if (added.length === 0) return []
   yield* copies.save(copy)
   yield* disk.write(Copies.nameOf(copy), added.map(Volume.directoryOf), seed)
   const next = { ...record, paths: [...record.paths, ...added].sort() }

@@ -9,7 +9,7 @@ import { Reason, Snapshot } from "./VolumeRecord.ts"
 
 /** A volume operation failed, and no data was deleted or replaced. After `unavailable`, a retry may succeed. */
 export class VolumeError extends Schema.TaggedError<VolumeError>()("VolumeError", {
-  reason: Schema.Literals(["no-volume", "too-large", "unavailable", "volume-failed"]),
+  reason: Schema.Literals(["bad-request", "no-volume", "too-large", "unavailable", "volume-failed"]),
   message: Schema.String
 }) {}
 

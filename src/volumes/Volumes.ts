@@ -44,8 +44,11 @@ export interface Disk {
   /** Whether a copy is within the limits of a snapshot. */
   readonly fits: (copy: string) => Effect.Effect<boolean, VolumeError>
   readonly read: (copy: string, options: { readonly isInUse: boolean }) => Stream.Stream<Volume.Item, VolumeError>
-  /** Reads paths of the project whose launch file is given. */
-  readonly readProject: (launchFile: string, paths: ReadonlyArray<string>) => Stream.Stream<Volume.Item, VolumeError>
+  /** Reads paths of the project whose entry file is given. Fails for a single module, which cannot use a volume. */
+  readonly readProject: (
+    entry: string,
+    paths: ReadonlyArray<string>
+  ) => Effect.Effect<Stream.Stream<Volume.Item, VolumeError>, VolumeError>
   /** Durably adds `directories`, and any others that `items` has, to a copy. It never replaces a directory. */
   readonly write: (
     copy: string,

@@ -66,6 +66,30 @@ describe("Declarations", () => {
       }
     }))
 
+  it.live("says what Django needs in order to serve static files", () =>
+    Effect.gen(function*() {
+      const advice = (settings: string, files: Record<string, string> = {}) =>
+        Effect.map(
+          bundle({
+            "Procfile": "web: python3 serve.py",
+            "manage.py": "",
+            "serve.py": "",
+            "shop/settings.py": `"django.contrib.staticfiles"\nSTATIC_ROOT = BASE_DIR / "assets"\n${settings}`,
+            ...files
+          }),
+          ({ notices = [] }) => notices.filter((text) => text.includes("Django")).join()
+        )
+      assert.include(yield* advice(""), `add "static": "public"`)
+      assert.match(yield* advice("whitenoise"), /: run `python manage.py collectstatic` before each deploy$/)
+      assert.isEmpty(yield* advice("whitenoise", { "assets/site.css": "" }))
+    }))
+
+  it.live("lists the databases among the deployed files", () =>
+    Effect.gen(function*() {
+      const files = { "db.json": "{}", "src/app.sqlite": "", "test/seed.db": "", "img/Thumbs.db": "", "data.json": "" }
+      assert.deepStrictEqual((yield* bundle({ ...server, ...files })).databases, ["db.json", "src/app.sqlite"])
+    }))
+
   it.live("reports engines only if the node's Node.js runs the app", () =>
     Effect.gen(function*() {
       const project = { ...server, ...manifest("node server.js", { engines: { node: "18.x" } }) }

@@ -145,6 +145,29 @@ describe("Start", () => {
       )
     }).pipe(Effect.scoped))
 
+  it.live("suggests every step that runs a project in another language", () =>
+    Effect.gen(function*() {
+      const chat = { "requirements.txt": "", "chat.py": "from app import make, socketio\napp = make()" }
+      const flask = { "app.py": "import flask\ndef create_app():", "venv/bin/python": "" }
+      const cases: ReadonlyArray<readonly [Record<string, string>, ...ReadonlyArray<string>]> = [
+        [{ "index.php": "<?php" }, `"web: php -S $HOST:$PORT"`],
+        [{ "public/index.php": "<html>" }, `"web: php -S $HOST:$PORT -t public"`],
+        [
+          chat,
+          "pip install -r requirements.txt gunicorn`",
+          `"web: gunicorn chat:app --bind $HOST:$PORT --threads 100"`
+        ],
+        [flask, "`venv/bin/pip install gunicorn`", "gunicorn 'app:create_app()'"],
+        [{ "main.py": "from fastapi import FastAPI" }, "python3 -m venv .venv", "web: uvicorn main:app"],
+        [{ "manage.py": "from django import x", "shop/wsgi.py": "" }, "web: gunicorn shop.wsgi:application"],
+        [{ "go.mod": "module a/b/shop/v2\n", "main.go": "" }, "go build", `"web: shop"`]
+      ]
+      for (const [files, ...steps] of cases) {
+        const { message } = yield* Effect.flip(bundle(files))
+        for (const step of steps) assert.include(message, step)
+      }
+    }).pipe(Effect.scoped))
+
   it.live("names a script or a build that is missing", () =>
     Effect.gen(function*() {
       const error = (files: Record<string, string>) => Effect.map(Effect.flip(bundle(files)), ({ message }) => message)
@@ -154,6 +177,12 @@ describe("Start", () => {
       assert.match(yield* error({ "go.mod": "module a/shop" }), /go build -o bin\/ /)
       assert.match(yield* error({ "go.mod": "module a/shop", "bin/api": "" }), /project, add a Procfile .*"web: api"/)
       assert.notMatch(yield* error({ "go.mod": "module a/blog", "hugo.toml": "" }), /Go project/)
+      const members = { "apps/api/package.json": `{ "scripts": { "start": "x" } }`, "apps/lib/package.json": "{}" }
+      const site = { "apps/web/package.json": "{}", "apps/web/index.html": "" }
+      assert.match(
+        yield* error({ "package.json": `{ "workspaces": ["apps/*"] }`, ...members, ...site }),
+        /by its directory: \S*apps\/api, \S*apps\/web$/
+      )
       assert.match(yield* error({ "_redirects": "/* https://a.test/:splat" }), /pass --runtime static/)
     }).pipe(Effect.scoped))
 

@@ -35,14 +35,15 @@ it("keeps the live version if a new one fails, and shows the new one's output", 
     deploy(1, serve("res.writeHead(500).end()"), "--health", "/up", "--startup-timeout", "5s"),
     deploy(
       1,
-      `process.on("SIGTERM", () => {}); console.error("waiting for the database"); setInterval(() => process.env.PORT, 99)`,
+      `console.warn("shoal: an early warning"); for (let i = 0; i < 30; i++) console.error(i);
+      process.on("SIGTERM", () => {}); console.error("waiting for the database"); setInterval(() => process.env.PORT, 99)`,
       "--startup-timeout=5s",
       "--shutdown-grace=1s"
     )
   ])
   expect(exits).toMatch(/after starting: it exited with code 1[^]*migrated[^]*bad password[^]*still serving/)
   expect(unhealthy).toMatch(/GET \/up returned 500[^]*migrated/)
-  expect(waits).toMatch(/did not listen on process.env.PORT within 5 s[^]*waiting for the database/)
+  expect(waits).toMatch(/did not listen on process.env.PORT within 5 s[^]*waiting for the database[^]*an early warning/)
   expect(await get()).toBe("live")
   expect((await run("doctor")).stdout).not.toContain("crash loop")
 })

@@ -54,6 +54,8 @@ it("shows a maintenance page on every node until the app is started again", asyn
     expect(body).not.toContain("<10>")
   }
   expect(await run(["run", "ledger", "--", "cat data/seed.txt"])).toBe("from the project")
+  expect(await run(["functions"])).toMatch(/ledger .* stopped/)
+  expect(await run(["functions", "ledger"])).toContain("shoal start ledger")
   await run(["start", "ledger"])
   expect((await visit()).map(({ body }) => body)).toEqual(["online", "online"])
 })

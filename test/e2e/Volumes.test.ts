@@ -15,6 +15,7 @@ import * as Package from "./UpgradePackage.ts"
 const env = { SHOAL_KEY: randomBytes(32).toString("base64") }
 const folder = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-volumes-"))
 const releases = Path.join(folder, "releases")
+const oldRelease = Path.join(import.meta.dirname, "../compat/0.4.0/recorded/shoal-0.4.0.tgz")
 const quick = ["--release-hold=200ms", "--release-calls=0", "--release-shares=50%"]
 
 let cluster: LocalCluster
@@ -75,11 +76,46 @@ afterAll(async () => {
 })
 
 describe("an app without a volume", () => {
-  it("is told which flag would have kept its database", async () => {
-    await run("deploy", write("ledger", Ledger.project("v0")))
-    await run("restart", "ledger")
-    await expect.poll(async () => (await attempt(["doctor"])).stdout, { interval: 1000 })
-      .toContain("shoal update ledger --volume data")
+  it("is told which flag would keep its database, before it loses any", async () => {
+    const { stderr } = await attempt(["deploy", write("ledger", Ledger.project("v0")), "--release=echo 1 > first.db"])
+    expect(stderr).toMatch(/warning: the command wrote to first\.db.*--volume first\.db/)
+    expect(stderr).toMatch(/warning: the app wrote to data\/.*--volume data`/)
+    const diagnose = async () => (await attempt(["doctor"])).stdout
+    await expect.poll(diagnose, { interval: 1000 }).toMatch(/will be lost[^]*shoal update ledger --volume data`/)
+  })
+
+  it("is told about a JSON store, which a volume keeps although each save replaces the file", async () => {
+    const project = write("counter", {
+      "package.json": JSON.stringify({ scripts: { start: "node server.js" } }),
+      "db.json": "10",
+      "notes.bin": "",
+      "server.js": `const fs = require("node:fs")
+      fs.writeFileSync("built.txt", "not data")
+      require("node:http").createServer((request, response) => {
+        fs.writeFileSync(".~db.json", String(Number(fs.readFileSync("db.json")) + 1))
+        fs.renameSync(".~db.json", "db.json")
+        response.end(fs.readFileSync("db.json"))
+      }).listen(process.env.PORT)`
+    })
+    expect((await attempt(["deploy", project, "--dry-run"])).stderr).toContain("--volume db.json")
+    await expectRefusal(["deploy", project, "--volume=notes.bin"], "notes.bin must be a directory, or a file whose")
+    await run("deploy", project, "--volume=db.json")
+    expect([(await call("counter")).body, (await call("counter")).body]).toEqual(["11", "12"])
+    await expect.poll(() => run("run", "counter", "--", "cat db.json")).toBe("12")
+    expect((await attempt(["deploy", project, "--env=A=1"])).stderr).not.toMatch(/--volume db\.json|built\.txt/)
+    expect((await call("counter")).body).toBe("13")
+    await run("remove", "counter")
+    await run("volume", "remove", "counter")
+  })
+
+  it("cannot have a volume if it is a single module", async () => {
+    const options = { runtime: "process", volumes: ["data"] }
+    const { body, status } = await request(`${entries[0]?.http}/system/functions`, {
+      method: "POST",
+      headers: { ...entries[0]?.headers, "content-type": "application/json" },
+      body: JSON.stringify({ service: "single", bundle: btoa("export default () => 1"), options })
+    })
+    expect([status, body]).toEqual([400, expect.stringContaining("no directory for a volume")])
   })
 
   it.each(["../shared", "/etc", ".", "data/../.."])(
@@ -123,11 +159,24 @@ describe("an app with a volume", () => {
     expect(await writer.verify()).toEqual([])
   })
 
+  it("is not handed to 0.4.0, which would run it without its volume", async () => {
+    Fs.copyFileSync(oldRelease, Path.join(releases, "shoal-0.4.0.tgz"))
+    await expectRefusal(["upgrade", "apply", "0.4.0"], "would run apps without their volumes")
+    Fs.rmSync(Path.join(releases, "shoal-0.4.0.tgz"))
+    expect(await writer.verify()).toEqual([])
+  })
+
   it("says why it is unavailable while its node is down, and returns with that node", async () => {
     const owner = cluster.node((await describeVolume()).node)
     await stop(owner, "SIGKILL")
     await expect.poll(() => call("ledger")).toMatchObject({ status: 503, body: expect.stringContaining(owner.name) })
     await expectRefusal(["deploy", write("ledger", Ledger.project("v4"))], `is on ${owner.name}, which is not running`)
+    // Nor does 0.4.0 start on that node's disk.
+    execFileSync("tar", ["xzf", oldRelease, "-C", write("old", { "package.json": "{}" })])
+    Fs.symlinkSync(Path.join(import.meta.dirname, "../../node_modules"), Path.join(folder, "old/package/node_modules"))
+    await expectRefusal(["up", `--name=${owner.name}`, `--data-dir=${owner.dataDir}`], "written by a newer release", {
+      entry: Path.join(folder, "old/package/src/cli/shoal.js")
+    })
     entries = [...entries, await cluster.again(owner)]
     await cluster.settled(3)
     await writer.verify()

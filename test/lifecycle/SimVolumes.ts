@@ -32,7 +32,7 @@ const diskOf = (files: Files): Volumes.Disk => {
     fits: () => Effect.succeed(true),
     read: (copy) =>
       Stream.flatMap(Stream.fromIterableEffect(list(copy)), (_) => Stream.fromIterableEffect(attempt(read(copy, _)))),
-    readProject: () => Stream.empty,
+    readProject: () => Effect.succeed(Stream.empty),
     write: Effect.fnUntraced(function*(copy, directories, items) {
       let path = ""
       for (const item of yield* Stream.runCollect(items)) {

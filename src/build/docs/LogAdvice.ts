@@ -142,7 +142,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
   ],
   Functions: [
     [
-      "an app's data was discarded with its instance",
+      "an app writes data outside a volume",
       "Keep the files in a [volume](../functions/volumes.md)."
     ],
     [

@@ -76,7 +76,18 @@ export interface Bundle extends EntryFallback.Candidate<Bundle> {
 
 /** The response to a deploy request. */
 export const Deployed = Schema.Struct({
-  ...pick(Schemas.Deployed, "name", "version", "nodeVersion", "started", "domains", "urls", "schedules", "warnings")
+  ...pick(
+    Schemas.Deployed,
+    "name",
+    "version",
+    "nodeVersion",
+    "started",
+    "domains",
+    "urls",
+    "schedules",
+    "volumes",
+    "warnings"
+  )
     .fields,
   /** The rollout started by a canary deploy, or null if the version was already live. */
   rollout: Schema.optional(Schema.NullOr(Rollout.Rollout))
@@ -433,6 +444,7 @@ const preview = Effect.fnUntraced(function*(request: DeployRequest, json: boolea
   const settings = resolveSettings(request)
   const plan = DeployReport.plan(request.bundle, settings)
   yield* DeployReport.advise(request.bundle, settings)
+  yield* DeployReport.warnAboutDatabases(request.bundle, request.bundle.options)
   if (!json) yield* (yield* Session).print(DeployReport.formatPlan(plan))
   return plan
 })
@@ -450,6 +462,7 @@ const deployAndReport = Effect.fnUntraced(function*(server: URL, request: Deploy
   }
   yield* DeployReport.advise({ ...request.bundle, domains: deployed.domains ?? [] }, resolveSettings(request))
   for (const warning of deployed.warnings ?? []) yield* DeployReport.warn(warning)
+  yield* DeployReport.warnAboutDatabases(sent, deployed)
   const mismatch = StartupReport.engineMismatch(sent.nodeRange, deployed.nodeVersion)
   if (mismatch !== undefined) yield* DeployReport.warn(mismatch)
   const { command, reason, runtime } = sent

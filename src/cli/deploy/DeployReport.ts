@@ -2,6 +2,8 @@
 import * as Effect from "effect/Effect"
 import type * as Manifest from "../../functions/Manifest.ts"
 import type { Options } from "../../functions/options/Options.ts"
+import * as Volume from "../../functions/protocol/Volume.ts"
+import * as UnsavedData from "../../functions/UnsavedData.ts"
 import * as Table from "../output/Table.ts"
 import { type Bundled, Session } from "../Session.ts"
 
@@ -40,6 +42,19 @@ export const warn = Effect.fnUntraced(function*(text: string) {
   const line = `warning: ${Table.clean(text)}`
   yield* printError(`${terminal.color ? `\u001b[1;33m${line}\u001b[0m` : line}\n`)
 })
+
+/** Warns about the deployed databases that are outside `volumes`, unless one of the node's `warnings` names them. */
+export const warnAboutDatabases = (
+  { databases = [] }: Bundled,
+  { volumes = [], warnings = [] }: Partial<Record<"volumes" | "warnings", ReadonlyArray<string>>>
+) => {
+  const isNamed = (path: string): boolean => warnings.some((text) => text.includes(`--volume ${path.split("/")[0]}`))
+  const paths = databases.filter((path) => Volume.toStored(volumes, path) === undefined && !isNamed(path))
+  return paths.length === 0 ? Effect.void : warn(
+    `changes to ${paths.join(", ")} are lost whenever the app stops or goes idle. ` +
+      `${UnsavedData.advise({ paths, volumes })} If the app only reads a file, list it under "files" in function.json`
+  )
+}
 
 /** Directory names that are too generic to make good function names. */
 const genericNames = ["src", "dist", "build", "lib"]

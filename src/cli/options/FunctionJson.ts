@@ -79,7 +79,7 @@ const Volumes = List(stored.volumes.schema.value).annotateKey({ normalize: norma
  * need no code of their own. */
 export const Direct = Schema.Struct(
   {
-    volumes: field(Volumes, "The directories and SQLite files to keep in a [volume](volumes.md).", "volume"),
+    volumes: field(Volumes, "The directories and data files to keep in a [volume](volumes.md).", "volume"),
     health: field(stored.health, "The URL path of the [health check](runtimes.md#health-checks).", "health"),
     startupMs: field(
       stored.startupMs,

@@ -32,7 +32,7 @@ export const flags = {
   ),
   volume: many(
     "volume PATH",
-    "Keep a directory or a SQLite file of the project across restarts and deploys; repeatable"
+    "Keep a directory or a data file of the project across restarts and deploys; repeatable"
   ),
   health: one("health PATH", "Send calls only to instances that answer PATH with a 2xx or 3xx status"),
   startupTimeout: one(

@@ -29,7 +29,7 @@ export const Status = Schema.Struct({
 })
 export type Status = typeof Status.Type
 
-export const Function = pick(Schemas.Listed, "name", "version", "warm")
+export const Function = pick(Schemas.Listed, "name", "version", "warm", "stopped")
 export type Function = typeof Function.Type
 export const Functions = Schema.Array(Function)
 
@@ -94,12 +94,26 @@ export const functions = (list: ReadonlyArray<Function>, style: Table.Style): st
     [...list].sort((a, b) => a.name < b.name ? -1 : 1).map((fn) => [
       fn.name,
       shortVersion(fn.version ?? "-"),
-      fn.warm.length === 0 ? { text: "nowhere yet", color: "dim" } : fn.warm.toSorted().join(", ")
+      fn.stopped === true
+        ? { text: "stopped", color: "yellow" }
+        : fn.warm.length === 0
+        ? { text: "nowhere yet", color: "dim" }
+        : fn.warm.toSorted().join(", ")
     ]),
     style
   )
 
-export const Load = pick(Schemas.Described, "name", "version", "warm", "limits", "load", "options", "processes")
+export const Load = pick(
+  Schemas.Described,
+  "name",
+  "version",
+  "warm",
+  "limits",
+  "load",
+  "options",
+  "processes",
+  "stopped"
+)
 
 /** Shows a function's instances and load on each node. */
 const instances = (
@@ -148,7 +162,9 @@ const processes = ({ options, processes = [], version }: typeof Load.Type, style
 }
 
 export const load = (value: typeof Load.Type, style: Table.Style): string =>
-  `${value.options?.web === false ? "" : instances(value, style)}\n\n${processes(value, style)}`.trim()
+  value.stopped === true
+    ? `${Table.clean(value.name)} is stopped; \`shoal start ${Table.clean(value.name)}\` brings it back`
+    : `${value.options?.web === false ? "" : instances(value, style)}\n\n${processes(value, style)}`.trim()
 
 export const shortVersion = (version: string): string => version.slice(0, 12)
 

@@ -81,6 +81,8 @@ export type ToHost =
   | { readonly _tag: "Input"; readonly id: number; readonly base64: string }
   /** Starts enforcing the memory limit of a worker that has been assigned a function. */
   | { readonly _tag: "Assign"; readonly id: number; readonly memoryMb: number }
+  /** An app has started, and is about to receive calls. */
+  | { readonly _tag: "Serve"; readonly id: number }
   /** Asks for the `Load` of an app that has received `started` calls on its port. */
   | { readonly _tag: "Measure"; readonly id: number; readonly started: number }
   | { readonly _tag: "Kill"; readonly id: number; readonly graceMs: number }
@@ -118,6 +120,8 @@ export type ToAgent =
   | { readonly _tag: "Written"; readonly id: number; readonly isOpen: boolean }
   /** A task's last message. */
   | { readonly _tag: "Finished"; readonly id: number; readonly exit: TaskLink.Exit; readonly wasKilled: boolean }
+  /** A running app has data that will be lost with its files. */
+  | { readonly _tag: "Unsaved"; readonly id: number; readonly paths: ReadonlyArray<string> }
   /** After an uncaught exception, the worker finishes its calls and takes no new ones. */
   | { readonly _tag: "Retired"; readonly id: number; readonly cause: string }
   | {

@@ -85,6 +85,7 @@ export class ExecutorWorker {
   upstream: Upstream | undefined
   onListening: (() => void) | undefined
   discarded: ReadonlyArray<string> | undefined
+  readonly unsaved = Promise.withResolvers<ReadonlyArray<string>>()
   readonly #socket: Net.Socket
   readonly #resolve: (reason: Executor.ExitReason) => void
   readonly #retire: (reason: Executor.ExitReason) => void
@@ -309,6 +310,11 @@ export class ExecutorHost {
     this.#send({ _tag: "Assign", id, memoryMb })
   }
 
+  /** Tells the supervisor that an app has started. */
+  serve(id: number): void {
+    if (this.runtime === "process") this.#send({ _tag: "Serve", id })
+  }
+
   /** Requests a load report for an app whose calls go directly to its port. */
   measure(id: number, started: number): void {
     this.#send({ _tag: "Measure", id, started })
@@ -399,6 +405,8 @@ export class ExecutorHost {
         const worker = this.#workers.get(message.id)
         return worker === undefined ? undefined : this.#options.onLine(worker, message.line)
       }
+      case "Unsaved":
+        return this.runtime === "process" ? this.#workers.get(message.id)?.unsaved.resolve(message.paths) : undefined
       case "Retired":
         return this.#workers.get(message.id)?.retire({ kind: "crashed", message: message.cause })
       case "Exit": {

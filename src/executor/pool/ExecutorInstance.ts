@@ -70,6 +70,10 @@ export class ExecutorInstance implements Executor.Instance {
     return this.#worker.memoryMb || Executor.guessMemoryMb(this.#spec)
   }
 
+  get unsaved(): Promise<ReadonlyArray<string>> {
+    return this.#worker.unsaved.promise
+  }
+
   get discarded(): ReadonlyArray<string> | undefined {
     return this.#worker.discarded
   }
@@ -113,6 +117,7 @@ export class ExecutorInstance implements Executor.Instance {
     stream.onEnd = this.#worker.onListening = () => {
       clearTimeout(timer)
       this.#initMs = performance.now() - how.began
+      this.#worker.host.serve(this.#worker.id)
       resolve()
     }
     stream.end()

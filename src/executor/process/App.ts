@@ -10,9 +10,10 @@ import { Readable } from "node:stream"
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises"
 import type { Launch } from "../../functions/Launch.ts"
 import * as Lifecycle from "../../functions/Lifecycle.ts"
+import * as UnsavedData from "../../functions/UnsavedData.ts"
 import * as Control from "../channel/Control.ts"
 import { LoadMeter } from "../guest/LoadMeter.ts"
-import * as AppData from "./AppData.ts"
+import { AppData } from "./AppData.ts"
 import * as Command from "./Command.ts"
 import * as CommandLine from "./CommandLine.ts"
 import * as LaunchFile from "./LaunchFile.ts"
@@ -48,8 +49,7 @@ export class App {
   readonly #assigned = Promise.withResolvers<void>()
   readonly #stopping = new AbortController()
   #root: string | undefined
-  /** The working directory, and the time when it was ready. */
-  #files: { readonly cwd: string; readonly since: number } | undefined
+  #data: AppData | undefined
   #port = 0
   #group: Supervised | undefined
   #meter: LoadMeter | undefined
@@ -84,6 +84,17 @@ export class App {
     send({ _tag: "Load", id, report: [...this.#meter.report(started, true) ?? []] })
   }
 
+  /** Reports the first data that the app writes outside its volume. Called once the app has started. */
+  watchData(): void {
+    const { id, send, volume } = this.#options
+    void this.#data?.awaitUnsaved().then((paths) => {
+      if (paths.length === 0) return
+      const advice = UnsavedData.advise({ paths, volumes: volume?.paths ?? [] })
+      this.#warn(`the app wrote to ${paths.join(", ")}, and will lose that data when it stops or goes idle. ${advice}`)
+      send({ _tag: "Unsaved", id, paths })
+    })
+  }
+
   #end(message: string, kind: Exit["kind"] = "crashed"): void {
     this.#exit.resolve({ kind, message })
     this.#stopping.abort()
@@ -97,17 +108,18 @@ export class App {
     if (!this.#isReady) clearTimeout(prepare)
     await this.#terminate()
     this.#output.writer.reportDropped()
-    const discarded = this.#isReady ? await this.#findDiscarded() : []
+    await this.#options.sandbox?.kill()
+    const unsaved = await this.#data?.close() ?? []
+    const discarded = this.#isReady ? unsaved : []
+    if (discarded.length > 0) this.#warn(`the data in ${discarded.join(", ")} was discarded`)
     send({ _tag: "Exit", id, ...exit, discarded })
     this.#claims?.close()
     Ports.release(this.#port)
     if (this.#root !== undefined) await directories.release(this.#root)
   }
 
-  async #findDiscarded(): Promise<ReadonlyArray<string>> {
-    await this.#options.sandbox?.kill()
-    return this.#files === undefined ? [] : AppData.findDiscarded(this.#files, this.#options.volume)
-  }
+  /** A deploy repeats the warnings of the instance that it starts. */
+  readonly #warn = (text: string): void => this.#output.writer.line("warn", Lifecycle.warningPrefix + text)
 
   async #start(): Promise<void> {
     const { directories, env, main, memoryMb, name, source } = this.#options
@@ -119,9 +131,8 @@ export class App {
     }
     const { command, script } = launch
     const cwd = Path.join(root, launch.cwd ?? "")
-    const shared = AppData.attach(root, this.#options.volume)
-    this.#options.sandbox?.share(shared)
-    this.#files = { cwd, since: Date.now() }
+    this.#data = new AppData({ root, source, volume: this.#options.volume, warn: this.#warn })
+    this.#options.sandbox?.share(this.#data.shared)
     this.#kind = script !== undefined ? "script" : command !== undefined ? "command" : "entry"
     if (script !== undefined) return this.#startScript(script, root, cwd)
     if (command !== undefined) return this.#startCommand(command, { launch, root, cwd })
@@ -192,7 +203,7 @@ export class App {
     // Without a sandbox, a command may have another program open the port, as `docker run` does.
     if (sandbox !== undefined) await PortOwner.verify(this.#port, leader ? ProcessGroup.membersOf(leader, 0) : [])
     this.#isReady = true
-    if (await Ports.isExposed(this.#port)) this.#output.writer.line("warn", Lifecycle.warningPrefix + exposed)
+    if (await Ports.isExposed(this.#port)) this.#warn(exposed)
     if (!this.#stopping.signal.aborted) send({ _tag: "Listening", id, host, port: this.#port })
   }
 

@@ -1,5 +1,6 @@
 /** Reads the pipes of an app's process. Invariants: F2 (excessive output slows only the app that writes it), M5. */
 import type { Readable } from "node:stream"
+import { warningPrefix } from "../../functions/Lifecycle.ts"
 import * as Control from "../channel/Control.ts"
 import * as HostMessages from "../channel/HostMessages.ts"
 import * as LogCapture from "../guest/LogCapture.ts"
@@ -45,6 +46,7 @@ export const readMessages = (pipe: Readable, onMessage: (message: Control.FromWo
 /** Many programs write their whole log to standard error. A line is an error unless it states another level near its
  * start, or is an access log entry. */
 const levelOf = (line: string): Control.Line["level"] => {
+  if (line.startsWith(warningPrefix)) return "warn"
   const [, upper, lower] = stated.exec(line.slice(0, 100)) ?? []
   const level = (upper ?? lower)?.toLowerCase() ?? (/ HTTP\/[\d.]+" [1-4]\d\d\b/.test(line) ? "info" : "error")
   return level === "debug" || level === "info" ? level : level.startsWith("warn") ? "warn" : "error"

@@ -7,8 +7,9 @@ import * as Path from "node:path"
 import { PassThrough, type Readable } from "node:stream"
 import { setTimeout as sleep } from "node:timers/promises"
 import * as TaskLink from "../../functions/protocol/TaskLink.ts"
+import * as UnsavedData from "../../functions/UnsavedData.ts"
 import type * as Control from "../channel/Control.ts"
-import * as AppData from "../process/AppData.ts"
+import { AppData } from "../process/AppData.ts"
 import * as CommandLine from "../process/CommandLine.ts"
 import * as LaunchFile from "../process/LaunchFile.ts"
 import { Output } from "../process/Output.ts"
@@ -31,6 +32,7 @@ export class TaskRun {
   readonly #spec: Control.Run
   readonly #send: (message: Control.ToAgent) => void
   readonly #acknowledge = new Map<Stream, () => void>()
+  readonly #output = new Output((line) => this.#send({ _tag: "Line", id: this.#spec.id, line }))
   /** Why the task is being stopped. */
   #reason: TaskLink.Exit | undefined
   #group: Supervised | undefined
@@ -40,7 +42,7 @@ export class TaskRun {
     this.#spec = spec
     this.#send = send
     this.done = this.#run(profile)
-      .catch((error: Error) => TaskLink.failed(`could not start: ${error.message}`))
+      .catch(toFailure)
       .then((exit) => send({ _tag: "Finished", id: spec.id, exit, wasKilled: this.#wasKilled }))
   }
 
@@ -74,9 +76,23 @@ export class TaskRun {
       new (await import("../sandbox/AppSandbox.ts")).AppSandbox({ ...profile, hasOverlay: false }, directories)
     const root = await (sandbox ?? directories).take(this.#spec.source, this.#spec.name)
     try {
-      const shared = AppData.attach(root, this.#spec.volume)
-      sandbox?.share(shared)
-      return this.#reason ?? await this.#supervise(root, sandbox)
+      const { isStreamed, source, volume } = this.#spec
+      const warn = (text: string): void => this.#output.writer.line("warn", text)
+      const data = new AppData({ root, source, volume, warn })
+      sandbox?.share(data.shared)
+      const explain = (paths: ReadonlyArray<string>): string =>
+        `the command wrote to ${
+          paths.join(", ")
+        } in its own copy of the app, which is deleted when the command ends. ` +
+        UnsavedData.advise({ paths, volumes: volume?.paths ?? [] })
+      // A background process may run for months.
+      if (!isStreamed) void data.awaitUnsaved().then((paths) => paths.length > 0 && warn(explain(paths)))
+      const exit = this.#reason ?? await this.#supervise(root, sandbox).catch(toFailure)
+      await sandbox?.kill()
+      const paths = await data.close()
+      if (paths.length === 0) return exit
+      warn(explain(paths))
+      return { ...exit, warning: explain(paths) }
     } finally {
       await directories.close() // Otherwise, the copy would be kept as a spare.
       await (sandbox ?? directories).release(root)
@@ -114,7 +130,7 @@ export class TaskRun {
   async #relay(group: Supervised): Promise<void> {
     const { id, isStreamed, label } = this.#spec
     const logs = { stdout: new PassThrough(), stderr: new PassThrough() }
-    const output = new Output((line) => this.#send({ _tag: "Line", id, line }))
+    const output = this.#output
     output.follow(logs)
     await Promise.all((["stdout", "stderr"] as const).map(async (stream) => {
       await this.#read(group, stream, async (data) => {
@@ -149,6 +165,8 @@ export class TaskRun {
     isDone = true
   }
 }
+
+const toFailure = (error: Error): TaskLink.Exit => TaskLink.failed(`could not start: ${error.message}`)
 
 const toExit = ({ code, kind, message, signal }: Ending, memoryMb: number): TaskLink.Exit => {
   if (kind === "not-started") return TaskLink.failed(`could not start: ${message}`)

@@ -76,7 +76,7 @@ export const Options = Schema.Struct({
   /** How long an instance may take to exit after SIGTERM. */
   graceMs: Schema.optionalKey(IntRange.make([0, Lifecycle.maxGraceMs], "0 seconds to 5 minutes")),
   ...Tasks.fields,
-  /** The directories and SQLite files that the function's volume keeps. Each deploy carries them over. */
+  /** The directories and data files that the function's volume keeps. Each deploy carries them over. */
   volumes: Schema.optionalKey(Volumes),
   jobs: Schema.optionalKey(Jobs),
   /** Whether the function receives the full request path, including the prefix that it is served under. */

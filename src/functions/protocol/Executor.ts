@@ -151,7 +151,9 @@ export interface Instance {
   readonly backlog?: number | undefined
   /** Recent memory use in MiB, or an estimate if the instance has not been measured yet. */
   readonly memoryMb?: number
-  /** The databases and uploads that were lost when the instance exited. */
+  /** Resolves if the running instance writes data outside its volume. */
+  readonly unsaved?: Promise<ReadonlyArray<string>>
+  /** The data that was lost when the instance exited. */
   readonly discarded?: ReadonlyArray<string> | undefined
   /** Recent event loop time per call, or 0 if unknown. */
   readonly costMs?: number

@@ -25,6 +25,8 @@ export interface Exit {
   readonly code: number
   /** What happened, such as "exited with code 1". */
   readonly message: string
+  /** Names the data that the command wrote outside the volume, and says how to keep it. */
+  readonly warning?: string
 }
 
 export interface Run extends Invocation {

@@ -62,26 +62,34 @@ export const findOwner = <N extends { readonly id: string; readonly startedAt?: 
   nodes.filter(({ id }) => machineOf(id) === machineOf(holder))
     .sort((a, b) => (a.startedAt ?? 0) - (b.startedAt ?? 0))[0]
 
-/** Whether a path names a SQLite file instead of a directory. SQLite keeps its journal beside a link's target. */
-export const isDatabase = (path: string): boolean => /\.(?:db|sqlite3?)$/.test(path)
+/** The extensions of the files that a volume can keep without their directory. */
+export const fileExtensions = ["db", "db3", "sqlite", "sqlite3", "json", "jsonl", "yaml", "yml", "csv", "txt"]
+
+/** Whether a path names a file instead of a directory. The name decides, because the file may not exist yet. */
+export const isFile = (path: string): boolean => fileExtensions.some((extension) => path.endsWith(`.${extension}`))
+
+export const sqliteSignature = "SQLite format 3\0"
+
+/** The suffixes of the files that SQLite keeps beside a database, or beside the target of a link to one. */
+export const sidecars = ["-wal", "-journal", "-shm"]
 
 /** Returns the name of the directory that stores a path. */
 export const directoryOf = (path: string): string => path.replace(/[%/]/g, encodeURIComponent)
 
 const contains = (path: string, inner: string): boolean =>
-  isDatabase(path) ? inner.replace(/-(?:wal|shm|journal)$/, "") === path : `${inner}/`.startsWith(`${path}/`)
+  `${inner}/`.startsWith(`${path}/`) || (isFile(path) && sidecars.some((suffix) => inner === path + suffix))
 
 /** Converts a path in the project to its place in the volume. Returns undefined if none of `paths` holds it. */
 export const toStored = (paths: ReadonlyArray<string>, inner: string): string | undefined => {
   const [path] = paths.filter((each) => contains(each, inner)).sort((a, b) => b.length - a.length)
   if (path === undefined) return undefined
-  return directoryOf(path) + (isDatabase(path) ? `/${inner.split("/").at(-1)}` : inner.slice(path.length))
+  return directoryOf(path) + (isFile(path) ? `/${inner.slice(path.lastIndexOf("/") + 1)}` : inner.slice(path.length))
 }
 
-/** The inverse of `toStored`. Returns undefined for the directory of a database, which the project does not have. */
+/** The inverse of `toStored`. Returns undefined for the directory of a file, which the project does not have. */
 export const toProject = (stored: string): string | undefined => {
   const [directory = "", ...rest] = stored.split("/")
   const path = directory.replace(/%2[5F]/g, decodeURIComponent)
-  if (!isDatabase(path)) return [path, ...rest].join("/")
+  if (!isFile(path)) return [path, ...rest].join("/")
   return rest.length === 0 ? undefined : [...path.split("/").slice(0, -1), ...rest].join("/")
 }

@@ -224,6 +224,7 @@ export abstract class InstanceSet {
     const slot = new Slot(instance, this.#owner.now())
     this.slots.push(slot)
     void instance.exited.then((reason) => this.#onExit(slot, reason))
+    void instance.unsaved?.then((paths) => this.#noteUnsaved(paths, false))
     this.#owner.link.notify("started", this.manifest.version)
     this.onReady(instance)
   }
@@ -231,8 +232,7 @@ export abstract class InstanceSet {
   #onExit(slot: Slot, reason: Executor.ExitReason): void {
     slot.ended = reason
     this.#remove(slot)
-    const [{ discarded: paths = [] }, { name, options }] = [slot.instance, this.manifest]
-    if (paths.length > 0) this.#owner.link.notify("discarded", { name, paths, volumes: options?.volumes ?? [] })
+    this.#noteUnsaved(slot.instance.discarded ?? [], true)
     if (reason.kind !== "stopped") {
       this.crashedAt = this.#owner.now()
       this.#owner.log("warn", "instance exited unexpectedly", { ...this.fields(slot), ...reason })
@@ -241,6 +241,11 @@ export abstract class InstanceSet {
       if (!isDeliberate && reason.lacksRoom !== true) this.#noteCrash(reason.kind)
     }
     this.refill()
+  }
+
+  #noteUnsaved(paths: ReadonlyArray<string>, isLost: boolean): void {
+    const { name, options } = this.manifest
+    if (paths.length > 0) this.#owner.link.notify("discarded", { name, paths, volumes: options?.volumes ?? [], isLost })
   }
 
   #noteCrash(reason: Executor.StartReason): void {

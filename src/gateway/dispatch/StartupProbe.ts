@@ -135,7 +135,10 @@ export class StartupProbe {
     const hooks = { onLog, signal: ending.signal }
     const began = dispatcher.now()
     const failed = (reason: Executor.StartReason, message: string): Link.StartupResult => {
-      return { ...refused(reason, message), lines, tookMs: Math.round(dispatcher.now() - began) }
+      // Warnings come last, so that a long stack trace cannot hide the cause.
+      const notes = [...warnings].map((text) => Lifecycle.warningPrefix + text)
+      const last = [...lines.filter((line) => !notes.includes(line)), ...notes].slice(-maxLines)
+      return { ...refused(reason, message), lines: last, tookMs: Math.round(dispatcher.now() - began) }
     }
     const wasRunning = pool.slots.some(({ outdated }) => !outdated)
     let started = await pool.warm(hooks)

@@ -1,0 +1,26 @@
+/** Tells users how to keep the files that an app writes outside its volume. A directory's path ends in a slash. PURE. */
+import * as Volume from "./protocol/Volume.ts"
+import * as Scripts from "./Scripts.ts"
+
+export interface UnsavedData {
+  readonly paths: ReadonlyArray<string>
+  /** The paths that the version's volume keeps. */
+  readonly volumes: ReadonlyArray<string>
+}
+
+const withoutSlash = (path: string): string => path.replace(/\/$/, "")
+
+/** Whether the data is at one of the volume's own paths, because the app has removed the link there. */
+export const isUnlinked = ({ paths, volumes }: UnsavedData): boolean =>
+  paths.some((path) => volumes.includes(withoutSlash(path)))
+
+/** With the name of a `live` function, the advice is to update it instead of deploying it. */
+export const advise = (data: UnsavedData, live?: string): string => {
+  if (isUnlinked(data)) {
+    return "The app replaced its volume's link. Make it write inside the directory, or keep its parent."
+  }
+  const flags = data.paths.filter((path) => path.endsWith("/") || Volume.isFile(path))
+    .map((path) => `--volume ${Scripts.quote(withoutSlash(path))}`).join(" ")
+  if (flags === "") return "Make the app keep its data in a directory, and deploy it with `--volume DIRECTORY`."
+  return `To keep such data, ${live === undefined ? "deploy with `" : `run \`shoal update ${live} `}${flags}\`.`
+}
