@@ -80,7 +80,7 @@ export default defineConfig({
       project("packages", 8, { include: packages, fileParallelism: false, globalSetup: "test/packages/Corpus.ts" }),
       project("platforms", 9, { include: platforms, exclude: guide, fileParallelism: false }),
       project("apps", 10, { include: apps, fileParallelism: false }),
-      project("extended", 11, { include: extended, fileParallelism: false }),
+      project("extended", 11, { include: extended, fileParallelism: false, maxConcurrency: 2 }),
       project("trials", 12, { include: trials, fileParallelism: false })
     ]
   }

@@ -23,8 +23,8 @@ describe.concurrent("the contract of replicated state", () => {
     it(`holds through the ${release} with 0.4.0`, () => holds(`--seeds 50 --release ${release}`))
   }
 
-  for (let from = 1; from < 2000; from += 250) {
-    it(`holds for 250 seeds from ${from}`, () => holds(`--seeds 250 --from ${from}`))
+  for (let from = 1; from < 2000; from += 100) {
+    it(`holds for 100 seeds from ${from}`, () => holds(`--seeds 100 --from ${from}`))
   }
 
   for (const [name, { violates }] of Object.entries(Mutants.all)) {

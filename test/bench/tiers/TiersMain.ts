@@ -43,7 +43,10 @@ try {
   const roles = await Promise.all(members.map((member) => member("role")))
   if (roles.map((role) => role[0]).join("") !== "mrrrwwwwww") throw new Error(`unexpected roles: ${roles.join()}`)
   const [closedMs, ...results] = await Promise.all([
-    sleep(seconds * 500).then(() => master("transfer", "m9")),
+    sleep(seconds * 500).then(() => master("transfer", "m9")).catch((error) => {
+      console.error(String(error))
+      return undefined
+    }),
     ...members.map((member, i) =>
       member("load", { first: i * 10_000, rate: i >= 4 && i < 9 ? rate / writers : 0, seconds })
     )
@@ -54,8 +57,8 @@ try {
   const totals = {
     "updates per second": written.length / seconds,
     "failed calls": sum(({ failed }) => failed),
-    "lost updates": await members[9]?.("countLost", written),
-    "handover pause, ms": Math.round(closedMs),
+    "lost updates": await members[closedMs === undefined ? 0 : 9]?.("countLost", written),
+    "handover pause, ms": closedMs === undefined ? "failed" : Math.round(closedMs),
     "reads served by replicas": sum(({ served }) => served.asReplica),
     "reads served by a master": sum(({ served }) => served.asMaster),
     "longest block on a master, CPU ms": Math.round(Math.max(...masters.map(({ loop }) => loop.cpuMs))),
@@ -68,7 +71,8 @@ try {
     row("worker lag", "ms", results.slice(4, 9).flatMap(({ lags }) => lags))
   ], ["name", "unit", "n", "p50", "p99", "max"])
   console.table(totals)
-  if (totals["lost updates"] !== 0 || totals["reads served by a master"] !== 0) process.exitCode = 1
+  const passed = closedMs !== undefined && totals["lost updates"] === 0 && totals["reads served by a master"] === 0
+  if (!passed) process.exitCode = 1
 } finally {
   for (const child of children) child.kill("SIGKILL")
 }
