@@ -7,7 +7,8 @@ import type { Cluster } from "./State.ts"
 import * as Text from "./Text.ts"
 import * as Toasts from "./Toasts.ts"
 
-const health = { alive: "healthy", suspect: "not responding", dead: "failed", left: "left" }
+/** Membership only: a node that is alive may still fail a check. */
+const states = { alive: "alive", suspect: "not responding", dead: "failed", left: "left" }
 const order = (a: Schemas.Member, b: Schemas.Member): number => a.id.localeCompare(b.id, "en", { numeric: true })
 
 const forget = async (name: string): Promise<void> => {
@@ -37,7 +38,7 @@ const row = (member: Schemas.Member, self: string, now: number): Element => {
     { key: id, class: status },
     h("th", { scope: "row" }, h("i", { class: "dot" }), id, id === self && h("small", {}, " this node")),
     h("td", { class: role === "master" ? "master" : undefined }, isActive ? role ?? "member" : "–"),
-    h("td", {}, health[status]),
+    h("td", {}, states[status]),
     h("td", {}, release ?? "–"),
     h(
       "td",
@@ -60,7 +61,7 @@ export const view = ({ members, status }: Cluster): Element => {
       h(
         "thead",
         {},
-        h("tr", {}, ...["Name", "Role", "Health", "Release", "Up"].map((name) => h("th", { scope: "col" }, name)))
+        h("tr", {}, ...["Name", "Role", "Status", "Release", "Up"].map((name) => h("th", { scope: "col" }, name)))
       ),
       h("tbody", {}, ...members.toSorted(order).map((member) => row(member, status.self, now)))
     ),

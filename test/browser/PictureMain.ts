@@ -11,7 +11,7 @@ import * as Visit from "./Visit.ts"
 
 const root = Path.resolve(import.meta.dirname, "../..")
 const folder = process.argv[2]
-const desktop: Look = { width: 1040, height: 900 }
+const desktop: Look = { width: 1040, height: 1100, still: true }
 
 const names = ["api", "counter", "echo", "hello"]
 
@@ -63,6 +63,7 @@ try {
   await page.click("Call", "form button")
   await page.shows("Hello, Ada")
   await sleep(3000)
+  await page.shows("all healthy")
   if (folder === undefined) {
     Fs.writeFileSync(Path.join(root, "docs/dashboard.png"), Png.shrink(await page.picture(false)))
   }

@@ -156,7 +156,7 @@ for (const [title, { cause, finding, repair }] of Object.entries(faults)) {
     }, 1000)
     assert.equal(failures.some(({ remedy }) => remedy?.includes("MTU")), title.includes("full-size"))
     await page.shows(new RegExp(`needs? attention\\.[^]*${name}|${name} has failed`))
-    assert.doesNotMatch(await page.text(), /all healthy/)
+    assert.doesNotMatch(await page.text(), /healthy/)
     await repair()
   })
 }

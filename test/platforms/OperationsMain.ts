@@ -41,7 +41,7 @@ const settings = async (): Promise<void> => {
   const processes = () => Promise.all(all.map(processOf))
 
   await step("reject a path that the second machine lacks", async () => {
-    for (const { run } of [m1, m3]) await run("mkdir -p /srv/data/uploads")
+    for (const { run } of [m1, m3]) await run("mkdir -p -m 777 /srv/data/uploads")
     const before = await processes()
     await refused("machine set --grant shop=/srv/data/uploads:rw", /\/srv\/data\/uploads does not exist on m2/)
     await refused("machine set --grant shop=/etc", /would expose \/etc\/shoal/)
@@ -49,7 +49,7 @@ const settings = async (): Promise<void> => {
   })
 
   await step("undo a setting with which the second machine does not start", async () => {
-    await m2.run("mkdir -p /srv/data/uploads; chmod 700 /srv/data")
+    await m2.run("mkdir -p -m 777 /srv/data/uploads; chmod 700 /srv/data")
     const untouched = await processOf(m3)
     await underLoad(
       all,
@@ -133,7 +133,7 @@ const upgrade = async (): Promise<void> => {
       assert.match(await shoal("status --node m4 --json", teammate), /"self": "m4"/)
       assert.deepEqual((await shoal("machine list", teammate)).match(/^m\d/gm), ["m2", "m3", "m4"])
     }))
-  assert.match(await healthy(), /all checks passed on m2, m3, m4/)
+  assert.match(await healthy(), /warn +isolation[^]*no checks failed on m2, m3, m4, with 1 warning\n/)
 }
 
 const single = async (): Promise<void> => {

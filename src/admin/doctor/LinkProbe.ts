@@ -40,8 +40,10 @@ const readClock = Effect.fnUntraced(function*<E>(read: () => Effect.Effect<numbe
   return { ahead: theirs - (before + after) / 2, within: (after - before) / 2 }
 })
 
-const isOpen = ({ closed, silent }: Pick<Facts.Peer, "closed" | "silent">): boolean =>
-  silent === undefined && closed.length === 0
+const promptRoundTripMs = 500
+
+const isPrompt = ({ clock, silent }: Pick<Facts.Peer, "clock" | "silent">): boolean =>
+  silent === undefined && 2 * (clock?.within ?? 0) < promptRoundTripMs
 
 export const make = Effect.fnUntraced(function*(membership: Membership["Service"], probes: Probes) {
   const { call } = yield* PeerClient.make(group)
@@ -88,21 +90,30 @@ export const make = Effect.fnUntraced(function*(membership: Membership["Service"
       { concurrency: 3 }
     ).pipe(Effect.map((closed) => closed.flat()))
 
-  const probeStreams = (member: MemberView) =>
-    Effect.zipWith(probeControl(member), findClosedPorts(member), (control, closed) => ({ ...control, closed }), {
-      concurrent: true
-    })
-
-  const examine = Effect.fnUntraced(function*(member: MemberView, size: number): Effect.fn.Return<Facts.Peer> {
-    const { isLost, long, short, streams } = yield* Effect.all({
-      streams: probeStreams(member),
+  const probeOnce = (member: MemberView, size: number) =>
+    Effect.all({
+      control: probeControl(member),
+      closed: findClosedPorts(member),
       short: probeDatagram(member, 1),
       long: probeDatagram(member, size),
       isLost: isEchoLost(member)
     }, { concurrency: "unbounded" })
-    // A lost echo is evidence of a wrong MTU only if small packets get through, during and after it.
-    const dropsFullPackets = isLost && isOpen(streams) && isOpen(yield* probeStreams(member))
-    return { id: member.id, ...streams, dropsFullPackets, datagrams: { short, long } }
+
+  /** A busy node misses deadlines too. A lost full-size probe is therefore evidence of a wrong MTU only if it is lost
+   * again, while small ones are answered promptly. */
+  const examine = Effect.fnUntraced(function*(member: MemberView, size: number): Effect.fn.Return<Facts.Peer> {
+    const { closed, control, isLost, long, short } = yield* probeOnce(member, size)
+    const suspectsTcp = isLost && control.silent === undefined && closed.length === 0
+    const suspectsUdp = short && !long
+    const second = suspectsTcp || suspectsUdp ? yield* probeOnce(member, size) : undefined
+    const isConclusive = second !== undefined && isPrompt(second.control)
+    return {
+      id: member.id,
+      ...control,
+      closed,
+      dropsFullPackets: suspectsTcp && isConclusive && second.isLost && second.closed.length === 0,
+      datagrams: { short, long: suspectsUdp ? !(isConclusive && second.short && !second.long) : long }
+    }
   })
 
   return Effect.fnUntraced(function*(members: ReadonlyArray<MemberView>) {
