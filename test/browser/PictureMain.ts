@@ -11,7 +11,7 @@ import * as Visit from "./Visit.ts"
 
 const root = Path.resolve(import.meta.dirname, "../..")
 const folder = process.argv[2]
-const desktop: Look = { width: 1040, height: 1100, still: true }
+const desktop: Look = { width: 1040, height: 850, still: true }
 
 const names = ["api", "counter", "echo", "hello"]
 
@@ -54,7 +54,8 @@ try {
   await page.shows("No functions yet")
   await save(page, "empty", desktop)
   const files = names.map((name) => Path.join(root, "examples/functions", `${name}.ts`))
-  await shoal(["deploy", ...files, "--server", node.http])
+  const { code, stderr } = await shoal(["deploy", ...files, "--server", node.http])
+  if (code !== 0) throw new Error(stderr)
   const stop = load(cluster)
   await sleep(folder === undefined ? 62_000 : 12_000)
   await page.click("hello")
