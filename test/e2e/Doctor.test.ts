@@ -76,7 +76,8 @@ describe("shoal doctor", () => {
   it("reports a healthy cluster", async () => {
     const { code, stderr, stdout } = await shoal(["doctor", "--server", cluster.node("n1").http])
     assert.deepStrictEqual([code, stderr], [0, ""], stdout)
-    assert.match(stdout, /^ok +members +2 nodes, n1 is master\n[^]*\nall checks passed on n1, n2\n$/)
+    assert.match(stdout, /^ok +members +2 nodes, n1 is master\n[^]*\nwarn +admin API /)
+    assert.match(stdout, /\nno checks failed on n1, n2, with 1 warning\n$/)
     assert.notInclude(cluster.node("n2").stderr, "refused")
   })
 
