@@ -68,7 +68,10 @@ const settings = async (): Promise<void> => {
         const command = "machine set --grant shop=/srv/data/uploads:rw"
         const first = attempt(command)
         await waitUntil("the first restart", () => m1.run("ls /etc/shoal/pending.json"))
+        // The first command must not reach the second machine in the meantime.
+        first.child.kill("SIGSTOP")
         await refused("machine set --keep-alive 5s", /another `shoal machine` command is using admin@10\.0\.0\.1/)
+          .finally(() => first.child.kill("SIGCONT"))
         await waitUntil("the second restart", () => m2.run("ls /etc/shoal/pending.json"))
         await m2.run(`for each in /proc/[0-9]*; do ! grep -qs '^sshd' $each/comm || kill -9 \${each#/proc/} || :; done`)
         const { code, output } = await first

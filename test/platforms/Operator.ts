@@ -67,15 +67,16 @@ export const start = async (folder: string, stack: AsyncDisposableStack) => {
   })
 
   /** Runs the CLI with the words of `command`. */
-  const attempt = (command: string, { cli = Installed.get().bin, user }: Options = {}) =>
-    new Promise<{ code: unknown; stdout: string; output: string }>((done) =>
-      execFile(
-        process.execPath,
-        [cli, ...command.split(" ")],
-        { cwd: folder, env: envOf(user) },
-        (error, stdout, stderr) => done({ code: error?.code ?? 0, stdout, output: stderr + stdout })
-      )
+  const attempt = (command: string, { cli = Installed.get().bin, user }: Options = {}) => {
+    const { promise, resolve } = Promise.withResolvers<{ code: unknown; stdout: string; output: string }>()
+    const child = execFile(
+      process.execPath,
+      [cli, ...command.split(" ")],
+      { cwd: folder, env: envOf(user) },
+      (error, stdout, stderr) => resolve({ code: error?.code ?? 0, stdout, output: stderr + stdout })
     )
+    return Object.assign(promise, { child })
+  }
 
   const shoal = async (command: string, options?: Options): Promise<string> => {
     const { code, output } = await attempt(command, options)
