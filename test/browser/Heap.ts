@@ -10,7 +10,10 @@ interface Message {
 
 type Send = (method: string, params?: object) => Promise<Message>
 
-const held = "((m) => m.heapUsed + m.external)(process.memoryUsage())"
+/** Excludes machine code and bytecode, which V8 keeps compiling and discarding for minutes. */
+const held = `process.getBuiltinModule("v8").getHeapSpaceStatistics()
+  .filter((space) => !/code|trusted/.test(space.space_name))
+  .reduce((sum, space) => sum + space.space_used_size, process.memoryUsage().external)`
 
 export class Heap {
   readonly #socket: WebSocket
@@ -67,14 +70,14 @@ export class Heap {
     })
   }
 
-  /** The heap size in bytes. */
+  /** The size of the live data in bytes. The node must be idle, or the result includes new garbage. */
   async size(): Promise<number> {
     let sum = 0
     for (const send of this.#threads.values()) {
       await send("HeapProfiler.collectGarbage")
       await send("HeapProfiler.collectGarbage")
       const { result } = await send("Runtime.evaluate", { expression: held, returnByValue: true })
-      sum += result?.result?.value ?? 0
+      sum += result?.result?.value ?? NaN
     }
     return sum
   }

@@ -1,34 +1,27 @@
 /** Measures a node's memory while one dashboard follows a log and many simulated ones poll. */
 import * as Http from "node:http"
-import { setTimeout as sleep } from "node:timers/promises"
 import { LocalCluster, type Node, request } from "../e2e/LocalCluster.ts"
 import { Browser } from "./Browser.ts"
 import { Heap } from "./Heap.ts"
 import * as Visit from "./Visit.ts"
 
-/** Sends dashboard requests and function calls as fast as the node responds. */
-const load = (node: Node, token: string) => {
+/** Sends dashboard requests and function calls as fast as the node responds, for at least `ms` and at least `least`
+ * responses. Returns the number of responses. */
+const load = async (node: Node, token: string, { least, ms }: { readonly ms: number; readonly least: number }) => {
   const agent = new Http.Agent({ keepAlive: true, maxSockets: 4 })
   const headers = { authorization: `Bearer ${token}`, origin: "null" }
   const paths = ["/system/status", "/system/members", "/system/functions?limit=100", "/function/hello"]
-  let isOn = true
+  const endsAt = performance.now() + ms
   let answers = 0
   const one = async () => {
-    for (let at = 0; isOn; at++) {
+    for (let at = 0; performance.now() < endsAt || answers < least; at++) {
       const { status } = await request(`${node.http}${paths[at % paths.length]}`, { headers, agent })
       if (status !== 200) throw new Error(`${paths[at % paths.length]}: ${status}`)
       answers++
     }
   }
-  const all = Promise.all([one(), one(), one(), one()])
-  return {
-    answers: () => answers,
-    stop: async () => {
-      isOn = false
-      await all
-      agent.destroy()
-    }
-  }
+  await Promise.all([one(), one(), one(), one()]).finally(() => agent.destroy())
+  return answers
 }
 
 export interface Measured {
@@ -57,21 +50,14 @@ export const measure = async (minutes: number): Promise<Measured> => {
     await page.click("hello")
     await page.click("Log", "[role=tab]")
     const heap = await Heap.of(() => node.stderr)
-    const pages = load(node, await Visit.tokenOf(node))
-    /** Runs for a fraction of the duration, or longer if needed to reach the minimum response count. */
-    const work = async (share: number, least: number) => {
-      const from = pages.answers()
-      await sleep(minutes * 60_000 * share)
-      while (pages.answers() - from < least) await sleep(100)
-    }
-    await work(0.35, leastAnswers / 2)
-    const [before, first] = [await heap.size(), pages.answers()]
-    await work(0.65, leastAnswers)
-    const [after, last] = [await heap.size(), pages.answers()]
-    await pages.stop()
+    const token = await Visit.tokenOf(node)
+    await load(node, token, { ms: minutes * 60_000 * 0.35, least: leastAnswers / 2 })
+    const before = await heap.size()
+    const answers = await load(node, token, { ms: minutes * 60_000 * 0.65, least: leastAnswers })
+    const after = await heap.size()
     heap.close()
     await page.shows("a line")
-    return { before, after, answers: last - first }
+    return { before, after, answers }
   } finally {
     await browser[Symbol.asyncDispose]()
     await cluster.stop()
