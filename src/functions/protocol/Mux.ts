@@ -53,6 +53,9 @@ const CopyBytes = 4096
 const ArenaBytes = 64 * 1024
 /** Buffered output is flushed automatically at this size. */
 const PendingBytes = 128 * 1024
+/** Buffered requests are flushed at this count, so that the peer works on them while this side prepares more. If each
+ * side waited for the other's whole batch, only one of them would run at a time. */
+const PendingStreams = 8
 
 export class Mux {
   readonly tuner: WindowTuner | undefined
@@ -103,6 +106,7 @@ export class Mux {
   /** Opens a stream. Returns undefined if the connection is closed or full, or the head is too large. Set `isWhole`
    * only if there is no body and the server runs the same release. */
   open(head: Uint8Array | string, isWhole = false): MuxStream | undefined {
+    if (this.#lastId - this.#sentId >= PendingStreams) this.flush()
     if (this.#closed || this.#streams.size >= this.#maxStreams || this.#lastId >= Frame.MaxStream) return undefined
     if (isWhole && typeof head === "string" && head.length <= WholeChars) {
       const stream = this.#opened()

@@ -76,9 +76,12 @@ const measure = async ({ pids, target }: Proxies.Contestant, row: typeof rows[nu
 
 const print = (columns: ReadonlyArray<string>) => process.stdout.write(`| ${columns.join(" | ")} |\n`)
 const whole = (samples: ReadonlyArray<number>) => Math.round(median(samples)).toLocaleString("en-US")
+const range = (samples: ReadonlyArray<number>) => `${whole([Math.min(...samples)])} to ${whole([Math.max(...samples)])}`
 const names = contestants.map(({ name }) => name)
 const titles = ["Path", ...names, ...names.slice(1).map((name) => `Relative to ${name}`)]
-process.stdout.write(`${machine}\nCalls per second, and CPU time per call of all processes but the load generator\n\n`)
+process.stdout.write(
+  `${machine}\nCalls per second, range, and CPU time per call of all processes but the load generator\n\n`
+)
 print(titles)
 print(titles.map(() => "---"))
 // V8 takes several seconds to optimize a path, and discards optimized code in an idle process. So each row is measured
@@ -94,6 +97,6 @@ for (const row of rows) {
     }
   }
   const [own = 0, ...others] = cells.map(({ rates }) => median(rates))
-  const figures = cells.map(({ costs, rates }) => `${whole(rates)} (${whole(costs)} µs)`)
+  const figures = cells.map(({ costs, rates }) => `${whole(rates)} (${range(rates)}; ${whole(costs)} µs)`)
   print([row.name, ...figures, ...others.map((rate) => (own / rate).toFixed(2))])
 }

@@ -283,7 +283,7 @@ describe("Mux", () => {
     assert.strictEqual(written.length, 1)
   })
 
-  it("buffers output until the owner flushes", () => {
+  it("buffers output until the owner flushes, or eight requests are waiting", () => {
     const writes: Array<number> = []
     let pending = 0
     const mux = new Mux.Mux({
@@ -292,10 +292,13 @@ describe("Mux", () => {
       onBroken: () => {},
       onPending: () => pending++
     })
-    for (let index = 0; index < 10; index++) mux.open(bytes("x"))?.end()
-    assert.deepStrictEqual([pending, writes.length], [1, 0])
+    const size = 2 * Frame.HeaderBytes + 1
+    for (let index = 0; index < 8; index++) mux.open(bytes("x"))?.end()
+    assert.deepStrictEqual([pending, writes], [1, []])
+    for (let index = 0; index < 2; index++) mux.open(bytes("x"))?.end()
+    assert.deepStrictEqual([pending, writes], [2, [8 * size]])
     mux.flush()
-    assert.deepStrictEqual(writes, [10 * (2 * Frame.HeaderBytes + 1)])
+    assert.deepStrictEqual(writes, [8 * size, 2 * size])
   })
 
   const rules: ReadonlyArray<readonly [reason: string, frames: ReadonlyArray<Uint8Array>]> = [
