@@ -94,7 +94,7 @@ export const layer = ClusterRpc.toLayer(Effect.gen(function*() {
     StateStatus: ({ name }) => stateOf(name)?.status ?? Effect.succeed(null),
     StateFollow: ({ name, purpose, version }) => stateOf(name)?.follow(purpose, version) ?? Stream.fail(missing(name)),
     StateGet: ({ key, name }) => stateOf(name)?.get(key) ?? Effect.fail(missing(name)),
-    StateSet: ({ key, name, text }) => stateOf(name)?.set(key, text) ?? Effect.fail(missing(name)),
+    StateSet: ({ entries, name }) => stateOf(name)?.set(entries) ?? Effect.fail(missing(name)),
     ClusterEnd: Effect.fnUntraced(function*({ version }) {
       const from = yield* identifyCaller(actor)
       if (from !== undefined) yield* actor.tell({ _tag: "LeaseEnded", from, version })

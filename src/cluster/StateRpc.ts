@@ -9,6 +9,11 @@ import { Version } from "./state/Version.ts"
 
 /** The JSON of a value, or null for a key that has none. */
 const Text = Schema.NullOr(Schema.String)
+const Entries = Schema.Array(Schema.Tuple([Schema.String, Text]))
+
+/** For each write in a batch, why it was rejected, or null if it was applied. */
+const Rejections = Schema.Array(Text)
+export type Rejections = typeof Rejections.Type
 
 export const Status = Schema.Struct({
   /** Null if the member holds no copy. */
@@ -26,7 +31,7 @@ export const Frame = Schema.Struct({
   version: Version,
   /** Whether the batch replaces every entry. */
   isSnapshot: Schema.Boolean,
-  entries: Schema.Array(Schema.Tuple([Schema.String, Text])),
+  entries: Entries,
   isLast: Schema.Boolean
 })
 export type Frame = typeof Frame.Type
@@ -52,7 +57,8 @@ export const rpcs = [
     error: PartUnavailable
   }),
   Rpc.make("StateSet", {
-    payload: { name, key: Schema.String, text: Text },
+    payload: { name, entries: Entries },
+    success: Rejections,
     error: Schema.Union([NotMaster, PartUnavailable])
   })
 ] as const
@@ -62,5 +68,5 @@ export interface Handlers {
   readonly status: Effect.Effect<Status>
   readonly follow: (purpose: Purpose, version: Version | null) => Stream.Stream<Frame, PartUnavailable>
   readonly get: (key: string) => Effect.Effect<{ readonly mark: string; readonly text: string | null }, PartUnavailable>
-  readonly set: (key: string, text: string | null) => Effect.Effect<void, NotMaster | PartUnavailable>
+  readonly set: (entries: typeof Entries.Type) => Effect.Effect<Rejections, NotMaster | PartUnavailable>
 }

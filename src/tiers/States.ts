@@ -8,9 +8,11 @@ import * as Stream from "effect/Stream"
 import type { NoMaster, NotMaster, PartUnavailable } from "../cluster/ClusterError.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as Version from "../cluster/state/Version.ts"
+import type { Rejections } from "../cluster/StateRpc.ts"
 import { summary, wholeKey } from "./Holder.ts"
 import * as StatePart from "./StatePart.ts"
 import * as Table from "./Table.ts"
+import * as WriteBatcher from "./WriteBatcher.ts"
 
 /** A write was rejected because its key or value cannot be replicated. Nothing changed, and retrying will not help. */
 export class InvalidEntry extends Schema.TaggedError<InvalidEntry>()("InvalidEntry", { detail: Schema.String }) {
@@ -106,25 +108,56 @@ export const makeValue = Effect.fnUntraced(function*<A, I>(
 const store = <A>(
   { holder, master }: StatePart.StatePart<A>,
   entry: Table.Entry<A>
-): Effect.Effect<void, PartUnavailable> => {
+): Result.Result<void, PartUnavailable> => {
   const added = Table.sizeOf(entry) - Table.sizeOf(holder.table.entries.get(entry.key))
   if (added > 0 && holder.table.size + master.growth + added > maxMapSize) {
-    return Effect.fail(holder.fail("would be larger than 256 MiB; remove some keys"))
+    return Result.fail(holder.fail("would be larger than 256 MiB; remove some keys"))
   }
   master.write(entry)
-  return Effect.void
+  return Result.void
+}
+
+/** Applies a batch in one step, so that a handover cannot make its sender repeat a part of it. */
+const storeAll = <A>(
+  part: StatePart.StatePart<A>,
+  entries: ReadonlyArray<Result.Result<Table.Entry<A>, PartUnavailable>>
+): Effect.Effect<Rejections, NotMaster> =>
+  part.master.whenOpen(() =>
+    Effect.succeed(entries.map((decoded) => {
+      const stored = Result.flatMap(decoded, (entry) => store(part, entry))
+      return Result.isFailure(stored) ? stored.failure.detail : null
+    }))
+  )
+
+/** Sends writes to whichever member is master. */
+const sendTo = <A>({ masterCall }: ClusterManager["Service"], part: StatePart.StatePart<A>): WriteBatcher.Send<A> => {
+  const { actor, options: { name } } = part.holder
+  return (take) =>
+    masterCall(
+      (to) =>
+        to.id === actor.self.id
+          ? part.master.whenOpen(() => storeAll(part, take().map(Result.succeed)))
+          : part.holder.call(
+            to,
+            undefined,
+            (client) => client.StateSet({ name, entries: take().map(({ key, text }) => [key, text]) })
+          ),
+      { retryOn: (error) => error._tag === "PartUnavailable" && error.isTransient }
+    )
 }
 
 export const makeMap = Effect.fnUntraced(function*<A, I>(
   label: string,
   { replicateEvery = "100 millis", schema }: Options<A, I>
 ) {
-  const { masterCall } = yield* ClusterManager
   const [name, json] = [`${label}[]`, jsonOf(schema)]
   const part = yield* StatePart.make(
     { name, label, json, isWhole: false, interval: Duration.toMillis(replicateEvery) },
-    (part) => (key, text) =>
-      Effect.flatMap(part.holder.decode(key, text), (entry) => part.master.whenOpen(() => store(part, entry)))
+    (part) => (entries) =>
+      Effect.flatMap(
+        Effect.forEach(entries, ([key, text]) => Effect.result(part.holder.decode(key, text))),
+        (decoded) => storeAll(part, decoded)
+      )
   )
   const { follower, holder, master } = part
   const encode = Schema.encodeResult(json)
@@ -141,14 +174,7 @@ export const makeMap = Effect.fnUntraced(function*<A, I>(
           : Result.succeed({ key: JSON.stringify(key), text, value: Option.getOrUndefined(value) })
     )
   }
-  const forward = (entry: Table.Entry<A>) =>
-    masterCall(
-      (to) =>
-        to.id === holder.actor.self.id
-          ? master.whenOpen(() => store(part, entry))
-          : holder.call(to, undefined, (client) => client.StateSet({ name, key: entry.key, text: entry.text })),
-      { retryOn: (error) => error._tag === "PartUnavailable" && error.isTransient }
-    )
+  const forward = WriteBatcher.make(sendTo(yield* ClusterManager, part))
   const invalid = ({ detail }: PartUnavailable) => Effect.fail(new InvalidEntry({ detail }))
   const put = (key: string, value: Option.Option<A>): Effect.Effect<void, InvalidEntry | NoMaster> =>
     Effect.suspend(() => Effect.fromResult(toEntry(key, value))).pipe(
@@ -166,8 +192,7 @@ export const makeMap = Effect.fnUntraced(function*<A, I>(
     modify: <B>(key: string, f: (value: Option.Option<A>) => readonly [B, Option.Option<A>]) =>
       master.whenOpen(() => {
         const [result, value] = f(toOption(follower.peek(JSON.stringify(key))))
-        const entry = toEntry(key, value)
-        return Result.isFailure(entry) ? Effect.fail(entry.failure) : Effect.as(store(part, entry.success), result)
+        return Effect.as(Effect.fromResult(Result.flatMap(toEntry(key, value), (entry) => store(part, entry))), result)
       }).pipe(Effect.catchTag("PartUnavailable", invalid)),
     copy: Effect.map(Effect.andThen(master.settled, master.flush), () =>
       holder.table.isFull

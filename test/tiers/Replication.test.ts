@@ -138,6 +138,31 @@ describe("reads", () => {
     }).pipe(quiet))
 })
 
+describe("concurrent writes", () => {
+  it.effect("each gets its own result, whatever its size", () =>
+    Effect.gen(function*() {
+      const { on } = yield* start("ab", ({ name }) =>
+        Layer.provideMerge(states(name === "b" ? Schema.String : undefined), Roles.layer))
+      const values = Array.from({ length: 600 }, (_, i) =>
+        i % 7 === 0 ? "" : "x".repeat(i < 24 ? 900_000 : i))
+      const accepted = yield* on("b").run(
+        Effect.forEach(values, (value, i) => Effect.isSuccess(set(`${i}`, value)), { concurrency: "unbounded" })
+      )
+      assert.deepStrictEqual(accepted, values.map((value) => value !== ""))
+      const stored = yield* on("a").run(Effect.forEach(values, (_, i) => get(`${i}`)))
+      assert.deepStrictEqual(stored.map((value) => value?.length), values.map(({ length }) => length || undefined))
+    }).pipe(quiet))
+
+  it.effect("an interrupted write is not sent to the next master, but the rest of its batch is", () =>
+    Effect.gen(function*() {
+      const { cluster, on } = yield* start("abc", layer)
+      for (const other of "bc") yield* cluster.cut(on("a"), on(other))
+      const writes = [Effect.ignore(Effect.timeout(set("apples", "1"), 20)), set("pears", "2")]
+      yield* on("c").run(Effect.all(writes, { concurrency: 2 }))
+      assert.deepStrictEqual(yield* on("b").run(Effect.forEach(["apples", "pears"], get)), [undefined, "2"])
+    }).pipe(quiet))
+})
+
 describe("bad input", () => {
   it.effect("a map rejects an invalid or oversized value, and keeps the last good one", () =>
     Effect.gen(function*() {
