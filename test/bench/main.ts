@@ -19,6 +19,7 @@ const infrastructure = new Set([
   "main",
   "Builds",
   "Command",
+  "Packed",
   "Row",
   "Load",
   "MemberProcess",
