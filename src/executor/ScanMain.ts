@@ -19,7 +19,8 @@ async function* frames(): AsyncGenerator<Uint8Array> {
   }
 }
 
-Priority.lower(10, process.pid)
+// If the app is stopped, its calls are waiting for this process.
+if (scratch !== undefined) Priority.lower(10, process.pid)
 await pipeline(frames, process.stdout).catch((error: Error) => {
   process.stderr.write(error.message)
   process.exitCode = 1

@@ -126,11 +126,19 @@ export const prepare = Effect.fnUntraced(function*(parts: Parts, { holder, manif
   return []
 })
 
+interface Capture {
+  readonly base: Snapshot | undefined
+  /** Whether this operation has already verified the blobs of `base`. */
+  readonly isVerified?: boolean
+  readonly isInUse: boolean
+  readonly reason: Reason
+}
+
 /** Stores a copy's content on this node. */
 const capture = Effect.fnUntraced(function*(
   { disk, snapshots: { blobs } }: Parts,
   copy: Copies.Copy,
-  { base, isInUse, reason }: { readonly base: Snapshot | undefined; readonly isInUse: boolean; readonly reason: Reason }
+  { base, isInUse, isVerified = false, reason }: Capture
 ): Effect.fn.Return<Snapshot, VolumeError, Digest.Digest> {
   const [at, previous] = [yield* Clock.currentTimeMillis, new Map<string, Snapshots.Entry["chunks"]>()]
   // Without its base, a snapshot is only larger.
@@ -140,7 +148,8 @@ const capture = Effect.fnUntraced(function*(
     Effect.ignore
   )
   const tree = disk.read(Copies.nameOf(copy), { isInUse })
-  return { ...yield* Snapshots.write(blobs, tree, { ...blobs, chunks: previous }), at, reason }
+  const has = isVerified ? () => Effect.succeed(true) : blobs.has
+  return { ...yield* Snapshots.write(blobs, tree, { ...blobs, has, chunks: previous }), at, reason }
 })
 
 const noVolume = (name: string) => new VolumeError({ reason: "no-volume", message: `${name} has no volume` })
@@ -199,12 +208,13 @@ const quiesce = Effect.fnUntraced(
     }
     // Most of the data is sent while the app is still running.
     const early = yield* Effect.option(capture(parts, copy, { base, isInUse: true, reason: "move" }))
-    if (Option.isSome(early)) {
+    const isVerified = Option.isSome(early)
+    if (isVerified) {
       base = early.value
       yield* parts.send(to, { _tag: "Keep", indexes: [base.index], holder: parts.self })
     }
     yield* parts.freeze(copy.name)
-    return { fits, last: yield* capture(parts, copy, { base, isInUse: false, reason: "move" }) }
+    return { fits, last: yield* capture(parts, copy, { base, isVerified, isInUse: false, reason: "move" }) }
   }
 )
 

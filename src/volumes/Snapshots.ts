@@ -16,6 +16,7 @@ import type { Blobs } from "./Volumes.ts"
 
 const blockBytes = 4096
 const maxPatches = 32
+const readAhead = 8
 /** A page ends after one path in this many, chosen by its hash, so that adding a file changes only one page. */
 const pageEntries = 128
 const maxPageChunks = 16_384
@@ -103,7 +104,8 @@ export const contentOf = (read: Read, { chunks, path }: Entry): Stream.Stream<Ui
       const content = patch(yield* Effect.forEach(layersOf(chunk), read))
       if (chunk.length === 1 || chunk[0] === (yield* digestOf(content))) return content
       return yield* failed(`the snapshot of ${path} does not match its checksum`)
-    })
+    }),
+    { concurrency: readAhead }
   )
 
 export const items = (read: Read, index: string): Stream.Stream<Volume.Item, VolumeError, Digest.Digest> =>
