@@ -129,7 +129,8 @@ const storeAll = <A>(
     }))
   )
 
-/** Sends writes to whichever member is master. */
+/** Sends writes to whichever member is master. A local master calls `take` only once it accepts writes, so that those
+ * interrupted during the wait are left out. */
 const sendTo = <A>({ masterCall }: ClusterManager["Service"], part: StatePart.StatePart<A>): WriteBatcher.Send<A> => {
   const { actor, options: { name } } = part.holder
   return (take) =>

@@ -36,7 +36,7 @@ export const make = <A>(send: Send<A>): (entry: Table.Entry<A>) => Effect.Effect
       return writes.map(({ request }) => request.entry)
     }).pipe(Effect.ensuring(Effect.sync(() => --inFlight === 0 && idle.openUnsafe())))
     for (const [at, write] of writes.entries()) {
-      const detail = rejections[at] ?? null
+      const detail = rejections[at] === undefined ? "the master did not acknowledge the write" : rejections[at]
       write.completeUnsafe(detail === null ? Exit.void : Exit.fail(new PartUnavailable({ detail, isTransient: false })))
     }
   })
