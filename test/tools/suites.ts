@@ -100,7 +100,7 @@ const extendedStage: Stage = {
   name: "extended",
   lanes: 1,
   suites: [
-    vitest("extended"),
+    ...[1, 2, 3].map((shard) => ({ ...vitest("extended", `--shard=${shard}/3`), name: `extended-${shard}` })),
     vitest("platforms"),
     vitest("packages"),
     vitest("apps"),
