@@ -1,18 +1,16 @@
-/** Kills or suspends the master of ten nodes under load. Measures the time to a new master, its first remote
- * registration and the first acknowledged deploy.
+/** Kills or suspends the master of ten nodes under load. Measures the time to a new master and to the first
+ * acknowledged deploy. `--beside` repeats the measurement with a recorded release.
  *
  * The write is sent right after the signal, and the control is the same deploy without a failover. The load targets
  * functions that are not warm on the master, so no call may fail or cause a cold start. */
 import { setTimeout as sleep } from "node:timers/promises"
 import { ended, LocalCluster, type Node, waitUntil } from "../e2e/LocalCluster.ts"
-import { hostBundled } from "./Command.ts"
+import * as Builds from "./Builds.ts"
 import { type Row, row } from "./Row.ts"
 import { takenAway } from "./TakenAway.ts"
 
 const size = 10
-const rounds = 125
-/** Every nth round measures a deploy. The others measure a registration. */
-const deployEvery = 5
+const rounds = 25
 const names = Array.from({ length: 10 }, (_, i) => `f${i}`)
 const writerPauseMs = 2
 const callPauseMs = 10
@@ -87,9 +85,6 @@ const said = (
     return found.sort((a, b) => a.at - b.at)[0]
   })
 
-/** Toggles a route registration on the node. */
-const register = (node: Node): void => node.kill("SIGUSR2")
-
 const warmElsewhere = (cluster: LocalCluster, master: Node): Promise<Array<string>> =>
   waitUntil("functions warm on other nodes", async () => {
     const others = cluster.alive.filter((node) => node !== master)
@@ -105,15 +100,18 @@ const warmElsewhere = (cluster: LocalCluster, master: Node): Promise<Array<strin
     return found.length > 0 && found.map(({ name }) => name)
   })
 
-export const run = async (
-  progress: (line: string) => void,
-  options: { readonly runs?: number; readonly part?: string }
-): Promise<ReadonlyArray<Row>> => {
+interface Options {
+  readonly runs?: number
+  readonly part?: string
+  readonly beside?: string
+}
+
+const measure = async (entry: string, progress: (line: string) => void, options: Options): Promise<Array<Row>> => {
   const count = options.runs ?? rounds
   const signals = (["SIGKILL", "SIGSTOP"] as const).filter((name) =>
     options.part === undefined || options.part === name
   )
-  const cluster = await LocalCluster.start(size, await hostBundled())
+  const cluster = await LocalCluster.start(size, { entry })
   const rows: Array<Row> = []
   try {
     // A deploy starts the function on the receiving node, so skip the initial master.
@@ -126,7 +124,6 @@ export const run = async (
     for (const signal of signals) {
       const reigns: Array<number> = []
       const samples: Array<number> = []
-      const registrations: Array<number> = []
       const idle: Array<number> = []
       const lacking: Array<number> = []
       const calls: Calls = { took: [], wrong: [] }
@@ -134,9 +131,7 @@ export const run = async (
         const master = cluster.node(await cluster.settled(size))
         await sleep(restMs)
         const others = cluster.alive.filter((node) => node !== master)
-        // Use two nodes, because one of them may become the master.
-        const registering = [0, 1].flatMap((i) => others[(round + i) % others.length] ?? [])
-        const [writer] = registering
+        const writer = others[round % others.length]
         if (writer === undefined) throw new Error("no node to write through")
         const stop = caller(others, await warmElsewhere(cluster, master), calls)
         const calm = performance.now()
@@ -147,23 +142,14 @@ export const run = async (
         const at = Date.now()
         const from = performance.now()
         master.kill(signal)
-        // Measure one kind of write per round so that they do not interfere.
-        const deploys = round % deployEvery === deployEvery - 1
-        if (!deploys) {
-          for (const node of registering) register(node)
-          await sleep(restMs) // Reading the logs now would take CPU from the failover.
-          registrations.push(
-            (await said(others, "accepted the first route registration since becoming master", at)).at - at
-          )
-        } else samples.push(await firstWrite(writer, `${signal} ${round}`) - from)
+        samples.push(await firstWrite(writer, `${signal} ${round}`) - from)
         await sleep(100)
         await stop()
         reigns.push((await said(others, "became master", at)).at - at)
         lacking.push(await takenAway() - before)
         const wrong = calls.wrong.length
-        const last = deploys ? `deploy ${samples.at(-1)?.toFixed(0)}` : `registration ${registrations.at(-1)}`
         progress(
-          `${signal} ${round + 1} of ${count}: ${last} ms (${
+          `${signal} ${round + 1} of ${count}: deploy ${samples.at(-1)?.toFixed(0)} ms (${
             lacking.at(-1)
           } ms of processors taken away), wrong calls so far: ${wrong}`
         )
@@ -179,7 +165,6 @@ export const run = async (
       rows.push(
         calm,
         row(`${name}.next-master`, "ms", reigns),
-        row(`${name}.first-registration`, "ms", registrations),
         row(`${name}.first-deploy`, "ms", samples, { name: calm.name, p50: calm.p50 }),
         row(`${name}.processors-taken-away`, "ms", lacking),
         row(`${name}.warm-call`, "ms", calls.took),
@@ -191,4 +176,11 @@ export const run = async (
     for (const node of cluster.alive) node.kill("SIGCONT")
     await cluster.stop()
   }
+}
+
+export const run = async (progress: (line: string) => void, options: Options): Promise<ReadonlyArray<Row>> => {
+  const { beside } = options
+  const rows = await measure(Builds.current(), progress, options)
+  const baseline = beside === undefined ? [] : await measure(Builds.recorded(beside), progress, options)
+  return [...rows, ...baseline.map((each) => ({ ...each, name: `${each.name}.${beside}` }))]
 }

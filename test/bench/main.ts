@@ -1,5 +1,5 @@
-/** Runs the benchmarks: `npm run bench [-- --only NAME,...] [--json]`. Some also accept `--runs N` and `--part
- * NAME`.
+/** Runs the benchmarks: `npm run bench [-- --only NAME,...] [--json]`. Some also accept `--runs N`, `--part NAME`
+ * and `--beside RELEASE`.
  *
  * Each measures a control in the same run, because absolute times are unreliable on a shared machine. */
 import * as Fs from "node:fs"
@@ -11,20 +11,18 @@ import { shareTaken } from "./TakenAway.ts"
 interface Benchmark {
   readonly run: (
     progress: (line: string) => void,
-    options: { readonly runs?: number; readonly part?: string }
+    options: { readonly runs?: number; readonly part?: string; readonly beside?: string }
   ) => Promise<ReadonlyArray<Row>>
 }
 
 const infrastructure = new Set([
   "main",
   "Builds",
-  "Command",
-  "Packed",
+  "UseInstalled",
   "Row",
   "Load",
   "MemberProcess",
   "ControlMain",
-  "HostMain",
   "Stalls",
   "TakenAway"
 ])
@@ -34,13 +32,15 @@ const { values } = parseArgs({
     only: { type: "string" },
     json: { type: "boolean" },
     runs: { type: "string" },
-    part: { type: "string" }
+    part: { type: "string" },
+    beside: { type: "string" }
   }
 })
-const { part, runs } = values
+const { beside, part, runs } = values
 const options = {
   ...(runs === undefined ? {} : { runs: Number(runs) }),
-  ...(part === undefined ? {} : { part })
+  ...(part === undefined ? {} : { part }),
+  ...(beside === undefined ? {} : { beside })
 }
 const wanted = values.only?.toLowerCase().split(",")
 const names = Fs.readdirSync(import.meta.dirname)
