@@ -3,13 +3,12 @@
  * A connection is reused only if the whole request was sent and the response ended exactly where it said it would.
  *
  * Invariants: F1, M5 (each direction buffers about one flow control window). */
-import type * as Net from "node:net"
-import process from "node:process"
 import type * as Executor from "../../functions/protocol/Executor.ts"
 import * as Mux from "../../functions/protocol/Mux.ts"
 import type { StreamTable } from "../../functions/protocol/StreamTable.ts"
 import type { Lease } from "../../os/BufferLease.ts"
 import * as BufferPool from "../../os/BufferPool.ts"
+import * as SocketBatch from "../../os/SocketBatch.ts"
 import type { AppSocket } from "./AppSocket.ts"
 import * as HttpText from "./HttpText.ts"
 import { type Head, ResponseParser, type Sink } from "./ResponseParser.ts"
@@ -37,8 +36,6 @@ const maxChunks = 1024
 /** The largest request body that is kept, so that the call can be sent again. */
 const maxReplayBytes = 64 * 1024
 const idempotent: ReadonlySet<string> = new Set(["GET", "HEAD", "OPTIONS", "PUT", "DELETE"])
-
-const uncork = (socket: Net.Socket): void => socket.uncork()
 
 /** Moves the pieces of one read out of the read buffer. Many small chunks then cost no more than a large one. */
 const join = (pieces: Array<Buffer>): Lease | undefined => {
@@ -129,10 +126,8 @@ export class UpstreamCall implements Mux.MuxStream {
     // The server cannot otherwise tell that the client used HTTPS.
     const addsScheme = head.origin?.startsWith("https:") === true &&
       HttpText.headerOf(head, "x-forwarded-proto") === undefined
-    if (this.#mode !== "ended") {
-      socket.cork()
-      process.nextTick(uncork, socket)
-    }
+    SocketBatch.open()
+    SocketBatch.hold(socket)
     socket.write(HttpText.requestHead(head, { addsScheme, isChunked: this.#mode === "chunked" }), "latin1")
   }
 
@@ -177,6 +172,8 @@ export class UpstreamCall implements Mux.MuxStream {
 
   /** Handles one read. Returns false to stop reading. */
   receive(bytes: Buffer): boolean {
+    // Each response arrives in its own read, so its write to the client would otherwise go out alone.
+    SocketBatch.open()
     this.#hasHeard = true
     this.#pool.noteResponse()
     const problem = this.#parser.push(bytes)

@@ -10,6 +10,7 @@ import type * as Http from "node:http"
 import type * as Net from "node:net"
 import type { Release } from "../../os/BufferLease.ts"
 import { NodeHttp } from "../../os/NodeHttp.ts"
+import * as SocketBatch from "../../os/SocketBatch.ts"
 import type { Call } from "../dispatch/Call.ts"
 import { Connection } from "./Connection.ts"
 import * as Exchange from "./Exchange.ts"
@@ -126,15 +127,16 @@ class FastResponse implements Exchange.ResponseSink {
     const { socket } = this
     const { length } = body
     this.writableEnded = true
-    if (length === 0 || this.#isBodiless) socket.write(this.#head, "latin1")
-    else if (typeof body === "string") socket.write(this.#head + body, "latin1")
-    else {
+    this.#connection.answered()
+    const content = length === 0 || this.#isBodiless ? "" : body
+    if (typeof content !== "string") {
       socket.cork()
       socket.write(this.#head, "latin1")
-      socket.write(body, release === "latin1" ? undefined : release)
+      socket.write(content, release === "latin1" ? undefined : release)
       socket.uncork()
-    }
-    this.#connection.answered()
+    } else if (!this.#isLast && SocketBatch.hold(socket)) {
+      return void socket.write(this.#head + content, "latin1", () => this.#finish())
+    } else socket.write(this.#head + content, "latin1")
     if (socket.writableLength > 0) socket.write("", () => this.#finish())
     else {
       this.writableFinished = this.destroyed = true
