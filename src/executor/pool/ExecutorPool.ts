@@ -261,9 +261,8 @@ export class ExecutorPool implements Executor.Executor {
     }
     if (this.#closed || this.isFull) {
       this.#waiting.shift()?.()
-      throw this.#closed
-        ? startError("closed", "the function executor has shut down")
-        : startError("capacity", `the node has reached its limit of ${this.#settings.maxInstances} instances`)
+      if (this.#closed) throw startError("closed", "the function executor has shut down")
+      throw startError("capacity", `the node has reached its limit of ${this.#settings.maxInstances} instances`)
     }
     this.#running++
     this.#acquiring++
@@ -303,6 +302,7 @@ export class ExecutorPool implements Executor.Executor {
         HealthCheck.watch(target, (message) => worker.retire({ kind: "crashed", message }))
       }
     } catch (error) {
+      if (this.#closed) throw startError("closed", "the function executor has shut down")
       const stopped = instance.stop("the instance failed to start")
       await Promise.race([stopped, Clock.sleep(this.#clock, Lifecycle.failedStopMs, { ref: false })])
       throw isApp(spec) ? error : await addSyntaxLocation(error, spec)

@@ -210,8 +210,8 @@ export abstract class InstanceSet {
       return instance
     } catch (cause) {
       const error = InstanceStart.asStartError(cause)
-      // A deploy reports the failure to its client, so a lower log level is enough.
-      this.#onStartFailed(error, hooks === undefined ? "error" : "info")
+      // A deploy reports the failure to its client, and an interrupted start is not a fault.
+      this.#onStartFailed(error, hooks === undefined && !InstanceStart.isInterrupted(error.reason) ? "error" : "info")
       return error
     } finally {
       stopRenewing()
@@ -250,7 +250,7 @@ export abstract class InstanceSet {
 
   #noteCrash(reason: Executor.StartReason): void {
     // A deploy reports its own failures.
-    if (this.heldUntil === Infinity || this.retired || this.isReplaced || /^(?:stopped|closed)$/.test(reason)) return
+    if (this.heldUntil === Infinity || this.retired || this.isReplaced || InstanceStart.isInterrupted(reason)) return
     this.#owner.link.notify("crashed", { name: this.manifest.name, reason })
   }
 

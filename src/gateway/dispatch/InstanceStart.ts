@@ -43,6 +43,9 @@ export interface Options {
 export const isCapacity = (error: unknown): error is Executor.StartError =>
   Executor.isStartError(error) && error.reason === "capacity"
 
+/** Whether the node itself ended the start, as it does when it shuts down. */
+export const isInterrupted = (reason: Executor.StartReason): boolean => reason === "stopped" || reason === "closed"
+
 /** Start failures that a corrupt bundle can cause. */
 const fileErrors: ReadonlySet<Executor.StartReason> = new Set([
   "import-failed",

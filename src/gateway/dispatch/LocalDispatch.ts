@@ -245,6 +245,9 @@ export class LocalDispatch implements Owner<Call> {
   async bundle(manifest: Link.Version, directory?: string): Promise<string> {
     const path = await this.link.ask("bundle", { digest: manifest.bundle, directory }, this.#options.bundleMs)
     if (typeof path === "string") return path
+    if (path === undefined && this.#lifecycle.draining) {
+      throw new Executor.StartError({ reason: "closed", message: "the node is shutting down" })
+    }
     throw new TypeError(path?.error ?? "timed out fetching the function's code")
   }
 

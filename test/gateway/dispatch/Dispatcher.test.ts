@@ -285,6 +285,15 @@ describe("Dispatcher", () => {
     assert.strictEqual((await Nodes.call(nodes.first, path)).status, 200)
   })
 
+  for (const [reason, level] of [["import-failed", "error"], ["stopped", "info"], ["closed", "info"]] as const) {
+    it(`logs a start that ends with ${reason} as ${level}`, async () => {
+      await using nodes = await Nodes.simulate({ functions: [hello], handler: () => {} })
+      nodes.first.executor.failure = new Executor.StartError({ reason, message: "the cause" })
+      await Nodes.call(nodes.first, path)
+      assert.strictEqual(nodes.first.log.find(({ message }) => message === "could not start an instance")?.level, level)
+    })
+  }
+
   it("doubles the backoff after each failed start, up to five seconds", async () => {
     await using nodes = await Nodes.simulate({ functions: [hello], handler: () => {} })
     const { clock, first: { control, executor } } = nodes
