@@ -65,7 +65,11 @@ describe.runIf(process.platform === "linux")("With isolation", async () => {
   afterAll(() => pool.close())
 
   const answer = async (spec: Executor.StartSpec, from = pool): Promise<string> => {
-    const instance = await from.start(spec)
+    const logged = log.seen.length
+    const instance = await from.start(spec).catch((error: Error) => {
+      error.message += log.seen.slice(logged).map(({ text }) => `\n${text}`).join("")
+      throw error
+    })
     const { body } = await Calls.call(instance, "/")
     await instance.stop("done")
     return body
