@@ -5,13 +5,14 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import * as Launch from "../../functions/Launch.ts"
 import type { GatewayApi } from "../../functions/LinkApi.ts"
-import type * as Executor from "../../functions/protocol/Executor.ts"
+import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import * as TaskLink from "../../functions/protocol/TaskLink.ts"
 import * as Volume from "../../functions/protocol/Volume.ts"
 import * as Stability from "../../functions/Stability.ts"
 import type * as Channel from "../../os/Channel.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"
+import { isInterrupted } from "../dispatch/InstanceStart.ts"
 import { OutputMask } from "./OutputMask.ts"
 
 const maxTasks = 128
@@ -123,7 +124,8 @@ export class TaskRelay {
       )
     const instance = await (local.secrets?.start(manifest, start) ?? start({})).catch((error: Error) => {
       const { name, version } = manifest
-      local.log("error", "could not start an instance", { function: name, version, cause: error.message })
+      const level = Executor.isStartError(error) && isInterrupted(error.reason) ? "info" : "error"
+      local.log(level, "could not start an instance", { function: name, version, cause: error.message })
     })
     if (instance === undefined) return false
     const exit = await Promise.race([instance.exited, sleep(stableMs)])
