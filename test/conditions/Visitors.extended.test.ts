@@ -15,6 +15,7 @@ it.each([
   "downloads mb=2 timeout=5 forwarded=1",
   "blocking all=1 forwarded=1",
   "slow clients=130 kb=1000",
+  "slow forwarded=1",
   "slow clients=130 kb=150 rate=0.1 upload=1 forwarded=1",
   "trickle"
 ])("passes the scenario %s", async (scenario) => {

@@ -11,6 +11,7 @@
 import type { Allocator, Release } from "../../os/BufferLease.ts"
 import * as Frame from "./Frame.ts"
 import { type MuxStream, type Role, Stream, type StreamError, type TextMessage, WholeChars } from "./MuxStream.ts"
+import type { SendScheduler } from "./SendScheduler.ts"
 import { StreamTable } from "./StreamTable.ts"
 import type { WindowTuner } from "./WindowTuner.ts"
 
@@ -44,6 +45,8 @@ export interface Options {
   readonly maxStreams?: number
   /** Lets windows grow. Without it, they keep their initial size. */
   readonly tuner?: WindowTuner
+  /** Makes streams take turns while the connection is congested. */
+  readonly scheduler?: SendScheduler
 }
 
 const nothing = new Uint8Array(0)
@@ -59,6 +62,7 @@ const PendingStreams = 8
 
 export class Mux {
   readonly tuner: WindowTuner | undefined
+  readonly scheduler: SendScheduler | undefined
   readonly #options: Options
   readonly #maxStreams: number
   readonly #streams = new StreamTable<Stream>()
@@ -84,6 +88,7 @@ export class Mux {
   constructor(options: Options) {
     this.#options = options
     this.tuner = options.tuner
+    this.scheduler = options.scheduler
     this.#maxStreams = options.maxStreams ?? MaxStreams
     this.#decoder = new Frame.Decoder(options.buffers)
     this.#onFrame = (type, id, payload, release) => this.#frame(type, id, payload, release)
@@ -231,6 +236,7 @@ export class Mux {
   forget(stream: Stream): void {
     this.#streams.remove(stream)
     this.tuner?.forget(stream.id)
+    this.scheduler?.forget(stream)
   }
 
   #sealArena(): void {

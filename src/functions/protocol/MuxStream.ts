@@ -4,6 +4,7 @@
  * calls `consumed`. Stream callbacks must not throw, and must be assigned in `onOpen` or right after `open`. */
 import type { Release } from "../../os/BufferLease.ts"
 import * as Frame from "./Frame.ts"
+import { quantum, type SendScheduler } from "./SendScheduler.ts"
 import { maxWindow, type WindowTuner } from "./WindowTuner.ts"
 
 /** Maximum unacknowledged bytes per stream and direction, unless a `WindowTuner` raises it. */
@@ -23,6 +24,7 @@ export type StreamError = "frame-parts" | "credit-exceeded" | "credit-overflow" 
 /** The part of `Mux` that its streams use. */
 interface Connection {
   readonly tuner: WindowTuner | undefined
+  readonly scheduler: SendScheduler | undefined
   send(type: Frame.Type, id: number, payload: Uint8Array, release?: Release): void
   sendWhole(id: number, message: TextMessage): void
   forget(stream: Stream): void
@@ -39,7 +41,7 @@ export interface MuxStream {
   readonly id: number
   /** Sends the response head. Only the server calls this, once, before any data. */
   head(bytes: Uint8Array): void
-  /** Sends or queues data. Returns false if the window is exhausted, in which case wait for `onWritable`.
+  /** Sends or queues data. Returns false if no more can be sent for now, in which case wait for `onWritable`.
    * `release` may be called once the chunk has been sent. */
   write(chunk: Uint8Array, release?: Release): boolean
   end(trailer?: Uint8Array): void
@@ -109,6 +111,7 @@ export class Stream implements MuxStream {
   #endSent = false
   #trailer: Uint8Array = nothing
   #credit = Window
+  #quantum = quantum
   #queue: Array<{ bytes: Uint8Array; readonly release: Release | undefined }> | undefined
   #starved = false
   #window = Window
@@ -131,6 +134,11 @@ export class Stream implements MuxStream {
     return this.#finished
   }
 
+  /** How much data may be sent right now. */
+  get #room(): number {
+    return this.#mux.scheduler?.isCongested === true ? Math.min(this.#credit, this.#quantum) : this.#credit
+  }
+
   head(bytes: Uint8Array): void {
     if (this.#finished || this.#headSent) return
     if (bytes.length > Frame.MaxPayload) {
@@ -144,13 +152,13 @@ export class Stream implements MuxStream {
     if (this.#finished || this.#ended) return true
     if (!this.#headSent) this.head(nothing)
     if (chunk.length === 0) return !this.#starved
-    if (this.#queue === undefined && chunk.length <= this.#credit) this.#data(chunk, release)
+    if (this.#queue === undefined && chunk.length <= this.#room) this.#data(chunk, release)
     else {
       this.#queue ??= []
       this.#queue.push({ bytes: chunk, release })
       this.#drain()
     }
-    this.#starved = this.#credit === 0 || this.#queue !== undefined
+    this.#starved = this.#room === 0 || this.#queue !== undefined
     return !this.#starved
   }
 
@@ -273,15 +281,24 @@ export class Stream implements MuxStream {
     const { tuner } = this.#mux
     if (this.#credit > (tuner === undefined ? Window : maxWindow)) return "credit-overflow"
     tuner?.noteCredit()
+    this.#resume()
+    return undefined
+  }
+
+  takeTurn(): void {
+    this.#quantum = quantum
+    this.#resume()
+  }
+
+  #resume(): void {
     this.#drain()
-    if (this.#queue !== undefined || this.#finished) return undefined
+    if (this.#queue !== undefined || this.#finished) return
     if (this.#ended) {
       this.#sendEnd()
-    } else if (this.#starved && this.#credit > 0) {
+    } else if (this.#starved && this.#room > 0) {
       this.#starved = false
       this.onWritable?.()
     }
-    return undefined
   }
 
   #drain(): void {
@@ -290,13 +307,14 @@ export class Stream implements MuxStream {
     let taken = 0
     for (const chunk of queue) {
       const { bytes, release } = chunk
-      if (this.#credit === 0) break
-      if (bytes.length <= this.#credit) {
+      const room = this.#room
+      if (room === 0) break
+      if (bytes.length <= room) {
         this.#data(bytes, release)
         taken++
       } else {
-        chunk.bytes = bytes.subarray(this.#credit)
-        this.#data(bytes.subarray(0, this.#credit), undefined)
+        chunk.bytes = bytes.subarray(room)
+        this.#data(bytes.subarray(0, room), undefined)
         break
       }
     }
@@ -305,12 +323,18 @@ export class Stream implements MuxStream {
   }
 
   #data(chunk: Uint8Array, release: Release | undefined): void {
+    const { scheduler } = this.#mux
+    if (scheduler?.isCongested === true) {
+      this.#quantum -= chunk.length
+      scheduler.enqueue(this)
+    }
     this.#credit -= chunk.length
     let rest = chunk
     for (; rest.length > Frame.MaxPayload; rest = rest.subarray(Frame.MaxPayload)) {
       this.#mux.send(Frame.Data, this.id, rest.subarray(0, Frame.MaxPayload))
     }
     this.#mux.send(Frame.Data, this.id, rest, release)
+    scheduler?.sent(chunk.length)
   }
 
   #sendEnd(): void {

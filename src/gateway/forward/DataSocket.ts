@@ -6,6 +6,7 @@ import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import type * as Net from "node:net"
 import * as Mux from "../../functions/protocol/Mux.ts"
+import { type RoundTrip, SendScheduler } from "../../functions/protocol/SendScheduler.ts"
 import { maxWindow, WindowTuner } from "../../functions/protocol/WindowTuner.ts"
 import * as BufferPool from "../../os/BufferPool.ts"
 import type * as Clock from "../../os/Clock.ts"
@@ -78,6 +79,7 @@ export class DataSocket {
       role: options.role,
       maxStreams: options.isLegacy === true ? 4096 : Mux.MaxCallStreams,
       tuner: this.#tuner,
+      scheduler: new SendScheduler((onPong) => this.#ping(onPong)),
       buffers: BufferPool.shared,
       write: (chunks, release) => writeChunks(socket, chunks, release),
       onOpen: (stream, head) => {
@@ -167,20 +169,23 @@ export class DataSocket {
     if (role === "server" && this.#tuner.peerWindow === 0) return
     if (clock.now() - this.#sampledAt < sampleMs) return
     this.#sampledAt = Infinity
+    this.#ping(() => this.#sampledAt = clock.now())
+  }
+
+  #ping(onPong: (roundTrip: RoundTrip) => void): boolean {
     const measured = this.#measure()
-    this.mux.ping(() => {
-      this.#sampledAt = clock.now()
-      measured()
-    })
+    return this.mux.ping(() => onPong(measured()))
   }
 
   /** Returns a function that records the time since this call as a round trip. */
-  #measure(): () => void {
+  #measure(): () => RoundTrip {
     const { now } = this.#options.clock
     const began = now()
     return () => {
-      const ms = this.roundTripMs = Math.min(this.roundTripMs ?? Infinity, now() - began)
-      this.#tuner.roundTripMs = ms < nearMs ? 0 : ms
+      const ms = now() - began
+      const shortestMs = this.roundTripMs = Math.min(this.roundTripMs ?? Infinity, ms)
+      this.#tuner.roundTripMs = shortestMs < nearMs ? 0 : shortestMs
+      return { ms, shortestMs }
     }
   }
 

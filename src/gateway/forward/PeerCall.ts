@@ -2,19 +2,18 @@
 import type * as Mux from "../../functions/protocol/Mux.ts"
 import { young } from "../../os/Closures.ts"
 import { Body } from "../dispatch/Body.ts"
-import { Call, clearCallbacks, type Pool } from "../dispatch/Call.ts"
+import { clearCallbacks, type Pool } from "../dispatch/Call.ts"
 import type * as CallError from "../dispatch/CallError.ts"
 import type * as DispatchState from "../dispatch/DispatchState.ts"
+import { BufferedCall, type Driver } from "../http/BufferedCall.ts"
 import * as Hop from "./Hop.ts"
 
-export interface Driver {
-  readonly abandon: (call: Call) => void
-  readonly fail: (call: Call, reason: CallError.Reason) => void
-}
-
-export class PeerCall extends Call {
+export class PeerCall extends BufferedCall {
   readonly #stream: Mux.MuxStream
   readonly #large: boolean
+  readonly #driver: Driver
+  /** The response head, until `bufferResponse` has inspected it. */
+  #head: Uint8Array | undefined
   #status: number | undefined
 
   constructor(options: {
@@ -28,9 +27,10 @@ export class PeerCall extends Call {
     const left = Math.min(request.timeoutMs, pool.manifest.limits.timeoutMs)
     super({ ...request, entry: false }, pool, { arrivedAt: now, deadline: now + left })
     this.#stream = stream
+    this.#driver = driver
     this.#large = request.large
     stream.onCancel = stream.onError = young(() => driver.abandon(this))
-    stream.onWritable = young(() => this.drained())
+    stream.onWritable = young(() => this.resume())
     if (request.empty === true) return
     const body = new Body(
       { took: (bytes) => stream.consumed(bytes), pause: () => {}, resume: () => {} },
@@ -54,8 +54,14 @@ export class PeerCall extends Call {
     if (this.#large) this.#stream.head(Hop.accepted)
   }
 
+  override bufferResponse(): void {
+    if (this.#head !== undefined) this.buffer(this.pool.heads.read(this.#head), this.#driver)
+    this.#head = undefined
+  }
+
   localHead(raw: Uint8Array, execution: Hop.ExecutionInfo): boolean {
     if (this.info.upgrade === true) this.#status = Hop.decodeReplyHead(raw, true)?.status
+    else this.#head = raw
     const head = Hop.encodeReply(execution, raw, this.pool.load)
     if (this.#large) this.#stream.write(Hop.prefixed(head))
     else this.#stream.head(head)
@@ -66,11 +72,11 @@ export class PeerCall extends Call {
     return false
   }
 
-  protected data(chunk: Uint8Array, release?: Mux.Release): boolean {
+  protected send(chunk: Uint8Array, release?: Mux.Release): boolean {
     return this.#stream.write(chunk, release)
   }
 
-  finish(trailer: Uint8Array): void {
+  protected sendEnd(trailer: Uint8Array): void {
     this.#stream.end(trailer)
     clearCallbacks(this.#stream)
   }

@@ -1,5 +1,4 @@
 /** A call from an HTTP client. Short responses are sent in one write, and longer ones are streamed.
- * If the client cannot keep up, the rest of the response is buffered, which frees the instance.
  *
  * Invariants: F1 (the client gets a complete response, a JSON error, or an aborted response). */
 import type { Writable } from "node:stream"
@@ -7,26 +6,21 @@ import type { Lease, Release } from "../../os/BufferLease.ts"
 import * as BufferPool from "../../os/BufferPool.ts"
 import * as SocketWrite from "../../os/SocketWrite.ts"
 import { inMemory } from "../dispatch/Body.ts"
-import * as Call from "../dispatch/Call.ts"
+import type * as Call from "../dispatch/Call.ts"
 import type * as CallError from "../dispatch/CallError.ts"
 import type { RejectionLog } from "../dispatch/RejectionLog.ts"
 import * as Hop from "../forward/Hop.ts"
 import type { Admission } from "./Admission.ts"
+import * as BufferedCall from "./BufferedCall.ts"
 import * as Cors from "./Cors.ts"
 import * as Exchange from "./Exchange.ts"
 import * as ResponseHeadCache from "./ResponseHeadCache.ts"
-import { maxBodyBytes, maxStreamBytes, type Spool } from "./Spool.ts"
-import { SpoolPipe } from "./SpoolPipe.ts"
 
-export interface Driver {
+export interface Driver extends BufferedCall.Driver {
   readonly now: () => number
   readonly draining: boolean
-  readonly spool: Spool
   readonly admission: Pick<Admission, "refuse">
   readonly rejections: Pick<RejectionLog, "unread">
-  readonly abandon: (call: Call.Call) => void
-  readonly fail: (call: Call.Call, reason: CallError.Reason) => void
-  readonly settle: (call: Call.Call, outcome: string) => void
 }
 
 export interface Options {
@@ -69,12 +63,7 @@ const formatMs = (milliseconds: number): string => {
   return rest % 10 === 0 ? `${whole}.${rest / 10}` : `${whole}.${rest < 10 ? "0" : ""}${rest}`
 }
 
-/** Whether a response is only useful if it is current. Its function should notice a client that falls behind. */
-const isLive = (head: ResponseHeadCache.Head): boolean =>
-  /^(?:text\/event-stream|multipart\/x-mixed-replace)/i.test(ResponseHeadCache.headerOf(head, "content-type") ?? "")
-  || ResponseHeadCache.headerOf(head, "x-accel-buffering") === "no"
-
-export class HttpCall extends Call.Call {
+export class HttpCall extends BufferedCall.BufferedCall {
   readonly #exchange: Exchange.Exchange<Exchange.ResponseSink>
   readonly #driver: Driver
   readonly #self: string
@@ -87,10 +76,6 @@ export class HttpCall extends Call.Call {
   #parts: Writable | undefined
   /** Bytes remaining of the declared `Content-Length`, if there is one. */
   #left: number | undefined
-  /** Set once the response is being buffered. */
-  #pipe: SpoolPipe | undefined
-  #sentBytes = 0
-  #hasFinished = false
 
   constructor(options: Options) {
     const { arrivedAt, info, driver, exchange, pool } = options
@@ -108,42 +93,12 @@ export class HttpCall extends Call.Call {
     return this.#head?.status
   }
 
-  override get isFlushing(): boolean {
-    return this.#hasFinished
-  }
-
-  override get sentBytes(): number {
-    return this.#pipe === undefined ? this.deliveredBytes : this.#sentBytes
-  }
-
   override get downloadProgress(): number {
     return SocketWrite.sentBytes(this.#exchange.request.socket) ?? this.sentBytes
   }
 
   override bufferResponse(): void {
-    const head = this.#head
-    const { buffering } = this.pool.manifest.options ?? {}
-    if (this.#pipe !== undefined || head === undefined || buffering === "off") return
-    if (buffering === undefined && isLive(head)) return
-    this.#sentBytes = this.deliveredBytes
-    this.#pipe = new SpoolPipe(this.#driver.spool, {
-      write: (chunk, release) => {
-        this.#sentBytes += chunk.length
-        return this.#write(chunk, release)
-      },
-      end: () => {
-        this.#end()
-        this.#driver.settle(this, "ok")
-      },
-      onRoom: () => this.drained(),
-      onError: () => this.#driver.fail(this, "unavailable")
-    }, head.length === undefined ? maxStreamBytes : maxBodyBytes)
-    this.drained()
-  }
-
-  override close(): void {
-    super.close()
-    this.#pipe?.close()
+    this.buffer(this.#head, this.#driver)
   }
 
   localHead(raw: Uint8Array, execution: Hop.ExecutionInfo): boolean {
@@ -168,18 +123,19 @@ export class HttpCall extends Call.Call {
     return true
   }
 
-  protected data(chunk: Uint8Array, release?: Release): boolean {
-    if (this.#pipe !== undefined) return this.#pipe.write(chunk, release)
+  protected send(chunk: Uint8Array, release?: Release): boolean {
     if (this.#sent) return this.#write(chunk, release)
     this.#held.push({ bytes: chunk, release })
     return true
   }
 
-  finish(trailer: Uint8Array): void {
-    const { response } = this.#exchange
+  override finish(trailer: Uint8Array): void {
     if (this.body?.hasEnded === false) this.#checkUnread()
-    this.#hasFinished = this.#pipe !== undefined
-    if (this.#pipe !== undefined) return this.#pipe.end()
+    super.finish(trailer)
+  }
+
+  protected sendEnd(trailer: Uint8Array): void {
+    const { response } = this.#exchange
     if (this.#sent) return this.#end()
     const { bytes: whole, release } = join(this.#held)
     const { length } = whole
@@ -224,7 +180,7 @@ export class HttpCall extends Call.Call {
     }
     const response = this.#parts = this.#exchange.response.parts()
     if (response === undefined) return this.#driver.abandon(this)
-    response.on("drain", () => this.#pipe === undefined ? this.drained() : this.#pipe.resume())
+    response.on("drain", () => this.resume())
     // Ignore backpressure here. These chunks have already been acknowledged, and they total at most one flow control
     // window.
     for (const { bytes, release } of held) this.#write(bytes, release)
