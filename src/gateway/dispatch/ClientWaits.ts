@@ -23,3 +23,20 @@ export const record = (call: Call, elapsedMs: number, isEnding: (call: Call) => 
   if (awaited === "download" && pace.waitedMs >= slowMs) call.bufferResponse()
   return pace.lagMs <= Pace.patienceMs(call.pool.manifest.limits.timeoutMs) * (call.info.entry ? 1 : peerFactor)
 }
+
+/** The bytes that an overdue call had moved when it was last checked, and the time of its next check. */
+const crossings = new WeakMap<Call, { readonly bytes: number; readonly checkAt: number }>()
+/** Smaller bodies cross any link without delay. */
+const smallBytes = 64 * 1024
+
+/** Whether an overdue call is still moving a body to or from a peer. Only that peer can tell a slow link from a slow
+ * function, so it enforces the timeout. This node gives up after a whole timeout without progress. */
+export const isCrossingLink = (call: Call, now: number): boolean => {
+  if (call.node === undefined) return false
+  const last = crossings.get(call)
+  if (last !== undefined && now < last.checkAt) return true
+  const bytes = call.deliveredBytes + (call.body?.received ?? 0)
+  if (bytes <= (last?.bytes ?? smallBytes)) return false
+  crossings.set(call, { bytes, checkAt: now + call.pool.manifest.limits.timeoutMs })
+  return true
+}

@@ -219,7 +219,7 @@ export class Dispatcher implements CallLifecycle {
     if (LongStreams.includes(call, now) && call.connection === undefined && this.connections.reserve(call)) {
       return this.#keepOpen(call, now)
     }
-    if (call.deadline > now) return
+    if (call.deadline > now || ClientWaits.isCrossingLink(call, now)) return
     if (call.replied) this.local.logStreamTimeout(call)
     if (call.slot !== undefined) call.pool.check(call.slot)
     this.fail(call, "timeout")

@@ -67,3 +67,41 @@ describe("downloads that saturate the link between two nodes", () => {
     expect(await buffered()).toBe(0)
   })
 })
+
+describe("a body that needs longer than the timeout to cross the link", () => {
+  /** `/count` reports the size of the request, and `/hang` reads it without responding. */
+  const reader: Fakes.Handler = (call, stream, ...rest) => {
+    if (call.method === "GET") return handler(call, stream, ...rest)
+    let received = 0
+    stream.onData = ({ length }) => {
+      received += length
+      stream.consumed(length)
+    }
+    if (call.url === "/count") stream.onEnd = () => Fakes.reply(stream, String(received))
+  }
+  const start = async () => {
+    const manifest = Fakes.manifestOf("app", { timeoutMs: 300 })
+    const functions = [{ ...manifest, options: { runtime: "process" as const, singleInstance: true as const } }]
+    const nodes = await Nodes.simulate({ functions, handler: reader, count: 2 })
+    Object.assign(nodes.network.conditions, { rttMs: 20, bytesPerMs: 1000 })
+    nodes.cluster.members.forEach((member) => Object.assign(member, { level: FeatureLevel.current }))
+    nodes.push()
+    expect((await Nodes.call(nodes.second, "/function/app/")).headers["x-shoal-hops"]).toBe("1")
+    return nodes
+  }
+  const upload = { method: "POST", body: new Uint8Array(1_500_000) }
+
+  it("arrives in either direction", async () => {
+    await using nodes = await start()
+    expect((await Nodes.call(nodes.second, "/function/app/file")).text.length).toBe(800_000)
+    expect((await Nodes.call(nodes.second, "/function/app/count", upload)).text).toBe("1500000")
+  })
+
+  it("does not extend the timeout of a function that hangs", async () => {
+    await using nodes = await start()
+    const began = nodes.clock.now()
+    expect((await Nodes.call(nodes.second, "/function/app/hang", upload)).status).toBe(504)
+    expect(nodes.clock.now() - began).toBeGreaterThan(1500)
+    expect(nodes.clock.now() - began).toBeLessThan(2000)
+  })
+})
