@@ -8,7 +8,7 @@ import * as Pace from "./Pace.ts"
 const slowMs = 50
 /** A client that has its response may be waiting for the function, so only a steady upload counts as the client's time. */
 const steadyMs = 1000
-/** The entry node watches the client itself, and reports progress only in large steps. */
+/** The entry node watches the client and buffers for it first, and reports progress only in large steps. */
 const peerFactor = 5
 
 /** Accounts for the time since the last sweep. Returns false if the client is too slow. See `Pace` for `isEnding`. */
@@ -20,8 +20,9 @@ export const record = (call: Call, elapsedMs: number, isEnding: (call: Call) => 
   pace.wait(elapsedMs, upload?.received ?? call.downloadProgress, isEnding(call))
   if (awaited === "upload" && call.replied && pace.lagMs > steadyMs) return true
   call.clientMs += elapsedMs
-  if (awaited === "download" && pace.waitedMs >= slowMs) call.bufferResponse()
-  return pace.lagMs <= Pace.patienceMs(call.pool.manifest.limits.timeoutMs) * (call.info.entry ? 1 : peerFactor)
+  const factor = call.info.entry ? 1 : peerFactor
+  if (awaited === "download" && pace.waitedMs >= slowMs * factor) call.bufferResponse()
+  return pace.lagMs <= Pace.patienceMs(call.pool.manifest.limits.timeoutMs) * factor
 }
 
 /** The bytes that an overdue call had moved when it was last checked, and the time of its next check. */
