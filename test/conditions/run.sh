@@ -3,7 +3,7 @@
 set -u
 rig=$(cd "$(dirname "$0")" && pwd)
 export PATH=$PATH:/usr/sbin
-node=${NODE:-$rig/../../node_modules/.bin/node}
+node=${NODE_BIN:-$rig/../../node_modules/.bin/node}
 CLI=${CLI:-$("$node" -e 'import(process.argv[1]).then(({ get }) => console.log(get().bin))' "$rig/../tools/Installed.ts")} || exit 2
 SCRATCH=$(mktemp -d "${TMPDIR:-/tmp}/conditions.XXXXXX") || exit 2
 export CLI SCRATCH
