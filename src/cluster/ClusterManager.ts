@@ -64,7 +64,7 @@ export class ClusterManager extends Context.Service<ClusterManager, {
   /** Records that this node no longer runs a version.
    * @internal */
   readonly deregister: (version: string) => Effect.Effect<void>
-  /** Finds the nodes that run a version. If no response arrives within 50 ms, the result is `granted`.
+  /** Finds the nodes that run a version. If the lookup times out, the result is `granted`.
    * @internal */
   readonly locate: (version: string) => Effect.Effect<Located>
   /** Renews a start lease. Call it every 100 ms while the version is starting.

@@ -3,6 +3,9 @@
  * A gateway starts an instance of the version, and keeps it warm if the deploy succeeds. If the client disconnects
  * during the check, the check is canceled. Once publishing has begun, a disconnect has no effect.
  *
+ * A version can go live before its route has reached the replicas. The check therefore takes the start lease, which
+ * directs calls to this node in the meantime.
+ *
  * Invariants: M5 (each check belongs to an admin request, and those are bounded). */
 import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
@@ -57,14 +60,20 @@ const timedOut = (tookMs: number): Link.StartupResult => ({
   tookMs
 })
 
+interface Options {
+  /** Applies a result after the gateway's earlier notifications, so that the instance is registered first. */
+  readonly inOrder: (apply: Effect.Effect<unknown>) => void
+  /** Requests a version's start lease, which the gateway then renews and releases. */
+  readonly requestLease: (version: string) => Effect.Effect<unknown>
+}
+
 export class StartupChecks {
   private readonly link: GatewayLink
-  private readonly inOrder: (apply: Effect.Effect<unknown>) => void
+  private readonly options: Options
 
-  /** `inOrder` applies a result after the gateway's earlier notifications, so that the instance is registered first. */
-  constructor(link: GatewayLink, inOrder: (apply: Effect.Effect<unknown>) => void) {
+  constructor(link: GatewayLink, options: Options) {
     this.link = link
-    this.inOrder = inOrder
+    this.options = options
   }
 
   /** Returns the `Starter` for one deploy. `disconnected` completes when the deploy's client disconnects. */
@@ -98,13 +107,18 @@ export class StartupChecks {
     canceled: Effect.Effect<Link.StartupResult>,
     use: (result: Link.StartupResult) => Effect.Effect<A, E, R>
   ): Effect.Effect<A, E, R> {
+    const { inOrder, requestLease } = this.options
+    const { options, version } = request.manifest
+    const needsLease = request.isPrewarm !== true && options?.static === undefined
     return CurrentDomains.use((domains) => {
-      const duration = Lifecycle.checkMs(request.manifest.options)
+      const duration = Lifecycle.checkMs(options)
       const outcome = Deferred.makeUnsafe<Link.StartupResult>()
-      const onChunk = (result: Link.StartupResult) => this.inOrder(Deferred.succeed(outcome, result))
+      const onChunk = (result: Link.StartupResult) => inOrder(Deferred.succeed(outcome, result))
       const onEnd = () => onChunk(unavailable("the node is not serving calls"))
       const call = this.link.request("startupCheck", { ...request, domains }, { onChunk }, onEnd)
-      return Effect.raceFirst(Deferred.await(outcome), canceled).pipe(
+      return (needsLease ? requestLease(version) : Effect.void).pipe(
+        Effect.andThen(Deferred.await(outcome)),
+        Effect.raceFirst(canceled),
         Effect.timeoutOrElse({ duration, orElse: () => Effect.succeed(timedOut(duration)) }),
         Effect.flatMap(use),
         Effect.onExit((exit) => Effect.sync(() => call.cancel(Exit.isSuccess(exit) ? "live" : undefined)))

@@ -171,7 +171,10 @@ const serve = Effect.fnUntraced(function*(services: Services, link: GatewayLink)
     discarded: yield* DiscardedData.make(findLive)
   }
   const runner: Runner = yield* makeRunner
-  const checks = new StartupChecks(link, (apply) => runner.enqueue("startupCheck", apply))
+  const checks = new StartupChecks(link, {
+    inOrder: (apply) => runner.enqueue("startupCheck", apply),
+    requestLease: cluster.locate
+  })
   link.handle(makeHandlers(services, runner, checks, record))
   gateway.link = { channel: link, checks }
   yield* gateway.tasks.connect(link)

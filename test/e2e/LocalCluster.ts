@@ -314,17 +314,6 @@ export class LocalCluster {
     })
   }
 
-  /** Waits until every node knows where a function runs. Replicas receive routes in batches, so a call right after a
-   * deploy through another node may start a second instance. */
-  async routed(service: string): Promise<void> {
-    for (const node of this.alive) {
-      await waitUntil(`${node.name} has a route to ${service}`, async () => {
-        const functions = await node.json<Array<{ name: string; warm: Array<string> }>>("/system/functions")
-        return functions.some(({ name, warm }) => name === service && warm.length > 0)
-      })
-    }
-  }
-
   /** Kills all nodes and deletes their data. */
   async stop(): Promise<void> {
     for (const node of this.alive) node.kill("SIGKILL")

@@ -44,7 +44,6 @@ describe("a paused node", () => {
   const freeze = async (service: string, frozen: Node, known: Node, stranger: Node) => {
     const path = `/function/${service}`
     await deploy(frozen, service)
-    await cluster.routed(service)
     for (const entry of [frozen, known]) assert.strictEqual(servedBy(await entry.call(path)), frozen.name)
     const posts: Array<Promise<Answer>> = []
     let answered = 0

@@ -98,7 +98,6 @@ describe("telemetry", () => {
     await deploy(first, "inner", inner)
     await deploy(first, "outer", outer)
     const warm = (await first.call("/function/outer")).headers["x-shoal-node"]
-    for (const name of ["inner", "outer"]) await cluster.routed(name)
     const entry = cluster.alive.find(({ name }) => name !== warm)
     if (entry === undefined) throw new Error("another node")
     const answer = await entry.call("/function/outer?secret=1", {

@@ -27,7 +27,7 @@ const manifest: Manifest.Manifest = {
 }
 
 /** Sets up a gateway that responds with `outcome`, or never responds if it is omitted. */
-const setup = (outcome?: Link.StartupResult) => {
+const setup = (outcome?: Link.StartupResult, granted: Effect.Effect<void> = Effect.void) => {
   const [control, gateway] = Channel.pair<GatewayApi, ControlApi>()
   const told: Array<unknown> = []
   gateway.handle({
@@ -38,8 +38,13 @@ const setup = (outcome?: Link.StartupResult) => {
     }
   })
   const gone = Deferred.makeUnsafe<void>()
-  const starter = new StartupChecks(control, Effect.runSync).starter(Deferred.await(gone))
-  return { control, starter, told, disconnect: Deferred.succeed(gone, undefined) }
+  const leases: Array<string> = []
+  const checks = new StartupChecks(control, {
+    inOrder: Effect.runSync,
+    requestLease: (version) => Effect.map(granted, () => leases.push(version))
+  })
+  const starter = checks.starter(Deferred.await(gone))
+  return { checks, control, leases, starter, told, disconnect: Deferred.succeed(gone, undefined) }
 }
 
 describe("StartupCheck", () => {
@@ -52,6 +57,25 @@ describe("StartupCheck", () => {
         { manifest, domains: [] },
         { live: true }
       ])
+    }))
+
+  it.effect("starts the version at once, but publishes it only after requesting the start lease", () =>
+    Effect.gen(function*() {
+      const { leases, starter, told } = setup({ _tag: "Started", tookMs: 7 }, Effect.sleep("90 millis"))
+      const deploy = yield* Effect.forkChild(starter(manifest, () => Effect.succeed([...leases])))
+      yield* TestClock.adjust("50 millis")
+      assert.deepStrictEqual(told, [{ manifest, domains: [] }])
+      yield* TestClock.adjust("40 millis")
+      assert.deepStrictEqual(yield* Fiber.join(deploy), [manifest.version])
+    }))
+
+  it.effect("takes the lease for another node's deploy, but not to prewarm", () =>
+    Effect.gen(function*() {
+      const { checks, leases } = setup({ _tag: "Started", tookMs: 7 })
+      yield* checks.warm(manifest, 1, true)
+      assert.isEmpty(leases)
+      yield* checks.warm(manifest, 1)
+      assert.deepStrictEqual(leases, [manifest.version])
     }))
 
   it.effect("does not publish a version that fails to start", () =>
