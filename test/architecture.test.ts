@@ -29,19 +29,19 @@ const examples: ReadonlyArray<Example> = [
   {
     rule: Architecture.parses,
     holds: "every file parses",
-    bad: [{ "src/swim/Swim.ts": "const = 1" }],
-    good: [{ "src/swim/Swim.ts": "export const swim = 1" }]
+    bad: [{ "src/library/swim/Swim.ts": "const = 1" }],
+    good: [{ "src/library/swim/Swim.ts": "export const swim = 1" }]
   },
   {
     rule: Architecture.direction,
     holds: "imports point from cli towards swim",
     bad: [
-      { "src/swim/Swim.ts": `import * as Packet from "../wire/Packet.ts"` },
-      { "src/wire/Packet.ts": `export type { Node } from "../node/Node.ts"` },
-      { "src/cluster/Role.ts": `type Route = import("../functions/Router.ts").Route` },
-      { "src/rollout/RolloutRecord.ts": `const node = () => import("../node/Node.ts")` },
-      { "src/executor/Call.ts": `import "../cluster/Store.ts"` },
-      { "src/gateway/Gateway.ts": `import "../catalog/Catalog.ts"` },
+      { "src/library/swim/Swim.ts": `import * as Packet from "../wire/Packet.ts"` },
+      { "src/library/wire/Packet.ts": `export type { Node } from "../../node/Node.ts"` },
+      { "src/library/cluster/Role.ts": `type Route = import("../../platform/functions/Router.ts").Route` },
+      { "src/platform/rollout/RolloutRecord.ts": `const node = () => import("../../node/Node.ts")` },
+      { "src/runtime/executor/Call.ts": `import "../../library/cluster/Store.ts"` },
+      { "src/runtime/gateway/Gateway.ts": `import "../../platform/catalog/Catalog.ts"` },
       { "src/testing/World.ts": `import "../node/Node.ts"` },
       { "src/testing/World.ts": `import "../cli/main.ts"` },
       { "src/cli/commands/Simulate.ts": `import * as World from "../../testing/World.ts"` },
@@ -54,10 +54,10 @@ const examples: ReadonlyArray<Example> = [
       { "src/index.ts": `export * as World from "./testing/World.ts"` }
     ],
     good: [
-      { "src/wire/Packet.ts": `import * as Swim from "../swim/Swim.ts"\nimport "./Frame.ts"` },
+      { "src/library/wire/Packet.ts": `import * as Swim from "../swim/Swim.ts"\nimport "./Frame.ts"` },
       { "src/cli/commands/Simulate.ts": `const world = () => import("../../testing/World.ts")` },
       { "src/cli/Version.ts": `import manifest from "../../package.json" with { type: "json" }` },
-      { "src/testing/World.ts": `import "../rollout/Rollout.ts"` },
+      { "src/testing/World.ts": `import "../platform/rollout/Rollout.ts"` },
       { "src/index.ts": `export * as Node from "./node/Node.ts"` }
     ]
   },
@@ -65,32 +65,36 @@ const examples: ReadonlyArray<Example> = [
     rule: Architecture.cycles,
     holds: "no imports form a cycle",
     bad: [
-      { "src/swim/A.ts": `import "./B.ts"`, "src/swim/B.ts": `import "./A.ts"` },
-      { "src/swim/A.ts": `import "./B.ts"`, "src/swim/B.ts": `import type { A } from "./A.ts"` },
-      { "src/swim/A.ts": `import "./B.ts"`, "src/swim/B.ts": `type A = import("./A.ts").A` },
+      { "src/library/swim/A.ts": `import "./B.ts"`, "src/library/swim/B.ts": `import "./A.ts"` },
+      { "src/library/swim/A.ts": `import "./B.ts"`, "src/library/swim/B.ts": `import type { A } from "./A.ts"` },
+      { "src/library/swim/A.ts": `import "./B.ts"`, "src/library/swim/B.ts": `type A = import("./A.ts").A` },
       {
-        "src/swim/A.ts": `const b = () => import("./B.ts")`,
-        "src/swim/B.ts": `export * from "./C.ts"`,
-        "src/swim/C.ts": `import "./A.ts"`
+        "src/library/swim/A.ts": `const b = () => import("./B.ts")`,
+        "src/library/swim/B.ts": `export * from "./C.ts"`,
+        "src/library/swim/C.ts": `import "./A.ts"`
       }
     ],
     good: [
-      { "src/swim/A.ts": `import "./B.ts"\nimport "./C.ts"`, "src/swim/B.ts": `import "./C.ts"`, "src/swim/C.ts": "" },
-      { "src/os/A.ts": `new URL("./AMain.ts", import.meta.url)`, "src/os/AMain.ts": `import "./A.ts"` }
+      {
+        "src/library/swim/A.ts": `import "./B.ts"\nimport "./C.ts"`,
+        "src/library/swim/B.ts": `import "./C.ts"`,
+        "src/library/swim/C.ts": ""
+      },
+      { "src/library/os/A.ts": `new URL("./AMain.ts", import.meta.url)`, "src/library/os/AMain.ts": `import "./A.ts"` }
     ]
   },
   {
     rule: Architecture.knownFolders,
     holds: "src contains only known directories",
-    bad: [{ "src/extra/Noun.ts": "" }, { "src/Noun.ts": "" }],
-    good: [{ "src/index.ts": "", "src/executor/HostMain.ts": "", "src/testing/World.ts": "" }]
+    bad: [{ "src/extra/Noun.ts": "" }, { "src/Noun.ts": "" }, { "src/platform/swim/Swim.ts": "" }],
+    good: [{ "src/index.ts": "", "src/runtime/executor/HostMain.ts": "", "src/testing/World.ts": "" }]
   },
   {
     rule: Architecture.platform,
     holds: "only platform directories use Node APIs",
     bad: [
-      { "src/rollout/Source.ts": `import * as Fs from "node:fs"` },
-      { "src/wire/Seal.ts": `import * as Crypto from "node:crypto"` },
+      { "src/platform/rollout/Source.ts": `import * as Fs from "node:fs"` },
+      { "src/library/wire/Seal.ts": `import * as Crypto from "node:crypto"` },
       { "src/testing/World.ts": `const load = () => import("node:fs")` },
       { "src/cli/main.ts": `import * as NodeRuntime from "@effect/platform-node/NodeRuntime"` }
     ],
@@ -109,62 +113,73 @@ const examples: ReadonlyArray<Example> = [
     rule: Architecture.pureImports,
     holds: "pure modules import data modules only",
     bad: [
-      { "src/swim/Swim.ts": `import * as Effect from "effect/Effect"` },
-      { "src/swim/Swim.ts": `import type * as Random from "effect/Random"` },
-      { "src/swim/Swim.ts": `import * as Cause from "effect/Cause"` },
-      { "src/swim/Swim.ts": `import * as SchemaBinary from "effect/encoding/SchemaBinary"` },
-      { "src/wire/Packet.ts": `import * as Stream from "effect/Stream"` },
-      { "src/wire/Packet.ts": `import * as Crypto from "node:crypto"` },
-      { "src/cluster/Role.ts": `/** PURE. Roles. */\nimport * as Queue from "effect/Queue"` },
-      { "src/cluster/state/Role.ts": `import * as Queue from "effect/Queue"` },
-      { "src/cluster/Role.ts": `/** PURE. */\nimport "./Store.ts"`, "src/cluster/Store.ts": "/** Disk. */" }
+      { "src/library/swim/Swim.ts": `import * as Effect from "effect/Effect"` },
+      { "src/library/swim/Swim.ts": `import type * as Random from "effect/Random"` },
+      { "src/library/swim/Swim.ts": `import * as Cause from "effect/Cause"` },
+      { "src/library/swim/Swim.ts": `import * as SchemaBinary from "effect/encoding/SchemaBinary"` },
+      { "src/library/wire/Packet.ts": `import * as Stream from "effect/Stream"` },
+      { "src/library/wire/Packet.ts": `import * as Crypto from "node:crypto"` },
+      { "src/library/cluster/Role.ts": `/** PURE. Roles. */\nimport * as Queue from "effect/Queue"` },
+      { "src/library/cluster/state/Role.ts": `import * as Queue from "effect/Queue"` },
+      {
+        "src/library/cluster/Role.ts": `/** PURE. */\nimport "./Store.ts"`,
+        "src/library/cluster/Store.ts": "/** Disk. */"
+      }
     ],
     good: [
-      { "src/swim/Swim.ts": `import * as Option from "effect/Option"\nimport * as Hex from "effect/encoding/Hex"` },
-      { "src/wire/Packet.ts": `import "effect/encoding/SchemaBinary"\nimport "effect/Exit"` },
-      { "src/cluster/Role.ts": `/** PURE. */\nimport "./Reign.ts"`, "src/cluster/Reign.ts": "/** PURE. */" },
-      { "src/cluster/Store.ts": `/** Not pure. */\nimport * as Effect from "effect/Effect"` }
+      {
+        "src/library/swim/Swim.ts":
+          `import * as Option from "effect/Option"\nimport * as Hex from "effect/encoding/Hex"`
+      },
+      { "src/library/wire/Packet.ts": `import "effect/encoding/SchemaBinary"\nimport "effect/Exit"` },
+      {
+        "src/library/cluster/Role.ts": `/** PURE. */\nimport "./Reign.ts"`,
+        "src/library/cluster/Reign.ts": "/** PURE. */"
+      },
+      { "src/library/cluster/Store.ts": `/** Not pure. */\nimport * as Effect from "effect/Effect"` }
     ]
   },
   {
     rule: Architecture.pureGlobals,
     holds: "pure modules take time and randomness as input",
     bad: [
-      { "src/swim/Swim.ts": "const now = Date.now()" },
-      { "src/swim/Swim.ts": "const now = new Date()" },
-      { "src/swim/Prng.ts": "const seed = Math.random()" },
-      { "src/cluster/Reign.ts": "/** PURE. */\nconst now = DateTime.nowUnsafe()" },
-      { "src/wire/Packet.ts": "setTimeout(send, 1)" },
-      { "src/rollout/RolloutRecord.ts": "/** PURE. */\nconst cwd = process.cwd()" }
+      { "src/library/swim/Swim.ts": "const now = Date.now()" },
+      { "src/library/swim/Swim.ts": "const now = new Date()" },
+      { "src/library/swim/Prng.ts": "const seed = Math.random()" },
+      { "src/library/cluster/Reign.ts": "/** PURE. */\nconst now = DateTime.nowUnsafe()" },
+      { "src/library/wire/Packet.ts": "setTimeout(send, 1)" },
+      { "src/platform/rollout/RolloutRecord.ts": "/** PURE. */\nconst cwd = process.cwd()" }
     ],
     good: [
-      { "src/swim/Swim.ts": "const size = Math.max(1, state.process)" },
-      { "src/membership/Membership.ts": "/** Shell. */\nconst now = Date.now()" }
+      { "src/library/swim/Swim.ts": "const size = Math.max(1, state.process)" },
+      { "src/library/membership/Membership.ts": "/** Shell. */\nconst now = Date.now()" }
     ]
   },
   {
     rule: Architecture.sizes,
     holds: "files and functions stay short",
     bad: [
-      { "src/swim/Swim.ts": lines(601) },
-      { "test/swim/Swim.test.ts": lines(601) },
-      { "src/swim/Swim.ts": `const step = () => {\n${lines(68)}}` },
-      { "src/swim/Swim.ts": `class Swim {\n  step() {\n${lines(68)}}\n}` },
-      { "src/swim/Swim.ts": `const step = () => {\n${lines(60)}later(() => {\n${lines(20)}})\n${lines(10)}}` }
+      { "src/library/swim/Swim.ts": lines(601) },
+      { "test/library/swim/Swim.test.ts": lines(601) },
+      { "src/library/swim/Swim.ts": `const step = () => {\n${lines(68)}}` },
+      { "src/library/swim/Swim.ts": `class Swim {\n  step() {\n${lines(68)}}\n}` },
+      { "src/library/swim/Swim.ts": `const step = () => {\n${lines(60)}later(() => {\n${lines(20)}})\n${lines(10)}}` }
     ],
     good: [
-      { "src/swim/Swim.ts": lines(600) },
+      { "src/library/swim/Swim.ts": lines(600) },
       { "test/compat/api.ts": lines(601) },
-      { "src/swim/Swim.ts": `const step = () => {\n${lines(67)}}` },
-      { "src/swim/Swim.ts": `const step = () => {\n${lines(40)}const inner = () => {\n${lines(60)}}\n}` },
-      { "test/swim/Swim.test.ts": `const suite = () => {\n${lines(100)}}` }
+      { "src/library/swim/Swim.ts": `const step = () => {\n${lines(67)}}` },
+      { "src/library/swim/Swim.ts": `const step = () => {\n${lines(40)}const inner = () => {\n${lines(60)}}\n}` },
+      { "test/library/swim/Swim.test.ts": `const suite = () => {\n${lines(100)}}` }
     ]
   },
   {
     rule: Architecture.headers,
     holds: "every source opens with a comment",
-    bad: [{ "src/swim/Swim.ts": "export const swim = 1 /* late */" }, { "src/swim/Swim.ts": "/** */" }],
-    good: [{ "src/swim/Swim.ts": "/** The machine. */" }, { "src/cli/main.ts": "#!/usr/bin/env node\n/** Starts. */" }]
+    bad: [{ "src/library/swim/Swim.ts": "export const swim = 1 /* late */" }, { "src/library/swim/Swim.ts": "/** */" }],
+    good: [{ "src/library/swim/Swim.ts": "/** The machine. */" }, {
+      "src/cli/main.ts": "#!/usr/bin/env node\n/** Starts. */"
+    }]
   },
   {
     rule: Architecture.oldestNode,
@@ -179,13 +194,20 @@ const examples: ReadonlyArray<Example> = [
     rule: Architecture.deadFiles,
     holds: "every source is reachable from an entry point",
     bad: [
-      { "src/index.ts": "", "src/swim/Swim.ts": "" },
-      { "src/index.ts": "", "src/swim/Swim.ts": `import "./Probe.ts"\nimport "../index.ts"`, "src/cli/main.ts": "" }
+      { "src/index.ts": "", "src/library/swim/Swim.ts": "" },
+      {
+        "src/index.ts": "",
+        "src/library/swim/Swim.ts": `import "./Probe.ts"\nimport "../../index.ts"`,
+        "src/cli/main.ts": ""
+      }
     ],
     good: [
-      { "src/index.ts": `export * as Swim from "./swim/Swim.ts"`, "src/swim/Swim.ts": `import "./Probe.ts"` },
+      {
+        "src/index.ts": `export * as Swim from "./library/swim/Swim.ts"`,
+        "src/library/swim/Swim.ts": `import "./Probe.ts"`
+      },
       { "src/index.ts": "", "src/testing/index.ts": `import "./World.ts"`, "src/testing/World.ts": "" },
-      { "src/index.ts": "", "src/executor/HostMain.ts": "" },
+      { "src/index.ts": "", "src/runtime/executor/HostMain.ts": "" },
       {
         "src/index.ts": `const path = new URL("./node/Loop.ts", import.meta.url)`,
         "src/node/Loop.ts": `const more = () => import("./More.ts")`,
@@ -197,9 +219,14 @@ const examples: ReadonlyArray<Example> = [
     rule: Architecture.names,
     holds: "sources are named with PascalCase nouns",
     bad: ["swim", "Swim-er", "utils", "Utils", "PacketHelpers", "Types", "RouterLive", "Scheduler"].map((name) => ({
-      [`src/swim/${name}.ts`]: ""
-    })).concat([{ "src/swim/helpers/Probe.ts": "" }]),
-    good: [{ "src/index.ts": "", "src/cli/main.ts": "", "src/executor/HostMain.ts": "", "src/swim/Prng.ts": "" }]
+      [`src/library/swim/${name}.ts`]: ""
+    })).concat([{ "src/library/swim/helpers/Probe.ts": "" }]),
+    good: [{
+      "src/index.ts": "",
+      "src/cli/main.ts": "",
+      "src/runtime/executor/HostMain.ts": "",
+      "src/library/swim/Prng.ts": ""
+    }]
   },
   {
     rule: Architecture.wholeTests,
@@ -211,37 +238,42 @@ const examples: ReadonlyArray<Example> = [
       `it.effect("sleeps", run, { skip: true })`,
       `it("flaky", { retry: 3 }, run)`,
       `vi.mock("./Clock.ts")`
-    ].map((text) => ({ "test/swim/Swim.test.ts": text })),
-    good: [{ "test/swim/Swim.test.ts": `it("a .skip in a name", () => Stream.skip(queue.only, { todo: 1 }))` }]
+    ].map((text) => ({ "test/library/swim/Swim.test.ts": text })),
+    good: [{ "test/library/swim/Swim.test.ts": `it("a .skip in a name", () => Stream.skip(queue.only, { todo: 1 }))` }]
   },
   {
     rule: Architecture.patientTests,
     holds: "no test reads the clock or sets its own timeout",
     bad: [`it("sends", run, 60_000)`, `it.effect("sends", run, { timeout: 1000 })`, `const began = performance.now()`]
       .map(
-        (text) => ({ "test/swim/Swim.test.ts": text })
+        (text) => ({ "test/library/swim/Swim.test.ts": text })
       ),
     good: [
-      { "test/swim/Swim.test.ts": `it("sends", () => run({ timeout: 1000 }, 60_000))` },
+      { "test/library/swim/Swim.test.ts": `it("sends", () => run({ timeout: 1000 }, 60_000))` },
       { "test/e2e/Cluster.test.ts": `const sentAt = performance.now()` }
     ]
   },
   {
     rule: Architecture.doubleCasts,
     holds: "no value is cast through another type",
-    bad: [{ "src/swim/Swim.ts": "const id = 1 as unknown as string" }],
-    good: [{ "src/swim/Swim.ts": "const id = value as string" }]
+    bad: [{ "src/library/swim/Swim.ts": "const id = 1 as unknown as string" }],
+    good: [{ "src/library/swim/Swim.ts": "const id = value as string" }]
   },
   {
     rule: Architecture.serviceKeys,
     holds: "a service key is the package, the folder and the class",
     bad: [
-      { "src/functions/Router.ts": `class Router extends Context.Service<Router, {}>()("shoal/Router") {}` },
-      { "src/cluster/Role.ts": `const Role = Context.Reference<number>("shoal/Role", { defaultValue: () => 1 })` }
+      { "src/platform/functions/Router.ts": `class Router extends Context.Service<Router, {}>()("shoal/Router") {}` },
+      {
+        "src/library/cluster/Role.ts": `const Role = Context.Reference<number>("shoal/Role", { defaultValue: () => 1 })`
+      }
     ],
     good: [
-      { "src/functions/Router.ts": `class Router extends Context.Service<Router, {}>()("shoal/functions/Router") {}` },
-      { "src/functions/Router.ts": `class Lost extends Schema.TaggedError<Lost>()("Lost", {}) {}` }
+      {
+        "src/platform/functions/Router.ts":
+          `class Router extends Context.Service<Router, {}>()("shoal/functions/Router") {}`
+      },
+      { "src/platform/functions/Router.ts": `class Lost extends Schema.TaggedError<Lost>()("Lost", {}) {}` }
     ]
   }
 ]

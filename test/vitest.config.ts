@@ -4,7 +4,7 @@
  * - `smoke` deploys and calls apps on real nodes. `npm test` runs it along with `unit`.
  * - `clusters` (`test/e2e`) starts real nodes, and `shared` (`*.shared.test.ts`) starts one cluster for all its files.
  * - `browser` opens the dashboard in Chromium.
- * - `guide` follows the going-live guide, and `platforms` has the other tests with systemd, containers and proxies.
+ * - `guide` follows the going-live guide, and `hosting` has the other tests with systemd, containers and proxies.
  * - `trials` tests full upgrades on those platforms with `npm run test:release`.
  * - `packages` deploys popular npm packages, and `apps` builds real web frameworks.
  * - Elsewhere, `io` (`*.io.test.ts`) starts processes or opens sockets, `long` (`*.long.test.ts`) runs long
@@ -23,13 +23,13 @@ const hangs = 1_200_000
 const smoke = ["test/e2e/Deploy.test.ts"]
 const extended = ["test/**/*.extended.test.ts"]
 const shared = ["test/e2e/*.shared.test.ts"]
-const guide = ["test/platforms/GoingLive.test.ts"]
+const guide = ["test/hosting/GoingLive.test.ts"]
 const clusters = ["test/e2e/**/*.test.ts"]
 const browser = ["test/browser/**/*.test.ts"]
-const platforms = ["test/platforms/**/*.test.ts"]
+const hosting = ["test/hosting/**/*.test.ts"]
 const packages = ["test/packages/**/*.test.ts"]
 const apps = ["test/apps/*.test.ts"]
-const trials = ["test/platforms/releases/*.trial.ts"]
+const trials = ["test/hosting/releases/*.trial.ts"]
 const io = ["test/**/*.io.test.ts"]
 const long = ["test/**/*.long.test.ts"]
 
@@ -67,7 +67,7 @@ export default defineConfig({
     projects: [
       project("unit", 0, {
         include: ["test/**/*.test.ts"],
-        exclude: [...clusters, ...browser, ...platforms, ...io, ...long, ...packages, ...apps],
+        exclude: [...clusters, ...browser, ...hosting, ...io, ...long, ...packages, ...apps],
         setupFiles: ["test/tools/NoIo.ts"]
       }),
       project("smoke", 1, { include: smoke }),
@@ -78,7 +78,7 @@ export default defineConfig({
       project("clusters", 6, { include: clusters, exclude: [...smoke, ...shared], fileParallelism: false }),
       project("guide", 7, { include: guide }),
       project("packages", 8, { include: packages, fileParallelism: false, globalSetup: "test/packages/Corpus.ts" }),
-      project("platforms", 9, { include: platforms, exclude: guide, fileParallelism: false }),
+      project("hosting", 9, { include: hosting, exclude: guide, fileParallelism: false }),
       project("apps", 10, { include: apps, fileParallelism: false }),
       project("extended", 11, { include: extended, fileParallelism: false, maxConcurrency: 2 }),
       project("trials", 12, { include: trials, fileParallelism: false })

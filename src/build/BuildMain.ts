@@ -11,7 +11,7 @@ import { publint } from "publint"
 import { formatMessage } from "publint/utils"
 import { build, type InputOptions, type OutputOptions, type Plugin } from "rolldown"
 import { parseAst } from "rolldown/parseAst"
-import * as DashboardBuild from "../gateway/admin/DashboardBuild.ts"
+import * as DashboardBuild from "../runtime/gateway/admin/DashboardBuild.ts"
 import * as Chunks from "./Chunks.ts"
 import * as Declarations from "./Declarations.ts"
 import * as Entries from "./Entries.ts"
@@ -32,11 +32,10 @@ const moduleUrls = (from: string): Plugin => ({
   transform: (code, id) => {
     if (!id.startsWith(src + Path.sep)) return null
     const found = /new URL\(\s*"(\.[^"]+)\.ts",\s*import\.meta\.url\s*\)/g
-    const rewritten = code.replace(found, (_, path: string) => {
-      const target = Path.relative(src, Path.resolve(Path.dirname(id), path))
-      const relative = Path.posix.relative(from, target)
-      return `new URL("${relative.startsWith(".") ? "" : "./"}${relative}.js", import.meta.url)`
-    })
+    const rewritten = code.replace(
+      found,
+      (_, path: string) => `new URL("${Published.specifier(Path.relative(root, id), path, from)}", import.meta.url)`
+    )
     return rewritten === code ? null : { code: rewritten, map: null }
   }
 })
@@ -134,18 +133,24 @@ const programs = async (): Promise<void> => {
   const entries = [Entries.command, ...Entries.gateway].map(inRoot)
   const vendor = Vendor.make({ root, dist, isPeer, entries, minify, plugins: [builtins, lineBreaks, Licenses.plugin] })
   // The install suite loads `Peers` to compare wire formats across Effect versions.
-  const shared = [...modules, Entries.command, "src/peers/Peers.ts"]
+  const shared = [...modules, Entries.command, "src/library/peers/Peers.ts"]
   await bundleWithEffect(shared, { folder: "chunks", startup: Chunks.command, library }, vendor)
   await bundleWithEffect(Entries.gateway, { folder: "gateway", startup: Chunks.gateway }, vendor)
   await vendor.write()
 }
 
+/** Writes a module that is not bundled to the place of its source `file` in the package, and returns the path. */
+const emit = (file: string, extension: string, text: string): string => {
+  const output = Path.join(dist, Published.outputName(file) + extension)
+  const imports = /(?<=(?:from |import\(|import )")\.[^"]+\.ts(?=")/g
+  Fs.mkdirSync(Path.dirname(output), { recursive: true })
+  Fs.writeFileSync(output, text.replace(imports, (path) => Published.specifier(file, path)))
+  return output
+}
+
 /** Keeps the index files as plain re-exports, so that users' bundlers can tree-shake them. */
 const indexes = (): void => {
-  for (const entry of Entries.library) {
-    const text = Fs.readFileSync(Path.join(root, entry), "utf8").replaceAll(/\.ts"$/gm, `.js"`)
-    Fs.writeFileSync(Path.join(dist, `${Published.outputName(entry)}.js`), text)
-  }
+  for (const entry of Entries.library) emit(entry, ".js", Fs.readFileSync(inRoot(entry), "utf8"))
 }
 
 /** Builds the dashboard into a module that `gateway/admin/Dashboard` imports. */
@@ -159,16 +164,15 @@ const page = async (): Promise<void> => {
 const declarations = (): void => {
   const tsc = Path.join(root, "node_modules/typescript/bin/tsc")
   const project = Path.join(import.meta.dirname, "tsconfig.build.json")
-  const { status } = spawnSync(process.execPath, [tsc, "-p", project], { stdio: "inherit" })
+  const compiled = Path.join(dist, ".declarations")
+  const { status } = spawnSync(process.execPath, [tsc, "-p", project, "--outDir", compiled], { stdio: "inherit" })
   if (status !== 0) throw new Error("the declarations do not compile")
-  const files = Fs.readdirSync(dist, { recursive: true, encoding: "utf8" })
-    .filter((name) => name.endsWith(".d.ts"))
-    .map((name) => Path.join(dist, name))
-  for (const file of files) {
+  const files = Fs.globSync("**/*.d.ts", { cwd: compiled }).map((name) => {
     // File headers are meant for contributors.
-    const text = Fs.readFileSync(file, "utf8").replace(/^\/\*\*(?:(?!\*\/)[^])*\*\/\s*(?=import )/, "")
-    Fs.writeFileSync(file, text.replace(/(from |import\(|import )"(\.[^"]+)\.ts"/g, `$1"$2.js"`))
-  }
+    const text = Fs.readFileSync(Path.join(compiled, name), "utf8")
+    return emit(`src/${name}`, ".d.ts", text.replace(/^\/\*\*(?:(?!\*\/)[^])*\*\/\s*(?=import )/, ""))
+  })
+  Fs.rmSync(compiled, { recursive: true })
   Declarations.prune(files, Entries.library.map((entry) => Path.join(dist, `${Published.outputName(entry)}.d.ts`)))
 }
 

@@ -10,24 +10,30 @@ export type Uses = Readonly<Record<string, ReadonlyArray<string>>>
 
 /** The modules that the CLI loads at startup, relative to `src`. */
 export const command: Uses = {
-  first: ["gateway/GatewayWorker.ts"],
+  first: ["runtime/gateway/GatewayWorker.ts"],
   command: ["cli/Program.ts"],
   client: ["cli/Program.ts", "cli/Root.ts", "cli/client/Client.ts"],
-  deploy: ["cli/Program.ts", "cli/commands/Deploy.ts", "bundler/Bundler.ts"],
+  deploy: ["cli/Program.ts", "cli/commands/Deploy.ts", "platform/bundler/Bundler.ts"],
   node: ["cli/Program.ts", "cli/commands/Up.ts", "node/NodeProgram.ts", "node/NodeProcess.ts"],
   prepare: ["cli/Program.ts", "cli/commands/Up.ts", "node/NodeProgram.ts"]
 }
 
 /** The modules that the gateway thread loads at startup. */
-export const gateway: Uses = { gateway: ["gateway/ThreadServer.ts"] }
+export const gateway: Uses = { gateway: ["runtime/gateway/ThreadServer.ts"] }
 
 /** The parts of the library that programs use without running a node. None may pull in the rest of a node. */
 export const parts: Uses = {
-  functions: ["functions/Functions.ts"],
-  adminApi: ["admin/AdminApi.ts"],
-  membership: ["membership/Membership.ts"],
+  functions: ["platform/functions/Functions.ts"],
+  adminApi: ["platform/admin/AdminApi.ts"],
+  membership: ["library/membership/Membership.ts"],
   member: ["node/NodeMember.ts"],
-  services: ["node/NodeMember.ts", "cluster/Leader.ts", "peers/PeerRpc.ts", "events/Query.ts", "events/UserEvent.ts"]
+  services: [
+    "node/NodeMember.ts",
+    "library/cluster/Leader.ts",
+    "library/peers/PeerRpc.ts",
+    "library/events/Query.ts",
+    "library/events/UserEvent.ts"
+  ]
 }
 
 /** Returns `roots` and everything that can be reached from them. */

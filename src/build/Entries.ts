@@ -1,7 +1,7 @@
 /** The entry points used by the build, knip and the dead-file rule. */
 
 /** The library entry points. Their dependencies are not bundled. */
-export const library = ["src/index.ts", "src/deploy/index.ts", "src/testing/index.ts"]
+export const library = ["src/index.ts", "src/platform/deploy/index.ts", "src/testing/index.ts"]
 
 /** The `bin` script, which loads `command` in both a checkout and the published package. */
 export const launcher = "src/cli/shoal.js"
@@ -11,20 +11,20 @@ export const command = "src/cli/main.ts"
 
 /** Process and worker entry points, bundled with their dependencies. */
 export const executor = [
-  "src/executor/HostMain.ts",
-  "src/executor/WorkerMain.ts",
-  "src/executor/SupervisorMain.ts",
-  "src/executor/ProcessMain.ts",
-  "src/executor/PreloadMain.ts",
-  "src/executor/ScriptMain.ts",
-  "src/executor/ScanMain.ts"
+  "src/runtime/executor/HostMain.ts",
+  "src/runtime/executor/WorkerMain.ts",
+  "src/runtime/executor/SupervisorMain.ts",
+  "src/runtime/executor/ProcessMain.ts",
+  "src/runtime/executor/PreloadMain.ts",
+  "src/runtime/executor/ScriptMain.ts",
+  "src/runtime/executor/ScanMain.ts"
 ]
-export const gateway = ["src/gateway/GatewayMain.ts"]
-export const handlers = ["src/hooks/StarterMain.ts"]
+export const gateway = ["src/runtime/gateway/GatewayMain.ts"]
+export const handlers = ["src/library/hooks/StarterMain.ts"]
 export const jobs = ["src/node/jobs/DatabaseMain.ts"]
 
 /** The dashboard, built into a single file. */
-export const page = "src/dashboard/DashboardMain.ts"
+export const page = "src/platform/dashboard/DashboardMain.ts"
 
 /** The scripts that build the package and the manual. They are not shipped. */
 const scripts = ["BuildMain", "PackMain", "VendorHook", "docs/GenerateMain"].map((name) => `src/build/${name}.ts`)

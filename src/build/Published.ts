@@ -1,6 +1,7 @@
 /** Generates the published package.json, which omits development fields and points to built files. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import * as PackageFile from "../library/os/PackageFile.ts"
 import * as Entries from "./Entries.ts"
 
 export interface Manifest {
@@ -32,10 +33,17 @@ const kept = [
   "peerDependenciesMeta"
 ]
 
-/** `src/cli/main.ts` becomes `cli/main`. */
-export const outputName = (file: string): string => Path.posix.relative("src", file).replace(/\.[jt]s$/, "")
+/** `src/library/swim/Swim.ts` becomes `swim/Swim`. */
+export const outputName = (file: string): string =>
+  PackageFile.withoutGroup(Path.posix.relative("src", file)).replace(/(\.d)?\.[jt]s$/, "")
 
-/** Lists the modules that an entry point exports, such as `Leader` from `src/cluster/Leader.ts`. */
+/** Translates a relative specifier in the source `file` for use in `folder`, a directory of the built package. */
+export const specifier = (file: string, path: string, folder = Path.posix.dirname(outputName(file))): string => {
+  const relative = Path.posix.relative(folder, outputName(Path.posix.join(Path.posix.dirname(file), path)))
+  return `${relative.startsWith(".") ? "" : "./"}${relative}.js`
+}
+
+/** Lists the modules that an entry point exports, such as `Leader` from `src/library/cluster/Leader.ts`. */
 export const modules = (root: string, entry: string): ReadonlyArray<readonly [name: string, file: string]> =>
   Array.from(
     Fs.readFileSync(Path.join(root, entry), "utf8").matchAll(/^export \* as (\w+) from "(.+)"$/gm),

@@ -14,13 +14,13 @@ const { fileURLToPath } = process.getBuiltinModule("node:url")
 const args = process.argv.slice(2)
 const isNode = args[0] === "up" && !args.includes("--help")
 // Start the gateway thread early so that it loads in parallel with the main thread.
-const gateway = isNode ? (await import("../gateway/GatewayWorker.ts")).start() : undefined
+const gateway = isNode ? (await import("../runtime/gateway/GatewayWorker.ts")).start() : undefined
 const { run } = await import("./Program.ts")
 run({
   args,
   entry: fileURLToPath(import.meta.url),
   loadNode: (dataDir) => import("../node/NodeProgram.ts").then(({ load }) => load(dataDir, gateway)),
-  loadBundler: () => import("../bundler/Bundler.ts")
+  loadBundler: () => import("../platform/bundler/Bundler.ts")
 })
 
 export {}

@@ -8,7 +8,7 @@ import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
-import type { NodeConfig } from "../config/NodeConfig.ts"
+import type { NodeConfig } from "../platform/config/NodeConfig.ts"
 
 export const resolve = (path: string): string => Fs.existsSync(path) ? Fs.realpathSync(path) : Path.resolve(path)
 

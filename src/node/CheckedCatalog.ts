@@ -4,25 +4,25 @@ import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schedule from "effect/Schedule"
-import { Catalog, type Deployment, Invalid } from "../catalog/Catalog.ts"
-import { CatalogNode } from "../catalog/CatalogNode.ts"
-import { ClusterManager } from "../cluster/ClusterManager.ts"
-import * as StartupCheck from "../functions/StartupCheck.ts"
-import * as LocalGateway from "../placement/LocalGateway.ts"
-import { Placer } from "../placement/Placer.ts"
-import { Sealing } from "../secrets/Sealing.ts"
-import type * as Secrets from "../secrets/Secrets.ts"
-import * as Volumes from "../volumes/Volumes.ts"
+import { ClusterManager } from "../library/cluster/ClusterManager.ts"
+import { Catalog, type Deployment, Invalid } from "../platform/catalog/Catalog.ts"
+import { CatalogNode } from "../platform/catalog/CatalogNode.ts"
+import * as StartupCheck from "../platform/functions/StartupCheck.ts"
+import * as LocalGateway from "../platform/placement/LocalGateway.ts"
+import { Placer } from "../platform/placement/Placer.ts"
+import { Sealing } from "../platform/secrets/Sealing.ts"
+import type * as Secrets from "../platform/secrets/Secrets.ts"
+import * as Volumes from "../platform/volumes/Volumes.ts"
 
 type Services = ClusterManager | Placer | Secrets.Dependencies
 
 /** Loaded on demand, like the admin API. */
 const load = Effect.promise(() =>
   Promise.all([
-    import("../admin/Deployer.ts"),
-    import("../admin/AdminError.ts"),
-    import("../admin/StartupError.ts"),
-    import("../secrets/Secrets.ts")
+    import("../platform/admin/Deployer.ts"),
+    import("../platform/admin/AdminError.ts"),
+    import("../platform/admin/StartupError.ts"),
+    import("../platform/secrets/Secrets.ts")
   ])
 )
 

@@ -8,11 +8,11 @@ import * as Layer from "effect/Layer"
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
-import { ClockRpc } from "../admin/doctor/ClockRpc.ts"
-import { ClusterManager } from "../cluster/ClusterManager.ts"
-import * as MasterFailures from "../cluster/MasterFailures.ts"
-import * as PeerClient from "../cluster/PeerClient.ts"
-import { JobStore } from "../jobs/store/JobStore.ts"
+import { ClusterManager } from "../library/cluster/ClusterManager.ts"
+import * as MasterFailures from "../library/cluster/MasterFailures.ts"
+import * as PeerClient from "../library/cluster/PeerClient.ts"
+import { ClockRpc } from "../platform/admin/doctor/ClockRpc.ts"
+import { JobStore } from "../platform/jobs/store/JobStore.ts"
 
 const maxMembers = 16
 const maxCandidates = 3

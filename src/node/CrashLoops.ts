@@ -4,7 +4,7 @@
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
-import * as Problems from "../cluster/Problems.ts"
+import * as Problems from "../library/cluster/Problems.ts"
 
 /** This many crashes within `windowMs` are a crash loop. */
 const threshold = 3

@@ -6,8 +6,8 @@
 import { existsSync, readFileSync } from "node:fs"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
-import * as Store from "../cluster/Store.ts"
-import * as DataDirectory from "../os/DataDirectory.ts"
+import * as Store from "../library/cluster/Store.ts"
+import * as DataDirectory from "../library/os/DataDirectory.ts"
 
 const current = 2
 

@@ -2,11 +2,11 @@
 import * as Effect from "effect/Effect"
 import * as FiberMap from "effect/FiberMap"
 import * as Schedule from "effect/Schedule"
-import * as Problems from "../cluster/Problems.ts"
-import type { ControlApi } from "../functions/LinkApi.ts"
-import type * as Manifest from "../functions/Manifest.ts"
-import * as Volume from "../functions/protocol/Volume.ts"
-import * as UnsavedData from "../functions/UnsavedData.ts"
+import * as Problems from "../library/cluster/Problems.ts"
+import type { ControlApi } from "../platform/functions/LinkApi.ts"
+import type * as Manifest from "../platform/functions/Manifest.ts"
+import * as Volume from "../platform/functions/protocol/Volume.ts"
+import * as UnsavedData from "../platform/functions/UnsavedData.ts"
 
 export type Recorder = (discarded: ControlApi["discarded"]["input"]) => Effect.Effect<unknown>
 

@@ -3,9 +3,9 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import { statfs } from "node:fs/promises"
 import * as Net from "node:net"
-import type { Probes } from "../admin/doctor/Doctor.ts"
-import * as Memory from "../os/Memory.ts"
-import * as OpenFiles from "../os/OpenFiles.ts"
+import * as Memory from "../library/os/Memory.ts"
+import * as OpenFiles from "../library/os/OpenFiles.ts"
+import type { Probes } from "../platform/admin/doctor/Doctor.ts"
 
 const connectMs = 2000
 

@@ -2,8 +2,8 @@
 import * as Effect from "effect/Effect"
 import * as FiberMap from "effect/FiberMap"
 import type * as Scope from "effect/Scope"
-import * as Problems from "../cluster/Problems.ts"
-import type { Shortage } from "../functions/protocol/Executor.ts"
+import * as Problems from "../library/cluster/Problems.ts"
+import type { Shortage } from "../platform/functions/protocol/Executor.ts"
 
 const lastsMs = 300_000
 

@@ -1,8 +1,8 @@
 /** Implements `Cipher` with `node:crypto`. WebCrypto would need a promise per packet, and is ten times slower. */
 import * as Layer from "effect/Layer"
 import * as Crypto from "node:crypto"
-import { Cipher } from "../membership/Cipher.ts"
-import { aead, random } from "../os/AesGcm.ts"
+import { Cipher } from "../library/membership/Cipher.ts"
+import { aead, random } from "../library/os/AesGcm.ts"
 
 const nothing = new Uint8Array(0)
 

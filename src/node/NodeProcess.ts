@@ -3,18 +3,18 @@
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import process from "node:process"
-import * as IsolationSettings from "../config/IsolationSettings.ts"
-import type { NodeConfig } from "../config/NodeConfig.ts"
-import type { GatewayThread } from "../gateway/GatewayThread.ts"
-import type * as Handler from "../hooks/Handler.ts"
-import * as DirectoryLock from "../os/DirectoryLock.ts"
-import * as IdleHeap from "../os/IdleHeap.ts"
-import * as InstalledPackage from "../os/InstalledPackage.ts"
-import * as ServiceManager from "../os/ServiceManager.ts"
-import * as V8Flags from "../os/V8Flags.ts"
-import type * as InPlace from "../upgrade/drivers/InPlace.ts"
-import * as LaunchInfo from "../upgrade/drivers/LaunchInfo.ts"
-import * as Reexec from "../upgrade/drivers/Reexec.ts"
+import type * as Handler from "../library/hooks/Handler.ts"
+import * as DirectoryLock from "../library/os/DirectoryLock.ts"
+import * as IdleHeap from "../library/os/IdleHeap.ts"
+import * as InstalledPackage from "../library/os/InstalledPackage.ts"
+import * as ServiceManager from "../library/os/ServiceManager.ts"
+import * as V8Flags from "../library/os/V8Flags.ts"
+import * as IsolationSettings from "../platform/config/IsolationSettings.ts"
+import type { NodeConfig } from "../platform/config/NodeConfig.ts"
+import type * as InPlace from "../platform/upgrade/drivers/InPlace.ts"
+import * as LaunchInfo from "../platform/upgrade/drivers/LaunchInfo.ts"
+import * as Reexec from "../platform/upgrade/drivers/Reexec.ts"
+import type { GatewayThread } from "../runtime/gateway/GatewayThread.ts"
 import * as Node from "./Node.ts"
 import * as NodeShutdown from "./NodeShutdown.ts"
 import type * as NodeUpgrades from "./upgrade/NodeUpgrades.ts"
@@ -110,7 +110,7 @@ const loadUpgrades = Effect.promise(() => import("./upgrade/NodeUpgrades.ts"))
 const isLaunched = (): boolean => process.env[LaunchInfo.variable] !== undefined
 
 const readLaunchInfo = (folder: string) =>
-  Effect.promise(() => import("../upgrade/drivers/External.ts")).pipe(
+  Effect.promise(() => import("../platform/upgrade/drivers/External.ts")).pipe(
     Effect.flatMap((external) => external.readLaunchInfo(process.env, folder)),
     Effect.mapError(({ message }) => new Node.NodeError({ reason: "configuration", message }))
   )

@@ -3,8 +3,8 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
 import process from "node:process"
-import type { NodeConfig } from "../config/NodeConfig.ts"
-import * as OtelSettings from "../telemetry/otel/OtelSettings.ts"
+import type { NodeConfig } from "../platform/config/NodeConfig.ts"
+import * as OtelSettings from "../platform/telemetry/otel/OtelSettings.ts"
 
 /** Exports metrics until the scope closes. Returns the settings for the gateway, or undefined if export is not
  * configured. */
@@ -20,7 +20,7 @@ export const start = Effect.fnUntraced(function*(
   const context = yield* Effect.context<never>()
   const log = (message: string, fields: Readonly<Record<string, unknown>>) =>
     void Effect.runForkWith(context)(Effect.annotateLogs(Effect.logWarning(message), fields))
-  yield* Effect.promise(() => import("../telemetry/otel/Exporters.ts")).pipe(
+  yield* Effect.promise(() => import("../platform/telemetry/otel/Exporters.ts")).pipe(
     Effect.flatMap((_) => Layer.build(_.metrics(settings, metrics, log))),
     Effect.catchCause((cause) => Effect.logWarning("cannot export control plane metrics", cause))
   )

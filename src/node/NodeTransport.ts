@@ -19,10 +19,10 @@ import {
   type ListenOptions,
   Transport,
   TransportError
-} from "../membership/Transport.ts"
-import * as SystemError from "../os/SystemError.ts"
-import * as Tcp from "../os/Tcp.ts"
-import type { Address } from "../swim/Member.ts"
+} from "../library/membership/Transport.ts"
+import * as SystemError from "../library/os/SystemError.ts"
+import * as Tcp from "../library/os/Tcp.ts"
+import type { Address } from "../library/swim/Member.ts"
 import * as Installation from "./Installation.ts"
 import * as Udp from "./Udp.ts"
 

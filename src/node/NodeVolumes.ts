@@ -9,19 +9,19 @@ import * as Path from "node:path"
 import process from "node:process"
 import { text } from "node:stream/consumers"
 import { fileURLToPath } from "node:url"
-import * as LaunchFile from "../executor/process/LaunchFile.ts"
-import * as Bubblewrap from "../executor/sandbox/Bubblewrap.ts"
-import { type Profile, Sandbox } from "../executor/sandbox/Sandbox.ts"
-import * as Scan from "../executor/Scan.ts"
-import * as Launch from "../functions/Launch.ts"
-import type { Isolation } from "../functions/protocol/Isolation.ts"
-import * as Volume from "../functions/protocol/Volume.ts"
-import * as DataDirectory from "../os/DataDirectory.ts"
-import * as SystemError from "../os/SystemError.ts"
-import * as DataSlots from "../upgrade/drivers/DataSlots.ts"
-import * as VolumeNode from "../volumes/VolumeNode.ts"
-import { failed, VolumeError } from "../volumes/VolumeRpc.ts"
-import type { Disk } from "../volumes/Volumes.ts"
+import * as DataDirectory from "../library/os/DataDirectory.ts"
+import * as SystemError from "../library/os/SystemError.ts"
+import * as Launch from "../platform/functions/Launch.ts"
+import type { Isolation } from "../platform/functions/protocol/Isolation.ts"
+import * as Volume from "../platform/functions/protocol/Volume.ts"
+import * as DataSlots from "../platform/upgrade/drivers/DataSlots.ts"
+import * as VolumeNode from "../platform/volumes/VolumeNode.ts"
+import { failed, VolumeError } from "../platform/volumes/VolumeRpc.ts"
+import type { Disk } from "../platform/volumes/Volumes.ts"
+import * as LaunchFile from "../runtime/executor/process/LaunchFile.ts"
+import * as Bubblewrap from "../runtime/executor/sandbox/Bubblewrap.ts"
+import { type Profile, Sandbox } from "../runtime/executor/sandbox/Sandbox.ts"
+import * as Scan from "../runtime/executor/Scan.ts"
 import * as DataVersion from "./DataVersion.ts"
 import * as NodeStore from "./NodeStore.ts"
 
@@ -34,7 +34,7 @@ export interface Options {
   readonly isolation: Isolation | undefined
 }
 
-const scanMain = fileURLToPath(new URL("../executor/ScanMain.ts", import.meta.url))
+const scanMain = fileURLToPath(new URL("../runtime/executor/ScanMain.ts", import.meta.url))
 
 const singleModule = "a bundle of one module has no directory for a volume; deploy it with `shoal deploy --volume PATH`"
 

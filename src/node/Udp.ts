@@ -6,9 +6,15 @@ import type * as Scope from "effect/Scope"
 import * as Dgram from "node:dgram"
 import * as Dns from "node:dns"
 import * as Net from "node:net"
-import { type Datagrams, formatAddress, type Incoming, NotSent, TransportError } from "../membership/Transport.ts"
-import * as SystemError from "../os/SystemError.ts"
-import type { Address } from "../swim/Member.ts"
+import {
+  type Datagrams,
+  formatAddress,
+  type Incoming,
+  NotSent,
+  TransportError
+} from "../library/membership/Transport.ts"
+import * as SystemError from "../library/os/SystemError.ts"
+import type { Address } from "../library/swim/Member.ts"
 
 /** The requested receive buffer size. Linux caps it at `net.core.rmem_max`. */
 const kernelBytes = 4 * 1024 * 1024

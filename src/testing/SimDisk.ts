@@ -4,8 +4,8 @@
  * the world's seed (M7). */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
-import { check, Store, StoreError } from "../cluster/Store.ts"
-import * as Bytes from "../wire/Bytes.ts"
+import { check, Store, StoreError } from "../library/cluster/Store.ts"
+import * as Bytes from "../library/wire/Bytes.ts"
 import type { World } from "./World.ts"
 
 /** Disk behavior. Any field can be changed during a simulation. */

@@ -2,8 +2,8 @@
 import { spawn } from "node:child_process"
 import { once } from "node:events"
 import process from "node:process"
-import * as Ports from "../../src/executor/process/Ports.ts"
-import * as ProcessGroup from "../../src/executor/process/ProcessGroup.ts"
+import * as Ports from "../../src/runtime/executor/process/Ports.ts"
+import * as ProcessGroup from "../../src/runtime/executor/process/ProcessGroup.ts"
 import { hangTimeoutMs } from "../tools/Waiting.ts"
 
 export interface Server extends AsyncDisposable {

@@ -7,8 +7,8 @@ import { Context, Effect, Layer, Logger, Scheduler, Stream } from "effect"
 import { fork } from "node:child_process"
 import { once } from "node:events"
 import process from "node:process"
-import { ClusterActor } from "../../src/cluster/ClusterActor.ts"
 import { FairScheduler, Mailbox, Membership, NodeMember, Roles, Transport } from "../../src/index.ts"
+import { ClusterActor } from "../../src/library/cluster/ClusterActor.ts"
 import { median, type Row, row } from "./Row.ts"
 
 const fibers = 10_000

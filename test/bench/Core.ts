@@ -1,14 +1,14 @@
 /** Measures the state machine's cost per packet, compared with copying the packet's bytes. */
 import process from "node:process"
-import * as Gossip from "../../src/swim/Gossip.ts"
-import * as Member from "../../src/swim/Member.ts"
-import * as Members from "../../src/swim/Members.ts"
-import type * as Message from "../../src/swim/Message.ts"
-import * as Params from "../../src/swim/Params.ts"
-import * as Prng from "../../src/swim/Prng.ts"
-import * as Swim from "../../src/swim/Swim.ts"
-import * as Codec from "../../src/wire/Codec.ts"
-import * as Packet from "../../src/wire/Packet.ts"
+import * as Gossip from "../../src/library/swim/Gossip.ts"
+import * as Member from "../../src/library/swim/Member.ts"
+import * as Members from "../../src/library/swim/Members.ts"
+import type * as Message from "../../src/library/swim/Message.ts"
+import * as Params from "../../src/library/swim/Params.ts"
+import * as Prng from "../../src/library/swim/Prng.ts"
+import * as Swim from "../../src/library/swim/Swim.ts"
+import * as Codec from "../../src/library/wire/Codec.ts"
+import * as Packet from "../../src/library/wire/Packet.ts"
 import { type Row, row } from "./Row.ts"
 
 const packet = Packet.make(Codec.binary)

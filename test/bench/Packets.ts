@@ -4,14 +4,14 @@
  * Each packet holds a ping and as many updates as fit in 1,400 bytes. */
 import { setFlagsFromString } from "node:v8"
 import { runInNewContext } from "node:vm"
-import * as Core from "../../src/swim/Core.ts"
-import * as Member from "../../src/swim/Member.ts"
-import type * as Message from "../../src/swim/Message.ts"
-import * as Params from "../../src/swim/Params.ts"
-import * as Prng from "../../src/swim/Prng.ts"
-import * as Swim from "../../src/swim/Swim.ts"
-import * as Codec from "../../src/wire/Codec.ts"
-import * as Packet from "../../src/wire/Packet.ts"
+import * as Core from "../../src/library/swim/Core.ts"
+import * as Member from "../../src/library/swim/Member.ts"
+import type * as Message from "../../src/library/swim/Message.ts"
+import * as Params from "../../src/library/swim/Params.ts"
+import * as Prng from "../../src/library/swim/Prng.ts"
+import * as Swim from "../../src/library/swim/Swim.ts"
+import * as Codec from "../../src/library/wire/Codec.ts"
+import * as Packet from "../../src/library/wire/Packet.ts"
 import { type Row, row } from "./Row.ts"
 
 const packets = 20_000

@@ -2,10 +2,10 @@
 import * as Effect from "effect/Effect"
 import * as Logger from "effect/Logger"
 import * as TestClock from "effect/testing/TestClock"
-import * as Leader from "../../src/cluster/Leader.ts"
-import { Membership } from "../../src/membership/Membership.ts"
+import * as Leader from "../../src/library/cluster/Leader.ts"
+import { Membership } from "../../src/library/membership/Membership.ts"
 import * as TestCluster from "../../src/testing/TestCluster.ts"
-import * as LargeJoin from "../membership/LargeJoin.ts"
+import * as LargeJoin from "../library/membership/LargeJoin.ts"
 import { type Row, row } from "./Row.ts"
 
 /** Datagrams per second from a member that leads `count` elections among three voters. */

@@ -4,13 +4,13 @@ import * as Effect from "effect/Effect"
 import * as Http from "node:http"
 import type { AddressInfo } from "node:net"
 import * as Path from "node:path"
-import * as AdminRouter from "../../src/admin/AdminRouter.ts"
-import type * as Schemas from "../../src/admin/Schemas.ts"
-import * as AdminReleases from "../../src/admin/UpgradeRoutes.ts"
-import * as DashboardBuild from "../../src/gateway/admin/DashboardBuild.ts"
-import * as MemoryUpgrades from "../admin/MemoryUpgrades.ts"
+import * as AdminRouter from "../../src/platform/admin/AdminRouter.ts"
+import type * as Schemas from "../../src/platform/admin/Schemas.ts"
+import * as AdminReleases from "../../src/platform/admin/UpgradeRoutes.ts"
+import * as DashboardBuild from "../../src/runtime/gateway/admin/DashboardBuild.ts"
+import * as MemoryUpgrades from "../platform/admin/MemoryUpgrades.ts"
 
-const page = Path.resolve(import.meta.dirname, "../../src/dashboard")
+const page = Path.resolve(import.meta.dirname, "../../src/platform/dashboard")
 
 const member = (id: string, release: string, role: Schemas.Member["role"]): Schemas.Member => ({
   id,

@@ -4,8 +4,8 @@ import { expect, it, onTestFinished } from "vitest"
 import * as Connection from "../../src/cli/client/Connection.ts"
 import { invoke, type InvokeFlags } from "../../src/cli/commands/Invoke.ts"
 import { Session } from "../../src/cli/Session.ts"
-import * as Fakes from "../gateway/Fakes.ts"
-import * as Site from "../gateway/public/Site.ts"
+import * as Fakes from "../runtime/gateway/Fakes.ts"
+import * as Site from "../runtime/gateway/public/Site.ts"
 import * as Sessions from "./fixtures/Sessions.ts"
 
 it("invokes a function through the admin domain, without showing it the token", async () => {

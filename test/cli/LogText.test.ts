@@ -1,6 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as LogText from "../../src/cli/output/LogText.ts"
-import type * as Event from "../../src/telemetry/logs/Event.ts"
+import type * as Event from "../../src/platform/telemetry/logs/Event.ts"
 
 const at = "2026-01-31T12:00:00.123Z"
 const line = (text: string): Event.Event => ({

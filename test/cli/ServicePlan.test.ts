@@ -2,7 +2,7 @@ import { describe, expect, it } from "@effect/vitest"
 import * as Result from "effect/Result"
 import * as Fs from "node:fs"
 import * as ServicePlan from "../../src/cli/service/ServicePlan.ts"
-import * as NodeSettings from "../../src/config/NodeSettings.ts"
+import * as NodeSettings from "../../src/platform/config/NodeSettings.ts"
 
 const example = (name: string) => Fs.readFileSync(new URL(`../../examples/systemd/${name}`, import.meta.url), "utf8")
 

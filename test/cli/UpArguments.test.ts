@@ -3,7 +3,7 @@ import * as Effect from "effect/Effect"
 import { upFlags } from "../../src/cli/definitions/Nodes.ts"
 import * as Cli from "../../src/cli/parser/Cli.ts"
 import * as UpArguments from "../../src/cli/parser/UpArguments.ts"
-import { settings } from "../../src/config/SettingTable.ts"
+import { settings } from "../../src/platform/config/SettingTable.ts"
 
 /** Parses the arguments with the full parser. */
 const whole = (args: ReadonlyArray<string>) =>

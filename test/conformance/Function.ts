@@ -1,7 +1,7 @@
 /** The behavior that every handler style must provide. */
 import { assert, describe, it } from "@effect/vitest"
-import type * as Executor from "../../src/functions/protocol/Executor.ts"
-import * as Calls from "../executor/Calls.ts"
+import type * as Executor from "../../src/platform/functions/protocol/Executor.ts"
+import * as Calls from "../runtime/executor/Calls.ts"
 
 export interface Shape {
   /** A function that behaves like those in `test/fixtures/functions/shapes`. */

@@ -4,7 +4,7 @@ import * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
-import * as Store from "../../src/cluster/Store.ts"
+import * as Store from "../../src/library/cluster/Store.ts"
 
 const bytes = (text: string) => new TextEncoder().encode(text)
 

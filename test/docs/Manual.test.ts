@@ -6,10 +6,11 @@ import * as LogAdvice from "../../src/build/docs/LogAdvice.ts"
 import * as Metrics from "../../src/build/docs/Metrics.ts"
 import { children, constants, pages, parseDirectory, read, root } from "../../src/build/docs/Repository.ts"
 import { parse } from "../../src/build/Source.ts"
+import * as Architecture from "../tools/Architecture.ts"
 import * as LogMessages from "./LogMessages.ts"
 
-const directories = Fs.readdirSync(Path.join(root, "src")).filter((name) => !name.includes("."))
-const source = directories.filter((name) => !["build", "cli", "dashboard", "testing"].includes(name))
+const directories = Architecture.layout
+const source = directories.filter((name) => !["build", "cli", "platform/dashboard", "testing"].includes(name))
   .flatMap((name) => parseDirectory(`src/${name}`))
 
 const exists = (path: string): boolean => Fs.existsSync(Path.join(root, path))
@@ -68,7 +69,7 @@ describe("the manual", () => {
   })
 
   it("describes every source directory", () => {
-    assert.sameMembers([...capture(read("docs/internals/architecture.md"), /^\| `src\/(\w+)`/gm)], directories)
+    assert.sameMembers([...capture(read("docs/internals/architecture.md"), /^\| `src\/([\w/]+)`/gm)], directories)
   })
 
   it("lists every metric", () => {

@@ -1,8 +1,8 @@
 /** A gateway that inherits its listening socket as descriptor 3. Responds with a fixed word and exits when stdin
  * closes. */
 import process from "node:process"
-import * as Fakes from "../gateway/Fakes.ts"
-import * as Nodes from "../gateway/Nodes.ts"
+import * as Fakes from "../runtime/gateway/Fakes.ts"
+import * as Nodes from "../runtime/gateway/Nodes.ts"
 
 const [word = ""] = process.argv.slice(2)
 const { first } = await Nodes.start({

@@ -1,7 +1,7 @@
 /** Runs `shoal doctor` against healthy and faulty nodes. */
 import { spawnSync } from "node:child_process"
 import { afterAll, assert, beforeAll, describe, it } from "vitest"
-import type * as Schemas from "../../src/admin/Schemas.ts"
+import type * as Schemas from "../../src/platform/admin/Schemas.ts"
 import { LocalCluster, type Node, shoal } from "./LocalCluster.ts"
 
 /** Preloads code into a node process. */

@@ -10,7 +10,7 @@ import { PassThrough, pipeline, type Readable, type Writable } from "node:stream
 import { setTimeout as sleep } from "node:timers/promises"
 import * as Tls from "node:tls"
 import * as Zlib from "node:zlib"
-import * as Prng from "../../src/swim/Prng.ts"
+import * as Prng from "../../src/library/swim/Prng.ts"
 import * as Builds from "../bench/Builds.ts"
 import * as Bodies from "./Bodies.ts"
 import * as TwoNodes from "./TwoNodes.ts"

@@ -5,7 +5,7 @@ import * as Dgram from "node:dgram"
 import { once } from "node:events"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import type * as Schemas from "../../src/admin/Schemas.ts"
+import type * as Schemas from "../../src/platform/admin/Schemas.ts"
 import * as TlsServer from "../tools/TlsServer.ts"
 import { LocalCluster, type Node, shoal, waitUntil } from "./LocalCluster.ts"
 

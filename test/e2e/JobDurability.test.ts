@@ -1,6 +1,6 @@
 /** The short form of `npm run test:jobs`, and the PostgreSQL store in a real node. */
 import { afterAll, beforeAll, describe, expect, it } from "@effect/vitest"
-import { LocalPostgres, password } from "../jobs/store/LocalPostgres.ts"
+import { LocalPostgres, password } from "../platform/jobs/store/LocalPostgres.ts"
 import { crash, JobTrial, replaceAll, urlsOf } from "./JobTrial.ts"
 import { LocalCluster, shoal, waitUntil } from "./LocalCluster.ts"
 

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
-import type * as JobSchemas from "../../src/admin/JobSchemas.ts"
+import type * as JobSchemas from "../../src/platform/admin/JobSchemas.ts"
 import { ended, LocalCluster, shoal, waitUntil } from "./LocalCluster.ts"
 
 let cluster: LocalCluster

@@ -7,7 +7,7 @@ import * as Http from "node:http"
 import type { AddressInfo } from "node:net"
 import { text } from "node:stream/consumers"
 import { setTimeout as sleep } from "node:timers/promises"
-import type * as JobSchemas from "../../src/admin/JobSchemas.ts"
+import type * as JobSchemas from "../../src/platform/admin/JobSchemas.ts"
 import { ended, type LocalCluster, request, waitUntil } from "./LocalCluster.ts"
 
 export interface Result {

@@ -6,7 +6,7 @@ import * as Http from "node:http"
 import type { AddressInfo } from "node:net"
 import * as Path from "node:path"
 import { text } from "node:stream/consumers"
-import type * as JobSchemas from "../../src/admin/JobSchemas.ts"
+import type * as JobSchemas from "../../src/platform/admin/JobSchemas.ts"
 import { LocalCluster, type Node, shoal, waitUntil } from "./LocalCluster.ts"
 
 const source = `export default async (request, env, { enqueue }) => {

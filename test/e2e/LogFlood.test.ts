@@ -3,7 +3,7 @@ import { afterEach, assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Http from "node:http"
 import { setTimeout as sleep } from "node:timers/promises"
-import type * as Event from "../../src/telemetry/logs/Event.ts"
+import type * as Event from "../../src/platform/telemetry/logs/Event.ts"
 import { LocalCluster, type Node, shoal, waitUntil } from "./LocalCluster.ts"
 
 const deploy = async (node: Node, service: string, code: string): Promise<number> => {

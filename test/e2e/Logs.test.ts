@@ -2,7 +2,7 @@
 import { afterEach, assert, describe, it } from "@effect/vitest"
 import { spawn } from "node:child_process"
 import * as Http from "node:http"
-import type * as Event from "../../src/telemetry/logs/Event.ts"
+import type * as Event from "../../src/platform/telemetry/logs/Event.ts"
 import { bundled } from "../tools/Command.ts"
 import { ended, LocalCluster, type Node, shoal, waitUntil } from "./LocalCluster.ts"
 

@@ -1,7 +1,7 @@
 /** Tests placement, pre-warming and `minInstances` on real nodes. */
 import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
 import * as Path from "node:path"
-import type * as Schemas from "../../src/admin/Schemas.ts"
+import type * as Schemas from "../../src/platform/admin/Schemas.ts"
 import { ended, LocalCluster, shoal, waitUntil } from "./LocalCluster.ts"
 
 let cluster: LocalCluster

@@ -2,7 +2,7 @@
 import { randomBytes } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as TestCertificates from "../certificates/TestCertificates.ts"
+import * as TestCertificates from "../platform/certificates/TestCertificates.ts"
 import { LocalCluster, shoal, type StartOptions, waitUntil } from "./LocalCluster.ts"
 
 export const host = "shop.test"

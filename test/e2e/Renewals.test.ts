@@ -3,9 +3,9 @@ import { afterAll, afterEach, beforeAll, expect, it } from "@effect/vitest"
 import { randomBytes } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import type { Listed } from "../../src/certificates/CertificateSchemas.ts"
-import * as CaProxy from "../certificates/CaProxy.ts"
-import { Pebble } from "../certificates/Pebble.ts"
+import type { Listed } from "../../src/platform/certificates/CertificateSchemas.ts"
+import * as CaProxy from "../platform/certificates/CaProxy.ts"
+import { Pebble } from "../platform/certificates/Pebble.ts"
 import { ended, LocalCluster, type Node, shoal, waitUntil } from "./LocalCluster.ts"
 
 const day = 86_400_000

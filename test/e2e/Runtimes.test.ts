@@ -1,7 +1,7 @@
 /** The process runtime in a real cluster. The tests run in order, and the last one kills the nodes. */
 import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
-import * as Apps from "../executor/Apps.ts"
+import * as Apps from "../runtime/executor/Apps.ts"
 import * as AppUpload from "./AppUpload.ts"
 import { LocalCluster, waitUntil } from "./LocalCluster.ts"
 

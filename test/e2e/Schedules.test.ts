@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, describe, expect, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import type { Schedule, Started } from "../../src/admin/ScheduleSchemas.ts"
+import type { Schedule, Started } from "../../src/platform/admin/ScheduleSchemas.ts"
 import { ended, LocalCluster, type Node, shoal, waitUntil } from "./LocalCluster.ts"
 
 let cluster: LocalCluster

@@ -5,7 +5,7 @@ import { hash, randomBytes } from "node:crypto"
 import { once } from "node:events"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as TestCertificates from "../certificates/TestCertificates.ts"
+import * as TestCertificates from "../platform/certificates/TestCertificates.ts"
 import { bundled } from "../tools/Command.ts"
 import { ended, LocalCluster, type Node, request, waitUntil } from "./LocalCluster.ts"
 

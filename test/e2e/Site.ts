@@ -7,8 +7,8 @@ import * as Https from "node:https"
 import * as Path from "node:path"
 import { text } from "node:stream/consumers"
 import { expect } from "vitest"
-import * as Project from "../bundler/Project.ts"
-import * as TestCertificates from "../certificates/TestCertificates.ts"
+import * as Project from "../platform/bundler/Project.ts"
+import * as TestCertificates from "../platform/certificates/TestCertificates.ts"
 import { type Answer, LocalCluster, shoal, type StartOptions, waitUntil } from "./LocalCluster.ts"
 
 export type Site = Awaited<ReturnType<typeof start>>

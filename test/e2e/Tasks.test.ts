@@ -2,7 +2,7 @@
 import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import type * as Schemas from "../../src/admin/Schemas.ts"
+import type * as Schemas from "../../src/platform/admin/Schemas.ts"
 import { ended, LocalCluster, type Node, shoal, waitUntil } from "./LocalCluster.ts"
 
 const secret = "correct-horse-battery"

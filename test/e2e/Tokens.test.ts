@@ -3,8 +3,8 @@ import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
 import { hash, randomBytes } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import type { Created } from "../../src/tokens/TokenSchemas.ts"
-import { routes } from "../admin/RouteScopes.ts"
+import type { Created } from "../../src/platform/tokens/TokenSchemas.ts"
+import { routes } from "../platform/admin/RouteScopes.ts"
 import { ended, LocalCluster, type Node, shoal, waitUntil } from "./LocalCluster.ts"
 
 const key = randomBytes(32).toString("base64")

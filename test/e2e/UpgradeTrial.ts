@@ -3,7 +3,7 @@
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
-import type * as Schemas from "../../src/admin/Schemas.ts"
+import type * as Schemas from "../../src/platform/admin/Schemas.ts"
 import * as Leftovers from "../tools/Leftovers.ts"
 import { ended, LocalCluster, request, restartHost, type Status, waitUntil } from "./LocalCluster.ts"
 import * as Load from "./UpgradeLoad.ts"

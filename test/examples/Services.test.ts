@@ -11,7 +11,7 @@ import process from "node:process"
 import { billing, Ledger } from "../../examples/services/billing.ts"
 import { Limiter, limiter } from "../../examples/services/limiter.ts"
 import { Presence, presence } from "../../examples/services/presence.ts"
-import * as Prng from "../../src/swim/Prng.ts"
+import * as Prng from "../../src/library/swim/Prng.ts"
 import * as TestCluster from "../../src/testing/TestCluster.ts"
 
 const names = ["a", "b", "c"] as const

@@ -1,7 +1,7 @@
 /** Feeds mutated inputs to a target and counts the outcomes. Fails with the seed and case number if the target
  * throws, leaks memory or uses too much CPU. */
 import process from "node:process"
-import * as Prng from "../../src/swim/Prng.ts"
+import * as Prng from "../../src/library/swim/Prng.ts"
 import * as Mutation from "./Mutation.ts"
 import type { Target } from "./Targets.ts"
 

@@ -1,5 +1,5 @@
 /** Mutates valid inputs by flipping, truncating, repeating, splicing or nesting their bytes. */
-import * as Prng from "../../src/swim/Prng.ts"
+import * as Prng from "../../src/library/swim/Prng.ts"
 
 const maxBytes = 4096
 

@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import * as FastParser from "../../src/gateway/http/FastParser.ts"
+import * as FastParser from "../../src/runtime/gateway/http/FastParser.ts"
 import * as Readers from "./Readers.ts"
 import type { Read } from "./Side.ts"
 

@@ -1,9 +1,9 @@
 /** Differential fuzzing of the fast HTTP parser against `node:http` (F4). Failures report their seed. */
 import type * as Http from "node:http"
-import * as FastParser from "../../src/gateway/http/FastParser.ts"
-import * as HttpServer from "../../src/gateway/http/HttpServer.ts"
-import { GatewayMetrics } from "../../src/gateway/metrics/GatewayMetrics.ts"
-import * as Prng from "../../src/swim/Prng.ts"
+import * as Prng from "../../src/library/swim/Prng.ts"
+import * as FastParser from "../../src/runtime/gateway/http/FastParser.ts"
+import * as HttpServer from "../../src/runtime/gateway/http/HttpServer.ts"
+import { GatewayMetrics } from "../../src/runtime/gateway/metrics/GatewayMetrics.ts"
 import type { Report } from "./Fuzz.ts"
 import * as Requests from "./Requests.ts"
 import { type Read, Side, Socket } from "./Side.ts"

@@ -1,5 +1,5 @@
 /** Generates a connection's traffic: valid, malformed, truncated and repeated requests in random chunks. */
-import * as Prng from "../../src/swim/Prng.ts"
+import * as Prng from "../../src/library/swim/Prng.ts"
 
 export interface Sent {
   /** An empty chunk represents a pause. */

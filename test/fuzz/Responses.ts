@@ -5,8 +5,8 @@
 import * as Http from "node:http"
 import { Duplex } from "node:stream"
 import { isDeepStrictEqual } from "node:util"
-import { ResponseParser } from "../../src/executor/adapters/ResponseParser.ts"
-import * as Prng from "../../src/swim/Prng.ts"
+import * as Prng from "../../src/library/swim/Prng.ts"
+import { ResponseParser } from "../../src/runtime/executor/adapters/ResponseParser.ts"
 import type { Report } from "./Fuzz.ts"
 import * as Mutation from "./Mutation.ts"
 

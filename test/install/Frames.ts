@@ -3,7 +3,7 @@
 import type * as Effect from "effect/Effect"
 import type * as RpcSerialization from "effect/rpc/RpcSerialization"
 import * as Assert from "node:assert/strict"
-import type * as Peers from "../../src/peers/Peers.ts"
+import type * as Peers from "../../src/library/peers/Peers.ts"
 import type { Project } from "./Project.ts"
 
 const bytes = Uint8Array.of(1, 2, 3)

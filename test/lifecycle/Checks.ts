@@ -1,5 +1,5 @@
 /** Compares a cluster, or one side of a partition, with the model. */
-import type * as Schemas from "../../src/admin/Schemas.ts"
+import type * as Schemas from "../../src/platform/admin/Schemas.ts"
 import { type Client, Violation } from "./Client.ts"
 import * as Features from "./Features.ts"
 import * as Model from "./Model.ts"

@@ -2,8 +2,8 @@
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import { hash } from "node:crypto"
-import { Cipher } from "../../src/membership/Cipher.ts"
-import * as ClusterKey from "../../src/membership/ClusterKey.ts"
+import { Cipher } from "../../src/library/membership/Cipher.ts"
+import * as ClusterKey from "../../src/library/membership/ClusterKey.ts"
 import * as NodeCipher from "../../src/node/NodeCipher.ts"
 import type { Driver, Request, Response } from "./Driver.ts"
 

@@ -3,9 +3,9 @@
  * The seed decides the round trip and each app's size and startup time. The control plane is a fake, so these scenarios
  * have steps of their own. */
 import { inspect } from "node:util"
-import * as Fakes from "../gateway/Fakes.ts"
-import * as Nodes from "../gateway/Nodes.ts"
-import * as SmallMachine from "../gateway/SmallMachine.ts"
+import * as Fakes from "../runtime/gateway/Fakes.ts"
+import * as Nodes from "../runtime/gateway/Nodes.ts"
+import * as SmallMachine from "../runtime/gateway/SmallMachine.ts"
 import { Violation } from "./Client.ts"
 import { Dice } from "./Dice.ts"
 import type { Failure } from "./Operator.ts"

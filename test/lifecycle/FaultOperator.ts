@@ -1,7 +1,7 @@
 /** Injects each kind of fault, checks the cluster while the fault lasts, and repairs it. */
-import type { Job } from "../../src/admin/JobSchemas.ts"
-import type * as Schemas from "../../src/admin/Schemas.ts"
-import type { Created } from "../../src/tokens/TokenSchemas.ts"
+import type { Job } from "../../src/platform/admin/JobSchemas.ts"
+import type * as Schemas from "../../src/platform/admin/Schemas.ts"
+import type { Created } from "../../src/platform/tokens/TokenSchemas.ts"
 import * as Checks from "./Checks.ts"
 import { type Client, Violation } from "./Client.ts"
 import type { Driver, Hardware } from "./Driver.ts"

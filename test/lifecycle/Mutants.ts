@@ -29,7 +29,7 @@ const copied = ["src", "test", "docs", "package.json", "tsconfig.json", "LICENSE
 export const all: ReadonlyArray<Mutant> = [
   {
     name: "leave-without-handover",
-    file: "src/catalog/Departure.ts",
+    file: "src/platform/catalog/Departure.ts",
     original: "if (digests.length === 0) return",
     replacement: "if (digests.length >= 0) return",
     violates: "replicated",
@@ -37,7 +37,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "move-without-freeze",
-    file: "src/volumes/Operations.ts",
+    file: "src/platform/volumes/Operations.ts",
     original: "yield* parts.freeze(copy.name)\n    return { fits, last: yield*",
     replacement: "return { fits, last: yield*",
     violates: "safety",
@@ -45,16 +45,20 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "snapshot-without-copies",
-    file: "src/volumes/SnapshotStore.ts",
+    file: "src/platform/volumes/SnapshotStore.ts",
     original: "nodes.filter((id) => id !== self),",
     replacement: "nodes.slice(0, 0),",
-    also: { file: "src/volumes/SnapshotStore.ts", original: "(isKeeper ? keep(", replacement: "(false ? keep(" },
+    also: {
+      file: "src/platform/volumes/SnapshotStore.ts",
+      original: "(isKeeper ? keep(",
+      replacement: "(false ? keep("
+    },
     violates: "available",
     args: ["--only=volumes", "--seeds=20"]
   },
   {
     name: "ready-without-code",
-    file: "src/catalog/AntiEntropy.ts",
+    file: "src/platform/catalog/AntiEntropy.ts",
     original: "yield* parts.repair.fill",
     replacement: "",
     violates: "replicated",
@@ -62,7 +66,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "rollback-target-forgotten",
-    file: "src/upgrade/Commands.ts",
+    file: "src/platform/upgrade/Commands.ts",
     original: "[before?.program, before?.former].find",
     replacement: "[before?.program].find",
     violates: "upgradable",
@@ -70,7 +74,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "ports-reused-after-reboot",
-    file: "src/upgrade/drivers/Processes.ts",
+    file: "src/platform/upgrade/drivers/Processes.ts",
     original: "home.ports === undefined && name === home.name",
     replacement: "name === home.name",
     violates: "upgradable",
@@ -78,7 +82,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "promotion-overrides-deploy",
-    file: "src/rollout/RolloutController.ts",
+    file: "src/platform/rollout/RolloutController.ts",
     original: "over, asOf: RolloutRecord.rankOf(record, release)",
     replacement: "over",
     violates: "converged",
@@ -86,7 +90,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "higher-epoch-wins",
-    file: "src/catalog/CatalogWriter.ts",
+    file: "src/platform/catalog/CatalogWriter.ts",
     original: "= usesClock(",
     replacement: "= false && usesClock(",
     violates: "converged",
@@ -94,7 +98,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "revocation-lost-in-merge",
-    file: "src/tokens/TokenRecord.ts",
+    file: "src/platform/tokens/TokenRecord.ts",
     original: "Math.min(a.revokedAt ?? Infinity, b.revokedAt ?? Infinity)",
     replacement: "b.revokedAt ?? Infinity",
     violates: "features",
@@ -102,7 +106,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "secrets-lost-with-old-key",
-    file: "src/secrets/Sealing.ts",
+    file: "src/platform/secrets/Sealing.ts",
     original: "chain.unlinked(id).length === 0",
     replacement: "chain.unlinked(id).length >= 0",
     violates: "features",
@@ -110,7 +114,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "jobs-not-repaired",
-    file: "src/jobs/store/EmbeddedStore.ts",
+    file: "src/platform/jobs/store/EmbeddedStore.ts",
     original: "repair.rejoin, started.open, repair.run",
     replacement: "started.open",
     violates: "features",
@@ -118,7 +122,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "missed-runs-not-counted",
-    file: "src/jobs/schedule/ScheduleState.ts",
+    file: "src/platform/jobs/schedule/ScheduleState.ts",
     original: "totals[reason] += count",
     replacement: "totals[reason] += 0",
     violates: "features",
@@ -139,7 +143,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "removed-key-kept",
-    file: "src/secrets/RemovedKeys.ts",
+    file: "src/platform/secrets/RemovedKeys.ts",
     original: "yield* Effect.forkScoped(follow(keyring))",
     replacement: "",
     violates: "safety",
@@ -147,7 +151,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "stale-jobs-run",
-    file: "src/jobs/store/Ledger.ts",
+    file: "src/platform/jobs/store/Ledger.ts",
     original: "lastSeenAt < staleBefore ?",
     replacement: "false ?",
     violates: "safety",
@@ -155,7 +159,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "damaged-jobs-stall",
-    file: "src/jobs/store/DiskHealth.ts",
+    file: "src/platform/jobs/store/DiskHealth.ts",
     original: "raw.rebuilds() === roster.rebuilds ?",
     replacement: "true ?",
     violates: "progress",
@@ -163,7 +167,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "schedule-stuck-in-future",
-    file: "src/jobs/schedule/ScheduleState.ts",
+    file: "src/platform/jobs/schedule/ScheduleState.ts",
     original: "aheadForMs >= maxClockSkewMs",
     replacement: "false",
     violates: "honesty",
@@ -171,7 +175,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "full-disk-refuses-jobs",
-    file: "src/jobs/store/Intake.ts",
+    file: "src/platform/jobs/store/Intake.ts",
     original: "const isSecure =",
     replacement: "if (roster.degraded().length > 0) return yield* health.error()\nconst isSecure =",
     violates: "progress",
@@ -179,7 +183,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "full-disk-blocks-writes",
-    file: "src/catalog/Durability.ts",
+    file: "src/platform/catalog/Durability.ts",
     original: "others + 1 - unwritable",
     replacement: "others + 1",
     violates: "available",
@@ -187,7 +191,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "unknown-function-kills-jobs",
-    file: "src/jobs/MissingFunction.ts",
+    file: "src/platform/jobs/MissingFunction.ts",
     original: "if (record === undefined) return false",
     replacement: "if (record === undefined) return true",
     violates: "progress",
@@ -195,7 +199,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "crashes-not-counted",
-    file: "src/jobs/JobPolicy.ts",
+    file: "src/platform/jobs/JobPolicy.ts",
     original: "attempt >= attempts(settings) + maxInterruptions",
     replacement: "false",
     violates: "safety",
@@ -203,7 +207,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "stale-schedule-catches-up",
-    file: "src/jobs/TrustGate.ts",
+    file: "src/platform/jobs/TrustGate.ts",
     original: "standing === \"current\" || standing === \"isolated\"",
     replacement: "standing !== \"rejected\"",
     violates: "safety",
@@ -211,11 +215,11 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "wrong-clock-postpones-renewal",
-    file: "src/certificates/Renewal.ts",
+    file: "src/platform/certificates/Renewal.ts",
     original: "time <= now + maxMs + 2 * maxSkewMs",
     replacement: "true",
     also: {
-      file: "src/certificates/acme/AcmeClient.ts",
+      file: "src/platform/certificates/acme/AcmeClient.ts",
       original: "Math.abs(skewMs) > Renewal.maxSkewMs",
       replacement: "false"
     },
@@ -224,16 +228,20 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "master-keeps-broken-link",
-    file: "src/catalog/CatalogWriter.ts",
+    file: "src/platform/catalog/CatalogWriter.ts",
     original: "yield* MasterFailures.note",
     replacement: "",
-    also: { file: "src/jobs/schedule/ScheduleRunner.ts", original: "yield* MasterFailures.note", replacement: "" },
+    also: {
+      file: "src/platform/jobs/schedule/ScheduleRunner.ts",
+      original: "yield* MasterFailures.note",
+      replacement: ""
+    },
     violates: "progress",
     args: ["--only=one-way-link", "--seeds=20"]
   },
   {
     name: "slow-transfers-time-out",
-    file: "src/catalog/Progress.ts",
+    file: "src/platform/catalog/Progress.ts",
     original: "this.#at > began ?",
     replacement: "false ?",
     violates: "available",
@@ -241,7 +249,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "starts-ignore-memory",
-    file: "src/executor/pool/MemoryBudget.ts",
+    file: "src/runtime/executor/pool/MemoryBudget.ts",
     original: "[this.#read(), this.#clock.now()]",
     replacement: "[{ totalMb: 1e6, availableMb: 1e6 }, this.#clock.now()]",
     violates: "memory",
@@ -249,7 +257,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "packet-loss-starts-a-copy",
-    file: "src/gateway/forward/PeerLiveness.ts",
+    file: "src/runtime/gateway/forward/PeerLiveness.ts",
     original: "3 * (retransmitMs + self.distanceMs)",
     replacement: "0",
     violates: "placement",
@@ -257,7 +265,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "calls-wait-for-a-cold-start",
-    file: "src/gateway/dispatch/DispatchState.ts",
+    file: "src/runtime/gateway/dispatch/DispatchState.ts",
     original: "routing.bypass?.(tried)",
     replacement: "undefined",
     violates: "latency",
@@ -265,11 +273,11 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "long-job-wedges-upgrade",
-    file: "src/upgrade/NodeReconciler.ts",
+    file: "src/platform/upgrade/NodeReconciler.ts",
     original: "Effect.andThen(own.leave, reportDraining(store, id))",
     replacement: "own.leave",
     also: {
-      file: "src/upgrade/NodeTasks.ts",
+      file: "src/platform/upgrade/NodeTasks.ts",
       original: "state === \"failed\" && name === replaces",
       replacement: "false && name === replaces"
     },

@@ -1,7 +1,7 @@
 /** Performs a scenario as an operator would, and checks the cluster against the model after every step. */
 import { hash } from "node:crypto"
 import { inspect } from "node:util"
-import type * as Schemas from "../../src/admin/Schemas.ts"
+import type * as Schemas from "../../src/platform/admin/Schemas.ts"
 import * as Checks from "./Checks.ts"
 import { Client, keyOf, Violation } from "./Client.ts"
 import { type Driver, initialVersion } from "./Driver.ts"

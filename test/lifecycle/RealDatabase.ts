@@ -2,7 +2,7 @@
 import { once } from "node:events"
 import * as Net from "node:net"
 import { pipeline } from "node:stream"
-import { LocalPostgres } from "../jobs/store/LocalPostgres.ts"
+import { LocalPostgres } from "../platform/jobs/store/LocalPostgres.ts"
 import * as Namespaces from "./Namespaces.ts"
 
 const host = Namespaces.hostOf(Namespaces.database)

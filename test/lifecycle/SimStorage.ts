@@ -1,8 +1,8 @@
 /** A simulated data directory that can fill up, become read-only, be damaged or be rolled back. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
-import { type Store, StoreError } from "../../src/cluster/Store.ts"
-import * as JobTable from "../../src/jobs/store/JobTable.ts"
+import { type Store, StoreError } from "../../src/library/cluster/Store.ts"
+import * as JobTable from "../../src/platform/jobs/store/JobTable.ts"
 import { type Gate, SimDisk } from "../../src/testing/SimDisk.ts"
 import type { World } from "../../src/testing/World.ts"
 import type { DiskCondition } from "./Driver.ts"

@@ -1,7 +1,7 @@
 /** Operates a volume while its app writes, and checks invariants V1 and V2: whichever node serves the app has every
  * acknowledged row, a restore brings back the last snapshot, and data that the cluster stops using is reported. */
-import type * as Schemas from "../../src/admin/Schemas.ts"
-import type * as VolumeSchemas from "../../src/admin/VolumeSchemas.ts"
+import type * as Schemas from "../../src/platform/admin/Schemas.ts"
+import type * as VolumeSchemas from "../../src/platform/admin/VolumeSchemas.ts"
 import * as Checks from "./Checks.ts"
 import { type Client, Violation } from "./Client.ts"
 import { Dice } from "./Dice.ts"

@@ -3,9 +3,9 @@
  *
  * - Progress: due work happens whenever a healthy node can do it.
  * - Honesty: once work has been stalled for a minute, `doctor` fails and names the cause. */
-import type { Job } from "../../src/admin/JobSchemas.ts"
-import type * as Schemas from "../../src/admin/Schemas.ts"
-import type { Listed } from "../../src/certificates/CertificateSchemas.ts"
+import type { Job } from "../../src/platform/admin/JobSchemas.ts"
+import type * as Schemas from "../../src/platform/admin/Schemas.ts"
+import type { Listed } from "../../src/platform/certificates/CertificateSchemas.ts"
 import { shortLivedHost } from "./Authority.ts"
 import { type Client, Violation } from "./Client.ts"
 import type { Hardware, Run } from "./Driver.ts"

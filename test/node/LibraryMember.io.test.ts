@@ -1,9 +1,9 @@
 /** Tests that library members can do what agents and nodes do, on loopback sockets. */
 import { assert, describe, it } from "@effect/vitest"
 import { Context, Effect, Layer, Logger, Redacted } from "effect"
-import * as KeyQuery from "../../src/cluster/keys/KeyQuery.ts"
 import { Member, Membership, NodeMember, PeerRpc, Transport } from "../../src/index.ts"
-import * as PeerMeta from "../../src/peers/PeerMeta.ts"
+import * as KeyQuery from "../../src/library/cluster/keys/KeyQuery.ts"
+import * as PeerMeta from "../../src/library/peers/PeerMeta.ts"
 
 const oldKey = "x5Yz1H0pE2wN0nq0a1yq0eXn9uZ8Y2y0tq3a8m1vKcM="
 const newKey = "3Jm0cX1nYk1Yb7kYp3w4n1z9q8r7s6t5u4v3w2x1y0A="

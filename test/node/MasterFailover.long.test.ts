@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import type * as Schemas from "../../src/admin/Schemas.ts"
+import type * as Schemas from "../../src/platform/admin/Schemas.ts"
 import * as Checks from "../lifecycle/Checks.ts"
 import { Client } from "../lifecycle/Client.ts"
 import { initialVersion } from "../lifecycle/Driver.ts"

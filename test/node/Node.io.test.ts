@@ -4,13 +4,13 @@ import * as Logger from "effect/Logger"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
-import * as NodeMeta from "../../src/cluster/state/NodeMeta.ts"
-import type { NodeConfig } from "../../src/config/NodeConfig.ts"
-import { GatewayThread } from "../../src/gateway/GatewayThread.ts"
-import * as GatewayWorker from "../../src/gateway/GatewayWorker.ts"
-import { Membership } from "../../src/membership/Membership.ts"
-import { formatAddress, Transport } from "../../src/membership/Transport.ts"
+import * as NodeMeta from "../../src/library/cluster/state/NodeMeta.ts"
+import { Membership } from "../../src/library/membership/Membership.ts"
+import { formatAddress, Transport } from "../../src/library/membership/Transport.ts"
 import * as Node from "../../src/node/Node.ts"
+import type { NodeConfig } from "../../src/platform/config/NodeConfig.ts"
+import { GatewayThread } from "../../src/runtime/gateway/GatewayThread.ts"
+import * as GatewayWorker from "../../src/runtime/gateway/GatewayWorker.ts"
 
 const free = { host: "127.0.0.1", port: 0 }
 
@@ -68,7 +68,9 @@ describe("Node", () => {
 
   it.live("fails with the cause when its gateway crashes", () =>
     Effect.gen(function*() {
-      const thread = new GatewayThread(GatewayWorker.start(new URL("../gateway/BreakingMain.ts", import.meta.url)))
+      const thread = new GatewayThread(
+        GatewayWorker.start(new URL("../runtime/gateway/BreakingMain.ts", import.meta.url))
+      )
       const error = yield* Effect.flip(Node.run(configOf(yield* folder), () => {}, { thread }))
       assert.strictEqual(error.reason, "stopped")
       assert.strictEqual(error.message, "the gateway stopped unexpectedly: Error: broken on purpose")

@@ -7,10 +7,10 @@ import * as Fs from "node:fs"
 import * as Net from "node:net"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
-import * as Problems from "../../src/cluster/Problems.ts"
-import type { PathGrant } from "../../src/config/NodeConfig.ts"
-import * as ProgramSettings from "../../src/config/ProgramSettings.ts"
+import * as Problems from "../../src/library/cluster/Problems.ts"
 import * as NodeIsolation from "../../src/node/NodeIsolation.ts"
+import type { PathGrant } from "../../src/platform/config/NodeConfig.ts"
+import * as ProgramSettings from "../../src/platform/config/ProgramSettings.ts"
 
 const root = Fs.realpathSync(Fs.mkdtempSync(Path.join(tmpdir(), "shoal-grants-")))
 afterAll(() => Fs.rmSync(root, { recursive: true }))

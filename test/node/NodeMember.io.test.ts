@@ -15,10 +15,10 @@ import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
-import { Membership } from "../../src/membership/Membership.ts"
-import { formatAddress, Transport } from "../../src/membership/Transport.ts"
+import { Membership } from "../../src/library/membership/Membership.ts"
+import { formatAddress, Transport } from "../../src/library/membership/Transport.ts"
+import * as Tags from "../../src/library/peers/Tags.ts"
 import * as NodeMember from "../../src/node/NodeMember.ts"
-import * as Tags from "../../src/peers/Tags.ts"
 
 const keys = ["x5Yz1H0pE2wN0nq0a1yq0eXn9uZ8Y2y0tq3a8m1vKcM=", "3Jm0cX1nYk1Yb7kYp3w4n1z9q8r7s6t5u4v3w2x1y0A="] as const
 const Place = Tags.define(Schema.Struct({ zone: Schema.String, slots: Schema.NumberFromString }))

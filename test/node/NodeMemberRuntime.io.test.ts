@@ -6,11 +6,11 @@ import * as Layer from "effect/Layer"
 import * as Logger from "effect/Logger"
 import { Rpc, RpcGroup } from "effect/rpc"
 import process from "node:process"
-import * as ClusterManager from "../../src/cluster/ClusterManager.ts"
-import * as Leader from "../../src/cluster/Leader.ts"
+import * as ClusterManager from "../../src/library/cluster/ClusterManager.ts"
+import * as Leader from "../../src/library/cluster/Leader.ts"
+import * as PeerRpc from "../../src/library/peers/PeerRpc.ts"
+import * as Roles from "../../src/library/tiers/Roles.ts"
 import * as NodeMember from "../../src/node/NodeMember.ts"
-import * as PeerRpc from "../../src/peers/PeerRpc.ts"
-import * as Roles from "../../src/tiers/Roles.ts"
 
 describe("NodeMember", () => {
   for (const runtime of ["Bun", "Deno"]) {

@@ -8,10 +8,10 @@ import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
 import { fileURLToPath } from "node:url"
-import * as Store from "../../src/cluster/Store.ts"
+import * as Store from "../../src/library/cluster/Store.ts"
+import * as DirectoryLock from "../../src/library/os/DirectoryLock.ts"
+import * as LockSocket from "../../src/library/os/LockSocket.ts"
 import * as NodeStore from "../../src/node/NodeStore.ts"
-import * as DirectoryLock from "../../src/os/DirectoryLock.ts"
-import * as LockSocket from "../../src/os/LockSocket.ts"
 import { suiteWith } from "../conformance/Store.ts"
 
 const temporary = Effect.acquireRelease(

@@ -1,10 +1,10 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Store from "../../src/cluster/Store.ts"
+import * as Store from "../../src/library/cluster/Store.ts"
+import * as Saved from "../../src/library/wire/Saved.ts"
 import * as SavedMembers from "../../src/node/SavedMembers.ts"
-import * as Saved from "../../src/wire/Saved.ts"
-import { Cluster } from "../membership/Cluster.ts"
-import { alive } from "../swim/Machine.ts"
+import { Cluster } from "../library/membership/Cluster.ts"
+import { alive } from "../library/swim/Machine.ts"
 
 const bytes = Saved.encode({ savedAt: 1, states: [{ ...alive(1), _tag: "State", status: "alive", age: 5 }] })
 

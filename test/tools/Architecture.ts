@@ -5,16 +5,23 @@
 import * as Path from "node:path"
 import { isEntry } from "../../src/build/Entries.ts"
 import { isNode, type Node, parse } from "../../src/build/Source.ts"
+import { withoutGroup } from "../../src/library/os/PackageFile.ts"
 
 export type Files = ReadonlyMap<string, string>
 export type Rule = (files: Files) => ReadonlyArray<string>
 
-/** A folder may import itself and the folders before it. */
-const folders = [
-  "swim os wire actor membership peers events cluster tiers hooks functions catalog secrets tokens domains certificates",
-  "placement volumes telemetry jobs rollout config upgrade admin dashboard bundler deploy executor gateway testing",
-  "node cli build"
-].join(" ").split(" ")
+const group = (name: string, members: string): ReadonlyArray<string> =>
+  members.split(" ").map((folder) => `${name}/${folder}`)
+
+/** The folders of `src`. Each may import itself and the folders before it. */
+export const layout = [
+  ...group("library", "swim os wire actor membership peers events cluster tiers hooks"),
+  ...group("platform", "functions catalog secrets tokens domains certificates placement volumes telemetry jobs"),
+  ...group("platform", "rollout config upgrade admin dashboard bundler deploy"),
+  ...group("runtime", "executor gateway"),
+  ..."testing node cli build".split(" ")
+]
+const folders = layout.map(withoutGroup)
 
 /** Keeps code that runs in its own thread or process from loading the control plane. */
 const isIsolatedFrom = (from: string, to: string): boolean =>
@@ -46,7 +53,10 @@ const ambientNames = new Set(
 const inSrc = (files: Files): ReadonlyArray<readonly [string, string]> =>
   [...files].filter(([file]) => file.startsWith("src/"))
 
-const folderOf = (file: string): string => file.split("/").length > 2 ? file.split("/")[1] ?? "" : ""
+/** `src/library/swim/Swim.ts` becomes `swim/Swim.ts`. */
+const shortPath = (file: string): string => withoutGroup(file.slice("src/".length))
+
+const folderOf = (file: string): string => /^(\w+)\//.exec(shortPath(file))?.[1] ?? ""
 
 const resolve = (file: string, specifier: string): string | undefined =>
   /^\.\.?\//.test(specifier) ? Path.posix.join(Path.posix.dirname(file), specifier) : undefined
@@ -123,30 +133,37 @@ export const knownFolders: Rule = (files) =>
   inSrc(files).flatMap(([file]) => {
     const folder = folderOf(file)
     if (folder === "") return file === "src/index.ts" ? [] : [`${file}: must be in a subdirectory`]
-    return folders.includes(folder) ? [] : [`${file}: ${folder} is not a known src directory`]
+    return layout.some((known) => file.startsWith(`src/${known}/`))
+      ? []
+      : [`${file}: ${folder} is not a known src directory`]
   })
 
 export const platform: Rule = eachImport(({ file, specifier }) => {
   const folder = folderOf(file)
   if (specifier.startsWith("node:")) {
-    return platformFolders.some((allowed) => file.startsWith(`src/${allowed}/`))
+    return platformFolders.some((allowed) => shortPath(file).startsWith(`${allowed}/`))
       ? undefined
       : `node:* is limited to ${platformFolders.join(", ")}`
   }
-  const mayLoadPlatform = /^src\/(node|telemetry\/otel|upgrade\/sources)\//.test(file)
+  const mayLoadPlatform = /^(node|telemetry\/otel|upgrade\/sources)\//.test(shortPath(file))
   return specifier.startsWith("@effect/platform-node") && !mayLoadPlatform ? `not allowed in ${folder}` : undefined
 })
 
 /** Importing `node:http` also loads the `fetch` client. Only the adapter for users' HTTP servers may pay that cost. */
 export const nodeHttp: Rule = eachNode(
-  (file) => file.startsWith("src/") && file !== "src/executor/adapters/Listener.ts",
+  (file) => file.startsWith("src/") && file !== "src/runtime/executor/adapters/Listener.ts",
   ({ importKind, source, type }) =>
     type.startsWith("Import") && importKind !== "type" && isNode(source) && source["value"] === "node:http"
       ? "use os/NodeHttp.ts instead of importing node:http"
       : undefined
 )
 
-const pureRooms = ["src/swim/", "src/wire/", "src/cluster/state/", "src/functions/protocol/"]
+const pureRooms = [
+  "src/library/swim/",
+  "src/library/wire/",
+  "src/library/cluster/state/",
+  "src/platform/functions/protocol/"
+]
 
 const isPure = (file: string, text: string): boolean =>
   pureRooms.some((room) => file.startsWith(room)) ||
@@ -293,7 +310,8 @@ export const oldestNode: Rule = eachNode(
       : undefined
 )
 
-/** `class X extends Context.Service<X, …>()("shoal/<folder>/X")`, and the same for `Context.Reference`. */
+/** `class X extends Context.Service<X, …>()("shoal/<folder>/X")`, and the same for `Context.Reference`. Keys are
+ * public, so they omit the folder's group. */
 export const serviceKeys: Rule = eachNode((file) => file.startsWith("src/"), (node, file) => {
   const call = node["superClass"] ?? node["init"]
   if (!isNode(call) || call.type !== "CallExpression" || rootOf(call) !== "Context") return undefined
@@ -303,6 +321,6 @@ export const serviceKeys: Rule = eachNode((file) => file.startsWith("src/"), (no
   const name = isNode(node["id"]) ? node["id"]["name"] : undefined
   if (typeof key !== "string" || typeof name !== "string") return undefined
   if (key === "shoal/functions/catalog/Catalog") return undefined // public, so it cannot follow its folder
-  const expected = `shoal/${Path.posix.dirname(file).slice("src/".length)}/${name}`
+  const expected = `shoal/${Path.posix.dirname(shortPath(file))}/${name}`
   return key === expected ? undefined : `the key is ${expected}`
 })

@@ -101,7 +101,7 @@ const extendedStage: Stage = {
   lanes: 1,
   suites: [
     ...[1, 2, 3].map((shard) => ({ ...vitest("extended", `--shard=${shard}/3`), name: `extended-${shard}` })),
-    vitest("platforms"),
+    vitest("hosting"),
     vitest("packages"),
     vitest("apps"),
     node("install-extended", "test/install/main.ts", "--extended"),

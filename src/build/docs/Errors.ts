@@ -1,6 +1,6 @@
 /** Builds the error reference. Every reason that a call can fail with needs a description here. */
-import { reasons } from "../../admin/ErrorReasons.ts"
-import * as CallError from "../../gateway/dispatch/CallError.ts"
+import { reasons } from "../../platform/admin/ErrorReasons.ts"
+import * as CallError from "../../runtime/gateway/dispatch/CallError.ts"
 
 type Rows = ReadonlyArray<ReadonlyArray<string>>
 

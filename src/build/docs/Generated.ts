@@ -4,8 +4,8 @@ import * as Layer from "effect/Layer"
 import { Readable } from "node:stream"
 import * as Root from "../../cli/Root.ts"
 import { Session } from "../../cli/Session.ts"
-import { settings } from "../../config/SettingTable.ts"
-import { lan, local, wan } from "../../swim/Params.ts"
+import { lan, local, wan } from "../../library/swim/Params.ts"
+import { settings } from "../../platform/config/SettingTable.ts"
 import * as Errors from "./Errors.ts"
 import * as LogAdvice from "./LogAdvice.ts"
 import * as Metrics from "./Metrics.ts"
@@ -69,12 +69,12 @@ const sections: Readonly<Record<string, () => string | Promise<string>>> = {
   options: () =>
     table(
       ["Option", "Description"],
-      documentedFields("src/membership/Config.ts", "Options").map(([name, text]) => [code(name), text])
+      documentedFields("src/library/membership/Config.ts", "Options").map(([name, text]) => [code(name), text])
     ),
   params: () =>
     table(
       ["Parameter", "Description", "lan", "wan", "local"],
-      documentedFields("src/swim/Params.ts", "Params")
+      documentedFields("src/library/swim/Params.ts", "Params")
         .map(([name, text]) => [code(name), text, ...presets.map((preset) => String(preset[name]))])
     ),
   routes: () =>

@@ -1,6 +1,6 @@
 /** Collects the name, type and description of every metric. */
 import * as Metric from "effect/Metric"
-import { GatewayMetrics } from "../../gateway/metrics/GatewayMetrics.ts"
+import { GatewayMetrics } from "../../runtime/gateway/metrics/GatewayMetrics.ts"
 import { list, read, root } from "./Repository.ts"
 
 interface Row {

@@ -6,7 +6,7 @@
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type { IncomingMessage } from "node:http"
-import * as AdminRequest from "../../admin/AdminRequest.ts"
+import * as AdminRequest from "../../platform/admin/AdminRequest.ts"
 import type { CommandError } from "../Failure.ts"
 
 export interface Supplied {
@@ -46,7 +46,7 @@ const challenge = Effect.fnUntraced(function*<R extends Request>(
   if (response.statusCode !== 403) return { response }
   // Copy the addresses now, because they are unavailable once the socket closes.
   const { localAddress = "", remoteAddress, remotePort } = response.socket
-  const { accept } = yield* Effect.promise(() => import("../../config/LocalToken.ts"))
+  const { accept } = yield* Effect.promise(() => import("../../platform/config/LocalToken.ts"))
   const socket = { localAddress, remoteAddress, remotePort }
   return { response, token: accept(nonce, { headers: response.headers, socket }) }
 })

@@ -1,7 +1,7 @@
 /** Cryptographic operations on cluster keys for client commands. Loaded only when a command uses a key. */
 import * as Effect from "effect/Effect"
-import { Cipher } from "../../membership/Cipher.ts"
-import * as ClusterKey from "../../membership/ClusterKey.ts"
+import { Cipher } from "../../library/membership/Cipher.ts"
+import * as ClusterKey from "../../library/membership/ClusterKey.ts"
 import * as NodeCipher from "../../node/NodeCipher.ts"
 import * as KeyOption from "../input/KeyOption.ts"
 

@@ -1,7 +1,7 @@
 /** Prevents the CLI from sending new settings to older nodes, which would silently ignore them. */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import * as FeatureLevel from "../../cluster/state/FeatureLevel.ts"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import { CommandError } from "../Failure.ts"
 import * as AdminClient from "./AdminClient.ts"
 

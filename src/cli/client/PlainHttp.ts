@@ -1,6 +1,6 @@
 /** Warns before the CLI sends confidential data over an unencrypted connection. */
 import * as Effect from "effect/Effect"
-import { isLoopback } from "../../membership/Loopback.ts"
+import { isLoopback } from "../../library/membership/Loopback.ts"
 import { Session } from "../Session.ts"
 
 /** Returns a warning, unless the server uses HTTPS or a loopback address. `what` describes the data being sent, such as

@@ -1,8 +1,8 @@
 /** `shoal login`, `shoal logout` and `shoal context`. None of them prints a token. */
 import * as Effect from "effect/Effect"
-import { isLoopback } from "../../membership/Loopback.ts"
-import { Identity } from "../../tokens/TokenSchemas.ts"
-import * as TokenText from "../../tokens/TokenText.ts"
+import { isLoopback } from "../../library/membership/Loopback.ts"
+import { Identity } from "../../platform/tokens/TokenSchemas.ts"
+import * as TokenText from "../../platform/tokens/TokenText.ts"
 import * as Client from "../client/Client.ts"
 import * as Connection from "../client/Connection.ts"
 import * as Contexts from "../client/Contexts.ts"

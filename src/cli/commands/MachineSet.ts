@@ -1,9 +1,9 @@
 /** `shoal machine set` and `unset`: change settings on every machine. */
 import * as Effect from "effect/Effect"
-import * as NodeSettings from "../../config/NodeSettings.ts"
-import { type Key, settings } from "../../config/SettingTable.ts"
-import { perMachine } from "../../config/SharedSettings.ts"
 import * as NodeCipher from "../../node/NodeCipher.ts"
+import * as NodeSettings from "../../platform/config/NodeSettings.ts"
+import { type Key, settings } from "../../platform/config/SettingTable.ts"
+import { perMachine } from "../../platform/config/SharedSettings.ts"
 import { usage } from "../Failure.ts"
 import * as Cluster from "../machine/Cluster.ts"
 import type * as MachinePlan from "../machine/MachinePlan.ts"

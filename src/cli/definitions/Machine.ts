@@ -1,6 +1,6 @@
 /** Flags and help for `shoal machine` and its subcommands. */
 import * as Struct from "effect/Struct"
-import { settings } from "../../config/SettingTable.ts"
+import { settings } from "../../platform/config/SettingTable.ts"
 import { Argument, Command, text, toggle } from "../parser/Cli.ts"
 import { nodeFlags } from "./Service.ts"
 import { client, loadAndRun } from "./Shared.ts"

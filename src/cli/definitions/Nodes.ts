@@ -1,6 +1,6 @@
 /** Flags and help for the commands that run real or simulated nodes. */
 import * as Struct from "effect/Struct"
-import { type Key, settings } from "../../config/SettingTable.ts"
+import { type Key, settings } from "../../platform/config/SettingTable.ts"
 import * as KeyOption from "../input/KeyOption.ts"
 import { Argument, Command, Flag, text, texts, toggle } from "../parser/Cli.ts"
 import { loadAndRun } from "./Shared.ts"

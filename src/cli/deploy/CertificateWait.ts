@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
-import { Listed } from "../../certificates/CertificateSchemas.ts"
+import { Listed } from "../../platform/certificates/CertificateSchemas.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import { pick } from "../client/Responses.ts"
 import * as Progress from "../output/Progress.ts"

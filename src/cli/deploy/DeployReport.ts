@@ -1,9 +1,9 @@
 /** Tells the user what a deploy does: the chosen runtime, the dry-run plan, and warnings about likely mistakes. */
 import * as Effect from "effect/Effect"
-import type * as Manifest from "../../functions/Manifest.ts"
-import type { Options } from "../../functions/options/Options.ts"
-import * as Volume from "../../functions/protocol/Volume.ts"
-import * as UnsavedData from "../../functions/UnsavedData.ts"
+import type * as Manifest from "../../platform/functions/Manifest.ts"
+import type { Options } from "../../platform/functions/options/Options.ts"
+import * as Volume from "../../platform/functions/protocol/Volume.ts"
+import * as UnsavedData from "../../platform/functions/UnsavedData.ts"
 import * as Table from "../output/Table.ts"
 import { type Bundled, Session } from "../Session.ts"
 

@@ -5,7 +5,7 @@ import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import { createReadStream } from "node:fs"
 import { buffer } from "node:stream/consumers"
-import * as TextFile from "../../os/TextFile.ts"
+import * as TextFile from "../../library/os/TextFile.ts"
 import { CommandError } from "../Failure.ts"
 import { Session } from "../Session.ts"
 

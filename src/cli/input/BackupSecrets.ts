@@ -3,7 +3,7 @@
 import * as Effect from "effect/Effect"
 import { randomBytes, scryptSync } from "node:crypto"
 import { createReadStream } from "node:fs"
-import { type PassphraseKey, type Restore, Restored, type Saved } from "../../secrets/SecretSchemas.ts"
+import { type PassphraseKey, type Restore, Restored, type Saved } from "../../platform/secrets/SecretSchemas.ts"
 import type * as AdminClient from "../client/AdminClient.ts"
 import * as PlainHttp from "../client/PlainHttp.ts"
 import { CommandError } from "../Failure.ts"

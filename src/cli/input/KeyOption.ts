@@ -1,8 +1,8 @@
 /** The --key and --key-file flags. Process arguments are visible to all local users, so a file or environment
  * variable is safer. */
 import * as Effect from "effect/Effect"
-import * as KeySettings from "../../config/KeySettings.ts"
-import type * as ClusterKey from "../../membership/ClusterKey.ts"
+import type * as ClusterKey from "../../library/membership/ClusterKey.ts"
+import * as KeySettings from "../../platform/config/KeySettings.ts"
 import { type CommandError, fromSettings, type UsageError } from "../Failure.ts"
 import type { FlagText } from "../parser/Cli.ts"
 
@@ -35,4 +35,4 @@ export const read = (
 export const readText = (path: string, from: string): Effect.Effect<string, UsageError | CommandError> =>
   Effect.mapError(KeySettings.readText(path, from), fromSettings)
 
-export { inspect } from "../../config/KeySettings.ts"
+export { inspect } from "../../platform/config/KeySettings.ts"

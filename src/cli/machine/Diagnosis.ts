@@ -1,8 +1,8 @@
 /** Finds out over SSH why machines are out of service, for `shoal doctor`. */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import * as MachineCheck from "../../admin/doctor/MachineCheck.ts"
-import * as Schemas from "../../admin/Schemas.ts"
+import * as MachineCheck from "../../platform/admin/doctor/MachineCheck.ts"
+import * as Schemas from "../../platform/admin/Schemas.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import type * as Contexts from "../client/Contexts.ts"
 import { pick } from "../client/Responses.ts"

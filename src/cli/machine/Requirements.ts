@@ -1,6 +1,6 @@
 /** Finds the reasons why a node would not start on a machine, before anything is installed there. PURE. */
 import * as Result from "effect/Result"
-import type { NodeConfig } from "../../config/NodeConfig.ts"
+import type { NodeConfig } from "../../platform/config/NodeConfig.ts"
 import { CommandError } from "../Failure.ts"
 import { isNewer, type Survey } from "./Survey.ts"
 

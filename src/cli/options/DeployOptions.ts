@@ -1,7 +1,7 @@
 /** Derives the `options` of a deploy request from flags, `function.json` and the Procfile. */
 import * as Effect from "effect/Effect"
-import type { Procfile } from "../../bundler/Procfile.ts"
-import type { Options } from "../../functions/options/Options.ts"
+import type { Procfile } from "../../platform/bundler/Procfile.ts"
+import type { Options } from "../../platform/functions/options/Options.ts"
 import * as DeployOption from "./DeployOption.ts"
 import * as FunctionJson from "./FunctionJson.ts"
 import type * as OptionFlags from "./OptionFlags.ts"

@@ -1,7 +1,7 @@
 /** Handles `--domain` and the `domains` field of `function.json`. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
-import * as DomainPattern from "../../domains/DomainPattern.ts"
+import * as DomainPattern from "../../platform/domains/DomainPattern.ts"
 import { UsageError } from "../Failure.ts"
 import type * as FunctionJson from "./FunctionJson.ts"
 

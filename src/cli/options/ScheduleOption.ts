@@ -2,8 +2,8 @@
 import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import type * as Schemas from "../../admin/Schemas.ts"
-import * as Schedules from "../../functions/options/Schedules.ts"
+import type * as Schemas from "../../platform/admin/Schemas.ts"
+import * as Schedules from "../../platform/functions/options/Schedules.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as DeployOption from "./DeployOption.ts"
 import * as FunctionJson from "./FunctionJson.ts"
@@ -56,7 +56,7 @@ export const resolve = Effect.fnUntraced(function*(flags: OptionFlags.Values, fi
     Schema.decodeUnknownEffect(Schedules.Schedules)(settings, { onExcessProperty: "error" }),
     (error) => invalid(describeIssue(error))
   )
-  const { parseAll } = yield* Effect.promise(() => import("../../jobs/schedule/ScheduleCheck.ts"))
+  const { parseAll } = yield* Effect.promise(() => import("../../platform/jobs/schedule/ScheduleCheck.ts"))
   yield* Effect.mapError(Effect.fromResult(parseAll(schedules)), invalid)
   return { schedules }
 })

@@ -1,6 +1,6 @@
 /** Reads secret references from `--secret` and `function.json`. */
 import * as Effect from "effect/Effect"
-import { isName, nameRule, Secrets } from "../../functions/options/Secrets.ts"
+import { isName, nameRule, Secrets } from "../../platform/functions/options/Secrets.ts"
 import { UsageError } from "../Failure.ts"
 import * as DeployOption from "./DeployOption.ts"
 import type * as FunctionJson from "./FunctionJson.ts"

@@ -1,9 +1,9 @@
 /** Reads the release command and background processes of a deploy from flags, `function.json` and the Procfile. */
 import * as Effect from "effect/Effect"
 import * as Record from "effect/Record"
-import type { Procfile } from "../../bundler/Procfile.ts"
-import type { Options } from "../../functions/options/Options.ts"
-import * as Tasks from "../../functions/options/Tasks.ts"
+import type { Procfile } from "../../platform/bundler/Procfile.ts"
+import type { Options } from "../../platform/functions/options/Options.ts"
+import * as Tasks from "../../platform/functions/options/Tasks.ts"
 import { UsageError } from "../Failure.ts"
 import { decodeFlag, decodeMs } from "./DeployOption.ts"
 import type * as FunctionJson from "./FunctionJson.ts"

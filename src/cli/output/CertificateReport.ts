@@ -1,5 +1,5 @@
 /** Formats certificate statuses for `shoal cert list` and `shoal domains`. */
-import { describeProblem, type Listed } from "../../certificates/CertificateSchemas.ts"
+import { describeProblem, type Listed } from "../../platform/certificates/CertificateSchemas.ts"
 import * as Report from "./Report.ts"
 import type * as Table from "./Table.ts"
 

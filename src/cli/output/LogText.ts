@@ -1,6 +1,6 @@
 /** Formats log events for the terminal. Function output is untrusted, so control characters are never passed
  * through. PURE. */
-import type * as Event from "../../telemetry/logs/Event.ts"
+import type * as Event from "../../platform/telemetry/logs/Event.ts"
 import * as Table from "./Table.ts"
 
 const colors: Readonly<Record<string, Table.Color>> = { error: "red", warn: "yellow", debug: "dim", trace: "dim" }

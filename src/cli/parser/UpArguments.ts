@@ -1,6 +1,6 @@
 /** A fast parser for simple `shoal up` command lines. Loading the full parser in `Root` slows node startup noticeably,
  * so it is only used for unusual input, such as --help, an unknown flag or a missing value. */
-import { settings } from "../../config/SettingTable.ts"
+import { settings } from "../../platform/config/SettingTable.ts"
 import type { UpFlags } from "../commands/Up.ts"
 import * as KeyOption from "../input/KeyOption.ts"
 

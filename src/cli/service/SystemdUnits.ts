@@ -1,6 +1,6 @@
 /** Generates the systemd units that run a node. `examples/systemd` contains the same units. PURE. */
-import * as Endpoint from "../../config/Endpoint.ts"
-import type { NodeConfig } from "../../config/NodeConfig.ts"
+import * as Endpoint from "../../platform/config/Endpoint.ts"
+import type { NodeConfig } from "../../platform/config/NodeConfig.ts"
 
 export const service = "shoal.service"
 /** The system user of a node that isolates functions. The name `shoal` belongs to the dynamic user while it runs. */

@@ -12,7 +12,7 @@ import { SqlError, UnknownError } from "effect/sql/SqlError"
 import * as Statement from "effect/sql/Statement"
 import * as Stream from "effect/Stream"
 import type * as Pg from "pg"
-import * as InstalledPackage from "../../os/InstalledPackage.ts"
+import * as InstalledPackage from "../../library/os/InstalledPackage.ts"
 
 const attempt = <A>(run: () => Promise<A>): Effect.Effect<A, SqlError> =>
   Effect.tryPromise({ try: run, catch: (cause) => new SqlError({ reason: new UnknownError({ cause }) }) })

@@ -1,7 +1,7 @@
 /** Copies the readable jobs of a damaged database into a new one. All calls block, so only the database thread may use
  * this module. */
 import type { DatabaseSync } from "node:sqlite"
-import type { JobRecord } from "../../jobs/store/JobRecord.ts"
+import type { JobRecord } from "../../platform/jobs/store/JobRecord.ts"
 import * as SqliteTable from "./SqliteTable.ts"
 
 /** A scan stops at the first damaged page, so the rows are listed in several independent ways. */

@@ -4,9 +4,9 @@
  * payload. */
 import * as Fs from "node:fs"
 import type { DatabaseSync, SQLOutputValue } from "node:sqlite"
-import type * as Job from "../../jobs/store/Job.ts"
-import * as JobRecord from "../../jobs/store/JobRecord.ts"
-import type { JobTable } from "../../jobs/store/JobTable.ts"
+import type * as Job from "../../platform/jobs/store/Job.ts"
+import * as JobRecord from "../../platform/jobs/store/JobRecord.ts"
+import type { JobTable } from "../../platform/jobs/store/JobTable.ts"
 
 const format = 1
 

@@ -1,11 +1,11 @@
 /** Transfers the client-facing HTTP address to a replacement node on the same machine. */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import * as NodeMetadata from "../../cluster/NodeMetadata.ts"
-import type * as Gateway from "../../gateway/Gateway.ts"
-import type { Membership, TooLarge } from "../../membership/Membership.ts"
-import { formatAddress } from "../../membership/Transport.ts"
-import type { Address } from "../../swim/Member.ts"
+import * as NodeMetadata from "../../library/cluster/NodeMetadata.ts"
+import type { Membership, TooLarge } from "../../library/membership/Membership.ts"
+import { formatAddress } from "../../library/membership/Transport.ts"
+import type { Address } from "../../library/swim/Member.ts"
+import type * as Gateway from "../../runtime/gateway/Gateway.ts"
 
 /** The inherited socket is unusable. The node keeps serving on its own address, and retrying will not help. */
 export class AddressNotTaken extends Schema.TaggedError<AddressNotTaken>()("AddressNotTaken", {

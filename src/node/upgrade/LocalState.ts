@@ -1,9 +1,9 @@
 /** Records the progress of an upgrade in the data directory, so that restarting the node with its original command line
  * runs the right release. */
 import * as Effect from "effect/Effect"
-import * as ActiveRelease from "../../upgrade/drivers/ActiveRelease.ts"
-import * as DataSlots from "../../upgrade/drivers/DataSlots.ts"
-import type * as LaunchInfo from "../../upgrade/drivers/LaunchInfo.ts"
+import * as ActiveRelease from "../../platform/upgrade/drivers/ActiveRelease.ts"
+import * as DataSlots from "../../platform/upgrade/drivers/DataSlots.ts"
+import type * as LaunchInfo from "../../platform/upgrade/drivers/LaunchInfo.ts"
 import * as CrashLoop from "./CrashLoop.ts"
 
 type Home = Pick<LaunchInfo.Home, "dataDir" | "installed">

@@ -1,5 +1,5 @@
 /** Generates random fault schedules. Every fault is repaired before the run ends. Members 0 to 2 act as seeds. PURE. */
-import * as Prng from "../../swim/Prng.ts"
+import * as Prng from "../../library/swim/Prng.ts"
 import type * as Latency from "./Latency.ts"
 import * as Plan from "./Plan.ts"
 

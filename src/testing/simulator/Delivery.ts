@@ -1,10 +1,10 @@
 /** Checks the delivery contract for broadcasts (M8) against a record of what every process published and received.
  * PURE. */
-import * as Member from "../../swim/Member.ts"
-import type * as Message from "../../swim/Message.ts"
-import * as Outgoing from "../../swim/Outgoing.ts"
-import { isJoining } from "../../swim/Recovery.ts"
-import * as Swim from "../../swim/Swim.ts"
+import * as Member from "../../library/swim/Member.ts"
+import type * as Message from "../../library/swim/Message.ts"
+import * as Outgoing from "../../library/swim/Outgoing.ts"
+import { isJoining } from "../../library/swim/Recovery.ts"
+import * as Swim from "../../library/swim/Swim.ts"
 import type { Action } from "./Plan.ts"
 import type { SimNode } from "./SimNode.ts"
 import type { Observer } from "./Simulation.ts"

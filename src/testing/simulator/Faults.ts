@@ -1,7 +1,7 @@
 /** Applies plan actions to a simulation. Impossible actions, such as crashing a stopped member, are ignored, so a
  * plan remains valid when `Shrink` removes actions from it. PURE. */
-import { maxSeeds } from "../../swim/Recovery.ts"
-import type { Command } from "../../swim/Swim.ts"
+import { maxSeeds } from "../../library/swim/Recovery.ts"
+import type { Command } from "../../library/swim/Swim.ts"
 import * as Pipes from "./Pipes.ts"
 import type * as Plan from "./Plan.ts"
 import type * as SimNode from "./SimNode.ts"

@@ -1,8 +1,8 @@
 /** Checks invariants M1, M2, M3, M5 and M6 as a simulation runs. M4 and M7 apply to whole runs, so `Trial` and
  * `Experiment` check those. `Delivery` checks M8. PURE. */
-import * as Member from "../../swim/Member.ts"
-import * as Members from "../../swim/Members.ts"
-import type * as Swim from "../../swim/Swim.ts"
+import * as Member from "../../library/swim/Member.ts"
+import * as Members from "../../library/swim/Members.ts"
+import type * as Swim from "../../library/swim/Swim.ts"
 import type * as SimNode from "./SimNode.ts"
 import type { Observer } from "./Simulation.ts"
 

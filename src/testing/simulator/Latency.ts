@@ -1,6 +1,6 @@
 /** Network latency distributions. All times are in milliseconds. PURE. */
 import * as Schema from "effect/Schema"
-import * as Prng from "../../swim/Prng.ts"
+import * as Prng from "../../library/swim/Prng.ts"
 
 const Uniform = Schema.TaggedStruct("Uniform", { from: Schema.Finite, to: Schema.Finite })
 /** A fixed minimum plus an exponentially distributed delay. */

@@ -1,6 +1,6 @@
 /** Measures how often healthy members are declared dead, and how long each change takes to reach every running
  * member. Times are in milliseconds. PURE. */
-import type * as Swim from "../../swim/Swim.ts"
+import type * as Swim from "../../library/swim/Swim.ts"
 import type * as Plan from "./Plan.ts"
 import type * as SimNode from "./SimNode.ts"
 import type { Observer, Simulation } from "./Simulation.ts"

@@ -1,7 +1,7 @@
 /** Ordered, reliable streams for the simulator. Packet loss delays a stream, and a partition stalls it until the
  * protocol times out. PURE. */
-import type * as Member from "../../swim/Member.ts"
-import type * as Swim from "../../swim/Swim.ts"
+import type * as Member from "../../library/swim/Member.ts"
+import type * as Swim from "../../library/swim/Swim.ts"
 import type { End, SimNode } from "./SimNode.ts"
 
 /** The parts of the simulation that streams depend on. */

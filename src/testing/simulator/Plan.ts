@@ -2,7 +2,7 @@
  * milliseconds, and members are numbered from 0. PURE. */
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
-import * as Params from "../../swim/Params.ts"
+import * as Params from "../../library/swim/Params.ts"
 import * as Latency from "./Latency.ts"
 
 const Nodes = Schema.Array(Schema.Int)

@@ -1,5 +1,5 @@
 /** The built-in scenarios. Each generates a plan from a seed and a few options. PURE. */
-import * as Prng from "../../swim/Prng.ts"
+import * as Prng from "../../library/swim/Prng.ts"
 import * as Chaos from "./Chaos.ts"
 import * as Latency from "./Latency.ts"
 import * as Plan from "./Plan.ts"

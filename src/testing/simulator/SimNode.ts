@@ -1,6 +1,6 @@
 /** A simulated member's protocol state, clock, network conditions and input queue. PURE. */
-import type * as Member from "../../swim/Member.ts"
-import type * as Swim from "../../swim/Swim.ts"
+import type * as Member from "../../library/swim/Member.ts"
+import type * as Swim from "../../library/swim/Swim.ts"
 
 /** A simulated member. Observers read it; only the simulation changes it. */
 export interface SimNode {

@@ -2,9 +2,9 @@
  * message type is measured once. With any other codec, each message is encoded and measured. PURE.
  *
  * Invariants: M6 (the `bytes` option checks these sizes against real datagrams). */
-import type * as Message from "../../swim/Message.ts"
-import * as Codec from "../../wire/Codec.ts"
-import type * as Packet from "../../wire/Packet.ts"
+import type * as Message from "../../library/swim/Message.ts"
+import * as Codec from "../../library/wire/Codec.ts"
+import type * as Packet from "../../library/wire/Packet.ts"
 
 type SizeOf = (message: Message.Message) => number
 

@@ -1,6 +1,6 @@
 /** Percentiles with bootstrap confidence intervals. Samples within a run are correlated, so the bootstrap resamples
  * whole runs rather than individual samples. The bootstrap is seeded, which makes reports reproducible. PURE. */
-import * as Prng from "../../swim/Prng.ts"
+import * as Prng from "../../library/swim/Prng.ts"
 
 /** A percentile and its 95% confidence interval. */
 export interface Percentile {

@@ -2,8 +2,8 @@
  *
  * Invariants: M4 (views converge after the last fault), M5 (queues drain), M8 (no broadcast is lost silently). */
 import * as Result from "effect/Result"
-import * as Params from "../../swim/Params.ts"
-import type * as Codec from "../../wire/Codec.ts"
+import * as Params from "../../library/swim/Params.ts"
+import type * as Codec from "../../library/wire/Codec.ts"
 import { Delivery } from "./Delivery.ts"
 import { Invariants, type Violation } from "./Invariants.ts"
 import { Measures, type Point, type Samples } from "./Measures.ts"

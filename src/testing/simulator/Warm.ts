@@ -1,10 +1,10 @@
 /** Builds an already converged cluster by copying member tables instead of simulating joins. PURE. */
-import * as Identities from "../../swim/Identities.ts"
-import * as Members from "../../swim/Members.ts"
-import * as Params from "../../swim/Params.ts"
-import * as Prng from "../../swim/Prng.ts"
-import * as Recovery from "../../swim/Recovery.ts"
-import type * as Swim from "../../swim/Swim.ts"
+import * as Identities from "../../library/swim/Identities.ts"
+import * as Members from "../../library/swim/Members.ts"
+import * as Params from "../../library/swim/Params.ts"
+import * as Prng from "../../library/swim/Prng.ts"
+import * as Recovery from "../../library/swim/Recovery.ts"
+import type * as Swim from "../../library/swim/Swim.ts"
 
 /** Marks every member alive in every table. The members must share an identity store and must not have run yet. */
 export const fill = (machines: ReadonlyArray<Swim.Swim>): void => {

@@ -7,9 +7,9 @@ import * as Stream from "effect/Stream"
 import * as Path from "node:path"
 import process from "node:process"
 import { createInterface } from "node:readline"
-import * as EmbeddedStore from "../../../src/jobs/store/EmbeddedStore.ts"
-import * as JobPeers from "../../../src/jobs/store/JobPeers.ts"
 import * as JobDatabase from "../../../src/node/jobs/JobDatabase.ts"
+import * as EmbeddedStore from "../../../src/platform/jobs/store/EmbeddedStore.ts"
+import * as JobPeers from "../../../src/platform/jobs/store/JobPeers.ts"
 
 const [dir = "", body = "", workers] = process.argv.slice(2)
 const concurrency = Number(workers)

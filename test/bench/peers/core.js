@@ -1,12 +1,12 @@
 /** Measures the state machine with its codec, without sockets: `node --expose-gc core.js`. Prints one JSON object of figures. */
 import process from "node:process"
 
-import * as Core from "../../../src/swim/Core.ts"
-import * as Member from "../../../src/swim/Member.ts"
-import * as Params from "../../../src/swim/Params.ts"
-import * as Swim from "../../../src/swim/Swim.ts"
-import * as Codec from "../../../src/wire/Codec.ts"
-import * as Packet from "../../../src/wire/Packet.ts"
+import * as Core from "../../../src/library/swim/Core.ts"
+import * as Member from "../../../src/library/swim/Member.ts"
+import * as Params from "../../../src/library/swim/Params.ts"
+import * as Swim from "../../../src/library/swim/Swim.ts"
+import * as Codec from "../../../src/library/wire/Codec.ts"
+import * as Packet from "../../../src/library/wire/Packet.ts"
 
 const budget = 1400
 const [warm, timed] = [200_000, 150_000] // microseconds of processor time

@@ -1,13 +1,13 @@
 /** A queueing model of a cluster, driven by the real `Placement` and `ScalingPolicy` modules.
  *
  * The model has no network: load reports and failure detection are instant, and only instance limits bound CPU use. */
-import type * as Link from "../../../src/functions/protocol/Link.ts"
-import { maxNodes } from "../../../src/gateway/dispatch/RouteCache.ts"
-import * as ScalingPolicy from "../../../src/gateway/dispatch/ScalingPolicy.ts"
-import * as Placement from "../../../src/placement/Placement.ts"
-import * as Placer from "../../../src/placement/Placer.ts"
-import * as Prng from "../../../src/swim/Prng.ts"
-import { idleLoad, manifestOf } from "../../gateway/Fakes.ts"
+import * as Prng from "../../../src/library/swim/Prng.ts"
+import type * as Link from "../../../src/platform/functions/protocol/Link.ts"
+import * as Placement from "../../../src/platform/placement/Placement.ts"
+import * as Placer from "../../../src/platform/placement/Placer.ts"
+import { maxNodes } from "../../../src/runtime/gateway/dispatch/RouteCache.ts"
+import * as ScalingPolicy from "../../../src/runtime/gateway/dispatch/ScalingPolicy.ts"
+import { idleLoad, manifestOf } from "../../runtime/gateway/Fakes.ts"
 
 const functionCount = 1000
 /** Also the time that an instance takes to start. */

@@ -5,7 +5,7 @@ import * as Os from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
-import type * as Manifest from "../../../src/functions/Manifest.ts"
+import type * as Manifest from "../../../src/platform/functions/Manifest.ts"
 import * as Builds from "../Builds.ts"
 import * as ProcessTree from "../functions/ProcessTree.ts"
 

@@ -2,8 +2,8 @@
 import { Context, Effect, Fiber, Layer, Logger, ManagedRuntime, Option, Schema, Stream } from "effect"
 import { monitorEventLoopDelay } from "node:perf_hooks"
 import process from "node:process"
-import { ClusterActor } from "../../../src/cluster/ClusterActor.ts"
 import { Handover, Member, Membership, NodeMember, Roles } from "../../../src/index.ts"
+import { ClusterActor } from "../../../src/library/cluster/ClusterActor.ts"
 
 /** Each value is the time of its write. */
 class Times extends Context.Service<Times, Handover.ReplicatedMap<number>>()("Times") {}

@@ -1,7 +1,7 @@
 /** Compares a server-rendered Next.js page on Shoal with the same build under plain Node.js. */
 import * as Path from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
-import * as Ports from "../../../src/executor/process/Ports.ts"
+import * as Ports from "../../../src/runtime/executor/process/Ports.ts"
 import * as PlainNode from "../../apps/PlainNode.ts"
 import * as Projects from "../../apps/Projects.ts"
 import { type Node, request, shoal, waitUntil } from "../../e2e/LocalCluster.ts"

@@ -8,7 +8,7 @@ import type { AddressInfo } from "node:net"
 import * as Os from "node:os"
 import * as Path from "node:path"
 import * as KeyOption from "../../../src/cli/input/KeyOption.ts"
-import * as ClusterKey from "../../../src/membership/ClusterKey.ts"
+import * as ClusterKey from "../../../src/library/membership/ClusterKey.ts"
 import { bundled } from "../../tools/Command.ts"
 
 const entry = await bundled()

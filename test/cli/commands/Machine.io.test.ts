@@ -16,7 +16,7 @@ import { set, unset as unsetting } from "../../../src/cli/commands/MachineSet.ts
 import { upgrade } from "../../../src/cli/commands/MachineUpgrade.ts"
 import { toJson } from "../../../src/cli/Failure.ts"
 import { Session } from "../../../src/cli/Session.ts"
-import * as ClusterKey from "../../../src/membership/ClusterKey.ts"
+import * as ClusterKey from "../../../src/library/membership/ClusterKey.ts"
 import { answering } from "../fixtures/Answering.ts"
 import * as Sessions from "../fixtures/Sessions.ts"
 import * as FakeMachines from "../machine/FakeMachines.ts"

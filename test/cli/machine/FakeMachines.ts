@@ -1,7 +1,7 @@
 /** Puts a fake `ssh` on the PATH. Each machine is a directory of canned responses, named after the scripts. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as Store from "../../../src/cluster/Store.ts"
+import * as Store from "../../../src/library/cluster/Store.ts"
 
 export const key = (fill: number) => Buffer.alloc(32, fill).toString("base64")
 

@@ -1,5 +1,5 @@
 /** Adds and removes domains. Every node must route exactly the current ones. */
-import type * as DomainSchemas from "../../../src/admin/DomainSchemas.ts"
+import type * as DomainSchemas from "../../../src/platform/admin/DomainSchemas.ts"
 import { shortLivedHost } from "../Authority.ts"
 import { compareKeys, type Feature, pickToRemove, removed } from "../Feature.ts"
 

@@ -1,5 +1,5 @@
 /** Queues delayed jobs and later releases them. A job must wait through every step in between, and then run. */
-import type { Job } from "../../../src/admin/JobSchemas.ts"
+import type { Job } from "../../../src/platform/admin/JobSchemas.ts"
 import { Violation } from "../Client.ts"
 import type { Change, Feature, Target } from "../Feature.ts"
 

@@ -1,7 +1,7 @@
 /** Keeps a schedule running through every step, and starts extra runs. Each scheduled time must be counted as a run or
  * a skip, and each run must be a job that succeeds. */
-import type { Queue } from "../../../src/admin/JobSchemas.ts"
-import type { Schedule, Started } from "../../../src/admin/ScheduleSchemas.ts"
+import type { Queue } from "../../../src/platform/admin/JobSchemas.ts"
+import type { Schedule, Started } from "../../../src/platform/admin/ScheduleSchemas.ts"
 import { Violation } from "../Client.ts"
 import type { Feature, Target } from "../Feature.ts"
 import { findJobProblem } from "./Jobs.ts"

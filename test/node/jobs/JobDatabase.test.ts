@@ -5,12 +5,12 @@ import * as Scope from "effect/Scope"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
-import * as Problems from "../../../src/cluster/Problems.ts"
-import * as EmbeddedStore from "../../../src/jobs/store/EmbeddedStore.ts"
-import * as JobPeers from "../../../src/jobs/store/JobPeers.ts"
-import type { Service } from "../../../src/jobs/store/JobStore.ts"
+import * as Problems from "../../../src/library/cluster/Problems.ts"
 import * as JobDatabase from "../../../src/node/jobs/JobDatabase.ts"
-import { job, reach, suite, take } from "../../jobs/store/Conformance.ts"
+import * as EmbeddedStore from "../../../src/platform/jobs/store/EmbeddedStore.ts"
+import * as JobPeers from "../../../src/platform/jobs/store/JobPeers.ts"
+import type { Service } from "../../../src/platform/jobs/store/JobStore.ts"
+import { job, reach, suite, take } from "../../platform/jobs/store/Conformance.ts"
 
 const temporaryFile = Effect.acquireRelease(
   Effect.sync(() => Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-jobs-"))),

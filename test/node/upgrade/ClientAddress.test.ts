@@ -1,7 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as NodeMetadata from "../../../src/cluster/NodeMetadata.ts"
-import * as NodeMeta from "../../../src/cluster/state/NodeMeta.ts"
+import * as NodeMetadata from "../../../src/library/cluster/NodeMetadata.ts"
+import * as NodeMeta from "../../../src/library/cluster/state/NodeMeta.ts"
 import * as ClientAddress from "../../../src/node/upgrade/ClientAddress.ts"
 
 const meta: NodeMeta.NodeMeta = {

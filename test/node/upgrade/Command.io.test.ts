@@ -7,10 +7,10 @@ import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
 import { afterAll } from "vitest"
-import type { NodeConfig } from "../../../src/config/NodeConfig.ts"
-import * as Command from "../../../src/upgrade/drivers/Command.ts"
-import { Infrastructure, type Launch } from "../../../src/upgrade/Infrastructure.ts"
-import { complaint, suite } from "../../upgrade/InfrastructureSuite.ts"
+import type { NodeConfig } from "../../../src/platform/config/NodeConfig.ts"
+import * as Command from "../../../src/platform/upgrade/drivers/Command.ts"
+import { Infrastructure, type Launch } from "../../../src/platform/upgrade/Infrastructure.ts"
+import { complaint, suite } from "../../platform/upgrade/InfrastructureSuite.ts"
 
 const folder = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-command-"))
 afterAll(() => Fs.rmSync(folder, { recursive: true, force: true }))

@@ -1,6 +1,6 @@
 import { assert, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
-import * as ContainerCopy from "../../../src/upgrade/drivers/ContainerCopy.ts"
+import * as ContainerCopy from "../../../src/platform/upgrade/drivers/ContainerCopy.ts"
 
 const obstacle = (HostConfig: ContainerCopy.Container["HostConfig"]) =>
   ContainerCopy.obstacle({ Id: "1", Name: "/a", Image: "image", Config: {}, HostConfig, NetworkSettings: {} })

@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import * as Objects from "../../../src/upgrade/drivers/KubernetesObjects.ts"
+import * as Objects from "../../../src/platform/upgrade/drivers/KubernetesObjects.ts"
 
 const metadata = { name: "web", resourceVersion: "1" }
 const proxy = { name: "proxy", image: "envoy:1", env: [{ name: "SHOAL_SERVER" }] }

@@ -1,7 +1,7 @@
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as NodeUpgrades from "../../../src/node/upgrade/NodeUpgrades.ts"
-import { InfrastructureError } from "../../../src/upgrade/Infrastructure.ts"
+import { InfrastructureError } from "../../../src/platform/upgrade/Infrastructure.ts"
 
 const refused = Effect.fail(new InfrastructureError({ reason: "refused", message: "no" }))
 

@@ -1,7 +1,7 @@
 import { assert, it } from "@effect/vitest"
 import { once } from "node:events"
 import * as Net from "node:net"
-import * as Ports from "../../../src/upgrade/drivers/Ports.ts"
+import * as Ports from "../../../src/platform/upgrade/drivers/Ports.ts"
 
 const host = "127.0.0.1"
 const listeners = { bind: { host }, rpc: { host }, data: { host } }

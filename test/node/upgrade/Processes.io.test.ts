@@ -4,10 +4,10 @@ import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import { afterAll } from "vitest"
-import type { NodeConfig } from "../../../src/config/NodeConfig.ts"
-import * as Processes from "../../../src/upgrade/drivers/Processes.ts"
-import type { Launch } from "../../../src/upgrade/Infrastructure.ts"
-import { complaint, suite } from "../../upgrade/InfrastructureSuite.ts"
+import type { NodeConfig } from "../../../src/platform/config/NodeConfig.ts"
+import * as Processes from "../../../src/platform/upgrade/drivers/Processes.ts"
+import type { Launch } from "../../../src/platform/upgrade/Infrastructure.ts"
+import { complaint, suite } from "../../platform/upgrade/InfrastructureSuite.ts"
 
 const folder = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-processes-"))
 afterAll(() => Fs.rmSync(folder, { recursive: true, force: true }))

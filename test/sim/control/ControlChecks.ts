@@ -1,9 +1,9 @@
 /** Checks R1, R2, R3, H1 and route filtering while the control plane runs, and R4 and R5 once it has settled. */
-import type * as ReignStore from "../../../src/cluster/ReignStore.ts"
-import type * as ClusterState from "../../../src/cluster/state/ClusterState.ts"
-import * as Reign from "../../../src/cluster/state/Reign.ts"
-import * as RoutingTable from "../../../src/cluster/state/RoutingTable.ts"
-import type { Run } from "../../../src/swim/Member.ts"
+import type * as ReignStore from "../../../src/library/cluster/ReignStore.ts"
+import type * as ClusterState from "../../../src/library/cluster/state/ClusterState.ts"
+import * as Reign from "../../../src/library/cluster/state/Reign.ts"
+import * as RoutingTable from "../../../src/library/cluster/state/RoutingTable.ts"
+import type { Run } from "../../../src/library/swim/Member.ts"
 import type { ControlCluster, Process } from "./ControlCluster.ts"
 import type { Watcher } from "./Doors.ts"
 

@@ -1,9 +1,9 @@
 /** Runs one deterministic control plane trial: random deploys, removals, lookups and handovers under rounds of
  * faults. Once the faults are repaired, the cluster must recover on its own. */
 import * as Effect from "effect/Effect"
-import * as CatalogState from "../../../src/catalog/CatalogState.ts"
-import * as Reign from "../../../src/cluster/state/Reign.ts"
-import * as Member from "../../../src/swim/Member.ts"
+import * as Reign from "../../../src/library/cluster/state/Reign.ts"
+import * as Member from "../../../src/library/swim/Member.ts"
+import * as CatalogState from "../../../src/platform/catalog/CatalogState.ts"
 import { ControlChecks, type Deploy, show } from "./ControlChecks.ts"
 import { ControlCluster, type Process } from "./ControlCluster.ts"
 import { ControlFaults, machines, networks } from "./ControlFaults.ts"

@@ -1,10 +1,10 @@
 /** Faulty replacements for `Swim.step`. Each violates one invariant to prove that its checker works. */
-import * as Core from "../../../src/swim/Core.ts"
-import * as Members from "../../../src/swim/Members.ts"
-import type * as Message from "../../../src/swim/Message.ts"
-import * as Prng from "../../../src/swim/Prng.ts"
-import * as Spread from "../../../src/swim/Spread.ts"
-import * as Swim from "../../../src/swim/Swim.ts"
+import * as Core from "../../../src/library/swim/Core.ts"
+import * as Members from "../../../src/library/swim/Members.ts"
+import type * as Message from "../../../src/library/swim/Message.ts"
+import * as Prng from "../../../src/library/swim/Prng.ts"
+import * as Spread from "../../../src/library/swim/Spread.ts"
+import * as Swim from "../../../src/library/swim/Swim.ts"
 import type { Id } from "../../../src/testing/simulator/Invariants.ts"
 import type { Step } from "../../../src/testing/simulator/Simulation.ts"
 

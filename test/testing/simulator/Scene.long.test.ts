@@ -1,7 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
-import * as Params from "../../../src/swim/Params.ts"
-import * as Prng from "../../../src/swim/Prng.ts"
-import * as Swim from "../../../src/swim/Swim.ts"
+import * as Params from "../../../src/library/swim/Params.ts"
+import * as Prng from "../../../src/library/swim/Prng.ts"
+import * as Swim from "../../../src/library/swim/Swim.ts"
 import { Scene } from "./Scene.ts"
 
 const second = 1000

@@ -1,7 +1,7 @@
 /** A simulation that tests drive one action at a time, with assertion helpers. */
 import { assert } from "@effect/vitest"
-import type * as Member from "../../../src/swim/Member.ts"
-import * as Swim from "../../../src/swim/Swim.ts"
+import type * as Member from "../../../src/library/swim/Member.ts"
+import * as Swim from "../../../src/library/swim/Swim.ts"
 import * as Faults from "../../../src/testing/simulator/Faults.ts"
 import { Invariants } from "../../../src/testing/simulator/Invariants.ts"
 import * as Plan from "../../../src/testing/simulator/Plan.ts"

@@ -1,16 +1,16 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Result from "effect/Result"
-import * as Members from "../../../src/swim/Members.ts"
-import * as Params from "../../../src/swim/Params.ts"
-import * as Prng from "../../../src/swim/Prng.ts"
+import * as Members from "../../../src/library/swim/Members.ts"
+import * as Params from "../../../src/library/swim/Params.ts"
+import * as Prng from "../../../src/library/swim/Prng.ts"
+import * as Codec from "../../../src/library/wire/Codec.ts"
+import * as Packet from "../../../src/library/wire/Packet.ts"
 import * as Plan from "../../../src/testing/simulator/Plan.ts"
 import * as Scenarios from "../../../src/testing/simulator/Scenarios.ts"
 import { Simulation } from "../../../src/testing/simulator/Simulation.ts"
 import * as Sizes from "../../../src/testing/simulator/Sizes.ts"
 import * as Trial from "../../../src/testing/simulator/Trial.ts"
-import * as Codec from "../../../src/wire/Codec.ts"
-import * as Packet from "../../../src/wire/Packet.ts"
-import * as Messages from "../../wire/Messages.ts"
+import * as Messages from "../../library/wire/Messages.ts"
 
 const base: Plan.Plan = {
   name: "test",

@@ -1,0 +1,24 @@
+/** The admin routes for cluster status, machines and master handover. */
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import * as ClusterView from "../../library/cluster/state/ClusterView.ts"
+import * as Member from "../../library/swim/Member.ts"
+import type { Catalog } from "../catalog/Catalog.ts"
+import type { Handlers } from "./AdminRouter.ts"
+import * as Listings from "./Listings.ts"
+import * as Machines from "./Machines.ts"
+import type * as ReignRecorder from "./ReignRecorder.ts"
+
+export const make = (reigns: ReignRecorder.Record, hasUpgrades: boolean): Handlers<Catalog | ClusterManager> => ({
+  "cluster.status": ({ grant }) => Listings.status(reigns(), hasUpgrades, grant),
+  "cluster.machines": () => Machines.list,
+  "cluster.saveMachine": ({ payload }) => Machines.put(payload),
+  "cluster.handover": Effect.fnUntraced(function*({ payload }) {
+    const cluster = yield* ClusterManager
+    const from = ClusterView.master(yield* cluster.view)?.id ?? null
+    const [took, { closedMs, reign }] = yield* Effect.timed(cluster.handover(Member.id(payload.to)))
+    const tookMs = Math.round(Duration.toMillis(took))
+    return { from, to: reign.id, epoch: reign.epoch, tookMs, closedMs: Math.round(closedMs) }
+  })
+})

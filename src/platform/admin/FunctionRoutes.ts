@@ -1,0 +1,161 @@
+/** The admin routes for deploying, listing and removing functions. */
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import { Catalog } from "../catalog/Catalog.ts"
+import * as CatalogState from "../catalog/CatalogState.ts"
+import * as Domains from "../domains/Domains.ts"
+import * as Manifest from "../functions/Manifest.ts"
+import * as StartupCheck from "../functions/StartupCheck.ts"
+import * as Rollback from "../rollout/Rollback.ts"
+import type { Stats } from "../telemetry/stats/CallStats.ts"
+import * as AdminError from "./AdminError.ts"
+import { badRequest } from "./AdminError.ts"
+import type { Handlers, RouteRequest } from "./AdminRouter.ts"
+import * as CompressedBundle from "./CompressedBundle.ts"
+import * as DeployEnvironment from "./DeployEnvironment.ts"
+import * as Deployer from "./Deployer.ts"
+import * as Listings from "./Listings.ts"
+import * as Permissions from "./Permissions.ts"
+import * as RolloutRoutes from "./RolloutRoutes.ts"
+import type * as Schemas from "./Schemas.ts"
+import * as StartupError from "./StartupError.ts"
+import * as TaskRoutes from "./TaskRoutes.ts"
+import * as UpdateRequest from "./UpdateRequest.ts"
+import * as VolumeDeploy from "./VolumeDeploy.ts"
+
+export interface Options extends Deployer.Services {
+  /** Strips TypeScript types from a module, or fails with the syntax error. */
+  readonly strip?: (source: Uint8Array) => Effect.Effect<Uint8Array, string>
+  /** The version of Node.js that runs this node's functions. */
+  readonly nodeVersion?: string
+  readonly stats?: Stats["Service"]
+  /** Returns the public URLs of domains. */
+  readonly urls?: (domains: ReadonlyArray<string>) => Effect.Effect<ReadonlyArray<string>>
+}
+
+const deploy = Effect.fnUntraced(function*(request: Deployer.Request, options: Options) {
+  const { manifest: { name, options: settings, version }, warnings, ...result } = yield* Effect.catchTag(
+    Deployer.make(options).deploy(request),
+    "NotStarted",
+    (error) => rejectFailedStart(error, request.alias ?? Manifest.live, options.nodeVersion)
+  )
+  const { members } = yield* (yield* ClusterManager).view
+  const urls = result.domains && options.urls ? yield* options.urls(result.domains) : []
+  return {
+    name,
+    version,
+    nodes: members.filter((member) => member.status === "alive").map((member): string => member.id).sort(),
+    ...(options.nodeVersion !== undefined && { nodeVersion: options.nodeVersion }),
+    ...result,
+    ...(settings?.volumes && { volumes: settings.volumes }),
+    ...(urls.length > 0 && { urls }),
+    ...(warnings.length > 0 && { warnings })
+  } satisfies Schemas.Deployed
+})
+
+const deployUpload = Effect.fnUntraced(
+  function*({ grant, payload }: RouteRequest<"functions.deploy">, options: Options) {
+    const { service: name, typescript, ...request } = payload
+    yield* Permissions.require(grant, "functions", [name])
+    const sent = yield* CompressedBundle.decompress(payload.bundle)
+    const bundle = typescript === true ? yield* stripTypes(sent, options.strip) : sent
+    return yield* deploy({ ...request, name, bundle, grant }, options)
+  }
+)
+
+const stripTypes = (source: Uint8Array, strip: Options["strip"]): Effect.Effect<Uint8Array, AdminError.AdminError> =>
+  strip === undefined
+    ? Effect.fail(badRequest("this node cannot compile TypeScript; deploy JavaScript instead"))
+    : Effect.mapError(
+      strip(source),
+      (problem) => badRequest(`cannot parse the TypeScript: ${AdminError.truncate(problem)}`)
+    )
+
+/** Reports a failed startup check. The status is a retryable 503 if the node could not run the check, or 422 if the
+ * function did not start. */
+const rejectFailedStart = Effect.fnUntraced(
+  function*(error: StartupCheck.NotStarted, alias: string, nodeVersion?: string) {
+    const { detail, lines, manifest: { name, version }, reason: cause, tookMs } = error
+    const node = error.node ?? (yield* (yield* ClusterManager).view).self
+    const record = Option.getOrUndefined(yield* (yield* Catalog).describe(name))
+    const serving = record === undefined ? undefined : CatalogState.current(record, alias)?.version
+    const more = { name, version, node, cause, tookMs, serving: serving ?? null }
+    if (cause === "capacity" || cause === "closed") {
+      const message = `${node} cannot run the startup check for ${name}: ${detail}`
+      return yield* AdminError.of(cause === "capacity" ? "no-capacity" : "draining", message, {
+        component: "executor",
+        more
+      })
+    }
+    const { error: what, remedy, source } = StartupError.of(error)
+    return yield* AdminError.of(
+      "start-failed",
+      `${name} does not start: ${AdminError.truncate(what)}${StartupError.where(source)}`,
+      {
+        more: {
+          ...more,
+          error: what,
+          source: source === undefined ? null : { ...source },
+          remedy: remedy ?? null,
+          ...(nodeVersion !== undefined && { nodeVersion }),
+          stack: detail,
+          lines
+        }
+      }
+    )
+  }
+)
+
+export const make = (options: Options): Handlers<Catalog | ClusterManager> => {
+  const { stats, placer, rollouts } = options
+  return {
+    ...TaskRoutes.make(placer),
+    ...(rollouts && RolloutRoutes.make(rollouts)),
+    "functions.list": (request) => Listings.functions(request, stats),
+    "functions.describe": ({ params }) => Listings.describe(params.name, placer),
+    "functions.describeAsOpenFaas": ({ params }) => Listings.describe(params.name, placer),
+    "functions.start": Effect.fnUntraced(function*({ params: { name } }) {
+      const catalog = yield* Catalog
+      yield* catalog.refresh
+      const live = yield* Effect.option(catalog.resolve(name, undefined))
+      if (Option.isNone(live)) return { start: "other" } as const
+      // A deploy must be able to replace a version whose code is lost.
+      return {
+        start: yield* Effect.catchTag(catalog.startOf(live.value), "NoCopy", () => Effect.succeed("other" as const))
+      }
+    }),
+    "functions.env": ({ params }) => DeployEnvironment.list(params.name),
+    "functions.deploy": (request) => deployUpload(request, options),
+    "functions.update": (request) => deployUpload(request, options),
+    "functions.change": (request) =>
+      Effect.flatMap(
+        UpdateRequest.toDeploy(request.params.name, request.payload),
+        (update) => deploy({ ...update, grant: request.grant }, options)
+      ),
+    "functions.remove": Effect.fnUntraced(function*({ grant, payload: { functionName: name } }) {
+      yield* Permissions.require(grant, "functions", [name])
+      yield* (yield* Catalog).remove(name)
+      yield* TaskRoutes.setStopped(Manifest.FunctionName.make(name), null)
+      yield* Domains.remove((domain) => domain.function === name)
+      return { name, removed: true }
+    }),
+    "functions.missingFiles": ({ payload }) =>
+      Catalog.use((catalog) => Effect.map(catalog.missingParts(payload.digests), (missing) => ({ missing }))),
+    "functions.sendFile": ({ params: { digest }, payload }) =>
+      Catalog.use((catalog) => Effect.as(catalog.receivePart(digest, payload), { digest })),
+    "functions.sendBundle": ({ params: { digest }, payload }) =>
+      Catalog.use((catalog) => Effect.as(catalog.backup.receive(digest, payload), { digest })),
+    "functions.erase": ({ params }) => RolloutRoutes.erase(params),
+    "functions.rollback": Effect.fnUntraced(function*({ params: { name }, payload: { version } }) {
+      const local = yield* StartupCheck.CurrentStarter
+      const starter = local && (placer?.spread(local, { goesLive: true }) ?? local)
+      const { former, manifest, unconfirmed } = yield* Effect.catchTag(
+        Rollback.rollback({ name, version, starter, rollouts, check: VolumeDeploy.checkRollback }),
+        "NotStarted",
+        (error) => rejectFailedStart(error, Manifest.live)
+      )
+      return { name, version: manifest.version, former: former ?? null, unconfirmed }
+    })
+  }
+}

@@ -1,0 +1,80 @@
+/** The admin routes for rolling out and erasing function versions. */
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
+import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import { Catalog } from "../catalog/Catalog.ts"
+import type { RolloutController, RolloutStatus } from "../rollout/RolloutController.ts"
+import * as RolloutState from "../rollout/RolloutState.ts"
+import * as AdminError from "./AdminError.ts"
+import { badRequest } from "./AdminError.ts"
+import type { Handlers } from "./AdminRouter.ts"
+import { perPercent, toStepwise } from "./RolloutView.ts"
+import type * as Schemas from "./Schemas.ts"
+
+const defaults = { holdMs: 60_000, calls: 100 }
+const deadlineMs = 3_600_000
+const manualDeadlineMs = 86_400_000
+
+/** Converts a percentage to basis points. Rounding removes floating-point error: 0.07 * 100 is 7.000000000000001. */
+const fromPercent = (percent: number): number => Math.round(percent * perPercent * 1e6) / 1e6
+
+/** Applies defaults to the requested steps and validates the resulting plan. */
+export const makePlan = (steps: Schemas.Steps): Effect.Effect<RolloutState.Plan, AdminError.AdminError> => {
+  const { byHand = false, shares, ...given } = steps
+  if (given.calls === 0) {
+    return Effect.fail(badRequest("a rollout needs at least 1 call per step to evaluate the canary"))
+  }
+  const defaultDeadlineMs = byHand
+    ? manualDeadlineMs
+    : Math.max(deadlineMs, 2 * shares.length * (given.holdMs ?? defaults.holdMs))
+  const plan = { ...defaults, deadlineMs: defaultDeadlineMs, byHand, ...given, shares: shares.map(fromPercent) }
+  return Effect.mapError(
+    Schema.decodeEffect(RolloutState.Plan)(plan),
+    (error) => badRequest(`rollout: ${AdminError.truncate(error.message)}`)
+  )
+}
+
+export const toRollout = (name: string, { numbers, release }: RolloutStatus): Schemas.Rollout => ({
+  name,
+  ...toStepwise(release, numbers),
+  byHand: release.plan.byHand
+})
+
+/** Fails if the function does not exist, so that the error says "not found" instead of "no rollout". */
+const ensureExists = (name: string) => Effect.flatMap(Catalog, (catalog) => catalog.resolve(name, undefined))
+
+export const make = (rollouts: RolloutController["Service"]): Handlers<Catalog> => ({
+  "functions.rollout": Effect.fnUntraced(function*({ params: { name } }) {
+    const current = yield* rollouts.read(name)
+    if (Option.isSome(current)) return toRollout(name, current.value)
+    yield* ensureExists(name)
+    const advice = "start one with `shoal deploy --share 10%`"
+    return yield* AdminError.of("no-rollout", `${name.slice(0, 100)} has no rollout: ${advice}`)
+  }),
+  "functions.changeRollout": Effect.fnUntraced(function*({ params: { name }, payload: { action, share } }) {
+    if (share !== undefined && action !== "promote") {
+      return yield* badRequest("share: only valid with `promote`")
+    }
+    if (share !== undefined && !(share > 0 && share <= 100)) {
+      return yield* badRequest("the traffic share must be greater than 0% and at most 100%")
+    }
+    const command: RolloutState.Command = action === "promote"
+      ? { _tag: action, share: share === undefined ? undefined : fromPercent(share) }
+      : { _tag: action }
+    const result = Effect.tapError(
+      rollouts.tell(name, command),
+      (error) => error._tag === "RolloutRefused" && error.reason === "no-rollout" ? ensureExists(name) : Effect.void
+    )
+    return toRollout(name, yield* result)
+  })
+})
+
+export const erase = Effect.fnUntraced(function*(target: { readonly name: string; readonly version: string }) {
+  const catalog = yield* Catalog
+  const version = yield* catalog.erase(target)
+  const { members } = yield* (yield* ClusterManager).view
+  const failed = members.filter(({ meta, status }) => status === "dead" && meta !== undefined).map(({ id }) => id)
+  const unconfirmed = [...yield* catalog.follow(target.name), ...failed]
+  return { name: target.name, version, removed: true, unconfirmed }
+})

@@ -1,0 +1,130 @@
+/** The admin routes for listing schedules and running them on demand. Also validates the schedules in a deploy. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import { identity } from "effect/Function"
+import * as Option from "effect/Option"
+import * as Order from "effect/Order"
+import * as Result from "effect/Result"
+import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
+import * as Timetable from "../../library/cluster/Timetable.ts"
+import { Catalog } from "../catalog/Catalog.ts"
+import * as FeatureCheck from "../catalog/FeatureCheck.ts"
+import type { Options } from "../functions/options/Options.ts"
+import { withDefaults } from "../functions/options/Schedules.ts"
+import * as Grant from "../functions/protocol/Grant.ts"
+import type { Jobs } from "../jobs/Jobs.ts"
+import * as LiveSchedules from "../jobs/schedule/LiveSchedules.ts"
+import * as ScheduleCheck from "../jobs/schedule/ScheduleCheck.ts"
+import * as ScheduleRecord from "../jobs/schedule/ScheduleRecord.ts"
+import type { JobStore } from "../jobs/store/JobStore.ts"
+import { type AdminError, badRequest, notFound, unavailable } from "./AdminError.ts"
+import * as AdminResponse from "./AdminResponse.ts"
+import type { RouteRequest } from "./AdminRouter.ts"
+import * as Pagination from "./Pagination.ts"
+import * as Permissions from "./Permissions.ts"
+import type * as ScheduleSchemas from "./ScheduleSchemas.ts"
+import type * as Schemas from "./Schemas.ts"
+
+const { iso } = LiveSchedules
+
+/** The timeout for looking up the state of a schedule's last run. */
+const lookupTimeout = "1 second"
+
+/** Builds the `schedules` field of a deploy response, with the next run times after `now`. */
+export type NextRuns = (now: number) => Pick<Schemas.Deployed, "schedules">
+
+/** Validates a deploy's schedules before anything changes. */
+export const prepare = Effect.fnUntraced(
+  function*(options: Options): Effect.fn.Return<NextRuns, AdminError, Catalog | ClusterManager> {
+    if (options.static !== undefined) return yield* badRequest("a static site has no code to run on a schedule")
+    const timetables = yield* Effect.mapError(
+      Effect.fromResult(ScheduleCheck.parseAll(options.schedules ?? [])),
+      badRequest
+    )
+    for (const [{ cron }] of timetables.filter(([{ cron }]) => Timetable.isExtended(cron))) {
+      yield* Effect.mapError(
+        FeatureCheck.ensure(FeatureLevel.v2, `a range that ends on Sunday, as in "${cron}",`),
+        ({ message }) => badRequest(message)
+      )
+    }
+    return (now) => ({
+      schedules: timetables.map(([schedule, timetable]) => {
+        const { cron, timezone } = withDefaults(schedule)
+        return { cron, timezone, next: Timetable.preview(timetable, now) }
+      })
+    })
+  }
+)
+
+const schedulesOf = Effect.fnUntraced(function*(name: string) {
+  const catalog = yield* Catalog
+  yield* catalog.resolve(name, undefined)
+  return LiveSchedules.of(Option.getOrUndefined(yield* catalog.describe(name)))
+})
+
+const lastRun = Effect.fnUntraced(
+  function*(store: JobStore["Service"], schedule: LiveSchedules.LiveSchedule, time: number) {
+    const callId = LiveSchedules.runId(schedule, time)
+    const job = Option.flatten(yield* Effect.option(Effect.timeout(store.get(callId), lookupTimeout)))
+    return { scheduledAt: iso(time), callId, state: Option.getOrUndefined(job)?.state ?? null }
+  }
+)
+
+const describe = Effect.fnUntraced(function*(
+  { catalog, store }: { readonly catalog: Catalog["Service"]; readonly store: JobStore["Service"] },
+  schedule: LiveSchedules.LiveSchedule
+): Effect.fn.Return<ScheduleSchemas.Schedule> {
+  const { key, since: _, timetable, ...settings } = schedule
+  const record = Option.getOrUndefined(
+    yield* catalog.value(ScheduleRecord.kind, ScheduleRecord.nameOf(schedule.function))
+  )
+  const { last, runs = 0, skipped = { missed: 0, overlap: 0 }, skips = [], starting = [], waiting = [] } =
+    record?.schedules.find((progress) => progress.key === key) ?? {}
+  return {
+    ...settings,
+    id: key,
+    ...(Result.isSuccess(timetable)
+      ? { next: Timetable.preview(timetable.success, yield* Clock.currentTimeMillis) }
+      : { next: [], error: timetable.failure }),
+    last: last === undefined ? null : yield* lastRun(store, schedule, last),
+    runs,
+    waiting: waiting.length + starting.length,
+    skipped,
+    skips: skips.map((skip) => ({ ...skip, from: iso(skip.from), to: iso(skip.to) }))
+  }
+})
+
+const cursorOf = ({ function: name, key }: LiveSchedules.LiveSchedule): string => `${name} ${key}`
+
+export const list = Effect.fnUntraced(
+  function*(store: JobStore["Service"], { grant, query }: RouteRequest<"schedules.list">) {
+    const catalog = yield* Catalog
+    const name = query.get("function")
+    if (name !== null) yield* Permissions.require(grant, "functions", [name])
+    const all = name === null ? (yield* catalog.list).flatMap(LiveSchedules.of) : yield* schedulesOf(name)
+    const visible = all.filter((schedule) => Grant.covers(grant, "functions", schedule.function))
+    const { items, next } = yield* Pagination.of(query, visible.sort(Order.mapInput(Order.String, cursorOf)), cursorOf)
+    const described = yield* Effect.forEach(items, (item) => describe({ catalog, store }, item), { concurrency: 16 })
+    return yield* AdminResponse.page({ items: described, next }, identity)
+  }
+)
+
+/** Enqueues a manual run. Manual runs ignore the schedule's policies and do not affect scheduled runs. */
+export const run = Effect.fnUntraced(
+  function*(enqueue: Jobs["Service"]["enqueue"], { params: { name }, payload }: RouteRequest<"schedules.run">) {
+    const wanted = payload.schedule
+    const all = yield* schedulesOf(name)
+    if (all.length === 0) return yield* notFound(`${name} has no schedule: deploy it with --schedule "0 3 * * *"`)
+    const [schedule, ...others] = all.filter(({ cron, key }) =>
+      wanted === undefined || wanted === cron || wanted === key
+    )
+    const choices = all.map(({ cron, key }) => `"${cron}" (${key})`).join(", ")
+    if (schedule === undefined) return yield* notFound(`${name} has no such schedule: choose one of ${choices}`)
+    if (others.length > 0) return yield* badRequest(`${name} has several schedules: choose one of ${choices}`)
+    const job = LiveSchedules.toJob(schedule, Math.floor(yield* Clock.currentTimeMillis))
+    const callId = `${job.id}-manual`
+    yield* Effect.mapError(enqueue({ ...job, id: callId }), ({ message }) => unavailable(message))
+    return { function: name, cron: schedule.cron, callId }
+  }
+)

@@ -1,0 +1,200 @@
+/** The admin routes that list, snapshot, move, restore, export, import and remove volumes. */
+import * as Digest from "effect/crypto/Digest"
+import * as DateTime from "effect/DateTime"
+import * as Effect from "effect/Effect"
+import * as Tar from "effect/encoding/Tar"
+import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
+import { Catalog } from "../catalog/Catalog.ts"
+import * as FeatureCheck from "../catalog/FeatureCheck.ts"
+import * as Manifest from "../functions/Manifest.ts"
+import * as Grant from "../functions/protocol/Grant.ts"
+import * as Volume from "../functions/protocol/Volume.ts"
+import type { Placer } from "../placement/Placer.ts"
+import * as Snapshots from "../volumes/Snapshots.ts"
+import * as VolumePeers from "../volumes/VolumePeers.ts"
+import { kind, type Snapshot, type VolumeRecord } from "../volumes/VolumeRecord.ts"
+import * as Volumes from "../volumes/Volumes.ts"
+import * as AdminError from "./AdminError.ts"
+import * as AdminResponse from "./AdminResponse.ts"
+import type { Handlers, RouteRequest } from "./AdminRouter.ts"
+import * as ProgressStream from "./ProgressStream.ts"
+import { iso } from "./RolloutView.ts"
+import * as VolumeDeploy from "./VolumeDeploy.ts"
+import type * as VolumeSchemas from "./VolumeSchemas.ts"
+
+type Service = Placer["Service"] | undefined
+
+const isName = Schema.is(Manifest.FunctionName)
+
+const toSnapshot = ({ at, bytes, index, reason }: Snapshot): typeof VolumeSchemas.Snapshot.Type => ({
+  id: index.slice(0, 12),
+  takenAt: iso(at),
+  bytes,
+  reason
+})
+
+const describe = Effect.fnUntraced(function*(name: string, record: VolumeRecord) {
+  const live = yield* Effect.orElseSucceed((yield* Catalog).resolve(name, undefined), () => undefined)
+  const owner = VolumePeers.ownerOf(yield* (yield* ClusterManager).view, record)
+  return {
+    name,
+    node: owner ?? record.node,
+    isAvailable: owner !== undefined,
+    paths: record.paths,
+    attached: live?.options?.volumes ?? [],
+    snapshots: record.snapshots.map(toSnapshot)
+  } satisfies VolumeSchemas.Volume
+})
+
+const find = Effect.fnUntraced(function*(name: string) {
+  yield* (yield* Catalog).refresh
+  const record = yield* VolumePeers.find(name)
+  if (record !== undefined && isName(name)) return { name, record }
+  return yield* AdminError.of(
+    "no-volume",
+    `${name.slice(0, 100)} has no volume; \`shoal volume list\` shows the volumes`
+  )
+})
+
+const pickSnapshot = (name: string, { snapshots }: VolumeRecord, id: string | undefined) =>
+  Effect.fromNullishOr(snapshots.find(({ index }) => id === undefined || (id.length >= 6 && index.startsWith(id))))
+    .pipe(
+      Effect.mapError(() =>
+        AdminError.of("no-volume", `the volume of ${name} has no such snapshot; see \`shoal volume list ${name}\``)
+      )
+    )
+
+const changed = Effect.fnUntraced(function*(given: string, warnings: ReadonlyArray<string>, hasSnapshot: boolean) {
+  const { name, record } = yield* find(given)
+  const described = yield* describe(name, record)
+  const [snapshot] = described.snapshots
+  return { ...described, ...hasSnapshot && snapshot && { snapshot }, warnings } satisfies VolumeSchemas.Changed
+})
+
+const snapshot = Effect.fnUntraced(function*({ params }: RouteRequest<"volumes.snapshot">) {
+  const { name, record } = yield* find(params.name)
+  const owner = yield* VolumeDeploy.requireOwner(name, record)
+  return yield* changed(
+    name,
+    yield* (yield* Volumes.get).send(owner, { _tag: "Snapshot", name, reason: "manual" }),
+    true
+  )
+})
+
+const move = Effect.fnUntraced(function*(placer: Service, { params, payload: { node } }: RouteRequest<"volumes.move">) {
+  const { name, record } = yield* find(params.name)
+  const owner = yield* VolumeDeploy.requireOwner(name, record)
+  const to = yield* VolumeDeploy.chooseNode(placer, node === undefined ? { except: owner } : { node })
+  if (to === owner) return yield* changed(name, [], false)
+  yield* ProgressStream.step(`moving the volume of ${name} from ${owner} to ${to}`)
+  return yield* changed(name, yield* (yield* Volumes.get).send(owner, { _tag: "Replace", name, to }), false)
+})
+
+/** Replaces a volume's content, or creates the volume. If its node is running, that node stops the app first. */
+const replace = Effect.fnUntraced(function*(
+  placer: Service,
+  name: Manifest.FunctionName,
+  { node, ...from }: {
+    readonly node: string | undefined
+    readonly snapshot: Snapshot
+    readonly paths: ReadonlyArray<string>
+  }
+) {
+  const [view, record] = [yield* (yield* ClusterManager).view, yield* VolumePeers.find(name)]
+  const owner = record && VolumePeers.ownerOf(view, record)
+  const to = yield* VolumeDeploy.chooseNode(placer, { node: node ?? owner })
+  yield* ProgressStream.step(`writing the volume of ${name} on ${to}`)
+  const command = { _tag: "Replace", name, to, from: { ...from, holder: view.self } } as const
+  const warnings = yield* (yield* Volumes.get).send(owner ?? to, command)
+  const absent = record === undefined || owner !== undefined ? [] : [
+    `${record.node} is not running, so changes after the snapshot are missing. If it returns, its copy is set aside`
+  ]
+  return yield* changed(name, [...warnings, ...absent], true)
+})
+
+const restore = Effect.fnUntraced(function*(placer: Service, { params, payload }: RouteRequest<"volumes.restore">) {
+  const { name, record } = yield* find(params.name)
+  const snapshot = yield* pickSnapshot(name, record, payload.snapshot)
+  return yield* replace(placer, name, { node: payload.node, snapshot, paths: [] })
+})
+
+const checkSupport = FeatureCheck.ensure(FeatureLevel.v3, "importing a volume")
+
+const receive = Effect.fnUntraced(function*({ params: { digest }, payload }: RouteRequest<"volumes.sendBlob">) {
+  yield* checkSupport
+  if (digest !== (yield* (yield* Digest.Digest).digestHex(Digest.sha256, payload))) {
+    return yield* AdminError.badRequest("the upload does not match the SHA-256 in the URL")
+  }
+  return yield* Effect.as((yield* Volumes.get).blobs.put(digest, payload), { digest })
+}, Effect.provide(Digest.layerWebCrypto))
+
+const load = Effect.fnUntraced(
+  function*(placer: Service, { params: { name }, payload }: RouteRequest<"volumes.import">) {
+    const { node, paths, ...snapshot } = payload
+    if (!isName(name)) return yield* AdminError.badRequest("the name is not a valid function name")
+    yield* Effect.andThen((yield* Catalog).refresh, checkSupport)
+    return yield* replace(placer, name, { node, paths, snapshot: { ...snapshot, reason: "import" } })
+  }
+)
+
+const archive = Effect.fnUntraced(function*({ params, query }: RouteRequest<"volumes.export">) {
+  const { name, record } = yield* find(params.name)
+  const { index } = yield* pickSnapshot(name, record, query.get("snapshot") ?? undefined)
+  const { read } = (yield* Volumes.get).blobs
+  yield* read(index)
+  const toEntries = (entry: Snapshots.Entry) => {
+    const [path, options] = [Volume.toProject(entry.path), {
+      mode: entry.mode,
+      mtime: DateTime.toDateUtc(DateTime.makeUnsafe(Math.max(0, entry.mtimeMs)))
+    }]
+    if (path === undefined) return []
+    if (entry.kind === "file") return [Tar.fileStream(path, entry.size, Snapshots.contentOf(read, entry), options)]
+    return [entry.kind === "link" ? Tar.symlink(path, entry.target ?? "", options) : Tar.directory(path, options)]
+  }
+  const entries = Stream.flatMap(Snapshots.entries(read, index), (entry) => Stream.fromIterable(toEntries(entry)))
+  return AdminResponse.bytes(
+    "application/x-tar",
+    entries.pipe(
+      Stream.pipeThroughChannel(Tar.encode<Stream.Error<typeof entries>, unknown, Stream.Success<typeof entries>>()),
+      Stream.map((bytes) => new Uint8Array(bytes)),
+      Stream.provide(Digest.layerWebCrypto),
+      Stream.orDie
+    )
+  )
+})
+
+const remove = Effect.fnUntraced(function*({ params }: RouteRequest<"volumes.remove">) {
+  const { name, record } = yield* find(params.name)
+  const { attached } = yield* describe(name, record)
+  if (attached.length > 0) {
+    const remedy = `remove the function, or run \`shoal update ${name} --reset volumes\``
+    return yield* AdminError.of("in-use", `${name} uses its volume; ${remedy} first`)
+  }
+  yield* (yield* Catalog).update(
+    kind,
+    name,
+    (current = record) =>
+      Result.succeed({ ...current, generation: current.generation + 1, snapshots: [], isRemoved: true as const })
+  )
+  return { name, removed: true }
+})
+
+export const make = (placer: Service) =>
+  ({
+    "volumes.list": Effect.fnUntraced(function*({ grant }) {
+      yield* (yield* Catalog).refresh
+      const own = (yield* VolumePeers.all).filter(([name]) => Grant.covers(grant, "functions", name))
+      return yield* Effect.forEach(own.sort(([a], [b]) => a < b ? -1 : 1), ([name, record]) => describe(name, record))
+    }),
+    "volumes.snapshot": snapshot,
+    "volumes.move": (request) => move(placer, request),
+    "volumes.restore": (request) => restore(placer, request),
+    "volumes.export": archive,
+    "volumes.sendBlob": receive,
+    "volumes.import": (request) => load(placer, request),
+    "volumes.remove": remove
+  }) satisfies Handlers<Catalog | ClusterManager>

@@ -1,0 +1,213 @@
+/** Bundles a function and its imports into one ES module with an inline source map.
+ *
+ * The output does not depend on where the sources are located. */
+import * as Fs from "node:fs"
+import { isBuiltin } from "node:module"
+import * as Path from "node:path"
+import type { OutputChunk, Plugin } from "rolldown"
+import * as NativeTarget from "../../library/os/NativeTarget.ts"
+import * as AssetLoader from "./AssetLoader.ts"
+import * as Decorators from "./Decorators.ts"
+import { BundleError, type Diagnostic, fileError, fromDiagnostic, maxProblems, type Problem } from "./Diagnostic.ts"
+import * as FileTree from "./FileTree.ts"
+import * as Packages from "./Packages.ts"
+import * as SourceMap from "./SourceMap.ts"
+import * as Syntax from "./Syntax.ts"
+import * as Usage from "./Usage.ts"
+
+/** An installed package or a native add-on that was left out of the bundle. */
+export interface Unbundled {
+  /** The package's name, or the add-on's path. */
+  readonly name: string
+  /** The directory of the importing module. */
+  readonly from: string
+  /** The platforms that its native code supports. Empty for pure JavaScript. */
+  readonly platforms: ReadonlyArray<string>
+  /** Whether it is only imported inside `try` blocks. */
+  readonly isOptional: boolean
+}
+
+export interface WorkerBundle {
+  readonly code: Uint8Array
+  readonly exports: ReadonlyArray<string>
+  /** The bundled code of each module that survived tree shaking, by path. */
+  readonly modules: ReadonlyMap<string, string>
+  readonly unbundled: ReadonlyArray<Unbundled>
+  /** Every file that affects the output, including those in packages. */
+  readonly inputs: ReadonlyArray<string>
+  /** Unresolved imports that may be optional. */
+  readonly warnings: ReadonlyArray<Problem>
+}
+
+export interface Options {
+  readonly external?: ReadonlyArray<string>
+  /** Whether each module keeps its original `__dirname` and `import.meta.url`, so that it can find the files deployed
+   * alongside it. */
+  readonly keepsLocations?: boolean
+}
+
+const withoutQuery = (id: string): string => id.replace(/^\0|\?.*$/gs, "")
+
+const isBare = (specifier: string): boolean => !/^(?:\.{0,2}\/|\.\.?$|[A-Za-z]:)/.test(specifier)
+
+/** Checks whether an unresolved import may be optional: it is inside a function or a `try` block, or it is a `require`
+ * call in a package. If the function turns out to need the import at startup, the deploy's startup check catches
+ * that. */
+const isOptional = ({ id, loc, message }: Diagnostic): boolean => {
+  if (loc === undefined || id === undefined || !FileTree.isFile(id)) return false
+  const isInPackage = Packages.isInstalled(id)
+  if (!isInPackage && !isBare(/resolve '([^']+)'/.exec(message)?.[1] ?? "")) return false
+  const source = Fs.readFileSync(id, "utf8")
+  const line = source.split("\n")[loc.line - 1] ?? ""
+  return (isInPackage && /\brequire\s*\(\s*$/.test(line.slice(0, loc.column))) || Syntax.isDeferred(source, id, loc)
+}
+
+/** Keeps external packages and native code out of the bundle, and adds them to `unbundled`. */
+const externals = (entry: string, external: ReadonlyArray<string>, unbundled: Array<Unbundled>): Plugin => {
+  const known = new Map<string, ReadonlyArray<string>>()
+  const platformsOf = (folder: string): ReadonlyArray<string> => {
+    const platforms = known.get(folder) ?? Packages.platformsOf(Fs.realpathSync(folder))
+    known.set(folder, platforms)
+    return platforms
+  }
+  return {
+    name: "shoal-externals",
+    resolveId: {
+      order: "pre",
+      filter: { id: /^[^./\\\0]/ },
+      handler: (specifier, importer) => {
+        if (importer === undefined || isBuiltin(specifier) || /^\w+:/.test(specifier)) return null
+        const [name, file] = [Packages.nameOf(specifier), withoutQuery(importer)]
+        const from = Path.dirname(file)
+        const folder = Packages.locate(name, from)
+        const platforms = folder === undefined ? [] : platformsOf(folder)
+        if (platforms.length === 0 && !external.includes(name) && !external.includes(specifier)) return null
+        if (folder !== undefined) {
+          const isOptional = FileTree.isFile(file) && Syntax.isGuarded(Fs.readFileSync(file, "utf8"), file, specifier)
+          unbundled.push({ name, from, platforms, isOptional })
+        }
+        return { id: specifier, external: true }
+      }
+    },
+    load: {
+      filter: { id: /\.node$/ },
+      handler: (name) => {
+        const platforms = NativeTarget.of(FileTree.read(name))
+        unbundled.push({ name, from: Path.dirname(name), platforms, isOptional: false })
+        const path = JSON.stringify(`./${FileTree.relativeTo(Path.dirname(entry), name)}`)
+        return { code: `module.exports = globalThis.require(${path})`, moduleType: "js" }
+      }
+    }
+  }
+}
+
+/** Rewrites each module's references to its own location as paths relative to the bundle. */
+const locations = (entry: string): Plugin => ({
+  name: "shoal-locations",
+  transform: {
+    filter: { id: { exclude: /^\0/ }, code: Usage.mayUseLocation },
+    handler: (source, id) => {
+      const program = Syntax.parse(source, id)
+      if (program === undefined) return null
+      const builtin = (name: string): string => `process.getBuiltinModule("node:${name}")`
+      const relative = JSON.stringify(FileTree.relativeTo(Path.dirname(entry), withoutQuery(id)))
+      // The worker runtime defines the bundle's own directory as a global.
+      const filename = `${builtin("path")}.join(globalThis.__dirname, ${relative})`
+      const dirname = `${builtin("path")}.dirname(${filename})`
+      const values = new Map([
+        ["import.meta.url", `${builtin("url")}.pathToFileURL(${filename}).href`],
+        ["import.meta.filename", filename],
+        ["import.meta.dirname", dirname],
+        ["require.resolve", `${builtin("module")}.createRequire(${filename}).resolve`]
+      ])
+      const declared = Syntax.freeVariables(program, ["__dirname", "__filename"])
+        .map((name) => `var ${name} = ${name === "__dirname" ? dirname : filename};`)
+      const edits = [Syntax.prepend(source, declared.join(""))]
+      Syntax.walk(program, (node) => {
+        const text = values.get(Syntax.qualifiedName(node) ?? "")
+        if (text !== undefined) edits.push({ start: node.start, end: node.end, text })
+      })
+      return { code: Syntax.edit(source, edits), map: null }
+    }
+  }
+})
+
+const decorators: Plugin = {
+  name: "shoal-decorators",
+  transform: {
+    filter: { id: { include: /\.[mc]?[jt]sx?$/, exclude: /^\0|[\\/]node_modules[\\/]/ }, code: Decorators.pattern },
+    handler: (source, id) => {
+      const output = Decorators.compile(id, source)
+      return output === undefined ? null : { code: output.code, map: output.map }
+    }
+  }
+}
+
+const modulesOf = ({ modules }: OutputChunk): WorkerBundle["modules"] =>
+  new Map(
+    Object.entries(modules).filter(([id]) => Path.isAbsolute(id)).map((
+      [id, { code }]
+    ) => [withoutQuery(id), code ?? ""])
+  )
+
+/** Throws if the code does not compile or a required import is missing. */
+export const make = async (entry: string, { external = [], keepsLocations }: Options): Promise<WorkerBundle> => {
+  const { rolldown } = await import("rolldown")
+  const unresolved: Array<Diagnostic> = []
+  const unbundled: Array<Unbundled> = []
+  const build = await rolldown({
+    input: entry,
+    cwd: Path.dirname(entry),
+    platform: "node",
+    external: isBuiltin,
+    plugins: [
+      externals(entry, external, unbundled),
+      decorators,
+      AssetLoader.plugin,
+      keepsLocations === true && locations(entry)
+    ],
+    onLog: (_, log) => {
+      if (log.code === "UNRESOLVED_IMPORT") unresolved.push(log)
+    }
+  })
+  try {
+    const { output: [chunk, ...others] } = await build.generate({
+      dir: Path.dirname(entry),
+      format: "esm",
+      codeSplitting: false,
+      keepNames: true,
+      sourcemap: "hidden",
+      sourcemapExcludeSources: true
+    })
+    const extra = others.map(({ fileName }) => fileName).filter((name) => name !== chunk.sourcemapFileName)
+    if (extra.length > 0) {
+      throw fileError(entry, `cannot be bundled into a single file because it also produces ${extra.join(", ")}`)
+    }
+    const problems = unresolved.filter((log) => !isOptional(log)).map((log) => fromDiagnostic(entry, log))
+    if (problems.length > 0) throw new BundleError({ problems: problems.slice(0, maxProblems) })
+    return {
+      code: new TextEncoder().encode(SourceMap.attach(chunk)),
+      exports: chunk.exports,
+      modules: modulesOf(chunk),
+      unbundled: unbundled.sort((a, b) => a.name < b.name ? -1 : 1),
+      inputs: [...new Set((await build.watchFiles).filter((file) => !file.startsWith("\0")).map(withoutQuery))],
+      warnings: unresolved.map((log) => fromDiagnostic(entry, log))
+    }
+  } finally {
+    await build.close()
+  }
+}
+
+/** Returns the platforms on which all of the required native code can run, or undefined if no native code is
+ * required. */
+export const platformsOf = ({ unbundled }: WorkerBundle): ReadonlyArray<string> | undefined => {
+  const required = unbundled.filter(({ isOptional, platforms }) => !isOptional && platforms.length > 0)
+  // Assume that a function with several standalone add-ons picks one at runtime, so a platform needs only one matching
+  // add-on.
+  const addons = required.filter(({ name }) => Path.isAbsolute(name)).flatMap(({ platforms }) => platforms)
+  const [first, ...rest] = [
+    ...required.filter(({ name }) => !Path.isAbsolute(name)).map(({ platforms }) => platforms),
+    ...(addons.length === 0 ? [] : [[...new Set(addons)]])
+  ]
+  return first?.filter((platform) => rest.every((set) => set.includes(platform))).sort()
+}

@@ -1,0 +1,579 @@
+/** The replicated catalog of deployed functions.
+ *
+ * Writes are forwarded to the master. Lookups read the local records first. If a function is not found there, the node
+ * checks with the master and two other nodes before reporting that it does not exist. Invariants: R4. */
+import * as Cache from "effect/Cache"
+import * as Context from "effect/Context"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import type * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import { NoMaster } from "../../library/cluster/ClusterError.ts"
+import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import type { ClusterView } from "../../library/cluster/state/ClusterView.ts"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
+import * as Member from "../../library/swim/Member.ts"
+import * as Manifest from "../functions/Manifest.ts"
+import * as Options from "../functions/options/Options.ts"
+import type * as Link from "../functions/protocol/Link.ts"
+import * as Aliases from "./Aliases.ts"
+import type { Assets } from "./Assets.ts"
+import { Author } from "./Author.ts"
+import * as Batching from "./Batching.ts"
+import * as CatalogBackup from "./CatalogBackup.ts"
+import { listLocalWarm } from "./CatalogHandlers.ts"
+import { CatalogNode } from "./CatalogNode.ts"
+import * as CatalogPeers from "./CatalogPeers.ts"
+import { Invalid, type NoCopy, NotDurable, type NotErased, NotFound, type Put, type Warm } from "./CatalogRpc.ts"
+import * as CatalogState from "./CatalogState.ts"
+import * as Durability from "./Durability.ts"
+import * as Erasure from "./Erasure.ts"
+import { check as checkFeature, type FeatureUnavailable, isOpen } from "./FeatureGate.ts"
+import type * as Kind from "./Kind.ts"
+import type { Redundancy } from "./Redundancy.ts"
+import * as StartCommand from "./StartCommand.ts"
+
+export type { Options } from "../functions/options/Options.ts"
+export type { Stamp } from "./Aliases.ts"
+export { OldNodes } from "./Assets.ts"
+export { Invalid, NoCopy, NotDurable, NotErased, NotFound, type Warm } from "./CatalogRpc.ts"
+export type { FunctionRecord } from "./CatalogState.ts"
+export { FeatureUnavailable } from "./FeatureGate.ts"
+
+/** A function to deploy. `bundle` is a single ES module. Omitted limits use their defaults. */
+export interface Deployment {
+  readonly name: string
+  readonly bundle: Uint8Array
+  readonly env?: Readonly<Record<string, string>> | undefined
+  readonly limits?: Manifest.PartialLimits | undefined
+  /** Rejected with `Invalid` until every node runs Shoal 0.3.0 or later. */
+  readonly options?: Options.Options | undefined
+  /** The alias that will point to the new version. Defaults to `live`. */
+  readonly alias?: string | undefined
+}
+
+/** A deployment whose bundle is stored locally but has not been published. */
+export interface Staged {
+  /** The manifest that `publish` will write. */
+  readonly manifest: Manifest.Manifest
+  /** Says how the version's command differs from the live version's. */
+  readonly warnings?: ReadonlyArray<string>
+  /** Replicates the version and moves its alias, completing the deploy. */
+  readonly publish: Effect.Effect<Manifest.Manifest, Invalid | NotDurable | NoMaster>
+}
+
+/** Deploys, removes and looks up functions from any node in the cluster. */
+export class Catalog extends Context.Service<Catalog, {
+  /** Stores a version on min(N, 3) disks and moves its alias. Fails with `Invalid` for bad input, `NotDurable` if
+   * too few disks store it, or `NoMaster` after 10 seconds without a master. Retrying is safe. With `Node.layer`, a
+   * version must start before it replaces another, and `Invalid` also reports why it did not. */
+  readonly deploy: (deployment: Deployment) => Effect.Effect<Manifest.Manifest, Invalid | NotDurable | NoMaster>
+  /** Validates and stores a deployment without publishing it, so that the caller can test it first. */
+  readonly stage: (deployment: Deployment) => Effect.Effect<Staged, Invalid | NotDurable>
+  /** Points an alias (`live` by default) to an existing version, with the same durability as a deploy. */
+  readonly point: (options: {
+    readonly manifest: Manifest.Manifest
+    readonly alias?: string | undefined
+    /** The expected stamp of the alias's latest move. If the alias has moved since, the call fails with `Invalid`. */
+    readonly over?: Aliases.Stamp
+    /** Backdates the move to this sequence number, so that writes with a higher sequence number take precedence.
+     * @internal */
+    readonly asOf?: number
+  }) => Effect.Effect<Manifest.Manifest, Invalid | NotDurable | NoMaster>
+  /** Waits up to 2 seconds for every gateway to apply this node's records for `name`. Returns the nodes that did not
+   * confirm. */
+  readonly follow: (name: string) => Effect.Effect<ReadonlyArray<string>>
+  /** Pulls the latest records from the master. Does nothing if the master is unreachable. */
+  readonly refresh: Effect.Effect<void>
+  /** Reads a value from the local catalog.
+   * @internal */
+  readonly value: <A>(kind: Kind.Kind<A>, name: string) => Effect.Effect<Option.Option<A>>
+  /** Lists all values of a kind in the local catalog.
+   * @internal */
+  readonly values: <A>(
+    kind: Kind.Kind<A>
+  ) => Effect.Effect<ReadonlyArray<readonly [name: Manifest.FunctionName, value: A]>>
+  /** Updates a value with a durable compare-and-swap on the master. `change` is called again after a conflict.
+   * @internal */
+  readonly update: <A, E>(
+    kind: Kind.Kind<A>,
+    name: Manifest.FunctionName,
+    change: (value: A | undefined) => Result.Result<A, E>
+  ) => Effect.Effect<A, E | NotDurable | NoMaster>
+  /** Removes a function with all its versions. */
+  readonly remove: (name: string) => Effect.Effect<void, NotFound | NotDurable | NoMaster>
+  /** Erases an unused version from every node. `version` is a prefix of at least six hex digits. Returns the full
+   * version ID. */
+  readonly erase: (
+    target: { readonly name: string; readonly version: string }
+  ) => Effect.Effect<string, NotFound | NotErased | FeatureUnavailable | Invalid | NotDurable | NoMaster>
+  /** Returns the local record of a function, unless it is unknown or removed. */
+  readonly describe: (name: string) => Effect.Effect<Option.Option<CatalogState.FunctionRecord>>
+  /** Lists all callable functions, sorted by name. */
+  readonly list: Effect.Effect<ReadonlyArray<CatalogState.FunctionRecord>>
+  /** Streams all callable functions in batches, followed by each change.
+   * @internal */
+  readonly changes: Stream.Stream<Link.Functions>
+  /** Acknowledges a batch from `changes`.
+   * @internal */
+  readonly taken: (batch: number) => Effect.Effect<void>
+  /** The number of callable functions. */
+  readonly count: Effect.Effect<number>
+  /** Lists the nodes that have warm instances of each version. Worker nodes query the master or a replica. */
+  readonly warm: Effect.Effect<ReadonlyArray<Warm>>
+  /** The number of entries in the cluster's routing table. */
+  readonly routes: Effect.Effect<number>
+  /** Resolves `alias`, `:alias` or `@version` (at least six hex digits) to a manifest. Defaults to the live version. */
+  readonly resolve: (name: string, reference: string | undefined) => Effect.Effect<Manifest.Manifest, NotFound>
+  /** Returns the local path of a bundle's entry point, fetching the bundle if necessary. */
+  readonly bundlePath: (digest: string, directory?: string) => Effect.Effect<string, NoCopy>
+  /** @internal */
+  readonly startOf: (manifest: Manifest.Manifest) => Effect.Effect<"script" | "legacy" | "other", NoCopy>
+  /** Verifies a bundle after a failed start and restores corrupt or missing files. Returns whether a repair was
+   * needed. */
+  readonly repairBundle: (digest: string) => Effect.Effect<boolean, NoCopy>
+  /** The latest replication report, or undefined if this node has not produced a report yet.
+   * @internal */
+  readonly redundancy: Effect.Effect<Redundancy | undefined>
+  /** Counts the copies of each bundle and returns an up-to-date replication report.
+   * @internal */
+  readonly inspect: Effect.Effect<Redundancy>
+  /** Prepares this node to leave by sending the remaining nodes any data that would otherwise have too few copies.
+   * @internal */
+  readonly handOver: Effect.Effect<void>
+  /** Returns the asset parts that still need to be uploaded. */
+  readonly missingParts: Assets["missing"]
+  /** Uploads an asset part. Call this before the deploy that references it. */
+  readonly receivePart: Assets["receive"]
+  /** @internal */
+  readonly backup: CatalogBackup.CatalogBackup
+}>()("shoal/functions/catalog/Catalog") {}
+
+const masterTimeout = "10 seconds"
+/** The timeout for deploying a large bundle or a version with assets. Extracting assets can keep the master's disk
+ * busy. */
+const largeDeployTimeout = "45 seconds"
+const warmTimeout = "500 millis"
+const lookupTimeout = "1 second"
+/** How long a node has to confirm a change. */
+const followTimeout = "2 seconds"
+const pollInterval = "50 millis"
+/** The number of nodes to ask about an unknown function: the master and two others. */
+const lookupFanout = 3
+/** How long a failed lookup is cached. */
+const negativeCacheTtl = "1 second"
+
+const isName = Schema.is(Manifest.FunctionName)
+
+const Input = Schema.Struct({
+  name: Manifest.FunctionName,
+  alias: Manifest.Alias,
+  env: Manifest.Environment,
+  limits: Manifest.Limits,
+  options: Manifest.Manifest.fields.options
+})
+const decodeInput = Schema.decodeUnknownEffect(Input)
+
+/** Merges the peers' records of a function, and returns how many peers were queried and how many responded. */
+const queryPeers = Effect.fnUntraced(function*(node: CatalogNode["Service"], name: string) {
+  const others = CatalogPeers.others(yield* node.peers.view).slice(0, lookupFanout)
+  const answers = yield* Effect.forEach(
+    others,
+    (id) =>
+      node.peers.call({ id, within: lookupTimeout }, (client) => client.CatalogLookup({ name })).pipe(
+        Effect.tap(({ record }) => record === undefined ? Effect.void : node.recordStore.learn(record)),
+        Effect.option
+      ),
+    { concurrency: lookupFanout }
+  )
+  return { asked: others.length, answered: answers.filter(Option.isSome).length }
+})
+
+/** On a worker node, queries the routing table of the master or a replica. Falls back to the local table. */
+const queryRoutingTable = Effect.fnUntraced(function*<A, E>(
+  node: CatalogNode["Service"],
+  ask: (client: CatalogPeers.Client) => Effect.Effect<A, E>,
+  own: Effect.Effect<A>
+) {
+  const view = yield* node.peers.view
+  const tables = view.role === "worker" ? CatalogPeers.others(view).slice(0, 1 + Math.min(1, view.replicas.length)) : []
+  for (const id of tables) {
+    const answer = yield* Effect.option(node.peers.call({ id, within: warmTimeout }, ask))
+    if (Option.isSome(answer)) return answer.value
+  }
+  return yield* own
+})
+
+const resolveLocal = (
+  node: CatalogNode["Service"],
+  name: string,
+  reference: Aliases.Reference
+): Option.Option<Manifest.Manifest> => {
+  const record = node.recordStore.get(name)
+  return record === undefined ? Option.none() : CatalogState.resolve(record, reference)
+}
+
+/** Whether this node last wrote the record, in its current reign as master. It then knows the function's versions even
+ * if it has never reached a peer, as after a restore on the first node of a rebuilt cluster. */
+const isOwnWrite = (record: CatalogState.CatalogRecord | undefined, { reign, self }: ClusterView): boolean => {
+  const stamp = record && CatalogState.stampOf(record)
+  return stamp !== undefined && stamp.master === self && stamp.epoch === reign?.epoch
+}
+
+/** Provides read-your-writes consistency by pulling from the master if its push has not arrived yet. */
+const ensureVisible = (
+  node: CatalogNode["Service"],
+  master: string,
+  name: string,
+  isDone: (record: CatalogState.FunctionRecord) => boolean
+): Effect.Effect<void> =>
+  Effect.suspend(() => {
+    const record = node.recordStore.get(name)
+    return record !== undefined && isDone(record) ? Effect.void : Effect.ignore(node.sync.pull(master))
+  })
+
+const noMaster = (node: CatalogNode["Service"]): Effect.Effect<never, NoMaster> =>
+  Effect.flatMap(node.peers.view, ({ reign }) => new NoMaster({ reign }))
+
+interface Publication {
+  readonly draft: Manifest.Draft
+  readonly alias: string
+  /** A node that has the bundle. */
+  readonly holder: string
+  readonly over?: Aliases.Stamp
+  readonly asOf?: number
+  readonly by?: Aliases.Token
+}
+
+const authorField = Effect.map(Effect.service(Author), (by) => by === undefined ? {} : { by })
+
+/** Sends a deploy to the master, retrying across master changes. */
+const publish = (
+  node: CatalogNode["Service"],
+  cluster: ClusterManager["Service"],
+  publication: Publication,
+  hasAssets = false
+): Effect.Effect<Manifest.Manifest, Invalid | NotDurable | NoMaster> =>
+  Effect.flatMap(node.peers.view, ({ self }) => {
+    const within = hasAssets || publication.draft.size >= 2 ** 20 ? largeDeployTimeout : masterTimeout
+    const deploying = cluster.masterCall(
+      (master) =>
+        master.id === self
+          ? node.writer.deploy(publication)
+          : Effect.tap(
+            node.peers.transfer(
+              { id: master.id, within },
+              (client) => client.CatalogDeploy({ ...publication, epoch: master.reign.epoch })
+            ),
+            ({ version }) =>
+              ensureVisible(
+                node,
+                master.id,
+                publication.draft.name,
+                (record) => CatalogState.current(record, publication.alias)?.version === version
+              )
+          ),
+      { within: Duration.infinity, retryOn: (error) => error._tag === "Unreachable" }
+    )
+    return Effect.raceFirst(Effect.andThen(node.peers.progress.stalled(within), noMaster(node)), deploying)
+  }).pipe(Effect.catchTag("Unreachable", () => noMaster(node)))
+
+/** Follows a failover, because a frozen master would hold the pull until it times out. */
+const refresh = (node: CatalogNode["Service"], cluster: ClusterManager["Service"]): Effect.Effect<void> =>
+  Effect.flatMap(node.peers.view, ({ reign, self }) =>
+    reign === undefined || reign.id === self
+      ? Effect.void
+      : Effect.ignore(cluster.masterCall(({ id }) => id === self ? Effect.void : node.sync.pull(id))))
+
+/** Returns the function record and all values with this name. */
+const recordsOf = (
+  recordStore: CatalogNode["Service"]["recordStore"],
+  name: string
+): ReadonlyArray<CatalogState.CatalogRecord> =>
+  [name, ...Array.from(recordStore.state.kinds.keys(), (kind) => `${kind}/${name}`)].flatMap((id) =>
+    recordStore.get(id) ?? []
+  )
+
+/** Waits for a node to apply a record. Nodes on 0.1.0 do not support `CatalogFollow`, so their catalog is polled
+ * instead. */
+const awaitApplied = (
+  { recordStore, peers }: CatalogNode["Service"],
+  { hasFollow, id, name }: {
+    readonly id: string
+    readonly name: string
+    readonly hasFollow: boolean
+  }
+): Effect.Effect<boolean> => {
+  const record = recordStore.get(name)
+  if (hasFollow) {
+    const records = recordsOf(recordStore, name)
+    return Effect.isSuccess(peers.call({ id, within: followTimeout }, (client) => client.CatalogFollow({ records })))
+  }
+  if (record === undefined) return Effect.succeed(false)
+  const hasIt = Effect.map(
+    peers.call({ id, within: lookupTimeout }, (client) => client.CatalogLookup({ name: record.name })),
+    ({ record: theirs }) => theirs !== undefined && CatalogState.isCovered(record, theirs)
+  )
+  const asking: Effect.Effect<boolean> = Effect.flatMap(
+    Effect.orElseSucceed(hasIt, () => false),
+    (has) => has ? Effect.succeed(true) : Effect.andThen(Effect.sleep(pollInterval), Effect.suspend(() => asking))
+  )
+  return Effect.map(Effect.timeoutOption(asking, followTimeout), Option.isSome)
+}
+
+const follow = Effect.fnUntraced(function*(node: CatalogNode["Service"], name: string) {
+  if (recordsOf(node.recordStore, name).length === 0) return []
+  const { members, self } = yield* node.peers.view
+  const asked = members.filter(({ id, meta, status }) => Member.isActive(status) && meta !== undefined && id !== self)
+  const here = Effect.map(Effect.timeoutOption(node.recordStore.feed.awaitApplied(name), followTimeout), Option.isSome)
+  const answers = yield* Effect.all([
+    Effect.map(here, (follows) => ({ id: self, follows })),
+    ...asked.map(({ id, meta }) =>
+      Effect.map(
+        awaitApplied(node, { id, name, hasFollow: meta?.files === true }),
+        (follows) => ({ id, follows })
+      )
+    )
+  ], { concurrency: "unbounded" })
+  return answers.filter(({ follows }) => !follows).map(({ id }): string => id).sort()
+})
+
+const valueIn = <A>(kind: Kind.Kind<A>, record: CatalogState.CatalogRecord | undefined): Option.Option<A> =>
+  record?.value === undefined ? Option.none() : kind.decode(record.value.text)
+
+/** Maximum compare-and-swap attempts per update. */
+const maxAttempts = 20
+
+const update = Effect.fnUntraced(function*<A, E>(
+  node: CatalogNode["Service"],
+  cluster: ClusterManager["Service"],
+  { change, kind, name }: {
+    readonly kind: Kind.Kind<A>
+    readonly name: Manifest.FunctionName
+    readonly change: (value: A | undefined) => Result.Result<A, E>
+  }
+) {
+  const { self } = yield* node.peers.view
+  const id = CatalogState.idOf({ kind: kind.name, name })
+  for (let attempt = 0; attempt < maxAttempts; attempt++) {
+    const before = node.recordStore.get(id)
+    const over = before?.value?.stamp
+    const text = kind.encode(yield* Effect.fromResult(change(Option.getOrUndefined(valueIn(kind, before)))))
+    const put: Put = { kind: kind.name, name, text, ...(over === undefined ? {} : { over }) }
+    let sent = 0
+    const written = yield* cluster.masterCall(
+      (master) => {
+        sent++
+        return master.id === self
+          ? node.writer.put(put)
+          : node.peers.call(
+            { id: master.id, within: masterTimeout },
+            (client) => client.CatalogPut({ ...put, epoch: master.reign.epoch })
+          )
+      },
+      { within: masterTimeout, retryOn: (error) => error._tag === "Unreachable" }
+    ).pipe(
+      Effect.catchTags({
+        Unreachable: () => noMaster(node),
+        Changed: ({ record }) => Effect.succeed({ changed: record })
+      })
+    )
+    const record = "changed" in written ? written.changed : written
+    if (record !== undefined) yield* node.recordStore.learn(record)
+    const value = valueIn(kind, record)
+    // After a failover or a lost response, a retry can conflict with its own first attempt.
+    const isWritten = !("changed" in written) || (sent > 1 && record?.value?.text === text)
+    if (isWritten && Option.isSome(value)) return value.value
+  }
+  return yield* new NotDurable({ name, copies: 0, needed: 1, detail: "too many concurrent updates; try again" })
+})
+
+/** Fills in the default limits. Optional limits such as `minInstances` are not stored until every node supports them,
+ * because older nodes would drop them. */
+const resolveLimits = Effect.fnUntraced(function*(node: CatalogNode["Service"], given: Deployment["limits"]) {
+  const { minInstances = 0, ...limits } = Manifest.withDefaults(given)
+  const cluster = { view: yield* node.peers.view, state: node.recordStore.state }
+  const gate = checkFeature(cluster, FeatureLevel.v1, "minInstances")
+  const isFixed = given?.concurrency === Manifest.defaults.concurrency && isOpen(cluster, FeatureLevel.v3)
+  if (gate._tag === "Failure") return minInstances === 0 ? limits : yield* new Invalid({ detail: gate.failure.message })
+  return {
+    ...limits,
+    ...(minInstances === 0 ? {} : { minInstances }),
+    ...(given?.instances === Manifest.defaults.instances ? { maxInstances: given.instances } : {}),
+    ...(isFixed ? { maxConcurrency: limits.concurrency } : {})
+  }
+})
+
+/** Rejects function options until every node supports them, because older nodes would ignore the options and run the
+ * function anyway. */
+const resolveOptions = Effect.fnUntraced(function*(node: CatalogNode["Service"], given: Deployment["options"]) {
+  const cluster = { view: yield* node.peers.view, state: node.recordStore.state }
+  // `hashedAssets` is a default, so it is dropped rather than rejected.
+  const { hashedAssets: _, ...explicit } = given ?? {}
+  const field = Options.toField(isOpen(cluster, FeatureLevel.v2) ? given : explicit)
+  if (field.options === undefined) return field
+  const gate = checkFeature(
+    cluster,
+    Options.needsV3(field.options).length > 0
+      ? FeatureLevel.v3
+      : Options.needsV2(field.options).length > 0
+      ? FeatureLevel.v2
+      : FeatureLevel.v1,
+    Options.describe(field.options)
+  )
+  return gate._tag === "Failure" ? yield* new Invalid({ detail: gate.failure.message }) : field
+})
+
+const stage = Effect.fnUntraced(function*(
+  node: CatalogNode["Service"],
+  cluster: ClusterManager["Service"],
+  { alias = Manifest.live, bundle, env = {}, limits, name, options: given }: Deployment
+) {
+  const self = (yield* node.peers.view).self
+  const settings = { limits: yield* resolveLimits(node, limits), ...yield* resolveOptions(node, given) }
+  const input = yield* decodeInput({ name, alias, env, ...settings }).pipe(
+    Effect.mapError((error) => new Invalid({ detail: error.message }))
+  )
+  if (bundle.length === 0 || bundle.length > Manifest.maxBundleBytes) {
+    return yield* new Invalid({
+      detail: `the bundle must be 1 to ${Manifest.maxBundleBytes} bytes (got ${bundle.length})`
+    })
+  }
+  const digest = yield* Effect.mapError(
+    node.bundles.put(bundle),
+    (error) => new NotDurable({ name, copies: 0, needed: 1, detail: `${self}: ${error.message}` })
+  )
+  const hasAssets = yield* node.assets.admit(name, bundle)
+  const warnings = yield* StartCommand.check(node, { ...input, bundle: digest })
+  const { alias: moved, ...rest } = input
+  const options = {
+    draft: { ...rest, bundle: digest, size: bundle.length },
+    alias: moved,
+    holder: self,
+    ...yield* authorField
+  }
+  const manifest = yield* node.writer.manifest(options.draft)
+  return { manifest, warnings, publish: publish(node, cluster, options, hasAssets) }
+})
+
+const remove = Effect.fnUntraced(function*(
+  node: CatalogNode["Service"],
+  cluster: ClusterManager["Service"],
+  name: string
+) {
+  if (!isName(name)) return yield* new NotFound({ name, unavailable: false })
+  const self = (yield* node.peers.view).self
+  yield* cluster.masterCall(
+    (master) =>
+      master.id === self
+        ? node.writer.remove(name)
+        : Effect.andThen(
+          node.peers.call({ id: master.id, within: masterTimeout }, (client) =>
+            client.CatalogRemove({ name, epoch: master.reign.epoch })),
+          ensureVisible(node, master.id, name, (record) =>
+            !CatalogState.isVisible(record))
+        ),
+    { within: masterTimeout, retryOn: (error) => error._tag === "Unreachable" }
+  ).pipe(Effect.catchTag("Unreachable", () => noMaster(node)))
+})
+
+const erase = Effect.fn("Catalog.erase")(function*(
+  node: CatalogNode["Service"],
+  cluster: ClusterManager["Service"],
+  { name, version }: { readonly name: string; readonly version: string }
+) {
+  if (!isName(name)) return yield* new NotFound({ name, unavailable: false })
+  yield* Erasure.checkSupported(node)
+  const { self } = yield* node.peers.view
+  const target = { name, prefix: version.toLowerCase() }
+  return yield* cluster.masterCall(
+    ({ id, reign: { epoch } }) =>
+      id === self ? Erasure.erase(node, target) : Effect.tap(
+        node.peers.call({ id, within: masterTimeout }, (client) => client.CatalogErase({ ...target, epoch })),
+        (erased) => ensureVisible(node, id, name, (record) => CatalogState.manifestOf(record, erased) === undefined)
+      ),
+    { within: masterTimeout, retryOn: (error) => error._tag === "Unreachable" }
+  ).pipe(Effect.catchTag("Unreachable", () => noMaster(node)))
+})
+
+const make = Effect.gen(function*() {
+  const node = yield* CatalogNode
+  const manager = yield* ClusterManager
+  const cluster = Durability.observe(node, manager)
+  const { bundles, assets, recordStore } = node
+  const lookups = yield* Cache.makeWith((name: string) => queryPeers(node, name), {
+    capacity: 4096,
+    timeToLive: (exit) => Exit.isSuccess(exit) ? negativeCacheTtl : 0
+  })
+  const resolve = Effect.fnUntraced(function*(name: string, reference: string | undefined) {
+    const parsed = Aliases.parse(reference)
+    if (parsed === undefined || !isName(name)) return yield* new NotFound({ name, unavailable: false })
+    const known = resolveLocal(node, name, parsed)
+    if (Option.isSome(known)) return known.value
+    const answers = yield* Cache.get(lookups, name)
+    const found = resolveLocal(node, name, parsed)
+    if (Option.isSome(found)) return found.value
+    const isSure = node.sync.isCompared() || isOwnWrite(recordStore.get(name), yield* node.peers.view)
+    const unavailable = !isSure || (answers.asked > 0 && answers.answered === 0)
+    return yield* new NotFound({ name, unavailable })
+  })
+  return Catalog.of({
+    deploy: (deployment) =>
+      Effect.withSpan(
+        Effect.flatMap(stage(node, cluster, deployment), ({ publish }) => publish),
+        "Catalog.deploy",
+        { attributes: { function: deployment.name } }
+      ),
+    stage: (deployment) => stage(node, cluster, deployment),
+    point: ({ alias = Manifest.live, manifest: { createdAt: _, version: __, ...draft }, ...only }) =>
+      Effect.flatMap(
+        Effect.zip(node.peers.view, authorField),
+        ([{ self }, author]) => publish(node, cluster, { draft, alias, holder: self, ...only, ...author })
+      ),
+    follow: (name) => follow(node, name),
+    refresh: refresh(node, manager),
+    value: (kind, name) => Effect.sync(() => valueIn(kind, recordStore.get(`${kind.name}/${name}`))),
+    values: (kind) =>
+      Effect.sync(() =>
+        [...recordStore.state.values.values()].flatMap((record) => {
+          const value = record.kind === kind.name ? valueIn(kind, record) : Option.none()
+          return Option.isSome(value) ? [[record.name, value.value] as const] : []
+        })
+      ),
+    update: (kind, name, change) => update(node, cluster, { kind, name, change }),
+    remove: (name) =>
+      Effect.withSpan(remove(node, cluster, name), "Catalog.remove", { attributes: { function: name } }),
+    erase: (target) => erase(node, cluster, target),
+    describe: (name) =>
+      Effect.sync(() => Option.filter(Option.fromUndefinedOr(recordStore.get(name)), CatalogState.isVisible)),
+    list: Effect.suspend(() => Batching.sortByName(CatalogState.visibleIn(recordStore.state))),
+    changes: recordStore.feed.changes,
+    taken: (batch) => Effect.sync(() => recordStore.feed.acknowledge(batch)),
+    count: Effect.sync(() => recordStore.state.visible),
+    warm: queryRoutingTable(node, (client) => Stream.runCollect(client.CatalogWarm()), listLocalWarm(cluster)),
+    routes: queryRoutingTable(node, (client) => client.CatalogRoutes(), cluster.routes),
+    resolve,
+    bundlePath: (digest, directory) =>
+      directory !== undefined ? assets.openDirectory(digest, directory) : bundles.ensure(digest).pipe(
+        Effect.andThen(assets.open(digest)),
+        Effect.map((entry) => entry ?? bundles.location(digest))
+      ),
+    startOf: (manifest) => StartCommand.kindOf(bundles, manifest),
+    repairBundle: (digest) =>
+      Effect.flatMap(bundles.repair(digest), (repaired) => repaired ? Effect.succeed(true) : assets.repair(digest)),
+    redundancy: Effect.sync(() => node.repair.latest),
+    inspect: node.repair.inspect,
+    handOver: node.departure.handOver,
+    backup: CatalogBackup.make(node, cluster),
+    missingParts: assets.missing,
+    receivePart: assets.receive
+  })
+})
+
+/** Provided by `Node.layer`.
+ * @internal */
+export const layer: Layer.Layer<Catalog, never, CatalogNode | ClusterManager> = Layer.effect(Catalog, make)

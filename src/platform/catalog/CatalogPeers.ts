@@ -1,0 +1,91 @@
+/** Lists the catalog's peers and sends them RPCs with a timeout. */
+import * as Arr from "effect/Array"
+import * as Context from "effect/Context"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import type * as RpcGroup from "effect/rpc/RpcGroup"
+import * as Stream from "effect/Stream"
+import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import * as PeerClient from "../../library/cluster/PeerClient.ts"
+import type * as ClusterView from "../../library/cluster/state/ClusterView.ts"
+import type * as Peers from "../../library/peers/Peers.ts"
+import * as Member from "../../library/swim/Member.ts"
+import { maxBundleBytes } from "../functions/Manifest.ts"
+import { CatalogRpc, type NoCopy } from "./CatalogRpc.ts"
+import { Progress } from "./Progress.ts"
+
+export type Client = Peers.Client<RpcGroup.Rpcs<typeof CatalogRpc>>
+
+type Call = PeerClient.PeerClient<RpcGroup.Rpcs<typeof CatalogRpc>>["call"]
+
+export class CatalogPeers extends Context.Service<CatalogPeers, {
+  readonly view: Effect.Effect<ClusterView.ClusterView>
+  readonly call: Call
+  /** Like `call`, for a request that makes the peer fetch files. Its timeout is extended while they keep moving. */
+  readonly transfer: Call
+  /** Downloads a file. It uses a separate connection, so that heartbeats and lookups do not queue behind it. */
+  readonly download: (id: string, digest: string) => Effect.Effect<Uint8Array, NoCopy | PeerClient.Unreachable>
+  readonly progress: Progress
+}>()("shoal/catalog/CatalogPeers") {}
+
+/** Lists active peers in rank order: the master, replicas, workers, then suspects. Membership-only agents are excluded
+ * because they store no data. A master that has been reported lost is also excluded. */
+export const others = (view: ClusterView.ClusterView): ReadonlyArray<Member.MemberId> => {
+  const place = (member: ClusterView.MemberView): number => {
+    if (member.status === "suspect") return Number.MAX_SAFE_INTEGER
+    if (member.id === view.reign?.id) return -1
+    const replica = view.replicas.indexOf(member.id)
+    return replica < 0 ? view.replicas.length : replica
+  }
+  const counts = (member: ClusterView.MemberView): boolean =>
+    Member.isActive(member.status) && member.meta !== undefined && member.id !== view.self && member.id !== view.lost
+  return view.members.filter(counts).sort((a, b) => place(a) - place(b)).map((member) => member.id)
+}
+
+/** Whether a member supports catalog values. Nodes on 0.1.0 store only functions. */
+export const hasValues = ({ members }: ClusterView.ClusterView, id: string): boolean =>
+  members.find((member) => member.id === id)?.meta?.files === true
+
+/** Packet loss limits the rate of each TCP connection, so concurrent downloads use several. */
+const maxFileLanes = 4
+const pollMs = 2000
+const firstChunkTimeout = "10 seconds"
+
+export const layer: Layer.Layer<CatalogPeers, never, ClusterManager | Peers.Peers> = Layer.effect(
+  CatalogPeers,
+  Effect.gen(function*() {
+    const cluster = yield* ClusterManager
+    // Members that have just left are included, because they may still be handing over bundles.
+    const { call } = yield* PeerClient.make(CatalogRpc, ({ status }) => status !== "dead")
+    const progress = new Progress()
+    const stalled = (id: string, within: Duration.Input) =>
+      Effect.andThen(
+        progress.stalled(within),
+        Effect.fail(new PeerClient.Unreachable({ id, reason: "Timeout", detail: "the request timed out" }))
+      )
+    const transfer: Call = ({ within = Duration.infinity, ...target }, use) => {
+      // Releases before 0.5.0 do not report progress, so they get only `within`.
+      const ask = Effect.ignore(progress.follow(call(target, (client) => client.CatalogProgress())))
+      const following = Effect.forever(Effect.delay(ask, Math.min(pollMs, Duration.toMillis(within) / 8)))
+      const id = "id" in target ? target.id : target.member.id
+      return Effect.raceFirst(call(target, use), Effect.raceFirst(stalled(id, within), following))
+    }
+    const lanes = Arr.makeBy(maxFileLanes, (i) => ({ name: `files-${i}`, downloads: 0 }))
+    const download = (id: string, digest: string) =>
+      Effect.suspend(() => {
+        const lane = lanes.reduce((best, each) => each.downloads < best.downloads ? each : best)
+        lane.downloads++
+        let size = 0
+        const reading = call({ id, lane: lane.name }, (client) =>
+          client.CatalogBundle({ digest }).pipe(
+            Stream.tap(() => progress.note),
+            Stream.takeWhile((chunk) => (size += chunk.length) <= maxBundleBytes),
+            Stream.mkUint8Array
+          ))
+        const release = Effect.sync(() => lane.downloads--)
+        return Effect.ensuring(Effect.raceFirst(reading, stalled(id, firstChunkTimeout)), release)
+      })
+    return CatalogPeers.of({ view: cluster.view, call, transfer, download, progress })
+  })
+)

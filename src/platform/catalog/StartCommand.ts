@@ -1,0 +1,114 @@
+/** Checks how a new version starts: whether every node can run its command, and whether the command has changed. */
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
+import * as Launch from "../functions/Launch.ts"
+import * as Manifest from "../functions/Manifest.ts"
+import type { Bundles } from "./Bundles.ts"
+import { Invalid } from "./CatalogRpc.ts"
+import * as CatalogState from "./CatalogState.ts"
+import { type Dependencies, expand } from "./ExtractedAssets.ts"
+import * as FeatureGate from "./FeatureGate.ts"
+
+const Text = Schema.optionalKey(Schema.String)
+const Start = Schema.Struct({
+  entry: Text,
+  cwd: Text,
+  script: Text,
+  label: Text,
+  readsPort: Schema.optionalKey(Schema.Boolean),
+  variables: Schema.optionalKey(Schema.Record(Schema.String, Schema.String)),
+  command: Schema.optionalKey(Schema.Union([Schema.String, Schema.Array(Schema.String)]))
+})
+type Start = typeof Start.Type
+
+const decode = Schema.decodeUnknownOption(Schema.fromJsonString(Start))
+
+/** Reads the start of a process from its launch file. Returns undefined for the other runtimes, and for a bundle that
+ * cannot be read, which the startup check reports. */
+const read = Effect.fnUntraced(function*(bundles: Bundles, digest: string) {
+  yield* bundles.ensure(digest)
+  const stored = yield* bundles.index(digest)
+  if (stored?.entry !== Launch.fileName) return undefined
+  const index = Result.getOrUndefined(yield* expand(bundles, stored))
+  const decoder = new TextDecoder()
+  let text = ""
+  for (const [part, start, length] of index?.files.find(({ path }) => path === Launch.fileName)?.slices ?? []) {
+    const bytes = Option.getOrUndefined(yield* bundles.parts.blobs.read(index?.parts[part]?.digest ?? ""))
+    text += decoder.decode(bytes?.subarray(start, start + length), { stream: true })
+  }
+  return Option.getOrUndefined(decode(text))
+}, Effect.orElseSucceed(() => undefined))
+
+/** Says whether a version runs a start script, was deployed by a release that never ran one, or neither. */
+export const kindOf = Effect.fnUntraced(function*(bundles: Bundles, { bundle, options }: Manifest.Manifest) {
+  if (options?.runtime === "process") {
+    const { entry, readsPort, script } = (yield* read(bundles, bundle)) ?? {}
+    return script !== undefined ? "script" : entry !== undefined && readsPort === undefined ? "legacy" : "other"
+  }
+  if (options?.static !== undefined) return "other"
+  yield* bundles.ensure(bundle)
+  return Buffer.concat(yield* Stream.runCollect(bundles.chunks(bundle))).includes(Launch.inferredMark)
+    ? "other"
+    : "legacy"
+})
+
+/** Formats a command so that two ways of running the same module compare as equal. */
+const format = ({ command, cwd = "", entry, label, script }: Start): string | undefined =>
+  entry === undefined
+    ? label ?? script ?? (typeof command === "object" ? command.join(" ") : command)
+    : `node ${entry.startsWith(`${cwd}/`) ? entry.slice(cwd.length + 1) : entry}`
+
+type Node = Pick<Dependencies, "bundles" | "recordStore" | "peers">
+type Version = Pick<Manifest.Manifest, "bundle" | "env" | "name" | "options">
+
+/** Fails if some nodes cannot run the bundle's command. Warns if the command overrides the version's variables, if the
+ * live version runs another one, or if a process was requested and the bundle has no command. */
+export const check = Effect.fnUntraced(function*(node: Node, version: Version) {
+  const { bundle, env, name, options } = version
+  const next = yield* read(node.bundles, bundle)
+  const overridden = Object.entries(next?.variables ?? {}).filter(([variable, value]) =>
+    !value.includes(`$${variable}`) && !value.includes(`\${${variable}`) &&
+    (Object.hasOwn(options?.secrets ?? {}, variable) || (Object.hasOwn(env, variable) && env[variable] !== value))
+  ).map(([variable]) => variable).join(", ")
+  const warning = `the start script of ${name} sets ${overridden}, which overrides what was deployed. ` +
+    "Remove that from the script, or add a Procfile with a \"web:\" line for production"
+  return [...overridden === "" ? [] : [warning], ...yield* compare(node, version, next)]
+})
+
+const compare = Effect.fnUntraced(
+  function*({ bundles, recordStore, peers }: Node, { bundle: digest, name, options }: Version, next?: Start) {
+    if (next === undefined && options?.runtime === "process") {
+      return [
+        `${name} runs in a worker thread, because "runtime": "process" has no effect on a prebuilt module. ` +
+        "To run it as a process, deploy its source with `shoal deploy --runtime process` or `Deploy.file`"
+      ]
+    }
+    if (next?.script !== undefined && next.entry === undefined && next.command === undefined) {
+      const gate = FeatureGate.check(
+        { view: yield* peers.view, state: recordStore.state },
+        FeatureLevel.v2,
+        "running a start script"
+      )
+      if (Result.isFailure(gate)) return yield* new Invalid({ detail: gate.failure.message })
+    }
+    const record = CatalogState.get(recordStore.state, name)
+    const version = record && CatalogState.current(record, Manifest.live)?.version
+    const live = record?.versions.find(({ manifest }) => manifest.version === version)?.manifest
+    if (live === undefined || live.bundle === digest) return []
+    const previous = live.options?.runtime === "process" ? yield* read(bundles, live.bundle) : {}
+    const [before, after] = [previous && format(previous), next && format(next)]
+    if (previous === undefined || before === after) return []
+    // Shoal moves a handler between runtimes as its needs change, which is not a change of command.
+    const isDeclared = [previous, next].some((start) => (start?.script ?? start?.command) !== undefined)
+    if (!isDeclared && (before === undefined || after === undefined)) return []
+    const describe = (command: string | undefined): string => command === undefined ? "no command" : `\`${command}\``
+    return [
+      `${name} now runs ${describe(after)}, but the previous version ran ${describe(before)}. ` +
+      `If that was a mistake, run \`shoal rollback ${name}\` and set "main" or "command" in function.json`
+    ]
+  }
+)

@@ -1,0 +1,84 @@
+/** The methods that a node's gateway and its control plane offer each other. Admin bodies may contain secrets. */
+import type { Channel, Notification, Request } from "../../library/os/Channel.ts"
+import type { CallHistogram } from "./protocol/CallHistogram.ts"
+import type * as Executor from "./protocol/Executor.ts"
+import type * as JobLink from "./protocol/JobLink.ts"
+import type * as Link from "./protocol/Link.ts"
+import type * as TaskLink from "./protocol/TaskLink.ts"
+import type { UnsavedData } from "./UnsavedData.ts"
+
+/** `LinkServer` handles these methods, except that `Jobs` handles `offerJob`. */
+export interface ControlApi {
+  /** Looks up where a version is warm. If it runs nowhere, the lookup also requests its start lease. */
+  readonly locate: Request<string, { readonly nodes: ReadonlyArray<Link.NodeRef>; readonly lease: Link.Lease }>
+  /** `ref` is an alias, `@` plus a version prefix, or undefined for the live version. `unavailable` means that no node
+   * could be reached, so the function may exist. */
+  readonly resolve: Request<
+    { readonly name: string; readonly ref: string | undefined },
+    Link.Version | "not-found" | "unavailable"
+  >
+  /** Returns a bundle's local path, fetching it from a peer if necessary. */
+  readonly bundle: Request<{ readonly digest: string; readonly directory?: string | undefined }, string | Link.Failure>
+  /** Verifies the bundle with this digest. Returns true only if it was corrupt or missing and has been restored. */
+  readonly repair: Request<string, boolean>
+  /** A streaming response sends its head and then its body as chunks, and ends with false if it was truncated. A
+   * canceled request is abandoned only if it has not changed anything yet. */
+  readonly admin: Request<
+    Link.AdminRequest,
+    Link.AdminHead & { readonly body: Uint8Array } | boolean,
+    Link.AdminHead | Uint8Array
+  >
+  /** Returns the directory of a function's volume, if this node may use it. */
+  readonly volume: Request<string, string | Link.Failure>
+  /** Runs a scheduled command, on the node that has the function's volume if there is one. */
+  readonly command: Request<TaskLink.Run, TaskLink.Exit>
+  readonly offerJob: Request<JobLink.Offer, JobLink.Refusal | { readonly shortfall?: JobLink.Shortfall | undefined }>
+  /** Records that this node has a running instance of a version, and releases the start lease. */
+  readonly started: Notification<string>
+  /** Removes this node's route after a version's last instance stops. */
+  readonly stopped: Notification<string>
+  /** The version's last instance on this node was stopped to make room for another function. */
+  readonly evicted: Notification<{ readonly name: string; readonly version: string }>
+  /** An instance of a deployed version crashed or failed to start. */
+  readonly crashed: Notification<{ readonly name: string; readonly reason: Executor.StartReason }>
+  /** An instance has data outside its volume. Once the instance has stopped, that data `isLost`. */
+  readonly discarded: Notification<UnsavedData & { readonly name: string; readonly isLost: boolean }>
+  readonly shortage: Notification<Executor.Shortage>
+  /** Extends a version's start lease. Sent every 100 ms while an instance is starting. */
+  readonly leaseRenew: Notification<string>
+  /** Releases a version's start lease if no instance was started. */
+  readonly leaseEnd: Notification<string>
+  /** Statistics for client calls completed since the previous report. */
+  readonly counted: Notification<ReadonlyArray<CallHistogram>>
+  /** The gateway has stopped accepting calls and finished those in flight. */
+  readonly drained: Notification
+}
+
+/** `Gateway` handles these methods. */
+export interface GatewayApi {
+  /** Sent at startup and after every change. `epoch` is the current master's epoch, or 0 if there is no master. */
+  readonly view: Notification<{ readonly epoch: number; readonly members: ReadonlyArray<Link.Member> }>
+  /** The whole catalog is sent in batches at startup, followed by incremental updates. */
+  readonly catalog: Notification<Link.Functions>
+  /** Responds once all earlier notifications have been applied. */
+  readonly sync: Request<void, true>
+  /** Starts a version, sends the result as a chunk, and keeps the instance until the request is canceled. The instance
+   * then stays warm if the version went live. */
+  readonly startupCheck: Request<Link.StartupRequest, never, Link.StartupResult, "live">
+  readonly measure: Request<void, Link.NodeLoad>
+  /** Sets how many instances of each function this node must keep running. */
+  readonly reserve: Notification<Link.NodeLoad["reserved"]>
+  /** The node is leaving: fail `/readyz`, close connections after their responses, and finish in-flight calls. */
+  readonly draining: Notification
+  /** `attempt` starts at 1. */
+  readonly deliverJob: Request<{ readonly job: JobLink.Job; readonly attempt: number }, JobLink.Outcome>
+  /** Canceling stops the task. */
+  readonly task: Request<TaskLink.Request, TaskLink.Exit, TaskLink.Event>
+  /** Responds once the data has been written, or with false if the task no longer reads it. */
+  readonly taskInput: Request<TaskLink.Input, boolean>
+}
+
+/** The gateway's link to the control plane. */
+export type ControlLink = Channel<ControlApi, GatewayApi>
+/** The control plane's link to the gateway. */
+export type GatewayLink = Channel<GatewayApi, ControlApi>

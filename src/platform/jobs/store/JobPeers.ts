@@ -1,0 +1,70 @@
+/** The embedded job store's view of the other nodes, and its implementation over cluster RPC. */
+import * as Effect from "effect/Effect"
+import * as Predicate from "effect/Predicate"
+import type * as Rpc from "effect/rpc/Rpc"
+import type * as RpcGroup from "effect/rpc/RpcGroup"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
+import * as PeerClient from "../../../library/cluster/PeerClient.ts"
+import * as FeatureLevel from "../../../library/cluster/state/FeatureLevel.ts"
+import type * as Peers from "../../../library/peers/Peers.ts"
+import * as Member from "../../../library/swim/Member.ts"
+import { JobRpc } from "./JobRpc.ts"
+import type { JobStoreError } from "./JobStore.ts"
+import type { Node } from "./Roster.ts"
+
+/** A peer did not respond, but may have processed the request. `isGone` means that its process has exited. */
+export class Unreachable extends Schema.TaggedError<Unreachable>()("Unreachable", { isGone: Schema.Boolean }) {}
+
+export type Handlers<E = JobStoreError> = {
+  readonly [R in RpcGroup.Rpcs<typeof JobRpc> as R["_tag"]]: (
+    payload: Rpc.Payload<R>
+  ) => Effect.Effect<Rpc.Success<R>, E>
+}
+
+export interface JobPeers {
+  readonly self: string
+  readonly bootId: number
+  /** The other live nodes that can store jobs. */
+  readonly nodes: Effect.Effect<ReadonlyArray<Node>>
+  /** Emits whenever `nodes` may have changed. */
+  readonly changes: Stream.Stream<unknown>
+  readonly call: <A>(
+    id: string,
+    use: <E>(handlers: Handlers<E>) => Effect.Effect<A, E>
+  ) => Effect.Effect<A, Unreachable>
+}
+
+export const none = (self: string): JobPeers => ({
+  self,
+  bootId: 0,
+  nodes: Effect.succeed([]),
+  changes: Stream.never,
+  call: () => Effect.fail(new Unreachable({ isGone: true }))
+})
+
+export const make: Effect.Effect<JobPeers, never, ClusterManager | Peers.Peers> = Effect.gen(function*() {
+  const cluster = yield* ClusterManager
+  const client = yield* PeerClient.make(JobRpc)
+  const { bootId, self } = yield* cluster.view
+  const call: JobPeers["call"] = (id, use) =>
+    Effect.mapError(
+      // A separate connection keeps large jobs from delaying the control plane.
+      client.call({ id, lane: "jobs" }, use<unknown>),
+      (error) => new Unreachable({ isGone: Predicate.hasProperty(error, "reason") && error.reason === "Refused" })
+    )
+  return {
+    self,
+    bootId,
+    nodes: Effect.map(
+      cluster.view,
+      ({ members }) =>
+        members.filter(({ id, meta, status }) =>
+          id !== self && Member.isActive(status) && FeatureLevel.supports(meta, FeatureLevel.v1)
+        )
+    ),
+    changes: cluster.views,
+    call
+  }
+})

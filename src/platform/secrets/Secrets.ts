@@ -1,0 +1,167 @@
+/** Sets, lists and removes the secrets that functions receive as environment variables. No operation reveals a secret's
+ * value. */
+import * as Clock from "effect/Clock"
+import * as Context from "effect/Context"
+import * as Digest from "effect/crypto/Digest"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Metric from "effect/Metric"
+import * as Redacted from "effect/Redacted"
+import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import type { NoMaster } from "../../library/cluster/ClusterError.ts"
+import * as Aliases from "../catalog/Aliases.ts"
+import { Catalog, Invalid, type NotDurable } from "../catalog/Catalog.ts"
+import * as CatalogFeed from "../catalog/CatalogFeed.ts"
+import { CatalogNode } from "../catalog/CatalogNode.ts"
+import * as CatalogState from "../catalog/CatalogState.ts"
+import * as Manifest from "../functions/Manifest.ts"
+import { isName, nameRule } from "../functions/options/Secrets.ts"
+import { type Sealed, type SealError, Sealing } from "./Sealing.ts"
+import { kind } from "./SecretRecord.ts"
+import type { Changed, Listed } from "./SecretSchemas.ts"
+import * as SecretValue from "./SecretValue.ts"
+
+const maxSecrets = 1000
+
+export const changes = Metric.counter("shoal_secret_changes_total", {
+  description: "Secrets that were set or removed through this node",
+  incremental: true
+})
+
+/** A secret does not exist, or cannot be removed because a function uses it. Nothing changed. */
+export class SecretError extends Schema.TaggedError<SecretError>()("SecretError", {
+  reason: Schema.Literals(["no-secret", "secret-in-use"]),
+  message: Schema.String
+}) {}
+
+export class Secrets extends Context.Service<Secrets, {
+  readonly set: (name: string, value: Redacted.Redacted<string>) => Effect.Effect<Changed, Invalid | SealError>
+  /** Fails if a live, aliased or canary version uses the secret, unless `force` is set. */
+  readonly remove: (
+    name: string,
+    options: { readonly force: boolean }
+  ) => Effect.Effect<Changed, Invalid | SecretError | NotDurable | NoMaster>
+  readonly list: Effect.Effect<ReadonlyArray<Listed>>
+  /** Fails unless all of these secrets are set. */
+  readonly require: (names: ReadonlyArray<string>) => Effect.Effect<void, SecretError>
+}>()("shoal/secrets/Secrets") {}
+
+const stored = Effect.gen(function*() {
+  const records = yield* (yield* Catalog).values(kind)
+  return new Map(records.filter(([, { sealed }]) => sealed !== undefined).map(([, record]) => [record.name, record]))
+})
+
+/** Maps each secret to the functions whose live, aliased or canary versions use it. */
+const usage = Effect.gen(function*() {
+  const { state } = (yield* CatalogNode).recordStore
+  const users = new Map<string, Set<string>>()
+  for (const record of yield* (yield* Catalog).list) {
+    if (record.versions.every(({ manifest }) => manifest.options?.secrets === undefined)) continue
+    for (const [alias, version] of Object.entries(CatalogState.targets(record))) {
+      // The `rollout` alias remains after a rollout ends, so count it only while the rollout is active.
+      if (alias === Aliases.rollout && CatalogFeed.splitOf(state, record.name) === undefined) continue
+      for (const name of Object.values(CatalogState.manifestOf(record, version)?.options?.secrets ?? {})) {
+        users.set(name, (users.get(name) ?? new Set<string>()).add(record.name))
+      }
+    }
+  }
+  return users
+})
+
+const usersOf = (name: string) => Effect.map(usage, (users) => [...users.get(name) ?? []])
+
+const checkName = (name: string): Effect.Effect<void, Invalid> =>
+  isName(name) ? Effect.void : Effect.fail(new Invalid({ detail: `a secret's name must be ${nameRule}` }))
+
+/** Stores a value, or a tombstone if `sealed` is undefined, and waits for the gateways to receive it. */
+const write = Effect.fnUntraced(function*(name: string, sealed: Sealed | undefined) {
+  const catalog = yield* Catalog
+  // Record names must be DNS labels, so use a hash of the secret's name.
+  const digest = yield* (yield* Digest.Digest).digestHex(Digest.sha256, new TextEncoder().encode(name))
+  const id = Manifest.FunctionName.make(digest.slice(0, 32))
+  const updatedAt = yield* Clock.currentTimeMillis
+  yield* catalog.update(
+    kind,
+    id,
+    () => Result.succeed({ name, updatedAt, ...(sealed === undefined ? {} : { sealed }) })
+  )
+  yield* Metric.update(changes, 1)
+  yield* Effect.annotateLogs(Effect.logInfo(sealed === undefined ? "a secret was removed" : "a secret was set"), {
+    name
+  })
+  return { name, pending: yield* catalog.follow(id), usedBy: yield* usersOf(name) }
+})
+
+const set = Effect.fn("Secrets.set")(function*(name: string, value: Redacted.Redacted<string>) {
+  yield* checkName(name)
+  const problem = SecretValue.findProblem(Redacted.value(value))
+  if (problem !== undefined) return yield* new Invalid({ detail: problem })
+  const existing = yield* stored
+  if (existing.size >= maxSecrets && !existing.has(name)) {
+    return yield* new Invalid({
+      detail: `the cluster has reached its limit of ${maxSecrets} secrets: remove one first`
+    })
+  }
+  return yield* write(name, yield* (yield* Sealing).seal(value))
+})
+
+const remove = Effect.fn("Secrets.remove")(function*(name: string, force: boolean) {
+  yield* checkName(name)
+  yield* (yield* Catalog).refresh
+  if (!(yield* stored).has(name)) {
+    return yield* new SecretError({ reason: "no-secret", message: `no secret ${name}; see \`shoal secret list\`` })
+  }
+  const users = yield* usersOf(name)
+  if (users.length === 0 || force) return yield* write(name, undefined)
+  const listed = users.slice(0, 5).join(", ") + (users.length > 5 ? ` and ${users.length - 5} more` : "")
+  return yield* new SecretError({
+    reason: "secret-in-use",
+    message:
+      `${name} is used by ${listed}: redeploy without the secret first, or pass --force to remove it and stop the functions that use it`
+  })
+})
+
+const list = Effect.gen(function*() {
+  const [records, users, sealing] = [yield* stored, yield* usage, yield* Sealing]
+  const names = [...new Set([...records.keys(), ...users.keys()])].sort()
+  return yield* Effect.forEach(
+    names,
+    Effect.fnUntraced(function*(name): Effect.fn.Return<Listed> {
+      const { sealed, updatedAt = null } = records.get(name) ?? {}
+      const status = sealed === undefined
+        ? "missing"
+        : (yield* Effect.isSuccess(sealing.open(sealed)))
+        ? "set"
+        : "unreadable"
+      return { name, status, updatedAt, usedBy: [...users.get(name) ?? []] }
+    })
+  )
+})
+
+const requireAll = Effect.fn("Secrets.require")(function*(names: ReadonlyArray<string>) {
+  const findMissing = Effect.map(stored, (records) => [...new Set(names)].filter((name) => !records.has(name)))
+  if (names.length === 0 || (yield* findMissing).length === 0) return
+  yield* (yield* Catalog).refresh
+  const missing = yield* findMissing
+  if (missing.length === 0) return
+  return yield* new SecretError({
+    reason: "no-secret",
+    message: missing.length === 1
+      ? `the secret ${missing[0]} is not set: run \`shoal secret set ${missing[0]}\` first`
+      : `the secrets ${missing.join(", ")} are not set: run \`shoal secret set NAME\` for each one first`
+  })
+})
+
+export type Dependencies = Catalog | CatalogNode | Sealing | Digest.Digest
+
+/** `SecretRecord.kind` must be registered with the catalog. */
+export const layer: Layer.Layer<Secrets, never, Dependencies> = Layer.effect(Secrets)(
+  Effect.map(Effect.context<Dependencies>(), (context) =>
+    Secrets.of({
+      set: (name, value) => Effect.provideContext(set(name, value), context),
+      remove: (name, { force }) => Effect.provideContext(remove(name, force), context),
+      list: Effect.provideContext(list, context),
+      require: (names) => Effect.provideContext(requireAll(names), context)
+    }))
+)

@@ -1,0 +1,160 @@
+/** Polls the release source and executes the actions that `Planner` chooses. The loops run on every node, but do
+ * nothing unless the node is the master. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Random from "effect/Random"
+import * as Result from "effect/Result"
+import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import * as Member from "../../library/swim/Member.ts"
+import * as CanaryAnalysis from "../rollout/CanaryAnalysis.ts"
+import * as Reconcile from "../rollout/Reconcile.ts"
+import type * as RolloutState from "../rollout/RolloutState.ts"
+import * as Commands from "./Commands.ts"
+import { Infrastructure } from "./Infrastructure.ts"
+import { LocalNode } from "./LocalNode.ts"
+import * as Planner from "./Planner.ts"
+import type { Release } from "./Release.ts"
+import { ReleaseSource } from "./ReleaseSource.ts"
+import type { UpgradeStore } from "./UpgradeStore.ts"
+
+export interface Settings {
+  /** Whether to report new releases without upgrading automatically. */
+  readonly announce: boolean
+  readonly plan: RolloutState.Plan
+}
+
+/** How often the loop runs while an upgrade is in progress, and while none is. */
+const [busyEvery, idleEvery] = ["200 millis", "1 second"] as const
+/** The number of launch IDs to generate for each planner step, which limits how many nodes one step can launch. */
+const maxIds = 8
+
+const id = Effect.map(
+  Effect.all([Random.nextIntBetween(0, 0xffffffff), Random.nextIntBetween(0, 0xffffffff)]),
+  (halves) => halves.map((half) => half.toString(16).padStart(8, "0")).join("")
+)
+
+/** Runs the master's reconcile loop until interrupted. */
+export const run = Effect.fnUntraced(function*(store: UpgradeStore) {
+  const cluster = yield* ClusterManager
+  const infrastructure = yield* Infrastructure
+  const own = yield* LocalNode
+  let refusedAt: number | undefined
+
+  const handOver = (to: string) =>
+    cluster.handover(Member.id(to)).pipe(
+      Effect.asVoid,
+      Effect.catch((error) =>
+        Effect.gen(function*() {
+          refusedAt = yield* Clock.currentTimeMillis
+          yield* Effect.annotateLogs(
+            Effect.logInfo("could not hand over the master role to another node; will retry"),
+            {
+              to,
+              cause: error.message
+            }
+          )
+        })
+      )
+    )
+
+  const step = Effect.gen(function*() {
+    const record = yield* store.read
+    const { upgrade } = record
+    if (upgrade === undefined) return false
+    const isGrowing = upgrade.release.verdict === undefined
+    const action = Planner.step(record, {
+      at: yield* Clock.currentTimeMillis,
+      self: own.name,
+      nodes: yield* store.nodes,
+      successor: infrastructure.successor,
+      numbers: isGrowing ? yield* store.numbersOf(record) : CanaryAnalysis.none,
+      canReturn: !isGrowing || (yield* store.answers(upgrade.release.from)),
+      ids: yield* Effect.replicateEffect(id, maxIds),
+      refusedAt
+    })
+    if (action._tag === "Wait") return false
+    if (action._tag === "HandOver") yield* handOver(action.to)
+    else {
+      yield* store.update((now) =>
+        now.revision === record.revision ? Result.succeed(action.record) : Result.fail("changed" as const)
+      )
+    }
+    return action._tag === "Write"
+  })
+
+  const reconcile = Effect.gen(function*() {
+    if ((yield* cluster.view).role === "master") yield* Reconcile.run(step)
+  }).pipe(
+    Effect.catch((error) =>
+      Effect.annotateLogs(Effect.logDebug("upgrade step failed; retrying"), {
+        cause: typeof error === "string" ? error : error.message
+      })
+    ),
+    Effect.catchCause((cause) => Effect.logError("failed to reconcile the upgrade", cause))
+  )
+  return yield* Effect.forever(Effect.gen(function*() {
+    yield* reconcile
+    yield* Effect.sleep(Commands.isRunning(yield* store.read) ? busyEvery : idleEvery)
+  }))
+})
+
+/** Polls for a newer release. A result is recorded only after two consecutive polls agree, because a single response
+ * could come from a stale cache. */
+export const pollSource = Effect.fnUntraced(function*(store: UpgradeStore, settings: Settings) {
+  const cluster = yield* ClusterManager
+  const source = yield* ReleaseSource
+  const own = yield* LocalNode
+  let before: Option.Option<Release> | undefined
+  let failures = 0
+  let waitMs: number | undefined
+
+  const recordRelease = Effect.fnUntraced(function*(release: Release | undefined) {
+    const now = {
+      ...settings,
+      at: yield* Clock.currentTimeMillis,
+      running: own.version,
+      master: own.name,
+      size: (yield* store.nodes).length
+    }
+    if (Planner.recordRelease(yield* store.read, release, now) === undefined) return
+    yield* Effect.ignore(
+      store.update((record) =>
+        Result.fromNullishOr(Planner.recordRelease(record, release, now), () => "known" as const)
+      )
+    )
+  })
+
+  const poll = Effect.gen(function*() {
+    const answer = yield* Effect.result(source.newest(own.version))
+    if (Result.isFailure(answer)) {
+      failures++
+      waitMs = answer.failure.waitMs
+      before = undefined
+      const { message } = answer.failure
+      if (failures === 1) {
+        yield* Effect.annotateLogs(Effect.logWarning("cannot read the release source"), {
+          source: source.name,
+          cause: message
+        })
+      }
+      return yield* Effect.ignore(store.update((record) => Planner.recordSourceError(record, message)))
+    }
+    failures = 0
+    waitMs = undefined
+    const found = answer.success
+    const isSame = before !== undefined && digestOf(before) === digestOf(found)
+    before = found
+    if (isSame) yield* recordRelease(Option.getOrUndefined(found))
+  })
+
+  return yield* Effect.forever(Effect.gen(function*() {
+    const { role } = yield* cluster.view
+    if (role === "master") yield* poll
+    else before = undefined
+    const draw = yield* Random.next
+    yield* Effect.sleep(role === "master" ? source.pauseMs({ failures, waitMs, draw }) : idleEvery)
+  }))
+})
+
+const digestOf = (release: Option.Option<Release>): string | undefined => Option.getOrUndefined(release)?.digest

@@ -1,0 +1,94 @@
+/** Manages a machine's two data directories, or slots: `DIR` and `DIR/next`. A replacement node uses whichever slot the
+ * old node is not using. A node launched by 0.2.0 uses `DIR.b` instead of `DIR/next` until the next upgrade.
+ *
+ * A process must hold a slot's lock to modify the slot, so a node that is still draining never loses its files. */
+import * as Effect from "effect/Effect"
+import * as Schedule from "effect/Schedule"
+import type * as Scope from "effect/Scope"
+import { existsSync, realpathSync } from "node:fs"
+import * as Fs from "node:fs/promises"
+import * as Path from "node:path"
+import * as NodeKeyring from "../../../library/cluster/keys/NodeKeyring.ts"
+import * as DataDirectory from "../../../library/os/DataDirectory.ts"
+import * as DirectoryLock from "../../../library/os/DirectoryLock.ts"
+import type { InfrastructureError } from "../Infrastructure.ts"
+import { attempt, refuse } from "./DriverError.ts"
+import * as LaunchInfo from "./LaunchInfo.ts"
+
+/** Returns whichever of the two slots under `root` is not `current`. */
+export const other = (root: string, current: string): string =>
+  Path.resolve(current) === root ? Path.join(root, "next") : root
+
+/** Returns `DIR`, given the path of either slot. A node in a container needs this because it is given only the path of
+ * its own slot. */
+export const rootOf = (slot: string): string => Path.resolve(slot, Path.basename(slot) === "next" ? ".." : ".")
+
+const copyKeyring = async (from: string, to: string): Promise<void> => {
+  const ring = await Fs.readFile(Path.join(from, NodeKeyring.path)).catch(() => undefined)
+  if (ring === undefined) return
+  const file = Path.join(to, NodeKeyring.path)
+  await DataDirectory.make(Path.dirname(file))
+  await DataDirectory.put(file, ring)
+}
+
+/** Waits up to four minutes for the node that last used the slot `to` to exit, then copies the keyring into that
+ * slot. The new node needs the keyring because the keys may have been rotated since startup. */
+export const prepare = (
+  { from, to }: { readonly from: string; readonly to: string }
+): Effect.Effect<void, InfrastructureError> =>
+  Effect.scoped(Effect.gen(function*() {
+    yield* attempt(() => DataDirectory.make(to), to)
+    yield* DirectoryLock.acquire(to).pipe(
+      Effect.retry({ while: ({ pid }) => pid !== undefined, schedule: Schedule.spaced("250 millis"), times: 960 }),
+      Effect.mapError(({ message }) => refuse(message))
+    )
+    yield* attempt(() => copyKeyring(from, to), to)
+  }))
+
+const legacySlot = (root: string): string => `${root}.b`
+
+/** Whether `DIR.b` is one of this node's slots, according to the launch records inside it. This check ensures that an
+ * unrelated directory named `DIR.b` is never modified. */
+const ownsLegacySlot = async (root: string): Promise<boolean> => {
+  const launches = Path.join(legacySlot(root), ".launches")
+  const ids = await Fs.readdir(launches).catch((): ReadonlyArray<string> => [])
+  return ids.some((id) => LaunchInfo.read(Path.join(launches, id, "launch"))?.home?.dataDir === root)
+}
+
+/** Locks and returns the existing slots other than `current`. */
+export const lockIdle = Effect.fnUntraced(function*(
+  root: string,
+  current: string
+): Effect.fn.Return<ReadonlyArray<string>, DirectoryLock.FolderLocked, Scope.Scope> {
+  const legacy = (yield* Effect.promise(() => ownsLegacySlot(root))) ? [legacySlot(root)] : []
+  // Compare real paths, because either path may contain a symbolic link.
+  const idle = [root, other(root, root), ...legacy].filter((slot) =>
+    existsSync(slot) && realpathSync(slot) !== realpathSync(current)
+  )
+  for (const slot of idle) yield* DirectoryLock.acquire(slot)
+  return idle
+})
+
+/** The paths that hold a node's state. They are listed individually because `DIR` also contains cached releases and
+ * possibly the operator's own files. */
+const state = [
+  "aside",
+  "bundles",
+  "cluster",
+  "files",
+  "folders",
+  "left-behind",
+  "logs/recent",
+  "membership",
+  "prepared",
+  "records",
+  "running",
+  "values",
+  "values-prepared"
+]
+
+/** Erases the node state in a locked slot. */
+export const clear = async (root: string, slot: string): Promise<void> => {
+  const paths = slot === legacySlot(root) ? [slot] : state.map((name) => Path.join(slot, name))
+  for (const path of paths) await Fs.rm(path, { recursive: true, force: true })
+}

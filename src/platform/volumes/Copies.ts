@@ -1,0 +1,72 @@
+/** Tracks the copies of volumes on this node's disk, and decides whether apps may use one.
+ *
+ * Each copy has a marker file. Invariants: V1 (a copy is used only if the record names it, it is complete, it has not
+ * been handed to another node, and it is at least as new as the record). */
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import type { Store, StoreError } from "../../library/cluster/Store.ts"
+import * as Manifest from "../functions/Manifest.ts"
+import * as Volume from "../functions/protocol/Volume.ts"
+import { VolumeRecord } from "./VolumeRecord.ts"
+import { failed, type VolumeError } from "./VolumeRpc.ts"
+import type { Disk } from "./Volumes.ts"
+
+const Copy = Schema.Struct({
+  name: Manifest.FunctionName,
+  id: Schema.String,
+  generation: Schema.Int,
+  revision: Schema.Int,
+  /** Set until the first app uses the copy, which has no data of its own until then. */
+  isUnused: Schema.optionalKey(Schema.Literal(true)),
+  /** The record that takes this copy's place. Once it is set, the copy is never used again. */
+  successor: Schema.optionalKey(VolumeRecord),
+  /** Whether a snapshot or the successor has all of the copy's data. */
+  isSaved: Schema.optionalKey(Schema.Boolean)
+})
+export type Copy = typeof Copy.Type
+
+const Json = Schema.fromJsonString(Copy)
+
+export const nameOf = ({ id, name }: Pick<Copy, "id" | "name">): string => `${name}.${id}`
+
+export const make = (store: Store["Service"], disk: Disk, self: string) => {
+  const attempt = <A>(effect: Effect.Effect<A, StoreError>): Effect.Effect<A, VolumeError> =>
+    Effect.mapError(effect, ({ message }) => failed(`${self} ${message}`))
+  const read = (path: string): Effect.Effect<Copy | undefined, VolumeError> =>
+    Effect.map(
+      attempt(store.read(path)),
+      (bytes) =>
+        Option.getOrUndefined(Option.flatMap(bytes, (_) => Schema.decodeOption(Json)(new TextDecoder().decode(_))))
+    )
+  const pathOf = (copy: Pick<Copy, "id" | "name">): string => `copies/${nameOf(copy)}`
+
+  /** Returns the copy that the record names. The error is shown to visitors. */
+  const verify = Effect.fnUntraced(function*(name: Manifest.FunctionName, { id, paths, revision }: VolumeRecord) {
+    const unusable = (problem: string) => failed(`the volume of ${name} on ${self} ${problem}`)
+    const copy = yield* read(pathOf({ name, id }))
+    const present = copy === undefined ? [] : yield* disk.list(nameOf(copy))
+    if (copy?.successor !== undefined) return yield* unusable("is being replaced")
+    if (copy === undefined || !paths.every((path) => present.includes(Volume.directoryOf(path)))) {
+      return yield* unusable("is missing from the disk")
+    }
+    return copy.revision < revision ? yield* unusable("is older than its latest snapshot") : copy
+  })
+
+  return {
+    verify,
+    list: Effect.flatMap(
+      attempt(store.list("copies/")),
+      (paths) => Effect.map(Effect.forEach(paths, read), (all) => all.filter((copy) => copy !== undefined))
+    ),
+    save: (copy: Copy): Effect.Effect<void, VolumeError> =>
+      attempt(
+        store.replace(pathOf(copy), new TextEncoder().encode(Result.getOrThrow(Schema.encodeResult(Json)(copy))))
+      ),
+    remove: (copy: Copy): Effect.Effect<void, VolumeError> =>
+      Effect.andThen(disk.remove(nameOf(copy)), attempt(store.remove(pathOf(copy))))
+  }
+}
+
+export type Copies = ReturnType<typeof make>

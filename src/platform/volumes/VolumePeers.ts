@@ -1,0 +1,72 @@
+/** Finds the nodes that hold a volume and its snapshots, and sends them commands. */
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Stream from "effect/Stream"
+import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import * as PeerClient from "../../library/cluster/PeerClient.ts"
+import type { ClusterView, MemberView } from "../../library/cluster/state/ClusterView.ts"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
+import * as Rendezvous from "../../library/cluster/state/Rendezvous.ts"
+import { isActive } from "../../library/swim/Member.ts"
+import { Catalog } from "../catalog/Catalog.ts"
+import { copies } from "../catalog/Durability.ts"
+import * as Volume from "../functions/protocol/Volume.ts"
+import { kind, type VolumeRecord } from "./VolumeRecord.ts"
+import { type Command, VolumeError, VolumeRpc } from "./VolumeRpc.ts"
+
+/** Lists the running nodes that can hold a volume. */
+export const nodesOf = ({ members }: ClusterView): ReadonlyArray<MemberView> =>
+  members.filter(({ meta, status }) => isActive(status) && FeatureLevel.supports(meta, FeatureLevel.v3))
+
+export const ownerOf = (view: ClusterView, { node }: Pick<VolumeRecord, "node">): string | undefined =>
+  Volume.findOwner(nodesOf(view), node)?.id
+
+/** Picks the nodes that store a volume's snapshots: its own, and two on other machines. */
+export const keepersOf = (
+  nodes: ReadonlyArray<MemberView>,
+  name: string,
+  { node }: Pick<VolumeRecord, "node">
+): ReadonlyArray<string> => {
+  const machines = new Set(nodes.map(({ id }) => Volume.machineOf(id)))
+  const ranked = Rendezvous.order(name, Array.from(machines, (id) => ({ id })), copies).map(({ id }) => id)
+  return [...new Set([Volume.machineOf(node), ...ranked])].flatMap((each) => Volume.findOwner(nodes, each)?.id ?? [])
+    .slice(0, copies)
+}
+
+/** Reads a volume's record from the local catalog, unless the volume has been removed. */
+export const find = (name: string): Effect.Effect<VolumeRecord | undefined, never, Catalog> =>
+  Catalog.use(({ value }) =>
+    Effect.map(value(kind, name), (found) => Option.getOrUndefined(Option.filter(found, ({ isRemoved }) => !isRemoved)))
+  )
+
+export const all = Catalog.use(({ values }) =>
+  Effect.map(values(kind), (records) => records.filter(([, { isRemoved }]) => isRemoved !== true))
+)
+
+export const make = Effect.gen(function*() {
+  const { views } = yield* ClusterManager
+  const { call } = yield* PeerClient.make(VolumeRpc, ({ status }) => status !== "dead")
+  const unavailable = (id: string, why: string) =>
+    new VolumeError({ reason: "unavailable", message: `${id} did not complete the request: ${why}` })
+  /** A command takes as long as its data needs, so it has no timeout. It ends if its node fails. */
+  const send = (id: string, command: Command): Effect.Effect<ReadonlyArray<string>, VolumeError> =>
+    Effect.raceFirst(
+      Effect.catchTag(
+        call({ id }, (client) => client.VolumeCommand({ command })),
+        "Unreachable",
+        (error) => Effect.fail(unavailable(id, PeerClient.summarize(error)))
+      ),
+      Effect.andThen(
+        Stream.runHead(Stream.filter(views, ({ members }) => members.some((_) => _.id === id && _.status === "dead"))),
+        Effect.fail(unavailable(id, "it failed"))
+      )
+    )
+  const download = (id: string, digest: string) =>
+    call(
+      { id, lane: "files", within: "2 minutes" },
+      (client) => Stream.mkUint8Array(client.VolumeBlob({ digest }))
+    )
+  return { send, download }
+})
+
+export type VolumePeers = Effect.Success<typeof make>

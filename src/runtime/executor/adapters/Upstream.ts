@@ -1,0 +1,103 @@
+/** A pool of HTTP/1.1 connections to an app's server on a loopback port.
+ *
+ * All connections read into one buffer. Its bytes are copied before any receiver runs.
+ *
+ * Invariants: F1, M5 (there are never more idle connections than there were concurrent calls). */
+import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
+import { StreamTable } from "../../../platform/functions/protocol/StreamTable.ts"
+import { AppSocket } from "./AppSocket.ts"
+import { type Connection, type Pool, UpstreamCall } from "./UpstreamCall.ts"
+
+export interface Options {
+  readonly host: string
+  readonly port: number
+  /** Called when the server appears to have hung or stopped listening. */
+  readonly onUnresponsive?: (cause: string) => void
+}
+
+/** How long to keep an idle connection. This is shorter than the keep-alive timeout of common servers, so that a server
+ * does not close a connection just as it is being reused. */
+const IdleMs = 1000
+/** A server is unresponsive once this many calls in a row have timed out or been refused. */
+const MaxFailures = 3
+
+const readBuffer = Buffer.allocUnsafeSlow(256 * 1024)
+
+export class Upstream implements Pool {
+  readonly port: number
+  readonly calls = new StreamTable<UpstreamCall>()
+  readonly #options: Options
+  /** Oldest first. Using them in turn gives each the most time to reveal stray bytes or a close. */
+  readonly #idle: Array<Connection> = []
+  #timer: NodeJS.Timeout | undefined
+  #failures = 0
+
+  constructor(options: Options) {
+    this.#options = options
+    this.port = options.port
+  }
+
+  /** Sends a call. It must not be used after `close`. */
+  call(head: Executor.CallHead): Mux.MuxStream {
+    return new UpstreamCall(this, head)
+  }
+
+  /** Fails every call and closes every connection. */
+  close(code: string, message: string): void {
+    this.#expire(Infinity)
+    for (const call of this.calls.takeAll()) call.error(code, message)
+  }
+
+  takeIdle(now: number): Connection | undefined {
+    for (;;) {
+      const connection = this.#idle.shift()
+      if (connection === undefined) return undefined
+      if (now - connection.idleSince < IdleMs && connection.socket.readyState === "open") return connection
+      connection.socket.destroy()
+    }
+  }
+
+  connect(): Connection {
+    const { host, port } = this.#options
+    const callback = (length: number): boolean => {
+      // Bytes that no call asked for must not become the next call's response.
+      if (connection.call === undefined) socket.destroy()
+      return connection.call?.receive(readBuffer.subarray(0, length)) ?? true
+    }
+    const socket: AppSocket = new AppSocket({ onread: { buffer: readBuffer, callback } }).setNoDelay().connect({
+      host,
+      port
+    })
+    const connection: Connection = { socket, call: undefined, idleSince: 0 }
+    socket.on("drain", () => connection.call?.onWritable?.()).on("close", () => connection.call?.closed())
+    socket.on("error", (error: NodeJS.ErrnoException) => {
+      if (error.code === "ECONNREFUSED") this.noteFailure()
+    })
+    return connection
+  }
+
+  release(connection: Connection, now: number): void {
+    connection.idleSince = now
+    this.#idle.push(connection)
+    this.#timer ??= setTimeout(() => this.#expire(performance.now()), IdleMs).unref()
+  }
+
+  #expire(now: number): void {
+    clearTimeout(this.#timer)
+    const fresh = this.#idle.findIndex(({ idleSince }) => now - idleSince < IdleMs)
+    for (const { socket } of this.#idle.splice(0, fresh === -1 ? Infinity : fresh)) socket.destroy()
+    const [oldest] = this.#idle
+    this.#timer = oldest && setTimeout(() => this.#expire(performance.now()), oldest.idleSince + IdleMs - now).unref()
+  }
+
+  noteResponse(): void {
+    this.#failures = 0
+  }
+
+  noteFailure(): void {
+    if (++this.#failures !== MaxFailures) return
+    // The caller may be in the middle of failing a call.
+    queueMicrotask(() => this.#options.onUnresponsive?.(`the app did not respond to ${MaxFailures} consecutive calls`))
+  }
+}

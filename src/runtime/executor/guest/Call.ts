@@ -1,0 +1,178 @@
+/** The state of one call inside a worker thread. Invariants: F1 (the stream is closed by `end` or `fail`, whichever
+ * is called first). */
+import { young } from "../../../library/os/Closures.ts"
+import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
+import * as HttpText from "../adapters/HttpText.ts"
+import * as StackTraces from "../StackTraces.ts"
+import { type Enqueue, enqueue } from "./Enqueue.ts"
+import * as LogCapture from "./LogCapture.ts"
+import { RequestBody } from "./RequestBody.ts"
+
+/** The third argument of a fetch handler. */
+export interface Context {
+  readonly callId: string
+  /** When the call times out, as Unix time in milliseconds. */
+  readonly deadline: number
+  /** Aborted when the client disconnects or the call times out. */
+  readonly signal: AbortSignal
+  /** The function's path prefix, such as `/function/hello`, for building links. */
+  readonly base: string
+  /** The client's IP address, if known. */
+  readonly client: string | undefined
+  /** Keeps the instance alive for background work, for up to one call timeout. A rejection is logged. */
+  waitUntil(work: Promise<unknown>): void
+  readonly enqueue: Enqueue
+}
+
+/** The gateway's timer starts slightly before the worker's, so an abort this close to the deadline counts as a
+ * timeout. */
+const timeoutSlackMs = 50
+
+const unknownOrigin = "http://function"
+
+export class Call {
+  readonly head: Executor.CallHead
+  readonly stream: Mux.MuxStream
+  readonly body: RequestBody | undefined
+  readonly context: Context
+  /** The call's log capture state, created when the call first writes output. */
+  printing: LogCapture.OutputState | undefined
+  /** Describes what the call is waiting for. The timeout message includes this text. */
+  awaits = "the handler's promise"
+  /** Receives the call's unhandled rejections, for adapters that respond through a callback. */
+  onLost: ((error: unknown) => void) | undefined
+  readonly #started = performance.now()
+  readonly #listeners: Array<(error: DOMException) => void> = []
+  #controller: AbortController | undefined
+  #abortReason: DOMException | undefined
+
+  constructor(stream: Mux.MuxStream, head: Executor.CallHead) {
+    this.stream = stream
+    this.head = head
+    this.context = new CallContext(this)
+    this.body = HttpText.hasBody(head) ? new RequestBody(stream) : undefined
+    stream.onCancel = young(() => this.#abort("the call was aborted"))
+    stream.onError = young((_, message) => this.#abort(message))
+  }
+
+  get hasTimedOut(): boolean {
+    return performance.now() >= this.#started + this.head.timeoutMs - timeoutSlackMs
+  }
+
+  get origin(): string {
+    return this.head.origin ?? unknownOrigin
+  }
+
+  /** The request URL without the function's path prefix. */
+  get url(): string {
+    return this.origin + this.head.url
+  }
+
+  get signal(): AbortSignal {
+    if (this.#controller === undefined) this.follow(new AbortController())
+    return this.#controller?.signal ?? AbortSignal.abort()
+  }
+
+  /** Aborts `controller` when the call is aborted. The signal of the first controller passed here becomes the call's
+   * `signal`. */
+  follow(controller: AbortController): void {
+    if (this.#controller !== undefined) return this.onAbort((error) => controller.abort(error))
+    this.#controller = controller
+    if (this.#abortReason !== undefined) controller.abort(this.#abortReason)
+  }
+
+  onAbort(listener: (error: DOMException) => void): void {
+    if (this.#abortReason !== undefined) listener(this.#abortReason)
+    else this.#listeners.push(listener)
+  }
+
+  end(): void {
+    backgroundWork.delete(this)
+    if (!this.stream.finished) this.stream.end(Buffer.from(this.#trailer()))
+  }
+
+  /** Sends a complete response in one write. */
+  answer(head: string, data: string): void {
+    this.stream.answer({ head, data, trailer: this.#trailer() })
+  }
+
+  #trailer(): string {
+    return HttpText.trailer(performance.now() - this.#started)
+  }
+
+  fail(error: unknown): void {
+    backgroundWork.delete(this)
+    this.stream.error("handler-error", StackTraces.describe(error))
+  }
+
+  #abort(reason: string): void {
+    if (this.#abortReason !== undefined) return
+    backgroundWork.set(this, this.#started + this.head.timeoutMs)
+    this.#abortReason = new DOMException(reason, "AbortError")
+    this.body?.fail(this.#abortReason)
+    // Once the response has started, only the gateway knows whether the deadline still applies.
+    if (this.hasTimedOut && this.stream.headSent !== true) {
+      const text = `the call timed out after ${this.head.timeoutMs} ms while waiting for ${this.awaits}`
+      LogCapture.currentCall.run(this, () => console.error(text))
+    }
+    this.#controller?.abort(this.#abortReason)
+    for (const listener of this.#listeners) listener(this.#abortReason)
+  }
+}
+
+/** The deadlines of background work: aborted calls that are still running, and `waitUntil` promises. */
+const backgroundWork = new Map<object, number>()
+
+export const hasBackgroundWork = (): boolean => {
+  const now = performance.now()
+  for (const [key, until] of backgroundWork) {
+    if (until > now) return true
+    backgroundWork.delete(key)
+  }
+  return false
+}
+
+const warnUnfinished = (timeoutMs: number): void =>
+  console.warn(
+    `a waitUntil task is still running after ${timeoutMs} ms and will be lost if the instance stops; ` +
+      "raise --timeout to give it more time"
+  )
+
+class CallContext implements Context {
+  readonly callId: string
+  readonly deadline: number
+  readonly base: string
+  readonly client: string | undefined
+  readonly depth: number
+  readonly enqueue = enqueue
+  readonly #call: Call
+
+  constructor(call: Call) {
+    const { base, callId, client, depth, timeoutMs } = call.head
+    this.callId = callId
+    this.deadline = Date.now() + timeoutMs
+    this.base = base ?? ""
+    this.client = client
+    this.depth = depth
+    this.#call = call
+  }
+
+  get signal(): AbortSignal {
+    return this.#call.signal
+  }
+
+  /** Defined as an own property, so that handlers can destructure or spread the context. */
+  readonly waitUntil = (work: Promise<unknown>): void => {
+    const { timeoutMs } = this.#call.head
+    const key = {}
+    backgroundWork.set(key, performance.now() + timeoutMs)
+    const timer = setTimeout(warnUnfinished, timeoutMs, timeoutMs).unref()
+    Promise.resolve(work)
+      .catch((error: unknown) => console.error("waitUntil:", error))
+      .finally(() => {
+        clearTimeout(timer)
+        backgroundWork.delete(key)
+      })
+  }
+}

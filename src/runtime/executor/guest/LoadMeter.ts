@@ -1,0 +1,72 @@
+/** Measures how busy a worker's event loop is, and encodes load reports for the gateway. Samples are taken between
+ * batches of calls, so an idle worker needs no timer.
+ *
+ * A report consists of three big-endian u32 values: calls started, microseconds per call, and utilization in
+ * thousandths. */
+import * as Frame from "../../../platform/functions/protocol/Frame.ts"
+
+export const SampleMs = 25
+/** The weight of earlier samples is multiplied by this factor whenever a sample is added. */
+const Decay = 0.7
+
+export interface Report {
+  /** The number of calls started so far, modulo 2^32. */
+  readonly started: number
+  readonly costMs: number
+  readonly utilization: number
+}
+
+export const decode = (bytes: Uint8Array): Report => ({
+  started: Frame.readU32(bytes, 0),
+  costMs: Frame.readU32(bytes, 4) / 1000,
+  utilization: Math.min(1, Frame.readU32(bytes, 8) / 1000)
+})
+
+export class LoadMeter {
+  readonly #bytes = new Uint8Array(12)
+  #at = performance.now()
+  readonly #activeMs: () => number
+  #active: number
+  #started = 0
+  #busyMs = 0
+  #calls = 0
+
+  /** `activeMs` returns the instance's total busy time. */
+  constructor(activeMs = (): number => performance.eventLoopUtilization().active) {
+    this.#activeMs = activeMs
+    this.#active = activeMs()
+  }
+
+  /** Must be invoked when a call arrives. If the worker has been mostly idle, this discards the busy time since the
+   * last sample, so that background work does not count toward the cost of the new call. */
+  resume(): void {
+    const pauseMs = performance.now() - this.#at
+    if (pauseMs < 10 * SampleMs) return
+    const active = this.#activeMs()
+    if (active - this.#active < pauseMs / 2) this.#active = active
+  }
+
+  /** Returns a report if a sample is due or `isNeeded` is set. The returned buffer is reused for the next report. */
+  report(started: number, isNeeded: boolean): Uint8Array | undefined {
+    const now = performance.now()
+    if (now - this.#at >= SampleMs && started > this.#started) this.#sample(started, now)
+    else if (!isNeeded) return undefined
+    Frame.writeU32(this.#bytes, 0, started)
+    return this.#bytes
+  }
+
+  #sample(started: number, now: number): void {
+    const active = this.#activeMs()
+    const busyMs = Math.max(0, active - this.#active)
+    // The first call includes lazy initialization, so its duration is not representative.
+    if (started > 1) {
+      this.#busyMs = this.#busyMs * Decay + busyMs
+      this.#calls = this.#calls * Decay + started - this.#started
+      Frame.writeU32(this.#bytes, 4, Math.ceil(this.#busyMs / this.#calls * 1000))
+    }
+    Frame.writeU32(this.#bytes, 8, busyMs / (now - this.#at) * 1000)
+    this.#at = now
+    this.#active = active
+    this.#started = started
+  }
+}

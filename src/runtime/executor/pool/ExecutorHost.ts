@@ -1,0 +1,482 @@
+/** Controls one executor host process from the node process. The host's workers are threads in the worker runtime
+ * (`HostMain`) and processes in the process runtime (`SupervisorMain`).
+ *
+ * The host inherits no environment variables. It runs in its own process group, so Ctrl-C does not reach it, and the
+ * node can kill the host and its children together. Invariants: F2. */
+import type { ChildProcess } from "node:child_process"
+import * as Net from "node:net"
+import process from "node:process"
+import { fileURLToPath } from "node:url"
+import * as BufferPool from "../../../library/os/BufferPool.ts"
+import * as Memory from "../../../library/os/Memory.ts"
+import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
+import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import * as Mux from "../../../platform/functions/protocol/Mux.ts"
+import * as TaskLink from "../../../platform/functions/protocol/TaskLink.ts"
+import type { Upstream } from "../adapters/Upstream.ts"
+import * as Control from "../channel/Control.ts"
+import * as HostMessages from "../channel/HostMessages.ts"
+import { WriteBuffer } from "../channel/WriteBuffer.ts"
+import * as ProcessGroup from "../process/ProcessGroup.ts"
+import type * as Launcher from "./Launcher.ts"
+
+export interface Options {
+  readonly runtime: keyof typeof runtimes
+  readonly launcher: Launcher.Launcher
+  readonly env: Readonly<Record<string, string>>
+  readonly onLine: (worker: ExecutorWorker, line: Control.Line) => void
+  /** Called when the process exits, just before its workers are marked as ended. */
+  readonly onExit: (reason: Executor.ExitReason) => void
+  /** Whether the kernel has just killed a process for lack of memory. */
+  readonly hasKernelKilled: () => boolean
+}
+
+/** If a worker outlives its grace period by `killMarginMs`, its whole host is killed. The process runtime has
+ * a longer boot timeout because it must copy the app's files first. The kernel kills in order of `oomScore`: instances,
+ * then the supervisor, and the node last. */
+const runtimes = {
+  worker: {
+    main: new URL("../HostMain.ts", import.meta.url),
+    bootTimeoutMs: 15_000,
+    killMarginMs: 2000,
+    oomScore: 1000
+  },
+  process: {
+    main: new URL("../SupervisorMain.ts", import.meta.url),
+    bootTimeoutMs: Lifecycle.filesMs,
+    killMarginMs: 10_000,
+    oomScore: 500
+  }
+}
+
+/** How often to check whether a retired thread has finished its calls. */
+const DrainPollMs = 20
+/** How long to wait for the host to report why a connection closed. */
+const ExitReasonTimeoutMs = 2000
+
+const shortages: ReadonlySet<unknown> = new Set(["EMFILE", "ENFILE", "EAGAIN", "ENOMEM"])
+
+export const killedByKernel: Executor.ExitReason = {
+  kind: "out-of-memory",
+  message: "the node ran out of memory, and the kernel killed it",
+  lacksRoom: true
+}
+
+/** All connections read into this buffer, and each `Mux` copies its frames out. */
+const readBuffer = Buffer.allocUnsafeSlow(256 * 1024)
+
+/** A connection to one worker thread. */
+export class ExecutorWorker {
+  readonly id: number
+  readonly mux: Mux.Mux
+  readonly host: ExecutorHost
+  readonly exited: Promise<Executor.ExitReason>
+  /** Resolves when the worker stops accepting calls. */
+  readonly retired: Promise<Executor.ExitReason>
+  /** Set as soon as the worker starts terminating. */
+  reason: Executor.ExitReason | undefined
+  /** How long the worker may take to exit once it is killed. */
+  graceMs = 0
+  /** The latest sample. A function can forge it, so it is capped at `maxMemoryMb`. */
+  memoryMb = 0
+  maxMemoryMb = Infinity
+  onLoad: ((payload: Uint8Array) => void) | undefined
+  /** Set if calls go directly to the app's port. `mux` then stays unconnected. */
+  upstream: Upstream | undefined
+  onListening: (() => void) | undefined
+  discarded: ReadonlyArray<string> | undefined
+  readonly unsaved = Promise.withResolvers<ReadonlyArray<string>>()
+  readonly #socket: Net.Socket
+  readonly #resolve: (reason: Executor.ExitReason) => void
+  readonly #retire: (reason: Executor.ExitReason) => void
+  #gone = false
+  #timer: NodeJS.Timeout | undefined
+  #latePath: string | undefined
+
+  constructor(host: ExecutorHost, id: number, socket: Net.Socket, latePath?: string) {
+    this.#latePath = latePath
+    this.host = host
+    this.id = id
+    this.#socket = socket
+    const [exited, retired] = [
+      Promise.withResolvers<Executor.ExitReason>(),
+      Promise.withResolvers<Executor.ExitReason>()
+    ]
+    this.exited = exited.promise
+    this.retired = retired.promise
+    this.#resolve = exited.resolve
+    this.#retire = retired.resolve
+    const outgoing = new WriteBuffer(socket, () => this.mux)
+    this.mux = new Mux.Mux({
+      role: "client",
+      maxStreams: Control.MaxStreams,
+      buffers: BufferPool.shared,
+      write: outgoing.write,
+      onPending: outgoing.onPending,
+      onLoad: (payload) => this.onLoad?.(payload),
+      onBroken: (broken) =>
+        this.kill({ kind: "crashed", message: `the worker thread sent an invalid message: ${broken}` })
+    })
+    socket.on("error", () => {})
+    socket.on("close", () => {
+      // Wait for the host to report why the worker exited, which usually takes only a moment.
+      if (!this.#gone) this.#timer ??= setTimeout(() => this.kill(lost), ExitReasonTimeoutMs)
+    })
+  }
+
+  /** Connects a worker that was created before its socket existed, and sends the buffered messages. */
+  connect(): void {
+    if (this.reason === undefined && this.#latePath !== undefined) {
+      this.host.launcher.connect(this.#socket, this.#latePath)
+      this.#socket.uncork()
+    }
+    this.#latePath = undefined
+  }
+
+  get inflight(): number {
+    return this.upstream?.calls.size ?? this.mux.inflight
+  }
+
+  /** Sends the worker's calls to the port on which its app listens. */
+  async useServer({ host, port }: { readonly host: string; readonly port: number }): Promise<void> {
+    const { Upstream } = await import("../adapters/Upstream.ts")
+    if (this.reason !== undefined) return
+    this.upstream = new Upstream({ host, port, onUnresponsive: (message) => this.kill({ kind: "crashed", message }) })
+    this.onListening?.()
+  }
+
+  #failCalls({ kind, message }: Executor.ExitReason): void {
+    this.mux.closeAll(kind, message)
+    this.upstream?.close(kind, message)
+  }
+
+  /** Terminates the thread. If an exit reason has already been recorded, `reason` is ignored. */
+  kill(reason: Executor.ExitReason): void {
+    if (this.#gone) return
+    this.reason ??= reason
+    clearTimeout(this.#timer)
+    this.host.killWorker(this.id, this.graceMs)
+    this.#failCalls(this.reason)
+    this.#timer = setTimeout(() => this.host.killFor(this), this.graceMs + runtimes[this.host.runtime].killMarginMs)
+  }
+
+  /** Like `kill`, but without the grace period. */
+  abort(reason: Executor.ExitReason): void {
+    this.graceMs = 0
+    this.kill(reason)
+    this.host.killGroup(this.id)
+  }
+
+  /** Terminates the thread once its calls have finished or timed out. */
+  retire(reason: Executor.ExitReason): void {
+    if (this.reason !== undefined) return
+    this.#retire(reason)
+    const poll = setInterval(() => {
+      if (this.inflight === 0) this.kill(reason)
+      if (this.reason !== undefined) clearInterval(poll)
+    }, DrainPollMs)
+  }
+
+  /** Called when the host reports that the thread has exited. */
+  ended(reason: Executor.ExitReason): void {
+    if (this.#gone) return
+    this.#gone = true
+    clearTimeout(this.#timer)
+    this.reason ??= reason
+    this.#failCalls(this.reason)
+    this.#socket.destroy()
+    this.#resolve(this.reason)
+    this.#retire(this.reason)
+  }
+}
+
+const lost: Executor.ExitReason = { kind: "crashed", message: "its connection closed" }
+
+interface Booting {
+  readonly path: string
+  readonly timer: NodeJS.Timeout
+  readonly resolve: (worker: ExecutorWorker) => void
+  readonly reject: (reason: Executor.ExitReason) => void
+  socket: Net.Socket | undefined
+}
+
+export class ExecutorHost {
+  readonly #options: Options
+  readonly #child: ChildProcess
+  readonly #send: (message: Control.ToHost) => void
+  readonly #workers = new Map<number, ExecutorWorker>()
+  /** The listener for each task's messages. Tasks and workers share one sequence of IDs. */
+  readonly #tasks = new Map<number, (message: Control.ToAgent) => void>()
+  /** The process group of each app and task. */
+  readonly #groups = new Map<number, number>()
+  readonly #booting = new Map<number, Booting>()
+  readonly exited: Promise<Executor.ExitReason>
+  #lastId = 0
+  #reason: Executor.ExitReason | undefined
+  #culprit: ExecutorWorker | undefined
+  #gone = false
+  #full = false
+
+  constructor(options: Options) {
+    this.#options = options
+    const { promise, resolve } = Promise.withResolvers<Executor.ExitReason>()
+    this.exited = promise
+    const main = fileURLToPath(runtimes[options.runtime].main)
+    const { child, send } = options.launcher.launch(main, options.env, (message) => this.#receive(message))
+    this.#child = child
+    this.#send = send
+    if (child.pid !== undefined) Memory.preferToKill(child.pid, runtimes[options.runtime].oomScore)
+    this.#child.on("error", (error) => {
+      const lacksRoom = "code" in error && shortages.has(error.code)
+      this.#ended({ message: `the function process could not be started: ${error.message}`, lacksRoom }, resolve)
+    })
+    this.#child.on("exit", (code, signal) => {
+      const isKernel = (signal === "SIGKILL" || code === 137) && options.hasKernelKilled()
+      this.#ended(
+        isKernel ? killedByKernel : { message: `the function process exited with ${signal ?? code}` },
+        resolve
+      )
+    })
+  }
+
+  get runtime(): Options["runtime"] {
+    return this.#options.runtime
+  }
+
+  get launcher(): Launcher.Launcher {
+    return this.#options.launcher
+  }
+
+  get pid(): number | undefined {
+    return this.#child.pid
+  }
+
+  get alive(): boolean {
+    return this.#reason === undefined
+  }
+
+  /** Whether the host has rejected a new worker. Its existing workers keep running. */
+  get isFull(): boolean {
+    return this.#full
+  }
+
+  get size(): number {
+    return this.#workers.size + this.#booting.size
+  }
+
+  get workers(): Iterable<ExecutorWorker> {
+    return this.#workers.values()
+  }
+
+  /** Boots a worker. Rejects with an `Executor.ExitReason`. */
+  spawnWorker(memoryMb: number, nice = 0, app?: Control.AppSpec): Promise<ExecutorWorker> {
+    if (this.#reason !== undefined) return Promise.reject(this.#reason)
+    const id = ++this.#lastId
+    const { promise, reject, resolve } = Promise.withResolvers<ExecutorWorker>()
+    let path: string
+    try {
+      path = this.launcher.socketPath()
+    } catch (error) {
+      reject({ kind: "crashed", message: error instanceof Error ? error.message : String(error) })
+      return promise
+    }
+    const timer = setTimeout(
+      () => this.#failBoot(id, { kind: "crashed", message: "timed out waiting for the instance to boot" }),
+      runtimes[this.runtime].bootTimeoutMs
+    )
+    this.#booting.set(id, { path, timer, resolve, reject, socket: undefined })
+    this.#send({ _tag: "Spawn", id, path, memoryMb, nice, app })
+    return promise
+  }
+
+  /** Returns the task's ID. The last message that `listener` receives is `Finished`, even if the supervisor dies. */
+  runTask(task: Omit<Control.Run, "_tag" | "id">, listener: (message: Control.ToAgent) => void): number {
+    const id = ++this.#lastId
+    this.#tasks.set(id, listener)
+    this.#send({ ...task, _tag: "Run", id })
+    return id
+  }
+
+  acknowledge(id: number, stream: TaskLink.Output["stream"]): void {
+    this.#send({ _tag: "Acknowledge", id, stream })
+  }
+
+  writeInput(id: number, data: Uint8Array): void {
+    this.#send({ _tag: "Input", id, base64: Buffer.from(data).toString("base64") })
+  }
+
+  /** Starts enforcing a worker's memory limit. */
+  assign(id: number, memoryMb: number): void {
+    this.#send({ _tag: "Assign", id, memoryMb })
+  }
+
+  /** Tells the supervisor that an app has started. */
+  serve(id: number): void {
+    if (this.runtime === "process") this.#send({ _tag: "Serve", id })
+  }
+
+  /** Requests a load report for an app whose calls go directly to its port. */
+  measure(id: number, started: number): void {
+    this.#send({ _tag: "Measure", id, started })
+  }
+
+  killWorker(id: number, graceMs = 0): void {
+    this.#send({ _tag: "Kill", id, graceMs })
+  }
+
+  killGroup(id: number): void {
+    const leader = this.#groups.get(id)
+    if (leader !== undefined) ProcessGroup.signal(leader, "SIGKILL")
+  }
+
+  kill(reason: Executor.ExitReason): void {
+    this.#reason ??= reason
+    const pid = this.#child.pid
+    if (pid === undefined || this.#child.exitCode !== null || this.#child.signalCode !== null) return
+    try {
+      process.kill(-pid, "SIGKILL")
+    } catch {
+      this.#child.kill("SIGKILL")
+    }
+  }
+
+  /** Stops the workers, allowing each its grace period, and then stops the host. */
+  async close(reason: Executor.ExitReason): Promise<void> {
+    this.#reason ??= reason
+    for (const id of this.#booting.keys()) this.#failBoot(id, reason)
+    const workers = [...this.#workers.values()]
+    for (const worker of workers) worker.kill(reason)
+    const graceMs = Math.max(0, ...workers.map(({ graceMs }) => graceMs))
+    const timer = setTimeout(() => this.kill(reason), graceMs + runtimes[this.runtime].killMarginMs)
+    await Promise.all(workers.map(({ exited }) => exited))
+    // The supervisor removes its working directories when it is disconnected.
+    if (this.runtime === "process" && this.#child.connected) this.#child.disconnect()
+    else this.kill(reason)
+    await this.exited
+    clearTimeout(timer)
+  }
+
+  /** Kills the whole process because `worker` could not be terminated. */
+  killFor(worker: ExecutorWorker): void {
+    this.#culprit ??= worker
+    this.kill({ kind: "host-crash", message: `worker thread ${worker.id} could not be terminated` })
+  }
+
+  /** The worker that caused the process to be killed, if known. */
+  get culprit(): ExecutorWorker | undefined {
+    return this.#culprit
+  }
+
+  #receive(message: Control.ToAgent): void {
+    this.#tasks.get(message.id)?.(message)
+    switch (message._tag) {
+      case "Output":
+      case "Written":
+        return undefined
+      case "Finished":
+        this.#groups.delete(message.id)
+        return void this.#tasks.delete(message.id)
+      case "Ready":
+        return this.#connect(message.id)
+      case "Prepared": {
+        const socket = this.#makeSocket(message.id)
+        socket.cork()
+        return this.#finishBoot(message.id, socket)
+      }
+      case "Listening": {
+        // A worker host runs user code, which must not choose where the node connects.
+        const worker = this.runtime === "process" ? this.#workers.get(message.id) : undefined
+        return void worker?.useServer(message).catch((error: Error) => worker.kill({ ...lost, message: error.message }))
+      }
+      case "Load":
+        return this.runtime === "process"
+          ? this.#workers.get(message.id)?.onLoad?.(Uint8Array.from(message.report))
+          : undefined
+      case "Memory": {
+        const worker = this.#workers.get(message.id)
+        return void (worker && (worker.memoryMb = Math.min(message.mb, worker.maxMemoryMb)))
+      }
+      case "Group":
+        return void this.#groups.set(message.id, message.pid)
+      case "Full":
+        this.#full = true
+        return this.#failBoot(message.id, { kind: "crashed", message: message.message })
+      case "Line": {
+        const worker = this.#workers.get(message.id)
+        return worker === undefined ? undefined : this.#options.onLine(worker, message.line)
+      }
+      case "Unsaved":
+        return this.runtime === "process" ? this.#workers.get(message.id)?.unsaved.resolve(message.paths) : undefined
+      case "Retired":
+        return this.#workers.get(message.id)?.retire({ kind: "crashed", message: message.cause })
+      case "Exit": {
+        const isKernel = message.wasKilled === true && this.#options.hasKernelKilled()
+        const reason = isKernel ? killedByKernel : { kind: message.kind, message: message.message }
+        this.#groups.delete(message.id)
+        this.#failBoot(message.id, reason)
+        const worker = this.#workers.get(message.id)
+        this.#workers.delete(message.id)
+        if (worker !== undefined && this.runtime === "process") worker.discarded = message.discarded
+        return worker?.ended(reason)
+      }
+    }
+  }
+
+  #makeSocket(id: number): Net.Socket {
+    const callback = (length: number): boolean => {
+      const mux = this.#workers.get(id)?.mux
+      mux?.receive(readBuffer.subarray(0, length))
+      HostMessages.throttle(socket, mux?.inflight ?? 0)
+      return true
+    }
+    const socket = new Net.Socket({ onread: { buffer: readBuffer, callback } })
+    return socket
+  }
+
+  #connect(id: number): void {
+    const booting = this.#booting.get(id)
+    if (booting === undefined) return this.#workers.get(id)?.connect()
+    if (booting.socket !== undefined) return
+    const socket = booting.socket = this.#makeSocket(id)
+    socket.once("error", (error) => this.#failBoot(id, { kind: "crashed", message: error.message }))
+    socket.once("connect", () => this.#finishBoot(id, socket))
+    this.launcher.connect(socket, booting.path)
+  }
+
+  #finishBoot(id: number, socket: Net.Socket): void {
+    const booting = this.#booting.get(id)
+    if (booting === undefined) return
+    this.#booting.delete(id)
+    clearTimeout(booting.timer)
+    const worker = new ExecutorWorker(this, id, socket, booting.socket === undefined ? booting.path : undefined)
+    this.#workers.set(id, worker)
+    booting.resolve(worker)
+  }
+
+  #failBoot(id: number, reason: Executor.ExitReason): void {
+    const booting = this.#booting.get(id)
+    if (booting === undefined) return
+    this.#booting.delete(id)
+    clearTimeout(booting.timer)
+    booting.socket?.destroy()
+    this.killWorker(id)
+    booting.reject(reason)
+  }
+
+  #ended(end: Omit<Executor.ExitReason, "kind">, resolve: (reason: Executor.ExitReason) => void): void {
+    if (this.#gone) return
+    this.#gone = true
+    const reason: Executor.ExitReason = this.#reason ?? { kind: "host-crash", ...end, ...this.launcher.explainExit?.() }
+    this.#reason = reason
+    for (const id of this.#groups.keys()) this.killGroup(id)
+    for (const id of this.#booting.keys()) this.#failBoot(id, reason)
+    for (const id of this.#tasks.keys()) {
+      this.#receive({ _tag: "Finished", id, exit: TaskLink.failed("lost its supervisor process"), wasKilled: false })
+    }
+    const workers = [...this.#workers.values()]
+    this.#workers.clear()
+    this.#options.onExit(reason)
+    for (const worker of workers) worker.ended(reason)
+    void Promise.resolve(this.launcher.close?.()).then(() => resolve(reason))
+  }
+}

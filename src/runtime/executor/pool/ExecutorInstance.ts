@@ -1,0 +1,205 @@
+/** The node's handle to a worker thread that runs a function.
+ *
+ * Invariants: F1 (calling a stopped instance fails the call's stream instead of throwing). */
+import * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import * as Mux from "../../../platform/functions/protocol/Mux.ts"
+import * as CallText from "../channel/CallText.ts"
+import * as Control from "../channel/Control.ts"
+import * as LoadMeter from "../guest/LoadMeter.ts"
+import type * as ExecutorHost from "./ExecutorHost.ts"
+
+/** A worker that has not sent a load report for this long is either idle or blocked. */
+const SilentMs = 60
+
+let instances = 0
+
+export class ExecutorInstance implements Executor.Instance {
+  readonly id: string
+  readonly name: string
+  readonly version: string
+  readonly start: "prewarmed" | "cold"
+  readonly exited: Promise<Executor.ExitReason>
+  readonly #worker: ExecutorHost.ExecutorWorker
+  readonly #spec: Executor.StartSpec
+  readonly #pings = new Set<() => void>()
+  #initMs = 0
+  #sent = 0
+  #report: LoadMeter.Report = { started: 0, costMs: 0, utilization: 0 }
+  #reportedAt = 0
+  #measuredAt = -Infinity
+  onLoad: (() => void) | undefined
+
+  constructor(made: {
+    readonly worker: ExecutorHost.ExecutorWorker
+    readonly spec: Executor.StartSpec
+    readonly start: "prewarmed" | "cold"
+  }) {
+    this.id = `${made.spec.name}-${++instances}`
+    this.name = made.spec.name
+    this.version = made.spec.version
+    this.start = made.start
+    this.exited = made.worker.retired
+    this.#worker = made.worker
+    this.#spec = made.spec
+    made.worker.onLoad = (payload) => {
+      this.#report = LoadMeter.decode(payload)
+      this.#reportedAt = performance.now()
+      this.onLoad?.()
+    }
+    void made.worker.exited.then(() => this.#pings.forEach((failed) => failed()))
+  }
+
+  get initMs(): number {
+    return this.#initMs
+  }
+
+  get inflight(): number {
+    return this.#worker.inflight
+  }
+
+  get isClosed(): boolean {
+    return this.#worker.mux.closed
+  }
+
+  get backlog(): number | undefined {
+    if (this.#worker.upstream !== undefined) return undefined
+    return Math.min(this.inflight, (this.#sent - this.#report.started) >>> 0)
+  }
+
+  get memoryMb(): number {
+    return this.#worker.memoryMb || Executor.guessMemoryMb(this.#spec)
+  }
+
+  get unsaved(): Promise<ReadonlyArray<string>> {
+    return this.#worker.unsaved.promise
+  }
+
+  get discarded(): ReadonlyArray<string> | undefined {
+    return this.#worker.discarded
+  }
+
+  get costMs(): number {
+    return this.#report.costMs
+  }
+
+  get utilization(): number {
+    const { costMs, utilization } = this.#report
+    const silentMs = performance.now() - this.#reportedAt - SilentMs
+    if (silentMs > 0 && (this.backlog ?? 0) > 0) return 1
+    // A worker reports only when it starts calls, so it can be silent while it is busy with calls that resumed after
+    // I/O. Trust the last report for as long as the in-flight calls are expected to take.
+    return silentMs < this.inflight * costMs ? utilization : 0
+  }
+
+  /** Loads the bundle. Rejects with `StartError`. */
+  init(how: { readonly began: number; readonly nice: number; readonly timeoutMs: number }): Promise<void> {
+    const { bundlePath, env, limits: { memoryMb }, name, version } = this.#spec
+    const head: Control.StartHead = { name, version, bundlePath, env, memoryMb, nice: how.nice }
+    const { promise, reject, resolve } = Promise.withResolvers<void>()
+    const fail = (reason: Executor.StartReason, message: string): void =>
+      reject(new Executor.StartError({ reason, message }))
+    const stream = this.#worker.mux.open(Buffer.from(JSON.stringify(head)))
+    if (stream === undefined) {
+      const ended = this.#worker.reason
+      fail(ended?.kind ?? "capacity", ended?.message ?? "the function's configuration is too large")
+      return promise
+    }
+    const timer = setTimeout(
+      () => fail("init-timeout", `${name} did not load within ${how.timeoutMs} ms`),
+      how.timeoutMs
+    )
+    stream.onError = (code, message) => {
+      clearTimeout(timer)
+      // An instance may blame only itself. A reason such as `capacity` would make the node evict other functions.
+      const claimed = code === "no-handler" || code === "import-failed" ? code : "crashed"
+      fail(this.#worker.reason?.kind ?? claimed, message.slice(0, Control.MaxMessage))
+    }
+    stream.onEnd = this.#worker.onListening = () => {
+      clearTimeout(timer)
+      this.#initMs = performance.now() - how.began
+      this.#worker.host.serve(this.#worker.id)
+      resolve()
+    }
+    stream.end()
+    return promise
+  }
+
+  log(log: Executor.Log): void {
+    this.#spec.onLog?.(log)
+  }
+
+  call(head: Executor.CallHead): Mux.MuxStream {
+    const { upstream } = this.#worker
+    if (upstream !== undefined && !this.isClosed) {
+      const stream = upstream.call(head)
+      this.#measure()
+      return stream
+    }
+    const stream = this.#worker.mux.open(CallText.encode(head), head.hasBody === false)
+    if (stream !== undefined) {
+      this.#sent++
+      return stream
+    }
+    const { reason } = this.#worker
+    return reason === undefined
+      ? failedStream("capacity", "the instance has too many calls in flight, or the request headers are too large")
+      : failedStream(reason.kind, reason.message)
+  }
+
+  /** Counts a call that went directly to the app's port. Only the supervisor can measure the app's CPU time. */
+  #measure(): void {
+    const now = performance.now()
+    this.#sent++
+    if (now - this.#measuredAt <= LoadMeter.SampleMs) return
+    this.#measuredAt = now
+    this.#worker.host.measure(this.#worker.id, this.#sent)
+  }
+
+  ping(timeoutMs?: number): Promise<boolean> {
+    // HTTP has no ping. `Upstream` detects a hung server by its timeouts instead.
+    if (this.#worker.upstream !== undefined) return Promise.resolve(!this.isClosed)
+    const { promise, resolve } = Promise.withResolvers<boolean>()
+    const failed = (): void => settle(false)
+    const timer = timeoutMs === undefined ? undefined : setTimeout(failed, timeoutMs)
+    const settle = (alive: boolean): void => {
+      clearTimeout(timer)
+      this.#pings.delete(failed)
+      resolve(alive)
+    }
+    this.#pings.add(failed)
+    if (!this.#worker.mux.ping(() => settle(true))) settle(false)
+    return promise
+  }
+
+  isIdle(withinMs: number): Promise<boolean> {
+    const { promise, resolve } = Promise.withResolvers<boolean>()
+    if (this.inflight > 0) return Promise.resolve(false)
+    if (this.#worker.upstream !== undefined) return Promise.resolve(!this.isClosed)
+    const stream = this.#worker.mux.open(Buffer.from(Control.isIdle))
+    if (stream === undefined) return Promise.resolve(false)
+    const timer = setTimeout(() => {
+      stream.cancel()
+      resolve(false)
+    }, withinMs)
+    const settle = (idle: boolean): void => {
+      clearTimeout(timer)
+      resolve(idle)
+    }
+    stream.onEnd = (trailer) => settle(Buffer.from(trailer).toString() === Control.idle)
+    stream.onError = () => settle(false)
+    stream.end()
+    return promise
+  }
+
+  async stop(reason: string): Promise<void> {
+    this.#worker.kill({ kind: "stopped", message: reason })
+    await this.#worker.exited
+  }
+}
+
+/** Returns a stream that fails asynchronously, so that the caller has time to attach its listeners. */
+const failedStream = (code: string, message: string): Mux.MuxStream => {
+  const stream = { ...Mux.makeNullStream(), finished: true }
+  queueMicrotask(() => stream.onError?.(code, message))
+  return stream
+}

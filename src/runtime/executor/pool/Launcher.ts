@@ -1,0 +1,46 @@
+/** Starts a host process and connects to its workers. A node with isolation uses the launchers in `sandbox/`. */
+import { type ChildProcess, spawn } from "node:child_process"
+import type * as Net from "node:net"
+import * as Path from "node:path"
+import process from "node:process"
+import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import type * as Control from "../channel/Control.ts"
+import type { SocketDirectory } from "./SocketDirectory.ts"
+
+export type Environment = Readonly<Record<string, string>>
+
+export interface Launched {
+  /** The leader of a new process group. */
+  readonly child: ChildProcess
+  readonly send: (message: Control.ToHost) => void
+}
+
+export interface Launcher {
+  launch(main: string, env: Environment, onMessage: (message: Control.ToAgent) => void): Launched
+  /** Returns the path on which a new worker is to listen. */
+  socketPath(): string
+  connect(socket: Net.Socket, path: string): void
+  /** Makes a bundle and its assets available to the host, and returns the path at which the host finds it. */
+  provide?(bundlePath: string): string
+  /** Returns what is known about the host's exit besides its status. */
+  explainExit?(): Partial<Executor.ExitReason>
+  /** Cleans up after the host has exited. */
+  close?(): Promise<void>
+}
+
+let sockets = 0
+
+/** Runs the host as an ordinary child process. The node removes `folder` on shutdown, and the host removes it if the node
+ * dies. */
+export const plain = (folder: SocketDirectory, args: ReadonlyArray<string> = []): Launcher => ({
+  launch: (main, env, onMessage) => {
+    const child = spawn(process.execPath, [main, ...args], {
+      stdio: ["ignore", "ignore", "ignore", "ipc"],
+      env: { ...env },
+      detached: true
+    }).on("message", onMessage)
+    return { child, send: (message) => void (child.connected && child.send(message, () => {})) }
+  },
+  socketPath: () => Path.join(folder.path, `${++sockets}.s`),
+  connect: (socket, path) => void socket.connect(path)
+})

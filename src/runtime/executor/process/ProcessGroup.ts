@@ -1,0 +1,95 @@
+/** Signals and measures an app's process group. */
+import { execFile } from "node:child_process"
+import * as Fs from "node:fs"
+import process from "node:process"
+import * as Signal from "../../../library/os/Signal.ts"
+
+/** Linux reports CPU time in hundredths of a second. */
+const TickMs = 10
+const hasProc = process.platform === "linux"
+
+/** Returns false if the group no longer exists. */
+export const signal = Signal.sendToGroup
+
+const read = (pid: number, file: string): string => {
+  try {
+    return Fs.readFileSync(`/proc/${pid}/${file}`, "latin1")
+  } catch {
+    return "" // The process has exited.
+  }
+}
+
+/** Returns the fields that follow the command name in a process's `stat` file. */
+const statOf = (pid: number): ReadonlyArray<string> => {
+  const stat = read(pid, "stat")
+  return stat.slice(stat.lastIndexOf(")") + 2).split(" ")
+}
+
+const sum = (values: ReadonlyArray<number>): number => values.reduce((total, value) => total + (value || 0), 0)
+
+/** The init process of each group that is a sandbox, by leader. The start time tells it from a later process with the
+ * same ID. */
+const inits = new Map<number, { readonly pid: number; readonly startTime: string | undefined }>()
+
+/** Marks a group as a sandbox. Its members are then all descendants of `init`, even those that have left the group. */
+export const enclose = (leader: number, init: number): void =>
+  void inits.set(leader, { pid: init, startTime: statOf(init)[19] })
+
+/** Kills a sandbox's init process. Returns false once that has exited, which it does after all of its descendants. */
+export const killEnclosed = (leader: number): boolean => {
+  const init = inits.get(leader)
+  const stat = init === undefined ? [] : statOf(init.pid)
+  const isSame = init?.startTime !== undefined && stat[19] === init.startTime
+  if (isSame && stat[0] !== "Z" && Signal.send(init.pid, "SIGKILL")) return true
+  inits.delete(leader)
+  return false
+}
+
+let scan = { at: -Infinity, groups: new Map<number, Array<number>>() }
+
+/** Lists a group's running processes. All groups share one scan of the process table. */
+export const membersOf = (leader: number, maxAgeMs = 2000): ReadonlyArray<number> => {
+  if (hasProc && performance.now() - scan.at >= maxAgeMs) {
+    const pids = Fs.readdirSync("/proc").map(Number).filter(Number.isInteger)
+    const stats = new Map(pids.map((pid) => [pid, statOf(pid)]))
+    const groups = Map.groupBy(pids, (pid) => stats.get(pid)?.[0] === "Z" ? 0 : Number(stats.get(pid)?.[2]))
+    const children = Map.groupBy(inits.size > 0 ? pids : [], (pid) => Number(stats.get(pid)?.[1]))
+    for (const [group, init] of inits) {
+      const descendants = new Set(children.get(init.pid))
+      for (const pid of descendants) children.get(pid)?.forEach((child) => descendants.add(child))
+      groups.set(group, [...descendants])
+    }
+    scan = { at: performance.now(), groups }
+  }
+  return scan.groups.get(leader) ?? []
+}
+
+const withLeader = (leader: number): ReadonlyArray<number> => [...new Set([leader, ...membersOf(leader)])]
+
+/** Checks whether any process in the group is still running. Zombies do not count, because they are never reaped in a
+ * container without an init process. */
+export const isRunning = (leader: number): boolean =>
+  signal(leader, 0) && (!hasProc || membersOf(leader, 0).some((pid) => Number(statOf(pid)[2]) === leader))
+
+/** Returns the group's total CPU time, or 0 outside Linux. */
+export const cpuMs = (leader: number): number =>
+  TickMs * sum(withLeader(leader).flatMap((pid) => statOf(pid).slice(11, 15).map(Number)))
+
+const residentBytes = (leader: number): Promise<number> =>
+  new Promise((resolve) =>
+    execFile("ps", ["-o", "rss=", "-g", String(leader)], (_, output) => {
+      resolve(1024 * sum(output.split("\n").map(Number)))
+    })
+  )
+
+/** Returns the group's memory use. On Linux, memory-mapped files are excluded. The fast measurement counts shared pages
+ * once per forked worker, so a result above `limit` is confirmed with a slower measurement that counts each page only
+ * once. */
+export const memoryBytes = async (leader: number, limit: number): Promise<number> => {
+  if (!hasProc) return residentBytes(leader)
+  const members = withLeader(leader)
+  const total = (file: string, field: RegExp): number =>
+    1024 * sum(members.map((pid) => Number(field.exec(read(pid, file))?.[1])))
+  const resident = total("status", /^RssAnon:\s*(\d+)/m)
+  return resident > limit && members.length > 1 ? total("smaps_rollup", /^Pss_Anon:\s*(\d+)/m) || resident : resident
+}

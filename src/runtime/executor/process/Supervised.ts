@@ -1,0 +1,154 @@
+/** Runs a program in its own process group, and enforces the group's memory limit.
+ *
+ * Invariants: F2 (no process of the group is left once `ended` or `stop` has resolved). */
+import { type ChildProcess, spawn } from "node:child_process"
+import { setTimeout as sleep } from "node:timers/promises"
+import * as Memory from "../../../library/os/Memory.ts"
+import * as Pipes from "../../../library/os/Pipes.ts"
+import * as SystemError from "../../../library/os/SystemError.ts"
+import * as Control from "../channel/Control.ts"
+import * as MemoryWatch from "../host/MemoryWatch.ts"
+import * as Priority from "../host/Priority.ts"
+import type { Sandbox } from "../sandbox/Sandbox.ts"
+import * as Command from "./Command.ts"
+import * as ProcessGroup from "./ProcessGroup.ts"
+
+export type Confinement = Pick<Sandbox, "spawn" | "share" | "kill" | "isOutOfMemory">
+
+export interface Options {
+  /** The program and its arguments. */
+  readonly args: ReadonlyArray<string>
+  readonly cwd: string
+  readonly env: Readonly<Record<string, string | undefined>>
+  readonly memoryMb: number
+  readonly nice: number
+  /** Whether to exempt the baseline memory use of Node.js from the limit. Default: true. */
+  readonly isNode?: boolean
+  /** Whether to open a pipe at `Control.messageDescriptor`. */
+  readonly hasMessagePipe?: boolean
+  readonly hasInput?: boolean
+  readonly sandbox?: Confinement | undefined
+  /** Called when the group's memory use has changed. */
+  readonly onMemory?: (mb: number) => void
+}
+
+export interface Ending {
+  readonly kind: "exited" | "out-of-memory" | "not-started"
+  readonly code: number | null
+  readonly signal: NodeJS.Signals | null
+  /** A description such as "it exited with code 1". */
+  readonly message: string
+}
+
+const MiB = 1024 * 1024
+/** The baseline memory use of Node.js. As in the worker runtime, it does not count toward the limit. */
+const nodeOverhead = 64 * MiB
+const WatchMs = 200
+/** How long a new group is expected to keep creating processes. */
+const YoungMs = 2000
+const ExitPollMs = 50
+/** How long to wait for remaining output. The wait needs a limit, because a process that has left the process group can
+ * keep the pipes open. */
+const FlushMs = 500
+
+/** A shell or a sandbox reports SIGKILL as an exit code. */
+export const wasKilled = ({ code, kind, signal }: Ending): boolean =>
+  kind === "exited" && (signal === "SIGKILL" || code === 137)
+
+export class Supervised {
+  /** The group's leader. The caller must read its `stdout` and `stderr`. */
+  readonly child: ChildProcess
+  readonly pid: number | undefined
+  /** Resolves once the leader has exited, the rest of the group has been killed, and the output has been read. */
+  readonly ended: Promise<Ending>
+  /** Descendants that may lead process groups of their own. */
+  readonly #children = new Set<number>()
+  readonly #sandbox: Confinement | undefined
+  #stopping: Promise<"exited" | "killed"> | undefined
+  #memoryError: string | undefined
+  #isRunning = true
+
+  constructor(options: Options) {
+    const { args: [program = "", ...args], cwd, env, hasMessagePipe, nice } = options
+    this.#sandbox = options.sandbox
+    const child = this.child = Pipes.attach((stdout, stderr) => {
+      const stdio = [
+        options.hasInput === true ? "pipe" : "ignore",
+        stdout,
+        stderr,
+        hasMessagePipe === true ? "pipe" : "ignore"
+      ] as const
+      return options.sandbox?.spawn({ ...options, stdio }) ??
+        spawn(program, args, { cwd, env, stdio: [...stdio], detached: true })
+    })
+    child.stdin?.on("error", () => {}) // The callback of the write receives it too.
+    const pid = this.pid = child.pid
+    const failed = new Promise<Ending>((resolve) =>
+      child.on("error", (error) => {
+        const message = Command.explainSpawnError(program, SystemError.codeOf(error))
+        resolve({ kind: "not-started", code: null, signal: null, message })
+      })
+    )
+    this.ended = pid === undefined ? failed : this.#supervise(pid)
+    if (pid === undefined) return
+    Priority.lower(nice, pid)
+    Memory.preferToKill(pid, 1000)
+    void this.#watchMemory(pid, options)
+  }
+
+  get cpuMs(): number {
+    return this.pid === undefined ? 0 : ProcessGroup.cpuMs(this.pid)
+  }
+
+  /** Records a descendant, so that it is killed even if it has left the group. A sandbox kills all of its processes
+   * anyway, and the IDs that it reports would name unrelated processes outside. */
+  track(child: { readonly pid: number; readonly runs: boolean }): void {
+    if (this.#sandbox === undefined) Control.trackChild(this.#children, child)
+  }
+
+  /** Sends SIGTERM to the group, then SIGKILL after `graceMs`. Resolves to `killed` if SIGKILL was needed. */
+  async stop(graceMs: number): Promise<"exited" | "killed"> {
+    if (this.pid !== undefined && this.#isRunning) this.#stopping ??= this.#terminate(this.pid, graceMs)
+    await this.ended
+    return this.#stopping ?? "exited"
+  }
+
+  async #terminate(pid: number, graceMs: number): Promise<"exited" | "killed"> {
+    const deadline = performance.now() + graceMs
+    const exited = new Promise((resolve) => this.child.once("exit", resolve))
+    ProcessGroup.signal(pid, "SIGTERM")
+    await Promise.race([exited, sleep(graceMs, undefined, { ref: false })])
+    // If the leader is a shell, it exits immediately, while the server that it started may still be cleaning up.
+    while (performance.now() < deadline && ProcessGroup.isRunning(pid)) await sleep(ExitPollMs)
+    const result = ProcessGroup.isRunning(pid) ? "killed" : "exited"
+    ProcessGroup.signal(pid, "SIGKILL")
+    return result
+  }
+
+  async #supervise(pid: number): Promise<Ending> {
+    const closed = Pipes.whenClosed(this.child)
+    await new Promise((resolve) => this.child.once("exit", resolve))
+    this.#isRunning = false
+    await this.#stopping
+    for (const leader of [pid, ...this.#children]) ProcessGroup.signal(leader, "SIGKILL")
+    await Promise.race([Promise.all([closed, this.#sandbox?.kill()]), sleep(FlushMs)])
+    if (this.#sandbox?.isOutOfMemory === true) this.#memoryError ??= "the kernel enforced its memory limit"
+    const { exitCode: code, signalCode: signal } = this.child
+    if (this.#memoryError !== undefined) return { kind: "out-of-memory", code, signal, message: this.#memoryError }
+    const message = signal === null ? `it exited with code ${code}` : `it was killed by ${signal}`
+    return { kind: "exited", code, signal, message }
+  }
+
+  async #watchMemory(pid: number, { isNode = true, memoryMb, onMemory }: Options): Promise<void> {
+    const watch = MemoryWatch.make(memoryMb * MiB)
+    const began = performance.now()
+    for (await sleep(WatchMs); this.#isRunning && this.#stopping === undefined; await sleep(WatchMs)) {
+      if (performance.now() - began < YoungMs) ProcessGroup.membersOf(pid, WatchMs / 2) // Refreshes the list.
+      const bytes = await ProcessGroup.memoryBytes(pid, watch.limit)
+      const mb = MemoryWatch.noteSize(watch, bytes)
+      if (mb !== undefined) onMemory?.(mb)
+      this.#memoryError ??= MemoryWatch.recordSample(watch, 0, bytes - (isNode ? nodeOverhead : 0))
+      if (this.#memoryError !== undefined) ProcessGroup.signal(pid, "SIGKILL")
+    }
+  }
+}

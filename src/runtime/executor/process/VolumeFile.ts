@@ -1,0 +1,110 @@
+/** Keeps a single file in a volume even if the app replaces it.
+ *
+ * Many programs save a file by renaming a new one over it, which removes the link to the volume. Restoring the link could
+ * overwrite the app's next save, so each new file is put into the volume instead. */
+import { randomUUID } from "node:crypto"
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import * as DataDirectory from "../../../library/os/DataDirectory.ts"
+import * as Volume from "../../../platform/functions/protocol/Volume.ts"
+import * as AppDirectory from "./AppDirectory.ts"
+
+const { O_NOFOLLOW, O_NONBLOCK } = Fs.constants
+/** Covers the changes that the file system does not announce. */
+const PollMs = 1000
+
+export interface Options {
+  /** The volume's directory. */
+  readonly root: string
+  /** The path in the project. */
+  readonly path: string
+  readonly link: string
+  readonly target: string
+  readonly warn: (text: string) => void
+}
+
+const statsOf = (path: string) => Fs.promises.lstat(path).catch(() => undefined)
+
+export class VolumeFile {
+  /** Whether the app has a file that the volume could not take. */
+  isUnsaved = false
+  readonly #options: Options
+  readonly #timer = setInterval(() => this.#check(), PollMs)
+  #watcher: Fs.FSWatcher | undefined
+  #checks = Promise.resolve()
+  #isQueued = false
+  #isClosed = false
+  /** Identifies the app's file at the last save, and the volume's file after it. */
+  #saved: { readonly print: string; readonly ino: number } | undefined
+
+  constructor(options: Options) {
+    this.#options = options
+    const onChange = (_: string, name: string | null) => name === Path.basename(options.link) && this.#check()
+    try {
+      this.#watcher = Fs.watch(Path.dirname(options.link), onChange).on("error", () => {})
+    } catch {
+      // The machine has run out of watches, so only the timer notices a new file.
+    }
+  }
+
+  /** Saves the file one last time. The app must have exited. */
+  async close(): Promise<void> {
+    clearInterval(this.#timer)
+    this.#watcher?.close()
+    this.#isClosed = true
+    this.#check()
+    await this.#checks
+  }
+
+  #check(): void {
+    if (this.#isQueued) return
+    this.#isQueued = true
+    const { link, path, warn } = this.#options
+    this.#checks = this.#checks.then(async () => {
+      this.#isQueued = false
+      await AppDirectory.pin(Path.dirname(link), (parent) => this.#save(Path.join(parent, Path.basename(link))))
+      this.isUnsaved = false
+    }).catch((error: Error) => {
+      if (!this.isUnsaved) warn(`cannot save ${path} in the volume: ${error.message}`)
+      this.isUnsaved = true
+    })
+  }
+
+  async #save(file: string): Promise<void> {
+    const { path, root, target, warn } = this.#options
+    const [own, stored] = [await statsOf(file), await statsOf(target)]
+    // An empty file is about to be written, and may become a database.
+    if (own?.isFile() !== true || (own.size === 0 && !this.#isClosed)) return
+    const print = `${own.ino} ${own.size} ${own.mtimeMs}`
+    if (print === this.#saved?.print || (own.dev === stored?.dev && own.ino === stored.ino)) return
+    const temporary = `${root}.${randomUUID()}`
+    try {
+      await duplicate(file, temporary)
+      const { ino } = await Fs.promises.lstat(temporary)
+      await Fs.promises.rename(temporary, target)
+      if (this.#saved !== undefined && this.#saved.ino !== stored?.ino) {
+        warn(`overwrote ${path}, which another process had replaced. To share the file, keep it in a directory`)
+      }
+      this.#saved = { print, ino }
+      await DataDirectory.sync(Path.dirname(target))
+    } finally {
+      await Fs.promises.rm(temporary, { force: true })
+    }
+  }
+}
+
+/** Prefers a hard link, through which the volume also receives later writes to the same file. */
+const duplicate = async (file: string, copy: string): Promise<void> => {
+  const isLinked = await Fs.promises.link(file, copy).then(() => true, () => false)
+  const handle = await Fs.promises.open(isLinked ? copy : file, O_NOFOLLOW | O_NONBLOCK)
+  try {
+    const { buffer } = await handle.read({ buffer: Buffer.alloc(Volume.sqliteSignature.length), position: 0 })
+    if (String(buffer) === Volume.sqliteSignature) {
+      throw new Error("the app replaced the link with a SQLite database, whose journal would stay outside")
+    }
+    if (isLinked) await handle.sync()
+    else await Fs.promises.writeFile(copy, handle.createReadStream({ autoClose: false }), { mode: 0o600, flush: true })
+  } finally {
+    await handle.close()
+  }
+}

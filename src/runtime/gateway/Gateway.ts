@@ -1,0 +1,459 @@
+/** Assembles a node's gateway from the HTTP listener, the data listener for peers, and the dispatcher.
+ *
+ * The gateway runs in its own thread and reaches the control plane only through the methods in `LinkApi`.
+ *
+ * Invariants: F1, F3 (`drain` loses no accepted call), M5. */
+import type * as Net from "node:net"
+import { LogThrottle } from "../../library/membership/LogThrottle.ts"
+import type * as Channel from "../../library/os/Channel.ts"
+import * as Clock from "../../library/os/Clock.ts"
+import * as Tcp from "../../library/os/Tcp.ts"
+import * as Hello from "../../library/peers/Hello.ts"
+import type { ControlLink, GatewayApi } from "../../platform/functions/LinkApi.ts"
+import type * as Executor from "../../platform/functions/protocol/Executor.ts"
+import type * as Link from "../../platform/functions/protocol/Link.ts"
+import type * as Volume from "../../platform/functions/protocol/Volume.ts"
+import * as Canaries from "./dispatch/Canaries.ts"
+import { Capacity, measurePools } from "./dispatch/Capacity.ts"
+import { Dispatcher } from "./dispatch/Dispatcher.ts"
+import * as FunctionIndex from "./dispatch/FunctionIndex.ts"
+import { Prewarm } from "./dispatch/Prewarm.ts"
+import * as RouteCache from "./dispatch/RouteCache.ts"
+import { StartupProbe } from "./dispatch/StartupProbe.ts"
+import { Sweeper } from "./dispatch/Sweeper.ts"
+import * as Drain from "./Drain.ts"
+import { PeerListener } from "./forward/PeerListener.ts"
+import { PeerPool } from "./forward/PeerPool.ts"
+import { ConnectionLimit } from "./http/ConnectionLimit.ts"
+import { type Address, listen, type Listener, Listeners, type Public } from "./http/Listeners.ts"
+import { Spool } from "./http/Spool.ts"
+import type { Log } from "./Log.ts"
+import { GatewayMetrics } from "./metrics/GatewayMetrics.ts"
+import type { Telemetry } from "./metrics/Telemetry.ts"
+import type * as PublicListeners from "./public/PublicListeners.ts"
+import * as Router from "./Router.ts"
+import type { LogMasks } from "./secrets/LogMasks.ts"
+import { SecretInjector } from "./secrets/SecretInjector.ts"
+import type { TaskRelay } from "./tasks/TaskRelay.ts"
+import * as Unsealer from "./Unsealer.ts"
+
+/** Internal timeouts and limits. See `tuning` for the defaults. */
+export interface Tuning {
+  /** Route lookup timeout, after which the call runs locally. The control plane has shorter timeouts for its peers, so
+   * this one expires only if the control plane itself is stalled. */
+  readonly locateMs: number
+  /** Lookup interval while another node is starting the version. */
+  readonly waitMs: number
+  readonly resolveMs: number
+  readonly bundleMs: number
+  readonly adminMs: number
+  /** How long to skip a peer after a connection failure. */
+  readonly skipMs: number
+  /** Time limit for a handshake with a peer. Calls stop waiting for it much sooner; see `PeerLiveness`. */
+  readonly connectMs: number
+  /** Idle timeout of peer connections. */
+  readonly idleMs: number
+  /** During an upgrade rollback, a peer that has been idle this long is pinged before it receives a call. */
+  readonly pingAfterIdleMs: number
+  /** Age at which a cached route is refreshed in the background. */
+  readonly freshMs: number
+  /** How often deadlines are checked under load. This determines the precision of timeouts. */
+  readonly sweepMs: number
+  /** Maximum number of versions in the route cache. */
+  readonly routes: number
+  /** Maximum number of calls in flight. */
+  readonly calls: number
+  /** Time limit for a TLS handshake on the public listener. */
+  readonly handshakeMs: number
+}
+
+/** How long calls on an inherited socket wait for the node to become ready. This gives the node time to join the
+ * cluster and learn about any newer function versions. */
+const holdMs = 30_000
+
+export const tuning: Tuning = {
+  locateMs: 5000,
+  waitMs: 15,
+  resolveMs: 3000,
+  bundleMs: 120_000,
+  adminMs: 30_000,
+  skipMs: 1000,
+  connectMs: 5000,
+  idleMs: 60_000,
+  pingAfterIdleMs: 1000,
+  freshMs: 2000,
+  sweepMs: 20,
+  routes: 10_000,
+  calls: 20_000,
+  handshakeMs: 10_000
+}
+
+export interface Options {
+  readonly http: Listener
+  readonly public?: PublicListeners.Settings | undefined
+  readonly data: Address
+  readonly self: { readonly id: string; readonly bootId: number; readonly label: string }
+  readonly executor: Executor.Executor
+  readonly link: ControlLink
+  readonly log: Log
+  readonly tuning?: Partial<Tuning>
+  /** Returns the admin token of each cluster key, starting with the primary key. Undefined if the cluster has no
+   * key. */
+  readonly keyTokens?: (() => ReadonlyArray<string>) | undefined
+  readonly masks?: LogMasks | undefined
+  readonly sealingKeys?: Unsealer.Keys | undefined
+  readonly clients?: Router.Settings & Pick<Router.Options, "onRequests"> | undefined
+  /** Transport for data connections. Defaults to unencrypted TCP. */
+  readonly tcp?: Tcp.Tcp | undefined
+  readonly telemetry?: Telemetry | undefined
+  /** Tests substitute these two to run a gateway on simulated time and without sockets. */
+  readonly clock?: Clock.Clock | undefined
+  readonly listen?: typeof listen | undefined
+}
+
+export interface Gateway {
+  /** The bound addresses, including any ports that the OS assigned. */
+  readonly addresses: { readonly http: Address; readonly data: Address }
+  readonly publicListeners: Public
+  /** Returns the listener that clients connect to. After `takeAddress`, this is the shared socket. Except on Windows,
+   * the listener's file descriptor can be passed to a child process. */
+  readonly served: () => Listener
+  /** Starts accepting connections on a socket shared by another process. New instances receive the socket's address
+   * as `SHOAL_SERVER`. Safe to call more than once. Rejects if the socket cannot be used. */
+  takeAddress(descriptor: number): Promise<Listener>
+  /** Stops accepting connections on the shared socket, so that the other process receives them all. Call this before
+   * draining. */
+  yieldAddress(): void
+  /** Shuts down gracefully: `/readyz` returns 503, responses close their connections, and peers stop forwarding. The
+   * listener closes after `lingerMs` (default 0). Resolves when all accepted calls have finished. Safe to call more
+   * than once. */
+  drain(lingerMs?: number): Promise<void>
+  /** Fails all calls and closes all connections immediately. The executor must be closed separately. */
+  close(): Promise<void>
+}
+
+/** Opens both listeners. On failure, closes them and rejects with `ListenError`. */
+export const makeGateway = async (options: Options): Promise<Gateway> => {
+  const bound = new Set([options.http.host])
+  const parts = assemble(options, bound)
+  const { dispatcher: { local, pools }, router, listener, listeners, unsealer } = parts
+  local.routes = router.values.view("domain")
+  parts.dispatcher.stopped = router.values.view("stopped")
+  router.values.subscribe<Volume.Location>("volume", (name, location) => local.volumes.update(name, location))
+  local.secrets = new SecretInjector({ values: router.values, unsealer, pools, masks: options.masks, clock: parts })
+  const http = await listeners.open(options.http)
+  bound.add(http.host)
+  try {
+    const publicListeners = options.public === undefined ? {} : await openPublic(options, parts)
+    const data = await (options.listen ?? listen)(listener.server, "data", options.data)
+    return startServing(parts, { http, data, bound, publicListeners })
+  } catch (error) {
+    listeners.close()
+    parts.link.close()
+    throw error
+  }
+}
+
+const openPublic = async (options: Options, parts: Parts): Promise<Public> => {
+  const { PublicListeners } = await import("./public/PublicListeners.ts")
+  const listeners = parts.listeners.public = new PublicListeners({
+    ...parts,
+    ...options.public,
+    bootId: options.self.bootId,
+    trustProxy: options.clients?.trustProxy,
+    log: options.log,
+    isReady: () => parts.known.catalog,
+    handshakeMs: options.tuning?.handshakeMs ?? tuning.handshakeMs,
+    holdMs
+  })
+  return listeners.open()
+}
+
+interface Parts extends Drain.Parts {
+  readonly router: Router.Router
+  readonly link: ControlLink
+  readonly metrics: GatewayMetrics
+  readonly known: ControlState
+  readonly sweeper: Sweeper
+  readonly unsealer: Unsealer.Unsealer
+  readonly masks?: LogMasks | undefined
+}
+
+const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
+  const { clock = Clock.system, executor, http, link, log, self, tcp = Tcp.plain } = options
+  const tuned: Tuning = { ...tuning, ...options.tuning }
+  const { now } = clock
+  const metrics = new GatewayMetrics()
+  const known: ControlState = { view: false, catalog: false, executor: false, epoch: 0, members: [] }
+  const onSilent = (node: string): void => dispatcher.forwarder.rerouteFrom(node)
+  const { hello, peers, warn } = makePeers(options, { clock, known, metrics, onSilent, tuned })
+  const routes = RouteCache.make({ capacity: tuned.routes, freshMs: tuned.freshMs })
+  const dispatcher = new Dispatcher({
+    ...tuned,
+    self: self.id,
+    executor,
+    link,
+    peers,
+    metrics,
+    ...clock,
+    log: (level, message, fields) => log({ level, message, fields }),
+    onBegin: () => sweeper.wake(),
+    maxCalls: tuned.calls,
+    spool: new Spool({ directory: options.clients?.spoolDirectory, log, now }),
+    routes,
+    tracing: options.telemetry?.tracing
+  })
+  const listener = new PeerListener({
+    self: self.id,
+    tcp,
+    hello,
+    helloMs: tuned.connectMs,
+    dispatcher,
+    versionOf: (version) => router.directory.versions.get(version),
+    metrics,
+    onLeaving: (from, confirm) => peers.leave(from, confirm),
+    onInvalid: (reason, from) => warn("rejected a data connection", { reason, from })
+  })
+  const read = () => gauges({ dispatcher, executor, routes, peers, connectionLimit })
+  const router = new Router.Router({
+    ...options.clients,
+    ...tuned,
+    self: self.id,
+    bootId: self.bootId,
+    bound,
+    keyTokens: options.keyTokens,
+    masks: options.masks,
+    dispatcher,
+    link,
+    metrics,
+    gauges: read,
+    tracing: options.telemetry?.tracing,
+    explainNotReady: () => explainNotReady(known, executor, peers),
+    explainRejection: () => known.rejection,
+    isYielded: () => listeners.isYielded,
+    holdUntil: http.descriptor === undefined ? undefined : now() + holdMs
+  })
+  const connectionLimit = new ConnectionLimit({ ...options.clients, server: router.server, metrics, now, log })
+  const admit = (server: Net.Server) => connectionLimit.admit(server)
+  const listeners = new Listeners({ server: router.server, admit, listen: options.listen })
+  options.telemetry?.measure(() => metrics.families(read()))
+  const prewarm = new Prewarm({ self: self.id, dispatcher, peers, now })
+  const parts = { ...clock, router, connectionLimit, metrics, listener, listeners, dispatcher, peers, link, log }
+  const sweeper: Sweeper = makeSweeper(parts, tuned.sweepMs)
+  const unsealer = new Unsealer.Unsealer(router.values, options.sealingKeys)
+  return { ...parts, known, prewarm, sweeper, unsealer, masks: options.masks }
+}
+
+/** Creates the peer pool and the handshake that identifies this gateway. */
+const makePeers = (
+  { log, self, tcp = Tcp.plain }: Options,
+  { clock, known, metrics, onSilent, tuned }: {
+    readonly known: ControlState
+    readonly metrics: GatewayMetrics
+    readonly clock: Clock.Clock
+    readonly onSilent: (node: string) => void
+    readonly tuned: Tuning
+  }
+) => {
+  const hello = (): Hello.Hello => ({
+    ...Hello.protocol,
+    kind: "data",
+    label: self.label,
+    id: self.id,
+    bootId: self.bootId,
+    epoch: known.epoch,
+    serializations: []
+  })
+  const warn = (message: string, fields: Readonly<Record<string, unknown>>) => log({ level: "warn", message, fields })
+  const silences = new LogThrottle()
+  const peers = new PeerPool({
+    self: self.id,
+    tcp,
+    hello,
+    metrics,
+    ...clock,
+    ...tuned,
+    onInvalid: (reason, node) => warn("data connection to a peer failed", { reason, node }),
+    onSilent: (node) => {
+      if (silences.due(node, clock.now())) warn("peer stopped responding; rerouting its calls", { node })
+      onSilent(node)
+    }
+  })
+  return { hello, peers, warn }
+}
+
+/** The latest state received from the control plane. */
+interface ControlState {
+  view: boolean
+  catalog: boolean
+  /** Why the catalog is not ready. */
+  delayedBy?: string | undefined
+  rejection?: string | undefined
+  /** Whether the executor has ever started a worker. */
+  executor: boolean
+  epoch: number
+  members: ReadonlyArray<Link.Member>
+  canaries?: Link.Canaries | undefined
+}
+
+const makeHandlers = ({ dispatcher, known, masks, peers, prewarm, router }: Parts): Channel.Handlers<GatewayApi> => {
+  const isKnown = (version: string) => router.directory.versions.has(version)
+  const startupProbe = new StartupProbe({ dispatcher, masks, isKnown })
+  const capacity = new Capacity(dispatcher, router.directory)
+  let tasks: Promise<TaskRelay> | undefined
+  const loadTasks = () => tasks ??= import("./tasks/TaskRelay.ts").then(({ TaskRelay }) => new TaskRelay(dispatcher))
+  const updateCanaries = () => {
+    peers.pingsIdlePeers = known.canaries?.share === Canaries.whole
+    dispatcher.forwarder.updateCanaries(known.canaries, known.members)
+    prewarm.follow()
+  }
+  return {
+    sync: (_, reply) => reply.end(true),
+    measure: (_, reply) => reply.end(capacity.measure()),
+    reserve: (reserved) => capacity.reserve(reserved),
+    startupCheck: (request, reply) => void startupProbe.begin(request, reply),
+    deliverJob: ({ attempt, job }, { end }) =>
+      router.withJobs((jobs) => jobs.delivery.deliver({ job, attempt, report: end })),
+    task: (request, reply) => void loadTasks().then((relay) => relay.start(request, reply)),
+    taskInput: (input, { end }) => void loadTasks().then((relay) => relay.write(input)).then(end),
+    view: (view) => {
+      known.view = true
+      known.epoch = view.epoch
+      peers.update(view.members)
+      known.members = view.members
+      if (known.canaries !== undefined) updateCanaries()
+    },
+    catalog: (change) => {
+      FunctionIndex.update(router.directory, change)
+      router.values.update(change.values)
+      capacity.reserve()
+      const isDivided = known.canaries !== undefined || change.canaries !== undefined
+      known.canaries = change.canaries
+      if (isDivided) updateCanaries()
+      known.delayedBy = change.delayedBy
+      known.rejection = change.rejection
+      if (!change.whole) return
+      known.catalog = true
+      capacity.markReplaced()
+      dispatcher.retire(router.directory.versions)
+    },
+    draining: () => {
+      dispatcher.draining = true
+    }
+  }
+}
+
+/** Explains why the node is not ready, or returns undefined if it is. */
+const explainNotReady = (
+  known: ControlState,
+  executor: Executor.Executor,
+  peers: PeerPool
+): string | undefined => {
+  if (known.rejection !== undefined) return known.rejection
+  if (!known.view) return "the node has not joined the cluster yet"
+  if (!known.catalog) return known.delayedBy ?? "the node has not synced its functions with the cluster yet"
+  known.executor ||= executor.isAble
+  if (executor.isAble || (known.executor && peers.isOpen)) return undefined
+  return known.executor
+    ? "function processes are failing to start, and no other node is available"
+    : "no function process has started yet"
+}
+
+/** How often call statistics are sent to the control plane. */
+const reportMs = 1000
+
+const makeSweeper = (parts: Omit<Parts, "known" | "prewarm" | "sweeper" | "unsealer">, everyMs: number): Sweeper => {
+  const { connectionLimit, dispatcher, link, metrics, now, peers, setTimer } = parts
+  let reportedAt = now()
+  const report = (at: number): void => {
+    reportedAt = at
+    if (metrics.functions.size === 0) return
+    link.notify("counted", metrics.functions.read())
+    metrics.functions.clear()
+  }
+  const sweep = (): boolean => {
+    const at = now()
+    if (at - reportedAt >= reportMs) report(at)
+    dispatcher.sweep()
+    connectionLimit.sweep(at)
+    return peers.sweep(at) || dispatcher.isBusy
+  }
+  return new Sweeper({ everyMs, sweep, setTimer })
+}
+
+const gauges = (
+  of: Pick<Parts, "dispatcher" | "peers" | "connectionLimit"> & {
+    readonly executor: Executor.Executor
+    readonly routes: RouteCache.RouteCache
+  }
+): Parameters<GatewayMetrics["text"]>[0] => {
+  let instances = 0
+  let queued = 0
+  for (const pool of of.dispatcher.pools.values()) {
+    instances += pool.slots.length
+    queued += pool.queue.size
+  }
+  return {
+    inflight: of.dispatcher.calls.size,
+    queued,
+    instances,
+    pools: measurePools(of.dispatcher),
+    spares: of.executor.spares,
+    routes: RouteCache.size(of.routes),
+    peers: of.peers.connections,
+    clients: of.connectionLimit.clients,
+    spool: of.dispatcher.spool
+  }
+}
+
+interface Opened {
+  readonly http: Listener
+  readonly data: Address
+  readonly bound: Set<string>
+  readonly publicListeners: Public
+}
+
+const startServing = (parts: Parts, { bound, data, http, publicListeners }: Opened): Gateway => {
+  const { connectionLimit, link, listener, listeners, peers, dispatcher, sweeper } = parts
+  let served = http
+  const serve = (address: Listener): Listener => {
+    bound.add(address.host)
+    dispatcher.local.env = { SHOAL_SERVER: urlOf(address) }
+    return served = address
+  }
+  serve(http)
+  link.handle(makeHandlers(parts))
+  sweeper.start()
+  let closed: Promise<void> | undefined
+  return {
+    addresses: { http: { host: http.host, port: http.port }, data: { host: data.host, port: data.port } },
+    publicListeners,
+    served: () => served,
+    takeAddress: async (descriptor) => serve(await listeners.take(descriptor)),
+    yieldAddress: () => listeners.yield(),
+    drain: async (lingerMs = 0) => {
+      sweeper.wake()
+      await Drain.run(parts, lingerMs)
+      link.notify("drained", undefined)
+    },
+    close: () => {
+      closed ??= (async () => {
+        sweeper.stop()
+        dispatcher.draining = true
+        dispatcher.calls.forEach((call) => dispatcher.fail(call, "draining", { begun: call.startedAt > 0 }))
+        listeners.close()
+        connectionLimit.closeAll()
+        peers.close()
+        link.close()
+        await listener.close()
+      })()
+      return closed
+    }
+  }
+}
+
+/** Returns the URL that local functions use to reach the gateway. */
+const urlOf = ({ host, port }: Address): string => {
+  const to = host === "0.0.0.0" ? "127.0.0.1" : host === "::" ? "::1" : host
+  return `http://${to.includes(":") ? `[${to}]` : to}:${port}`
+}

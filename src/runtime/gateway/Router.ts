@@ -1,0 +1,414 @@
+/** Routes HTTP requests to functions, the admin API, the dashboard, health checks and metrics. A request body is not
+ * read until its route is known.
+ *
+ * Invariants: F1. */
+import * as Clock from "../../library/os/Clock.ts"
+import type { Route } from "../../platform/domains/DomainRecord.ts"
+import * as HeaderBlock from "../../platform/functions/protocol/HeaderBlock.ts"
+import type * as AdminAccess from "./admin/AdminAccess.ts"
+import { AdminRelay, type Options as AdminOptions } from "./admin/AdminRelay.ts"
+import * as Dashboard from "./admin/Dashboard.ts"
+import type { Body } from "./dispatch/Body.ts"
+import * as Canaries from "./dispatch/Canaries.ts"
+import type { Dispatcher } from "./dispatch/Dispatcher.ts"
+import * as DispatchState from "./dispatch/DispatchState.ts"
+import * as FunctionIndex from "./dispatch/FunctionIndex.ts"
+import * as ScalingPolicy from "./dispatch/ScalingPolicy.ts"
+import * as Hop from "./forward/Hop.ts"
+import * as Caller from "./http/Caller.ts"
+import * as Cors from "./http/Cors.ts"
+import type * as Exchange from "./http/Exchange.ts"
+import * as Headers from "./http/Headers.ts"
+import { HttpCall, type Options as CallOptions } from "./http/HttpCall.ts"
+import * as HttpServer from "./http/HttpServer.ts"
+import * as TrustedProxies from "./http/TrustedProxies.ts"
+import { WebSocketCall } from "./http/WebSocketCall.ts"
+import * as Mount from "./ingress/Mount.ts"
+import { type Match, mayBeDomain, RouteTable } from "./ingress/RouteTable.ts"
+import * as StaticRequest from "./ingress/StaticRequest.ts"
+import type { StaticSites } from "./ingress/StaticSites.ts"
+import * as LazyJobs from "./jobs/LazyJobs.ts"
+import type { GatewayMetrics } from "./metrics/GatewayMetrics.ts"
+import { type Options as RequestLogOptions, RequestLog } from "./metrics/RequestLog.ts"
+import type { Tracing } from "./metrics/Telemetry.ts"
+import { ValueFeed } from "./ValueFeed.ts"
+
+/** Operator settings for the HTTP listener. */
+export interface Settings extends AdminAccess.Settings {
+  /** Idle connection timeout. Defaults to 620,000 ms. */
+  readonly keepAliveMs?: number | undefined
+  /** Whether simple calls bypass `node:http`. Defaults to true. */
+  readonly fastHttp?: boolean | undefined
+  /** Whether the request log has successful requests too. Defaults to false. */
+  readonly logsAllRequests?: boolean | undefined
+  /** Where large bodies are buffered. Defaults to the temporary directory. */
+  readonly spoolDirectory?: string | undefined
+  /** Proxies whose forwarding headers are trusted. See `TrustedProxies.trust` for the default. */
+  readonly trustProxy?: TrustedProxies.Trusted | undefined
+}
+
+export interface Options
+  extends Settings, Omit<AdminOptions, "server">, Pick<RequestLogOptions, "masks" | "onRequests">
+{
+  readonly self: string
+  readonly metrics: GatewayMetrics
+  readonly bootId: number
+  readonly dispatcher: Dispatcher
+  readonly tracing?: Tracing | undefined
+  readonly gauges: () => Parameters<GatewayMetrics["text"]>[0]
+  /** Explains why the node is not ready, or returns undefined if it is. */
+  readonly explainNotReady: () => string | undefined
+  readonly explainRejection?: (() => string | undefined) | undefined
+  /** Whether another process has taken over the listening socket. */
+  readonly isYielded: () => boolean
+  /** If set, calls are queued until the node is ready, but no later than this time. */
+  readonly holdUntil?: number | undefined
+  readonly resolveMs: number
+  /** Overrides the fast path parser in tests. */
+  readonly read?: HttpServer.Options["read"]
+}
+
+interface Routed extends FunctionIndex.Chosen {
+  readonly target: Match
+  readonly arrivedAt: number
+}
+
+const readyPollMs = 20
+const adminPrefix = "/system/"
+const unknownSite = { message: "no domain matches this host" }
+
+export class Router {
+  readonly server: HttpServer.Server
+  readonly directory: FunctionIndex.FunctionIndex
+  readonly values = new ValueFeed()
+  readonly routes = new RouteTable()
+  readonly withJobs: LazyJobs.LazyJobs
+  readonly requests: RequestLog
+  readonly #options: Options
+  readonly #trust: Caller.Trust
+  readonly #grants = Cors.make()
+  readonly #admin: AdminRelay
+  #sites: Promise<StaticSites> | undefined
+  /** Calls waiting for the node to become ready. Undefined when calls are dispatched immediately. */
+  #held: Array<Exchange.Exchange<Exchange.ResponseSink>> | undefined
+
+  constructor(options: Options) {
+    this.#options = options
+    this.directory = options.dispatcher.directory
+    this.withJobs = LazyJobs.make(options)
+    this.#admin = new AdminRelay({
+      ...options,
+      accessTokens: this.values.view("token"),
+      server: () => options.dispatcher.local.env["SHOAL_SERVER"] ?? ""
+    })
+    this.requests = new RequestLog({
+      ...options,
+      clock: options.dispatcher,
+      clientOf: (exchange) => this.#identifyCaller(exchange).caller?.client
+    })
+    this.#trust = TrustedProxies.trust(options.trustProxy)
+    this.values.subscribe<Route>("domain", (record, route) => this.routes.update(record, route))
+    const { bootId, fastHttp = true, keepAliveMs, metrics, dispatcher, read } = options
+    const accept = (exchange: Exchange.Exchange) => this.#accept(exchange)
+    const acceptCall = (exchange: Exchange.Exchange<Exchange.ResponseSink>) => this.acceptCall(exchange)
+    this.server = HttpServer.createServer({
+      bootId,
+      metrics,
+      state: dispatcher,
+      keepAliveMs,
+      accept,
+      read,
+      isCall: ({ headers, url }) =>
+        !url.startsWith(adminPrefix) && this.routes.resolve(headers["host"] ?? "", url) !== undefined,
+      acceptCall: fastHttp ? acceptCall : undefined
+    })
+    this.server.on("connection", () => dispatcher.admission.accepted())
+    if (options.holdUntil !== undefined) this.#hold(options.holdUntil)
+  }
+
+  /** Queues calls until the node is ready, starts draining, or reaches the deadline. */
+  #hold(until: number): void {
+    const { explainNotReady, dispatcher } = this.#options
+    const held = this.#held = new Array<Exchange.Exchange<Exchange.ResponseSink>>()
+    const cancel = Clock.repeat(dispatcher, readyPollMs, () => {
+      if (explainNotReady() !== undefined && !dispatcher.draining && dispatcher.now() < until) return
+      cancel()
+      this.#held = undefined
+      dispatcher.local.catchUpUntil = dispatcher.now() + ScalingPolicy.catchUpMs
+      for (const exchange of held) if (!exchange.response.destroyed) this.#invoke(exchange, exchange.url)
+    })
+    this.server.once("close", cancel)
+  }
+
+  acceptCall(exchange: Exchange.Exchange<Exchange.ResponseSink>): void {
+    if (this.#held === undefined) this.#invoke(exchange, exchange.url)
+    else this.#held.push(exchange)
+  }
+
+  #accept(exchange: Exchange.Exchange): void {
+    const { url } = exchange
+    const host = hostOf(exchange)
+    // A function's domain may match this node's host name. Never send admin requests or their tokens to a function.
+    const isOperator = url.startsWith(adminPrefix) && this.#admin.hasValidToken(exchange)
+    if (!isOperator && this.routes.resolve(host, url) !== undefined) return this.acceptCall(exchange)
+    this.acceptOperator(exchange)
+  }
+
+  /** Serves the node's own routes. */
+  acceptOperator(exchange: Exchange.Exchange): void {
+    const { url } = exchange
+    const query = url.indexOf("?")
+    const path = query === -1 ? url : url.slice(0, query)
+    if (path.startsWith(adminPrefix)) {
+      return this.#admin.accept(exchange, path, query === -1 ? "" : url.slice(query + 1))
+    }
+    switch (path) {
+      case "/healthz":
+        return exchange.answer(200, "application/json", "{\"status\":\"ok\"}")
+      case "/readyz":
+        return this.#ready(exchange)
+      case "/metrics":
+        return this.#metrics(exchange)
+      case "/ui":
+        return Dashboard.answer(exchange)
+      case "/ui/":
+        return exchange.answer(308, "text/plain", "", ["Location", "../ui"])
+      case "*":
+        return exchange.answer(200, "text/plain", "", ["Allow", HttpServer.methods])
+      default:
+        if (mayBeDomain(hostOf(exchange))) return this.acceptCall(exchange)
+        return exchange.error("not-found", {
+          message: "no such route; functions are at /function/NAME and the dashboard is at /ui"
+        })
+    }
+  }
+
+  #ready(exchange: Exchange.Exchange): void {
+    const { isYielded, explainNotReady, dispatcher } = this.#options
+    if (dispatcher.draining && !isYielded()) return exchange.error("draining")
+    const message = dispatcher.draining ? undefined : explainNotReady()
+    if (message !== undefined) return exchange.error("unavailable", { message })
+    exchange.answer(200, "application/json", "{\"status\":\"ready\"}")
+  }
+
+  #invoke(exchange: Exchange.Exchange<Exchange.ResponseSink>, url: string): void {
+    const arrivedAt = this.#options.dispatcher.now()
+    const { headers, method } = exchange.request
+    this.requests.watch(exchange, arrivedAt)
+    const isPublic = exchange.connection?.ingress !== undefined
+    const host = hostOf(exchange)
+    const resolution = isPublic ? this.routes.resolveDomain(host, url) : this.routes.resolve(host, url)
+    const target = resolution === "not-found" ? undefined : resolution
+    if (headers.origin !== undefined) {
+      exchange.readable = Cors.headers(this.#grants, { name: target?.name ?? "", origin: headers.origin })
+    }
+    if (method === "TRACE") {
+      return this.#reject(exchange, arrivedAt, "method-not-allowed", {}, ["Allow", HttpServer.methods])
+    }
+    if (resolution === undefined) {
+      // A node that is still starting may not have received the domain yet.
+      const delay = this.#options.explainNotReady()
+      if (isPublic) return this.#reject(exchange, arrivedAt, delay ? "unavailable" : "not-found", unknownSite)
+      return this.#reject(exchange, arrivedAt, delay === undefined ? "not-found" : "unavailable", {
+        message: delay ?? "no domain matches this host; functions are at /function/NAME and the dashboard is at /ui"
+      })
+    }
+    if (target === undefined) return this.#reject(exchange, arrivedAt, "not-found", { message: "no such function" })
+    const chosen = this.#choose(exchange, target)
+    if (chosen !== undefined) return this.#admit(exchange, { target, arrivedAt, ...chosen })
+    const { link, resolveMs } = this.#options
+    link.request("resolve", { name: target.name, ref: target.ref }, { timeoutMs: resolveMs }, (manifest) => {
+      if (exchange.response.destroyed) return
+      if (manifest === undefined || manifest === "unavailable") {
+        return this.#reject(exchange, arrivedAt, "unavailable", {
+          message: "could not confirm whether the function exists"
+        })
+      }
+      if (manifest !== "not-found") return this.#admit(exchange, { target, manifest, counted: undefined, arrivedAt })
+      this.#reject(exchange, arrivedAt, "not-found", { message: "no such function" })
+    })
+  }
+
+  #choose(
+    { request: { headers } }: Exchange.Exchange<Exchange.ResponseSink>,
+    { isAsync, name, ref }: Match
+  ): FunctionIndex.Chosen | undefined {
+    // A job's version is chosen when it runs, so enqueueing it must not count toward a rollout's traffic split.
+    if (ref === undefined && !isAsync) {
+      return FunctionIndex.choose(this.directory, name, keyOf(headers))
+    }
+    const manifest = FunctionIndex.resolve(this.directory, name, ref)
+    return manifest && { manifest, counted: undefined }
+  }
+
+  #admit(exchange: Exchange.Exchange<Exchange.ResponseSink>, routed: Routed): void {
+    const { admission } = this.#options.dispatcher
+    if (exchange.visit !== undefined) exchange.visit.name = routed.manifest.name
+    if (admission.admit(routed.manifest)) this.#serve(exchange, routed)
+    else if (admission.isFull) this.#reject(exchange, routed.arrivedAt, "no-capacity")
+    else admission.defer(routed.manifest, () => exchange.response.destroyed || this.#serve(exchange, routed))
+  }
+
+  #serve(exchange: Exchange.Exchange<Exchange.ResponseSink>, routed: Routed): void {
+    const { arrivedAt, counted, manifest, target } = routed
+    const message = target.isAsync ? undefined : this.#options.dispatcher.stopped.get(target.name)
+    if (message !== undefined) return this.#reject(exchange, arrivedAt, "unavailable", { message })
+    if (target.isAsync || !StaticRequest.mayBeFile(manifest, exchange)) return this.#call(exchange, routed)
+    const rollout = counted === undefined ? undefined : this.directory.entries.get(target.name)
+    const peer = manifest === rollout?.live ? rollout.next : rollout?.live
+    const base = () => {
+      const proxyPrefix = this.#identifyCaller(exchange).caller?.prefix
+      return Mount.apply({ match: target, url: "", origin: "", keepPrefix: false, proxyPrefix }, "").base ?? ""
+    }
+    const call = (make?: MakeCall) => this.#call(exchange, routed, make)
+    this.#sites ??= import("./ingress/StaticSites.ts").then(({ StaticSites }) => new StaticSites(this.#options))
+    this.#sites.then(
+      (sites) => sites.serve({ exchange, manifest, peer, url: target.url, base, counted, arrivedAt, call }),
+      () => {
+        this.#sites = undefined
+        this.#reject(exchange, arrivedAt, "unavailable", { message: "cannot load the static file server" })
+      }
+    )
+  }
+
+  #call(exchange: Exchange.Exchange<Exchange.ResponseSink>, wanted: Routed, make: MakeCall = makeCall): void {
+    const { dispatcher, self } = this.#options
+    const { arrivedAt, counted, manifest, target } = wanted
+    const { request, response } = exchange
+    const depth = Headers.depth(request.headers["x-shoal-depth"]?.toString())
+    if (DispatchState.detectLoop({ self, hops: 0, depth, path: [] }) !== undefined) {
+      return this.#reject(exchange, arrivedAt, "loop", {
+        path: [self],
+        message: `function calls are nested more than ${DispatchState.maxDepth} levels deep`
+      })
+    }
+    if (exchange.hasBody && !this.#takeBody(exchange, wanted, make)) return
+    const { headers: sent, caller } = this.#identifyCaller(exchange)
+    if (exchange.visit !== undefined) exchange.visit.client = caller?.client
+    if (caller === undefined) {
+      return this.#reject(exchange, arrivedAt, "bad-request", { message: "the Host header is invalid" })
+    }
+    if (HeaderBlock.exceeds(sent, Hop.maxHeaders - (request.upgrade === true ? 2 : 0))) {
+      const message = `the request has more than ${Hop.maxHeaders - 1} headers`
+      return this.#reject(exchange, arrivedAt, "headers-too-large", { message })
+    }
+    if (target.isAsync) {
+      return this.withJobs(({ intake }) => intake.accept({ exchange, target, manifest, headers: sent, caller }))
+    }
+    if (dispatcher.isFull) return this.#reject(exchange, arrivedAt, "no-capacity")
+    const { base, headers, url } = Mount.apply({
+      match: target,
+      url: exchange.url,
+      origin: caller.origin,
+      keepPrefix: manifest.options?.keepPrefix === true,
+      proxyPrefix: caller.prefix
+    }, sent)
+    const pool = dispatcher.pool(manifest)
+    const { canaries } = dispatcher.forwarder
+    const call = make({
+      info: {
+        callId: exchange.callId,
+        method: request.method ?? "GET",
+        url,
+        headers,
+        depth,
+        hops: 0,
+        path: none,
+        entry: true,
+        upgrade: request.upgrade,
+        ref: target.ref,
+        isDomain: target.isDomain,
+        requestUrl: exchange.url,
+        origin: caller.origin,
+        base,
+        client: caller.client,
+        counted,
+        canaries,
+        wantsCanary: canaries !== undefined && Canaries.takes(canaries, keyOf(request.headers), pool.routing.local)
+      },
+      exchange,
+      pool,
+      arrivedAt,
+      self,
+      driver: dispatcher,
+      grants: this.#grants
+    })
+    response.driver = dispatcher
+    dispatcher.begin(call)
+  }
+
+  /** Returns whether the call can go ahead. Otherwise, it has been rejected, or it starts over with a buffered body. */
+  #takeBody(exchange: Exchange.Exchange<Exchange.ResponseSink>, wanted: Routed, make: MakeCall): boolean {
+    const { dispatcher } = this.#options
+    const { arrivedAt, manifest, target } = wanted
+    const onRelease = (body: Body): void => {
+      exchange.body = body
+      if (exchange.response.headersSent || exchange.response.destroyed) return
+      // A deploy may have replaced the version during the upload.
+      if (!FunctionIndex.selects(this.directory, manifest, target.ref)) return this.#invoke(exchange, exchange.url)
+      this.#call(exchange, { ...wanted, arrivedAt: dispatcher.now() }, make)
+    }
+    if ((exchange.bodyLength ?? 0) > manifest.limits.bodyBytes) {
+      dispatcher.rejections.tooLarge(manifest, exchange.callId)
+      const message = `the request body exceeds the limit of ${manifest.limits.bodyBytes} bytes`
+      this.#reject(exchange, arrivedAt, "body-too-large", { message })
+    } else if (exchange.request.body !== undefined || exchange.body !== undefined || target.isAsync) return true
+    else if (dispatcher.isFull) this.#reject(exchange, arrivedAt, "no-capacity")
+    else dispatcher.beginUpload({ exchange, manifest, onRelease })
+    return false
+  }
+
+  /** Responds with an error to a request that was never dispatched, and records a trace span for the request. */
+  #reject(
+    exchange: Exchange.Exchange<Exchange.ResponseSink>,
+    arrivedAt: number,
+    ...error: Parameters<Exchange.Exchange["error"]>
+  ): void {
+    const { callId, request: { headers: { traceparent }, method = "GET" }, url } = exchange
+    this.#options.tracing?.rejected({
+      reason: error[0],
+      callId,
+      arrivedAt,
+      method,
+      origin: this.#identifyCaller(exchange).caller?.origin,
+      url,
+      traceparent: typeof traceparent === "string" ? traceparent : undefined
+    })
+    exchange.error(...error)
+  }
+
+  /** Builds the headers passed to the function and identifies the caller. */
+  #identifyCaller(exchange: Exchange.Exchange<Exchange.ResponseSink>) {
+    const { authority, connection, request } = exchange
+    if (connection?.ingress !== undefined) return connection.ingress.identify(exchange)
+    const { headers, socket } = request
+    const peer = connection?.peer ?? ""
+    const trusted = headers["x-forwarded-for"] !== undefined && this.#trust.proxy(peer)
+    const block = Headers.request(headers, { address: peer, trusted }, authority)
+    const host = authority ?? headers.host ?? Caller.hostOf(socket.localAddress, socket.localPort)
+    return { headers: block, caller: Caller.of({ headers, host, peer }, this.#trust) }
+  }
+
+  #metrics(exchange: Exchange.Exchange): void {
+    const { gauges, metrics } = this.#options
+    this.#admin.measure(
+      exchange,
+      (control) => exchange.answer(200, "text/plain; version=0.0.4; charset=utf-8", metrics.text(gauges()) + control)
+    )
+  }
+}
+
+type MakeCall = (options: CallOptions) => HttpCall
+
+const makeCall: MakeCall = (options) => new (options.info.upgrade === true ? WebSocketCall : HttpCall)(options)
+
+const none: ReadonlyArray<string> = []
+
+const hostOf = ({ authority, request }: Exchange.Exchange<Exchange.ResponseSink>): string =>
+  authority ?? request.headers.host ?? ""
+
+/** Returns the affinity key. Calls with the same key reach the same function version and Shoal release. */
+const keyOf = (headers: Exchange.Exchange["request"]["headers"]): string | undefined => {
+  const key = headers["x-shoal-version-key"] ?? headers["x-call-id"]
+  return typeof key === "string" && key !== "" ? key : undefined
+}

@@ -1,0 +1,158 @@
+/** Balances one version's calls across nodes, and starts the version on more nodes when its current nodes are
+ * saturated.
+ *
+ * Peers include their load in each response, so balancing needs no extra messages. `ScalingPolicy` makes the
+ * decisions.
+ *
+ * Invariants: M5 (only one scale-out runs at a time, and old load reports and start attempts are discarded). */
+import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import * as Hop from "../forward/Hop.ts"
+import { type PeerPool, suspectLoad } from "../forward/PeerPool.ts"
+import * as RouteCache from "./RouteCache.ts"
+import * as ScalingPolicy from "./ScalingPolicy.ts"
+
+/** How long to wait after a scale-out before adding more nodes, so that the new nodes can take on load. */
+const settleMs = 200
+/** How long to wait for a node to start the version. The same node is not asked again during this time. */
+const attemptMs = 10_000
+
+export interface Options {
+  readonly self: string
+  readonly peers: PeerPool
+  readonly routes: RouteCache.RouteCache
+  readonly now: () => number
+  readonly load: RouteCache.Load
+}
+
+/** The version's pool on this node. */
+interface LocalPool {
+  readonly manifest: Link.Version
+  readonly load: ScalingPolicy.Load
+  readonly policy: ScalingPolicy.ScalingPolicy
+  readonly scaleLimit: number
+  readonly warmTo: (count: number) => Promise<void>
+}
+
+export class Balancer {
+  readonly reports = new Map<string, ScalingPolicy.Report>()
+  /** When a client last called the version through this node. Only nodes with recent client calls initiate a
+   * scale-out. */
+  calledAt = -Infinity
+  readonly #options: Options
+  readonly #pool: LocalPool
+  /** When each node was asked to start the version. */
+  readonly #attempts = new Map<string, number>()
+  #latest: ScalingPolicy.Load | undefined
+  #picked: Link.NodeRef | undefined
+  #pausedUntil = 0
+
+  constructor(pool: LocalPool, options: Options) {
+    this.#pool = pool
+    this.#options = options
+  }
+
+  report(id: string): ScalingPolicy.Report {
+    let report = this.reports.get(id)
+    if (report === undefined) this.reports.set(id, report = { load: undefined, at: 0, inflight: 0, others: 0 })
+    return report
+  }
+
+  record(report: ScalingPolicy.Report, load: ScalingPolicy.Load): void {
+    report.load = this.#latest = load
+    report.at = this.#options.now()
+    report.others = Math.max(0, load.calls - report.inflight)
+  }
+
+  /** Picks the faster of two warm peers. */
+  pick(tried: ReadonlyArray<string>): Link.NodeRef | undefined {
+    const last = this.#picked
+    // If traffic is light again after a scale-out, keep using the same peer so that the other peers can go idle.
+    if (last !== undefined && this.#pausedUntil > 0 && tried.length === 0 && this.#isLight(last)) return last
+    const { routes } = this.#options
+    return this.#picked = RouteCache.pick(routes, this.#pool.manifest.version, { load: this.#responseMs, tried })
+  }
+
+  /** Like `pick`, but only if the peer is responding normally. */
+  pickHealthy(tried: ReadonlyArray<string>): Link.NodeRef | undefined {
+    const node = this.pick(tried)
+    return node !== undefined && this.#options.load(node) < suspectLoad ? node : undefined
+  }
+
+  /** Picks a peer to take a call from this node. The peer must be expected to finish the call sooner than this node
+   * would, and within `withinMs`. */
+  offload(withinMs = suspectLoad): Link.NodeRef | undefined {
+    if (!this.#pool.policy.isHot) return undefined
+    const { load, manifest: { version } } = this.#pool
+    if (load.calls < load.instances) return undefined
+    const node = RouteCache.pick(this.#options.routes, version, { load: this.#responseMs, tried: [] })
+    const ms = node === undefined ? Infinity : this.#responseMs(node)
+    return ms < withinMs && ScalingPolicy.prefersPeer(load, ms) ? node : undefined
+  }
+
+  /** Discards expired state, and scales out if the nodes that run the version are saturated. */
+  sweep(now: number): void {
+    for (const [id, at] of this.#attempts) if (now - at > attemptMs) this.#attempts.delete(id)
+    let isSaturated = this.#pool.policy.isSaturated
+    for (const [id, { at, inflight, load }] of this.reports) {
+      if (inflight === 0 && now - at > attemptMs) this.reports.delete(id)
+      isSaturated ||= load?.saturated === true
+    }
+    if (isSaturated && now >= this.#pausedUntil && now - this.calledAt < attemptMs) void this.#scaleOut(now)
+  }
+
+  #isLight(node: Link.NodeRef): boolean {
+    const { inflight, load } = this.report(node.id)
+    if (load === undefined || load.utilization > 0.5 || inflight > load.instances) return false
+    const ms = this.#responseMs(node)
+    return ms >= 0 && ms < suspectLoad
+  }
+
+  #estimate(node: Link.NodeRef): ScalingPolicy.Load {
+    return ScalingPolicy.estimate(this.report(node.id), this.#latest ?? this.#pool.load, this.#options.now())
+  }
+
+  readonly #responseMs: RouteCache.Load = (node) => {
+    const load = this.#options.load(node)
+    // Break ties by the total number of calls in flight to the peer, across all functions.
+    return load < 0 || load >= suspectLoad ? load : ScalingPolicy.responseMs(this.#estimate(node)) + load / 1000
+  }
+
+  async #scaleOut(now: number): Promise<void> {
+    const { load, peers, routes, self } = this.#options
+    const { load: local, manifest: { version }, scaleLimit } = this.#pool
+    const warm = RouteCache.nodes(routes, version).filter((node) => load(node) >= 0)
+    const loads = warm.map((node) => this.#estimate(node))
+    if (local.instances > 0) loads.push(local)
+    const count = Math.min(ScalingPolicy.nodesToAdd(loads, scaleLimit), RouteCache.maxNodes - warm.length)
+    if (count <= 0) return
+    const cold = peers.members.filter((node) => load(node) >= 0 && load(node) < suspectLoad).map(({ id }) => id)
+    if (local.instances === 0) cold.push(self)
+    const chosen = cold.filter((id) => !this.#attempts.has(id) && !warm.some((node) => node.id === id))
+      .sort((a, b) => ScalingPolicy.rank(version, b) - ScalingPolicy.rank(version, a))
+      .slice(0, count)
+    this.#pausedUntil = now + attemptMs
+    const instances = ScalingPolicy.instancesPerNode(loads, { limit: scaleLimit, nodes: count })
+    const started = await Promise.all(chosen.map((id) => this.#start(id, instances)))
+    // Wait longer after a failed start, because the version may fail to start on every node.
+    this.#pausedUntil = this.#options.now() + (started.includes(false) ? 10 * settleMs : settleMs)
+  }
+
+  #start(id: string, instances: number): Promise<boolean> {
+    const { now, peers, routes } = this.#options
+    const { version } = this.#pool.manifest
+    this.#attempts.set(id, now())
+    const node = peers.find(id)
+    if (node === undefined) return this.#pool.warmTo(1).then(() => this.#pool.load.instances > 0)
+    return new Promise((done) =>
+      peers.open(node, Hop.encodePrewarm(version, instances), (stream) => {
+        if (stream === undefined) return done(false)
+        stream.onError = stream.onCancel = () => done(false)
+        stream.onEnd = () => {
+          RouteCache.add(routes, version, node, now())
+          done(true)
+        }
+        stream.end()
+      })
+    )
+  }
+}

@@ -1,0 +1,199 @@
+/** The state of one in-flight call. `HttpCall` and `PeerCall` extend it to respond to a client or a peer.
+ *
+ * Invariants: F1 (`Dispatcher.settle` finishes each call exactly once). */
+import type { HeaderBlock } from "../../../platform/functions/protocol/HeaderBlock.ts"
+import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
+import type * as Hop from "../forward/Hop.ts"
+import type * as Body from "./Body.ts"
+import type * as CallError from "./CallError.ts"
+import type { Canaries } from "./Canaries.ts"
+import * as DispatchState from "./DispatchState.ts"
+import type { InstancePool } from "./InstancePool.ts"
+import type { Pace } from "./Pace.ts"
+import type * as ScalingPolicy from "./ScalingPolicy.ts"
+import type * as SessionTag from "./SessionTag.ts"
+import type { Slot } from "./Slot.ts"
+
+export type Pool = InstancePool<Call>
+
+export interface CallInfo {
+  readonly callId: string
+  readonly method: string
+  readonly url: string
+  headers: HeaderBlock
+  readonly depth: number
+  readonly hops: number
+  readonly path: ReadonlyArray<string>
+  /** True if the call came directly from a client rather than from a peer. */
+  readonly entry: boolean
+  /** The path and query as the client sent them. Set only on the entry node. */
+  readonly requestUrl?: string | undefined
+  /** True if the client used one of the function's domains. Set only on the entry node. */
+  readonly isDomain?: boolean | undefined
+  /** See `Executor.CallHead`. */
+  readonly origin?: string | undefined
+  readonly base?: string | undefined
+  readonly client?: string | undefined
+  /** During a rollout, the statistics key of the version (baseline or canary) that the call counts toward. */
+  readonly counted?: string | undefined
+  /** True for a WebSocket handshake. */
+  readonly upgrade?: boolean | undefined
+  /** The alias or version that the client asked for. Set only on the entry node. */
+  readonly ref?: string | undefined
+  /** See `Hop.Request`. */
+  readonly starts?: boolean | undefined
+  /** The canary nodes at the time the call arrived. `wantsCanary` is true if the call was assigned to them. */
+  readonly canaries?: Canaries | undefined
+  readonly wantsCanary?: boolean | undefined
+}
+
+/** Clears a stream's callbacks so that the call can be garbage collected. */
+export const clearCallbacks = (stream: Mux.MuxStream): void => {
+  stream.onHead = undefined
+  stream.onData = undefined
+  stream.onEnd = undefined
+  stream.onError = undefined
+  stream.onCancel = undefined
+  stream.onWritable = undefined
+}
+
+export abstract class Call {
+  readonly info: CallInfo
+  readonly dispatchState: DispatchState.DispatchState
+  readonly arrivedAt: number
+  /** The time spent waiting for the client, which does not count toward the timeout. */
+  clientMs = 0
+  downloadPace: Pace | undefined
+  /** Changes only for a call that is waiting for a volume, when its version is replaced. */
+  pool: Pool
+  body: Body.Body | undefined
+  /** Position in `InFlightCalls`. */
+  index = 0
+  done = false
+  /** True once the response head has arrived. The call can no longer be retried. */
+  replied = false
+  start: Hop.Start = "warm"
+  initMs = 0
+  /** When the call was queued, run or forwarded. */
+  placedAt = 0
+  startedAt = 0
+  upstream: Mux.MuxStream | undefined
+  slot: Slot | undefined
+  /** True if the body is withheld until the peer accepts the call. */
+  offered = false
+  /** The peer that the call was forwarded to. */
+  node: string | undefined
+  /** The load report for the peer that received this call. Its `inflight` count includes the call. */
+  report: ScalingPolicy.Report | undefined
+  isOnCanary = false
+  /** Set while `OpenConnections` tracks the call. */
+  connection: "reserved" | "open" | undefined
+  deliveredBytes = 0
+  /** Set if the function uses session affinity. */
+  session: SessionTag.Session | undefined
+  findSlot: (() => Slot | undefined) | undefined
+  readonly #deadline: number
+  #owed = 0
+
+  constructor(
+    info: CallInfo,
+    pool: Pool,
+    times: { readonly arrivedAt: number; readonly deadline: number }
+  ) {
+    this.info = info
+    this.pool = pool
+    this.arrivedAt = times.arrivedAt
+    this.#deadline = times.deadline
+    this.dispatchState = DispatchState.make(info)
+  }
+
+  get deadline(): number {
+    return this.#deadline + this.clientMs
+  }
+
+  /** The transfer for which the call is waiting on its client, if any. */
+  get awaited(): "upload" | "download" | undefined {
+    if (this.#owed > 0 || this.isFlushing) return "download"
+    const { body } = this
+    return body === undefined || body.hasEnded || body.isPaused || this.info.upgrade === true ? undefined : "upload"
+  }
+
+  /** Whether the function has finished, but part of its response is still buffered. */
+  get isFlushing(): boolean {
+    return false
+  }
+
+  /** The size of the response body that has been passed on to the client. */
+  get sentBytes(): number {
+    return this.deliveredBytes
+  }
+
+  /** A counter that grows while the client reads. */
+  get downloadProgress(): number {
+    return this.sentBytes
+  }
+
+  /** Called when the client turns out to read more slowly than the function writes. */
+  bufferResponse(): void {}
+
+  /** Frees the call's buffers once it has ended. */
+  close(): void {
+    this.body?.close()
+  }
+
+  /** The response status, once known. */
+  get status(): number | undefined {
+    return undefined
+  }
+
+  get replayable(): boolean {
+    return this.body === undefined || this.body.replayable
+  }
+
+  detach(): void {
+    const stream = this.upstream
+    this.body?.detach()
+    this.upstream = undefined
+    this.node = undefined
+    if (this.report !== undefined) this.report.inflight--
+    this.report = undefined
+    if (stream !== undefined) clearCallbacks(stream)
+  }
+
+  /** Sends the request body. The stream of a WebSocket handshake stays open for the data that follows. */
+  sendBody(stream: Mux.MuxStream): void {
+    if (this.body !== undefined) this.body.attach(stream)
+    else if (this.info.upgrade !== true) stream.end()
+  }
+
+  /** Called when the call is assigned to a local instance. */
+  accept(): void {}
+
+  /** Writes response data. While the destination's buffer is full, acknowledgments are withheld to slow down the
+   * sender. */
+  deliver(chunk: Uint8Array, release?: Mux.Release): void {
+    if (this.done) return
+    this.deliveredBytes += chunk.length
+    if (this.data(chunk, release)) this.upstream?.consumed(chunk.length)
+    else this.#owed += chunk.length
+  }
+
+  /** Acknowledges outstanding response data once the destination is writable again, so that the sender resumes. */
+  drained(): void {
+    const owed = this.#owed
+    this.#owed = 0
+    if (owed > 0) this.upstream?.consumed(owed)
+  }
+
+  /** Handles a response head from a local instance. Returns false if it is invalid. */
+  abstract localHead(raw: Uint8Array, execution: Hop.ExecutionInfo): boolean
+  /** Handles a response head from a peer. Returns false if it is invalid. */
+  abstract remoteHead(raw: Uint8Array): boolean
+  /** Returns false to signal backpressure, which lasts until `drained` is called. */
+  protected abstract data(chunk: Uint8Array, release?: Mux.Release): boolean
+  abstract finish(trailer: Uint8Array): void
+  /** Responds with a platform error, or aborts the response if it has already started. */
+  abstract fail(reason: CallError.Reason, detail: CallError.Detail): void
+  /** Tells the node that forwarded the call that this node will not run it. */
+  abstract refuse(refusal: DispatchState.Refusal): void
+}

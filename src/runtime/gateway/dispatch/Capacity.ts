@@ -1,0 +1,84 @@
+/** Measures the node's load for placement decisions, and keeps instances running to cover this node's part of each
+ * function's `minInstances`. */
+import * as Os from "node:os"
+import * as OpenFiles from "../../../library/os/OpenFiles.ts"
+import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import * as ConnectionLimit from "../http/ConnectionLimit.ts"
+import type { Dispatcher } from "./Dispatcher.ts"
+import * as FunctionIndex from "./FunctionIndex.ts"
+
+/** A version counts as active for this long after a call. */
+const activeMs = 5000
+
+/** Returns the load of every version that has an instance. */
+export const measurePools = ({ now, pools }: Dispatcher): ReadonlyArray<Link.PoolLoad> =>
+  [...pools.values()].filter(({ slots }) => slots.length > 0).map((pool) => {
+    const { load: { queueMs, utilization }, manifest: { name, version }, queue, slots, usedAt } = pool
+    const inflight = slots.reduce((sum, slot) => sum + slot.inflight, 0)
+    // `usedAt` is also set when the pool is created. It implies a call only if it was set after an instance started.
+    const wasCalled = now() - usedAt < activeMs && slots.some(({ idleSince }) => idleSince <= usedAt)
+    const isActive = inflight > 0 || wasCalled || pool.minimum > 0
+    return { name, version, instances: slots.length, inflight, queued: queue.size, utilization, queueMs, isActive }
+  })
+
+export class Capacity {
+  readonly #dispatcher: Dispatcher
+  readonly #index: FunctionIndex.FunctionIndex
+  #reserved: Link.NodeLoad["reserved"] = []
+  #maxInstances: number | undefined
+  #hostCores: number | undefined
+
+  constructor(dispatcher: Dispatcher, index: FunctionIndex.FunctionIndex) {
+    this.#dispatcher = dispatcher
+    this.#index = index
+  }
+
+  /** Both CPU and memory figures respect container limits. */
+  measure(): Link.NodeLoad {
+    const { draining, local } = this.#dispatcher
+    const pools = measurePools(this.#dispatcher)
+    const cores = Os.availableParallelism()
+    const busy = pools.reduce((sum, pool) => sum + pool.instances * pool.utilization, 0)
+    this.#hostCores ??= Os.cpus().length || cores
+    // Reduce the spare capacity if the machine is overloaded, for example by other programs.
+    const contention = Math.max(1, (Os.loadavg()[0] ?? 0) / this.#hostCores)
+    const { memory } = local.executor
+    const { freeMb, totalMb } = memory?.measure() ??
+      { freeMb: Os.freemem() / 2 ** 20, totalMb: Os.totalmem() / 2 ** 20 }
+    return {
+      spareCores: Math.max(cores / 10, cores - busy) / contention,
+      freeMb: Math.max(0, freeMb),
+      totalMb,
+      sizes: memory?.sizes ?? [],
+      instances: pools.reduce((sum, pool) => sum + pool.instances, 0),
+      maxInstances: this.#maxInstances ??= ConnectionLimit.instances(OpenFiles.limit()),
+      isFull: draining || local.executor.isFull || local.isExecutorDown,
+      reserved: this.#reserved,
+      pools
+    }
+  }
+
+  /** Marks the versions that no longer receive regular traffic, and tells the executor whether it needs spare workers.
+   * Call this when the catalog changes. */
+  markReplaced(): void {
+    const isHandler = ({ options }: Link.Version) => options?.runtime === undefined && options?.static === undefined
+    this.#dispatcher.local.executor.expectHandlers?.(this.#index.versions.values().some(isHandler))
+    for (const [version, pool] of this.#dispatcher.pools) {
+      const { aliases = {}, split } = this.#index.entries.get(pool.manifest.name)?.function ?? {}
+      pool.isReplaced = split?.to !== version && !Object.values(aliases).includes(version)
+    }
+  }
+
+  /** Sets the minimum instance count of each live version. When the catalog changes, call this without arguments to
+   * reapply the current reservations. */
+  reserve(reserved: Link.NodeLoad["reserved"] = this.#reserved): void {
+    if (reserved.length === 0 && this.#reserved.length === 0) return
+    for (const pool of this.#dispatcher.pools.values()) pool.minimum = 0
+    this.#reserved = reserved.filter(([name, count]) => {
+      const live = FunctionIndex.resolve(this.#index, name, undefined)
+      if (live?.limits.minInstances === undefined || live.options?.static !== undefined) return false
+      this.#dispatcher.pool(live).minimum = Math.min(count, live.limits.minInstances, live.limits.instances)
+      return true
+    })
+  }
+}

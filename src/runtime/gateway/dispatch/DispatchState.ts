@@ -1,0 +1,368 @@
+/** The state machine that decides where a call runs. `Dispatcher` carries out its actions. PURE.
+ *
+ * A call runs on a warm local instance unless a peer is clearly less loaded. If no local instance can take the call, it
+ * goes to a peer from the route cache. If the cache has no usable peer, a lookup decides whether to forward the call,
+ * start the version locally, or wait for another node to start it. A node at capacity asks a peer to start the version.
+ * While the first local instance is starting, calls go to a warm peer as soon as there is one.
+ * A forwarded call is never forwarded again, so exceeding the hop limit indicates a bug.
+ *
+ * A call is retried only if its body can be replayed. It must also be idempotent, or be known not to have started.
+ *
+ * Invariants: F1 (every event produces an action, and each call has a limited number of forwarding attempts and
+ * lookups). */
+import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import type * as CallError from "./CallError.ts"
+
+export const maxHops = 2
+/** Maximum nesting depth when functions call other functions. */
+export const maxDepth = 16
+/** Maximum forwarding attempts per call. */
+export const maxForwards = 4
+/** Maximum attempts on canary nodes before a call falls back to the baseline. */
+export const maxCanaryAttempts = 2
+/** Maximum lookups per call. While another node is starting the version, lookups do not count toward this limit and can
+ * repeat until the call times out. */
+export const maxLookups = 3
+/** Maximum retries per call after losing an instance. */
+export const maxLosses = 2
+/** Request bodies up to this size are buffered for retries. */
+export const replayBytes = 64 * 1024
+
+/** The local capacity for a version.
+ * - `ready`: an instance can take the call now.
+ * - `starting`: an instance will be able to take it shortly.
+ * - `grow`: all instances are busy, but another may be started.
+ * - `full`: all instances are busy, and the node may not start another.
+ * - `overloaded`: the queue time has stayed above its target, so new calls are shed.
+ * - `stuck`: the instance limit has been reached, and the instances with spare concurrency are blocked.
+ * - `none`: there is no instance.
+ * - `failing`: the version recently failed to start.
+ * - `unable`: the node cannot start any function right now. */
+export type Local = "ready" | "starting" | "grow" | "full" | "overloaded" | "stuck" | "none" | "failing" | "unable"
+
+export interface DispatchState {
+  /** True if the call came directly from a client rather than from a peer. */
+  readonly entry: boolean
+  readonly idempotent: boolean
+  /** True if the node that forwarded the call allows this node to start an instance for it. */
+  readonly starts: boolean
+  /** True while the call should go to a canary node. */
+  wantsCanary: boolean
+  /** Number of attempts on canary nodes. */
+  canaryAttempts: number
+  /** Nodes to skip on the next attempt. */
+  readonly tried: Array<string>
+  forwards: number
+  lookups: number
+  /** Number of times the call's instance was lost. */
+  losses: number
+  /** True if the last peer that was tried had no warm instance. */
+  missed: boolean
+  /** True if the last lookup showed that another node is starting the version. */
+  awaiting: boolean
+  /** True once a peer has been asked to start the version because this node cannot. */
+  delegated: boolean
+  /** True if the call has been offloaded to a less loaded peer. */
+  offloaded: boolean
+  /** True once any peer has refused the call. */
+  refused: boolean
+}
+
+export const make = (options: {
+  readonly entry: boolean
+  readonly method: string
+  readonly starts?: boolean | undefined
+  readonly wantsCanary?: boolean | undefined
+}): DispatchState => ({
+  entry: options.entry,
+  idempotent: isIdempotent(options.method),
+  starts: options.starts === true,
+  wantsCanary: options.wantsCanary === true,
+  canaryAttempts: 0,
+  tried: [],
+  forwards: 0,
+  lookups: 0,
+  losses: 0,
+  missed: false,
+  awaiting: false,
+  delegated: false,
+  offloaded: false,
+  refused: false
+})
+
+export const isIdempotent = (method: string): boolean =>
+  method === "GET" || method === "HEAD" || method === "PUT" || method === "DELETE" || method === "OPTIONS"
+  || method === "TRACE"
+
+/** The state machine's view of local capacity and peers. */
+export interface RoutingView {
+  readonly local: () => Local
+  /** Whether a call may wait in the local queue when no node can run it immediately. */
+  readonly canQueue?: () => boolean
+  /** Picks a peer that would complete the call sooner than the local instances. */
+  readonly offload?: () => Link.NodeRef | undefined
+  /** Picks a responsive peer with a running instance, unless this node has one too. */
+  readonly bypass?: (tried: ReadonlyArray<string>) => Link.NodeRef | undefined
+  /** Picks a peer that is known to have a running instance. */
+  readonly pick: (tried: ReadonlyArray<string>) => Link.NodeRef | undefined
+  /** Picks any available peer, warm or not. */
+  readonly pickAny: (tried: ReadonlyArray<string>) => Link.NodeRef | undefined
+  /** Picks a canary node, warm or not. */
+  readonly canary: (tried: ReadonlyArray<string>) => Link.NodeRef | undefined
+}
+
+export type Refusal = "busy" | "not-warm" | "draining" | "failing"
+
+export type Action =
+  /** Run the call on a local instance now. */
+  | { readonly _tag: "Run" }
+  /** Queue the call locally, starting another instance if needed. */
+  | { readonly _tag: "Join" }
+  /** Start the version locally and queue the call. This normally requires a start lease, unless peers have repeatedly
+   * refused the call. */
+  | { readonly _tag: "Start" }
+  /** Look up warm nodes. `lease` is set if this node would start the version. A lease that goes unused is released. */
+  | { readonly _tag: "Locate"; readonly lease: boolean }
+  /** Repeat the lookup shortly, because another node is starting the version. */
+  | { readonly _tag: "Wait" }
+  /** Send the call to a peer. `starts` allows a cold start there. */
+  | { readonly _tag: "Forward"; readonly node: Link.NodeRef; readonly starts: boolean }
+  /** Refuse the call, so that the node that forwarded it can retry elsewhere. */
+  | { readonly _tag: "Refuse"; readonly refusal: Refusal }
+  | { readonly _tag: "Fail"; readonly reason: CallError.Reason }
+
+export type Event =
+  | { readonly _tag: "Begin"; readonly draining: boolean }
+  | { readonly _tag: "Located"; readonly lease: Link.Lease }
+  | { readonly _tag: "Refused"; readonly node: string; readonly refusal: Refusal; readonly replayable: boolean }
+  /** The peer connection failed. `sent` is true if the peer may have received the call. */
+  | { readonly _tag: "PeerLost"; readonly node: string; readonly sent: boolean; readonly replayable: boolean }
+  /** The call's instance was blocked or killed before it responded. */
+  | { readonly _tag: "InstanceLost"; readonly replayable: boolean }
+  /** The node had no capacity to start an instance for the queued call. */
+  | { readonly _tag: "NoRoom"; readonly replayable: boolean }
+
+const run: Action = { _tag: "Run" }
+const join: Action = { _tag: "Join" }
+const start: Action = { _tag: "Start" }
+const wait: Action = { _tag: "Wait" }
+const locateToStart: Action = { _tag: "Locate", lease: true }
+const locateToForward: Action = { _tag: "Locate", lease: false }
+const fail = (reason: CallError.Reason): Action => ({ _tag: "Fail", reason })
+const refuse = (refusal: Refusal): Action => ({ _tag: "Refuse", refusal })
+const refusals = {
+  busy: refuse("busy"),
+  "not-warm": refuse("not-warm"),
+  draining: refuse("draining"),
+  failing: refuse("failing")
+}
+
+export const begin = (draining: boolean): Event => draining ? beginDraining : beginServing
+const beginDraining: Event = { _tag: "Begin", draining: true }
+const beginServing: Event = { _tag: "Begin", draining: false }
+
+/** Returns `loop` if a call exceeds the hop or depth limit, or has already visited this node. */
+export const detectLoop = (call: {
+  readonly self: string
+  readonly hops: number
+  readonly depth: number
+  readonly path: ReadonlyArray<string>
+}): CallError.Reason | undefined =>
+  call.hops > maxHops || call.depth > maxDepth || call.path.includes(call.self) ? "loop" : undefined
+
+export const step = (self: DispatchState, event: Event, routing: RoutingView): Action => {
+  switch (event._tag) {
+    case "Begin":
+      return self.entry ? place(self, routing) : acceptFromPeer(self, routing.local(), event.draining)
+    case "Located":
+      return onLocated(self, event.lease, routing)
+    case "Refused":
+      return onRefused(self, event, routing)
+    case "PeerLost":
+      self.tried.push(event.node)
+      if (event.sent && !self.idempotent) return fail("peer-lost")
+      if (!event.replayable) return fail("peer-lost")
+      return place(self, routing)
+    case "InstanceLost":
+      if (!event.replayable || ++self.losses > maxLosses) return fail("crashed")
+      return self.entry ? place(self, routing) : acceptFromPeer(self, routing.local(), false)
+    case "NoRoom":
+      if (!self.entry) return refusals.busy
+      return event.replayable ? delegate(self, routing) : fail("no-capacity")
+  }
+}
+
+/** Decides whether an event fails a sticky call, which cannot move to another node. Returns the error reason, or
+ * undefined if the call can be retried. */
+export const findStickyFailure = (self: DispatchState, event: Event): CallError.Reason | undefined => {
+  switch (event._tag) {
+    case "Refused":
+      return event.refusal === "failing" ? "start-failed" : event.replayable ? undefined : "no-capacity"
+    case "PeerLost":
+      return !event.replayable || (event.sent && !self.idempotent) ? "peer-lost" : undefined
+    case "InstanceLost":
+      return !event.replayable || ++self.losses > maxLosses ? "crashed" : undefined
+    case "NoRoom":
+      return "no-capacity"
+    default:
+      return undefined
+  }
+}
+
+/** Runs, queues or refuses a call forwarded by a peer. */
+const acceptFromPeer = (self: DispatchState, local: Local, draining: boolean): Action => {
+  switch (local) {
+    case "ready":
+      return draining ? refusals.draining : run
+    case "starting":
+    case "grow":
+      return draining ? refusals.draining : join
+    case "overloaded":
+    case "full":
+    case "stuck":
+      return draining ? refusals.draining : refusals.busy
+    case "failing":
+      return refusals.failing
+    case "none":
+      if (!self.starts) return refusals["not-warm"]
+      return draining ? refusals.draining : join
+    case "unable":
+      return self.starts ? refusals.busy : refusals["not-warm"]
+  }
+}
+
+/** Forwards to a canary node, or returns undefined to fall back to normal routing. */
+const forwardToCanary = (self: DispatchState, routing: RoutingView): Action | undefined => {
+  const node = self.canaryAttempts < maxCanaryAttempts ? routing.canary(self.tried) : undefined
+  self.wantsCanary = node !== undefined
+  if (node === undefined) return undefined
+  self.canaryAttempts++
+  return { _tag: "Forward", node, starts: true }
+}
+
+export const mayOffload = (self: DispatchState): boolean => self.entry && self.forwards === 0 && self.losses === 0
+
+/** Sends a call that could have run locally to a less loaded peer. */
+export const offload = (self: DispatchState, node: Link.NodeRef): Action & { readonly _tag: "Forward" } => {
+  self.forwards++
+  self.offloaded = true
+  return { _tag: "Forward", node, starts: false }
+}
+
+/** Sends a call to a warm peer instead of letting it wait for a cold start. Returns undefined if it has to wait. */
+export const bypass = (
+  self: DispatchState,
+  routing: RoutingView,
+  tried: ReadonlyArray<string>
+): Action & { readonly _tag: "Forward" } | undefined => {
+  const node = self.entry && !self.refused && self.forwards < maxForwards ? routing.bypass?.(tried) : undefined
+  return node === undefined ? undefined : offload(self, node)
+}
+
+/** Routes a client's call, preferring a local instance to a warm peer. */
+const place = (self: DispatchState, routing: RoutingView): Action => {
+  const canary = self.wantsCanary ? forwardToCanary(self, routing) : undefined
+  if (canary !== undefined) return canary
+  const peer = mayOffload(self) ? routing.offload?.() : undefined
+  if (peer !== undefined) return offload(self, peer)
+  const local = routing.local()
+  const here = runHere(local)
+  if (here !== undefined) return (here === join ? bypass(self, routing, self.tried) : undefined) ?? here
+  const there = forward(self, routing)
+  if (there !== undefined) return there
+  if (self.lookups < maxLookups) {
+    self.lookups++
+    return local === "full" || local === "stuck" || local === "unable" ? locateToForward : locateToStart
+  }
+  return fallBack(self, local, routing)
+}
+
+/** Asks a peer to start the version and run the call. */
+const delegate = (self: DispatchState, routing: RoutingView): Action => {
+  const node = self.forwards < maxForwards ? routing.pickAny(self.tried) : undefined
+  if (node === undefined) return fail("no-capacity")
+  self.forwards++
+  self.delegated = true
+  return { _tag: "Forward", node, starts: true }
+}
+
+/** The fallback when no warm peer can take the call. */
+const fallBack = (self: DispatchState, local: Local, routing: RoutingView): Action => {
+  switch (local) {
+    case "full":
+      return routing.canQueue?.() === true ? join : fail("concurrency")
+    case "stuck":
+      return join
+    case "unable":
+      return delegate(self, routing)
+    default:
+      return start
+  }
+}
+
+const runHere = (local: Local): Action | undefined => {
+  switch (local) {
+    case "ready":
+      return run
+    case "starting":
+    case "grow":
+      return join
+    case "overloaded":
+      return fail("concurrency")
+    case "failing":
+      return fail("start-failed")
+    default:
+      return undefined
+  }
+}
+
+const forward = (self: DispatchState, routing: RoutingView): Action | undefined => {
+  if (self.forwards >= maxForwards) return undefined
+  const node = routing.pick(self.tried)
+  if (node === undefined) return undefined
+  self.forwards++
+  self.missed = false
+  return { _tag: "Forward", node, starts: false }
+}
+
+const onLocated = (self: DispatchState, lease: Link.Lease, routing: RoutingView): Action => {
+  const local = routing.local()
+  const here = runHere(local)
+  if (here !== undefined) return here
+  if (lease === "granted" && local === "none") return start
+  self.awaiting = lease === "wait"
+  if (self.awaiting) self.lookups = Math.max(0, self.lookups - 1)
+  // The lease holder may not know yet that it has the lease, so wait before forwarding to it again.
+  if (lease === "wait" && self.missed) {
+    self.missed = false
+    return wait
+  }
+  const there = forward(self, routing)
+  if (there !== undefined) return there
+  return lease === "wait" && (local === "none" || local === "unable") ? wait : fallBack(self, local, routing)
+}
+
+const onRefused = (self: DispatchState, event: Event & { readonly _tag: "Refused" }, routing: RoutingView): Action => {
+  self.refused = true
+  if (!event.replayable) return fail("no-capacity")
+  if (self.wantsCanary || (self.offloaded && event.refusal === "failing")) {
+    self.tried.push(event.node)
+    return place(self, routing)
+  }
+  if (event.refusal === "failing") return fail("start-failed")
+  if (self.delegated) {
+    self.tried.push(event.node)
+    return delegate(self, routing)
+  }
+  if (event.refusal === "not-warm") {
+    self.missed = true
+    // The lease holder has not begun to start the version yet, so this attempt does not count toward the limit.
+    if (self.awaiting) self.forwards--
+    return place(self, routing)
+  }
+  self.tried.push(event.node)
+  const action = place(self, routing)
+  if (action._tag !== "Locate" || event.refusal !== "busy") return action
+  // All peers known to run the version are busy, so try to run the call on this node.
+  return fallBack(self, routing.local(), routing)
+}

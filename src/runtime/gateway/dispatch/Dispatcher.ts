@@ -1,0 +1,335 @@
+/** Drives each call from arrival to completion. `DispatchState` picks the next action, and `LocalDispatch`,
+ * `RouteLookup` or `Forwarder` carries it out. The hot path uses plain callbacks, with no promise or fiber per
+ * call.
+ *
+ * Invariants: F1 (every call settles exactly once), M5 (at most `maxCalls` are in flight, each with a deadline). */
+import type * as Clock from "../../../library/os/Clock.ts"
+import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import { Admission } from "../http/Admission.ts"
+import type { Spool } from "../http/Spool.ts"
+import type { Options as UploadOptions } from "../http/Upload.ts"
+import { Uploads } from "../http/Uploads.ts"
+import type { Call, Pool } from "./Call.ts"
+import type * as CallError from "./CallError.ts"
+import type { CallLifecycle } from "./CallLifecycle.ts"
+import * as ClientWaits from "./ClientWaits.ts"
+import * as DispatchState from "./DispatchState.ts"
+import { Forwarder, type Options as ForwardOptions } from "./Forwarder.ts"
+import * as FunctionIndex from "./FunctionIndex.ts"
+import { InFlightCalls } from "./InFlightCalls.ts"
+import { InstancePool } from "./InstancePool.ts"
+import { LocalDispatch, type Options as LocalOptions } from "./LocalDispatch.ts"
+import * as LongStreams from "./LongStreams.ts"
+import { limitOf, OpenConnections } from "./OpenConnections.ts"
+import * as Pace from "./Pace.ts"
+import { RejectionLog } from "./RejectionLog.ts"
+import { type Options as LookupOptions, RouteLookup } from "./RouteLookup.ts"
+import { StickyRouting } from "./StickyRouting.ts"
+
+export interface Options extends LocalOptions, LookupOptions, ForwardOptions {
+  /** Runs after each new call has been dispatched. */
+  readonly onBegin?: () => void
+  readonly maxCalls: number
+  readonly spool: Spool
+}
+
+/** A longer gap between sweeps means that the gateway's event loop has stalled. Ping responses may then be waiting
+ * unread, so instances must not be treated as unresponsive. */
+const lateMs = 120
+/** A queued call moves to a peer only if that peer can start it within roughly this time. */
+const shortQueueMs = 40
+
+export class Dispatcher implements CallLifecycle {
+  readonly now: () => number
+  readonly setTimer: Clock.Clock["setTimer"]
+  readonly calls = new InFlightCalls()
+  readonly pools = new Map<string, Pool>()
+  readonly directory = FunctionIndex.make()
+  readonly connections: OpenConnections = new OpenConnections(this)
+  readonly local: LocalDispatch
+  readonly forwarder: Forwarder
+  readonly rejections: RejectionLog
+  readonly admission: Admission
+  readonly spool: Spool
+  readonly uploads: Uploads
+  draining = false
+  /** The message for the visitors of each function that is stopped. */
+  stopped: ReadonlyMap<string, string> = new Map()
+  readonly #sticky: StickyRouting
+  readonly #lookup: RouteLookup
+  readonly #options: Options
+  #sweptAt = 0
+
+  constructor(options: Options) {
+    this.#options = options
+    this.now = options.now
+    this.setTimer = options.setTimer
+    this.local = new LocalDispatch(options, this)
+    this.rejections = new RejectionLog(options)
+    this.admission = new Admission(options, options.maxCalls)
+    this.spool = options.spool
+    this.uploads = new Uploads(this)
+    this.forwarder = new Forwarder(options, this)
+    this.#sticky = new StickyRouting(options, this, this.local.volumes)
+    this.#lookup = new RouteLookup(options, this)
+  }
+
+  get isFull(): boolean {
+    return this.calls.size + this.uploads.size >= this.#options.maxCalls
+  }
+
+  pool(manifest: Link.Version): Pool {
+    const known = this.pools.get(manifest.version)
+    if (known !== undefined) return known
+    const pool = new InstancePool<Call>(manifest, this.local, this.forwarder.makePeers(manifest.version))
+    pool.usedAt = this.now()
+    this.pools.set(manifest.version, pool)
+    return pool
+  }
+
+  /** Whether any call or instance has a pending timeout. */
+  get isBusy(): boolean {
+    if (this.calls.size + this.uploads.size > 0) return true
+    for (const pool of this.pools.values()) if (pool.isBusy) return true
+    return false
+  }
+
+  /** Reads a request body ahead of its call. */
+  beginUpload(upload: UploadOptions): void {
+    this.#options.onBegin?.()
+    this.uploads.begin(upload)
+  }
+
+  begin(call: Call): void {
+    this.calls.add(call)
+    if (call.info.entry) call.pool.balancer.calledAt = call.arrivedAt
+    this.#options.tracing?.arrived(call)
+    if (call.pool.manifest.options?.web === false) {
+      return this.fail(call, "not-found", { message: "the function runs only background processes" })
+    }
+    if (call.info.upgrade === true) this.#admitWebSocket(call)
+    this.step(call, DispatchState.begin(this.draining))
+    // Runs last so that it adds no latency to the call.
+    this.#options.onBegin?.()
+  }
+
+  #admitWebSocket(call: Call): void {
+    call.dispatchState.tried.push(...this.#options.peers.listLegacy())
+    if (this.connections.reserve(call)) return
+    if (!call.info.entry && !call.pool.isSticky) return this.#refuse(call, "busy")
+    const limit = limitOf(call.pool.manifest)
+    this.fail(call, "no-capacity", {
+      message:
+        `too many open connections (the function allows ${limit} per node); raise --max-connections or add a node`
+    })
+  }
+
+  replied(call: Call): void {
+    call.replied = true
+    if (call.connection === "reserved" && call.status === 101) this.#keepOpen(call, this.now())
+  }
+
+  /** Records a call as successful and hands it to `OpenConnections`, so that the time the connection stays open is not
+   * counted as latency. */
+  #keepOpen(call: Call, now: number): void {
+    this.calls.remove(call)
+    this.#options.tracing?.ended(call, "ok")
+    this.#record(call, "ok", now)
+    this.#options.metrics.connectionsOpened++
+    this.connections.open(call, now)
+  }
+
+  /** Finishes a call and records its metrics. */
+  settle(call: Call, outcome: string): void {
+    if (call.done) return
+    call.done = true
+    call.close()
+    const now = this.now()
+    if (call.connection !== undefined) this.connections.remove(call, now)
+    if (call.connection === "open") {
+      this.#options.metrics.closeConnection(outcome)
+      return call.detach()
+    }
+    this.calls.remove(call)
+    this.#options.tracing?.ended(call, outcome)
+    this.release(call, now)
+    this.#record(call, outcome, now)
+  }
+
+  #record(call: Call, outcome: string, now: number): void {
+    const { metrics } = this.#options
+    const ms = now - call.arrivedAt - call.clientMs
+    metrics.call(outcome, call.start, ms / 1000)
+    const { canaries, counted, entry } = call.info
+    if (!entry) return
+    const isError = (call.status ?? 0) >= 500 ||
+      (outcome !== "ok" && outcome !== "aborted" && outcome !== "request-timeout")
+    metrics.functions.count(call.pool.manifest.name, ms, isError)
+    if (counted !== undefined) metrics.functions.count(counted, ms, isError)
+    const side = call.isOnCanary ? canaries?.next : canaries?.former
+    if (side !== undefined) metrics.functions.count(side, ms, isError)
+  }
+
+  fail(call: Call, reason: CallError.Reason, detail: CallError.Detail = {}): void {
+    if (call.done) return
+    call.upstream?.cancel()
+    this.rejections.failed(call, reason)
+    const idempotent = call.dispatchState.idempotent
+    call.fail(reason, { ...detail, idempotent })
+    this.settle(call, reason)
+  }
+
+  /** Cancels a call whose client or entry node has disconnected. */
+  abandon(call: Call): void {
+    if (call.done) return
+    call.upstream?.cancel()
+    // The handler may be stuck in a loop, so check the instance at the call's deadline.
+    if (call.slot !== undefined) {
+      const checkAt = call.connection === "open" ? this.now() + call.pool.manifest.limits.timeoutMs : call.deadline
+      call.slot.checkAt = Math.min(call.slot.checkAt, checkAt)
+    }
+    this.settle(call, "aborted")
+  }
+
+  sweep(): void {
+    const now = this.now()
+    const elapsedMs = now - this.#sweptAt
+    const late = elapsedMs > lateMs
+    this.#sweptAt = now
+    this.calls.forEach((call) => this.#sweepCall(call, now, Math.min(elapsedMs, now - call.arrivedAt)))
+    this.uploads.sweep(Math.min(elapsedMs, lateMs))
+    this.connections.sweep(now)
+    for (const [version, pool] of this.pools) {
+      pool.isStopped = this.stopped.has(pool.manifest.name)
+      if (pool.isPinned) this.#sticky.sweep(pool, this.connections, now)
+      pool.sweep(now, late)
+      if (pool.slots.length === 0 && pool.queue.size > 0 && !pool.isSticky) this.#bypassColdStart(pool, now)
+      if (pool.policy.isHot && !pool.isPinned) this.#rebalance(pool, now)
+      if (!this.draining && !pool.retired && !pool.isPinned) pool.balancer.sweep(now)
+      if (pool.queue.size > 0) this.#shed(pool, now)
+      if (pool.isIdle && (pool.retired || now - pool.usedAt > pool.manifest.limits.idleMs)) this.pools.delete(version)
+    }
+  }
+
+  #sweepCall(call: Call, now: number, elapsedMs: number): void {
+    if (!ClientWaits.record(call, elapsedMs, this.connections.isDraining)) {
+      return this.fail(call, "request-timeout", { message: Pace.tooSlow, begun: true })
+    }
+    if (call.done || call.isFlushing) return
+    if (LongStreams.includes(call, now) && call.connection === undefined && this.connections.reserve(call)) {
+      return this.#keepOpen(call, now)
+    }
+    if (call.deadline > now || ClientWaits.isCrossingLink(call, now)) return
+    if (call.replied) this.local.logStreamTimeout(call)
+    if (call.slot !== undefined) call.pool.check(call.slot)
+    this.fail(call, "timeout")
+  }
+
+  /** Moves the calls that are waiting for a cold start to a warm peer, including one that was silent earlier. */
+  #bypassColdStart(pool: Pool, now: number): void {
+    this.#lookup.discover(pool, now)
+    this.#lookup.refresh(pool, now)
+    for (const call of Array.from(pool.queue)) {
+      const action = DispatchState.bypass(call.dispatchState, pool.routing, [])
+      if (action === undefined) continue
+      this.release(call)
+      this.forwarder.forward(call, action, now)
+    }
+  }
+
+  /** Moves queued calls to peers with short queues, such as peers that have just started the version. */
+  #rebalance(pool: Pool, now: number): void {
+    this.#lookup.discover(pool, now)
+    for (const call of pool.queue) {
+      if (pool.queue.size <= pool.slots.length) return
+      if (!DispatchState.mayOffload(call.dispatchState) || call.findSlot !== undefined) continue
+      const node = pool.balancer.offload(shortQueueMs + 2 * pool.load.costMs)
+      if (node === undefined) return
+      this.release(call)
+      this.forwarder.forward(call, DispatchState.offload(call.dispatchState, node), now)
+    }
+  }
+
+  /** Rejects queued calls that have waited too long because every instance is at its concurrency limit. */
+  #shed(pool: Pool, now: number): void {
+    for (const call of pool.findExpired(now)) {
+      if (call.info.entry || pool.isPinned || call.findSlot !== undefined) this.fail(call, "concurrency")
+      else this.#refuse(call, "busy")
+    }
+  }
+
+  /** Marks versions that were removed from the catalog. Their instances are stopped once idle. */
+  retire(kept: Pick<ReadonlySet<string>, "has">): void {
+    for (const [version, pool] of this.pools) pool.retired = !kept.has(version)
+  }
+
+  step(call: Call, event: DispatchState.Event): void {
+    if (call.done) return
+    const sticky = call.pool.isSticky ? this.#sticky.step(call, event) : undefined
+    if (sticky === "parked") return
+    const { pool } = call
+    const action = sticky ?? DispatchState.step(call.dispatchState, event, pool.routing)
+    switch (action._tag) {
+      case "Run": {
+        const slot = pool.place(call.findSlot?.())
+        call.placedAt = this.now()
+        return slot === undefined ? pool.join(call) : this.local.run(call, slot)
+      }
+      case "Join":
+      case "Start":
+        call.placedAt = this.now()
+        call.isOnCanary = call.info.canaries?.isHere === true
+        return pool.join(call)
+      case "Locate":
+        return this.#lookup.locate(call, action.lease)
+      case "Wait":
+        return this.#lookup.wait(call)
+      case "Forward": {
+        const now = this.now()
+        this.#lookup.refresh(pool, now)
+        return this.forwarder.forward(call, action, now)
+      }
+      case "Refuse":
+        return this.#refuse(call, action.refusal)
+      case "Fail":
+        return this.fail(call, action.reason, {
+          message: event._tag === "PeerLost"
+            ? `the connection to ${event.node} was lost during the call`
+            : undefined
+        })
+    }
+  }
+
+  release(call: Call, now?: number): void {
+    const { pool, slot } = call
+    call.detach()
+    if (pool.queue.size > 0) pool.queue.delete(call)
+    if (slot === undefined) return
+    call.slot = undefined
+    pool.release(slot, now)
+  }
+
+  #refuse(call: Call, refusal: DispatchState.Refusal): void {
+    // The pending lookup may grant this node the start lease, and the peer may already know that. Wait for the result.
+    if (refusal === "not-warm" && call.pool.locating !== undefined) {
+      call.pool.locating.push(call)
+      return
+    }
+    this.#options.metrics.refused++
+    call.refuse(refusal)
+    this.settle(call, "refused")
+  }
+
+  complete(call: Call, trailer: Uint8Array): void {
+    if (call.done) return
+    if (!call.replied) {
+      return this.fail(call, "bad-reply", { message: "the response ended before its headers were sent" })
+    }
+    call.finish(trailer)
+    if (!call.isFlushing) return this.settle(call, "ok")
+    // The call settles itself once its client has read the rest, but no longer needs its instance.
+    this.#options.tracing?.ran(call, "ok")
+    if (call.connection === "open") call.detach()
+    else this.release(call)
+  }
+}

@@ -1,0 +1,224 @@
+/** Chooses peers, forwards calls to them, and retries calls that a peer refuses or loses. */
+import { young } from "../../../library/os/Closures.ts"
+import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
+import { unsentCode } from "../forward/DataSocket.ts"
+import * as Hop from "../forward/Hop.ts"
+import type { PeerPool } from "../forward/PeerPool.ts"
+import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
+import type { Tracing } from "../metrics/Telemetry.ts"
+import type { Call } from "./Call.ts"
+import * as CallError from "./CallError.ts"
+import type { CallLifecycle } from "./CallLifecycle.ts"
+import * as Canaries from "./Canaries.ts"
+import type * as DispatchState from "./DispatchState.ts"
+import type { Peers } from "./InstancePool.ts"
+import * as RouteCache from "./RouteCache.ts"
+
+export interface Options {
+  readonly self: string
+  readonly peers: PeerPool
+  readonly metrics: GatewayMetrics
+  readonly routes: RouteCache.RouteCache
+  readonly now: () => number
+  readonly tracing?: Tracing | undefined
+}
+
+export class Forwarder {
+  /** Set only while an upgrade sends traffic to canary nodes. */
+  canaries: Canaries.Canaries | undefined
+  readonly #options: Options
+  readonly #lifecycle: CallLifecycle
+  #load: RouteCache.Load
+
+  constructor(options: Options, lifecycle: CallLifecycle) {
+    this.#options = options
+    this.#lifecycle = lifecycle
+    this.#load = options.peers.load
+  }
+
+  /** Creates the interface that a version's pool uses to select peers. */
+  makePeers(version: string): Peers {
+    const { now, peers, routes, self } = this.#options
+    return {
+      now,
+      peers,
+      routes,
+      self,
+      load: (node) => this.#load(node),
+      canary: (tried) => this.#pickCanary(version, tried)
+    }
+  }
+
+  /** Updates the traffic split between baseline and canary nodes. Pass undefined when no upgrade is in progress. */
+  updateCanaries(config: Link.Canaries | undefined, members: ReadonlyArray<Link.Member>): void {
+    const { peers, self } = this.#options
+    const before = this.canaries
+    const canaries = this.canaries = config && Canaries.make(config, { self, members })
+    this.#load = canaries === undefined ? peers.load : (node) => canaries.avoids(node.id) ? -1 : peers.load(node)
+    if (canaries !== undefined) canaries.owed = before?.owed ?? 0
+  }
+
+  #pickCanary(version: string, tried: ReadonlyArray<string>): Link.NodeRef | undefined {
+    const { canaries } = this
+    if (canaries === undefined) return undefined
+    const { peers, routes } = this.#options
+    // Prefer a warm canary to avoid a cold start.
+    const warm = RouteCache.pick(routes, version, {
+      load: (node) => canaries.nodes.has(node.id) ? peers.load(node) : -1,
+      tried
+    })
+    if (warm !== undefined) return warm
+    const load = (id: string): number => {
+      const node = peers.find(id)
+      return node === undefined ? -1 : peers.load(node)
+    }
+    const id = Canaries.pick(canaries, version, { load, tried })
+    return id === undefined ? undefined : peers.find(id)
+  }
+
+  forward(call: Call, { node, starts }: DispatchState.Action & { readonly _tag: "Forward" }, now: number): void {
+    const { metrics, peers, self } = this.#options
+    const { version } = call.pool.manifest
+    const { upgrade } = call.info
+    if (upgrade === true && peers.listLegacy().includes(node.id)) return this.#onPeerLost(call, node, { sent: false })
+    call.node = node.id
+    call.report = call.pool.balancer.report(node.id)
+    call.report.inflight++
+    call.isOnCanary = call.info.canaries?.nodes.has(node.id) === true
+    call.startedAt = call.placedAt = now
+    call.offered = call.body?.large === true
+    metrics.forwarded++
+    this.#followVisitors(call, peers.distanceMs(node.id), now)
+    this.#options.tracing?.leaves(call)
+    const { base, callId, client, depth, headers, hops, method, origin, path, url } = call.info
+    const head = Hop.encodeRequest({
+      callId,
+      version,
+      method,
+      url,
+      headers,
+      timeoutMs: Math.max(1, Math.ceil(call.deadline - now)),
+      depth,
+      hops: hops + 1,
+      path: [...path, self],
+      large: call.offered,
+      empty: (call.body === undefined && upgrade !== true) || undefined,
+      origin,
+      base,
+      client,
+      starts: starts || undefined,
+      upgrade: upgrade || undefined
+    }, peers.takesHeaderBlock(node))
+    peers.open(node, head, (stream) => this.#onOpen(call, node, stream))
+  }
+
+  /** Starts an instance in the background if calls keep crossing a slow link. Sessions and WebSockets often rely on one
+   * process's memory, so they are never split just to save time. */
+  #followVisitors({ info, pool }: Call, distanceMs: number, now: number): void {
+    pool.hasWebSockets ||= info.upgrade === true
+    if (!pool.locality.forwarded(distanceMs, now) || pool.isSticky || pool.hasWebSockets) return
+    if (this.canaries === undefined && !this.#lifecycle.draining && !pool.isReplaced) void pool.warmTo(1)
+  }
+
+  #onOpen(call: Call, node: Link.NodeRef, stream: Mux.MuxStream | undefined): void {
+    if (call.done || call.node !== node.id) {
+      stream?.cancel()
+      return
+    }
+    if (stream === undefined) return this.#onPeerLost(call, node, { sent: false })
+    call.upstream = stream
+    stream.onHead = young((raw) => this.#onHead(call, raw))
+    stream.onData = young((chunk, release) => call.deliver(chunk, release))
+    stream.onEnd = young((trailer) => this.#lifecycle.complete(call, trailer))
+    stream.onCancel = young(() => this.#onPeerLost(call, node, { sent: true }))
+    stream.onError = young((code, message) => this.#onError(call, node, { code, message }))
+    if (call.offered) this.#offer(call, stream)
+    else call.sendBody(stream)
+  }
+
+  /** Holds back a large body until the peer accepts the call. See `Hop.Request.large`. */
+  #offer(call: Call, stream: Mux.MuxStream): void {
+    const reader = new Hop.PrefixReader()
+    stream.onHead = young(() => call.body?.attach(stream))
+    stream.onData = young((chunk) => {
+      if (call.done) return
+      const read = reader.push(chunk)
+      if (read === "more") return stream.consumed(chunk.length)
+      if (read === "broken") return this.#lifecycle.fail(call, "bad-reply")
+      stream.consumed(chunk.length - read.rest.length)
+      stream.onData = (next, release) => call.deliver(next, release)
+      this.#onHead(call, read.head)
+      if (read.rest.length > 0) call.deliver(read.rest)
+    })
+  }
+
+  #onHead(call: Call, raw: Uint8Array): void {
+    if (call.done) return
+    if (call.remoteHead(raw)) this.#lifecycle.replied(call)
+    else this.#lifecycle.fail(call, "bad-reply")
+  }
+
+  #onError(call: Call, node: Link.NodeRef, error: { readonly code: string; readonly message: string }): void {
+    if (call.done) return
+    const outcome = Hop.readCode(error.code)
+    switch (outcome._tag) {
+      case "Lost":
+        return this.#onPeerLost(call, node, { sent: error.code !== unsentCode })
+      case "Failed":
+        // The peer shut down during the call, which is equivalent to a lost connection.
+        if (outcome.reason === "draining") return this.#onPeerLost(call, node, { sent: true })
+        // The canary never ran the call, so it is safe to retry on another node.
+        if (outcome.reason === "start-failed" && call.dispatchState.wantsCanary) {
+          return this.#onRefused(call, node, "failing")
+        }
+        return this.#lifecycle.fail(call, CallError.isReason(outcome.reason) ? outcome.reason : "peer-lost", {
+          path: outcome.reason === "loop" ? error.message.split(" ").slice(0, 16) : undefined,
+          message: outcome.reason === "unavailable" && error.message !== "" ? error.message : undefined
+        })
+      case "Refused":
+        return this.#onRefused(call, node, outcome.refusal)
+    }
+  }
+
+  #onRefused(call: Call, node: Link.NodeRef, refusal: DispatchState.Refusal): void {
+    if (refusal !== "busy" && call.report !== undefined) call.report.load = undefined
+    if (refusal === "not-warm") RouteCache.forget(this.#options.routes, call.pool.manifest.version, node.id)
+    const { replayable } = call
+    this.#retry(call, { _tag: "Refused", node: node.id, refusal, replayable }, refusal === "failing")
+  }
+
+  /** Reroutes idempotent calls away from an unresponsive peer. Other calls wait until the peer recovers or
+   * disconnects. */
+  rerouteFrom(node: string): void {
+    this.#lifecycle.calls.forEach((call) => {
+      if (call.node !== node || call.upstream === undefined || call.replied) return
+      if (!call.dispatchState.idempotent || !call.replayable) return
+      call.upstream.cancel()
+      // The peer may just be overloaded, so do not count this as a canary error. Crashes are detected separately.
+      this.#onPeerLost(call, { id: node }, { sent: true, isFault: false })
+    })
+  }
+
+  #onPeerLost(call: Call, { id: node }: Pick<Link.NodeRef, "id">, { isFault, sent }: {
+    readonly sent: boolean
+    readonly isFault?: boolean
+  }): void {
+    if (call.done) return
+    if (call.replied) return this.#lifecycle.fail(call, "peer-lost")
+    const { replayable } = call
+    this.#retry(call, { _tag: "PeerLost", node, sent, replayable }, isFault ?? sent)
+  }
+
+  /** Retries a call. A failure caused by a canary counts as a canary error, even if the retry hides it from the
+   * client. */
+  #retry(call: Call, event: DispatchState.Event, isFault: boolean): void {
+    const { arrivedAt, info: { canaries }, isOnCanary } = call
+    this.#options.metrics.retried++
+    this.#lifecycle.release(call)
+    this.#lifecycle.step(call, event)
+    // If the call failed instead of being retried, `settle` has already counted the error.
+    if (!isFault || !isOnCanary || canaries?.next === undefined || call.done) return
+    this.#options.metrics.functions.count(canaries.next, this.#options.now() - arrivedAt, true)
+  }
+}

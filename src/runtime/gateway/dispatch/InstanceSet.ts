@@ -1,0 +1,278 @@
+/** Starts, replaces and stops the local instances of one function version, and backs off after failed starts.
+ *
+ * `InstancePool` extends this class instead of holding an instance of it, so that the call path reads one object. */
+import { availableParallelism } from "node:os"
+import * as Clock from "../../../library/os/Clock.ts"
+import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
+import * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import * as Volume from "../../../platform/functions/protocol/Volume.ts"
+import * as InstanceStart from "./InstanceStart.ts"
+import * as Replacement from "./Replacement.ts"
+import { Slot } from "./Slot.ts"
+
+/** How often the start lease is renewed while an instance is starting. */
+const renewMs = 100
+const minBackoffMs = 200
+/** Timeout for an instance's idle check. */
+const idleWithinMs = 100
+/** Delay before repeating the idle check on a busy instance. */
+export const workMs = 1000
+export const maxBackoffMs = 5000
+const cores = availableParallelism()
+
+export interface Owner extends InstanceStart.Resources {
+  /** True if the executor used to work but currently cannot start any function. */
+  readonly isExecutorDown: boolean
+  readonly link: Pick<ControlLink, "notify">
+  /** Called when a start fails because the node is at capacity. `isFirst` means that no instance is running. */
+  readonly onCapacityError: (error: Executor.StartError, isFirst: boolean) => void
+  readonly log: (level: "info" | "warn" | "error", message: string, fields: Readonly<Record<string, unknown>>) => void
+}
+
+export abstract class InstanceSet {
+  readonly manifest: Link.Version
+  /** The maximum number of instances. */
+  readonly limit: number
+  /** The maximum number of instances that `ScalingPolicy` may scale up to. */
+  readonly scaleLimit: number
+  /** True if the cluster runs only one instance of the version. */
+  readonly isSingle: boolean
+  /** True if all of the version's instances run on one node. */
+  readonly isPinned: boolean
+  /** True if the version is pinned to another node. */
+  isStandby = false
+  /** True while `shoal stop` keeps the function offline. */
+  isStopped = false
+  readonly slots: Array<Slot> = []
+  /** True if the version was removed from the catalog. */
+  retired = false
+  /** True if no alias or rollout refers to the version any longer. */
+  isReplaced = false
+  usedAt = 0
+  /** Idle instances are kept until this time because the version is being deployed. */
+  heldUntil = 0
+  /** The domains that the latest deploy gave the function. */
+  domains: ReadonlyArray<string> = []
+  readonly #owner: Owner
+  protected crashedAt = -Infinity
+  protected starting = 0
+  #newest: Promise<Executor.Instance | Executor.StartError> | undefined
+  #failures = 0
+  protected failedUntil = 0
+  /** When the backoff after a capacity error ends. */
+  protected fullUntil = 0
+
+  constructor(manifest: Link.Version, owner: Owner) {
+    this.manifest = manifest
+    this.#owner = owner
+    this.isSingle = manifest.options?.singleInstance === true || Volume.isExclusive(manifest)
+    this.isPinned = this.isSingle || manifest.options?.volumes !== undefined
+    const { instances } = manifest.limits
+    const maxInstances = this.isSingle ? 1 : manifest.limits.maxInstances
+    this.scaleLimit = maxInstances ?? (instances === Volume.defaultInstances ? cores : instances)
+    this.limit = maxInstances ?? Math.max(instances, this.scaleLimit)
+  }
+
+  /** Called when an instance answers a ping. */
+  abstract heard(slot: Slot, now: number): void
+  /** Called when a new instance can take calls. */
+  protected abstract onReady(instance: Executor.Instance): void
+  /** Called after an instance has exited. */
+  protected abstract refill(): void
+  /** Called when a start has failed and no other instance is running or starting. */
+  protected abstract onUnavailable(error: Executor.StartError): void
+
+  /** Returns a running or starting instance, or starts one if there is none. */
+  async warm(hooks: InstanceStart.Hooks): Promise<Executor.Instance | Executor.StartError> {
+    const slot = this.slots.find(({ outdated }) => !outdated)
+    if (slot !== undefined) return slot.instance
+    return this.starting > 0 && this.#newest !== undefined ? this.#newest : this.start(hooks)
+  }
+
+  /** Starts instances until `count` are running, subject to limits and backoff. */
+  async warmTo(count: number, evicts = false): Promise<void> {
+    const starts = [Promise.resolve(this.#newest)]
+    const missing = this.canStart(evicts) ? Math.min(count, this.limit) - this.slots.length - this.starting : 0
+    if (missing <= 0 && this.slots.length >= count) return
+    for (let i = 0; i < missing; i++) starts.push(this.start(undefined, evicts))
+    await Promise.all(starts)
+  }
+
+  /** Replaces every instance, so that the function picks up a changed secret. */
+  replaceInstances(): Promise<void> {
+    this.failedUntil = 0 // The new value may fix a failing start.
+    return Replacement.run({
+      clock: this.#owner,
+      slots: this.slots,
+      overlaps: !this.isSingle,
+      timeoutMs: this.manifest.limits.timeoutMs,
+      start: async () => this.retired || this.isStandby ? undefined : this.start(),
+      remove: (slot) => this.#remove(slot)
+    })
+  }
+
+  /** Replaces one instance once its successor is ready. If the successor fails to start, the instance keeps serving. */
+  async replace(slot: Slot): Promise<Executor.StartError | undefined> {
+    const started = await this.start()
+    if (Executor.isStartError(started)) return started
+    slot.outdated = true
+    this.#remove(slot)
+    await Replacement.drain(this.#owner, slot, this.manifest.limits.timeoutMs)
+    return undefined
+  }
+
+  /** Stops sending calls to the running instances. The caller must stop them. */
+  withdraw(): void {
+    for (const slot of this.slots.slice()) {
+      slot.outdated = true
+      this.#remove(slot)
+    }
+  }
+
+  protected canStart(evicts = false): boolean {
+    const { executor, isExecutorDown, now } = this.#owner
+    const hasRoom = evicts || (!executor.isFull && executor.memory?.fits(this.manifest) !== false)
+    return hasRoom && !isExecutorDown && Math.max(this.failedUntil, this.fullUntil) <= now()
+  }
+
+  /** Pings an instance, and marks it to be killed if it does not respond. */
+  check(slot: Slot): void {
+    if (slot.ended !== undefined) return
+    slot.doomed = true
+    if (slot.pingedAt === 0) void this.ping(slot, this.#owner.now())
+  }
+
+  async ping(slot: Slot, now: number): Promise<void> {
+    slot.pingedAt = now
+    const alive = await slot.instance.ping()
+    if (!alive || slot.ended !== undefined || slot.killed) return
+    slot.pingedAt = 0
+    slot.doomed = false
+    this.heard(slot, this.#owner.now())
+  }
+
+  /** Stops an idle instance unless it still has background work. */
+  async stopIfIdle(slot: Slot, reason: string): Promise<boolean> {
+    slot.workingUntil = Infinity
+    const idle = await slot.instance.isIdle(idleWithinMs)
+    slot.workingUntil = this.#owner.now() + workMs
+    // The instance may have received a call or exited during the check.
+    if (!idle || slot.inflight + slot.connections > 0 || !this.slots.includes(slot)) return false
+    await this.stop(slot, reason)
+    return true
+  }
+
+  protected fields(slot: Slot): Readonly<Record<string, unknown>> {
+    return { function: this.manifest.name, version: this.manifest.version, instance: slot.instance.id }
+  }
+
+  protected async kill(slot: Slot): Promise<void> {
+    slot.killed = true
+    this.#remove(slot)
+    this.#owner.log("warn", "killed an unresponsive instance", this.fields(slot))
+    await slot.instance.stop("spinning")
+  }
+
+  async stop(slot: Slot, reason: string): Promise<void> {
+    this.#remove(slot)
+    await slot.instance.stop(reason)
+  }
+
+  #remove(slot: Slot): void {
+    const at = this.slots.indexOf(slot)
+    if (at === -1) return
+    this.slots.splice(at, 1)
+    if (!slot.surplus) { for (const other of this.slots) other.surplus = false }
+    if (this.slots.length === 0) this.#owner.link.notify("stopped", this.manifest.version)
+  }
+
+  protected start(hooks?: InstanceStart.Hooks, evicts = true): Promise<Executor.Instance | Executor.StartError> {
+    this.starting++
+    return this.#newest = this.#begin(hooks, evicts)
+  }
+
+  async #begin(
+    hooks: InstanceStart.Hooks | undefined,
+    evicts: boolean
+  ): Promise<Executor.Instance | Executor.StartError> {
+    const { version } = this.manifest
+    const isFirst = (): boolean => this.slots.length === 0
+    const stopRenewing = Clock.repeat(this.#owner, renewMs, () => this.#owner.link.notify("leaseRenew", version))
+    try {
+      const instance = await InstanceStart.run(this.#owner, this.manifest, {
+        hooks,
+        evicts,
+        isFirst,
+        domains: this.domains
+      })
+      this.#onStarted(instance)
+      return instance
+    } catch (cause) {
+      const error = InstanceStart.asStartError(cause)
+      // A deploy reports the failure to its client, and an interrupted start is not a fault.
+      this.#onStartFailed(error, hooks === undefined && !InstanceStart.isInterrupted(error.reason) ? "error" : "info")
+      return error
+    } finally {
+      stopRenewing()
+    }
+  }
+
+  #onStarted(instance: Executor.Instance): void {
+    this.starting--
+    this.#failures = 0
+    const slot = new Slot(instance, this.#owner.now())
+    this.slots.push(slot)
+    void instance.exited.then((reason) => this.#onExit(slot, reason))
+    void instance.unsaved?.then((paths) => this.#noteUnsaved(paths, false))
+    this.#owner.link.notify("started", this.manifest.version)
+    this.onReady(instance)
+  }
+
+  #onExit(slot: Slot, reason: Executor.ExitReason): void {
+    slot.ended = reason
+    this.#remove(slot)
+    this.#noteUnsaved(slot.instance.discarded ?? [], true)
+    if (reason.kind !== "stopped") {
+      this.crashedAt = this.#owner.now()
+      this.#owner.log("warn", "instance exited unexpectedly", { ...this.fields(slot), ...reason })
+      // Some apps deliberately exit after serving a request.
+      const isDeliberate = reason.message.endsWith("exited with code 0") && this.usedAt > slot.startedAt
+      if (!isDeliberate && reason.lacksRoom !== true) this.#noteCrash(reason.kind)
+    }
+    this.refill()
+  }
+
+  #noteUnsaved(paths: ReadonlyArray<string>, isLost: boolean): void {
+    const { name, options } = this.manifest
+    if (paths.length > 0) this.#owner.link.notify("discarded", { name, paths, volumes: options?.volumes ?? [], isLost })
+  }
+
+  #noteCrash(reason: Executor.StartReason): void {
+    // A deploy reports its own failures.
+    if (this.heldUntil === Infinity || this.retired || this.isReplaced || InstanceStart.isInterrupted(reason)) return
+    this.#owner.link.notify("crashed", { name: this.manifest.name, reason })
+  }
+
+  #onStartFailed(error: Executor.StartError, level: "info" | "error"): void {
+    this.starting--
+    // The control plane reports what is wrong with a volume.
+    if (error.reason === "no-volume") this.fullUntil = this.#owner.now() + minBackoffMs
+    else if (InstanceStart.isCapacity(error)) {
+      this.fullUntil = this.#owner.now() + minBackoffMs
+      this.#owner.onCapacityError(error, this.slots.length === 0)
+    } else this.#backOff(error, level)
+    if (this.slots.length > 0 || this.starting > 0) return
+    this.#owner.link.notify("leaseEnd", this.manifest.version)
+    this.onUnavailable(error)
+  }
+
+  /** Logs a failed start and backs off exponentially. */
+  #backOff({ message, reason }: Executor.StartError, level: "info" | "error"): void {
+    const { name, version } = this.manifest
+    this.#failures++
+    this.#noteCrash(reason)
+    this.failedUntil = this.#owner.now() + Math.min(maxBackoffMs, minBackoffMs * 2 ** (this.#failures - 1))
+    this.#owner.log(level, "could not start an instance", { function: name, version, reason, cause: message })
+  }
+}

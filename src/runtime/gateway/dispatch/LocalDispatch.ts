@@ -1,0 +1,261 @@
+/** Runs calls on local instances. It also fetches bundles and frees up capacity on behalf of each `InstancePool`. */
+import { LogThrottle } from "../../../library/membership/LogThrottle.ts"
+import type * as Clock from "../../../library/os/Clock.ts"
+import { young } from "../../../library/os/Closures.ts"
+import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
+import * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import * as Hop from "../forward/Hop.ts"
+import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
+import type { Tracing } from "../metrics/Telemetry.ts"
+import type { Call } from "./Call.ts"
+import * as CallError from "./CallError.ts"
+import type { CallLifecycle } from "./CallLifecycle.ts"
+import * as DispatchState from "./DispatchState.ts"
+import type { Owner } from "./InstancePool.ts"
+import * as SessionTag from "./SessionTag.ts"
+import type { Slot } from "./Slot.ts"
+import { VolumeGate } from "./VolumeGate.ts"
+
+export interface Options extends Clock.Clock {
+  readonly self: string
+  readonly executor: Executor.Executor
+  readonly link: ControlLink
+  readonly metrics: GatewayMetrics
+  readonly log: Owner<Call>["log"]
+  readonly bundleMs: number
+  readonly tracing?: Tracing | undefined
+}
+
+/** How long to wait after a stream error for the instance's exit reason. */
+const exitReasonMs = 200
+/** How long a cold start waits for another function's instance to stop and free up capacity. */
+const reclaimMs = 2000
+/** A function that was called this recently keeps its memory when another function merely wants to scale. */
+const inUseMs = 10_000
+
+export class LocalDispatch implements Owner<Call> {
+  readonly executor: Executor.Executor
+  readonly now: () => number
+  readonly setTimer: Options["setTimer"]
+  readonly log: Options["log"]
+  env: Readonly<Record<string, string>> = {}
+  secrets: Owner<Call>["secrets"]
+  routes: Owner<Call>["routes"]
+  readonly volumes: VolumeGate
+  catchUpUntil = 0
+  readonly #options: Options
+  readonly #lifecycle: CallLifecycle
+  readonly #logThrottle = new LogThrottle()
+  #wasAble = false
+
+  constructor(options: Options, lifecycle: CallLifecycle) {
+    this.#options = options
+    this.#lifecycle = lifecycle
+    this.executor = options.executor
+    this.now = options.now
+    this.setTimer = options.setTimer
+    this.log = options.log
+    this.volumes = new VolumeGate(options, lifecycle)
+    const { memory } = this.executor
+    if (memory === undefined) return
+    memory.listener = { evict: () => this.makeRoom(false, 0), report: (event) => this.link.notify("shortage", event) }
+  }
+
+  get isExecutorDown(): boolean {
+    this.#wasAble ||= this.executor.isAble
+    return this.#wasAble && !this.executor.isAble
+  }
+
+  run(call: Call, slot: Slot): void {
+    const now = this.now()
+    if (slot.isQuiet(now)) void call.pool.ping(slot, now)
+    slot.inflight++
+    call.slot = slot
+    call.isOnCanary = call.info.canaries?.isHere === true
+    call.accept()
+    call.startedAt = now
+    call.pool.queueMs += (Math.max(0, now - call.placedAt - call.initMs) - call.pool.queueMs) / 16
+    this.#options.tracing?.runs(call)
+    const { base, callId, client, depth, headers, method, origin, url } = call.info
+    const timeoutMs = Math.max(1, Math.ceil(call.deadline - now))
+    const stream = slot.instance.call({
+      callId,
+      method,
+      url,
+      headers: call.session === undefined ? headers : SessionTag.strip(call.pool.manifest, headers),
+      timeoutMs,
+      depth,
+      origin,
+      base,
+      client,
+      hasBody: call.body !== undefined || call.info.upgrade === true
+    })
+    call.upstream = stream
+    stream.onHead = young((raw) => this.#onHead(call, raw))
+    stream.onData = young((chunk, release) => call.deliver(chunk, release))
+    stream.onEnd = young((trailer) => this.#lifecycle.complete(call, trailer))
+    stream.onError = young((code, message) => this.#onError(call, slot, { code, message }))
+    call.sendBody(stream)
+  }
+
+  /** Retries the idempotent calls that a blocked instance has not read yet. Other calls wait until the instance
+   * recovers or is killed. */
+  stuck(slot: Slot): void {
+    this.#lifecycle.calls.forEach((call) => {
+      const { idempotent, losses } = call.dispatchState
+      if (call.slot !== slot || call.replied || !slot.ignored(call.startedAt)) return
+      if (call.pool.isSingle || call.findSlot !== undefined) return
+      if (!idempotent || !call.replayable || losses >= DispatchState.maxLosses) return
+      call.upstream?.cancel()
+      this.#retry(call)
+    })
+  }
+
+  #retry(call: Call): void {
+    this.#options.metrics.retried++
+    this.#options.tracing?.ran(call, "lost")
+    const { replayable } = call
+    this.#lifecycle.release(call)
+    this.#lifecycle.step(call, { _tag: "InstanceLost", replayable })
+  }
+
+  #onHead(call: Call, raw: Uint8Array): void {
+    if (call.done) return
+    const now = this.now()
+    if (call.slot !== undefined) call.pool.heard(call.slot, now)
+    const execution = {
+      start: call.start,
+      node: this.#options.self,
+      queue: Math.max(0, call.startedAt - call.placedAt - call.initMs),
+      init: call.initMs,
+      exec: now - call.startedAt
+    }
+    if (call.localHead(this.#tagSession(call, raw), execution)) this.#lifecycle.replied(call)
+    else {this.#lifecycle.fail(call, "bad-reply", {
+        message: "the function returned an invalid status or invalid headers"
+      })}
+  }
+
+  #tagSession({ info, pool, session, slot }: Call, raw: Uint8Array): Uint8Array {
+    if (session === undefined || slot === undefined) return raw
+    const head = Hop.decodeReplyHead(raw, info.upgrade)
+    if (head === undefined) return raw
+    const tag = { node: SessionTag.ofNode(this.#options.self), instance: slot.tag }
+    const headers = SessionTag.add(pool.manifest, head.headers, { session, tag })
+    return new TextEncoder().encode(JSON.stringify({ ...head, headers }))
+  }
+
+  /** Logs that a call timed out after its response had started, which cuts the response short. */
+  logStreamTimeout({ info: { callId }, pool: { manifest: { limits, name, version } } }: Call): void {
+    const cause = `the call timed out after ${limits.timeoutMs} ms while its response was still streaming; ` +
+      "raise --timeout, or deploy with --long-streams to keep active streams open"
+    this.log("error", Executor.logged.failure, { function: name, version, callId, cause })
+  }
+
+  #onError(call: Call, slot: Slot, error: { readonly code: string; readonly message: string }): void {
+    if (call.done) return
+    if (error.code === "handler-error") {
+      const { name, version } = call.pool.manifest
+      const { callId } = call.info
+      this.log("error", Executor.logged.failure, { function: name, version, callId, cause: error.message })
+      return this.#lifecycle.fail(call, "handler-error")
+    }
+    if (error.code === "head-too-large") return this.#lifecycle.fail(call, "bad-reply")
+    if (error.code === "capacity") return this.#lifecycle.fail(call, "no-capacity")
+    const unread = slot.killed && slot.ignored(call.startedAt)
+    if (!call.replied && (unread || (slot.killed && call.dispatchState.idempotent))) return this.#retry(call)
+    if (CallError.isReason(error.code)) return this.#lifecycle.fail(call, error.code)
+    if (slot.ended !== undefined) return this.#onExit(call, slot.ended)
+    const cancel = this.setTimer(exitReasonMs, () => this.#lifecycle.fail(call, "crashed"))
+    void slot.instance.exited.then((reason) => {
+      cancel()
+      this.#onExit(call, reason)
+    })
+  }
+
+  #onExit(call: Call, reason: Executor.ExitReason): void {
+    this.#lifecycle.fail(call, reason.kind === "stopped" ? "crashed" : reason.kind)
+  }
+
+  onStartFailed(call: Call, error: Executor.StartError): void {
+    if (error.reason === "no-volume") {
+      const { manifest } = call.pool
+      if (!this.volumes.isDisplaced(manifest) && this.volumes.isHere(manifest.name)) {
+        return this.#lifecycle.fail(call, "unavailable", { message: error.message })
+      }
+      this.#lifecycle.release(call)
+      return this.#lifecycle.step(call, DispatchState.begin(this.#lifecycle.draining))
+    }
+    const isFull = error.reason === "capacity" || error.reason === "closed"
+    if (isFull || this.isExecutorDown) {
+      const { replayable } = call
+      this.#lifecycle.release(call)
+      return this.#lifecycle.step(call, { _tag: "NoRoom", replayable })
+    }
+    const message = `the function failed to start (${error.reason}); see the logs on ${this.#options.self} for details`
+    this.#lifecycle.fail(call, "start-failed", { message })
+  }
+
+  readonly makeRoom = async (isFirst: boolean, missingMb = 0): Promise<boolean> => {
+    while (true) {
+      const idleBy = isFirst || missingMb === 0 ? Infinity : this.now() - inUseMs
+      const idle = [...this.#lifecycle.pools.values()]
+        .flatMap((pool) => pool.listEvictable().map((slot) => ({ pool, slot })))
+        .filter(({ slot }) => slot.idleSince <= idleBy)
+        .sort((a, b) => a.slot.idleSince - b.slot.idleSince)
+      const [found] = idle
+      const idleMb = idle.reduce((sum, { slot }) => sum + (slot.instance.memoryMb ?? 0), 0)
+      if (found === undefined || idleMb < missingMb) return isFirst && this.#reclaim()
+      const { pool, slot } = found
+      if (!await pool.stopIfIdle(slot, "evicted to make room for another function")) continue
+      const { name, version } = pool.manifest
+      const isWanted = !pool.retired && !pool.isReplaced && !pool.isPinned
+      if (isWanted && pool.slots.length === 0) this.link.notify("evicted", { name, version })
+      return true
+    }
+  }
+
+  /** Finds the busy function with the most instances and stops one of them, so that no function can monopolize the
+   * node. */
+  async #reclaim(): Promise<boolean> {
+    const hot = [...this.#lifecycle.pools.values()].filter(({ policy }) => policy.isHot)
+    const [largest] = hot.sort((a, b) => b.slots.length - a.slots.length)
+    const [slot] = largest?.shrink(1) ?? []
+    if (slot === undefined) return false
+    return new Promise((done) => {
+      this.setTimer(reclaimMs, () => done(false), { ref: false })
+      void slot.instance.exited.then(() => setImmediate(done, true))
+    })
+  }
+
+  onOverload({ name }: Link.Version): void {
+    if (!this.#logThrottle.due(`overload ${name}`, this.now())) return
+    const remedy = "add a node, or raise --instances if the nodes have idle cores"
+    this.log("warn", "function is overloaded; rejecting excess calls", { function: name, remedy })
+  }
+
+  onCapacityError({ message, missingMb }: Executor.StartError, isFirst: boolean): void {
+    if (missingMb !== undefined && isFirst) return this.link.notify("shortage", { isKill: false, message })
+    if (!this.#logThrottle.due("capacity", this.now())) return
+    const remedy = "add a node, or raise --concurrency so that each instance handles more calls"
+    this.log("warn", "node is at capacity; refusing new instances", { cause: message, remedy })
+  }
+
+  async bundle(manifest: Link.Version, directory?: string): Promise<string> {
+    const path = await this.link.ask("bundle", { digest: manifest.bundle, directory }, this.#options.bundleMs)
+    if (typeof path === "string") return path
+    if (path === undefined && this.#lifecycle.draining) {
+      throw new Executor.StartError({ reason: "closed", message: "the node is shutting down" })
+    }
+    throw new TypeError(path?.error ?? "timed out fetching the function's code")
+  }
+
+  async repair(manifest: Link.Version): Promise<boolean> {
+    return await this.link.ask("repair", manifest.bundle, this.#options.bundleMs) ?? false
+  }
+
+  get link(): ControlLink {
+    return this.#options.link
+  }
+}

@@ -1,0 +1,133 @@
+/** Lets instances and tasks use the volumes on this node, and stops them when a volume is moved or replaced.
+ *
+ * Unless the user asked for several instances, one stops before the next starts, even during a deploy, because many
+ * apps keep their data in memory or lock their files. Calls wait in the meantime. Invariants: V1. */
+import * as Clock from "../../../library/os/Clock.ts"
+import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
+import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
+import * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import * as Volume from "../../../platform/functions/protocol/Volume.ts"
+import type { Pool } from "./Call.ts"
+import type { CallLifecycle } from "./CallLifecycle.ts"
+
+const pollMs = 20
+
+type User = Executor.Instance | Executor.Task
+
+interface Options extends Clock.Clock {
+  readonly self: string
+  readonly link: ControlLink
+}
+
+interface State {
+  /** The users that may still be running, and how long each may take to finish its calls. */
+  readonly users: Map<User, number>
+  /** The last start or release. They take turns. */
+  last: Promise<unknown>
+  releases: number
+}
+
+export class VolumeGate {
+  readonly locations = new Map<string, Volume.Location>()
+  readonly #states = new Map<string, State>()
+  readonly #options: Options
+  readonly #lifecycle: CallLifecycle
+
+  constructor(options: Options, lifecycle: CallLifecycle) {
+    this.#options = options
+    this.#lifecycle = lifecycle
+  }
+
+  /** Applies a change in the catalog. */
+  update(name: string, location: Volume.Location | undefined): void {
+    if (this.#states.has(name) && location?.id !== this.locations.get(name)?.id) void this.release(name)
+    if (location === undefined) this.locations.delete(name)
+    else this.locations.set(name, location)
+  }
+
+  isHere(name: string): boolean {
+    return Volume.machineOf(this.locations.get(name)?.node ?? "") === Volume.machineOf(this.#options.self)
+  }
+
+  /** Whether a version must not run now, because another one is live or is being deployed. */
+  isDisplaced(manifest: Link.Version): boolean {
+    if (!Volume.isExclusive(manifest)) return false
+    const live = this.#lifecycle.directory.entries.get(manifest.name)?.live?.version
+    const checked = this.#poolsOf(manifest.name)
+      .filter((pool) => pool.manifest.version !== live && pool.heldUntil > this.#options.now())
+    return manifest.version === live
+      ? checked.length > 0
+      : !checked.some((_) => _.manifest.version === manifest.version)
+  }
+
+  /** Calls `start` with the version's volume, if it has one. Rejects with `no-volume` if this node may not use it. */
+  async use<A extends User>(
+    manifest: Link.Version,
+    kind: "instance" | "task",
+    start: (volume: Volume.Mount | undefined) => Promise<A>
+  ): Promise<A> {
+    const { limits: { timeoutMs }, name, options: { volumes: paths } = {} } = manifest
+    if (paths === undefined) return start(undefined)
+    const state = this.#stateOf(name)
+    const { releases } = state
+    const root = await this.#options.link.ask("volume", name)
+    // A release has begun since the control plane was asked, so its answer is out of date.
+    if (state.releases !== releases) return this.use(manifest, kind, start)
+    const refuse = (message: string) => new Executor.StartError({ reason: "no-volume", message })
+    if (typeof root !== "string") throw refuse(root?.error ?? "the node is shutting down")
+    return this.#inTurn(state, async () => {
+      if (kind === "instance" && Volume.isExclusive(manifest)) {
+        if (this.isDisplaced(manifest)) throw refuse(`another version of ${name} is using the volume`)
+        for (const pool of this.#poolsOf(name)) if (pool.manifest.version !== manifest.version) pool.heldUntil = 0
+        await this.#stop(name, (user) => "isIdle" in user)
+      }
+      const user = await start({ root, paths })
+      state.users.set(user, timeoutMs)
+      // An instance counts as exited while it finishes its calls after an uncaught exception.
+      const forget = () => state.users.delete(user)
+      void user.exited.then(() => this.#options.setTimer(timeoutMs + Lifecycle.maxGraceMs, forget, { ref: false }))
+      return user
+    })
+  }
+
+  /** Resolves once everything that has been allowed to use the volume has exited. */
+  release(name: string): Promise<void> {
+    const state = this.#stateOf(name)
+    state.releases++
+    return this.#inTurn(state, () => this.#stop(name, () => true))
+  }
+
+  #stateOf(name: string): State {
+    const state = this.#states.get(name) ?? { users: new Map(), last: Promise.resolve(), releases: 0 }
+    this.#states.set(name, state)
+    return state
+  }
+
+  #poolsOf(name: string): ReadonlyArray<Pool> {
+    return [...this.#lifecycle.pools.values()].filter(({ manifest }) => manifest.name === name)
+  }
+
+  #inTurn<A>(state: State, work: () => Promise<A>): Promise<A> {
+    const result = state.last.then(work)
+    state.last = result.catch(() => {}) // The caller receives the error.
+    return result
+  }
+
+  async #stop(name: string, isSelected: (user: User) => boolean): Promise<void> {
+    const { now } = this.#options
+    const { users } = this.#stateOf(name)
+    await Clock.sleep(this.#options, 0) // An instance that has just started joins its pool first.
+    for (const pool of this.#poolsOf(name)) if (pool.manifest.options?.volumes !== undefined) pool.withdraw()
+    await Promise.all(
+      [...users].filter(([user]) => isSelected(user)).map(async ([user, timeoutMs]) => {
+        const deadline = now() + timeoutMs
+        while ("isIdle" in user && user.isClosed !== true && now() < deadline && !await user.isIdle(100)) {
+          await Clock.sleep(this.#options, pollMs)
+        }
+        await user.stop("its volume is needed elsewhere")
+        users.delete(user)
+      })
+    )
+  }
+}

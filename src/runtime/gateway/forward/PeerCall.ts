@@ -1,0 +1,96 @@
+/** A call forwarded by a peer. It either runs locally or is refused, and is never forwarded again. */
+import { young } from "../../../library/os/Closures.ts"
+import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
+import { Body } from "../dispatch/Body.ts"
+import { clearCallbacks, type Pool } from "../dispatch/Call.ts"
+import type * as CallError from "../dispatch/CallError.ts"
+import type * as DispatchState from "../dispatch/DispatchState.ts"
+import { BufferedCall, type Driver } from "../http/BufferedCall.ts"
+import * as Hop from "./Hop.ts"
+
+export class PeerCall extends BufferedCall {
+  readonly #stream: Mux.MuxStream
+  readonly #large: boolean
+  readonly #driver: Driver
+  /** The response head, until `bufferResponse` has inspected it. */
+  #head: Uint8Array | undefined
+  #status: number | undefined
+
+  constructor(options: {
+    readonly stream: Mux.MuxStream
+    readonly request: Hop.Request
+    readonly pool: Pool
+    readonly now: number
+    readonly driver: Driver
+  }) {
+    const { driver, now, pool, request, stream } = options
+    const left = Math.min(request.timeoutMs, pool.manifest.limits.timeoutMs)
+    super({ ...request, entry: false }, pool, { arrivedAt: now, deadline: now + left })
+    this.#stream = stream
+    this.#driver = driver
+    this.#large = request.large
+    stream.onCancel = stream.onError = young(() => driver.abandon(this))
+    stream.onWritable = young(() => this.resume())
+    if (request.empty === true) return
+    const body = new Body(
+      { took: (bytes) => stream.consumed(bytes), pause: () => {}, resume: () => {} },
+      { limit: request.upgrade === true ? Infinity : pool.manifest.limits.bodyBytes, announced: undefined }
+    )
+    this.body = body
+    stream.onData = young((chunk, release) => {
+      if (!this.done && !body.push(chunk, release)) driver.fail(this, "body-too-large")
+    })
+    stream.onEnd = young(() => {
+      if (!this.done) body.end()
+    })
+  }
+
+  /** Known only for WebSocket handshakes, because other response heads are relayed without being parsed. */
+  override get status(): number | undefined {
+    return this.#status
+  }
+
+  override accept(): void {
+    if (this.#large) this.#stream.head(Hop.accepted)
+  }
+
+  override bufferResponse(): void {
+    if (this.#head !== undefined) this.buffer(this.pool.heads.read(this.#head), this.#driver)
+    this.#head = undefined
+  }
+
+  localHead(raw: Uint8Array, execution: Hop.ExecutionInfo): boolean {
+    if (this.info.upgrade === true) this.#status = Hop.decodeReplyHead(raw, true)?.status
+    else this.#head = raw
+    const head = Hop.encodeReply(execution, raw, this.pool.load)
+    if (this.#large) this.#stream.write(Hop.prefixed(head))
+    else this.#stream.head(head)
+    return true
+  }
+
+  remoteHead(): boolean {
+    return false
+  }
+
+  protected send(chunk: Uint8Array, release?: Mux.Release): boolean {
+    return this.#stream.write(chunk, release)
+  }
+
+  protected sendEnd(trailer: Uint8Array): void {
+    this.#stream.end(trailer)
+    clearCallbacks(this.#stream)
+  }
+
+  fail(reason: CallError.Reason, detail: CallError.Detail): void {
+    this.#stream.error(
+      Hop.failedCode(reason),
+      detail.path?.join(" ") ?? (reason === "unavailable" ? detail.message ?? "" : "")
+    )
+    clearCallbacks(this.#stream)
+  }
+
+  refuse(refusal: DispatchState.Refusal): void {
+    this.#stream.error(Hop.refusedCode(refusal), "")
+    clearCallbacks(this.#stream)
+  }
+}

@@ -1,0 +1,119 @@
+/** Accepts data connections from peers, validates their calls and passes them to the dispatcher.
+ *
+ * Invariants: M5 (at most `maxConnections`), F1. */
+import type * as Net from "node:net"
+import { LogThrottle } from "../../../library/membership/LogThrottle.ts"
+import type { Tcp } from "../../../library/os/Tcp.ts"
+import type * as Hello from "../../../library/peers/Hello.ts"
+import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
+import type { Dispatcher } from "../dispatch/Dispatcher.ts"
+import * as DispatchState from "../dispatch/DispatchState.ts"
+import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
+import * as DataSocket from "./DataSocket.ts"
+import * as Hop from "./Hop.ts"
+import { PeerCall } from "./PeerCall.ts"
+
+export const maxConnections = 4096
+
+export interface Options {
+  readonly self: string
+  readonly tcp: Tcp
+  readonly hello: () => Hello.Hello
+  readonly helloMs: number
+  readonly dispatcher: Dispatcher
+  /** Looks up a version in the catalog. */
+  readonly versionOf: (version: string) => Link.Version | undefined
+  readonly metrics: GatewayMetrics
+  /** Called when a peer announces that it is leaving. Call `confirm` once no more calls are in transit to it. */
+  readonly onLeaving?: (from: Link.NodeRef, confirm: () => void) => void
+  /** Reports invalid input, at most once a minute per peer. */
+  readonly onInvalid?: (reason: string, from: string) => void
+}
+
+export class PeerListener {
+  readonly server: Net.Server
+  readonly #options: Options
+  readonly #connections = new Set<DataSocket.DataSocket>()
+  readonly #logThrottle = new LogThrottle()
+
+  constructor(options: Options) {
+    this.#options = options
+    this.server = options.tcp.createServer((socket) => this.#accept(socket))
+    this.server.maxConnections = maxConnections
+  }
+
+  /** Number of open streams, including responses that are still being sent. */
+  get inflight(): number {
+    let open = 0
+    for (const { mux } of this.#connections) open += mux.inflight
+    return open
+  }
+
+  /** Stops listening and closes all connections. */
+  close(): Promise<void> {
+    return new Promise((done) => {
+      this.server.close(() => done())
+      for (const connection of this.#connections) connection.close()
+    })
+  }
+
+  #accept(socket: Net.Socket): void {
+    const { dispatcher, hello, helloMs } = this.#options
+    const from = socket.remoteAddress ?? ""
+    const connection: DataSocket.DataSocket = new DataSocket.DataSocket({
+      socket,
+      clock: dispatcher,
+      role: "server",
+      hello,
+      helloMs,
+      onOpen: (stream, head, from) => this.#opened(stream, head, from),
+      onReady: () => {},
+      onClosed: ({ broken, detail }) => {
+        this.#connections.delete(connection)
+        if (broken !== undefined) this.#refused(broken, detail ?? broken, from)
+      }
+    })
+    this.#connections.add(connection)
+  }
+
+  /** Pre-warms a version, unless doing so would require evicting another instance. */
+  async #warm(stream: Mux.MuxStream, version: string, count: number): Promise<void> {
+    const { dispatcher, versionOf } = this.#options
+    const manifest = versionOf(version)
+    const pool = manifest === undefined || dispatcher.draining ? undefined : dispatcher.pool(manifest)
+    // Start a single instance first, so that a slow or broken version wastes only one start.
+    await pool?.warmTo(1)
+    if (pool === undefined || pool.slots.length === 0) return stream.error(Hop.refusedCode("not-warm"), "")
+    stream.end()
+    await pool.warmTo(count)
+  }
+
+  #refused(kind: string, reason: string, from: string): void {
+    const { dispatcher, metrics, onInvalid } = this.#options
+    metrics.reject(kind)
+    if (onInvalid !== undefined && this.#logThrottle.due(from, dispatcher.now())) onInvalid(reason, from)
+  }
+
+  #opened(stream: Mux.MuxStream, head: Uint8Array, from: Link.NodeRef): void {
+    const { metrics, onLeaving, dispatcher, self, versionOf } = this.#options
+    const request = Hop.decodeRequest(head)
+    if (request === undefined) {
+      if (onLeaving !== undefined && Hop.isLeaving(head)) return onLeaving(from, () => stream.end())
+      const warm = Hop.decodePrewarm(head)
+      if (warm !== undefined) return void this.#warm(stream, warm.version, warm.count)
+      metrics.reject("call-head")
+      return stream.error(Hop.failedCode("bad-request"), "")
+    }
+    metrics.received++
+    const loop = DispatchState.detectLoop({ ...request, self })
+    if (loop !== undefined) return stream.error(Hop.failedCode(loop), [...request.path, self].join(" "))
+    const manifest = request.starts === true ? versionOf(request.version) : undefined
+    const pool = manifest === undefined ? dispatcher.pools.get(request.version) : dispatcher.pool(manifest)
+    if (pool === undefined || dispatcher.isFull) {
+      metrics.refused++
+      return stream.error(Hop.refusedCode(pool === undefined ? "not-warm" : "busy"), "")
+    }
+    dispatcher.begin(new PeerCall({ stream, request, pool, now: dispatcher.now(), driver: dispatcher }))
+  }
+}

@@ -1,0 +1,198 @@
+/** Serves `POST /async-function/NAME`: hands the request to the job store, and responds with 202 once the job is stored
+ * durably.
+ *
+ * Invariants: F1, M5 (the number, total size and age of unanswered requests are bounded). */
+import * as Duration from "effect/Duration"
+import * as Option from "effect/Option"
+import * as Crypto from "node:crypto"
+import * as DurationText from "../../../library/os/DurationText.ts"
+import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
+import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
+import * as JobLink from "../../../platform/functions/protocol/JobLink.ts"
+import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import type * as Target from "../../../platform/functions/protocol/Target.ts"
+import * as JobPolicy from "../../../platform/jobs/JobPolicy.ts"
+import type { Caller } from "../http/Caller.ts"
+import type * as Exchange from "../http/Exchange.ts"
+
+const maxPending = 4096
+const maxPendingBytes = 64 * 1024 * 1024
+/** The time allowed for receiving a request body and storing the job. */
+const timeoutMs = 60_000
+const sweepMs = 1000
+const maxKeyLength = 255
+
+const timedOut: JobLink.Refusal = {
+  reason: "unavailable",
+  message: "timed out while storing the job",
+  mayBeStored: true
+}
+
+type Client = Exchange.Exchange<Exchange.ResponseSink>
+
+/** A request that the router has resolved and validated. */
+export interface Submission {
+  readonly exchange: Client
+  readonly target: Target.Target
+  readonly manifest: Link.Version
+  /** Already filtered by `Headers.request`. */
+  readonly headers: HeaderBlock.HeaderBlock
+  readonly caller: Caller
+}
+
+interface Pending {
+  readonly exchange: Client
+  readonly id: string
+  readonly deadline: number
+  /** The body size, or an upper bound until the body has arrived. */
+  readonly bytes: number
+  /** Set once the job has been offered to the store. */
+  cancel: (() => void) | undefined
+}
+
+const headerOf = ({ request }: Client, name: string): string | undefined => request.headers[name]?.toString()
+
+/** Parses a number of seconds or a duration with a unit. Returns undefined if the delay is invalid. */
+const parseDelay = (text: string): number | undefined => {
+  const parsed = DurationText.parse(/^\d+$/.test(text) ? `${text}s` : text, { allowZero: true })
+  return Option.getOrUndefined(Option.filter(Option.map(parsed, Duration.toMillis), (ms) => ms <= JobPolicy.maxDelayMs))
+}
+
+/** Explains why a request cannot become a job, or returns undefined if it can. */
+const findProblem = ({ exchange, manifest }: Submission): string | undefined => {
+  if (manifest.options?.static !== undefined) return `${manifest.name} is a static site, so it cannot run jobs`
+  const delay = headerOf(exchange, "x-shoal-delay")
+  if (delay !== undefined && parseDelay(delay) === undefined) {
+    return "X-Shoal-Delay must be a duration of up to 30 days, such as 500ms, 30s, 5m, 2h or 1d"
+  }
+  const key = headerOf(exchange, "idempotency-key")
+  if (key === "" || (key?.length ?? 0) > maxKeyLength) {
+    return `Idempotency-Key must have 1 to ${maxKeyLength} characters`
+  }
+  const callback = headerOf(exchange, "x-callback-url")
+  return callback === undefined ? undefined : JobPolicy.refuseCallback(manifest, callback)
+}
+
+const warn = ({ copies, degraded }: JobLink.Shortfall) => ({
+  copies,
+  warnings: [
+    `the job is stored on only ${copies === 1 ? "1 node" : `${copies} nodes`}, because ${degraded.join(", ")} ` +
+    "cannot store jobs; run `shoal doctor`"
+  ]
+})
+
+export class JobIntake {
+  readonly #link: ControlLink
+  /** Ordered by deadline. */
+  readonly #pending = new Set<Pending>()
+  readonly #idPrefix = Crypto.randomBytes(6).toString("hex")
+  #pendingBytes = 0
+  #sequence = 0
+  #timer: NodeJS.Timeout | undefined
+
+  constructor(link: ControlLink) {
+    this.#link = link
+  }
+
+  accept(submission: Submission): void {
+    const { exchange, manifest } = submission
+    const { request, response } = exchange
+    if (response.destroyed) return
+    if (request.method !== "POST") {
+      return exchange.error("method-not-allowed", { message: "async calls must use POST" }, ["Allow", "POST"])
+    }
+    const problem = findProblem(submission)
+    if (problem !== undefined) return exchange.error("bad-request", { message: problem })
+    const limit = Math.min(manifest.limits.bodyBytes, JobPolicy.maxBodyBytes)
+    const bytes = exchange.bodyLength ?? (exchange.hasBody ? limit : 0)
+    if (bytes > limit) {
+      return exchange.error("body-too-large", {
+        message: `the body of an async call is limited to ${limit} bytes; store the data elsewhere and send a reference`
+      })
+    }
+    if (this.#pending.size >= maxPending || this.#pendingBytes + bytes > maxPendingBytes) {
+      return exchange.error("no-capacity", { message: "jobs are arriving faster than the node can store them" })
+    }
+    const id = this.#makeId(submission)
+    const pending: Pending = { exchange, id, bytes, deadline: performance.now() + timeoutMs, cancel: undefined }
+    this.#pending.add(pending)
+    this.#pendingBytes += bytes
+    this.#timer ??= setTimeout(() => this.#sweep(), sweepMs).unref()
+    if (request.body !== undefined) return this.#offer(pending, submission, request.body)
+    response.once("close", () => this.#remove(pending))
+    exchange.readBody(limit, (body) => this.#offer(pending, submission, body ?? new Uint8Array()))
+  }
+
+  /** Responds to the client once the store has accepted or refused its job. */
+  #respond(pending: Pending, refusal: JobLink.Refusal | undefined, shortfall?: JobLink.Shortfall): void {
+    this.#remove(pending)
+    const { exchange, id } = pending
+    if (refusal !== undefined) {
+      const idempotent = headerOf(exchange, "idempotency-key") !== undefined
+      return exchange.error(refusal.reason, { message: refusal.message, begun: refusal.mayBeStored, idempotent })
+    }
+    const { response } = exchange
+    if (response.headersSent || response.destroyed) return
+    const body = shortfall === undefined ?
+      `{"callId":"${id}"}` :
+      Buffer.from(JSON.stringify({ callId: id, ...warn(shortfall) })).toString("latin1")
+    const headers = ["Content-Type", "application/json", "Content-Length", String(body.length), "X-Call-Id", id]
+    exchange.finishHead(headers)
+    response.writeHead(202, headers)
+    response.end(body, "latin1")
+  }
+
+  /** Creates a job ID. The client's `X-Call-Id` is not used, because a client that repeated it would have its second
+   * job dropped as a duplicate. Generated IDs start with a timestamp, so that they sort at the end of the store's
+   * index. */
+  #makeId({ exchange, manifest }: Submission): string {
+    const key = headerOf(exchange, "idempotency-key")
+    return key === undefined
+      ? `${Date.now().toString(36)}-${this.#idPrefix}${(++this.#sequence).toString(36)}`
+      : `key-${Crypto.hash("sha256", `${manifest.name}\n${key}`).slice(0, 32)}`
+  }
+
+  #offer(pending: Pending, { caller, exchange, headers, manifest, target }: Submission, body: Uint8Array): void {
+    if (!this.#pending.has(pending)) return
+    const delay = headerOf(exchange, "x-shoal-delay")
+    const offer: JobLink.Offer = {
+      id: pending.id,
+      function: manifest.name,
+      isCustomId: headerOf(exchange, "idempotency-key") !== undefined,
+      delayMs: delay === undefined ? undefined : parseDelay(delay),
+      request: JobLink.encodeRequest({
+        ref: target.ref,
+        url: target.url,
+        headers: HeaderBlock.toPairs(headers),
+        body: Buffer.from(body.buffer, body.byteOffset, body.length).toString("base64"),
+        origin: caller.origin,
+        client: caller.client,
+        versionKey: headerOf(exchange, "x-shoal-version-key"),
+        callback: headerOf(exchange, "x-callback-url"),
+        deployedAt: manifest.createdAt
+      })
+    }
+    // `#sweep` enforces the deadline, which is cheaper than a timer for each job.
+    pending.cancel = this.#link.request("offerJob", offer, { isBatched: true }, (result = timedOut) => {
+      if ("reason" in result) this.#respond(pending, result)
+      else this.#respond(pending, undefined, result.shortfall)
+    }).cancel
+  }
+
+  #remove(pending: Pending): void {
+    if (this.#pending.delete(pending)) this.#pendingBytes -= pending.bytes
+    pending.cancel?.()
+  }
+
+  #sweep(): void {
+    const now = performance.now()
+    for (const pending of this.#pending) {
+      if (pending.deadline > now) break
+      this.#remove(pending)
+      if (pending.cancel === undefined) pending.exchange.error("request-timeout")
+      else this.#respond(pending, timedOut)
+    }
+    if (this.#pending.size === 0) this.#timer = undefined
+    else this.#timer?.refresh()
+  }
+}

@@ -1,0 +1,101 @@
+/** Exports traces and metrics from the gateway thread. Export failures are logged and never affect calls. */
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Layer from "effect/Layer"
+import * as Metric from "effect/Metric"
+import * as Scope from "effect/Scope"
+import * as Exporters from "../../../platform/telemetry/otel/Exporters.ts"
+import type { Settings } from "../../../platform/telemetry/otel/OtelSettings.ts"
+import { CallTracing } from "./CallTracing.ts"
+import type { Family } from "./GatewayMetrics.ts"
+import type { Telemetry } from "./Telemetry.ts"
+
+/** How often metrics are sampled. */
+const sampleMs = 1000
+/** Once this many series exist, no more per-function series are added. The limit is needed because a series stays
+ * registered after its function is removed. */
+const maxSeries = 4096
+/** Limits how long the final flush can delay shutdown. */
+const flushTimeout = "1 second"
+
+/** Starts the exporters. Resolves to undefined if they fail to start. */
+export const open = async (settings: Settings, log: Exporters.Log): Promise<Telemetry | undefined> => {
+  const { metrics, sampling, traces } = settings
+  const scope = Scope.makeUnsafe()
+  const exporters = Layer.mergeAll(
+    traces === undefined ? Layer.empty : Exporters.traces(settings, traces, log),
+    metrics === undefined ? Layer.empty : Exporters.metrics(settings, metrics, log)
+  )
+  const built = await Effect.runPromiseExit(
+    Effect.flatMap(Layer.buildWithScope(exporters, scope), (context) => Effect.provideContext(Effect.tracer, context))
+  )
+  if (Exit.isFailure(built)) {
+    log("failed to start the telemetry exporters", { cause: String(built.cause) })
+    return undefined
+  }
+  let timer: NodeJS.Timeout | undefined
+  return {
+    tracing: traces === undefined ? undefined : new CallTracing(built.value, sampling),
+    measure: (read) => {
+      if (metrics === undefined) return
+      const register = makeRegistrar(read)
+      register()
+      timer = setInterval(register, sampleMs).unref()
+    },
+    close: async () => {
+      clearInterval(timer)
+      await Effect.runPromise(Effect.timeoutOption(Scope.close(scope, Exit.void), flushTimeout))
+    }
+  }
+}
+
+/** Returns a function that samples the metrics and adds any new series to Effect's registry. */
+const makeRegistrar = (read: () => ReadonlyArray<Family>): () => void => {
+  const context = Context.empty()
+  const known = new Set<string>()
+  let families = new Map<string, Family>()
+  const refresh = () => {
+    families = new Map(read().map((family) => [family.name, family]))
+  }
+  const valueOf = (name: string, key: string): number => {
+    const family = families.get(name)
+    if (family === undefined || family.type === "histogram") return 0
+    return family.values.find(({ labels }) => JSON.stringify(labels) === key)?.value ?? 0
+  }
+  const hooks = <State>(get: () => State) => ({ get, update: () => {}, modify: () => {} })
+  return () => {
+    refresh()
+    for (const family of families.values()) {
+      const { help: description, name } = family
+      if (family.type === "histogram") {
+        if (known.has(name)) continue
+        known.add(name)
+        Metric.registerUnsafe(
+          Metric.histogram(name, { description, boundaries: family.bounds }),
+          context,
+          hooks(() => stateOf(families.get(name)))
+        )
+        continue
+      }
+      for (const { labels } of family.values) {
+        const key = JSON.stringify(labels)
+        if (known.has(name + key) || ("function" in labels && known.size >= maxSeries)) continue
+        known.add(name + key)
+        const options = { description, attributes: labels }
+        if (family.type === "gauge") {
+          Metric.registerUnsafe(Metric.gauge(name, options), context, hooks(() => ({ value: valueOf(name, key) })))
+        } else {
+          const get = () => ({ count: valueOf(name, key), incremental: true })
+          Metric.registerUnsafe(Metric.counter(name, { ...options, incremental: true }), context, hooks(get))
+        }
+      }
+    }
+  }
+}
+
+const stateOf = (family: Family | undefined): Metric.HistogramState => {
+  if (family?.type !== "histogram") return { buckets: [], count: 0, min: 0, max: 0, sum: 0 }
+  const { bounds, count, counts, max, min, sum } = family
+  return { buckets: bounds.map((bound, at) => [bound, counts[at] ?? 0]), count, sum, min, max }
+}

@@ -1,0 +1,114 @@
+/** Passes the current values of a version's secrets to each new instance, and replaces instances when a value changes. */
+import * as Clock from "../../../library/os/Clock.ts"
+import * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import type { Unsealer } from "../Unsealer.ts"
+import type { ValueFeed } from "../ValueFeed.ts"
+import type { LogMasks } from "./LogMasks.ts"
+
+/** How long a cold start waits for a missing secret. A node that is catching up may receive a function before its
+ * secrets. */
+const arrivalMs = 2500
+const pollMs = 50
+/** How long output may still arrive after an instance's last call has timed out. */
+const lateOutputMs = 30_000
+
+type Environment = Readonly<Record<string, string>>
+
+export interface Options {
+  readonly clock: Clock.Clock
+  readonly values: ValueFeed
+  readonly unsealer: Unsealer
+  readonly masks: LogMasks | undefined
+  readonly pools: ReadonlyMap<string, { readonly manifest: Link.Version; replaceInstances(): Promise<void> }>
+}
+
+const referencesOf = ({ options }: Link.Version) => Object.entries(options?.secrets ?? {})
+
+export class SecretInjector {
+  readonly #options: Options
+  /** Maps catalog record names to secret names. */
+  readonly #names = new Map<string, string>()
+  /** Encrypted values by secret name. They are decrypted only when needed. */
+  readonly #sealed = new Map<string, string>()
+  readonly #watchers = new Set<() => unknown>()
+
+  constructor(options: Options) {
+    this.#options = options
+    options.values.subscribe<{ readonly name: string; readonly sealed: string }>("secret", (id, secret) => {
+      const name = secret?.name ?? this.#names.get(id)
+      if (secret === undefined) this.#names.delete(id)
+      else this.#names.set(id, secret.name)
+      if (name !== undefined) this.#update(name, secret?.sealed)
+    })
+  }
+
+  /** Calls `start` with the version's secrets. Starts over if a value changes before the instance is ready.
+   * `onChange` is called if a value changes after that. */
+  async start<A extends Executor.Instance | Executor.Task>(
+    manifest: Link.Version,
+    start: (secrets: Environment) => Promise<A>,
+    onChange?: () => void
+  ): Promise<A> {
+    while (true) {
+      const secrets = await this.#resolve(manifest)
+      const isCurrent = () => referencesOf(manifest).every(([variable, name]) => this.#read(name) === secrets[variable])
+      const unmask = this.#options.masks?.add(manifest.name, Object.values(secrets))
+      const unmaskMs = manifest.limits.timeoutMs + lateOutputMs
+      const release = () => void (unmask && this.#options.clock.setTimer(unmaskMs, unmask, { ref: false }))
+      try {
+        const instance = await start(secrets)
+        void instance.exited.then(release)
+        if (!isCurrent()) {
+          void instance.stop("a secret changed")
+          continue
+        }
+        if (onChange === undefined) return instance
+        const watcher = () => isCurrent() || onChange()
+        this.#watchers.add(watcher)
+        void instance.exited.then(() => this.#watchers.delete(watcher))
+        return instance
+      } catch (error) {
+        release()
+        if (isCurrent()) throw error
+      }
+    }
+  }
+
+  #read(name: string): string | undefined {
+    const sealed = this.#sealed.get(name)
+    return sealed === undefined ? undefined : this.#options.unsealer.open(sealed)
+  }
+
+  #update(name: string, sealed: string | undefined): void {
+    const before = this.#read(name)
+    if (sealed === undefined) this.#sealed.delete(name)
+    else this.#sealed.set(name, sealed)
+    if (before === this.#read(name)) return
+    for (const watcher of this.#watchers) watcher()
+    for (const pool of this.#options.pools.values()) {
+      if (referencesOf(pool.manifest).some(([, used]) => used === name)) void pool.replaceInstances()
+    }
+  }
+
+  async #resolve(manifest: Link.Version): Promise<Environment> {
+    for (let waited = 0;; waited += pollMs) {
+      const secrets: Record<string, string> = {}
+      let missing: string | undefined
+      for (const [variable, name] of referencesOf(manifest)) {
+        const value = this.#read(name)
+        if (value === undefined) missing ??= name
+        else secrets[variable] = value
+      }
+      if (missing === undefined) return secrets
+      if (waited >= arrivalMs) throw this.#explain(missing)
+      await Clock.sleep(this.#options.clock, pollMs)
+    }
+  }
+
+  #explain(name: string): Executor.StartError {
+    const problem = this.#sealed.has(name) ? "cannot be decrypted with this node's keys" : "is not set"
+    const message = `the secret ${name} ${problem}: run \`shoal secret set ${name}\``
+    return new Executor.StartError({ reason: "missing-secret", message })
+  }
+}

@@ -1,0 +1,135 @@
+/** The gateway's side of `TaskLink`. It gives each task the files, variables and secrets that an instance of the same
+ * version would get, and masks the secrets in the task's output.
+ *
+ * Invariants: M5 (the number of tasks is bounded, and each pipe has at most one unacknowledged chunk). */
+import { setTimeout as sleep } from "node:timers/promises"
+import type * as Channel from "../../../library/os/Channel.ts"
+import * as Launch from "../../../platform/functions/Launch.ts"
+import type { GatewayApi } from "../../../platform/functions/LinkApi.ts"
+import * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import * as TaskLink from "../../../platform/functions/protocol/TaskLink.ts"
+import * as Volume from "../../../platform/functions/protocol/Volume.ts"
+import * as Stability from "../../../platform/functions/Stability.ts"
+import type { Dispatcher } from "../dispatch/Dispatcher.ts"
+import { isInterrupted } from "../dispatch/InstanceStart.ts"
+import { OutputMask } from "./OutputMask.ts"
+
+const maxTasks = 128
+const done: TaskLink.Exit = { kind: "exited", code: 0, message: "" }
+
+type Environment = Readonly<Record<string, string>>
+
+type Reply = Channel.Reply<GatewayApi["task"]>
+
+export class TaskRelay {
+  readonly #dispatcher: Dispatcher
+  readonly #inputs = new Map<string, Executor.Task>()
+  #count = 0
+
+  constructor(dispatcher: Dispatcher) {
+    this.#dispatcher = dispatcher
+  }
+
+  async start(request: TaskLink.Request, reply: Reply): Promise<void> {
+    this.#count++
+    const exit = await this.#handle(request, reply)
+      .catch((error: Error) => TaskLink.failed(`could not start: ${error.message}`))
+    this.#count--
+    reply.end(exit)
+  }
+
+  async write({ data, input }: TaskLink.Input): Promise<boolean> {
+    return await this.#inputs.get(input)?.write(data) ?? false
+  }
+
+  #handle(request: TaskLink.Request, reply: Reply): Promise<TaskLink.Exit> {
+    if (request._tag === "Run") return this.#run(request, reply)
+    if (request._tag === "Replace") return this.#replace(request.name, reply)
+    return this.#dispatcher.local.volumes.release(request.name).then(() => done)
+  }
+
+  async #run(request: TaskLink.Run, reply: Reply): Promise<TaskLink.Exit> {
+    const { local } = this.#dispatcher
+    const { isStreamed, manifest } = request
+    if (this.#count > maxTasks) throw new Error(`the node has reached its limit of ${maxTasks} commands`)
+    const bundlePath = await local.bundle(manifest)
+    if (!Launch.isLaunchFile(bundlePath)) throw new Error("the version is not an app; deploy it with --runtime process")
+    if (reply.isCanceled) return TaskLink.stopped
+    const task: { running?: Executor.Task; isStopped: boolean } = { isStopped: false }
+    const stop = reply.onCancel = (): void => {
+      task.isStopped = true
+      void task.running?.stop("stopped")
+    }
+    let masks = { stdout: new OutputMask([]), stderr: new OutputMask([]) }
+    const forward = async ({ data, stream }: TaskLink.Output): Promise<void> => {
+      if (data.length === 0) return
+      // Copy the bytes, because a `Buffer` may be a view of a pool that holds unrelated data.
+      await new Promise<void>((read) => reply.write({ _tag: "Output", stream, data: new Uint8Array(data) }, read))
+    }
+    const start = (secrets: Environment): Promise<Executor.Task> => {
+      masks = { stdout: new OutputMask(Object.values(secrets)), stderr: new OutputMask(Object.values(secrets)) }
+      return local.volumes.use(manifest, "task", (volume) =>
+        local.executor.run({
+          ...manifest,
+          ...request,
+          bundlePath,
+          volume,
+          env: { ...local.env, ...manifest.env, ...secrets },
+          onStarted: () => reply.write({ _tag: "Started" }),
+          onOutput: isStreamed ? ({ data, stream }) => forward({ stream, data: masks[stream].write(data) }) : undefined
+        }))
+    }
+    // A background process is stopped when a secret changes, and is then started again with the new value.
+    const onChange = isStreamed ? undefined : stop
+    task.running = await (local.secrets?.start(manifest, start, onChange) ?? start({}))
+    if (task.isStopped) stop()
+    if (request.input !== undefined) this.#inputs.set(request.input, task.running)
+    const exit = await task.running.exited
+    this.#inputs.delete(request.input ?? "")
+    for (const stream of ["stdout", "stderr"] as const) await forward({ stream, data: masks[stream].flush() })
+    return exit
+  }
+
+  async #replace(name: string, reply: Reply): Promise<TaskLink.Exit> {
+    for (const pool of this.#dispatcher.pools.values()) {
+      const slots = [...pool.slots]
+      if (pool.manifest.name !== name || slots.length === 0 || pool.retired || pool.isReplaced || pool.isStandby) {
+        continue
+      }
+      if (!await this.#isStable(pool.manifest)) return TaskLink.failed("a new instance did not start and keep running")
+      for (const slot of slots) {
+        if (reply.isCanceled) return TaskLink.stopped
+        if (slot.outdated || !pool.slots.includes(slot)) continue
+        const error = await pool.replace(slot)
+        if (error !== undefined) return TaskLink.failed(`a new instance did not start (${error.reason})`)
+        reply.write({ _tag: "Started" })
+      }
+    }
+    return done
+  }
+
+  /** Watches an instance that receives no calls, as a deploy does. */
+  async #isStable(manifest: Link.Version): Promise<boolean> {
+    const stableMs = Stability.instanceMs(manifest.options)
+    if (stableMs === 0 || Volume.isExclusive(manifest)) return true
+    const { local } = this.#dispatcher
+    const bundlePath = await local.bundle(manifest)
+    const start = (secrets: Environment) =>
+      local.volumes.use(
+        manifest,
+        "instance",
+        (volume) =>
+          local.executor.start({ ...manifest, bundlePath, volume, env: { ...local.env, ...manifest.env, ...secrets } })
+      )
+    const instance = await (local.secrets?.start(manifest, start) ?? start({})).catch((error: Error) => {
+      const { name, version } = manifest
+      const level = Executor.isStartError(error) && isInterrupted(error.reason) ? "info" : "error"
+      local.log(level, "could not start an instance", { function: name, version, cause: error.message })
+    })
+    if (instance === undefined) return false
+    const exit = await Promise.race([instance.exited, sleep(stableMs)])
+    await instance.stop("the check has ended")
+    return exit === undefined
+  }
+}

@@ -1,0 +1,77 @@
+import { assert, describe, it } from "@effect/vitest"
+import { Context, Effect, Layer, Logger, Schema } from "effect"
+import { TestClock } from "effect/testing"
+import { Handover, Leader, Roles } from "../../../../src/index.ts"
+import { TestCluster } from "../../../../src/testing/index.ts"
+
+class Count extends Context.Service<Count, Handover.State<number>>()("Count") {}
+
+const quiet = Effect.provide(Logger.layer([]))
+
+/** Runs `work` on the master of three members that share one seed, and records each term. */
+const begin = Effect.fnUntraced(
+  function*(work: (name: string) => Effect.Effect<unknown, string | Handover.NotMaster, Count>) {
+    const terms: Array<{ readonly name: string; readonly fence: number }> = []
+    const cluster = yield* TestCluster.make({
+      seeds: ["a"],
+      layer: ({ name }) =>
+        Leader.layerRun(
+          "job",
+          ({ fence }) => Effect.andThen(Effect.sync(() => terms.push({ name, fence })), work(name))
+        )
+          .pipe(
+            Layer.provide(Leader.layerNode),
+            Layer.provideMerge(Handover.layerState(Count, { schema: Schema.Int, initial: 0 })),
+            Layer.provideMerge(Roles.layer)
+          )
+    })
+    const start = Effect.forEach(
+      ["a", "b", "c"],
+      (name) => Effect.tap(cluster.start(name), TestClock.adjust("2 seconds"))
+    )
+    const assertIncreasing = () => terms.forEach(({ fence }, i) => assert.isAbove(fence, terms[i - 1]?.fence ?? 0))
+    return { assertIncreasing, start, terms }
+  }
+)
+
+describe("Leader.layerNode on Roles.layer", () => {
+  for (const [clock, time] of [["the test clock's start", 0], ["a real date", Date.UTC(2030, 0)]] as const) {
+    for (const how of ["stop", "kill"] as const) {
+      it.effect(`raises the fence after every member restarts (${how}, from ${clock})`, () =>
+        Effect.gen(function*() {
+          yield* TestClock.setTime(time)
+          const { assertIncreasing, start, terms } = yield* begin(() => Effect.void)
+          for (const downtime of ["10 minutes", "1 second", 0] as const) {
+            for (const member of yield* start) yield* Effect.andThen(member[how], TestClock.adjust("1 second"))
+            yield* TestClock.adjust(downtime)
+          }
+          assert.lengthOf(terms.filter(({ name }) => name === "a"), 3)
+          assertIncreasing()
+        }).pipe(quiet))
+    }
+  }
+
+  it.effect("passes failing work on until it reaches a member where it succeeds, along with the state", () =>
+    Effect.gen(function*() {
+      const { assertIncreasing, start, terms } = yield* begin((name) =>
+        Effect.gen(function*() {
+          yield* (yield* Count).update((count) => count + 1)
+          if (name !== "c") return yield* Effect.delay(Effect.fail("broken here"), "6 seconds")
+        })
+      )
+      const [, , c] = yield* start
+      yield* TestClock.adjust("30 seconds")
+      assert.deepStrictEqual(terms.map(({ name }) => name), ["a", "b", "c"])
+      assert.strictEqual(yield* c?.run(Count.use(({ get }) => get)) ?? Effect.void, 3)
+      assertIncreasing()
+    }).pipe(quiet))
+
+  it.effect("backs off when the work fails everywhere", () =>
+    Effect.gen(function*() {
+      const { start, terms } = yield* begin(() => Effect.fail("broken"))
+      yield* start
+      yield* TestClock.adjust("1 minute")
+      assert.sameMembers([...new Set(terms.map(({ name }) => name))], ["a", "b", "c"])
+      assert.isAtMost(terms.length, 3 * 7) // each member waits 1, 2, 4, 8, 16 and 32 seconds
+    }).pipe(quiet))
+})

@@ -1,0 +1,90 @@
+import { describe, expect, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as TestClock from "effect/testing/TestClock"
+import * as AdminRouter from "../../../src/platform/admin/AdminRouter.ts"
+import * as JobCheck from "../../../src/platform/admin/doctor/JobCheck.ts"
+import * as JobRoutes from "../../../src/platform/admin/JobRoutes.ts"
+import * as JobLink from "../../../src/platform/functions/protocol/JobLink.ts"
+import * as EmbeddedStore from "../../../src/platform/jobs/store/EmbeddedStore.ts"
+import { JobStore } from "../../../src/platform/jobs/store/JobStore.ts"
+
+const setUp = Effect.gen(function*() {
+  const store = yield* JobStore
+  const { handle } = yield* AdminRouter.make(JobRoutes.make(store))
+  const ask = (url: string, method = "GET") => {
+    const [path = "", query = ""] = url.split("?")
+    return Effect.map(handle({ method, path, query, body: undefined }), ({ body, headers, status }) => ({
+      status,
+      next: headers?.["X-Shoal-Next"],
+      json: body instanceof Uint8Array ? JSON.parse(new TextDecoder().decode(body)) : undefined
+    }))
+  }
+  const add = (id: string, request: Partial<JobLink.Request> = {}) =>
+    store.enqueue({
+      name: "work",
+      id,
+      isCustomId: true,
+      element: JobLink.encodeRequest({ url: "/", headers: [], body: "", ...request })
+    })
+  return { add, ask, store }
+})
+
+describe("the job routes", () => {
+  it.effect("page through jobs, newest first, and reject invalid filters", () =>
+    Effect.gen(function*() {
+      const { add, ask } = yield* setUp
+      for (const id of ["a", "b:1", "c"]) yield* Effect.andThen(add(id), TestClock.adjust(1))
+      const first = yield* ask("/system/jobs?limit=2")
+      expect(first.json).toMatchObject([{ id: "c", state: "waiting" }, { id: "b:1" }])
+      expect(yield* ask(`/system/jobs?limit=2&after=${first.next}`)).toMatchObject({
+        json: [{ id: "a" }],
+        next: undefined
+      })
+      expect((yield* ask("/system/jobs/b%3A1/cancel", "POST")).json).toMatchObject({ state: "cancelled" })
+      expect((yield* ask("/system/jobs?state=cancelled")).json).toMatchObject([{ id: "b:1" }])
+      expect((yield* ask("/system/jobs?function=other")).json).toEqual([])
+      expect((yield* ask("/system/jobs/unknown")).json).toMatchObject({ reason: "no-job" })
+      for (const query of ["limit=0", "limit=1001", "limit=x", "state=failed", "after=x"]) {
+        expect((yield* ask(`/system/jobs?${query}`)).status, query).toBe(400)
+      }
+    }).pipe(Effect.provide(EmbeddedStore.layerMemory)))
+
+  it.effect("hide everything in a request that may be a credential", () =>
+    Effect.gen(function*() {
+      const { add, ask } = yield* setUp
+      yield* add("a", {
+        url: "/a=b?token=hunter2&flag",
+        headers: [["content-type", "image/png"], ["x-vendor-signature", "hunter2"]],
+        body: "/w==",
+        callback: "https://hooks.test/hunter2?key=hunter2"
+      })
+      expect((yield* ask("/system/jobs/a")).json.request).toEqual({
+        ref: null,
+        path: "/a=b?token=[hidden]&flag",
+        headers: { "content-type": "image/png", "x-vendor-signature": "[hidden]" },
+        body: "/w==",
+        bodyEncoding: "base64",
+        callback: "https://hooks.test"
+      })
+    }).pipe(Effect.provide(EmbeddedStore.layerMemory)))
+})
+
+describe("the doctor's job check", () => {
+  it.effect("is silent without jobs, and reports jobs that fall behind", () =>
+    Effect.gen(function*() {
+      const { add, store } = yield* setUp
+      expect(yield* JobCheck.examine(store)).toEqual([])
+      yield* add("a")
+      expect(yield* JobCheck.examine(store)).toMatchObject([{ isWell: true }])
+      yield* TestClock.adjust("6 minutes")
+      expect(yield* JobCheck.examine(store)).toMatchObject([{
+        isWell: false,
+        text: "the jobs of work are 6 minutes behind"
+      }])
+    }).pipe(Effect.provide(EmbeddedStore.layerMemory)))
+
+  it("reports dead letters", () => {
+    const queue = { function: "work", waiting: 0, running: 0, succeeded: 5, dead: 2, cancelled: 0, lagMs: 0 }
+    expect(JobCheck.evaluate([queue])).toMatchObject([{ isWell: false, text: "work has 2 dead jobs" }])
+  })
+})

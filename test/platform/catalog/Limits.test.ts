@@ -1,0 +1,24 @@
+/** Tests which limits a deploy stores. */
+import { assert, describe, it } from "@effect/vitest"
+import type * as Manifest from "../../../src/platform/functions/Manifest.ts"
+import { CatalogCluster } from "./CatalogCluster.ts"
+
+const deploy = (limits: Manifest.PartialLimits, old: ReadonlyArray<string> = []): Manifest.Limits => {
+  const cluster = new CatalogCluster({ seed: 1, ids: ["a", "b"] })
+  for (const id of old) cluster.old.add(id)
+  cluster.tellMembers()
+  cluster.reign(1, "a", { replicas: ["b"] })
+  cluster.world.runFor(100)
+  return cluster.get(cluster.catalog("a").deploy({ name: "app", bundle: Buffer.from("code"), limits })).limits
+}
+
+describe("The default concurrency", () => {
+  it("becomes a fixed limit if a deploy sets it", () => {
+    assert.strictEqual(deploy({ concurrency: 100 }).maxConcurrency, 100)
+    assert.notProperty(deploy({}), "maxConcurrency")
+  })
+
+  it("is accepted without the new field while an older node could drop it", () => {
+    assert.deepStrictEqual(deploy({ concurrency: 100 }, ["b"]), deploy({}))
+  })
+})

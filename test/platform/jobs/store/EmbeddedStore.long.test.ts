@@ -1,0 +1,139 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Scenario from "./Scenario.ts"
+import { type Options, SimCluster } from "./SimCluster.ts"
+
+const job = (id: string, delay?: Duration.Duration) => ({ name: "work", id, element: id, isCustomId: true, delay })
+const hour = Duration.hours(1)
+
+const start = (size: number, options: Partial<Options> = {}): SimCluster => {
+  const cluster = new SimCluster({ seed: 1, ...options })
+  for (let i = 1; i <= size; i++) cluster.start(`n${i}`)
+  cluster.world.runFor(1000)
+  return cluster
+}
+
+describe("EmbeddedStore in a cluster", () => {
+  it.each([1, 2, 3, 5])("acknowledges a job once min(%i, 3) disks have it", (size) => {
+    const cluster = start(size)
+    const holders = cluster.run(
+      "n1",
+      (store) => Effect.map(store.enqueue(job("a", hour)), () => cluster.holdersOf("a"))
+    )
+    assert.lengthOf(holders, Math.min(size, 3))
+  })
+
+  it("finds, deduplicates, cancels and retries a job from a node that does not hold it", () => {
+    const cluster = start(5)
+    cluster.run("n1", (store) => store.enqueue(job("a", hour)))
+    const [other = ""] = [...cluster.nodes.keys()].filter((id) => !cluster.holdersOf("a").includes(id))
+    assert.isTrue(cluster.run(other, (store) => store.enqueue(job("a"))).duplicate)
+    assert.include(Option.getOrThrow(cluster.run(other, (store) => store.get("a"))), { node: "n1", element: "a" })
+    cluster.run(other, (store) => store.cancel("a"))
+    assert.deepStrictEqual(cluster.run(other, (store) => store.list({ limit: 9 })).map(({ state }) => state), [
+      "cancelled"
+    ])
+    cluster.run(other, (store) => store.retry("a"))
+    cluster.world.runFor(1000)
+    assert.strictEqual(cluster.runs.get("a"), 1)
+  })
+
+  it("does not rerun a job that was taken over while its owner was down", () => {
+    const cluster = start(3)
+    cluster.run("n1", (store) => store.enqueue(job("a", Duration.seconds(1))))
+    cluster.kill("n1")
+    cluster.world.runFor(10_000)
+    assert.strictEqual(cluster.runs.get("a"), 1)
+    cluster.start("n1")
+    cluster.world.runFor(10_000)
+    assert.strictEqual(cluster.runs.get("a"), 1)
+  })
+
+  it.each([
+    { size: 3, suffix: "", offline: false },
+    { size: 3, suffix: "r", offline: true },
+    { size: 5, suffix: "", offline: true },
+    { size: 5, suffix: "r", offline: false }
+  ])("restores every copy before a replacement is ready: %j", ({ offline, size, suffix }) => {
+    for (let seed = 1; seed <= 5; seed++) {
+      const cluster = start(size, { seed })
+      const old = [...cluster.nodes.keys()]
+      for (const id of old) cluster.run(id, (store) => store.enqueue(job(`of-${id}`, hour)))
+      for (const id of old) {
+        cluster.kill(id, offline)
+        assert.isEmpty(cluster.startEmpty(id + suffix))
+        for (const owner of old) assert.isAtLeast(cluster.holdersOf(`of-${owner}`).length, 3, `seed ${seed}, ${id}`)
+      }
+    }
+  })
+
+  it("becomes ready with a warning if a full disk prevents the repair", () => {
+    const cluster = start(2, {
+      wrap: (table, id) => id === "n3" ? { ...table, hasRoom: () => false } : table
+    })
+    cluster.run("n1", (store) => store.enqueue(job("a", hour)))
+    assert.match(String(cluster.startEmpty("n3")), /not fully replicated/)
+  })
+
+  it.each([1, 2, 3])("finishes a repair while jobs keep changing over a slow network, with seed %i", (seed) => {
+    const cluster = start(3, { seed, latencyMs: 400 })
+    let count = 0
+    for (const id of ["n1", "n2"]) {
+      cluster.fork(id, (store) =>
+        Effect.suspend(() => Effect.forkDetach(store.enqueue(job(`j${count++}`)))).pipe(
+          Effect.delay("100 millis"),
+          Effect.forever
+        ))
+    }
+    cluster.world.runFor(5000)
+    cluster.kill("n3")
+    assert.isEmpty(cluster.startEmpty("n3"))
+    cluster.world.runFor(50_000)
+    for (const id of cluster.nodes.keys()) assert.isEmpty(cluster.problemsOf(id))
+  })
+
+  it("gives a job one owner again after a partition", () => {
+    const cluster = start(6)
+    cluster.run("n1", (store) => store.enqueue(job("a", hour)))
+    const holders = cluster.holdersOf("a")
+    cluster.isolate(["n1", ...[...cluster.nodes.keys()].filter((id) => !holders.includes(id)).slice(0, 2)])
+    cluster.world.runFor(30_000)
+    assert.lengthOf(cluster.holdersOf("a"), 6)
+    cluster.isolate([])
+    cluster.world.runFor(2 * Duration.toMillis(hour))
+    assert.strictEqual(cluster.runs.get("a"), 1)
+  })
+
+  it("refuses jobs while the queue is full", () => {
+    const cluster = start(1, { maxPending: 1 })
+    cluster.run("n1", (store) => store.enqueue(job("a", hour)))
+    assert.strictEqual(cluster.run("n1", (store) => Effect.flip(store.enqueue(job("b")))).reason, "QueueFull")
+    cluster.run("n1", (store) => Effect.andThen(store.cancel("a"), store.enqueue(job("b"))))
+  })
+
+  it("expires finished jobs on every holder", () => {
+    const cluster = start(3)
+    cluster.run("n1", (store) => store.enqueue(job("a")))
+    cluster.world.runFor(23.9 * Duration.toMillis(hour))
+    assert.lengthOf(cluster.holdersOf("a"), 3)
+    cluster.world.runFor(0.2 * Duration.toMillis(hour))
+    assert.isEmpty(cluster.holdersOf("a"))
+  })
+
+  it.each([3, 21, 40, 61])("keeps its guarantees in random scenario %i", (seed) => {
+    for (const faults of [false, true]) {
+      assert.deepStrictEqual(
+        Scenario.run({ seed, faults }),
+        [],
+        `replay: node test/platform/jobs/store/ScenarioMain.ts ${seed} 1`
+      )
+    }
+  })
+
+  it("is reported as broken if its disks forget a job", () => {
+    const wrap: Options["wrap"] = (table) => ({ ...table, put: (record) => record.id === "job-1" || table.put(record) })
+    assert.include(Scenario.run({ seed: 1, faults: false, wrap }).join(), "job-1 ")
+  })
+})

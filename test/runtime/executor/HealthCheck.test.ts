@@ -1,0 +1,84 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as HealthCheck from "../../../src/runtime/executor/pool/HealthCheck.ts"
+import * as SimulatedClock from "../../tools/SimulatedClock.ts"
+import * as Fakes from "../gateway/Fakes.ts"
+import * as Calls from "./Calls.ts"
+
+/** An instance that answers with the given statuses, and then repeats the last one. It ignores a check for 0. */
+const answering = async (statuses: ReadonlyArray<number>) => {
+  const clock = await SimulatedClock.make()
+  const began = clock.now()
+  const checks: Array<number> = []
+  const instance = new Fakes.FakeInstance(Calls.spec("app"), "app-0", (_, stream) => {
+    const status = statuses[checks.push(clock.now() - began) - 1] ?? statuses.at(-1) ?? 0
+    if (status !== 0) Fakes.reply(stream, "", { status })
+  })
+  const target = { clock, instance, path: "/up", hosts: HealthCheck.hostsOf() }
+  const admit = (withinMs: number) =>
+    clock.run(HealthCheck.admit(target, withinMs).then(() => "admitted", (error: Error) => error.message))
+  const causes: Array<string> = []
+  return {
+    admit,
+    causes,
+    checks,
+    clock,
+    instance,
+    watch: () => HealthCheck.watch(target, (cause) => causes.push(cause))
+  }
+}
+
+describe("A health check", () => {
+  it("is repeated four times a second until it passes", async () => {
+    const { admit, checks } = await answering([503, 503, 200])
+    assert.strictEqual(await admit(10_000), "admitted")
+    assert.deepStrictEqual(checks, [0, 250, 500])
+  })
+
+  it.each([["shop.test", 2], ["www.shop.test", 3], ["localhost", 4]])(
+    "finds and keeps the host %s",
+    async (host, total) => {
+      const clock = await SimulatedClock.make()
+      let count = 0
+      const instance = new Fakes.FakeInstance(Calls.spec("app"), "app-0", ({ headers }, stream) => {
+        count++
+        Fakes.reply(stream, "", { status: new Map(headers).get("host") === host ? 200 : 400 })
+      })
+      const target = { clock, instance, path: "/up", hosts: HealthCheck.hostsOf(["shop.test/api", "*.shop.test"]) }
+      for (let round = 0; round < 2; round++) await clock.run(HealthCheck.admit(target, 1000))
+      assert.strictEqual(count, total)
+    }
+  )
+
+  it("says why it never passed", async () => {
+    const failing = await answering([500])
+    assert.match(await failing.admit(1500), /health check failed: GET \/up returned 500/)
+    assert.strictEqual(failing.checks.at(-1), 1250)
+    assert.match(await (await answering([0])).admit(3000), /health check failed: GET \/up did not respond within 3 s/)
+  })
+
+  it("retires an instance only after consecutive failures", async () => {
+    const { causes, checks, clock, watch } = await answering([500, 500, 200, 500, 500, 200, 501, 502, 503, 200])
+    watch()
+    await clock.advance(120_000)
+    assert.deepStrictEqual(causes, ["its health check failed 3 times in a row: GET /up returned 503"])
+    assert.deepStrictEqual(checks, [1, 2, 3, 4, 5, 6, 7, 8, 9].map((count) => count * 5000))
+  })
+
+  it("counts a check without a response as a failure", async () => {
+    const { causes, clock, watch } = await answering([0])
+    watch()
+    await clock.advance(29_999)
+    assert.isEmpty(causes)
+    await clock.advance(1)
+    assert.match(causes[0] ?? "", /did not respond within 5 s/)
+  })
+
+  it("ends when the instance exits", async () => {
+    const { causes, checks, clock, instance, watch } = await answering([500])
+    watch()
+    await clock.advance(10_000)
+    await instance.stop("done")
+    await clock.advance(60_000)
+    assert.deepStrictEqual([checks.length, causes], [2, []])
+  })
+})

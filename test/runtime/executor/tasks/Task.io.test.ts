@@ -1,0 +1,103 @@
+/** Tests that a task delivers its output, respects its limits, and leaves nothing behind. */
+import { afterAll, assert, describe, it } from "@effect/vitest"
+import * as Fs from "node:fs"
+import * as Os from "node:os"
+import * as Path from "node:path"
+import { setTimeout as sleep } from "node:timers/promises"
+import * as Launch from "../../../../src/platform/functions/Launch.ts"
+import * as ExecutorPool from "../../../../src/runtime/executor/pool/ExecutorPool.ts"
+import * as ProcessGroup from "../../../../src/runtime/executor/process/ProcessGroup.ts"
+import { waitUntil } from "../../../tools/Waiting.ts"
+
+const folder = Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-task-"))
+const lines: Array<string> = []
+const makePool = () => ExecutorPool.make({ spares: 0, graceMs: 200, nice: 0, onLog: ({ text }) => lines.push(text) })
+const shared = makePool()
+afterAll(async () => {
+  await shared.close()
+  Fs.rmSync(folder, { recursive: true, force: true })
+})
+
+const start = async (
+  command: string,
+  { label = undefined as string | undefined, pool = shared, read = async () => {} } = {}
+) => {
+  const cache = Fs.mkdtempSync(Path.join(folder, "cache-"))
+  const bundlePath = Path.join(cache, "app", Launch.fileName)
+  Fs.mkdirSync(Path.dirname(bundlePath))
+  Fs.writeFileSync(bundlePath, `{ "script": "true" }`)
+  const seen = { text: "", isStarted: false }
+  const task = await pool.run({
+    name: "shop",
+    version: "1",
+    bundlePath,
+    command,
+    label,
+    env: {},
+    limits: { memoryMb: 16 },
+    onStarted: () => void (seen.isStarted = true),
+    onOutput: async ({ data }) => {
+      seen.text += Buffer.from(data).toString()
+      await read()
+    }
+  })
+  const firstLine = () =>
+    waitUntil("the command prints", async () => seen.isStarted && seen.text.endsWith("\n") && seen.text.trim())
+  return { task, seen, cache, firstLine }
+}
+
+describe.concurrent("Task", () => {
+  it("delivers all output to a reader that is still busy after the exit", async () => {
+    const { seen, task } = await start("echo first; sleep 0.1; head -c 60000 /dev/zero", { read: () => sleep(1500) })
+    assert.strictEqual((await task.exited).code, 0)
+    assert.lengthOf(seen.text, 60_006)
+  })
+
+  it("kills a command that ignores SIGTERM, and removes its files", async () => {
+    const { cache, firstLine, task } = await start("trap '' TERM; sleep 60 & echo $$; wait")
+    const group = Number(await firstLine())
+    await task.stop("")
+    assert.strictEqual((await task.exited).kind, "stopped")
+    assert.isFalse(ProcessGroup.isRunning(group))
+    assert.deepStrictEqual(Fs.readdirSync(cache), ["app"])
+  })
+
+  it("kills the command if its supervisor dies", async () => {
+    const pool = makePool()
+    const { firstLine, task } = await start("echo $$ $PPID; sleep 60", { pool })
+    const [group, supervisor] = (await firstLine()).split(" ")
+    process.kill(Number(supervisor), "SIGKILL")
+    assert.include((await task.exited).message, "lost its supervisor")
+    await waitUntil("the command is gone", async () => !ProcessGroup.isRunning(Number(group)))
+    assert.strictEqual((await (await start("true", { pool })).task.exited).code, 0)
+    await pool.close()
+  })
+
+  it("blocks only the command whose output is not being read, and can still stop it", async () => {
+    const blocked = await start("echo $PPID; head -c 100000000 /dev/zero", { read: () => new Promise(() => {}) })
+    await waitUntil("it prints", async () => blocked.seen.text !== "")
+    const other = await start("echo $PPID; head -c 3000000 /dev/zero")
+    assert.strictEqual((await other.task.exited).code, 0)
+    const supervisor = Number.parseInt(blocked.seen.text)
+    assert.strictEqual(other.seen.text, `${supervisor}\n${"\0".repeat(3_000_000)}`)
+    assert.isBelow(blocked.seen.text.length, 500_000)
+    await blocked.task.stop("")
+    assert.strictEqual((await blocked.task.exited).kind, "stopped")
+  })
+
+  it("runs a line that is written for Bash", async () => {
+    const { seen, task } = await start("source /dev/null && if [[ $MODE != dev ]]; then echo 'a\\tb'; else echo no; fi")
+    assert.strictEqual((await task.exited).code, 0)
+    assert.strictEqual(seen.text, "a\tb\n")
+  })
+
+  it("logs a last line that has no line break", async () => {
+    await (await start("printf unfinished", { label: "release" })).task.exited
+    assert.include(lines, "[release] unfinished")
+  })
+
+  it("enforces the memory limit", async () => {
+    const { task } = await start(`node -e "globalThis.kept = Buffer.alloc(3e8, 1); setTimeout(() => {}, 60000)"`)
+    assert.deepInclude(await task.exited, { code: 137, message: "exceeded its memory limit of 16 MiB" })
+  })
+})

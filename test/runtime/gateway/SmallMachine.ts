@@ -1,0 +1,78 @@
+/** Gives a simulated node a machine with little memory: instances grow as they start, the production `MemoryBudget`
+ * decides what runs, and a kernel kills the largest instance when memory runs out. */
+import assert from "node:assert"
+import * as Clock from "../../../src/library/os/Clock.ts"
+import * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
+import { MemoryBudget } from "../../../src/runtime/executor/pool/MemoryBudget.ts"
+import type * as Fakes from "./Fakes.ts"
+
+export interface App {
+  readonly mb: number
+  readonly bootMs: number
+  /** Growth after it is ready. */
+  readonly mbPerSecond?: number
+}
+
+export interface Options {
+  readonly totalMb: number
+  readonly apps: Readonly<Record<string, App>>
+}
+
+const nodeMb = 120
+const tickMs = 100
+
+export const install = (executor: Fakes.FakeExecutor, clock: Clock.Clock, { apps, totalMb }: Options) => {
+  const running = new Set<ReturnType<typeof spawn>>()
+  const machine = { kernelKills: [] as Array<string>, aborted: [] as Array<string> }
+  const availableMb = () => running.values().reduce((left, { size }) => left - size(), totalMb - nodeMb)
+  const read = () => ({ totalMb, availableMb: availableMb() })
+  const memory = new MemoryBudget(clock, read, () => machine.kernelKills.length)
+
+  const spawn = (name: string) => {
+    const { bootMs, mb, mbPerSecond = 0 } = apps[name] ?? assert.fail(name)
+    const [began, exit] = [clock.now(), Promise.withResolvers<Executor.ExitReason>()]
+    const age = () => clock.now() - began
+    const self = {
+      name,
+      bootMs,
+      size: () => Math.ceil(mb * Math.min(1, age() / bootMs) + mbPerSecond * Math.max(0, age() - bootMs) / 1000),
+      memoryMb: 0,
+      reason: undefined as Executor.ExitReason | undefined,
+      exited: exit.promise,
+      end: (reason: Executor.ExitReason) => {
+        running.delete(self)
+        exit.resolve(self.reason ??= reason)
+      },
+      abort: (reason: Executor.ExitReason) => {
+        machine.aborted.push(name)
+        self.end(reason)
+      }
+    }
+    return self
+  }
+
+  Clock.repeat(clock, tickMs, () => {
+    for (const each of running) each.memoryMb = each.size()
+    if (availableMb() >= 0) return
+    const [largest] = [...running].sort((a, b) => b.size() - a.size())
+    assert.ok(largest)
+    machine.kernelKills.push(largest.name)
+    largest.end({ kind: "out-of-memory", message: "the kernel killed it", lacksRoom: true })
+  })
+
+  const boot = executor.start.bind(executor)
+  const start = (spec: Executor.StartSpec) =>
+    memory.admit(spec, async (track) => {
+      const process = spawn(spec.name)
+      running.add(process)
+      track(process)
+      const early = await Promise.race([process.exited, Clock.sleep(clock, process.bootMs)])
+      if (early !== undefined) throw new Executor.StartError({ reason: early.kind, message: early.message })
+      const instance = await boot(spec) as Fakes.FakeInstance
+      void instance.exited.then(process.end)
+      void process.exited.then((reason) => instance.end(reason))
+      return Object.assign(Object.defineProperty(instance, "memoryMb", { get: () => process.memoryMb }), { backlog: 0 })
+    })
+  Object.assign(executor, { memory, start })
+  return machine
+}
