@@ -54,6 +54,7 @@ const project = (
     expect: { poll: { timeout: 60_000 } },
     sequence: { groupOrder },
     ...test,
+    setupFiles: ["test/tools/FileCost.ts", test?.setupFiles ?? []].flat(),
     exclude: [...test?.exclude ?? [], ...name === "extended" ? [] : extended]
   }
 })
