@@ -76,7 +76,8 @@ const stages: ReadonlyArray<Stage> = [
       ...["api", "cli", "data"].map(compatFirst),
       compat("compat-0.2.0", "0.2.0", "api", "cli", "data"),
       compat("compat-0.3.0", "0.3.0", "api", "cli", "data", "jobs/embedded", "jobs/postgres", "backup"),
-      compat("compat-0.4.0", "0.4.0", "api", "cli", "data", "backup")
+      compat("compat-0.4.0", "0.4.0", "api", "cli", "data", "backup"),
+      compat("compat-0.5.0", "0.5.0", "api", "cli", "data", "backup")
     ]
   },
   {
@@ -91,7 +92,8 @@ const stages: ReadonlyArray<Stage> = [
         name: "packages-isolated",
         env: { SHOAL_TEST_ISOLATION: "1" }
       },
-      compat("upgrade-0.4.0", "0.4.0", "upgrade")
+      compat("upgrade-0.4.0", "0.4.0", "upgrade"),
+      compat("upgrade-0.5.0", "0.5.0", "upgrade")
     ]
   }
 ]
