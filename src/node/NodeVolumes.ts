@@ -67,7 +67,7 @@ const startScan = async (root: string, profile: Profile | undefined, isInUse: bo
   const sandbox = profile && new Sandbox(profile)
   const scratch = sandbox === undefined ? `${root}.scratch` : "/tmp"
   if (sandbox === undefined) await remove(scratch).then(() => Fs.mkdir(scratch))
-  sandbox?.share([root])
+  sandbox?.mounts.push("--ro-bind", root, root)
   const [args, stdio] = [
     ["--no-warnings", scanMain, root, ...isInUse ? [scratch] : []],
     ["ignore", "pipe", "pipe"] as const

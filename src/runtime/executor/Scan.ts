@@ -1,14 +1,12 @@
 /** Reads a tree of files without following links, and copies SQLite databases consistently while they are in use. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as Url from "node:url"
 import * as SystemError from "../../library/os/SystemError.ts"
 import * as Volume from "../../platform/functions/protocol/Volume.ts"
+import * as DatabaseCopy from "./DatabaseCopy.ts"
 
 const { O_NOFOLLOW, O_NONBLOCK, O_RDONLY } = Fs.constants
 const { sidecars, sqliteSignature: signature } = Volume
-const lockTimeoutMs = 30_000
-const unlockedAttempts = 3
 
 /** Returns undefined if the file has been deleted in the meantime. */
 const ifPresent = <A>(reading: Promise<A>): Promise<A | undefined> =>
@@ -33,29 +31,6 @@ export async function* list(
   }
 }
 
-/** Changes with every transaction. Returns undefined if a journal shows that the file alone may be inconsistent. */
-const fingerprint = (file: string, descriptor: number): string | undefined => {
-  if (sidecars.some((suffix) => Fs.existsSync(file + suffix))) return undefined
-  const header = Buffer.alloc(100)
-  Fs.readSync(descriptor, header, 0, header.length, 0)
-  return `${header.toString("hex")} ${Fs.fstatSync(descriptor, { bigint: true }).ctimeNs}`
-}
-
-/** Without write-ahead logging, SQLite's backup blocks the app's writes, so a quiet database is copied without it. */
-const copyDatabase = async (file: string, descriptor: number, copy: string): Promise<void> => {
-  for (let attempt = 0; attempt < unlockedAttempts; attempt++) {
-    const before = fingerprint(file, descriptor)
-    if (before === undefined) continue
-    Fs.copyFileSync(file, copy)
-    if (fingerprint(file, descriptor) === before) return
-  }
-  Fs.rmSync(copy, { force: true })
-  const { backup, DatabaseSync } = await import("node:sqlite")
-  const database = new DatabaseSync(new URL("?mode=rw", Url.pathToFileURL(file)), { timeout: lockTimeoutMs })
-  // One step, because a backup starts over after each concurrent write.
-  await backup(database, copy, { rate: 2 ** 31 - 1 }).finally(() => database.close())
-}
-
 async function* read(handle: Fs.promises.FileHandle): AsyncGenerator<Uint8Array> {
   for (let position = 0;; position += Volume.chunkBytes) {
     const { buffer, bytesRead } = await handle.read({ buffer: Buffer.allocUnsafe(Volume.chunkBytes), position })
@@ -72,7 +47,7 @@ async function* readFile(file: string, header: Volume.Header, scratch?: string):
     const { buffer } = await handle.read({ buffer: Buffer.alloc(signature.length), position: 0 })
     const copy = scratch !== undefined && String(buffer) === signature ? Path.join(scratch, "database") : undefined
     if (copy !== undefined) {
-      await copyDatabase(file, handle.fd, copy).catch((cause: Error) => {
+      await DatabaseCopy.write({ file, descriptor: handle.fd }, copy).catch((cause: Error) => {
         throw new Error(`cannot copy the database ${header.path}: ${cause.message}`, { cause })
       })
       await handle.close()
