@@ -55,14 +55,23 @@ export const kind = Kind.make({
 
 export const hourMs = 3_600_000
 
-/** Adds a snapshot, and keeps the newest of each of the last 24 hours and 7 days that have one, and the last 10 that
- * were not hourly. Counting periods instead of measuring age means that an outage or a wrong clock expires nothing. */
+/** Adds a snapshot, and keeps the first of each of the last 24 hours and the last of each of the last 7 days that have
+ * one, so a later snapshot never takes an hour's place. It also keeps the last 3 hourly ones, which include those for
+ * backups, and the last 10 others. Counting periods instead of measuring age means that an outage or a wrong clock
+ * expires nothing. */
 export const retain = (snapshots: ReadonlyArray<Snapshot>, added: Snapshot | undefined): ReadonlyArray<Snapshot> => {
   if (added === undefined) return snapshots
   const all = [added, ...snapshots]
-  const newest = (periodMs: number, count: number) =>
-    [...Map.groupBy(all, ({ at }) => Math.floor(at / periodMs)).values()].slice(0, count).map(([first]) => first)
-  const requested = all.filter(({ reason }) => reason !== "hourly").slice(0, 10)
-  const kept = new Set([...newest(hourMs, 24), ...newest(24 * hourMs, 7), ...requested])
+  const periods = (among: ReadonlyArray<Snapshot>, periodMs: number, count: number) =>
+    [...Map.groupBy(among, ({ at }) => Math.floor(at / periodMs)).values()].slice(0, count)
+  const hourly = all.filter(({ reason }) => reason === "hourly")
+  // Other snapshots postpone the hourly one, so they stand in for it, but they never count against it.
+  const hours = [...periods(hourly, hourMs, 24), ...periods(all, hourMs, 24)]
+  const kept = new Set([
+    ...hours.map((hour) => hour.reduce((first, each) => each.at <= first.at ? each : first)),
+    ...periods(all, 24 * hourMs, 7).map(([last]) => last),
+    ...hourly.slice(0, 3),
+    ...all.filter(({ reason }) => reason !== "hourly").slice(0, 10)
+  ])
   return all.filter((snapshot) => kept.has(snapshot))
 }

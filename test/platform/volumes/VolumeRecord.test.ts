@@ -1,0 +1,27 @@
+import { expect, it } from "vitest"
+import { hourMs, Reason, retain, type Snapshot } from "../../../src/platform/volumes/VolumeRecord.ts"
+
+const take = (minute: number, reason: Reason): Snapshot => ({
+  index: String(minute).padStart(64, "0"),
+  at: minute * 60_000,
+  bytes: 1,
+  reason
+})
+const series = (length: number, reason: Reason) => Array.from({ length }, (_, at) => take(10 + at, reason))
+const keep = (taken: ReadonlyArray<Snapshot>) => taken.reduce<ReadonlyArray<Snapshot>>(retain, [])
+
+it.each(Reason.literals)("keeps the hour's snapshot through many %s snapshots", (reason) => {
+  expect(keep([take(1, "hourly"), ...series(40, reason)])).toContainEqual(take(1, "hourly"))
+})
+
+it.each(Reason.literals)("keeps the previous backup's snapshot when a %s snapshot follows", (reason) => {
+  expect(keep([take(1, "hourly"), take(2, "hourly"), take(3, reason)])).toContainEqual(take(2, "hourly"))
+})
+
+it("keeps manual snapshots and a bounded history through a backup every minute", () => {
+  const manual = [take(1, "manual"), take(2, "manual")]
+  const kept = keep([...manual, ...series(8 * 24 * 60 - 10, "hourly")])
+  expect(kept.slice(-2)).toEqual(manual.toReversed())
+  expect(kept.filter(({ at }) => at % hourMs === 0)).toHaveLength(24)
+  expect(kept).toHaveLength(3 + 24 + 6 + manual.length)
+})
