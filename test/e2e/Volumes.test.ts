@@ -237,7 +237,6 @@ describe("an app with a volume", () => {
     const file = Path.join(folder, "backup.tar")
     await writer.stop()
     await expectRefusal(["volume", "remove", "ledger"], "uses its volume")
-    await run("volume", "snapshot", "ledger")
     await run("backup", file)
     await run("remove", "ledger")
     expect(await run("volume")).toContain("data (detached)")

@@ -130,6 +130,10 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "Start the nodes that are down, restore a backup, or redeploy."
     ],
     [
+      "backup lacks a volume's current data",
+      "Start the volume's node or fix the logged cause, and take a new backup."
+    ],
+    [
       "leaving the cluster before all function code was copied",
       "Restart the node with the same data directory, because that directory may contain the only copy of some "
       + "function code."

@@ -5,6 +5,8 @@ import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import * as AdminRequest from "../../platform/admin/AdminRequest.ts"
 import * as Archive from "../../platform/admin/backup/Archive.ts"
+import { problemsOf } from "../../platform/admin/backup/BackupSchemas.ts"
+import * as Lifecycle from "../../platform/functions/Lifecycle.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as Client from "../client/Client.ts"
 import { CommandError, UsageError } from "../Failure.ts"
@@ -21,6 +23,10 @@ export interface Flags extends Inspect.Flags {
 }
 
 const idleTimeout = "2 minutes"
+
+const oldNodeWarning =
+  "shoal: warning: this node is older than 0.6.0, so the backup lacks changes since each volume's " +
+  "last snapshot; run `shoal volume snapshot NAME` first, or choose an upgraded node with --server URL\n"
 
 /** Replaces the 404 error from a node older than 0.3.0 with advice to upgrade. */
 export const explainOldNode = (error: CommandError): CommandError =>
@@ -52,7 +58,7 @@ const download = Effect.fnUntraced(function*(server: URL, passphraseFile: string
     : AdminRequest.make("POST /system/backup", { query, payload: key })
   const timedOut = (): CommandError => failed(server, "no-answer", "timed out")
   const response = yield* Effect.timeoutOrElse(Client.open(server, request), {
-    duration: idleTimeout,
+    duration: Lifecycle.maxRequestMs,
     orElse: timedOut
   })
   yield* Effect.addFinalizer(() => Effect.sync(() => response.destroy()))
@@ -81,32 +87,40 @@ export const backup = Effect.fn("Backup.backup")(function*({ allowMissing, file,
   const server = yield* AdminClient.server(flags)
   const output = yield* BackupFile.create(file)
   const inventory = new BackupFile.Inventory()
+  const body = yield* Progress.unless(flags.json, "preparing the backup", download(server, flags.passphraseFile))
   yield* Progress.unless(
     flags.json,
     () => `backing up: ${inventory.progress}`,
-    Archive.read(Stream.tap(yield* download(server, flags.passphraseFile), output.append)).pipe(
+    Archive.read(Stream.tap(body, output.append)).pipe(
       Stream.runForEach(inventory.add),
       Effect.catchTag("ArchiveError", ({ message, reason }) => failed(server, reason, message))
     )
   )
   const missing = inventory.missing()
-  const incomplete = `no reachable node has the code or assets for ${BackupFile.list(missing)}`
-  if (missing.length > 0 && !allowMissing) {
+  const problems = [
+    ...problemsOf(inventory.volumes),
+    ...missing.length > 0 ? [`no reachable node has the code or assets for ${BackupFile.list(missing)}`] : []
+  ]
+  if (problems.length > 0 && !allowMissing) {
     return yield* new CommandError({
       reason: "incomplete",
-      message: `${incomplete}; no file was written`,
-      remedy: "Start any nodes that are down, or pass --allow-missing to back up everything else.",
+      message: `${problems.join("; ")}; no file was written`,
+      remedy: "Start any nodes that are down and check `shoal doctor`, or pass --allow-missing to back up everything " +
+        "else, with each volume's last snapshot.",
       answer: { missing }
     })
   }
   const bytes = yield* output.commit
-  if (missing.length > 0) yield* printError(`shoal: the backup is incomplete: ${incomplete}\n`)
+  for (const problem of problems) yield* printError(`shoal: the backup is incomplete: ${problem}\n`)
+  if (inventory.volumes.some(({ problem }) => problem === undefined)) yield* printError(oldNodeWarning)
   const { createdAt, functions: { size: functions }, secrets: { length: secrets }, tokens: { length: tokens } } =
     inventory
   const versions = [...inventory.functions.values()].reduce((sum, entry) => sum + entry.versions, 0)
   const details = `${BackupFile.count(versions, "version")}, ${BackupFile.size(bytes)}`
-  const volumes = inventory.volumes.flatMap(({ name, snapshot }) =>
-    snapshot === null ? [] : { name, takenAt: DateTime.formatIso(DateTime.makeUnsafe(snapshot.at)) }
+  const volumes = inventory.volumes.flatMap(({ name, problem, snapshot }) =>
+    snapshot === null
+      ? []
+      : { name, takenAt: DateTime.formatIso(DateTime.makeUnsafe(snapshot.at)), ...problem && { problem } }
   )
   if (flags.json) {
     const result = { file, createdAt, functions, versions, secrets, tokens, bytes, missing }

@@ -9,7 +9,7 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import type { Input, Route } from "../../platform/admin/AdminRequest.ts"
 import type * as Archive from "../../platform/admin/backup/Archive.ts"
-import { type Restore, Restored, type SavedFunction } from "../../platform/admin/backup/BackupSchemas.ts"
+import { problemsOf, type Restore, Restored, type SavedFunction } from "../../platform/admin/backup/BackupSchemas.ts"
 import * as Snapshot from "../../platform/catalog/Snapshot.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
 import * as RolloutState from "../../platform/rollout/RolloutState.ts"
@@ -254,6 +254,7 @@ export const restore = Effect.fn("Restore.restore")(function*(flags: Flags) {
   const selected = yield* select(inventory, flags)
   const missing = inventory.missing(selected)
   const warnings = missing.length === 0 ? [] : [`skipped incomplete versions: ${BackupFile.list(missing)}`]
+  warnings.push(...problemsOf(inventory.volumes.filter(({ name }) => selected.has(name))))
   const secrets = yield* restoreSecrets(server, inventory, flags)
   const tokens = yield* restoreTokens(server, inventory, flags)
   const run: Run = { server, flags, inventory, selected, rows: [], warnings }

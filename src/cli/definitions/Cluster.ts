@@ -67,7 +67,7 @@ const archive = {
     metavar: "FILE",
     description: "Passphrase file; lets you restore secrets without the cluster key"
   }),
-  allowMissing: toggle("allow-missing", "Skip versions whose code or assets are missing")
+  allowMissing: toggle("allow-missing", "Continue if code, assets or a volume's current data are missing")
 }
 
 export const backup = Command.make(

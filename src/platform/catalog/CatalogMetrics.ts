@@ -56,5 +56,5 @@ export const refused = Metric.counter("shoal_catalog_refused_total", {
 })
 
 export const lastBackup = Metric.gauge("shoal_backup_last_timestamp_seconds", {
-  description: "Unix time at which this node last finished streaming a backup"
+  description: "Unix time at which this node last finished streaming a complete, current backup"
 })

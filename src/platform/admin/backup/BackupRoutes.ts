@@ -21,43 +21,29 @@ import * as RolloutState from "../../rollout/RolloutState.ts"
 import type { SealedBackup } from "../../secrets/SealedBackup.ts"
 import type { PassphraseKey } from "../../secrets/SecretSchemas.ts"
 import * as Tokens from "../../tokens/Tokens.ts"
-import * as Snapshots from "../../volumes/Snapshots.ts"
-import * as VolumePeers from "../../volumes/VolumePeers.ts"
-import * as Volumes from "../../volumes/Volumes.ts"
 import { unavailable } from "../AdminError.ts"
 import * as AdminResponse from "../AdminResponse.ts"
 import type { RouteRequest } from "../AdminRouter.ts"
 import * as DomainRoutes from "../DomainRoutes.ts"
 import * as Archive from "./Archive.ts"
-import type { Restore, Restored, SavedFunction } from "./BackupSchemas.ts"
+import { problemsOf, type Restore, type Restored, type SavedFunction } from "./BackupSchemas.ts"
+import * as VolumeBackup from "./VolumeBackup.ts"
 
 type Query = RouteRequest<"functions.backup">["query"]
 
-/** Lists each volume with the blobs of its latest snapshot. */
-const saveVolumes = Effect.flatMap(
-  VolumePeers.all,
-  Effect.forEach(Effect.fnUntraced(function*([name, { paths, snapshots: [last] }]) {
-    const { read } = (yield* Volumes.get).blobs
-    if (last === undefined || !(yield* Effect.isSuccess(read(last.index)))) {
-      return [{ name, paths, snapshot: null }, Stream.empty] as const
-    }
-    const blobs = Stream.mapEffect(
-      Stream.suspend(() => Snapshots.blobsOf(read, last.index, new Set())),
-      (digest) => Effect.map(read(digest), (bytes) => ({ digest, bytes })),
-      { concurrency: 4 }
-    )
-    return [{ name, paths, snapshot: last }, Stream.orDie(blobs)] as const
-  }))
-)
-
-/** Streams the archive. If a blob cannot be found on any node, the response is aborted unless the query has
- * `allowMissing=true`. */
+/** Streams the archive. Unless the query has `allowMissing=true`, the request fails if a volume's snapshot does, and
+ * the response is aborted if a blob cannot be found on any node. */
 export const backup = Effect.fnUntraced(function*(query: Query, sealed?: SealedBackup, passphrase?: PassphraseKey) {
   const catalog = yield* Catalog
   const allowMissing = query.get("allowMissing") === "true"
   const { hasJoined } = yield* catalog.backup.catchUp
   if (!hasJoined && (yield* catalog.count) === 0) {
     return yield* unavailable("this node has not joined its cluster yet, so the backup would be empty")
+  }
+  const volumes = yield* VolumeBackup.saveAll
+  const problems = problemsOf(volumes.map(([saved]) => saved))
+  if (problems.length > 0 && !allowMissing) {
+    return yield* unavailable(`${problems.join("; ")}. Add ?allowMissing=true to use older snapshots`)
   }
   const rollouts = new Map(yield* catalog.values(RolloutRecord.kind))
   const owned = yield* Domains.byFunction
@@ -74,8 +60,7 @@ export const backup = Effect.fnUntraced(function*(query: Query, sealed?: SealedB
       }
     }))
   const secrets = sealed && (yield* sealed.save(passphrase))
-  const volumes = yield* saveVolumes
-  let isComplete = volumes.every(([{ snapshot }]) => snapshot !== null)
+  let isComplete = problems.length === 0
   const recordSuccess = Effect.flatMap(
     Clock.currentTimeMillis,
     (now) => isComplete ? Metric.update(CatalogMetrics.lastBackup, now / 1000) : Effect.void

@@ -16,9 +16,17 @@ export type SavedFunction = typeof SavedFunction.Type
 export const SavedVolume = Schema.Struct({
   name: Manifest.FunctionName,
   paths: Schema.Array(Schema.String),
-  snapshot: Schema.NullOr(Schema.Struct({ index: Manifest.Digest, at: Schema.Finite, bytes: Schema.Finite }))
+  snapshot: Schema.NullOr(Schema.Struct({ index: Manifest.Digest, at: Schema.Finite, bytes: Schema.Finite })),
+  /** Why the backup lacks the volume's current data, or null if it has it. Absent before 0.6.0. */
+  problem: Schema.optionalKey(Schema.NullOr(Schema.String))
 })
 export type SavedVolume = typeof SavedVolume.Type
+
+/** Explains each volume whose current data is not in the backup. */
+export const problemsOf = (volumes: ReadonlyArray<SavedVolume>): ReadonlyArray<string> =>
+  volumes.flatMap(({ name, problem }) =>
+    typeof problem === "string" ? `the current data in the volume of ${name} could not be backed up: ${problem}` : []
+  )
 
 export const Restore = Schema.Struct({
   ...SavedFunction.fields,

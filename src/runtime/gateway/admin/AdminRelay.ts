@@ -90,7 +90,9 @@ export class AdminRelay {
   #ask(exchange: Exchange.Exchange, request: Link.AdminRequest, done: () => void): void {
     const { adminMs, link } = this.#options
     const { response } = exchange
-    const timeoutMs = request.method !== "GET" && slowPaths.test(request.path) ? Lifecycle.maxRequestMs : adminMs
+    // A backup takes a snapshot of each volume before it responds.
+    const isSlow = request.path === "/system/backup" || (request.method !== "GET" && slowPaths.test(request.path))
+    const timeoutMs = isSlow ? Lifecycle.maxRequestMs : adminMs
     let isStreaming = false
     const onChunk = (chunk: Link.AdminHead | Uint8Array, acknowledge: () => void): void => {
       if (chunk instanceof Uint8Array) {
