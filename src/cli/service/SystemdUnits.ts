@@ -96,6 +96,8 @@ TimeoutStopSec=20
 # Lets processes spawned by functions finish too.
 KillMode=mixed
 LimitNOFILE=65536
+# Each isolated instance has about ten processes and threads. The default is 15% of the system's limit.
+TasksMax=50%
 
 # Functions can still use the network, a private /tmp, child processes and threads.
 CapabilityBoundingSet=

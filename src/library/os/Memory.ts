@@ -6,6 +6,7 @@ import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
+import * as KernelFiles from "./KernelFiles.ts"
 
 export interface Reading {
   readonly totalMb: number
@@ -14,14 +15,6 @@ export interface Reading {
 }
 
 const MiB = 1024 * 1024
-
-const readFile = (path: string): string => {
-  try {
-    return Fs.readFileSync(path, "latin1")
-  } catch {
-    return "" // This system does not have the file.
-  }
-}
 
 const sum = (text: string, field: RegExp): number =>
   text.matchAll(field).reduce((total, [, value]) => total + Number(value), 0)
@@ -43,15 +36,13 @@ const hierarchies = [
 ]
 
 /** Returns a function that measures the machine and every enclosing cgroup, and reports the tightest. */
-export const makeReader = (read = readFile): () => Reading => {
+export const makeReader = (read = KernelFiles.read): () => Reading => {
   const membership = read("/proc/self/cgroup")
-  const groups = hierarchies.flatMap(({ entry, limits, mount, used }) => {
-    // A container may see only the last of these directories, mounted as the root.
-    const names = entry.exec(membership)?.[1]?.split("/") ?? []
-    return names.map((_, depth) => Path.join(mount, ...names.slice(0, depth + 1)))
+  const groups = hierarchies.flatMap(({ entry, limits, mount, used }) =>
+    KernelFiles.listCgroups(membership, { entry, mount })
       .flatMap((directory) => limits.map((limit) => ({ directory, limit: Path.join(directory, limit), used })))
       .filter(({ limit }) => read(limit) !== "")
-  })
+  )
   return () => {
     const machine = read("/proc/meminfo")
     const physical = 1024 * sum(machine, /^(?:MemTotal|SwapTotal): +(\d+)/gm) || Os.totalmem()
@@ -71,7 +62,7 @@ export const makeReader = (read = readFile): () => Reading => {
 }
 
 /** Counts the processes that the kernel has killed for lack of memory since it booted. */
-export const countKills = (): number => sum(readFile("/proc/vmstat"), /^oom_kill (\d+)/gm)
+export const countKills = (): number => sum(KernelFiles.read("/proc/vmstat"), /^oom_kill (\d+)/gm)
 
 /** Makes the kernel kill a process and its future children before the node. `score` ranges from 0 to 1,000. */
 export const preferToKill = (pid: number, score: number): void => {

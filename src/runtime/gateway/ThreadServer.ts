@@ -7,7 +7,6 @@ import process from "node:process"
 import type { MessagePort } from "node:worker_threads"
 import { Channel, type Handlers, type Message, type Notification, type Request } from "../../library/os/Channel.ts"
 import * as IdleHeap from "../../library/os/IdleHeap.ts"
-import * as OpenFiles from "../../library/os/OpenFiles.ts"
 import * as Tcp from "../../library/os/Tcp.ts"
 import * as TickShape from "../../library/os/TickShape.ts"
 import type { ControlLink } from "../../platform/functions/LinkApi.ts"
@@ -20,7 +19,6 @@ import * as ExecutorPool from "../executor/pool/ExecutorPool.ts"
 import { SocketDirectoryError } from "../executor/pool/SocketDirectory.ts"
 import type { Sandboxes } from "../executor/sandbox/Sandboxes.ts"
 import * as Gateway from "./Gateway.ts"
-import * as ConnectionLimit from "./http/ConnectionLimit.ts"
 import { type Listener, ListenError } from "./http/Listeners.ts"
 import { type KeyCopy, KeyringMirror } from "./KeyringMirror.ts"
 import type { Log } from "./Log.ts"
@@ -107,10 +105,8 @@ class ThreadServer {
   }
 
   #makeExecutor(spares: number | undefined): ExecutorPool.ExecutorPool {
-    const maxInstances = ConnectionLimit.instances(OpenFiles.limit())
     return ExecutorPool.make({
       spares,
-      maxInstances,
       sandboxes: this.#sandboxes,
       onLog: (line) => this.#parent.notify("functionLog", this.#masks.output(line))
     })

@@ -200,11 +200,13 @@ describe("ExecutorPool", () => {
     }))
 
   it("rejects starts beyond its capacity", async () => {
-    const small = ExecutorPool.make({ spares: 0, maxInstances: 1 })
+    const small = ExecutorPool.make({ spares: 0, system: { openFiles: 62, measureTasks: () => [] } })
     try {
+      await small.start(Calls.spec("hello"))
       await small.start(Calls.spec("hello"))
       const refused = await small.start(Calls.spec("hello")).then(() => "started", (error: unknown) => error)
       assert.deepInclude(refused, { _tag: "StartError", reason: "capacity" })
+      assert.include(String(refused), "limit of 2 instances: the open file limit is 62")
     } finally {
       await small.close()
     }

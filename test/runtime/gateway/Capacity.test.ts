@@ -42,6 +42,8 @@ describe("a node at its instance limit", () => {
     }
     assert.strictEqual(nodes.first.control.count("stopped"), 3)
     assert.strictEqual(nodes.first.control.count("evicted"), 3)
+    const warnings = nodes.first.log.filter(({ message }) => message.includes("evicting idle instances"))
+    assert.deepStrictEqual(warnings.map(({ fields }) => fields?.["remedy"]), ["add places"])
   })
 
   it("makes room for many new functions at once", async () => {
@@ -63,7 +65,8 @@ describe("a node at its instance limit", () => {
       assert.strictEqual(refused.status, 503)
     }
     assert.deepStrictEqual(stopped(), [])
-    assert.strictEqual(nodes.first.log.filter(({ message }) => message.includes("at capacity")).length, 1)
+    const warnings = nodes.first.log.filter(({ message }) => message.includes("at capacity"))
+    assert.deepStrictEqual(warnings.map(({ fields }) => fields?.["remedy"]), ["add places"])
     kept.splice(0, 1).forEach((stream) => Fakes.reply(stream, "kept"))
     await open[0]
     assert.strictEqual((await call("f4")).status, 200)

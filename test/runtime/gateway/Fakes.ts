@@ -140,6 +140,10 @@ export class FakeExecutor implements Executor.Executor {
     this.#handler = handler
   }
 
+  get limit(): Executor.InstanceLimit {
+    return { max: Math.min(this.places, 64), cause: "few places", remedy: "add places" }
+  }
+
   get isFull(): boolean {
     return this.#running >= this.places
   }

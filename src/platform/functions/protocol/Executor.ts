@@ -45,6 +45,13 @@ export class StartError extends Error {
   }
 }
 
+/** The number of instances that the system allows a node, which of its limits decides that, and how to raise it. */
+export interface InstanceLimit {
+  readonly max: number
+  readonly cause: string
+  readonly remedy: string
+}
+
 /** The limits that the executor enforces. */
 export interface Limits {
   /** Limit on an instance's heap and buffers combined, in MiB. */
@@ -204,6 +211,7 @@ export interface Executor {
   /** Whether workers can be started. False until the first worker has started, and while workers are repeatedly
    * failing to start. */
   readonly isAble: boolean
+  readonly limit: InstanceLimit
   /** Whether the instance limit has been reached, counting instances that are still starting. */
   readonly isFull: boolean
   readonly memory?: Memory

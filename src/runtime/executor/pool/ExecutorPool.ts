@@ -5,23 +5,24 @@
  * suspected of crashing its host gets a dedicated host. Invariants: F1, F2, M5 (the numbers of instances, pending
  * starts, spares, hosts and suspected versions are bounded). */
 import * as Os from "node:os"
-import * as Path from "node:path"
 import process from "node:process"
 import * as Clock from "../../../library/os/Clock.ts"
 import * as Memory from "../../../library/os/Memory.ts"
 import * as Launch from "../../../platform/functions/Launch.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
-import * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as Control from "../channel/Control.ts"
 import type { Sandboxes } from "../sandbox/Sandboxes.ts"
 import * as ExecutorHost from "./ExecutorHost.ts"
 import { ExecutorInstance } from "./ExecutorInstance.ts"
 import * as HealthCheck from "./HealthCheck.ts"
 import * as HostEnvironment from "./HostEnvironment.ts"
+import { InstanceLimit, type System } from "./InstanceLimit.ts"
 import * as Launcher from "./Launcher.ts"
 import { MemoryBudget, type Resident } from "./MemoryBudget.ts"
 import * as NodeCheck from "./NodeCheck.ts"
 import { SocketDirectory } from "./SocketDirectory.ts"
+import { addSyntaxLocation, isReason, sandboxFailure, startError } from "./StartFailure.ts"
 
 export interface Options {
   /** The number of prewarmed workers. Default: 1, or 2 while instances are starting in quick succession, but none if
@@ -30,9 +31,9 @@ export interface Options {
   /** The heap limit of spare workers, in MiB. A function that needs more memory cannot use a spare, and must wait for a
    * new worker to boot. Default: 128. */
   readonly spareMemoryMb?: number
-  /** The maximum number of instances, including those that are still starting. Default: 64. */
-  readonly maxInstances?: number
-  /** How many instances may start at the same time. Up to 256 more can wait in a queue. Default: 4. */
+  /** The limits on descriptors and tasks, which bound the number of instances. Default: those of this process. */
+  readonly system?: System
+  /** How many instances may start at the same time. The others wait in a queue. Default: 4. */
   readonly concurrentStarts?: number
   /** The time limit for loading a bundle. Default: 10,000. */
   readonly initTimeoutMs?: number
@@ -53,7 +54,8 @@ export interface Options {
   readonly onLog?: (log: Executor.Log) => void
 }
 
-const MaxWaiting = 256
+/** The queue of starts holds this many, or as many as the node can run. */
+const MinQueue = 256
 const MaxSuspects = 256
 /** An instance that takes longer than this to start is probably waiting for I/O, so it stops counting toward
  * `concurrentStarts`. */
@@ -78,7 +80,6 @@ const ScaleUpRefillMs = 2000
 interface Settings {
   readonly spares: number | undefined
   readonly spareMemoryMb: number
-  readonly maxInstances: number
   readonly concurrentStarts: number
   readonly initTimeoutMs: number
   readonly listenMs: number
@@ -95,6 +96,7 @@ export class ExecutorPool implements Executor.Executor {
   readonly memory: MemoryBudget
   readonly #settings: Settings
   readonly #clock: Clock.Clock
+  readonly #limit: InstanceLimit
   readonly #folder: SocketDirectory
   readonly #sandboxes: Sandboxes | undefined
   readonly #instances = new Map<ExecutorHost.ExecutorWorker, ExecutorInstance>()
@@ -130,7 +132,6 @@ export class ExecutorPool implements Executor.Executor {
     this.#settings = {
       spares: options.spares,
       spareMemoryMb: options.spareMemoryMb ?? 128,
-      maxInstances: options.maxInstances ?? 64,
       concurrentStarts: options.concurrentStarts ?? 4,
       initTimeoutMs: options.initTimeoutMs ?? Lifecycle.defaults.worker.startupMs,
       listenMs: options.listenMs ?? Lifecycle.defaults.process.startupMs,
@@ -140,6 +141,7 @@ export class ExecutorPool implements Executor.Executor {
     }
     this.#clock = options.clock ?? Clock.system
     this.memory = new MemoryBudget(this.#clock, options.readMemory ?? Memory.makeReader(), Memory.countKills)
+    this.#limit = new InstanceLimit(this.#clock, options.system)
     this.#sandboxes = options.sandboxes
     this.#folder = new SocketDirectory(options.folder)
     this.#refill()
@@ -178,8 +180,12 @@ export class ExecutorPool implements Executor.Executor {
     return this.#instances.size + this.#acquiring
   }
 
+  get limit(): Executor.InstanceLimit {
+    return this.#limit.get(this.#instances.size)
+  }
+
   get isFull(): boolean {
-    return this.instances >= this.#settings.maxInstances
+    return this.instances >= this.limit.max
   }
 
   /** The hosts' process IDs, for tests and benchmarks. */
@@ -256,13 +262,16 @@ export class ExecutorPool implements Executor.Executor {
 
   async #admit(): Promise<void> {
     if (this.#running >= this.#settings.concurrentStarts) {
-      if (this.#waiting.length >= MaxWaiting) throw startError("capacity", "too many instances are waiting to start")
+      if (this.#waiting.length >= Math.max(MinQueue, this.limit.max)) {
+        throw startError("capacity", "too many instances are waiting to start")
+      }
       await new Promise<void>((resolve) => this.#waiting.push(resolve))
     }
+    if (this.isFull) this.#limit.recheck(this.#instances.size)
     if (this.#closed || this.isFull) {
       this.#waiting.shift()?.()
       if (this.#closed) throw startError("closed", "the function executor has shut down")
-      throw startError("capacity", `the node has reached its limit of ${this.#settings.maxInstances} instances`)
+      throw startError("capacity", `the node has reached its limit of ${this.limit.max} instances: ${this.limit.cause}`)
     }
     this.#running++
     this.#acquiring++
@@ -549,14 +558,6 @@ export class ExecutorPool implements Executor.Executor {
 
 const isApp = ({ bundlePath }: Executor.StartSpec): boolean => Launch.isLaunchFile(bundlePath)
 
-const startError = (reason: Executor.StartReason, message: string): Executor.StartError =>
-  new Executor.StartError({ reason, message })
-
-const sandboxFailure = (error: unknown): Executor.ExitReason => ({
-  kind: "host-crash",
-  message: `its sandbox could not be created: ${error instanceof Error ? error.message : String(error)}`
-})
-
 /** Returns the spec with the path at which the worker's host finds the bundle. */
 const provide = (worker: ExecutorHost.ExecutorWorker, spec: Executor.StartSpec): Executor.StartSpec => {
   try {
@@ -587,14 +588,3 @@ const spawnDedicated = async (
     throw reason
   }
 }
-
-/** Adds the location of a syntax error, which `import` does not report. */
-const addSyntaxLocation = async (error: unknown, { bundlePath }: Executor.StartSpec): Promise<unknown> => {
-  if (!Executor.isStartError(error) || !error.message.startsWith("SyntaxError")) return error
-  if (error.message.includes(Path.basename(bundlePath))) return error
-  const place = await NodeCheck.syntax(bundlePath)
-  return place === undefined ? error : startError(error.reason, place)
-}
-
-const isReason = (value: unknown): value is Executor.ExitReason =>
-  typeof value === "object" && value !== null && "kind" in value && "message" in value

@@ -1,9 +1,7 @@
 /** Measures the node's load for placement decisions, and keeps instances running to cover this node's part of each
  * function's `minInstances`. */
 import * as Os from "node:os"
-import * as OpenFiles from "../../../library/os/OpenFiles.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
-import * as ConnectionLimit from "../http/ConnectionLimit.ts"
 import type { Dispatcher } from "./Dispatcher.ts"
 import * as FunctionIndex from "./FunctionIndex.ts"
 
@@ -25,7 +23,6 @@ export class Capacity {
   readonly #dispatcher: Dispatcher
   readonly #index: FunctionIndex.FunctionIndex
   #reserved: Link.NodeLoad["reserved"] = []
-  #maxInstances: number | undefined
   #hostCores: number | undefined
 
   constructor(dispatcher: Dispatcher, index: FunctionIndex.FunctionIndex) {
@@ -51,7 +48,7 @@ export class Capacity {
       totalMb,
       sizes: memory?.sizes ?? [],
       instances: pools.reduce((sum, pool) => sum + pool.instances, 0),
-      maxInstances: this.#maxInstances ??= ConnectionLimit.instances(OpenFiles.limit()),
+      maxInstances: local.executor.limit.max,
       isFull: draining || local.executor.isFull || local.isExecutorDown,
       reserved: this.#reserved,
       pools

@@ -208,7 +208,11 @@ export class LocalDispatch implements Owner<Call> {
       const idleMb = idle.reduce((sum, { slot }) => sum + (slot.instance.memoryMb ?? 0), 0)
       if (found === undefined || idleMb < missingMb) return isFirst && this.#reclaim()
       const { pool, slot } = found
+      const { isFull, limit: { cause, max, remedy } } = this.executor
       if (!await pool.stopIfIdle(slot, "evicted to make room for another function")) continue
+      if (isFull && this.#logThrottle.due("eviction", this.now())) {
+        this.log("warn", "node is at capacity; evicting idle instances", { instances: max, cause, remedy })
+      }
       const { name, version } = pool.manifest
       const isWanted = !pool.retired && !pool.isReplaced && !pool.isPinned
       if (isWanted && pool.slots.length === 0) this.link.notify("evicted", { name, version })
@@ -238,7 +242,8 @@ export class LocalDispatch implements Owner<Call> {
   onCapacityError({ message, missingMb }: Executor.StartError, isFirst: boolean): void {
     if (missingMb !== undefined && isFirst) return this.link.notify("shortage", { isKill: false, message })
     if (!this.#logThrottle.due("capacity", this.now())) return
-    const remedy = "add a node, or raise --concurrency so that each instance handles more calls"
+    const { isFull, limit } = this.executor
+    const remedy = missingMb !== undefined ? "add memory or a node" : isFull ? limit.remedy : "add a node"
     this.log("warn", "node is at capacity; refusing new instances", { cause: message, remedy })
   }
 

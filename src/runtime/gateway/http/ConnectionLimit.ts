@@ -31,10 +31,6 @@ export const reserve = (limit: number): number => Math.max(12, Math.min(256, Mat
 export const computeLimit = ({ limit, others }: { readonly limit: number; readonly others: number }): number =>
   Math.max(minClients, Math.min(maxClients, limit - Math.max(baseDescriptors, others) - reserve(limit)))
 
-/** Computes the instance limit. Each instance needs a socket, and some need their own process. */
-export const instances = (limit: number): number =>
-  Math.max(2, Math.min(64, Math.floor((limit - baseDescriptors - 8) / 3)))
-
 export interface Options {
   readonly server: Net.Server
   readonly metrics: GatewayMetrics

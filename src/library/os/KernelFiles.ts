@@ -1,0 +1,21 @@
+/** Finds and reads the files in `/proc` and `/sys` that describe this process's limits. */
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+
+export const read = (path: string): string => {
+  try {
+    return Fs.readFileSync(path, "latin1")
+  } catch {
+    return "" // This system does not have the file.
+  }
+}
+
+/** Lists the directories of the enclosing cgroups, given the text of `/proc/self/cgroup`. A container may see only the
+ * last of them, mounted as the root. */
+export const listCgroups = (
+  membership: string,
+  { entry, mount }: { readonly entry: RegExp; readonly mount: string }
+): ReadonlyArray<string> => {
+  const names = entry.exec(membership)?.[1]?.split("/") ?? []
+  return names.map((_, depth) => Path.join(mount, ...names.slice(0, depth + 1)))
+}
