@@ -46,16 +46,16 @@ export const threadTime = (root: number): number => {
   return nanos / 1000
 }
 
-/** Returns the CPU time in milliseconds, including exited threads, with 10 ms resolution. */
-export const processTime = (root: number): number => {
-  let ticks = 0
-  for (const pid of pids(root)) for (const field of statOf(pid).slice(11, 15)) ticks += Number(field)
-  return ticks * 10
-}
+/** Returns one process's CPU time in milliseconds, including exited threads and children, with 10 ms resolution. */
+export const timeOf = (pid: number): number =>
+  statOf(pid).slice(11, 15).reduce((ms, ticks) => ms + 10 * Number(ticks), 0)
+
+/** Returns one process's proportional set size in megabytes. */
+export const memoryOf = (pid: number): number =>
+  Number(/^Pss:\s+(\d+)/m.exec(read(`/proc/${pid}/smaps_rollup`))?.[1] ?? 0) / 1024
+
+/** Returns the tree's CPU time in milliseconds. */
+export const processTime = (root: number): number => pids(root).reduce((sum, pid) => sum + timeOf(pid), 0)
 
 /** Returns memory usage in megabytes, counting shared pages once. */
-export const memory = (root: number): number =>
-  pids(root).reduce(
-    (sum, pid) => sum + Number(/^Pss:\s+(\d+)/m.exec(read(`/proc/${pid}/smaps_rollup`))?.[1] ?? 0) / 1024,
-    0
-  )
+export const memory = (root: number): number => pids(root).reduce((sum, pid) => sum + memoryOf(pid), 0)

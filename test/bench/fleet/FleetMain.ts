@@ -1,0 +1,39 @@
+/** Runs `SCENARIO name=value...` in the namespaces of `run.sh`. Exits with code 1 if the scenario misses its goal. */
+import { execFileSync } from "node:child_process"
+import process from "node:process"
+import * as Growth from "./Growth.ts"
+import * as Starts from "./Starts.ts"
+import * as Trace from "./Trace.ts"
+
+const [name, ...pairs] = process.argv.slice(2)
+
+const usage = (problem: string): never => {
+  console.error(`${problem}\nusage: npm run bench:fleet -- trace|starts|growth [name=value...]`)
+  return process.exit(2)
+}
+
+const formats: Readonly<Record<string, RegExp>> = {
+  isolation: /^(required|off)$/,
+  timers: /^(aligned|random)$/,
+  sizes: /^[1-9]\d*(,[1-9]\d*)*$/,
+  nodes: /^[1-9]\d*$/,
+  file: /./
+}
+
+const parse = <A extends Record<string, string | number>>(defaults: A): A =>
+  pairs.reduce((options, pair) => {
+    const [key = "", value = ""] = pair.split(/=(.*)/)
+    if (!Object.hasOwn(defaults, key)) usage(`unknown option ${key}; use ${Object.keys(defaults).join(", ")}`)
+    if (!(formats[key] ?? /^\d+$/).test(value)) usage(`invalid value in ${pair}; the default is "${defaults[key]}"`)
+    return { ...options, [key]: typeof defaults[key] === "number" ? Number(value) : value }
+  }, defaults)
+
+const scenarios = new Map([
+  ["trace", () => Trace.run(parse(Trace.defaults))],
+  ["starts", () => Starts.run(parse(Starts.defaults))],
+  ["growth", () => Growth.run(parse(Growth.defaults))]
+])
+const run = scenarios.get(name ?? "") ?? usage("unknown scenario")
+if (process.env["SCRATCH"] === undefined) usage("the scenarios need their own namespaces")
+execFileSync("ip", ["link", "set", "lo", "up"])
+process.exit(await run() ? 0 : 1)

@@ -1,0 +1,89 @@
+/** Replays a workload through a round-robin load balancer, and measures the delay that the cluster adds. */
+import { setTimeout as sleep } from "node:timers/promises"
+import * as ProcessTree from "../functions/ProcessTree.ts"
+import { quantile, sum, summarize, tally } from "./Figures.ts"
+import * as Fleet from "./Fleet.ts"
+import * as Workload from "./Workload.ts"
+
+export const defaults = {
+  file: "",
+  seed: 1,
+  nodes: 3,
+  from: 2,
+  minutes: 5,
+  warmup: 1,
+  every: 1,
+  isolation: "required",
+  timers: "aligned"
+}
+
+type Result = Workload.Call & Fleet.Reply
+
+const handler = ({ medianMs, name }: Workload.Target): string =>
+  `export default async () => { await new Promise((r) => setTimeout(r, ${medianMs})); return new Response("${name}") }`
+
+const replay = async (calls: ReadonlyArray<Workload.Call>, nodes: number): Promise<ReadonlyArray<Result>> => {
+  const began = performance.now()
+  const pending: Array<Promise<Result>> = []
+  for (const [index, call] of calls.entries()) {
+    const wait = began + call.at - performance.now()
+    if (wait > 1) await sleep(wait)
+    pending.push(Fleet.request(index % nodes, `/function/${call.target.name}`).then((reply) => ({ ...reply, ...call })))
+  }
+  return Promise.all(pending)
+}
+
+const delays = (results: ReadonlyArray<Result>): Array<number> => results.map(({ ms, target }) => ms - target.medianMs)
+
+/** Takes the upper median, so that a function with one cold and one warm call counts as slow. */
+const waitOf = (results: ReadonlyArray<Result>): number =>
+  Number(delays(results).sort((a, b) => a - b)[Math.floor(results.length / 2)])
+
+const spread = (values: ReadonlyArray<number>): string =>
+  [0.5, 0.9, 0.99, 1].map((q) => quantile(values, q).toFixed(0)).join(" / ")
+
+const describe = ({ body, status }: Result): string =>
+  `${status} ${body.replace(/"callId":"[^"]*",|\d+/g, "").slice(0, 170)}`
+
+const report = (results: ReadonlyArray<Result>): boolean => {
+  const isServed = ({ body, status, target }: Result): boolean => status === 200 && body === target.name
+  const [served, failed] = [results.filter(isServed), results.filter((result) => !isServed(result))]
+  const cold = served.filter(({ headers }) => headers["x-shoal-start"] !== "warm")
+  const waits = [...Map.groupBy(served, ({ target }) => target).values()].map(waitOf)
+  console.log(
+    `added delay in ms, p50 / p90 / p99 / max: calls ${spread(delays(served))};`,
+    `cold calls ${cold.length === 0 ? "none" : spread(delays(cold))}; functions' medians ${spread(waits)}`
+  )
+  console.log(`hops ${tally(served.map(({ headers }) => headers["x-shoal-hops"]))}`)
+  if (failed.length > 0) console.log(tally(failed.map(describe)))
+  console.log(
+    `${failed.length} of ${results.length} calls failed; ${cold.length} cold;`,
+    `the 90th percentile function waits ${quantile(waits, 0.9).toFixed(0)} ms`
+  )
+  return failed.length === 0 && quantile(waits, 0.9) <= 100
+}
+
+export const run = async (options: typeof defaults): Promise<boolean> => {
+  const { every, file, from, isolation, seed, timers, warmup } = options
+  const minutes = warmup + options.minutes
+  const targets = Workload.select(file === "" ? Workload.generate(seed) : Workload.read(file), { every, from, minutes })
+  if (targets.length === 0) throw new Error("no function is called in this window; change from, minutes or every")
+  const nodes = [...Array(options.nodes).keys()]
+  const instances = async () =>
+    (await Fleet.inTurn(nodes, (node) => Fleet.metric(node, "shoal_gateway_instances"))).join(" ")
+  const total = (read: (pid: number) => number): number => sum(Fleet.processes().map(read))
+
+  console.log(`deploying ${targets.length} functions from ${file || `seed ${seed}`} on ${nodes.length} nodes`)
+  await Fleet.inTurn(nodes, (node) => Fleet.start(node, isolation))
+  const deploys = await Fleet.inTurn(targets, (target) => Fleet.deploy(0, target.name, handler(target)))
+  console.log(`deploys ${summarize(deploys)}; instances ${await instances()}; replaying ${minutes} min`)
+
+  const cpuBefore = total(ProcessTree.timeOf)
+  const results = await replay(Workload.schedule(targets, from + 1, timers === "aligned"), nodes.length)
+  console.log(
+    `instances ${await instances()}; PSS ${total(ProcessTree.memoryOf).toFixed(0)} MB;`,
+    `CPU ${((total(ProcessTree.timeOf) - cpuBefore) / 1000).toFixed(0)} s;`,
+    `kernel kills ${sum(nodes.map(Fleet.kernelKills))}`
+  )
+  return report(results.filter(({ at }) => at >= warmup * 60_000))
+}
