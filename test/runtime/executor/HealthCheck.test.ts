@@ -49,6 +49,35 @@ describe("A health check", () => {
     }
   )
 
+  it.each<[string, Record<string, number | string>, RegExp]>([
+    ["a failing host", { "http://a.test/up": "https://b.test/up", "https://b.test/up": 500 }, /500 after a redirect/],
+    ["failing HTTPS", { "http://a.test/up": "https://a.test/up", "https://a.test/up": 503 }, /returned 503/],
+    ["a failing directory", { "http://a.test/up": "/up/", "http://a.test/up/": 500 }, /returned 500/],
+    ["a home page", { "http://a.test/up": "/", "http://a.test/": 200, "http://localhost/up": 500 }, /returned 500/],
+    ["a login page, after a failure", { "http://a.test/up": 500, "http://b.test/up": "/login" }, /returned 500/],
+    ["a healthy path", { "http://a.test/up": "/up/", "http://a.test/up/": 200, "http://b.test/up": 500 }, /admitted/],
+    ["a login page", { "http://a.test/up": "/login" }, /admitted/],
+    ["another site", { "http://a.test/up": "http://c.test/up", "http://c.test/up": 500 }, /admitted/],
+    ["a loop", { "http://a.test/up": "/up/", "http://a.test/up/": "/up" }, /admitted/]
+  ])("judges a redirect to %s", async (_, answers, expected) => {
+    const clock = await SimulatedClock.make()
+    const instance = new Fakes.FakeInstance(Calls.spec("app"), "app-0", ({ origin, url }, stream) => {
+      const answer = answers[`${origin}${url}`] ?? 400
+      Fakes.reply(
+        stream,
+        "",
+        typeof answer === "number" ? { status: answer } : { status: 301, headers: [["Location", answer]] }
+      )
+    })
+    const admitted = HealthCheck.admit({
+      clock,
+      instance,
+      path: "/up",
+      hosts: HealthCheck.hostsOf(["a.test", "b.test"])
+    }, 1000)
+    assert.match(await clock.run(admitted.then(() => "admitted", (error: Error) => error.message)), expected)
+  })
+
   it("says why it never passed", async () => {
     const failing = await answering([500])
     assert.match(await failing.admit(1500), /health check failed: GET \/up returned 500/)

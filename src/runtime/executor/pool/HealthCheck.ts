@@ -8,6 +8,7 @@ const retryMs = 250
 const intervalMs = 5000
 const maxFailures = 3
 const maxDomains = 8
+const maxRedirects = 3
 
 export interface Target {
   readonly clock: Clock.Clock
@@ -23,49 +24,89 @@ export const hostsOf = (domains: ReadonlyArray<string> = []): Array<string> => {
   return [...hosts.values().take(maxDomains), "localhost"]
 }
 
-/** Resolves to a description of the failure, or to undefined if the instance is healthy. */
+/** Resolves to a description of the failure, or to undefined if the instance is healthy.
+ *
+ * A redirect usually comes from middleware that runs before the health path, so it passes only if no host gets
+ * further. A 4xx status does not count as getting further, because that is how apps reject an unknown host. */
 const check = async (target: Target, withinMs: number): Promise<string | undefined> => {
   const { hosts } = target
-  let first: string | undefined
+  let error: string | undefined
+  let rejection: string | undefined
+  let isRedirected = false
   for (const host of hosts) {
-    const { failure, hasResponded } = await request(target, host, withinMs)
-    if (failure === undefined) return void hosts.unshift(...hosts.splice(hosts.indexOf(host), 1))
-    first ??= failure
-    if (!hasResponded) break
+    for await (const { outcome, status } of follow(target, host, withinMs)) {
+      if (status === undefined) return error ?? outcome
+      if (status >= 200 && status < 300) return void hosts.unshift(...hosts.splice(hosts.indexOf(host), 1))
+      if (isRedirect(status)) isRedirected = true
+      else if (status >= 500) error ??= outcome
+      else rejection ??= outcome
+    }
   }
-  return first
+  return error ?? (isRedirected ? undefined : rejection)
+}
+
+interface Address {
+  readonly protocol: string
+  readonly host: string
+  readonly path: string
 }
 
 interface Result {
-  readonly failure: string | undefined
-  readonly hasResponded: boolean
+  readonly outcome: string
+  readonly status: number | undefined
+  readonly location: string | undefined
 }
 
-const request = ({ clock, instance, path }: Target, host: string, withinMs: number): Promise<Result> =>
+const isRedirect = (status = 0): boolean => status >= 300 && status < 400
+const hrefOf = ({ host, path, protocol }: Address): string => `${protocol}//${host}${path}`
+const routeOf = (path: string): string => path.replace(/\/?(?:\?.*)?$/, "")
+
+/** Requests the health path, and follows redirects to the same path under another scheme, another of the function's
+ * hosts, or a trailing slash. Every request goes to the instance. */
+async function* follow(target: Target, host: string, withinMs: number): AsyncGenerator<Result> {
+  let address: Address = { protocol: "http:", host, path: target.path }
+  for (let count = 0; count <= maxRedirects; count++) {
+    const result = await request(target, address, withinMs)
+    const href = hrefOf(address)
+    yield count === 0 ? result : { ...result, outcome: `${result.outcome} after a redirect to ${href}` }
+    const next = isRedirect(result.status) ? URL.parse(result.location ?? "", href) : null
+    if (next === null || next.href === href || !/^https?:$/.test(next.protocol)) return
+    if (!target.hosts.includes(next.hostname) || routeOf(next.pathname) !== routeOf(target.path)) return
+    address = { protocol: next.protocol, host: next.hostname, path: next.pathname + next.search }
+  }
+}
+
+const request = ({ clock, instance }: Target, { host, path, protocol }: Address, withinMs: number): Promise<Result> =>
   new Promise((resolve) => {
     const stream = instance.call({
       callId: "health",
       method: "GET",
       url: path,
-      headers: HeaderBlock.fromPairs([["host", host], ["user-agent", "shoal-health-check"]]),
+      headers: HeaderBlock.fromPairs([
+        ["host", host],
+        ["user-agent", "shoal-health-check"],
+        ...protocol === "https:" ? [["x-forwarded-proto", "https"] as const] : []
+      ]),
       timeoutMs: withinMs + 1000,
       depth: 0,
-      origin: `http://${host}`,
+      origin: `${protocol}//${host}`,
       client: "127.0.0.1",
       hasBody: false
     })
-    let status: unknown
-    const settle = (failure: string): void => {
+    let status: number | undefined
+    let location: string | undefined
+    const settle = (outcome: string): void => {
       cancel()
-      const isHealthy = typeof status === "number" && status >= 200 && status < 400
-      resolve({ failure: isHealthy ? undefined : failure, hasResponded: status !== undefined })
+      resolve({ outcome, status, location })
     }
     const cancel = clock.setTimer(withinMs, () => {
       stream.cancel()
       settle(`did not respond within ${Math.round(withinMs / 1000)} s`)
     })
     stream.onHead = (head) => {
-      status = Number(/"status":(\d+)/.exec(Buffer.from(head).toString())?.[1])
+      const text = Buffer.from(head).toString()
+      status = Number(/"status":(\d+)/.exec(text)?.[1])
+      location = /\["location","([^"]*)"/i.exec(text)?.[1]
     }
     stream.onData = (chunk) => stream.consumed(chunk.length)
     stream.onEnd = () => settle(`returned ${String(status)}`)
@@ -84,7 +125,7 @@ export const admit = async (target: Target, withinMs: number): Promise<void> => 
     if (ended !== undefined) throw new Executor.StartError({ reason: ended.kind, message: ended.message })
     if (clock.now() < deadline) continue
     const message = `its health check failed: GET ${path} ${failure}\n` +
-      "Make that path return a 2xx or 3xx status, or raise --startup-timeout if the app needs more time."
+      "Make that path return a 2xx status, or raise --startup-timeout if the app needs more time."
     throw new Executor.StartError({ reason: "crashed", message })
   }
 }
