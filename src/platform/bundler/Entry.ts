@@ -29,7 +29,7 @@ export const nameOf = (path: string): string => {
 
 /** Lists the files that a path may refer to. For example, `server` may mean `server.ts` or `server/index.js`, and
  * `server.js` may mean `server.ts` if the project has not been built. */
-const candidatePaths = (path: string): ReadonlyArray<string> => [
+export const candidatePaths = (path: string): ReadonlyArray<string> => [
   path,
   ...sources.map((extension) => path + extension),
   ...(/\.[mc]?jsx?$/.test(path) ? [path.replace(/js(x?)$/, "ts$1")] : []),

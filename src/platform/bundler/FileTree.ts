@@ -140,6 +140,12 @@ export class FileTree {
     this.#sources.set(path, content)
   }
 
+  remove(path: string): void {
+    const content = this.#sources.get(path)
+    if (content !== undefined) this.#bytes -= "source" in content ? content.stats.size : content.length
+    this.#sources.delete(path)
+  }
+
   /** Adds a file, or adds a directory recursively. */
   addAll(path: string, options: DirectoryOptions): void {
     const isMoved = options.as !== undefined || this.#options.copiesLinks

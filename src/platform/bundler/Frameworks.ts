@@ -9,6 +9,7 @@ import * as Entry from "./Entry.ts"
 import { isDirectory, isFile, isInside, read, relativeTo } from "./FileTree.ts"
 import * as GitIgnore from "./GitIgnore.ts"
 import * as Packages from "./Packages.ts"
+import * as ServerSource from "./ServerSource.ts"
 
 export interface Server {
   readonly kind: "server"
@@ -187,46 +188,21 @@ export const siteIn = (output: string, owner?: string): Site | undefined => {
   return { kind: "site", output, project: owner ?? project, isSpa }
 }
 
-const serverCode = new RegExp(
-  [
-    /(?:require\(|from)\s*["'](?:express|fastify|koa|hono|polka|@hapi\/hapi|@nestjs\/core)["']/,
-    /(?:require\(|from)\s*["'](?:node:)?(?:https?2?|net)["'][^]*\b(?:listen|serve|create\w*Server)\(/,
-    /^(?:export default|module\.exports =)[^]{0,2000}\b(?:new Response\(|Response\.json\(|res\.end\()/,
-    /^\s*(?:from|import) (?:flask|django|fastapi|starlette|bottle|aiohttp|tornado|sanic|quart|litestar|http\.server)\b/,
-    /"net\/http"|\bgin-gonic\b|^\s*require ["']sinatra|^<\?php/
-  ].map(({ source }) => source).join("|"),
-  "m"
-)
-
 /** Whether a file is the source of an HTTP server or handler, which must not be published. */
 export const isServerSource = (file: string): boolean =>
-  /\.(?:[mc]?[jt]s|py|go|rb|php)$/.test(file) && serverCode.test(TextFile.readSync(file) ?? "")
+  /\.(?:[mc]?[jt]s|py|go|rb|php)$/.test(file) && ServerSource.resemblesServer(TextFile.readSync(file) ?? "")
 
 /** Finds a server's main file among a directory's own files. */
 const serverSourceIn = (folder: string): string | undefined =>
   Fs.globSync("{,src/}{app,application,main,server,index,wsgi,asgi,manage}.*", { cwd: folder }).sort()
     .map((name) => Path.join(folder, name)).find(isServerSource)
 
-const startsServer = (file: string): boolean => isServerSource(file) && /\b(?:listen|serve)\(/.test(String(read(file)))
-
-/** Lists the server code that is mixed with the files of a site that was not built. A script that a page loads is
- * browser code unless it starts a server. A server in another language may import any file of that language. */
-export const serverFilesIn = (site: string): ReadonlyArray<string> => {
-  const list = (glob: string): ReadonlyArray<string> =>
-    Fs.globSync(glob, { cwd: site, exclude: ["**/node_modules"] }).map((name) => Path.join(site, name)).filter(isFile)
-  const isLoaded = (file: string, seen = new Set<string>()): boolean =>
-    file.endsWith(".html") || (/\.m?js$/.test(file) && !seen.has(file) && seen.add(file) && !startsServer(file) &&
-      list("**/*.{html,js,mjs}").some((other) => read(other).includes(Path.basename(file)) && isLoaded(other, seen)))
-  const language = /\.(?:py|go|rb|php)$/.exec(serverSourceIn(site) ?? "")?.[0]
-  const own = list("*").filter((file) => isServerSource(file) && !isLoaded(file))
-  return [...new Set([...own, ...language === undefined ? [] : list(`**/*${language}`)])].sort()
-}
-
 /** Whether a directory's index.html loads `entry` as browser code. */
 const isBrowserScript = (folder: string, entry: string): boolean => {
   const page = Path.join(folder, "index.html")
   const scripts = isFile(page) ? read(page).toString().matchAll(/<script\b[^>]*\bsrc=["']?([^"'\s>?#]+)/gi) : []
-  return [...scripts].some(([, source = ""]) => Path.join(folder, source) === entry) && !startsServer(entry)
+  return [...scripts].some(([, source = ""]) => Path.join(folder, source) === entry) &&
+    !ServerSource.startsServer(TextFile.readSync(entry) ?? "")
 }
 
 const firstIn = <A>(folder: string, globs: ReadonlyArray<string>, find: (output: string) => A | undefined) =>

@@ -18,6 +18,7 @@ import * as ProcessApp from "./ProcessApp.ts"
 import * as ProjectFiles from "./ProjectFiles.ts"
 import * as Requirements from "./Requirements.ts"
 import * as Site from "./Site.ts"
+import * as SiteBackend from "./SiteBackend.ts"
 import * as VirtualEnv from "./VirtualEnv.ts"
 import * as WorkerBundle from "./WorkerBundle.ts"
 
@@ -66,14 +67,15 @@ const describeTree = (tree: FileTree.FileTree, assets: AssetPack.AssetPack) => {
   return { code: new Uint8Array(0), assets, needsAssets: true, inputs, warnings: [], notices }
 }
 
-export const packSite = ({ isSpa, output, project }: Frameworks.Site, options: Options): Bundled => {
-  const { envFiles = [], excluded = [], runtime } = options
+export const packSite = (build: Frameworks.Site, options: Options): Bundled => {
+  const { isSpa, output, project } = build
+  const { envFiles = [], excluded = [] } = options
   const tree = new FileTree.FileTree({ copiesLinks: true, excluded: [...excluded, ...envFiles] })
-  // A site that was not built may be mixed with the source of a server, such as one for local development.
-  const servers = output !== project || runtime === "static" ? [] : Frameworks.serverFilesIn(output)
   const skip = (path: string): boolean =>
-    /^(?:\.(?!well-known$)|node_modules$|function\.json$)/.test(Path.basename(path)) || servers.includes(path)
+    /^(?:\.(?!well-known$)|node_modules$|function\.json$)/.test(Path.basename(path))
   tree.addAll(output, { boundary: project, skip })
+  const backend = SiteBackend.separate(build, tree.list(output).map(({ path }) => path), options)
+  for (const path of backend.withheld) tree.remove(Path.join(output, path))
   const entry = Path.join(output, "index.html")
   const site = Site.pack(output, tree.list(output))
   const described = describeTree(tree, site.assets)
@@ -85,12 +87,7 @@ export const packSite = ({ isSpa, output, project }: Frameworks.Site, options: O
         `To run a server instead, set "command" in function.json`
     )
   }
-  if (servers.length > 0) {
-    described.notices.push(
-      `${listPaths(servers)} is the source of a server, so it was not published. ` +
-        `To publish it, pass --runtime static. To run it, ${Frameworks.suggestCommand(output)}`
-    )
-  }
+  described.notices.push(...backend.notices)
   return {
     ...described,
     runtime: "static",

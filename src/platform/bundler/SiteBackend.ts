@@ -1,0 +1,147 @@
+/** Separates the server code in a site's directory from its public files.
+ *
+ * A file is withheld only on evidence: its location, its text, or server code that depends on it. The absence of a
+ * reference is not evidence, because browsers load chunks, workers and search indexes by computed names. */
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import * as TextFile from "../../library/os/TextFile.ts"
+import type { Options } from "./Bundled.ts"
+import { listPaths } from "./Diagnostic.ts"
+import * as FileTree from "./FileTree.ts"
+import * as Frameworks from "./Frameworks.ts"
+import * as ServerSource from "./ServerSource.ts"
+import * as SiteReferences from "./SiteReferences.ts"
+
+const maxListed = 20
+/** Paths that hosting platforms reserve for server code. */
+const reserved =
+  /^(?:(?:netlify|supabase)\/(?:edge-)?functions\/|_worker\.js(?:\/|$)|functions\/(?:.*\/)?_middleware\.[jt]s$)/
+const { functionDirectory } = SiteReferences
+const middleware =
+  /^(?:middleware\.m?[jt]s$|functions\/(?:.*\/)?_middleware\.|netlify\/edge-functions\/|_worker\.js(?:\/index\.js)?$)/
+const otherLanguage = /\.(?:py|go|rb|php)$/
+const mainFile = /(?:^|\/)(?:app|application|main|server|index|wsgi|asgi|manage)\.\w+$/
+const settings =
+  /(?:^|[/._-])(?:config|settings|secrets?|credentials|database|wrangler)\b.*\.(?:jsonc?|ya?ml|toml)$|\.(?:ini|cfg|conf|db|sqlite3?)$/
+const copySuffix = /(?:\.(?:map|gz|br|zst|bak|old|orig)|-wal|~)+$/
+
+/** How strong the evidence is. A `server` is never published. A `function` is published if a page executes it, because
+ * other references to its URL are calls. A `suspect` is published if a page names it, as it does a download. A
+ * `lookalike` may well be a browser module, so a computed import publishes it too. */
+type Kind = "server" | "function" | "suspect" | "lookalike"
+
+const classify = ({ paths, read }: SiteReferences.Files, path: string, isBuilt: boolean): Kind | undefined => {
+  if (reserved.test(path)) return "server"
+  if (/\.(?:php\d?|phtml|inc)$/i.test(path)) return /<\?(?:php|=|\s)/i.test(read(path)) ? "server" : undefined
+  const [isTop, isRouted] = [!isBuilt && !path.includes("/"), functionDirectory.test(path)]
+  if (otherLanguage.test(path)) {
+    const text = read(path)
+    if (!ServerSource.resemblesServer(text) && !/^(?:def (?:lambda_)?handler\(|Handler =)/m.test(text)) return undefined
+    return isTop ? "server" : isRouted ? "function" : "suspect"
+  }
+  if (!ServerSource.isScript(path)) return undefined
+  const text = read(path)
+  if (ServerSource.isServerScript(text, path)) {
+    return isTop && ServerSource.startsServer(text) ? "server" : isRouted ? "function" : "suspect"
+  }
+  if (isBuilt) return undefined
+  if (isRouted) {
+    const isDeclared = path.startsWith("api/") && paths.has("vercel.json") && ServerSource.hasExports(text, path)
+    return isDeclared || ServerSource.mentionsRequests(text, path) ? "lookalike" : undefined
+  }
+  return middleware.test(path) || (isTop && ServerSource.resemblesServer(text)) ? "suspect" : undefined
+}
+
+/** Whether `path` belongs to the same program as `server`, even though no import says so. */
+const accompanies = ({ read }: SiteReferences.Files, server: string, path: string): boolean => {
+  const home = functionDirectory.exec(server)?.[0] ?? server.replace(/(?:\bsrc\/)?[^/]*$/, "")
+  if (path.startsWith("wrangler.") && settings.test(path)) return true
+  if (!path.startsWith(home)) return false
+  if (settings.test(path)) return /^(?:(?:config|instance|src|data|db)\/)?[^/]*$/.test(path.slice(home.length))
+  const isRouted = functionDirectory.test(server)
+  if (ServerSource.isScript(server)) {
+    return isRouted && ServerSource.isScript(path) && ServerSource.hasExports(read(path), path)
+  }
+  return otherLanguage.test(server) && (isRouted || mainFile.test(server)) &&
+    Path.extname(path).replace(".pyc", ".py") === Path.extname(server)
+}
+
+/** Lists the directories of functions that `netlify.toml` declares, each with a trailing slash. */
+const declaredDirectories = ({ paths, read }: SiteReferences.Files): ReadonlyArray<string> => {
+  const text = paths.has("netlify.toml") ? read("netlify.toml") : ""
+  const values = text.matchAll(/^[ \t]*(?:(?:edge_)?functions|(?:functions\.)?directory)\s*=\s*["']([^"'\n]+)/gm)
+  return Array.from(values, ([, value = ""]) => Path.posix.join(".", value, "/"))
+}
+
+/** Lists the server code among a site's files, with the modules and settings that only it uses. */
+const find = (files: SiteReferences.Files, isBuilt: boolean): ReadonlyArray<string> => {
+  const paths = [...files.paths]
+  const kinds = new Map(paths.map((path) => [path, classify(files, path, isBuilt)] as const).filter(([, kind]) => kind))
+  for (const directory of declaredDirectories(files)) {
+    for (const path of paths) if (path.startsWith(directory)) kinds.set(path, "function")
+  }
+  if (kinds.size === 0) return []
+  const { executed, mayCompute, named } = SiteReferences.find(files, (path) => kinds.has(path))
+  const isUsed = (path: string): boolean => named.has(path) || mayCompute(path) || /\.(?:html?|css)$/.test(path)
+  const servers = [...kinds]
+    .filter(([path, kind]) => kind === "server" || !(kind === "suspect" ? named : executed).has(path))
+    .filter(([path, kind]) => kind !== "lookalike" || !mayCompute(path))
+    .map(([path]) => path)
+  const companions = paths.filter((path) =>
+    !kinds.has(path) && !isUsed(path) && servers.some((server) => accompanies(files, server, path))
+  )
+  const found = new Set([...servers, ...companions])
+  for (const script of found.values().filter(ServerSource.isScript)) {
+    for (const path of SiteReferences.importsOf(files, script)) if (!isUsed(path)) found.add(path)
+  }
+  return paths.filter((path) => found.has(path) || found.has(path.replace(copySuffix, ""))).sort()
+}
+
+/** Lists the middleware that a project keeps next to its site's directory. */
+const middlewareBeside = ({ output, project }: Frameworks.Site): ReadonlyArray<string> => {
+  const cwd = output === project && Path.basename(output) === "public" ? Path.dirname(output) : project
+  const globs = ["middleware.{js,mjs,ts}", "functions/**/_middleware.{js,ts}", "netlify/edge-functions/*"]
+  return cwd === output
+    ? []
+    : Fs.globSync(globs, { cwd, exclude: ["**/node_modules"] }).map((path) => Path.join(cwd, path))
+}
+
+/** Chooses which of a site's `paths` to withhold. Also returns warnings, as complete sentences. */
+export const separate = (
+  site: Frameworks.Site,
+  paths: ReadonlyArray<string>,
+  { files: listed = [], runtime }: Options
+): { readonly withheld: ReadonlySet<string>; readonly notices: ReadonlyArray<string> } => {
+  const locate = (path: string): string => Path.join(site.output, path)
+  const read = (path: string): string => {
+    const bytes = FileTree.read(locate(path))
+    return TextFile.decode(bytes) ?? bytes.toString("latin1")
+  }
+  const isListed = (path: string): boolean =>
+    listed.some((each) => !FileTree.isInside(each, site.output) && FileTree.isInside(each, locate(path)))
+  const found = find({ paths: new Set(paths), read }, site.output !== site.project).filter((path) => !isListed(path))
+  const guards = [...found.filter((path) => middleware.test(path)).map(locate), ...middlewareBeside(site)]
+  const notices = guards.length === 0 ? [] : [
+    `a static site does not run middleware, so any access check in ${listPaths(guards)} is not applied and ` +
+    `every page is public. To protect the pages, serve them from an app that makes the check`
+  ]
+  if (found.length === 0) return { withheld: new Set(), notices }
+  const names = listPaths(found.map(locate), maxListed)
+  if (runtime === "static") {
+    notices.push(
+      `the static runtime was requested, so anyone can download what looks like server code: ${names}. ` +
+        `To leave a file out, add "files": ["!PATH"] to function.json`
+    )
+    return { withheld: new Set(), notices }
+  }
+  const subject = found.length === 1 ? "is the source of a server, so it was" : "belong to a server, so they were"
+  const handlers = found.some(ServerSource.isScript)
+    ? "To run a handler, deploy it separately with `shoal deploy FILE --domain HOST/PATH`. "
+    : ""
+  notices.push(
+    `${names} ${subject} not published and will not run. ${handlers}` +
+      `To run a server, ${Frameworks.suggestCommand(site.output)}. ` +
+      `To publish a file, list it under "files" in function.json`
+  )
+  return { withheld: new Set(found), notices }
+}

@@ -1,0 +1,92 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Path from "node:path"
+import * as Bundler from "../../../src/platform/bundler/Bundler.ts"
+import * as Project from "./Project.ts"
+
+type Files = Record<string, string | Uint8Array>
+
+const handler = `const code = "PRIVATE"; export default (req, res) => res.json({ ok: req.query.c === code })`
+const purge = `require("https").request({ auth: "PRIVATE" })`
+const guard = "export const onRequest = ({ next }) => next()"
+const loading = (url: string): Files => ({ "index.html": `<script src="${url}"></script>` })
+
+const cases: ReadonlyArray<readonly [name: string, published: Files, withheld: Files]> = [
+  ["functions", {}, {
+    "api/a.js": handler,
+    "check.js": handler,
+    "netlify/functions/a.js": "",
+    "functions/a.ts": guard
+  }],
+  ["a function that a page calls", { "index.html": `<script>fetch("/api/a.js")</script>` }, { "api/a.js": handler }],
+  ["a function's imports", { ...loading("lib/shared.js"), "lib/shared.js": "" }, {
+    "api/a.js": `import "../lib/db"; import "../lib/shared.js"; ${handler}`,
+    "api/a.js.map": "",
+    "api/b.js": "export default wrap(1)",
+    "lib/db.ts": `import "./users.json"`,
+    "lib/users.json": ""
+  }],
+  ["declared functions", { "vercel.json": "{}", "netlify.toml": `[functions]\r\n directory = "./lambda"` }, {
+    "api/a.js": "export default wrap(1)",
+    "lambda/a.js": ""
+  }],
+  ["a controller", {}, { "backend/a.js": "function send(req, res) { res.json(1) }\nmodule.exports = send" }],
+  ["a computed import", {
+    "index.html": `<script>import("./functions/" + name); fetch("/api/" + name)</script>`,
+    "functions/zip.js": "export default (blob) => new Response(blob)"
+  }, { "api/a.js": "export default () => new Response(1)" }],
+  ["a namesake", { ...loading("js/ui.js"), "js/ui.js": `import "./a.js"`, "js/a.js": "" }, { "a.js": purge }],
+  ["a namesake on another host", loading("https://b.test/api.js"), { "api.js": handler }],
+  ["a comment", { "index.html": `<!-- <script src="a.js"></script> -->` }, { "a.js": purge }],
+  ["any size and encoding", {}, {
+    "large.js": `${"// filler\n".repeat(8000)}${purge}`,
+    "latin.js": Buffer.from(`// é\r\n${purge}`, "latin1"),
+    "wide.js": Buffer.from(`\ufeff${purge}`, "utf16le")
+  }],
+  ["a server's settings", { "admin/config.yml": "", "openapi.yml": "" }, {
+    "app.py": "import flask",
+    "config.yml": ""
+  }],
+  ["nested PHP", { "index.html": `<form action="mail/send.php">` }, { "mail/send.php": "<p><?php mail() ?>" }],
+  ["browser scripts", {
+    ...loading("/api/my%20cache.js?v=1"),
+    "api/my cache.js": "export default (blob) => new Response(blob)",
+    "api/users.js": `export default () => fetch("/users")`,
+    "functions/sum.js": "export const sum = (a, b) => a + b",
+    "chunks/1.js": `if (typeof window === "undefined") require("fs")`,
+    "sw.js": `addEventListener("fetch", (event) => event.respondWith(new Response("offline")))`
+  }, {}],
+  ["API docs", {
+    "api/index.html": "<a href=../examples/a.js>Download</a>",
+    "api/search.js": `var index = [\`${purge}\n${handler}\`]`,
+    "examples/a.js": handler
+  }, {}]
+]
+
+describe("A site's server code", () => {
+  it.live.each(cases)("is told from public files: %s", ([, published, withheld]) =>
+    Effect.gen(function*() {
+      const site = { "index.html": "", ...published }
+      const bundled = yield* Bundler.bundle(yield* Project.of({ ...site, ...withheld }))
+      assert.sameMembers([...Project.pathsOf(bundled)], Object.keys(site))
+      for (const path of Object.keys(withheld)) assert.include(bundled.notices?.join(), path)
+    }).pipe(Effect.scoped))
+
+  it.live.each(["", "dist/"])("is reported if it guards the pages in %j", (output) =>
+    Effect.gen(function*() {
+      const files = { [`${output}index.html`]: "", [`${output}_worker.js`]: "", "functions/_middleware.js": guard }
+      const bundled = yield* Bundler.bundle(Path.join(yield* Project.of(files), output))
+      assert.deepStrictEqual(Project.pathsOf(bundled), ["index.html"])
+      assert.match(bundled.notices?.join() ?? "", /access check in .*_middleware\.js is not applied/)
+    }).pipe(Effect.scoped))
+
+  it.live("is published on request", () =>
+    Effect.gen(function*() {
+      const site = yield* Project.of({ "index.html": "", "a.js": purge, "b.js": purge })
+      const listed = yield* Bundler.bundle(site, { files: [Path.join(site, "a.js")] })
+      assert.deepStrictEqual(Project.pathsOf(listed), ["a.js", "index.html"])
+      const all = yield* Bundler.bundle(site, { runtime: "static" })
+      assert.deepStrictEqual(Project.pathsOf(all), ["a.js", "b.js", "index.html"])
+      assert.match(all.notices?.join() ?? "", /anyone can download .*b\.js/)
+    }).pipe(Effect.scoped))
+})
