@@ -6,6 +6,7 @@ import * as Path from "node:path"
 import { afterAll } from "vitest"
 import * as Spawned from "../cli/fixtures/Spawned.ts"
 import * as Leftovers from "../tools/Leftovers.ts"
+import * as Privileges from "../tools/Privileges.ts"
 import { request, waitUntil } from "./LocalCluster.ts"
 import * as Package from "./UpgradePackage.ts"
 
@@ -24,8 +25,11 @@ const shoal = async (...args: ReadonlyArray<string>): Promise<string> => {
 
 const start = async (name: string, flags: ReadonlyArray<string>, entry = Spawned.realEntry) => {
   const common = ["--bind=127.0.0.1:0", "--http=127.0.0.1:0", "--profile=local", "--json"]
-  const running = Spawned.start(["up", `--name=${name}`, `--data-dir=${at(name)}`, ...common, ...flags], { entry })
+  const up = ["up", `--name=${name}`, `--data-dir=${at(name)}`, ...common, ...flags]
+  const [command, ...args] = Privileges.drop([process.execPath, entry, ...up])
+  const running = Spawned.startCommand(command, args)
   const url = `http://${JSON.parse((await running.until(/\{"event":"ready".*\}/))[0]).http}`
+  Privileges.assertDropped(running.child.pid)
   const ask = (path: string, token?: string, method = "GET") =>
     request(`${url}/system/${path}`, {
       method,

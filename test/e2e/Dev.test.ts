@@ -6,6 +6,7 @@ import * as Os from "node:os"
 import * as Path from "node:path"
 import * as Example from "../examples/Example.ts"
 import { bundled } from "../tools/Command.ts"
+import * as Privileges from "../tools/Privileges.ts"
 import { stopwatch } from "../tools/Waiting.ts"
 import { request, waitUntil } from "./LocalCluster.ts"
 
@@ -20,7 +21,8 @@ interface Dev {
 }
 
 const start = (args: ReadonlyArray<string>): Dev => {
-  const child = spawn(process.execPath, [cli, "dev", ...args], { cwd: root, stdio: ["ignore", "pipe", "pipe"] })
+  const [command, ...rest] = Privileges.drop([process.execPath, cli, "dev", ...args])
+  const child = spawn(command, rest, { cwd: root, stdio: ["ignore", "pipe", "pipe"] })
   let text = ""
   let code: number | null | undefined
   child.stdout?.setEncoding("utf8").on("data", (part: string) => (text += part))

@@ -1,11 +1,8 @@
 /** Fills the master's disk in a four-node cluster. Requires permission to run `unshare` and `mount`. */
 import { assert, describe, it } from "@effect/vitest"
-import { spawnSync } from "node:child_process"
 import * as Fs from "node:fs"
+import * as Privileges from "../tools/Privileges.ts"
 import { type Answer, ended, LocalCluster, type Node, shoal, waitUntil } from "./LocalCluster.ts"
-
-const possible = spawnSync("unshare", ["--mount", "mount", "-t", "tmpfs", "tmpfs", "/mnt"], { stdio: "ignore" })
-  .status === 0
 
 /** Runs the command with a small file system mounted on its data directory. */
 const small = `for word; do [ "$before" = --data-dir ] && folder=$word; before=$word; done
@@ -33,7 +30,7 @@ const fill = (node: Node): () => void => {
   return () => Fs.rmSync(file)
 }
 
-describe.skipIf(!possible)("a master whose disk is full", () => {
+describe.runIf(Privileges.canMount())("a master whose disk is full", () => {
   it("hands over, so that writes keep working, with a warning if they have fewer copies", async () => {
     const cluster = await LocalCluster.start(4, {
       placeOf: (name) => ({

@@ -1,7 +1,7 @@
 /** Runs `shoal doctor` against healthy and faulty nodes. */
-import { spawnSync } from "node:child_process"
 import { afterAll, assert, beforeAll, describe, it } from "vitest"
 import type * as Schemas from "../../src/platform/admin/Schemas.ts"
+import * as Privileges from "../tools/Privileges.ts"
 import { LocalCluster, type Node, shoal } from "./LocalCluster.ts"
 
 /** Preloads code into a node process. */
@@ -27,8 +27,7 @@ const lowMemory = `
 
 const small = `for word; do [ "$before" = --data-dir ] && folder=$word; before=$word; done
 mkdir -p "$folder" && mount -t tmpfs -o size=20m tmpfs "$folder" && exec "$@"`
-const mounts =
-  spawnSync("unshare", ["--mount", "mount", "-t", "tmpfs", "tmpfs", "/mnt"], { stdio: "ignore" }).status === 0
+const mounts = Privileges.canMount()
 
 const key = Buffer.alloc(32, 3).toString("base64")
 

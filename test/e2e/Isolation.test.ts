@@ -55,7 +55,8 @@ const descendantsOf = (pid: number): Array<number> =>
     .flatMap((child) => [Number(child), ...descendantsOf(Number(child))])
 
 const start = async (isIsolated: boolean) => {
-  const cluster = await LocalCluster.empty({ env: { SHOAL_DEV: "1" } })
+  // A sandbox must hold even if the node is root.
+  const cluster = await LocalCluster.empty({ env: { SHOAL_DEV: "1" }, privileged: true })
   clusters.push(cluster)
   const at = (path: string) => Path.join(cluster.folder, path)
   const write = (directory: string, files: object) => {

@@ -1,13 +1,13 @@
 /** Checks that rolling restarts behind a load balancer lose no calls (F3). Requires Linux for `/proc`. */
 import { assert, describe, it } from "@effect/vitest"
-import { execFile, spawnSync } from "node:child_process"
+import { execFile } from "node:child_process"
 import * as Path from "node:path"
+import * as Privileges from "../tools/Privileges.ts"
 import type { Played, Settings } from "./LeavingMain.ts"
 
 /** Uses a network namespace if possible, so that other programs cannot take a restarting node's ports. */
-const space = ["unshare", "--net", "sh", "-c", "ip link set lo up && exec \"$@\"", "sh"]
-const [command = "", ...args] = space
-const isolated = spawnSync(command, [...args, "true"], { stdio: "ignore" }).status === 0
+const space = ["unshare", "--net", "sh", "-c", "ip link set lo up && exec \"$@\"", "sh"] as const
+const isolated = Privileges.can("create a network namespace", [...space, "true"])
 
 const play = (settings: Settings): Promise<Played> =>
   new Promise((resolve, reject) => {

@@ -1,12 +1,14 @@
 /** Runs real node processes on loopback for tests and benchmarks, using only the CLI and HTTP API. Stops only the
- * PIDs it started. */
+ * PIDs it started. Nodes run without root's privileges, as they do for users. */
 import { type ChildProcess, spawn } from "node:child_process"
 import { readFileSync } from "node:fs"
 import { mkdtemp, rm } from "node:fs/promises"
 import * as Http from "node:http"
 import * as Os from "node:os"
 import * as Path from "node:path"
+import * as Directory from "../../src/library/os/Directory.ts"
 import { bundled } from "../tools/Command.ts"
+import * as Privileges from "../tools/Privileges.ts"
 import { hangTimeoutMs, waitUntil } from "../tools/Waiting.ts"
 
 export { waitUntil }
@@ -179,6 +181,8 @@ export interface StartOptions {
   readonly realFailover?: boolean
   /** Gives each node its own HOME instead of `--data-dir`. */
   readonly defaultDataDir?: boolean
+  /** Lets the nodes keep root's privileges, if the test has them. */
+  readonly privileged?: boolean
   /** Node.js flags, such as `--cpu-prof`. */
   readonly execArgv?: ReadonlyArray<string>
   /** Gives a node its own listen address and command prefix. */
@@ -225,7 +229,7 @@ export class LocalCluster {
       readonly env?: Readonly<Record<string, string>>
     } = {}
   ): Promise<Node> {
-    const { args: extra = [], env, execArgv = [], headers = {}, placeOf } = this.options
+    const { args: extra = [], env, execArgv = [], headers = {}, placeOf, privileged = false } = this.options
     const place = placeOf?.(name)
     const host = options.host ?? place?.host ?? this.options.host ?? "127.0.0.1"
     const home = this.options.defaultDataDir === true ? Path.join(this.folder, name) : undefined
@@ -248,8 +252,8 @@ export class LocalCluster {
     ]
     for (const seed of join) args.push("--join", seed)
     const entry = this.options.entries?.[name] ?? this.options.entry ?? await bundled()
-    const whole = [process.execPath, ...execArgv, entry, ...args, ...extra, ...options.args ?? []]
-    const [command, ...rest] = place === undefined ? whole : [...place.command, ...whole]
+    const whole = [process.execPath, ...execArgv, entry, ...args, ...extra, ...options.args ?? []] as const
+    const [command, ...rest] = [...place?.command ?? [], ...privileged ? whole : Privileges.drop(whole)]
     const child = spawn(command ?? process.execPath, rest, {
       env: {
         NODE_COMPILE_CACHE: compiled,
@@ -268,7 +272,7 @@ export class LocalCluster {
     node.headers = headers
     this.nodes.push(node)
     await waitUntil(`${name} listens`, async () => {
-      if (!node.alive) throw new Error(`${name} exited with ${node.exit}: ${node.stderr}`)
+      if (!node.alive) return true
       for (const line of node.stdout.split("\n")) {
         if (!line.startsWith("{")) continue
         const said = JSON.parse(line) as { readonly event?: string; readonly http?: string; readonly gossip?: string }
@@ -279,6 +283,8 @@ export class LocalCluster {
       }
       return false
     })
+    if (!node.alive) throw new Error(`${name} exited with ${node.exit}: ${node.stderr}`)
+    if (!privileged) Privileges.assertDropped(child.pid)
     return node
   }
 
@@ -318,7 +324,8 @@ export class LocalCluster {
   async stop(): Promise<void> {
     for (const node of this.alive) node.kill("SIGKILL")
     await Promise.all(this.nodes.map((node) => ended(node)))
-    await rm(this.folder, { recursive: true, force: true, maxRetries: 10 })
+    // The nodes' children may still be writing as they exit.
+    await rm(this.folder, { recursive: true, force: true, maxRetries: 10 }).catch(() => Directory.remove(this.folder))
   }
 }
 

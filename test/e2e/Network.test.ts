@@ -1,14 +1,15 @@
-/** Tests partitions and degraded links using network namespaces. Skipped without permission to run `ip` and
+/** Tests partitions and degraded links using network namespaces. Requires permission to run `ip` and
  * `unshare`. */
 import { assert, describe, it } from "@effect/vitest"
-import { execFile, spawnSync } from "node:child_process"
+import { execFile } from "node:child_process"
 import * as Path from "node:path"
 import { promisify } from "node:util"
+import * as Privileges from "../tools/Privileges.ts"
 
 const script =
   "mkdir -p /run/netns && mount -t tmpfs shoal /run/netns && ip netns add probe && ip netns del probe && " +
   "ip link add name left type veth peer name right"
-const possible = spawnSync("unshare", ["--net", "--mount", "sh", "-c", script], { stdio: "ignore" }).status === 0
+const possible = Privileges.can("create network namespaces", ["unshare", "--net", "--mount", "sh", "-c", script])
 
 interface Played {
   readonly first: string

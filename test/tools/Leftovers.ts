@@ -6,6 +6,7 @@ import { execFileSync } from "node:child_process"
 import * as Fs from "node:fs"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
+import * as Directory from "../../src/library/os/Directory.ts"
 
 export interface Process {
   readonly pid: number
@@ -77,10 +78,10 @@ export const wait = async (
   }
 }
 
-export const end = (ended: ReadonlyArray<Process>): void => {
+export const end = (ended: ReadonlyArray<Process>, signal: NodeJS.Signals = "SIGKILL"): void => {
   for (const { pid } of ended) {
     try {
-      process.kill(pid, "SIGKILL")
+      process.kill(pid, signal)
     } catch {
       // The process has already exited.
     }
@@ -93,5 +94,5 @@ export const sweep = async (folder: string): Promise<void> => {
     end(left)
     await sleep(50)
   }
-  Fs.rmSync(folder, { recursive: true, force: true, maxRetries: 10 })
+  await Directory.remove(folder)
 }
