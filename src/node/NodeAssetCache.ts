@@ -16,6 +16,7 @@ import * as Path from "node:path"
 import { promisify } from "node:util"
 import { Worker } from "node:worker_threads"
 import { StoreError } from "../library/cluster/Store.ts"
+import * as Directory from "../library/os/Directory.ts"
 import * as NativeTarget from "../library/os/NativeTarget.ts"
 import { AssetCache, type Base, type ReadPart } from "../platform/catalog/AssetCache.ts"
 import type { NodeConfig } from "../platform/config/NodeConfig.ts"
@@ -50,8 +51,6 @@ const inParallel = async <A>(items: Iterable<A>, use: (item: A) => Promise<unkno
     if (result.status === "rejected") throw result.reason
   }
 }
-
-const remove = (folder: string): Promise<void> => Fs.rm(folder, { recursive: true, force: true })
 
 /** A section of a file, and its offset in that file. */
 interface Chunk {
@@ -185,7 +184,7 @@ const make = (root: string, isWritable: boolean): AssetCache["Service"] => {
     make: (name, index, read, base) =>
       extract(`.${name}`, index, read, base).pipe(
         Effect.andThen(attempt(name, () => Fs.rename(Path.join(root, `.${name}`), Path.join(root, name)))),
-        Effect.tapError(() => Effect.ignore(attempt(name, () => remove(Path.join(root, `.${name}`)))))
+        Effect.tapError(() => Effect.ignore(attempt(name, () => Directory.remove(Path.join(root, `.${name}`)))))
       ),
     isWhole: <E>(name: string, index: AssetIndex.Index, read: ReadPart<E>) => {
       let whole = true
@@ -196,7 +195,7 @@ const make = (root: string, isWritable: boolean): AssetCache["Service"] => {
           })
         )).pipe(Effect.map(() => whole))
     },
-    remove: (name) => Effect.ignore(attempt(name, () => remove(Path.join(root, name))))
+    remove: (name) => Effect.ignore(attempt(name, () => Directory.remove(Path.join(root, name))))
   })
 }
 
@@ -206,9 +205,9 @@ const clear = async (root: string): Promise<void> => {
   const trash = `${root}.old`
   if (!FsCallbacks.existsSync(root) && !FsCallbacks.existsSync(trash)) return
   await Fs.mkdir(trash, { recursive: true, mode: 0o700 })
-  await Fs.rename(root, Path.join(trash, randomUUID())).catch(() => remove(root))
+  await Fs.rename(root, Path.join(trash, randomUUID())).catch(() => Directory.remove(root))
   // Anything that is left behind is deleted at the next start.
-  remove(trash).catch(() => {})
+  Directory.remove(trash).catch(() => {})
 }
 
 /** The caller must hold the lock on the data directory. Files are read-only unless `isWritable` is set. Sandboxes need
@@ -226,7 +225,7 @@ export const layer = (
       if (parent !== CacheDirectory.resolve(dir)) {
         const removal = attempt(
           parent,
-          () => Promise.all([root, `${root}.old`].map(remove)).then(() => Fs.rmdir(parent))
+          () => Promise.all([root, `${root}.old`].map(Directory.remove)).then(() => Fs.rmdir(parent))
         )
         yield* Effect.addFinalizer(() => Effect.ignore(removal, { log: "Warn" }))
       } else if (CacheDirectory.isHidden(parent)) {

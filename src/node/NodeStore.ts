@@ -15,6 +15,7 @@ import { check, isPath, maxFileBytes, type Read, Store, StoreError } from "../li
 import * as DataDirectory from "../library/os/DataDirectory.ts"
 import * as DirectoryLock from "../library/os/DirectoryLock.ts"
 import * as SystemError from "../library/os/SystemError.ts"
+import * as DataSlots from "../platform/upgrade/drivers/DataSlots.ts"
 import * as DataVersion from "./DataVersion.ts"
 
 const suffix = ".tmp"
@@ -71,13 +72,23 @@ const walk = async (root: string, folder: string, prefix: string, found: Array<s
   }
 }
 
-const clean = async (folder: string): Promise<void> => {
-  for (const entry of await Fs.readdir(folder, { withFileTypes: true })) {
-    if (entry.name === "next") continue // the data directory of another node during an upgrade
-    if (entry.name === "data" && Path.basename(folder) === "volumes") continue // the files of apps
-    const path = Path.join(folder, entry.name)
-    if (entry.isDirectory()) await clean(path)
-    else if (entry.name.startsWith(".") && entry.name.endsWith(suffix)) await Fs.rm(path, { force: true })
+/** The directories that apps write to, and the data directory of another node during an upgrade. */
+const foreign = new Set(["folders", "folders.old", "volumes/data", "next"])
+
+const holdsState = (path: string): boolean =>
+  [...DataSlots.state, "jobs", "logs", "volumes"].some((folder) => `${path}/`.startsWith(`${folder}/`))
+
+/** Deletes the temporary files of interrupted writes. Fails only if the node's own state is inaccessible, because the
+ * data directory may also hold `lost+found`, an operator's files, or an app's home or temporary directory. */
+const clean = async (root: string, folder = ""): Promise<void> => {
+  for (const entry of await Fs.readdir(Path.join(root, folder), { withFileTypes: true })) {
+    const path = Path.posix.join(folder, entry.name)
+    if (foreign.has(path)) continue
+    if (entry.isDirectory()) {
+      await clean(root, path).catch((cause: unknown) => holdsState(path) ? Promise.reject(cause) : undefined)
+    } else if (entry.name.startsWith(".") && entry.name.endsWith(suffix)) {
+      await Fs.rm(Path.join(root, path), { force: true })
+    }
   }
 }
 

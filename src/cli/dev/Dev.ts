@@ -15,6 +15,7 @@ import { tmpdir } from "node:os"
 import * as path from "node:path"
 import { format, type Secret } from "../../library/membership/ClusterKey.ts"
 import * as DataDirectory from "../../library/os/DataDirectory.ts"
+import * as Directory from "../../library/os/Directory.ts"
 import * as SystemError from "../../library/os/SystemError.ts"
 import * as Schemas from "../../platform/admin/Schemas.ts"
 import * as DevelopmentKey from "../../platform/config/DevelopmentKey.ts"
@@ -139,7 +140,7 @@ const makeDataDirectory = (given: string | undefined): Effect.Effect<string, Com
   given === undefined
     ? Effect.acquireRelease(
       attempt(() => fs.mkdtemp(path.join(tmpdir(), "shoal-dev-")), "cannot create a temporary directory"),
-      (folder) => Effect.ignore(attempt(() => fs.rm(folder, { recursive: true, force: true }), "not removed"))
+      (folder) => Effect.ignore(attempt(() => Directory.remove(folder), "not removed"))
     )
     : Effect.as(attempt(() => DataDirectory.make(path.resolve(given)), `--data-dir ${given}`), path.resolve(given))
 

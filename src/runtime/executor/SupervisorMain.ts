@@ -2,10 +2,10 @@
  *
  * It handles the same control messages as `HostMain`, but never runs user code itself. When the node disconnects,
  * the supervisor stops them all and exits. Invariants: F2, M5. */
-import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
 import { fileURLToPath } from "node:url"
+import * as Directory from "../../library/os/Directory.ts"
 import * as IdleHeap from "../../library/os/IdleHeap.ts"
 import * as Control from "./channel/Control.ts"
 import { App } from "./process/App.ts"
@@ -52,7 +52,7 @@ const shutDown = async (): Promise<void> => {
   for (const task of tasks.values()) task.abandon()
   await Promise.all([...apps.values(), ...tasks.values()].map(({ done }) => done))
   await directories.close()
-  if (socketDirectory !== undefined) Fs.rmSync(socketDirectory, { recursive: true, force: true })
+  if (socketDirectory !== undefined) Directory.removeSync(socketDirectory)
   process.exit(0)
 }
 

@@ -10,6 +10,7 @@ import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import * as NodeKeyring from "../../../library/cluster/keys/NodeKeyring.ts"
 import * as DataDirectory from "../../../library/os/DataDirectory.ts"
+import * as Directory from "../../../library/os/Directory.ts"
 import * as DirectoryLock from "../../../library/os/DirectoryLock.ts"
 import type { InfrastructureError } from "../Infrastructure.ts"
 import { attempt, refuse } from "./DriverError.ts"
@@ -71,12 +72,13 @@ export const lockIdle = Effect.fnUntraced(function*(
 
 /** The paths that hold a node's state. They are listed individually because `DIR` also contains cached releases and
  * possibly the operator's own files. */
-const state = [
+export const state: ReadonlyArray<string> = [
   "aside",
   "bundles",
   "cluster",
   "files",
   "folders",
+  "folders.old",
   "left-behind",
   "logs/recent",
   "membership",
@@ -90,5 +92,5 @@ const state = [
 /** Erases the node state in a locked slot. */
 export const clear = async (root: string, slot: string): Promise<void> => {
   const paths = slot === legacySlot(root) ? [slot] : state.map((name) => Path.join(slot, name))
-  for (const path of paths) await Fs.rm(path, { recursive: true, force: true })
+  for (const path of paths) await Directory.remove(path)
 }

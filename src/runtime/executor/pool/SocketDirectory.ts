@@ -6,6 +6,7 @@ import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
+import * as Directory from "../../../library/os/Directory.ts"
 import * as SystemError from "../../../library/os/SystemError.ts"
 
 /** The directory could not be created, so nothing was started. Retry after fixing TMPDIR. */
@@ -54,7 +55,7 @@ const removeAbandoned = async (own: string): Promise<void> => {
   for await (const { name, parentPath } of await Fs.promises.opendir(Path.dirname(own))) {
     const folder = Path.join(parentPath, name)
     if (/^shoal-executor-\w{6}$/.test(name) && await isAbandoned(folder, now).catch(() => false)) {
-      await Fs.promises.rm(folder, { recursive: true, force: true })
+      await Directory.remove(folder)
     }
   }
 }
@@ -94,6 +95,6 @@ export class SocketDirectory {
   }
 
   remove(): void {
-    Fs.rmSync(this.#path, { recursive: true, force: true })
+    Directory.removeSync(this.#path)
   }
 }

@@ -6,6 +6,7 @@
  * apps, in a directory that the node clears at startup. Invariants: M5. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import * as Directory from "../../../library/os/Directory.ts"
 import * as LaunchFile from "./LaunchFile.ts"
 import * as WorkCopy from "./WorkCopy.ts"
 
@@ -29,8 +30,7 @@ interface Spare extends Origin {
   readonly copy: Promise<Copy | undefined>
 }
 
-const remove = (root: string): Promise<void> =>
-  Fs.promises.rm(Path.dirname(root), { recursive: true, force: true, maxRetries: 2 }).catch(() => {})
+const remove = (root: string): Promise<void> => Directory.remove(Path.dirname(root)).catch(() => {})
 
 /** Creates the directories and symlinks that the launch file in `root` lists. */
 export const addLinks = (root: string): void => {

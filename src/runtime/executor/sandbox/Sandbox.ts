@@ -10,6 +10,7 @@ import process from "node:process"
 import type { Duplex } from "node:stream"
 import { text } from "node:stream/consumers"
 import { setTimeout as sleep } from "node:timers/promises"
+import * as Directory from "../../../library/os/Directory.ts"
 import type { Mount } from "../../../platform/functions/protocol/Isolation.ts"
 import * as ProcessGroup from "../process/ProcessGroup.ts"
 import { Cgroup } from "./Cgroup.ts"
@@ -146,8 +147,6 @@ export class Sandbox {
   async close(): Promise<void> {
     await this.kill()
     await this.#cgroup?.remove()
-    // An overlay leaves its work directory without any permissions.
-    await Fs.promises.chmod(Path.join(this.directory, "work/work"), 0o700).catch(() => {})
-    await Fs.promises.rm(this.directory, { recursive: true, force: true }).catch(() => {})
+    await Directory.remove(this.directory).catch(() => {})
   }
 }

@@ -2,6 +2,7 @@
 import * as Fs from "node:fs"
 import type * as Net from "node:net"
 import * as Path from "node:path"
+import * as Directory from "../../../library/os/Directory.ts"
 import type { SocketDirectory } from "../pool/SocketDirectory.ts"
 
 /** Linux's `O_PATH`, which opens a file only to refer to it. Node.js has no constant for it. */
@@ -11,8 +12,7 @@ const pathOnly = 0o10000000
 export const makePath = (folder: SocketDirectory): string => Path.join(Fs.mkdtempSync(`${folder.path}/`), "i.s")
 
 /** Removes a directory that `makePath` created. Whatever remains is removed with the node's socket directory. */
-export const remove = (directory: string): Promise<void> =>
-  Fs.promises.rm(directory, { recursive: true, force: true }).catch(() => {})
+export const remove = (directory: string): Promise<void> => Directory.remove(directory).catch(() => {})
 
 /** Connects without following a symlink, with which a sandbox could direct the node to any socket on the host. */
 export const connect = (socket: Net.Socket, path: string): void => {
