@@ -10,6 +10,7 @@ import process from "node:process"
 import { text } from "node:stream/consumers"
 import { fileURLToPath } from "node:url"
 import * as DataDirectory from "../library/os/DataDirectory.ts"
+import * as Directory from "../library/os/Directory.ts"
 import * as SystemError from "../library/os/SystemError.ts"
 import * as Launch from "../platform/functions/Launch.ts"
 import type { Isolation } from "../platform/functions/protocol/Isolation.ts"
@@ -38,8 +39,6 @@ const scanMain = fileURLToPath(new URL("../runtime/executor/ScanMain.ts", import
 
 const singleModule = "a bundle of one module has no directory for a volume; deploy it with `shoal deploy --volume PATH`"
 
-const remove = (path: string): Promise<void> => Fs.rm(path, { recursive: true, force: true })
-
 /** Decodes the output of `ScanMain`. */
 async function* decode(child: ChildProcess): AsyncGenerator<Volume.Item> {
   if (child.stdout === null || child.stderr === null) throw new Error("cannot start the process that reads the volume")
@@ -66,7 +65,7 @@ async function* decode(child: ChildProcess): AsyncGenerator<Volume.Item> {
 const startScan = async (root: string, profile: Profile | undefined, isInUse: boolean) => {
   const sandbox = profile && new Sandbox(profile)
   const scratch = sandbox === undefined ? `${root}.scratch` : "/tmp"
-  if (sandbox === undefined) await remove(scratch).then(() => Fs.mkdir(scratch))
+  if (sandbox === undefined) await Directory.remove(scratch).then(() => Fs.mkdir(scratch))
   sandbox?.mounts.push("--ro-bind", root, root)
   const [args, stdio] = [
     ["--no-warnings", scanMain, root, ...isInUse ? [scratch] : []],
@@ -77,7 +76,7 @@ const startScan = async (root: string, profile: Profile | undefined, isInUse: bo
       ?? spawn(process.execPath, args, { stdio: [...stdio], env: {} })
   const close = async (): Promise<void> => {
     child.kill("SIGKILL")
-    await (sandbox?.close() ?? remove(scratch))
+    await (sandbox?.close() ?? Directory.remove(scratch))
   }
   return { items: decode(child), close }
 }
@@ -124,7 +123,7 @@ const extract = async (root: string, items: AsyncIterable<Volume.Item>): Promise
 
 const write = async (root: string, directories: ReadonlyArray<string>, items: AsyncIterable<Volume.Item>) => {
   const partial = `${root}.partial`
-  await remove(partial)
+  await Directory.remove(partial)
   try {
     for (const directory of [partial, ...directories.map((name) => Path.join(partial, name))]) {
       await DataDirectory.make(directory)
@@ -137,7 +136,7 @@ const write = async (root: string, directories: ReadonlyArray<string>, items: As
     }
     await DataDirectory.sync(root)
   } finally {
-    await remove(partial)
+    await Directory.remove(partial)
   }
 }
 
@@ -177,7 +176,8 @@ export const makeDisk = (root: string, { dataDir, isolation, name }: Omit<Option
     }),
     write: (copy, directories, items) =>
       attempt(() => write(location(copy), directories, Stream.toAsyncIterable(items))),
-    remove: (copy) => attempt(() => remove(`${location(copy)}.partial`).then(() => remove(location(copy)))),
+    remove: (copy) =>
+      attempt(() => Directory.remove(`${location(copy)}.partial`).then(() => Directory.remove(location(copy)))),
     markInUse: (isInUse) => attempt(() => DataVersion.mark(dataDir, isInUse))
   }
 }

@@ -59,5 +59,11 @@ describe.runIf(process.platform === "linux")("after a power cut, an isolating no
     expect(await call("unreadable")).toBe("EACCES")
     await expect.poll(() => left.filter((path) => Fs.existsSync(path))).toEqual([])
     expect(Fs.statSync(at("n1/lost+found")).mode & 0o777).toBe(0)
+
+    for (const command of [["remove"], ["volume", "remove"]]) {
+      const removed = await shoal([...command, "app", "--server", cluster.node("n1").http], { env })
+      expect(removed.code, removed.stderr).toBe(0)
+    }
+    await expect.poll(() => Fs.readdirSync(at("n1/volumes/data"))).toEqual([])
   })
 })
