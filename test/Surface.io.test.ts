@@ -7,6 +7,7 @@ import * as Path from "node:path"
 import process from "node:process"
 import { promisify } from "node:util"
 import { afterAll, beforeAll } from "vitest"
+import * as Declarations from "../src/build/Declarations.ts"
 import * as Published from "../src/build/Published.ts"
 import { type Files, Surface } from "./tools/Surface.ts"
 
@@ -34,14 +35,9 @@ describe("The package", () => {
   afterAll(() => Fs.rmSync(project, { recursive: true, force: true }))
   let surface = of({})
 
-  beforeAll(async () => {
-    const tsc = Path.join(root, "node_modules/typescript/bin/tsc")
-    const sources = Path.join(root, "src/build/tsconfig.build.json")
-    await promisify(execFile)(process.execPath, [tsc, "-p", sources, "--outDir", folder])
+  beforeAll(() => {
     const files: Files = new Map(
-      Fs.readdirSync(folder, { recursive: true, encoding: "utf8" })
-        .filter((name) => name.endsWith(".d.ts"))
-        .map((name) => [name.replaceAll(Path.sep, "/"), Fs.readFileSync(Path.join(folder, name), "utf8")])
+      Declarations.compile(folder).map((file) => [Path.relative(folder, file), Fs.readFileSync(file, "utf8")])
     )
     surface = new Surface(files, entries)
   }, patience)

@@ -2,11 +2,9 @@
  *
  * The library and the CLI share one set of chunks; `Vendor.ts` explains how each finds Effect.
  * The executor and hook entry points are small, self-contained bundles. */
-import { spawnSync } from "node:child_process"
 import * as Fs from "node:fs"
 import { isBuiltin } from "node:module"
 import * as Path from "node:path"
-import process from "node:process"
 import { publint } from "publint"
 import { formatMessage } from "publint/utils"
 import { build, type InputOptions, type OutputOptions, type Plugin } from "rolldown"
@@ -139,18 +137,9 @@ const programs = async (): Promise<void> => {
   await vendor.write()
 }
 
-/** Writes a module that is not bundled to the place of its source `file` in the package, and returns the path. */
-const emit = (file: string, extension: string, text: string): string => {
-  const output = Path.join(dist, Published.outputName(file) + extension)
-  const imports = /(?<=(?:from |import\(|import )")\.[^"]+\.ts(?=")/g
-  Fs.mkdirSync(Path.dirname(output), { recursive: true })
-  Fs.writeFileSync(output, text.replace(imports, (path) => Published.specifier(file, path)))
-  return output
-}
-
 /** Keeps the index files as plain re-exports, so that users' bundlers can tree-shake them. */
 const indexes = (): void => {
-  for (const entry of Entries.library) emit(entry, ".js", Fs.readFileSync(inRoot(entry), "utf8"))
+  for (const entry of Entries.library) Published.emit(dist, entry, ".js", Fs.readFileSync(inRoot(entry), "utf8"))
 }
 
 /** Builds the dashboard into a module that `gateway/admin/Dashboard` imports. */
@@ -162,17 +151,7 @@ const page = async (): Promise<void> => {
 }
 
 const declarations = (): void => {
-  const tsc = Path.join(root, "node_modules/typescript/bin/tsc")
-  const project = Path.join(import.meta.dirname, "tsconfig.build.json")
-  const compiled = Path.join(dist, ".declarations")
-  const { status } = spawnSync(process.execPath, [tsc, "-p", project, "--outDir", compiled], { stdio: "inherit" })
-  if (status !== 0) throw new Error("the declarations do not compile")
-  const files = Fs.globSync("**/*.d.ts", { cwd: compiled }).map((name) => {
-    // File headers are meant for contributors.
-    const text = Fs.readFileSync(Path.join(compiled, name), "utf8")
-    return emit(`src/${name}`, ".d.ts", text.replace(/^\/\*\*(?:(?!\*\/)[^])*\*\/\s*(?=import )/, ""))
-  })
-  Fs.rmSync(compiled, { recursive: true })
+  const files = Declarations.compile(dist)
   Declarations.prune(files, Entries.library.map((entry) => Path.join(dist, `${Published.outputName(entry)}.d.ts`)))
 }
 

@@ -1,10 +1,13 @@
-/** Removes the type declarations that no public module refers to, and the comments of those that only `@internal`
- * declarations refer to.
+/** Compiles the type declarations. Removes those that no public module refers to, and the comments of those that only
+ * `@internal` declarations refer to.
  *
  * References are found by name, so the result may keep too much but never too little. */
+import { spawnSync } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import process from "node:process"
 import { parseAst } from "rolldown/parseAst"
+import * as Published from "./Published.ts"
 
 interface Statement {
   /** The source, including its leading comment. */
@@ -81,6 +84,22 @@ const needed = (entries: ReadonlyArray<string>, modules: Modules, part: "code" |
 
   for (const entry of entries) keep(entry)
   return kept
+}
+
+/** Writes the library's declarations to `dist`, in the package's layout, and returns their paths. */
+export const compile = (dist: string): ReadonlyArray<string> => {
+  const tsc = Path.resolve(import.meta.dirname, "../../node_modules/typescript/bin/tsc")
+  const project = Path.join(import.meta.dirname, "tsconfig.build.json")
+  const compiled = Path.join(dist, ".declarations")
+  const { status } = spawnSync(process.execPath, [tsc, "-p", project, "--outDir", compiled], { stdio: "inherit" })
+  if (status !== 0) throw new Error("the declarations do not compile")
+  const files = Fs.globSync("**/*.d.ts", { cwd: compiled }).map((name) => {
+    // File headers are meant for contributors.
+    const text = Fs.readFileSync(Path.join(compiled, name), "utf8")
+    return Published.emit(dist, `src/${name}`, ".d.ts", text.replace(/^\/\*\*(?:(?!\*\/)[^])*\*\/\s*(?=import )/, ""))
+  })
+  Fs.rmSync(compiled, { recursive: true })
+  return files
 }
 
 /** Rewrites `files` in place, and deletes those that `entries` do not need. */

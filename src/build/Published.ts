@@ -1,4 +1,4 @@
-/** Generates the published package.json, which omits development fields and points to built files. */
+/** The layout of the published package, and its package.json, which omits development fields. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as PackageFile from "../library/os/PackageFile.ts"
@@ -41,6 +41,15 @@ export const outputName = (file: string): string =>
 export const specifier = (file: string, path: string, folder = Path.posix.dirname(outputName(file))): string => {
   const relative = Path.posix.relative(folder, outputName(Path.posix.join(Path.posix.dirname(file), path)))
   return `${relative.startsWith(".") ? "" : "./"}${relative}.js`
+}
+
+/** Writes a module that is not bundled to the place of its source `file` in the package, and returns the path. */
+export const emit = (dist: string, file: string, extension: string, text: string): string => {
+  const output = Path.join(dist, outputName(file) + extension)
+  const imports = /(?<=(?:from |import\(|import )")\.[^"]+\.ts(?=")/g
+  Fs.mkdirSync(Path.dirname(output), { recursive: true })
+  Fs.writeFileSync(output, text.replace(imports, (path) => specifier(file, path)))
+  return output
 }
 
 /** Lists the modules that an entry point exports, such as `Leader` from `src/library/cluster/Leader.ts`. */

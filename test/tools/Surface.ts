@@ -49,7 +49,7 @@ const listOf = (value: unknown): ReadonlyArray<Node> => Array.isArray(value) ? v
 const resolve = (from: string, source: unknown): string | undefined => {
   const specifier = nameOf(source)
   if (!specifier.startsWith(".")) return undefined
-  return Path.posix.join(Path.posix.dirname(from), specifier).replace(/\.ts$/, ".d.ts")
+  return Path.posix.join(Path.posix.dirname(from), specifier).replace(/\.[jt]s$/, ".d.ts")
 }
 
 /** Returns the doc comment immediately before `start`. */
