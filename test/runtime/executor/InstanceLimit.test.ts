@@ -4,7 +4,7 @@ import { InstanceLimit } from "../../../src/runtime/executor/pool/InstanceLimit.
 
 const clock = { now: () => 0 }
 const limitWith = (files: Record<string, string>, openFiles = 65_536) =>
-  new InstanceLimit(clock, {
+  new InstanceLimit(clock, true, {
     openFiles,
     measureTasks: () => TaskLimits.measure((path) => files[path] ?? "", () => 200)
   }).get(0)
@@ -44,9 +44,14 @@ it("follows the process limit of every user but the machine's root", () => {
   expect(of(1000, "").remedy).toContain("ulimit -u")
 })
 
+it("counts a handler without isolation as one task, so that a small container can still reserve instances", () => {
+  const measureTasks = () => [{ source: "cgroup", limit: 128, used: 30 } as const]
+  expect(new InstanceLimit(clock, false, { openFiles: 65_536, measureTasks }).get(0).max).toBe(66)
+})
+
 it.each([1, 10])("fills the task limit with instances of %i tasks, and one eviction makes room", (each) => {
   let [running, used, now] = [0, 20, 0]
-  const limit = new InstanceLimit({ now: () => now }, {
+  const limit = new InstanceLimit({ now: () => now }, true, {
     openFiles: 65_536,
     measureTasks: () => [{ source: "cgroup", limit: 4000, used }]
   })

@@ -141,7 +141,7 @@ export class ExecutorPool implements Executor.Executor {
     }
     this.#clock = options.clock ?? Clock.system
     this.memory = new MemoryBudget(this.#clock, options.readMemory ?? Memory.makeReader(), Memory.countKills)
-    this.#limit = new InstanceLimit(this.#clock, options.system)
+    this.#limit = new InstanceLimit(this.#clock, options.sandboxes !== undefined, options.system)
     this.#sandboxes = options.sandboxes
     this.#folder = new SocketDirectory(options.folder)
     this.#refill()

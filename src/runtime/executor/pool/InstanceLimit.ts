@@ -21,8 +21,8 @@ const nodeDescriptors = 56
 const guaranteedDescriptors = 192
 /** Stands in for an unlimited number, since the result is sent to peers as an integer. */
 const maxDescriptors = 2 ** 20
-/** The estimate for an instance that has not started yet: a Node.js process and its sandbox. */
-const tasksPerInstance = 12
+/** The estimate for an instance that has not started yet: a Node.js process and its sandbox, or a handler's thread. */
+const tasksPerInstance = { isolated: 12, shared: 1 }
 const freshMs = 1000
 
 const byDescriptors = (limit: number): Executor.InstanceLimit => {
@@ -39,11 +39,15 @@ const settings = {
   user: "the process limit (ulimit -u, or LimitNPROC= in the systemd unit)"
 }
 
-const byTasks = ({ limit, source, used }: TaskLimits.Reading, running: number): Executor.InstanceLimit => {
+const byTasks = (
+  { limit, source, used }: TaskLimits.Reading,
+  running: number,
+  isIsolated: boolean
+): Executor.InstanceLimit => {
   // Leaves room for spares and commands, and for the four I/O threads that a Node.js process starts on first use.
   const margin = Math.min(limit / 4, 32 + 4 * running)
   return {
-    max: running + Math.floor((limit - used - margin) / tasksPerInstance),
+    max: running + Math.floor((limit - used - margin) / tasksPerInstance[isIsolated ? "isolated" : "shared"]),
     cause: `the node's ${source} is limited to ${limit} processes and threads`,
     remedy: `raise ${settings[source]}, or add a node`
   }
@@ -52,9 +56,11 @@ const byTasks = ({ limit, source, used }: TaskLimits.Reading, running: number): 
 export class InstanceLimit {
   readonly #clock: Pick<Clock.Clock, "now">
   readonly #system: System
+  readonly #isIsolated: boolean
   #latest: { readonly at: number; limit: Executor.InstanceLimit } | undefined
 
-  constructor(clock: Pick<Clock.Clock, "now">, system?: System) {
+  constructor(clock: Pick<Clock.Clock, "now">, isIsolated: boolean, system?: System) {
+    this.#isIsolated = isIsolated
     this.#clock = clock
     this.#system = system ?? { openFiles: OpenFiles.limit(), measureTasks: TaskLimits.measure }
   }
@@ -76,7 +82,7 @@ export class InstanceLimit {
   }
 
   #measure(running: number): Executor.InstanceLimit {
-    const tightest = this.#system.measureTasks().map((reading) => byTasks(reading, running))
+    const tightest = this.#system.measureTasks().map((reading) => byTasks(reading, running, this.#isIsolated))
       .reduce((a, b) => b.max < a.max ? b : a, byDescriptors(this.#system.openFiles))
     return { ...tightest, max: Math.max(minInstances, tightest.max) }
   }
