@@ -13,6 +13,12 @@ describe("the contract of replicated state", () => {
     it.live(`holds through ${step}`, () => holds([2 * index + 1, 2 * index + 2], { only: [step] }))
   }
 
+  it.live("keeps the writes of a restarted seed that finds a copy before it finds the master", () =>
+    holds([9], { only: ["half-found-seed"] }))
+
+  it.live("reports no loss when a master leaves before its successor has recovered", () =>
+    holds([147], { only: ["leave"] }))
+
   it.live("holds through a rolling deploy from 0.4.0, and back", () =>
     Effect.gen(function*() {
       const old = yield* Effect.promise(Previous.load)

@@ -108,6 +108,10 @@ describe("Findings", () => {
     })
   })
 
+  it("accept a node whose idle instances have filled its memory", () => {
+    assert.deepStrictEqual(wrong(machine({ memory: 80 * 2 ** 20 })), {})
+  })
+
   it("report resource shortages", () => {
     only("disk", "only 1 MiB free in /data on a", machine({ disk: { folder: "/data", free: 2 ** 20 } }))
     only("memory", /^a: only 1 MiB available/, machine({ memory: 2 ** 20 }))
