@@ -9,6 +9,7 @@ import * as ActiveRelease from "../../src/platform/upgrade/drivers/ActiveRelease
 import { request } from "../e2e/LocalCluster.ts"
 import * as Package from "../e2e/UpgradePackage.ts"
 import * as Leftovers from "../tools/Leftovers.ts"
+import * as Privileges from "../tools/Privileges.ts"
 import type { Driver, Image, Request, Response } from "./Driver.ts"
 import * as Namespaces from "./Namespaces.ts"
 import { RealDatabase } from "./RealDatabase.ts"
@@ -92,7 +93,7 @@ export class RealDriver implements Driver {
     ]
     const log = Fs.openSync(this.#logOf(machine), "a")
     const cache = Path.join(tmpdir(), "compile-cache")
-    spawn("ip", [...Namespaces.exec(machine), process.execPath, entry, "up", ...flags], {
+    spawn("ip", [...Namespaces.exec(machine), ...Privileges.drop([process.execPath, entry, "up", ...flags])], {
       env: {
         PATH: process.env["PATH"],
         HOME: home,
