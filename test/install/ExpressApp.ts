@@ -3,6 +3,7 @@
 import * as Assert from "node:assert/strict"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import process from "node:process"
 import { waitUntil } from "../tools/Waiting.ts"
 import { Project, type Running } from "./Project.ts"
 
@@ -26,7 +27,12 @@ const addressOf = async (node: Running): Promise<string> => {
   return find() ?? Assert.fail(node.output)
 }
 
-export const check = async (app: Project, bin: string, mode: typeof modes[number]): Promise<void> => {
+export const check = async (
+  app: Project,
+  bin: string,
+  mode: typeof modes[number],
+  nodeJs = process.execPath
+): Promise<void> => {
   const HOME = Fs.mkdtempSync(Path.join(app.folder, "../home-"))
   const env = { HOME, ...mode === "isolated" && { SHOAL_KEY: Buffer.alloc(32, 7).toString("base64") } }
   const up = ["up", "--name", "a", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"]
@@ -35,10 +41,11 @@ export const check = async (app: Project, bin: string, mode: typeof modes[number
     "isolated": [...up, "--isolation", "required"],
     "shoal dev": ["dev", "--nodes", "1", "--port", "0", "--json", "--data-dir", `${HOME}/.dev`, ".", "handler"]
   }
-  const node = app.start(bin, args[mode], env)
+  const node = app.start(nodeJs, [bin, ...args[mode]], env)
   try {
     const server = await addressOf(node)
-    const shoal = (command: string, ...args: Array<string>) => app.run(bin, [command, "--server", server, ...args], env)
+    const shoal = (command: string, ...args: Array<string>) =>
+      app.run(nodeJs, [bin, command, "--server", server, ...args], env)
     if (mode !== "shoal dev") await shoal("deploy", ".", "handler")
     Assert.equal(await text(`${server}/function/site/`), "200 <h1>Home</h1>")
     Assert.equal(await text(`${server}/function/site/download`), "200 <h1>Home</h1>")

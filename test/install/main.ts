@@ -1,4 +1,6 @@
-/** Tests the installed package: `node test/install/main.ts [--extended] [DIRECTORY TO KEEP]`.
+/** Tests the installed package: `node test/install/main.ts [--gate|--extended] [DIRECTORY TO KEEP]`.
+ *
+ * `--gate` leaves out the guides, and runs the Express app only with isolation.
  *
  * `--extended` runs the slow matrix instead. `oldest` installs the tarball on the oldest supported Node.js, and `newest`
  * installs from the Git URL. Each pins its own Effect version. Both compile, bundle and run the README examples, and
@@ -24,7 +26,7 @@ const root = Path.resolve(import.meta.dirname, "../..")
 const page = Path.join(root, "docs/package.md")
 const { positionals: [kept], values } = parseArgs({
   allowPositionals: true,
-  options: { extended: { type: "boolean" } }
+  options: { gate: { type: "boolean" }, extended: { type: "boolean" } }
 })
 const folder = kept === undefined
   ? Fs.mkdtempSync(Path.join(Fs.realpathSync(Os.tmpdir()), "shoal-install-"))
@@ -145,12 +147,18 @@ const testPackage = async (): Promise<void> => {
   }
   await test("stack traces name functions", () => Traces.check(installed, Path.join(folder, "traces")))
   await test(`a fresh install has at most ${mostPackages} packages`, () => countPackages(tarball))
-  for (const name of ["tutorial", "express"]) {
+  for (const name of values.gate === true ? [] : ["tutorial", "express"]) {
     await test(`library/${name}.md produces the documented output in an empty project`, () => followPage(tarball, name))
   }
   const app = await test("an Express 5 app installs", () => ExpressApp.install(Path.join(folder, "express")))
   if (app === undefined) return
-  for (const mode of ExpressApp.modes) {
+  await test("the oldest supported Node.js isolates an app and a handler", async () => {
+    const oldest = await install("oldest", tarball)
+    const node = (await oldest.run("node", ["--print", "process.execPath"])).trim()
+    Assert.equal((await oldest.run(node, ["--version"])).trim(), `${manifest.engines.node.replace(">=", "v")}.0`)
+    await ExpressApp.check(app, bin, "isolated", node)
+  })
+  for (const mode of values.gate === true ? ["isolated"] as const : ExpressApp.modes) {
     await test(`Express 5 sends an app's own files: ${mode}`, () => ExpressApp.check(app, bin, mode))
   }
 }

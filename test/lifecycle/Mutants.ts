@@ -1,9 +1,10 @@
 /** Proves that the lifecycle test detects known bugs, by reintroducing each one in a temporary copy of the project. */
-import { spawnSync } from "node:child_process"
+import { execFileSync, spawnSync } from "node:child_process"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
+import * as Installed from "../tools/Installed.ts"
 import * as Summary from "../tools/Summary.ts"
 import type { Property } from "./Client.ts"
 
@@ -24,7 +25,7 @@ export interface Mutant extends Edit {
 }
 
 const root = Path.resolve(import.meta.dirname, "../..")
-const copied = ["src", "test", "docs", "package.json", "tsconfig.json", "LICENSE", "CHANGELOG.md"]
+const copied = ["src", "test", "docs", "package.json", "tsconfig.json", "LICENSE", "README.md", "CHANGELOG.md"]
 
 export const all: ReadonlyArray<Mutant> = [
   {
@@ -299,8 +300,19 @@ export const mutate = (mutant: Mutant): ReadonlyMap<string, string> => {
   return files
 }
 
-const runIn = (project: string, args: ReadonlyArray<string>) =>
+/** Real nodes run an installed package, so a mutant needs its own. Returns the environment that selects it. */
+const install = (copy: string): NodeJS.ProcessEnv => {
+  const prefix = Path.join(copy, "installed")
+  Fs.writeFileSync(Path.join(copy, ".gitignore"), "/node_modules\n/installed\n")
+  execFileSync("git", ["init", "--quiet"], { cwd: copy })
+  const script = `require("./test/tools/Installed.ts").install(process.argv[1])`
+  execFileSync(process.execPath, ["--eval", script, prefix], { cwd: copy })
+  return { ...process.env, [Installed.variable]: prefix }
+}
+
+const runIn = (project: string, args: ReadonlyArray<string>, env = process.env) =>
   spawnSync(process.execPath, [Path.join(project, "test/lifecycle/main.ts"), ...args], {
+    env,
     encoding: "utf8",
     maxBuffer: 2 ** 28,
     stdio: ["ignore", "pipe", "inherit"]
@@ -313,7 +325,11 @@ const isCaught = (mutant: Mutant): boolean => {
     Fs.symlinkSync(Path.join(root, "node_modules"), Path.join(copy, "node_modules"))
     for (const [file, source] of mutate(mutant)) Fs.writeFileSync(Path.join(copy, file), source)
     // `--verbose` skips shrinking, which would take most of the time.
-    const { stdout } = runIn(copy, [...mutant.args, "--verbose"])
+    const { stdout } = runIn(
+      copy,
+      [...mutant.args, "--verbose"],
+      mutant.args.includes("--real") ? install(copy) : undefined
+    )
     console.log(/^FAILED[^]*(?=\nReplay these)/m.exec(stdout)?.[0] ?? stdout)
     const [, scenario] = /--scenario '(.*)'/.exec(stdout) ?? []
     if (scenario === undefined || !stdout.includes(`FAILED [${mutant.violates}]`)) return false

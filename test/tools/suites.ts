@@ -1,4 +1,6 @@
-/** Runs CI's test suites in stages: `node test/tools/suites.ts [--extended] [SUITE_OR_STAGE ...]`.
+/** Runs CI's test suites in stages: `node test/tools/suites.ts [--gate|--full|--extended] [SUITE_OR_STAGE ...]`.
+ *
+ * Without a level, it runs the gate, or else the named suites in full. `Levels.ts` lists them.
  *
  * The package is packed and installed once, and every suite uses that installation. The output ends with the failures,
  * the time of each suite and stage, and the total: `N passed, N failed`. */
@@ -7,24 +9,9 @@ import * as Path from "node:path"
 import process from "node:process"
 import { parseArgs, stripVTControlCharacters } from "node:util"
 import * as Installed from "./Installed.ts"
+import * as Levels from "./Levels.ts"
 import * as Summary from "./Summary.ts"
 import * as TestRun from "./TestRun.ts"
-
-interface Suite {
-  readonly name: string
-  readonly command: string
-  readonly args: ReadonlyArray<string>
-  readonly env?: Readonly<Record<string, string>>
-}
-
-interface Stage {
-  readonly name: string
-  /** How many suites run at once. */
-  readonly lanes: 1 | 2
-  /** The stage needs no package, and a failure in it ends the run. */
-  readonly isGate?: boolean
-  readonly suites: ReadonlyArray<Suite>
-}
 
 interface Result {
   readonly name: string
@@ -34,85 +21,6 @@ interface Result {
 }
 
 const root = Path.resolve(import.meta.dirname, "../..")
-
-const node = (name: string, ...args: ReadonlyArray<string>): Suite => ({ name, command: process.execPath, args })
-
-/** A project in `vitest.config.ts`. */
-const vitest = (name: string, ...args: ReadonlyArray<string>): Suite =>
-  node(name, "node_modules/vitest/vitest.mjs", "run", "--config", "test/vitest.config.ts", "--project", name, ...args)
-
-/** An npm script, counted as one test. */
-const npm = (name: string, ...args: ReadonlyArray<string>): Suite => ({
-  name,
-  command: "npm",
-  args: ["run", name, "--", ...args]
-})
-
-/** A bash script, counted as one test unless it prints its own summary line. */
-const bash = (name: string, ...args: ReadonlyArray<string>): Suite => ({ name, command: "bash", args })
-
-/** Checks from a release's compatibility suite. The runner of 0.2.0 takes no arguments, so this calls its library. */
-const compat = (name: string, release: string, ...checks: ReadonlyArray<string>): Suite =>
-  bash(name, "-c", `. test/compat/${release}/lib.sh && try "$@"`, name, ...checks)
-
-const compatFirst = (check: string): Suite => bash(`compat-0.1.0-${check}`, "test/tools/compat.sh", check)
-
-/** Stages that have real nodes run one suite at a time, so that nodes never compete with other tests for a CPU. */
-const stages: ReadonlyArray<Stage> = [
-  { name: "static", lanes: 2, isGate: true, suites: [npm("lint"), npm("check", "--checkers", "1"), npm("unused")] },
-  { name: "quick", lanes: 1, suites: [{ name: "test", command: "npm", args: ["test"] }] },
-  {
-    name: "deterministic",
-    lanes: 2,
-    suites: [vitest("long"), node("lifecycle", "--max-semi-space-size=64", "test/lifecycle/main.ts")]
-  },
-  {
-    name: "processes",
-    lanes: 1,
-    suites: [
-      vitest("io"),
-      vitest("browser"),
-      node("install", "test/install/main.ts"),
-      ...["api", "cli", "data"].map(compatFirst),
-      compat("compat-0.2.0", "0.2.0", "api", "cli", "data"),
-      compat("compat-0.3.0", "0.3.0", "api", "cli", "data", "jobs/embedded", "jobs/postgres", "backup"),
-      compat("compat-0.4.0", "0.4.0", "api", "cli", "data", "backup"),
-      compat("compat-0.5.0", "0.5.0", "api", "cli", "data", "backup")
-    ]
-  },
-  {
-    name: "clusters",
-    lanes: 1,
-    suites: [
-      vitest("shared"),
-      vitest("clusters"),
-      vitest("guide"),
-      {
-        ...vitest("packages", "Differential", "Packages.test", "-t", "^(?!differs from)"),
-        name: "packages-isolated",
-        env: { SHOAL_TEST_ISOLATION: "1" }
-      },
-      compat("upgrade-0.4.0", "0.4.0", "upgrade"),
-      compat("upgrade-0.5.0", "0.5.0", "upgrade")
-    ]
-  }
-]
-
-const extendedStage: Stage = {
-  name: "extended",
-  lanes: 1,
-  suites: [
-    ...[1, 2, 3].map((shard) => ({ ...vitest("extended", `--shard=${shard}/3`), name: `extended-${shard}` })),
-    vitest("hosting"),
-    vitest("packages"),
-    vitest("apps"),
-    node("install-extended", "test/install/main.ts", "--extended"),
-    node("lifecycle-real", "test/lifecycle/main.ts", "--real"),
-    compatFirst("old-node"),
-    compat("upgrade-0.2.0", "0.2.0", "upgrade/processes", "upgrade/in-place"),
-    compat("upgrade-0.3.0", "0.3.0", "upgrade/processes", "upgrade/in-place")
-  ]
-}
 
 /** Scales up the compatibility scripts' timeouts, so that only a hang reaches them. */
 const compatEnv = { SHOAL_COMPAT_PATIENCE: "10" }
@@ -129,11 +37,11 @@ const print = (text: string): void => void process.stdout.write(`${text}\n`)
 
 const { positionals: named, values } = parseArgs({
   allowPositionals: true,
-  options: { extended: { type: "boolean", default: false } }
+  options: { gate: { type: "boolean" }, full: { type: "boolean" }, extended: { type: "boolean" } }
 })
 
 /** Unless `isLive`, the suite's output is held until it ends. */
-const run = async ({ args, command, name, ...suite }: Suite, testRun: TestRun.TestRun, isLive: boolean) => {
+const run = async ({ args, command, name, ...suite }: Levels.Suite, testRun: TestRun.TestRun, isLive: boolean) => {
   print(`
 ==== ${name}${isLive ? "" : " started"}`)
   const began = performance.now()
@@ -189,7 +97,13 @@ const report = (results: ReadonlyArray<Result>, times: ReadonlyArray<readonly [s
   process.exitCode = sum.failed === 0 ? 0 : 1
 }
 
-const all = [...stages, extendedStage]
+const given = (["gate", "full", "extended"] as const).filter((level) => values[level])
+const levels: ReadonlyArray<Levels.Level> = given.length > 0
+  ? given
+  : named.length > 0
+  ? ["full", "extended"]
+  : ["gate"]
+const all = levels.flatMap((level) => Levels.stages[level])
 const names = [...new Set(all.flatMap(({ name, suites }) => [name, ...suites.map((suite) => suite.name)]))]
 const unknown = named.filter((name) => !names.includes(name))
 if (unknown.length > 0) {
@@ -197,13 +111,13 @@ if (unknown.length > 0) {
   process.exit(2)
 }
 
-/** A suite takes precedence over the stage of the same name. */
-const select = (stage: Stage): ReadonlyArray<Suite> =>
-  named.length === 0
-    ? (stage === extendedStage) === values.extended ? stage.suites : []
-    : stage.suites.some(({ name }) => name === stage.name) || !named.includes(stage.name)
-    ? stage.suites.filter(({ name }) => named.includes(name))
-    : stage.suites
+const select = (stage: Levels.Stage): ReadonlyArray<Levels.Suite> =>
+  stage.suites.filter(({ name }) => named.length === 0 || named.includes(stage.name) || named.includes(name))
+
+const privileged = all.flatMap(select).filter(({ needsRoot }) => needsRoot).map(({ name }) => name)
+if (process.getuid?.() !== 0 && privileged.length > 0) {
+  print(`Some tests in these suites need root, and will fail or be skipped: ${privileged.join(", ")}`)
+}
 
 const testRuns = [TestRun.begin(), TestRun.begin()] as const
 const results: Array<Result> = []
@@ -212,7 +126,7 @@ for (const stage of all) {
   const queue = [...select(stage)]
   if (queue.length === 0) continue
   const began = performance.now()
-  if (stage.isGate !== true && !Installed.isShared()) {
+  if (stage.isStatic !== true && !Installed.isShared()) {
     print("\n==== packing and installing")
     process.env[Installed.variable] = Installed.install(TestRun.begin().folder).prefix
   }
@@ -225,6 +139,6 @@ for (const stage of all) {
     })
   )
   times.push([stage.name, (performance.now() - began) / 1000])
-  if (stage.isGate === true && results.some(({ counts }) => counts.failed > 0)) break
+  if (stage.isStatic === true && results.some(({ counts }) => counts.failed > 0)) break
 }
 report(results, times)

@@ -14,7 +14,7 @@ if (!hasPath) {
   console.log(
     `Running the suites ${quick.join(" and ")}.\n` +
       `Left out: ${projects.filter((name) => !quick.includes(name)).join(", ")}, install, lifecycle and compat.\n` +
-      "Use `npm test -- PATH` for every test under a path, `npm run test:all` for CI's suites, " +
+      "Use `npm test -- PATH` for every test under a path, `npm run test:all` for CI's full level, " +
       "and `npm run test:extended` for the rest."
   )
 }

@@ -1,0 +1,2 @@
+/** Runs the example that shows how to test with `TestCluster`. */
+import "../../examples/reports.test.ts"

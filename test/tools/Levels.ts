@@ -1,0 +1,141 @@
+/** CI's suites, and the levels that run them. `full` includes the gate, and `extended` has everything else. */
+import process from "node:process"
+import * as Gate from "./Gate.ts"
+
+export type Level = "gate" | "full" | "extended"
+
+export interface Suite {
+  readonly name: string
+  readonly command: string
+  readonly args: ReadonlyArray<string>
+  readonly env?: Readonly<Record<string, string>>
+  /** The arguments with which the gate runs the suite, if it does. */
+  readonly gateArgs?: ReadonlyArray<string>
+  readonly needsRoot?: boolean
+}
+
+export interface Stage {
+  readonly name: string
+  /** How many suites run at once. */
+  readonly lanes: 1 | 2
+  /** The stage needs no package, and a failure in it ends the run. */
+  readonly isStatic?: boolean
+  readonly suites: ReadonlyArray<Suite>
+}
+
+const node = (name: string, ...args: ReadonlyArray<string>): Suite => ({ name, command: process.execPath, args })
+
+/** A project in `vitest.config.ts`. */
+const vitest = (name: string, ...args: ReadonlyArray<string>): Suite =>
+  node(name, "node_modules/vitest/vitest.mjs", "run", "--config", "test/vitest.config.ts", "--project", name, ...args)
+
+/** An npm script, counted as one test. */
+const npm = (name: string, ...args: ReadonlyArray<string>): Suite => ({
+  name,
+  command: "npm",
+  args: ["run", name, "--", ...args]
+})
+
+/** Adds a suite to the gate. `filter` selects a part of it. */
+const gate = (suite: Suite, ...filter: ReadonlyArray<string>): Suite => ({
+  ...suite,
+  gateArgs: [...suite.args, ...filter]
+})
+
+const asRoot = (suite: Suite): Suite => ({ ...suite, needsRoot: true })
+
+/** A bash script that creates namespaces, counted as one test. Without root, it needs a user namespace to do so. */
+const bash = (name: string, ...args: ReadonlyArray<string>): Suite =>
+  process.getuid?.() === 0
+    ? { name, command: "bash", args }
+    : { name, command: "unshare", args: ["--user", "--map-root-user", "bash", ...args] }
+
+/** Checks from a release's compatibility suite. The runner of 0.2.0 takes no arguments, so this calls its library. */
+const compat = (name: string, release: string, ...checks: ReadonlyArray<string>): Suite =>
+  bash(name, "-c", `. test/compat/${release}/lib.sh && try "$@"`, name, ...checks)
+
+const compatFirst = (check: string): Suite => bash(`compat-0.1.0-${check}`, "test/tools/compat.sh", check)
+
+/** The gate runs only the `api` and `data` checks of an earlier release. */
+const compatEarlier = (release: string, ...others: ReadonlyArray<string>): Suite => {
+  const suite = gate(compat(`compat-${release}`, release, "api", "data"))
+  return { ...suite, args: [...suite.args, ...others] }
+}
+
+/** Stages that have real nodes run one suite at a time, so that nodes never compete with other tests for a CPU. */
+const regular: ReadonlyArray<Stage> = [
+  {
+    name: "static",
+    lanes: 2,
+    isStatic: true,
+    suites: [gate(npm("lint")), gate(npm("check", "--checkers", "1")), gate(npm("unused"))]
+  },
+  { name: "quick", lanes: 1, suites: [gate({ name: "test", command: "npm", args: ["test"] })] },
+  {
+    name: "deterministic",
+    lanes: 2,
+    suites: [
+      gate(vitest("long"), ...Gate.long),
+      gate(node("lifecycle", "--max-semi-space-size=64", "test/lifecycle/main.ts"), "--seeds=3")
+    ]
+  },
+  {
+    name: "processes",
+    lanes: 1,
+    suites: [
+      asRoot(gate(vitest("io"))),
+      vitest("browser"),
+      gate(node("install", "test/install/main.ts"), "--gate"),
+      gate(compatFirst("api")),
+      compatFirst("cli"),
+      gate(compatFirst("data")),
+      compatEarlier("0.2.0", "cli"),
+      compatEarlier("0.3.0", "cli", "jobs/embedded", "backup"),
+      asRoot(compat("compat-0.3.0-postgres", "0.3.0", "jobs/postgres")),
+      compatEarlier("0.4.0", "cli", "backup"),
+      gate(compat("compat-0.5.0", "0.5.0", "api", "cli", "data", "backup"))
+    ]
+  },
+  {
+    name: "end-to-end",
+    lanes: 1,
+    suites: [
+      gate(vitest("shared")),
+      asRoot(gate(vitest("clusters"), ...Gate.clusters)),
+      asRoot(vitest("guide")),
+      {
+        ...vitest("packages", "Differential", "Packages.test", "-t", "^(?!differs from)"),
+        name: "packages-isolated",
+        env: { SHOAL_TEST_ISOLATION: "1" }
+      },
+      gate(compat("upgrade-0.5.0", "0.5.0", "upgrade"))
+    ]
+  }
+]
+
+const extended: Stage = {
+  name: "extended",
+  lanes: 1,
+  suites: [
+    ...[1, 2, 3].map((shard) => asRoot({ ...vitest("extended", `--shard=${shard}/3`), name: `extended-${shard}` })),
+    asRoot(vitest("hosting")),
+    vitest("packages"),
+    vitest("apps"),
+    node("install-extended", "test/install/main.ts", "--extended"),
+    asRoot(node("lifecycle-real", "test/lifecycle/main.ts", "--real")),
+    asRoot(node("lifecycle-mutants", "test/lifecycle/main.ts", "--mutant=all")),
+    compatFirst("old-node"),
+    compat("upgrade-0.2.0", "0.2.0", "upgrade/processes", "upgrade/in-place"),
+    compat("upgrade-0.3.0", "0.3.0", "upgrade/processes", "upgrade/in-place"),
+    compat("upgrade-0.4.0", "0.4.0", "upgrade")
+  ]
+}
+
+export const stages: Readonly<Record<Level, ReadonlyArray<Stage>>> = {
+  gate: regular.map((stage) => ({
+    ...stage,
+    suites: stage.suites.flatMap((suite) => suite.gateArgs === undefined ? [] : [{ ...suite, args: suite.gateArgs }])
+  })),
+  full: regular,
+  extended: [extended]
+}
