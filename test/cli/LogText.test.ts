@@ -3,7 +3,7 @@ import * as LogText from "../../src/cli/output/LogText.ts"
 import type * as Event from "../../src/platform/telemetry/logs/Event.ts"
 
 const at = "2026-01-31T12:00:00.123Z"
-const line = (text: string): Event.Event => ({
+const line = (text: string): Extract<Event.Event, { event: "line" }> => ({
   event: "line",
   at,
   node: "n1",
@@ -23,6 +23,10 @@ describe("LogText.render", () => {
       "2026-01-31 12:00:00.123Z n1 info  one\n2026-01-31 12:00:00.123Z n1 info      two"
     )
     assert.strictEqual(show(line("one"), true), "2026-01-31 12:00:00.123Z n1 hello info  one")
+  })
+
+  it("shows the version in a node's own lines", () => {
+    assert.include(show({ ...line("deployed"), version: "0123456789abcdef", fields: {} }), "version=0123456789ab")
   })
 
   it("sanitizes escape sequences in function output", () => {

@@ -65,3 +65,12 @@ it("keeps recording server errors during a flood of other errors, and says how m
   expect(lines.filter(({ level }) => level === "warn").map(({ lost = 0 }) => lost)).toEqual([...Array(99).fill(0), 30])
   expect(lines.at(-1)?.request?.status).toBe(500)
 })
+
+it("keeps requests of different levels in order, even within one millisecond", async () => {
+  await using site = await start(true)
+  await site.call("/function/app/200")
+  await site.read()
+  const statuses = Array.from({ length: 60 }, (_, index) => [500, 404, 200][index % 3])
+  await Promise.all(statuses.map((status) => site.call(`/function/app/${status}`)))
+  expect((await site.read()).map(({ request }) => request?.status)).toEqual(statuses)
+})
