@@ -73,6 +73,13 @@ const declaredDirectories = ({ paths, read }: SiteReferences.Files): ReadonlyArr
   return Array.from(values, ([, value = ""]) => Path.posix.join(".", value, "/"))
 }
 
+/** Lists the entry points that Wrangler's files declare. By its text alone, a Worker may be a service worker. */
+const declaredWorkers = ({ paths, read }: SiteReferences.Files): ReadonlyArray<string> =>
+  [...paths].filter((path) => /(?:^|\/)wrangler\.(?:[\w-]+\.)?(?:toml|jsonc?)$/.test(path)).flatMap((file) => {
+    const values = read(file).replace(/^[ \t]*(?:#|\/\/).*/gm, "").matchAll(/\bmain"?\s*[=:]\s*["']([^"'\n]+)/g)
+    return Array.from(values, ([, value = ""]) => Path.posix.join(file, "..", value)).filter((path) => paths.has(path))
+  })
+
 /** Lists the server code among a site's files, with the modules and settings that only it uses. */
 const find = (files: SiteReferences.Files, isBuilt: boolean): ReadonlyArray<string> => {
   const paths = [...files.paths]
@@ -80,6 +87,7 @@ const find = (files: SiteReferences.Files, isBuilt: boolean): ReadonlyArray<stri
   for (const directory of declaredDirectories(files)) {
     for (const path of paths) if (path.startsWith(directory)) kinds.set(path, "function")
   }
+  for (const path of declaredWorkers(files)) if (kinds.get(path) !== "server") kinds.set(path, "function")
   if (kinds.size === 0) return []
   const { executed, mayCompute, named } = SiteReferences.find(files, (path) => kinds.has(path))
   const isUsed = (path: string): boolean => named.has(path) || mayCompute(path) || /\.(?:html?|css)$/.test(path)

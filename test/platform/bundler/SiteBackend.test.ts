@@ -8,6 +8,7 @@ type Files = Record<string, string | Uint8Array>
 
 const handler = `const code = "PRIVATE"; export default (req, res) => res.json({ ok: req.query.c === code })`
 const purge = `require("https").request({ auth: "PRIVATE" })`
+const listener = `addEventListener("fetch", (event) => event.respondWith(new Response("text")))`
 const guard = "export const onRequest = ({ next }) => next()"
 const loading = (url: string): Files => ({ "index.html": `<script src="${url}"></script>` })
 
@@ -29,6 +30,12 @@ const cases: ReadonlyArray<readonly [name: string, published: Files, withheld: F
   ["declared functions", { "vercel.json": "{}", "netlify.toml": `[functions]\r\n directory = "./lambda"` }, {
     "api/a.js": "export default wrap(1)",
     "lambda/a.js": ""
+  }],
+  ["a declared Worker, which looks like a service worker", { "sw.js": listener }, {
+    "wrangler.toml": `\ufeffmain = './edge.js'\r\n# main = "sw.js"`,
+    "wrangler.staging.jsonc": `{\n  // "main": "sw.js",\n  "name": "a", "main": "edge/staging.js" }`,
+    "edge.js": listener,
+    "edge/staging.js": listener
   }],
   ["a controller", {}, { "backend/a.js": "function send(req, res) { res.json(1) }\nmodule.exports = send" }],
   ["a computed import", {
