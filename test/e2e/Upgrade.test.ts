@@ -114,7 +114,10 @@ describe("a node that has been upgraded before", () => {
       Leftovers.end(Leftovers.processes(cluster.folder))
       await waitUntil("the node to exit", () => trial.running().length === 0)
       for (let start = 0; start < 3; start++) {
-        assert.strictEqual(spawnSync(process.execPath, node.process.spawnargs.slice(1), { timeout: 60_000 }).status, 1)
+        assert.strictEqual(
+          spawnSync(node.process.spawnfile, node.process.spawnargs.slice(1), { timeout: 60_000 }).status,
+          1
+        )
       }
       const { http } = await cluster.again(node)
       trial.urls = [http]
