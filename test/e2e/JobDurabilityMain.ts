@@ -69,7 +69,8 @@ const scenarios: Readonly<Record<string, { readonly isPlanned: boolean; readonly
         await postgres.start()
         const args = [announce, `--queue=${postgres.url}`]
         const trial = await Trial.start({ size: 1, perSecond: 60, args })
-        const [, entry = ""] = trial.cluster.nodes[0]?.process.spawnargs ?? []
+        const command = trial.cluster.nodes[0]?.process.spawnargs ?? []
+        const entry = command[command.indexOf(process.execPath) + 1] ?? ""
         Fs.symlinkSync(
           Path.resolve(import.meta.dirname, "../../node_modules"),
           Path.resolve(entry, "../../../node_modules")
