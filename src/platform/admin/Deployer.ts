@@ -1,4 +1,5 @@
-/** The steps of a deploy, for the admin API and for programs that embed a node. Nothing changes before the last step. */
+/** The steps of a deploy, for the admin API and for programs that embed a node. The live version changes only in the
+ * last step, but a failed deploy can leave a new volume and the effects of its release command. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -133,15 +134,13 @@ const deploy = Effect.fn("Deployer.deploy")(function*(services: Services, reques
   if (placer !== undefined) yield* TaskRoutes.release(placer, staged.manifest)
   const { self } = yield* (yield* ClusterManager).view
   const start = placer?.spread(starter, { node: request.node, goesLive }) ?? starter
-  return yield* start(
-    staged.manifest,
-    Effect.fnUntraced(function*(tookMs, node = self, notes = []) {
-      if (placer && (goesLive || beginRollout)) yield* TaskRoutes.checkProcesses(placer, staged.manifest)
-      warnings.push(...notes)
-      return yield* publish({ node, tookMs })
-    })
-  ).pipe(
-    Effect.provideService(StartupCheck.CurrentDomains, domains.all),
+  return yield* Effect.gen(function*() {
+    const { node = self, tookMs, warnings: notes = [] } = yield* start(staged.manifest, { domains: domains.all })
+    if (placer && (goesLive || beginRollout)) yield* TaskRoutes.checkProcesses(placer, staged.manifest)
+    warnings.push(...notes)
+    return yield* publish({ node, tookMs })
+  }).pipe(
+    Effect.scoped,
     Effect.catchTag(
       "NotStarted",
       Effect.fnUntraced(function*(failure) {

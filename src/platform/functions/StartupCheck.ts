@@ -12,6 +12,7 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
+import type * as Scope from "effect/Scope"
 import * as Lifecycle from "./Lifecycle.ts"
 import type { GatewayLink } from "./LinkApi.ts"
 import * as Manifest from "./Manifest.ts"
@@ -32,24 +33,29 @@ export class NotStarted extends Schema.TaggedError<NotStarted>()("NotStarted", {
   node: Schema.optional(Schema.String)
 }) {}
 
-type Publish<A, E, R> = (tookMs: number, node?: string, warnings?: ReadonlyArray<string>) => Effect.Effect<A, E, R>
+export interface Started {
+  readonly tookMs: number
+  /** Set if the check ran on another node. */
+  readonly node?: string | undefined
+  readonly warnings?: ReadonlyArray<string> | undefined
+}
 
-/** Starts the version, then makes it live by calling `publish` with the startup time. If `remote` is given, the check
- * runs on that node. If that node is unavailable, the check runs locally instead. */
-export type Starter = <A, E, R>(
+export interface StartOptions {
+  /** The domains that the function will have. Gateways learn of new ones only after the deploy. */
+  readonly domains?: ReadonlyArray<string> | undefined
+  /** Runs the check on another node. If that node is unavailable, the check runs locally instead. */
+  readonly remote?: { readonly node: string; readonly check: Effect.Effect<Link.StartupResult | undefined> } | undefined
+}
+
+/** Starts a version. Publish it within the scope: its instance stays warm only if the scope succeeds. */
+export type Starter = (
   manifest: Manifest.Manifest,
-  publish: Publish<A, E, R>,
-  remote?: { readonly node: string; readonly check: Effect.Effect<Link.StartupResult | undefined> }
-) => Effect.Effect<A, E | NotStarted, R>
+  options?: StartOptions
+) => Effect.Effect<Started, NotStarted, Scope.Scope>
 
 /** The starter of the deploy or rollback in progress. A simulated node has none. */
 export const CurrentStarter = Context.Reference<Starter | undefined>("shoal/functions/CurrentStarter", {
   defaultValue: () => undefined
-})
-
-/** The domains that the function being deployed will have. Gateways learn of new ones only after the deploy. */
-export const CurrentDomains = Context.Reference<ReadonlyArray<string>>("shoal/functions/CurrentDomains", {
-  defaultValue: () => []
 })
 
 const timedOut = (tookMs: number): Link.StartupResult => ({
@@ -79,50 +85,43 @@ export class StartupChecks {
   /** Returns the `Starter` for one deploy. `disconnected` completes when the deploy's client disconnects. */
   starter(disconnected: Effect.Effect<void>): Starter {
     const canceled = Effect.as(disconnected, abandoned)
-    return (manifest, publish, remote) => {
-      const local = this.start({ manifest }, canceled, (result) => conclude(manifest, result, publish))
-      return remote === undefined ? local : Effect.flatMap(
-        Effect.raceFirst(remote.check, canceled),
-        (result) =>
-          result === undefined || (result !== abandoned && isNodeFault(result))
-            ? local
-            : conclude(manifest, result, publish, remote.node)
-      )
-    }
+    return Effect.fnUntraced({ self: this }, function*(manifest: Manifest.Manifest, options: StartOptions = {}) {
+      const { domains = [], remote } = options
+      const there = remote && (yield* Effect.raceFirst(remote.check, canceled))
+      return there === undefined || (there !== abandoned && isNodeFault(there))
+        ? yield* conclude(manifest, yield* this.acquire({ manifest, domains }, canceled))
+        : yield* conclude(manifest, there, remote?.node)
+    })
   }
 
-  /** Starts up to `instances` instances of a version and leaves them running. Set `isPrewarm` if the version has already
-   * passed its check elsewhere. */
-  warm(manifest: Manifest.Manifest, instances: number, isPrewarm = false): Effect.Effect<Link.StartupResult> {
-    return this.start(
-      { manifest, instances, isPrewarm },
-      Effect.never,
-      (result): Effect.Effect<Link.StartupResult, Link.StartupResult> =>
-        result._tag === "Started" ? Effect.succeed(result) : Effect.fail(result)
-    ).pipe(Effect.catch(Effect.succeed))
+  /** Starts instances of a version and leaves them running. */
+  warm(request: Link.StartupRequest): Effect.Effect<Link.StartupResult> {
+    return Effect.scoped(this.acquire(request, Effect.never))
   }
 
-  private start<A, E, R>(
+  private acquire(
     request: Link.StartupRequest,
-    canceled: Effect.Effect<Link.StartupResult>,
-    use: (result: Link.StartupResult) => Effect.Effect<A, E, R>
-  ): Effect.Effect<A, E, R> {
-    const { inOrder, requestLease } = this.options
-    const { options, version } = request.manifest
-    const needsLease = request.isPrewarm !== true && options?.static === undefined
-    return CurrentDomains.use((domains) => {
-      const duration = Lifecycle.checkMs(options)
-      const outcome = Deferred.makeUnsafe<Link.StartupResult>()
+    canceled: Effect.Effect<Link.StartupResult>
+  ): Effect.Effect<Link.StartupResult, never, Scope.Scope> {
+    return Effect.gen({ self: this }, function*() {
+      const { inOrder, requestLease } = this.options
+      const { options, version } = request.manifest
+      const outcome = yield* Deferred.make<Link.StartupResult>()
       const onChunk = (result: Link.StartupResult) => inOrder(Deferred.succeed(outcome, result))
       const onEnd = () => onChunk(unavailable("the node is not serving calls"))
-      const call = this.link.request("startupCheck", { ...request, domains }, { onChunk }, onEnd)
-      return (needsLease ? requestLease(version) : Effect.void).pipe(
+      const call = yield* Effect.acquireRelease(
+        Effect.sync(() => this.link.request("startupCheck", request, { onChunk }, onEnd)),
+        (call, exit) => Effect.sync(() => call.cancel(Exit.isSuccess(exit) ? "live" : undefined))
+      )
+      const needsLease = request.isPrewarm !== true && options?.static === undefined
+      const duration = Lifecycle.checkMs(options)
+      const result = yield* (needsLease ? requestLease(version) : Effect.void).pipe(
         Effect.andThen(Deferred.await(outcome)),
         Effect.raceFirst(canceled),
-        Effect.timeoutOrElse({ duration, orElse: () => Effect.succeed(timedOut(duration)) }),
-        Effect.flatMap(use),
-        Effect.onExit((exit) => Effect.sync(() => call.cancel(Exit.isSuccess(exit) ? "live" : undefined)))
+        Effect.timeoutOrElse({ duration, orElse: () => Effect.succeed(timedOut(duration)) })
       )
+      if (result._tag === "NotStarted") call.cancel()
+      return result
     })
   }
 }
@@ -141,13 +140,12 @@ const abandoned = unavailable("the client disconnected")
 const isNodeFault = (result: Link.StartupResult): boolean =>
   result._tag === "NotStarted" && ["capacity", "closed", "stopped"].includes(result.reason)
 
-const conclude = <A, E, R>(
+const conclude = (
   manifest: Manifest.Manifest,
   result: Link.StartupResult,
-  publish: Publish<A, E, R>,
   node?: string
-): Effect.Effect<A, E | NotStarted, R> => {
-  if (result._tag === "Started") return publish(result.tookMs, node, result.warnings)
+): Effect.Effect<Started, NotStarted> => {
+  if (result._tag === "Started") return Effect.succeed({ tookMs: result.tookMs, warnings: result.warnings, node })
   const { lines, message, reason, tookMs } = result
   return Effect.fail(new NotStarted({ manifest, reason, detail: message, lines, tookMs, node }))
 }

@@ -79,8 +79,8 @@ export class Connection {
     else this.hasMinimums.closeUnsafe()
   }
 
-  start(manifest: Link.Version, instances: number, isPrewarm?: boolean): Effect.Effect<Link.StartupResult> {
-    return this.link?.checks.warm(manifest, instances, isPrewarm) ??
+  start(request: Link.StartupRequest): Effect.Effect<Link.StartupResult> {
+    return this.link?.checks.warm(request) ??
       Effect.succeed(unavailable("the node is not serving calls"))
   }
 

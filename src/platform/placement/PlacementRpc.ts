@@ -11,7 +11,7 @@ import { CatalogNode } from "../catalog/CatalogNode.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import { startReasons } from "../functions/protocol/Executor.ts"
 import * as TaskLink from "../functions/protocol/TaskLink.ts"
-import { CurrentDomains, unavailable } from "../functions/StartupCheck.ts"
+import { unavailable } from "../functions/StartupCheck.ts"
 import * as LocalGateway from "./LocalGateway.ts"
 import * as TaskStatus from "./TaskStatus.ts"
 
@@ -106,8 +106,7 @@ export const layer: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof PlacementRpc>
       // Fetch the code first, so that a full disk or an unsupported platform is not blamed on the function.
       PlacementStart: ({ domains = [], holder, instances, isPrewarm, manifest }) =>
         Effect.matchEffect(Effect.andThen(bundles.ensure(manifest.bundle, holder), assets.open(manifest.bundle)), {
-          onSuccess: () =>
-            Effect.provideService(gateway.start(manifest, instances, isPrewarm), CurrentDomains, domains),
+          onSuccess: () => gateway.start({ manifest, instances, isPrewarm: isPrewarm ?? false, domains }),
           onFailure: ({ detail }) => Effect.succeed(unavailable(detail))
         }),
       PlacementReserve: ({ reserved }) => gateway.reserve(reserved),

@@ -19,7 +19,7 @@ import * as CatalogState from "../catalog/CatalogState.ts"
 import * as Lifecycle from "../functions/Lifecycle.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import type * as Link from "../functions/protocol/Link.ts"
-import { CurrentDomains, type Starter } from "../functions/StartupCheck.ts"
+import type { Starter } from "../functions/StartupCheck.ts"
 import { Connection, LocalGateway } from "./LocalGateway.ts"
 import type { LocalTasks } from "./LocalTasks.ts"
 import * as Placement from "./Placement.ts"
@@ -127,14 +127,12 @@ const connect = Effect.gen(function*() {
       id: string,
       manifest: Link.Version,
       instances: number,
-      isPrewarm = true
+      { domains = [], isPrewarm = true }: Pick<Link.StartupRequest, "domains" | "isPrewarm"> = {}
     ): Effect.Effect<Link.StartupResult | undefined> =>
       id === self
-        ? gateway.start(manifest, instances, isPrewarm)
+        ? gateway.start({ manifest, instances, isPrewarm, domains })
         : call(id, Lifecycle.checkMs(manifest.options) + 2000, (client) =>
-          CurrentDomains.use((domains) =>
-            client.PlacementStart({ manifest, instances, isPrewarm, domains, holder: self })
-          )),
+          client.PlacementStart({ manifest, instances, isPrewarm, domains, holder: self })),
     reserve: (id: string, reserved: Link.NodeLoad["reserved"]): Effect.Effect<void> =>
       id === self ? gateway.reserve(reserved) : call(id, loadMs, (client) => client.PlacementReserve({ reserved }))
   }
@@ -142,7 +140,7 @@ const connect = Effect.gen(function*() {
 
 type Parts = Effect.Success<typeof connect>
 
-/** Chooses the node that runs the startup check. Also returns an effect that pre-warms the new version on each node
+/** Chooses the node that runs the startup check. Also returns a function that pre-warms the new version on each node
  * where the current live version has active instances. */
 const planDeploy = Effect.fnUntraced(function*(parts: Parts, manifest: Link.Version, options: DeployOptions) {
   const { catalog, cluster, pending, self, start } = parts
@@ -169,23 +167,27 @@ const planDeploy = Effect.fnUntraced(function*(parts: Parts, manifest: Link.Vers
   const holder = manifest.options?.volumes && parts.gateway.holderOf(yield* cluster.view, manifest.name)
   const id = holder ?? (best === undefined || options.node === self ? self : best.id)
   Placement.increment(pending, id)
-  const prewarm = Effect.forEach(options.goesLive && !Placement.isPinned(manifest) ? nodes : [], (node) => {
-    const pool = Placement.poolOf(node, live)
-    const isNeeded = pool?.isActive === true && (node.id !== id || pool.instances > 1)
-    return isNeeded ? Effect.asVoid(start(node.id, manifest, pool.instances)) : Effect.void
-  }, { concurrency: "unbounded" })
-  return { id, prewarm: attempt(prewarm, prewarmMs) }
+  const prewarm = (domains: ReadonlyArray<string>) =>
+    Effect.forEach(options.goesLive && !Placement.isPinned(manifest) ? nodes : [], (node) => {
+      const pool = Placement.poolOf(node, live)
+      const isNeeded = pool?.isActive === true && (node.id !== id || pool.instances > 1)
+      return isNeeded ? Effect.asVoid(start(node.id, manifest, pool.instances, { domains })) : Effect.void
+    }, { concurrency: "unbounded" })
+  return { id, prewarm }
 })
 
-const spread = (parts: Parts, starter: Starter, options: DeployOptions): Starter => (manifest, publish) =>
-  manifest.options?.web === false ?
-    publish(0) :
-    Effect.flatMap(planDeploy(parts, manifest, options), ({ id, prewarm }) =>
-      starter(
-        manifest,
-        (...started) => Effect.andThen(prewarm, () => publish(...started)),
-        id === parts.self ? undefined : { node: id, check: parts.start(id, manifest, 1, false) }
-      ).pipe(Effect.ensuring(Effect.sync(() => Placement.increment(parts.pending, id, -1)))))
+const spread = (parts: Parts, starter: Starter, options: DeployOptions): Starter =>
+  Effect.fnUntraced(function*(manifest, { domains = [] } = {}) {
+    if (manifest.options?.web === false) return { tookMs: 0 }
+    const { id, prewarm } = yield* planDeploy(parts, manifest, options)
+    yield* Effect.addFinalizer(() => Effect.sync(() => Placement.increment(parts.pending, id, -1)))
+    const remote = id === parts.self
+      ? undefined
+      : { node: id, check: parts.start(id, manifest, 1, { domains, isPrewarm: false }) }
+    const started = yield* starter(manifest, { domains, remote })
+    yield* attempt(prewarm(domains), prewarmMs)
+    return started
+  })
 
 const findManifest = ({ catalog }: Parts, name: string, version: string): Effect.Effect<Link.Version | undefined> =>
   Effect.map(

@@ -98,7 +98,9 @@ export const rollback = Effect.fn("Rollback.rollback")(function*<E = never>(opti
   // then fails, so it cannot undo this rollback.
   if (live !== manifest.version || ended?.verdict?.outcome === "promoted" || dismissesConflict) {
     const publish = catalog.point({ manifest })
-    yield* starter === undefined ? publish : starter(manifest, () => publish).pipe(
+    yield* starter === undefined ? publish : starter(manifest).pipe(
+      Effect.andThen(publish),
+      Effect.scoped,
       Effect.catchIf(
         (error) => error._tag === "NotStarted" && (error.reason === "capacity" || error.reason === "closed"),
         () => publish

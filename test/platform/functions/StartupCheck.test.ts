@@ -43,7 +43,9 @@ const setup = (outcome?: Link.StartupResult, granted: Effect.Effect<void> = Effe
     inOrder: Effect.runSync,
     requestLease: (version) => Effect.map(granted, () => leases.push(version))
   })
-  const starter = checks.starter(Deferred.await(gone))
+  const start = checks.starter(Deferred.await(gone))
+  const starter = <A, E>(version: Manifest.Manifest, publish: (tookMs: number) => Effect.Effect<A, E>) =>
+    Effect.scoped(Effect.flatMap(start(version), ({ tookMs }) => publish(tookMs)))
   return { checks, control, leases, starter, told, disconnect: Deferred.succeed(gone, undefined) }
 }
 
@@ -72,9 +74,9 @@ describe("StartupCheck", () => {
   it.effect("takes the lease for another node's deploy, but not to prewarm", () =>
     Effect.gen(function*() {
       const { checks, leases } = setup({ _tag: "Started", tookMs: 7 })
-      yield* checks.warm(manifest, 1, true)
+      yield* checks.warm({ manifest, isPrewarm: true })
       assert.isEmpty(leases)
-      yield* checks.warm(manifest, 1)
+      yield* checks.warm({ manifest })
       assert.deepStrictEqual(leases, [manifest.version])
     }))
 
@@ -166,7 +168,7 @@ describe("deploying through the admin API", () => {
     const live = () => cluster.get(cluster.catalog("b").list).map(({ aliases }) => Object.keys(aliases))
     return { deploy, live }
   }
-  const starts: Starter = (_manifest, publish) => publish(12)
+  const starts: Starter = () => Effect.succeed({ tookMs: 12 })
   const fails = (reason: string, detail: string): Starter => (manifest) =>
     Effect.fail(new NotStarted({ manifest, reason, detail, lines: ["loading"], tookMs: 40 }))
 

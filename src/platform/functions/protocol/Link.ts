@@ -95,7 +95,7 @@ export interface StartupRequest {
   readonly instances?: number
   /** True if the version has already passed its check on another node. */
   readonly isPrewarm?: boolean
-  /** See `StartupCheck.CurrentDomains`. */
+  /** See `StartupCheck.StartOptions`. */
   readonly domains?: ReadonlyArray<string>
 }
 
