@@ -399,12 +399,14 @@ const resolveLimits = Effect.fnUntraced(function*(node: CatalogNode["Service"], 
   const cluster = { view: yield* node.peers.view, state: node.recordStore.state }
   const gate = checkFeature(cluster, FeatureLevel.v1, "minInstances")
   const isFixed = given?.concurrency === Manifest.defaults.concurrency && isOpen(cluster, FeatureLevel.v3)
+  const isIdleFixed = given?.idleMs === Manifest.defaults.idleMs && isOpen(cluster, FeatureLevel.v4)
   if (gate._tag === "Failure") return minInstances === 0 ? limits : yield* new Invalid({ detail: gate.failure.message })
   return {
     ...limits,
     ...(minInstances === 0 ? {} : { minInstances }),
     ...(given?.instances === Manifest.defaults.instances ? { maxInstances: given.instances } : {}),
-    ...(isFixed ? { maxConcurrency: limits.concurrency } : {})
+    ...(isFixed ? { maxConcurrency: limits.concurrency } : {}),
+    ...(isIdleFixed ? { maxIdleMs: limits.idleMs } : {})
   }
 })
 

@@ -210,12 +210,12 @@ const restore = Effect.fnUntraced(function*(node: Node, cluster: Cluster, option
   yield* checkSupport(node)
   for (const manifest of options.snapshot.versions) {
     const { createdAt: _, version, ...draft } = manifest
-    const { maxConcurrency, maxInstances, minInstances } = draft.limits
-    if ((draft.options ?? minInstances ?? maxInstances ?? maxConcurrency) !== undefined) {
+    const { maxConcurrency, maxIdleMs, maxInstances, minInstances } = draft.limits
+    if ((draft.options ?? minInstances ?? maxInstances ?? maxConcurrency ?? maxIdleMs) !== undefined) {
       const current = { view: yield* peers.view, state: node.recordStore.state }
       const settings = draft.options === undefined ? "instance limits" : "options"
       const needsV3 = maxConcurrency !== undefined || Options.needsV3(draft.options ?? {}).length > 0
-      const level = needsV3 ? FeatureLevel.v3 : FeatureLevel.v1
+      const level = maxIdleMs !== undefined ? FeatureLevel.v4 : needsV3 ? FeatureLevel.v3 : FeatureLevel.v1
       yield* Effect.fromResult(checkFeature(current, level, `restoring the ${settings} of ${name}`))
     }
     if ((yield* writer.manifest(draft)).version === version) continue

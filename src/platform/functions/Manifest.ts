@@ -61,7 +61,8 @@ export const Limits = Schema.Struct({
   instances: Schema.Finite.check(between(1, 256, "instances")),
   /** Maximum request body size, in bytes. */
   bodyBytes: Schema.Finite.check(between(0, 1024 * 1024 * 1024, "bytes")),
-  /** How long an idle instance is kept, in milliseconds. */
+  /** How long an idle instance is kept, in milliseconds. If this is left at its default and `maxIdleMs` is unset, a
+   * handler without background work may stay warm for longer. */
   idleMs: Schema.Finite.check(between(1_000, 86_400_000, "milliseconds")),
   /** Instances to keep running across the cluster, even when idle. */
   minInstances: Schema.optionalKey(Schema.Finite.check(between(0, 10_000, "instances"))),
@@ -69,7 +70,9 @@ export const Limits = Schema.Struct({
    * value, and it distinguishes that case from leaving `instances` unset. */
   maxInstances: Schema.optionalKey(Schema.Finite.check(between(1, 256, "instances"))),
   /** Like `maxInstances`, for `concurrency`. Added in 0.5.0. */
-  maxConcurrency: Schema.optionalKey(Schema.Finite.check(between(1, 10_000, "calls")))
+  maxConcurrency: Schema.optionalKey(Schema.Finite.check(between(1, 10_000, "calls"))),
+  /** Like `maxInstances`, for `idleMs`. Added in 0.6.0. */
+  maxIdleMs: Schema.optionalKey(Schema.Finite.check(between(1_000, 86_400_000, "milliseconds")))
 })
 export type Limits = typeof Limits.Type
 

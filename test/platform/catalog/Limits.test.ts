@@ -22,3 +22,11 @@ describe("The default concurrency", () => {
     assert.deepStrictEqual(deploy({ concurrency: 100 }, ["b"]), deploy({}))
   })
 })
+
+describe("The default idle timeout", () => {
+  it("becomes a fixed limit if a deploy sets it and every node knows the field", () => {
+    assert.strictEqual(deploy({ idleMs: 300_000 }).maxIdleMs, 300_000)
+    assert.notProperty(deploy({}), "maxIdleMs")
+    assert.deepStrictEqual(deploy({ idleMs: 300_000 }, ["b"]), deploy({}))
+  })
+})
