@@ -6,12 +6,12 @@ import * as Path from "node:path"
 import process from "node:process"
 import { pathToFileURL } from "node:url"
 import { parentPort, workerData } from "node:worker_threads"
-import * as IdleHeap from "../../library/os/IdleHeap.ts"
 import type * as Control from "./channel/Control.ts"
 import * as AbortSignals from "./guest/AbortSignals.ts"
 import * as Call from "./guest/Call.ts"
 import * as CallDepth from "./guest/CallDepth.ts"
 import * as ChildProcesses from "./guest/ChildProcesses.ts"
+import * as Dormancy from "./guest/Dormancy.ts"
 import * as FetchedResponse from "./guest/FetchedResponse.ts"
 import * as Handler from "./guest/Handler.ts"
 import * as HandlerDetection from "./guest/HandlerDetection.ts"
@@ -74,6 +74,7 @@ const load = async (head: Control.StartHead): Promise<Handler.Handler> => {
 const server = new InstanceServer({
   load,
   hasBackgroundWork: Call.hasBackgroundWork,
+  isDormant: Dormancy.check,
   // This is a fallback. If the node dies, the host normally exits before this timer fires.
   onClose: () => setTimeout(() => process.exit(0), OrphanMs)
 })
@@ -100,8 +101,9 @@ await Handler.warm()
 const nothing: Control.StartHead = { name: "", version: "", bundlePath: "", env: {}, memoryMb: 0, nice: 0 }
 await HandlerDetection.find({ default: (request: Request) => request }, nothing)
 ListenInterceptor.install()
-IdleHeap.shrink()
+Dormancy.install()
 Shutdown.onFirstListener(() => {
+  Dormancy.ruleOut()
   parentPort?.once("message", simulateSigterm)
   post({ _tag: "Graceful" })
 })

@@ -2,6 +2,7 @@
 import { afterAll, assert, describe, it } from "@effect/vitest"
 import type * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
 import * as ExecutorPool from "../../../src/runtime/executor/pool/ExecutorPool.ts"
+import { waitUntil } from "../../tools/Waiting.ts"
 import * as Calls from "./Calls.ts"
 
 const pool = ExecutorPool.make({ spares: 1 })
@@ -32,6 +33,36 @@ describe("a function that hangs while it loads", () => {
     } finally {
       await single.close()
     }
+  })
+})
+
+describe("a handler", () => {
+  const start = async (code: string) => {
+    const instance = await pool.start(written.write(`${code}\nexport default () => new Response("done")`))
+    await Calls.call(instance, "/")
+    return instance
+  }
+
+  it("is dormant once its timers have fired", async () => {
+    const instance = await start("setTimeout(() => {}, 50)")
+    await waitUntil("it is dormant", async () => await instance.isDormant?.(patientMs) === true)
+    await instance.stop("done")
+  })
+
+  it.each([
+    "setInterval(() => {}, 600_000).unref()",
+    "(await import('node:net')).createServer().listen(0, '127.0.0.1').unref()",
+    "(await import('node:child_process')).spawn('sleep', ['600'], { stdio: 'ignore' }).unref()",
+    "(await import('node:fs')).watch(import.meta.filename).unref()",
+    "new (await import('node:worker_threads')).Worker('setInterval(() => {}, 1000)', { eval: true }).unref()",
+    "globalThis.kept = new BroadcastChannel('a'); kept.unref()",
+    "Atomics.waitAsync(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 600_000)",
+    "process.on('SIGTERM', () => process.exit())"
+  ])("is not dormant after %s", async (code) => {
+    const instance = await start(code)
+    assert.isTrue(await instance.isIdle(patientMs))
+    assert.isFalse(await instance.isDormant?.(patientMs))
+    await instance.stop("done")
   })
 })
 

@@ -76,6 +76,8 @@ export interface StartSpec {
   readonly signal?: AbortSignal | undefined
   /** True if the instance adds capacity to a function that is already running somewhere. */
   readonly isScaleUp?: boolean
+  /** Counts the calls that are waiting for this start. Queued starts with more waiting calls go first. Default: 1. */
+  readonly waiting?: (() => number) | undefined
 }
 
 export type Sized = Pick<StartSpec, "name" | "version" | "limits" | "options">
@@ -94,6 +96,10 @@ export interface Shortage {
 export interface Memory {
   /** `freeMb` excludes a safety margin and the needs of starting instances, so it can be negative. */
   measure(): { readonly totalMb: number; readonly freeMb: number }
+  /** The latest measurement, less the needs of the starts since then. Reading it costs nothing. */
+  readonly freeMb: number
+  /** The memory that another instance is expected to need, in MiB. */
+  sizeOf(spec: Sized): number
   /** Whether another instance would fit, according to the latest measurement. */
   fits(spec: Sized): boolean
   /** The measured size of each function's instances, in MiB. */
@@ -176,6 +182,10 @@ export interface Instance {
   ping(timeoutMs?: number): Promise<boolean>
   /** Checks that no call or `waitUntil` task is running. Resolves to false on timeout. */
   isIdle(withinMs: number): Promise<boolean>
+  /** Checks that only a call can make the instance run code: it is idle, and has no timers, sockets, watchers, threads,
+   * child processes or shutdown listeners, whether or not they are unref'd. Resolves to false for an app, on timeout,
+   * and in any doubt. It costs the instance a few milliseconds, and the answer holds until the next call. */
+  isDormant?(withinMs: number): Promise<boolean>
   /** Terminates the instance and its calls immediately. Resolves once it has exited. */
   stop(reason: string): Promise<void>
   /** Resolves when the instance exits, or when it starts draining after an uncaught exception. A draining instance
@@ -184,7 +194,7 @@ export interface Instance {
 }
 
 /** A command to run in a private copy of an app's files. */
-export interface TaskSpec extends Omit<StartSpec, "onLog" | "signal" | "isScaleUp">, TaskLink.Invocation {
+export interface TaskSpec extends Omit<StartSpec, "onLog" | "signal" | "isScaleUp" | "waiting">, TaskLink.Invocation {
   readonly onStarted: () => void
   /** Receives all of the output. The next chunk of a pipe is read once the promise has resolved. */
   readonly onOutput: ((output: TaskLink.Output) => Promise<void>) | undefined

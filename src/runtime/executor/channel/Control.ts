@@ -138,6 +138,8 @@ export type ToAgent =
 /** To ask whether a worker has background work, the node opens a stream with `isIdle` as its head. A worker with no
  * such work responds with `idle` as the trailer. */
 export const isIdle = "{\"isIdle\":true}"
+/** Like `isIdle`, but the worker must also have nothing that could wake it. */
+export const isDormant = "{\"isDormant\":true}"
 export const idle = "idle"
 
 /** Sent by a worker to its host. */

@@ -18,6 +18,8 @@ import { LoadMeter } from "./LoadMeter.ts"
 export interface Options {
   readonly load: (head: Control.StartHead) => Promise<Handler.Handler>
   readonly hasBackgroundWork: () => boolean
+  /** Whether nothing but a call can wake the function. Default: false. */
+  readonly isDormant?: () => boolean
   /** How long a batch of calls may occupy the event loop. See `CallBatcher`. */
   readonly turnMs?: number
   /** Called when the gateway disconnects or violates the protocol. */
@@ -86,7 +88,7 @@ export class InstanceServer {
 
   #serve(socket: Net.Socket): void {
     this.#server.close() // unlinks the socket file
-    const { hasBackgroundWork, onClose, turnMs } = this.#options
+    const { hasBackgroundWork, isDormant, onClose, turnMs } = this.#options
     const outgoing = new WriteBuffer(socket, () => mux)
     let meter: LoadMeter | undefined
     const batcher = new CallBatcher.CallBatcher((started, queued) => {
@@ -99,6 +101,9 @@ export class InstanceServer {
     const onOpen = (stream: Mux.MuxStream, head: Uint8Array): void => {
       const text = decode(head)
       if (text === Control.isIdle) return stream.end(Buffer.from(hasBackgroundWork() ? "" : Control.idle))
+      if (text === Control.isDormant) {
+        return stream.end(Buffer.from(!hasBackgroundWork() && isDormant?.() === true ? Control.idle : ""))
+      }
       if (this.#handler !== undefined) {
         meter ??= new LoadMeter()
         meter.resume()

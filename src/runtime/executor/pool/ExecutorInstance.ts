@@ -172,10 +172,19 @@ export class ExecutorInstance implements Executor.Instance {
   }
 
   isIdle(withinMs: number): Promise<boolean> {
-    const { promise, resolve } = Promise.withResolvers<boolean>()
     if (this.inflight > 0) return Promise.resolve(false)
     if (this.#worker.upstream !== undefined) return Promise.resolve(!this.isClosed)
-    const stream = this.#worker.mux.open(Buffer.from(Control.isIdle))
+    return this.#ask(Control.isIdle, withinMs)
+  }
+
+  isDormant(withinMs: number): Promise<boolean> {
+    if (this.inflight > 0 || this.#worker.host.runtime === "process") return Promise.resolve(false)
+    return this.#ask(Control.isDormant, withinMs)
+  }
+
+  #ask(question: string, withinMs: number): Promise<boolean> {
+    const { promise, resolve } = Promise.withResolvers<boolean>()
+    const stream = this.#worker.mux.open(Buffer.from(question))
     if (stream === undefined) return Promise.resolve(false)
     const timer = setTimeout(() => {
       stream.cancel()

@@ -100,7 +100,7 @@ export class MemoryBudget implements Executor.Memory {
   }
 
   fits(spec: Executor.Sized): boolean {
-    return this.#claims.size === 0 || this.#sizeOf(spec) <= this.freeMb
+    return this.#claims.size === 0 || this.sizeOf(spec) <= this.freeMb
   }
 
   /** Calls `start` once the instance fits, or rejects with a `capacity` error that says how much memory is missing.
@@ -113,7 +113,7 @@ export class MemoryBudget implements Executor.Memory {
       missingMb = this.#findMissing(spec)
     }
     if (missingMb > 0) throw this.#refuse(spec, missingMb)
-    const claim = this.#add(spec, this.#sizeOf(spec), Infinity)
+    const claim = this.#add(spec, this.sizeOf(spec), Infinity)
     try {
       const instance = await start((resident) => this.#track(claim, resident))
       claim.readyAt = this.#clock.now()
@@ -169,7 +169,7 @@ export class MemoryBudget implements Executor.Memory {
   }
 
   /** A version that has not been measured yet needs at least as much as its instances already use. */
-  #sizeOf(spec: Executor.Sized): number {
+  sizeOf(spec: Executor.Sized): number {
     const isCopy = (claim: Claim) => claim.expectedMb > 0 && claim.spec.version === spec.version
     return this.#measuredSize(spec) ??
       Math.max(Executor.guessMemoryMb(spec), ...this.#claims.values().filter(isCopy).map(usedBy))
@@ -181,7 +181,7 @@ export class MemoryBudget implements Executor.Memory {
 
   /** A node that runs nothing else may use its margin, unless the version has already failed for lack of memory. */
   #findMissing(spec: Executor.Sized): number {
-    const missingMb = -this.measure().freeMb + this.#sizeOf(spec)
+    const missingMb = -this.measure().freeMb + this.sizeOf(spec)
     if (this.#versions.get(spec.version)?.isLowerBound === true) return missingMb
     return Math.min(missingMb, this.#total((claim) => usedBy(claim) || claim.expectedMb))
   }
@@ -199,7 +199,7 @@ export class MemoryBudget implements Executor.Memory {
 
   #refuse(spec: Executor.Sized, missingMb: number): Executor.StartError {
     const needs = this.#versions.get(spec.version)?.isLowerBound === true ? "at least" : "about"
-    const message = `not enough memory: ${spec.name} needs ${needs} ${this.#sizeOf(spec)} MiB, ` +
+    const message = `not enough memory: ${spec.name} needs ${needs} ${this.sizeOf(spec)} MiB, ` +
       `but only ${Math.max(0, this.freeMb)} of the node's ${this.#read().totalMb} MiB are free`
     return new Executor.StartError({ reason: "capacity", message, missingMb })
   }
