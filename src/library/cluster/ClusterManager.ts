@@ -18,7 +18,7 @@ import type { Found } from "./ClusterRpc.ts"
 import * as ClusterServer from "./ClusterServer.ts"
 import type * as Deadline from "./Deadline.ts"
 import * as Handover from "./Handover.ts"
-import type { Part } from "./HandoverParts.ts"
+import * as HandoverParts from "./HandoverParts.ts"
 import type * as Lookups from "./Lookups.ts"
 import * as PeerCalls from "./PeerCalls.ts"
 import * as Roles from "./Roles.ts"
@@ -100,7 +100,7 @@ export class ClusterManager extends Context.Service<ClusterManager, {
   readonly retire: Effect.Effect<void>
   /** Registers state that the next master must load during a handover.
    * @internal */
-  readonly takesPart: (part: Part) => Effect.Effect<void>
+  readonly takesPart: (part: HandoverParts.Part) => Effect.Effect<void>
   /** Checks the reign of a control message. Fails unless this node already follows that reign or can switch to it.
    * Invariants: R1.
    * @internal */
@@ -341,7 +341,7 @@ const handover = (
   )
 
 const retire = (actor: Actor, { retire }: Handover.Handover["Service"]): Effect.Effect<void> =>
-  Effect.andThen(actor.post({ _tag: "Retiring" }), retire).pipe(
+  retire.pipe(
     // Shutdown is uninterruptible, so the timeout would have no effect without this.
     Effect.interruptible,
     Effect.timeoutOrElse({
@@ -349,10 +349,7 @@ const retire = (actor: Actor, { retire }: Handover.Handover["Service"]): Effect.
       orElse: () =>
         Effect.logWarning("timed out handing over the master role; the remaining members will elect a master")
     }),
-    Effect.andThen(Effect.forEach(actor.parts.values(), ({ state }) => state?.retire ?? Effect.void, {
-      concurrency: "unbounded",
-      discard: true
-    }))
+    (handOver) => Effect.andThen(actor.post({ _tag: "Retiring" }), HandoverParts.retire(actor.parts, handOver))
   )
 
 const admit = (actor: Actor, reign: Reign.Reign): Effect.Effect<void, LowerReign | Malformed> =>

@@ -10,7 +10,7 @@ import * as Stream from "effect/Stream"
 import { Caller } from "../peers/PeerServer.ts"
 import * as Member from "../swim/Member.ts"
 import { ClusterActor } from "./ClusterActor.ts"
-import { type Busy, Malformed, NotMaster, PartUnavailable } from "./ClusterError.ts"
+import { type Busy, Malformed, NotMaster } from "./ClusterError.ts"
 import { ClusterRpc, type Feed, type Found } from "./ClusterRpc.ts"
 import * as Handover from "./Handover.ts"
 import * as Heartbeats from "./Heartbeats.ts"
@@ -21,6 +21,7 @@ import type { Answer, Where } from "./state/ClusterMessage.ts"
 import * as Columns from "./state/Columns.ts"
 import * as Reign from "./state/Reign.ts"
 import * as RouteLookup from "./state/RouteLookup.ts"
+import * as StateRpcServer from "./StateRpcServer.ts"
 
 type Actor = ClusterActor["Service"]
 
@@ -29,9 +30,6 @@ const maxVersionLength = 128
 export const layer = ClusterRpc.toLayer(Effect.gen(function*() {
   const actor = yield* ClusterActor
   const handover = yield* Handover.current
-  const stateOf = (name: string) => actor.parts.get(name)?.state
-  const missing = (name: string) =>
-    new PartUnavailable({ detail: `${actor.self.id} does not provide the state "${name}"`, isTransient: true })
   return ClusterRpc.of({
     ClusterBeat: ({ brief, reign }) => Stream.unwrap(beats(actor, reign, brief === true)),
     ClusterVerdict: Effect.fnUntraced(function*({ lost, reign, vote }) {
@@ -91,10 +89,7 @@ export const layer = ClusterRpc.toLayer(Effect.gen(function*() {
     }),
     ClusterTransfer: ({ to }) => handover.transfer(to),
     ClusterPart: ({ mark, name }) => actor.parts.get(name)?.read?.(mark) ?? Effect.succeed(null),
-    StateStatus: ({ name }) => stateOf(name)?.status ?? Effect.succeed(null),
-    StateFollow: ({ name, purpose, version }) => stateOf(name)?.follow(purpose, version) ?? Stream.fail(missing(name)),
-    StateGet: ({ key, name }) => stateOf(name)?.get(key) ?? Effect.fail(missing(name)),
-    StateSet: ({ entries, name }) => stateOf(name)?.set(entries) ?? Effect.fail(missing(name)),
+    ...StateRpcServer.handlers(actor),
     ClusterEnd: Effect.fnUntraced(function*({ version }) {
       const from = yield* identifyCaller(actor)
       if (from !== undefined) yield* actor.tell({ _tag: "LeaseEnded", from, version })

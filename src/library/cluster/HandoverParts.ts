@@ -97,6 +97,16 @@ export const close = (parts: Parts): Effect.Effect<Readonly<Record<string, strin
     Object.fromEntries
   )
 
+/** Runs `handOver` at shutdown, and then lets each state finish. */
+export const retire = (parts: Parts, handOver: Effect.Effect<void>): Effect.Effect<void> =>
+  Effect.andThen(
+    handOver,
+    Effect.forEach(parts.values(), ({ state }) => state?.retire ?? Effect.void, {
+      concurrency: "unbounded",
+      discard: true
+    })
+  )
+
 /** Loads all parts. Returns an error message, or undefined on success. */
 export const load = (
   parts: Parts,

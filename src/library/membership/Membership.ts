@@ -147,6 +147,9 @@ export interface Service extends Added<Merging> {
   /** The round-trip times of the latest probes, in milliseconds. The array is updated in place.
    * @internal */
   readonly roundTrips?: ReadonlyArray<number>
+  /** Whether this member has yet to reach any of its seeds, and is not a seed itself.
+   * @internal */
+  readonly isStranded?: () => boolean
   /** The highest value known for `key`. */
   readonly item: (key: string) => Effect.Effect<Option.Option<Uint8Array>>
   /** Completes on first contact with a peer, whichever side starts it. Also completes if there is no peer to contact, because there are no seeds,
@@ -250,6 +253,7 @@ const make = Effect.fnUntraced(function*(
     updateMetadata: (change) => Effect.suspend(() => announce(change(announced.slice()))),
     setItem: setItem(shell),
     roundTrips: shell.counters.roundTrips,
+    isStranded: () => Swim.isStranded(swim),
     item: (key) => Effect.sync(() => Option.fromUndefinedOr(Swim.item(swim, key)?.slice())),
     ready: Deferred.await(signals.ready),
     conflict: Effect.mapError(

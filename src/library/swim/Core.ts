@@ -293,6 +293,8 @@ export interface Core {
   /** Another process that has our name, outranks us and is reportedly alive. `since` is when we first heard of it. */
   rival: { readonly bootId: number; readonly since: number } | undefined
   contacted: number
+  /** Whether this member's own address was given as a seed. */
+  isSeed: boolean
   recoveryTimer: number
   recoveryRound: number
   readonly answered: Map<string, number>
@@ -449,6 +451,7 @@ const makeJoinState = () => ({
   conflicted: false,
   rival: undefined,
   contacted: 0,
+  isSeed: false,
   recoveryTimer: 0,
   recoveryRound: 0,
   answered: new Map(),

@@ -29,6 +29,7 @@ export const join = (core: Core.Core, addresses: ReadonlyArray<Member.Address>, 
   if (seeds === undefined) return Core.reject(core, "too-many-seeds")
   for (const seed of seeds) seed.nextAt = core.now
   core.seeds = seeds
+  core.isSeed ||= addresses.some((address) => Member.sameAddress(address, core.self.address))
   core.flush = undefined
   if (core.status === "left") {
     core.status = "alive"

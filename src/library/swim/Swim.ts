@@ -155,6 +155,11 @@ export const health = (core: Swim): Health => ({
   quarantined: Flaps.quarantined(core)
 })
 
+/** Whether this member has yet to reach any of its seeds, and is not a seed itself. */
+export const isStranded = (core: Swim): boolean =>
+  !core.joined && !core.alone && !core.isSeed && core.seeds.length > 0 &&
+  !core.seeds.some(({ member }) => member === core.self.id)
+
 /** Returns a snapshot of all peers, to pass to `Restore` after a restart. */
 export const saved = (core: Swim): Array<Message.State> => {
   const states: Array<Message.State> = []

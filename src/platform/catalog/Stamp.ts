@@ -1,13 +1,12 @@
 /** Stamps are the logical timestamps that order catalog writes. PURE.
  *
- * From feature level 1, stamps are "timed": `sequence` is a hybrid logical clock. It follows the master's wall clock
- * but always exceeds the highest sequence number that the master has seen. A write is therefore ordered after every
- * write that its master knew about, regardless of clock skew, and concurrent writes are ordered by time. Earlier
+ * From feature level 1, stamps are "timed": `sequence` comes from a `HybridClock`. Earlier
  * releases use a plain counter and compare epochs first. Their stamps are ordered before all timed stamps.
  *
  * Both kinds of stamp have the same format, so older nodes store and forward timed stamps intact. `EpochOrder`
  * makes old and new nodes agree on the order. */
 import * as Schema from "effect/Schema"
+import { origin, tick, tickOf } from "../../library/cluster/state/HybridClock.ts"
 import * as Reign from "../../library/cluster/state/Reign.ts"
 
 /** Identifies a catalog write and its place in the order of writes. */
@@ -24,30 +23,16 @@ export const isValid = ({ epoch, sequence }: Stamp): boolean =>
   Number.isInteger(epoch) && epoch >= 0 && epoch < Reign.limit - 1 && Number.isInteger(sequence) && sequence >= 0 &&
   sequence < Reign.limit
 
-/** The sequence number that represents Unix time 0. It is far higher than any counter-based sequence number. */
-const origin = 2 ** 40
-/** Each millisecond, or tick, spans this many sequence numbers. An ordinary write uses the first number, and the
- * rest are reserved for backdated writes. */
-const tick = 32
-/** A backdated write shares the tick of the deploy that it follows. These are the offsets within that tick for each
- * kind of write. The gaps between offsets leave room for retries. */
+export { advance, sequenceAt } from "../../library/cluster/state/HybridClock.ts"
+
+/** An ordinary write uses the first number of its tick, and a backdated write shares the tick of the deploy that it
+ * follows. These are the offsets within that tick for each kind of write. The gaps between offsets leave room for retries. */
 const offsets = { promotion: 1, abort: 12, removal: 20 } as const
 
 export const isTimed = ({ sequence }: Stamp): boolean => sequence >= origin
 
-const tickOf = (sequence: number): number => Math.max(origin, sequence - sequence % tick)
-
-/** Converts Unix time to a sequence number. The result is capped so that a clock set far in the future cannot
- * exhaust the range. */
-export const sequenceAt = (millis: number): number => Math.min(origin + Math.floor(millis) * tick, Reign.limit - origin)
-
 /** Converts a timed stamp to Unix time in milliseconds. The result is negative for other stamps. */
 export const timeOf = ({ sequence }: Stamp): number => Math.floor((sequence - origin) / tick)
-
-/** Returns the sequence number for an ordinary write: the tick for `now` or the first tick after `latest`, whichever
- * is higher. */
-export const advance = ({ latest, now }: { readonly latest: number; readonly now: number }): number =>
-  Math.max(sequenceAt(now), tickOf(latest) + tick)
 
 /** Returns a sequence number that orders a backdated write after `deploy` but before every later deploy. */
 export const following = (deploy: Stamp, write: keyof typeof offsets): number =>
