@@ -108,4 +108,4 @@ Shutdown.onFirstListener(() => {
   post({ _tag: "Graceful" })
 })
 await server.listen(data.path)
-post({ _tag: "Ready" })
+post({ _tag: "Ready", thread: Priority.currentThread() })

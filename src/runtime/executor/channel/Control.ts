@@ -97,7 +97,8 @@ export interface Line {
 
 /** Sent by a host to the node process. */
 export type ToAgent =
-  | { readonly _tag: "Ready"; readonly id: number }
+  /** `thread` is the kernel's ID for a handler's thread. */
+  | { readonly _tag: "Ready"; readonly id: number; readonly thread?: number | undefined }
   /** A start script or command is waiting for `Assign`. `Ready` or `Listening` follows. */
   | { readonly _tag: "Prepared"; readonly id: number }
   /** The port that the supervisor assigned to an app is open, and takes the app's calls. */
@@ -144,7 +145,7 @@ export const idle = "idle"
 
 /** Sent by a worker to its host. */
 export type FromWorker =
-  | { readonly _tag: "Ready" }
+  | { readonly _tag: "Ready"; readonly thread?: number | undefined }
   | { readonly _tag: "Line"; readonly line: Line }
   | { readonly _tag: "Retired"; readonly cause: string }
   /** The function listens for a shutdown event, so it needs a grace period. */
@@ -169,7 +170,8 @@ const parseLine = (value: object): Line | undefined => {
 /** Validates a worker's message and drops unknown fields. */
 export const parse = (message: unknown): FromWorker | undefined => {
   if (typeof message !== "object" || message === null) return undefined
-  const { _tag, cause, line, pid, runs }: Readonly<Record<string, unknown>> = { ...message }
+  const { _tag, cause, line, pid, runs, thread }: Readonly<Record<string, unknown>> = { ...message }
+  if (_tag === "Ready" && typeof thread === "number" && Number.isInteger(thread)) return { _tag, thread }
   if (_tag === "Ready" || _tag === "Graceful") return { _tag }
   if (_tag === "Retired" && typeof cause === "string") return { _tag, cause: cause.slice(0, MaxMessage) }
   if (_tag === "Child" && typeof pid === "number" && Number.isInteger(pid) && pid > 1) {

@@ -51,6 +51,7 @@ const parse = (value: unknown): Control.ToAgent | undefined => {
       ? { _tag, id, message: text }
       : { _tag, id, kind: kind === "out-of-memory" ? kind : "crashed", message: text }
   }
+  if (_tag === "Ready") return { _tag, id } // A thread's ID means nothing outside its sandbox.
   const parsed = Control.parse(value)
   return parsed === undefined || parsed._tag === "Child" || parsed._tag === "Graceful" ? undefined : { ...parsed, id }
 }

@@ -7,17 +7,14 @@ import type { ChildProcess } from "node:child_process"
 import * as Net from "node:net"
 import process from "node:process"
 import { fileURLToPath } from "node:url"
-import * as BufferPool from "../../../library/os/BufferPool.ts"
 import * as Memory from "../../../library/os/Memory.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
-import * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import * as TaskLink from "../../../platform/functions/protocol/TaskLink.ts"
-import type { Upstream } from "../adapters/Upstream.ts"
-import * as Control from "../channel/Control.ts"
+import type * as Control from "../channel/Control.ts"
 import * as HostMessages from "../channel/HostMessages.ts"
-import { WriteBuffer } from "../channel/WriteBuffer.ts"
 import * as ProcessGroup from "../process/ProcessGroup.ts"
+import { ExecutorWorker, type Host, lost } from "./ExecutorWorker.ts"
 import type * as Launcher from "./Launcher.ts"
 
 export interface Options {
@@ -49,11 +46,6 @@ const runtimes = {
   }
 }
 
-/** How often to check whether a retired thread has finished its calls. */
-const DrainPollMs = 20
-/** How long to wait for the host to report why a connection closed. */
-const ExitReasonTimeoutMs = 2000
-
 const shortages: ReadonlySet<unknown> = new Set(["EMFILE", "ENFILE", "EAGAIN", "ENOMEM"])
 
 export const killedByKernel: Executor.ExitReason = {
@@ -65,133 +57,6 @@ export const killedByKernel: Executor.ExitReason = {
 /** All connections read into this buffer, and each `Mux` copies its frames out. */
 const readBuffer = Buffer.allocUnsafeSlow(256 * 1024)
 
-/** A connection to one worker thread. */
-export class ExecutorWorker {
-  readonly id: number
-  readonly mux: Mux.Mux
-  readonly host: ExecutorHost
-  readonly exited: Promise<Executor.ExitReason>
-  /** Resolves when the worker stops accepting calls. */
-  readonly retired: Promise<Executor.ExitReason>
-  /** Set as soon as the worker starts terminating. */
-  reason: Executor.ExitReason | undefined
-  /** How long the worker may take to exit once it is killed. */
-  graceMs = 0
-  /** The latest sample. A function can forge it, so it is capped at `maxMemoryMb`. */
-  memoryMb = 0
-  maxMemoryMb = Infinity
-  onLoad: ((payload: Uint8Array) => void) | undefined
-  /** Set if calls go directly to the app's port. `mux` then stays unconnected. */
-  upstream: Upstream | undefined
-  onListening: (() => void) | undefined
-  discarded: ReadonlyArray<string> | undefined
-  readonly unsaved = Promise.withResolvers<ReadonlyArray<string>>()
-  readonly #socket: Net.Socket
-  readonly #resolve: (reason: Executor.ExitReason) => void
-  readonly #retire: (reason: Executor.ExitReason) => void
-  #gone = false
-  #timer: NodeJS.Timeout | undefined
-  #latePath: string | undefined
-
-  constructor(host: ExecutorHost, id: number, socket: Net.Socket, latePath?: string) {
-    this.#latePath = latePath
-    this.host = host
-    this.id = id
-    this.#socket = socket
-    const [exited, retired] = [
-      Promise.withResolvers<Executor.ExitReason>(),
-      Promise.withResolvers<Executor.ExitReason>()
-    ]
-    this.exited = exited.promise
-    this.retired = retired.promise
-    this.#resolve = exited.resolve
-    this.#retire = retired.resolve
-    const outgoing = new WriteBuffer(socket, () => this.mux)
-    this.mux = new Mux.Mux({
-      role: "client",
-      maxStreams: Control.MaxStreams,
-      buffers: BufferPool.shared,
-      write: outgoing.write,
-      onPending: outgoing.onPending,
-      onLoad: (payload) => this.onLoad?.(payload),
-      onBroken: (broken) =>
-        this.kill({ kind: "crashed", message: `the worker thread sent an invalid message: ${broken}` })
-    })
-    socket.on("error", () => {})
-    socket.on("close", () => {
-      // Wait for the host to report why the worker exited, which usually takes only a moment.
-      if (!this.#gone) this.#timer ??= setTimeout(() => this.kill(lost), ExitReasonTimeoutMs)
-    })
-  }
-
-  /** Connects a worker that was created before its socket existed, and sends the buffered messages. */
-  connect(): void {
-    if (this.reason === undefined && this.#latePath !== undefined) {
-      this.host.launcher.connect(this.#socket, this.#latePath)
-      this.#socket.uncork()
-    }
-    this.#latePath = undefined
-  }
-
-  get inflight(): number {
-    return this.upstream?.calls.size ?? this.mux.inflight
-  }
-
-  /** Sends the worker's calls to the port on which its app listens. */
-  async useServer({ host, port }: { readonly host: string; readonly port: number }): Promise<void> {
-    const { Upstream } = await import("../adapters/Upstream.ts")
-    if (this.reason !== undefined) return
-    this.upstream = new Upstream({ host, port, onUnresponsive: (message) => this.kill({ kind: "crashed", message }) })
-    this.onListening?.()
-  }
-
-  #failCalls({ kind, message }: Executor.ExitReason): void {
-    this.mux.closeAll(kind, message)
-    this.upstream?.close(kind, message)
-  }
-
-  /** Terminates the thread. If an exit reason has already been recorded, `reason` is ignored. */
-  kill(reason: Executor.ExitReason): void {
-    if (this.#gone) return
-    this.reason ??= reason
-    clearTimeout(this.#timer)
-    this.host.killWorker(this.id, this.graceMs)
-    this.#failCalls(this.reason)
-    this.#timer = setTimeout(() => this.host.killFor(this), this.graceMs + runtimes[this.host.runtime].killMarginMs)
-  }
-
-  /** Like `kill`, but without the grace period. */
-  abort(reason: Executor.ExitReason): void {
-    this.graceMs = 0
-    this.kill(reason)
-    this.host.killGroup(this.id)
-  }
-
-  /** Terminates the thread once its calls have finished or timed out. */
-  retire(reason: Executor.ExitReason): void {
-    if (this.reason !== undefined) return
-    this.#retire(reason)
-    const poll = setInterval(() => {
-      if (this.inflight === 0) this.kill(reason)
-      if (this.reason !== undefined) clearInterval(poll)
-    }, DrainPollMs)
-  }
-
-  /** Called when the host reports that the thread has exited. */
-  ended(reason: Executor.ExitReason): void {
-    if (this.#gone) return
-    this.#gone = true
-    clearTimeout(this.#timer)
-    this.reason ??= reason
-    this.#failCalls(this.reason)
-    this.#socket.destroy()
-    this.#resolve(this.reason)
-    this.#retire(this.reason)
-  }
-}
-
-const lost: Executor.ExitReason = { kind: "crashed", message: "its connection closed" }
-
 interface Booting {
   readonly path: string
   readonly timer: NodeJS.Timeout
@@ -200,7 +65,7 @@ interface Booting {
   socket: Net.Socket | undefined
 }
 
-export class ExecutorHost {
+export class ExecutorHost implements Host {
   readonly #options: Options
   readonly #child: ChildProcess
   readonly #send: (message: Control.ToHost) => void
@@ -241,6 +106,10 @@ export class ExecutorHost {
 
   get runtime(): Options["runtime"] {
     return this.#options.runtime
+  }
+
+  get killMarginMs(): number {
+    return runtimes[this.runtime].killMarginMs
   }
 
   get launcher(): Launcher.Launcher {
@@ -320,6 +189,13 @@ export class ExecutorHost {
     this.#send({ _tag: "Measure", id, started })
   }
 
+  /** Measures a worker's use of the CPU. Returns undefined if that is not possible. */
+  activityOf({ id, thread }: ExecutorWorker): ProcessGroup.Activity | undefined {
+    const leader = this.#groups.get(id)
+    if (leader !== undefined) return ProcessGroup.activityOf(leader)
+    return thread === undefined ? undefined : ProcessGroup.threadActivityOf(thread)
+  }
+
   killWorker(id: number, graceMs = 0): void {
     this.#send({ _tag: "Kill", id, graceMs })
   }
@@ -347,7 +223,7 @@ export class ExecutorHost {
     const workers = [...this.#workers.values()]
     for (const worker of workers) worker.kill(reason)
     const graceMs = Math.max(0, ...workers.map(({ graceMs }) => graceMs))
-    const timer = setTimeout(() => this.kill(reason), graceMs + runtimes[this.runtime].killMarginMs)
+    const timer = setTimeout(() => this.kill(reason), graceMs + this.killMarginMs)
     await Promise.all(workers.map(({ exited }) => exited))
     // The supervisor removes its working directories when it is disconnected.
     if (this.runtime === "process" && this.#child.connected) this.#child.disconnect()
@@ -377,7 +253,7 @@ export class ExecutorHost {
         this.#groups.delete(message.id)
         return void this.#tasks.delete(message.id)
       case "Ready":
-        return this.#connect(message.id)
+        return this.#connect(message.id, message.thread)
       case "Prepared": {
         const socket = this.#makeSocket(message.id)
         socket.cork()
@@ -433,22 +309,23 @@ export class ExecutorHost {
     return socket
   }
 
-  #connect(id: number): void {
+  #connect(id: number, thread: number | undefined): void {
     const booting = this.#booting.get(id)
     if (booting === undefined) return this.#workers.get(id)?.connect()
     if (booting.socket !== undefined) return
     const socket = booting.socket = this.#makeSocket(id)
     socket.once("error", (error) => this.#failBoot(id, { kind: "crashed", message: error.message }))
-    socket.once("connect", () => this.#finishBoot(id, socket))
+    socket.once("connect", () => this.#finishBoot(id, socket, thread))
     this.launcher.connect(socket, booting.path)
   }
 
-  #finishBoot(id: number, socket: Net.Socket): void {
+  #finishBoot(id: number, socket: Net.Socket, thread?: number): void {
     const booting = this.#booting.get(id)
     if (booting === undefined) return
     this.#booting.delete(id)
     clearTimeout(booting.timer)
     const worker = new ExecutorWorker(this, id, socket, booting.socket === undefined ? booting.path : undefined)
+    worker.thread = thread
     this.#workers.set(id, worker)
     booting.resolve(worker)
   }

@@ -6,7 +6,7 @@ import * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import * as CallText from "../channel/CallText.ts"
 import * as Control from "../channel/Control.ts"
 import * as LoadMeter from "../guest/LoadMeter.ts"
-import type * as ExecutorHost from "./ExecutorHost.ts"
+import type { ExecutorWorker } from "./ExecutorWorker.ts"
 
 /** A worker that has not sent a load report for this long is either idle or blocked. */
 const SilentMs = 60
@@ -19,7 +19,7 @@ export class ExecutorInstance implements Executor.Instance {
   readonly version: string
   readonly start: "prewarmed" | "cold"
   readonly exited: Promise<Executor.ExitReason>
-  readonly #worker: ExecutorHost.ExecutorWorker
+  readonly #worker: ExecutorWorker
   readonly #spec: Executor.StartSpec
   readonly #pings = new Set<() => void>()
   #initMs = 0
@@ -30,7 +30,7 @@ export class ExecutorInstance implements Executor.Instance {
   onLoad: (() => void) | undefined
 
   constructor(made: {
-    readonly worker: ExecutorHost.ExecutorWorker
+    readonly worker: ExecutorWorker
     readonly spec: Executor.StartSpec
     readonly start: "prewarmed" | "cold"
   }) {

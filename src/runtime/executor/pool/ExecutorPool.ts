@@ -1,11 +1,9 @@
 /** Starts and stops function instances, which run as worker threads in executor hosts or as processes under the
  * supervisor. Both runtimes share the node's limits on memory, instances and concurrent starts.
  *
- * Spare workers boot in advance, so starting an instance only requires importing its bundle. A function version
- * suspected of crashing its host gets a dedicated host. Invariants: F1, F2, M5 (the numbers of instances, pending
- * starts, spares, hosts and suspected versions are bounded). */
+ * A start waits for memory (`MemoryBudget`), then for a turn on the CPU (`StartQueue`), and then gets a worker from
+ * `Spares` or `Hosts`. Invariants: F1, F2, M5. */
 import * as Os from "node:os"
-import process from "node:process"
 import * as Clock from "../../../library/os/Clock.ts"
 import * as Memory from "../../../library/os/Memory.ts"
 import * as Launch from "../../../platform/functions/Launch.ts"
@@ -13,16 +11,20 @@ import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as Control from "../channel/Control.ts"
 import type { Sandboxes } from "../sandbox/Sandboxes.ts"
-import * as ExecutorHost from "./ExecutorHost.ts"
+import type { ExecutorHost } from "./ExecutorHost.ts"
 import { ExecutorInstance } from "./ExecutorInstance.ts"
+import type { ExecutorWorker } from "./ExecutorWorker.ts"
 import * as HealthCheck from "./HealthCheck.ts"
 import * as HostEnvironment from "./HostEnvironment.ts"
+import { Hosts } from "./Hosts.ts"
 import { InstanceLimit, type System } from "./InstanceLimit.ts"
-import * as Launcher from "./Launcher.ts"
+import type * as Launcher from "./Launcher.ts"
 import { MemoryBudget, type Resident } from "./MemoryBudget.ts"
 import * as NodeCheck from "./NodeCheck.ts"
-import { SocketDirectory } from "./SocketDirectory.ts"
-import { addSyntaxLocation, isReason, sandboxFailure, startError } from "./StartFailure.ts"
+import { Quarantine } from "./Quarantine.ts"
+import { Spares } from "./Spares.ts"
+import { addSyntaxLocation, closedError, isReason, sandboxFailure, startError } from "./StartFailure.ts"
+import { type Slot, StartQueue } from "./StartQueue.ts"
 
 export interface Options {
   /** The number of prewarmed workers. Default: 1, or 2 while instances are starting in quick succession, but none if
@@ -33,7 +35,7 @@ export interface Options {
   readonly spareMemoryMb?: number
   /** The limits on descriptors and tasks, which bound the number of instances. Default: those of this process. */
   readonly system?: System
-  /** How many instances may start at the same time. The others wait in a queue. Default: 4. */
+  /** How many starts may use the CPU at the same time. Default: the number of cores, but at least 2. */
   readonly concurrentStarts?: number
   /** The time limit for loading a bundle. Default: 10,000. */
   readonly initTimeoutMs?: number
@@ -54,33 +56,11 @@ export interface Options {
   readonly onLog?: (log: Executor.Log) => void
 }
 
-/** The queue of starts holds this many, or as many as the node can run. */
-const MinQueue = 256
-const MaxSuspects = 256
-/** An instance that takes longer than this to start is probably waiting for I/O, so it stops counting toward
- * `concurrentStarts`. */
-const SlotTimeoutMs = 1000
-/** How long a version that may have crashed its host is run in a dedicated host. */
-const QuarantineMs = 5 * 60_000
-/** The extra spare worker is stopped once no instance has started for this long. */
-const RestMs = 5000
-/** Spare workers are kept only while this much memory is free. */
-const RoomForSparesMb = 64
-const MaxBackoffMs = 5000
-/** This many consecutive failures to boot a worker indicate a problem with the machine rather than with one
- * function. */
-const MaxFailures = 5
-/** The delay before a used spare worker is replaced. Replacing it immediately would slow down the new instance's
- * first calls. */
-const RefillMs = 50
-/** After a scale-up, spare workers are replaced after a random delay of one to two times this value. Booting them
- * sooner would take CPU time from the instances that are working through the backlog. */
-const ScaleUpRefillMs = 2000
+/** A handler boots without waiting for anything but the CPU. */
+const booting = { cpuMs: 0, isRunnable: true }
 
 interface Settings {
-  readonly spares: number | undefined
   readonly spareMemoryMb: number
-  readonly concurrentStarts: number
   readonly initTimeoutMs: number
   readonly listenMs: number
   readonly graceMs: number
@@ -97,42 +77,19 @@ export class ExecutorPool implements Executor.Executor {
   readonly #settings: Settings
   readonly #clock: Clock.Clock
   readonly #limit: InstanceLimit
-  readonly #folder: SocketDirectory
   readonly #sandboxes: Sandboxes | undefined
-  readonly #instances = new Map<ExecutorHost.ExecutorWorker, ExecutorInstance>()
-  readonly #hosts = new Set<ExecutorHost.ExecutorHost>()
-  readonly #suspects = new Map<string, number>()
-  readonly #waiting: Array<() => void> = []
-  readonly #workerWaiters: Array<{
-    readonly resolve: (worker: ExecutorHost.ExecutorWorker) => void
-    readonly reject: (reason: Executor.ExitReason) => void
-  }> = []
-  readonly #readyWaiters: Array<() => void> = []
-  /** Hosts for functions whose environment variables affect the whole process, such as `NODE_OPTIONS`. The key is the
-   * JSON encoding of those variables. */
-  readonly #hostsByEnv = new Map<string, ExecutorHost.ExecutorHost>()
-  #shared: ExecutorHost.ExecutorHost | undefined
-  #supervisor: ExecutorHost.ExecutorHost | undefined
-  #spares: Array<ExecutorHost.ExecutorWorker> = []
-  #booting = 0
-  #running = 0
+  readonly #instances = new Map<ExecutorWorker, ExecutorInstance>()
+  readonly #hosts: Hosts
+  readonly #spares: Spares
+  readonly #queue: StartQueue
+  readonly #quarantine: Quarantine
+  /** The number of starts that have no worker yet. */
   #acquiring = 0
-  #failures = 0
-  #hasBooted = false
-  #isBurst = false
-  #expectsHandlers = true
-  /** Set until no instance has started for `RestMs`. */
-  #cancelBurst: Clock.Cancel | undefined
-  /** Set while the replacement of spare workers is postponed. */
-  #cancelPostponed: Clock.Cancel | undefined
-  #cancelRefill: Clock.Cancel | undefined
   #closed = false
 
   constructor(options: Options) {
     this.#settings = {
-      spares: options.spares,
       spareMemoryMb: options.spareMemoryMb ?? 128,
-      concurrentStarts: options.concurrentStarts ?? 4,
       initTimeoutMs: options.initTimeoutMs ?? Lifecycle.defaults.worker.startupMs,
       listenMs: options.listenMs ?? Lifecycle.defaults.process.startupMs,
       graceMs: options.graceMs ?? Lifecycle.defaults.process.graceMs,
@@ -143,37 +100,44 @@ export class ExecutorPool implements Executor.Executor {
     this.memory = new MemoryBudget(this.#clock, options.readMemory ?? Memory.makeReader(), Memory.countKills)
     this.#limit = new InstanceLimit(this.#clock, options.sandboxes !== undefined, options.system)
     this.#sandboxes = options.sandboxes
-    this.#folder = new SocketDirectory(options.folder)
-    this.#refill()
+    this.#quarantine = new Quarantine(this.#clock)
+    this.#queue = new StartQueue({
+      clock: this.#clock,
+      slots: options.concurrentStarts ?? Math.max(2, Os.availableParallelism()),
+      maxInstances: () => this.limit.max
+    })
+    this.#hosts = new Hosts({
+      folder: options.folder,
+      sandboxes: options.sandboxes,
+      isResting: () => this.#spares.isResting,
+      hasKernelKilled: () => this.memory.hasKernelKilled(),
+      onLine: (worker, line) => this.#log(worker, line),
+      onExit: (host, reason, isShared) => this.#hostEnded(host, reason, isShared)
+    })
+    this.#spares = new Spares({
+      clock: this.#clock,
+      count: options.spares,
+      memory: this.memory,
+      boot: (isUrgent) => this.#hosts.spawn(this.#settings.spareMemoryMb, isUrgent ? 0 : this.#settings.nice),
+      isBacklogged: () => this.#queue.length > 0
+    })
   }
 
   get spares(): number {
-    return this.#spares.length
-  }
-
-  get #wanted(): number {
-    // Only booting a worker shows that the executor works, or works again.
-    const isUseful = !this.#hasBooted || this.#failures > 0 ||
-      (this.#expectsHandlers && this.memory.freeMb >= RoomForSparesMb)
-    return this.#settings.spares ?? (isUseful ? (this.#isBurst ? 2 : 1) : 0)
+    return this.#spares.size
   }
 
   expectHandlers(isExpected: boolean): void {
-    if (isExpected === this.#expectsHandlers) return
-    this.#expectsHandlers = isExpected
-    this.#refillLater(0)
+    this.#spares.expectHandlers(isExpected)
   }
 
   get isAble(): boolean {
-    // If spares are disabled, no worker boots until a call arrives. Assume that the executor works, because waiting for
-    // a successful boot would keep the node from ever becoming ready.
-    return this.#settings.spares === 0 || (this.#hasBooted && this.#failures < MaxFailures)
+    return this.#spares.isAble
   }
 
   /** Resolves once all spares have booted or the pool has closed. */
   get ready(): Promise<void> {
-    if (this.#closed || this.#spares.length >= this.#wanted) return Promise.resolve()
-    return new Promise((resolve) => this.#readyWaiters.push(resolve))
+    return this.#spares.ready
   }
 
   get instances(): number {
@@ -190,102 +154,61 @@ export class ExecutorPool implements Executor.Executor {
 
   /** The hosts' process IDs, for tests and benchmarks. */
   get pids(): ReadonlyArray<number> {
-    return [...this.#hosts].flatMap(({ pid }) => pid === undefined ? [] : [pid])
+    return this.#hosts.pids
   }
 
   start(spec: Executor.StartSpec): Promise<Executor.Instance> {
     const began = performance.now()
     return this.memory.admit(spec, (track) => this.#startInTurn(spec, began, track))
-      .finally(() => this.#refillLater(RefillMs))
+      .finally(() => this.#spares.replenish())
   }
 
   async #startInTurn(spec: Executor.StartSpec, began: number, track: Track): Promise<Executor.Instance> {
-    await this.#admit()
-    if (!isApp(spec)) this.#noteStart(spec)
-    let isCounted = true
-    const releaseSlot = (): void => {
-      if (!isCounted) return
-      isCounted = false
-      this.#running--
-      this.#waiting.shift()?.()
-    }
-    const cancelTimer = this.#clock.setTimer(SlotTimeoutMs, releaseSlot)
+    const slot = await this.#queue.take(spec)
     try {
-      return await this.#start(spec, began, track)
+      if (this.#closed) throw closedError()
+      if (this.isFull) this.#limit.recheck(this.#instances.size)
+      if (this.isFull) {
+        const { cause, max } = this.limit
+        throw startError("capacity", `the node has reached its limit of ${max} instances: ${cause}`)
+      }
+      return await this.#start(spec, { began, slot, track })
     } finally {
-      cancelTimer()
-      releaseSlot()
+      slot.release()
     }
   }
 
   async run(spec: Executor.TaskSpec): Promise<Executor.Task> {
     const { run } = await import("../tasks/Task.ts")
-    return run(spec, { ...this.#settings, ...this.#timesOf(spec), memory: this.memory, supervisor: this.#supervise() })
+    const supervisor = this.#hosts.supervise()
+    return run(spec, { ...this.#settings, ...this.#timesOf(spec), memory: this.memory, supervisor })
   }
 
-  async close(): Promise<void> {
+  close(): Promise<void> {
     this.#closed = true
-    this.#cancelRefill?.()
-    this.#cancelBurst?.()
-    this.#cancelPostponed?.()
-    for (const next of this.#waiting.splice(0)) next()
-    for (const next of this.#readyWaiters.splice(0)) next()
-    for (const { reject } of this.#workerWaiters.splice(0)) reject({ kind: "stopped", message: "the executor closed" })
-    await Promise.all([...this.#hosts].map((host) => host.close({ kind: "stopped", message: "the executor closed" })))
-    this.#folder.remove()
+    this.#queue.close()
+    this.#spares.close()
+    return this.#hosts.close()
   }
 
-  #noteStart({ isScaleUp }: Executor.StartSpec): void {
-    if (isScaleUp === true) {
-      this.#cancelPostponed ??= this.#clock.setTimer(ScaleUpRefillMs * (1 + Math.random()), () => {
-        this.#cancelPostponed = undefined
-        this.#refillLater(0)
-      })
-      return
+  async #start(
+    spec: Executor.StartSpec,
+    { began, slot, track }: { readonly began: number; readonly slot: Slot; readonly track: Track }
+  ): Promise<Executor.Instance> {
+    if (!isApp(spec)) {
+      this.#spares.noteStart(spec)
+      slot.measure = () => booting
     }
-    this.#cancelPostponed?.()
-    this.#cancelPostponed = undefined
-    this.#isBurst = this.#cancelBurst !== undefined
-    this.#cancelBurst?.()
-    this.#cancelBurst = this.#clock.setTimer(RestMs, () => {
-      this.#cancelBurst = undefined
-      this.#isBurst = false
-      this.#trim()
-    })
-  }
-
-  #trim(): void {
-    for (const spare of this.#spares.splice(this.#wanted)) {
-      spare.kill({ kind: "stopped", message: "the spare worker is no longer needed" })
-    }
-  }
-
-  async #admit(): Promise<void> {
-    if (this.#running >= this.#settings.concurrentStarts) {
-      if (this.#waiting.length >= Math.max(MinQueue, this.limit.max)) {
-        throw startError("capacity", "too many instances are waiting to start")
-      }
-      await new Promise<void>((resolve) => this.#waiting.push(resolve))
-    }
-    if (this.isFull) this.#limit.recheck(this.#instances.size)
-    if (this.#closed || this.isFull) {
-      this.#waiting.shift()?.()
-      if (this.#closed) throw startError("closed", "the function executor has shut down")
-      throw startError("capacity", `the node has reached its limit of ${this.limit.max} instances: ${this.limit.cause}`)
-    }
-    this.#running++
-    this.#acquiring++
-  }
-
-  async #start(spec: Executor.StartSpec, began: number, track: Track): Promise<Executor.Instance> {
     const warnings = new Set<string>()
+    this.#acquiring++
     const { start, worker } = await this.#worker(spec, warnings).finally(() => this.#acquiring--)
     track(worker)
+    slot.measure = () => worker.host.activityOf(worker)
     const instance = new ExecutorInstance({ worker, spec: provide(worker, spec), start })
     this.#instances.set(worker, instance)
     void worker.exited.then(() => {
       this.#instances.delete(worker)
-      if (this.memory.freeMb < RoomForSparesMb) this.#refillLater(RefillMs)
+      this.#spares.noteExit()
     })
     for (const text of warnings) {
       this.#log(worker, { level: "warn", text, at: Date.now(), callId: undefined, dropped: 0 })
@@ -311,7 +234,7 @@ export class ExecutorPool implements Executor.Executor {
         HealthCheck.watch(target, (message) => worker.retire({ kind: "crashed", message }))
       }
     } catch (error) {
-      if (this.#closed) throw startError("closed", "the function executor has shut down")
+      if (this.#closed) throw closedError()
       const stopped = instance.stop("the instance failed to start")
       await Promise.race([stopped, Clock.sleep(this.#clock, Lifecycle.failedStopMs, { ref: false })])
       throw isApp(spec) ? error : await addSyntaxLocation(error, spec)
@@ -332,28 +255,21 @@ export class ExecutorPool implements Executor.Executor {
   async #worker(
     spec: Executor.StartSpec,
     warnings: Set<string>
-  ): Promise<{ readonly worker: ExecutorHost.ExecutorWorker; readonly start: "prewarmed" | "cold" }> {
+  ): Promise<{ readonly worker: ExecutorWorker; readonly start: "prewarmed" | "cold" }> {
     const { memoryMb } = spec.limits
     const sandboxes = this.#sandboxes
     const locate = (path: string) => sandboxes === undefined ? path : sandboxes.locate(spec.name, path)
     const env = HostEnvironment.resolve(spec.env, (text) => warnings.add(text), locate)
     try {
       if (isApp(spec)) return { worker: await this.#spawnApp(spec, env), start: "cold" }
-      if (sandboxes === undefined ? this.#isSuspect(spec.version) : !this.#fitsSpare(spec, env)) {
-        return { worker: await this.#spawnAlone(memoryMb, { env, spec }), start: "cold" }
+      if (sandboxes === undefined ? this.#quarantine.has(spec.version) : !this.#fitsSpare(spec, env)) {
+        return { worker: await this.#hosts.spawnAlone(memoryMb, { env, spec }), start: "cold" }
       }
-      if (env !== undefined) return { worker: await spawnDedicated(this.#hostWith(env), memoryMb), start: "cold" }
+      if (env !== undefined) return { worker: await this.#hosts.spawnWith(env, memoryMb), start: "cold" }
       if (memoryMb > this.#settings.spareMemoryMb) {
-        return { worker: await this.#spawn(memoryMb), start: "cold" }
+        return { worker: await this.#hosts.spawn(memoryMb), start: "cold" }
       }
-      const spare = this.#spares.shift()
-      if (spare !== undefined) return { worker: spare, start: "prewarmed" }
-      const { promise, reject, resolve } = Promise.withResolvers<ExecutorHost.ExecutorWorker>()
-      this.#workerWaiters.push({ reject, resolve })
-      // Back off after a failure, to avoid restarting a broken host in a tight loop.
-      if (this.#failures === 0) this.#refill()
-      else this.#retryLater()
-      return { worker: await promise, start: "cold" }
+      return await this.#spares.take()
     } catch (reason) {
       if (!isReason(reason)) throw reason
       const cause = env === undefined || this.#closed
@@ -373,180 +289,20 @@ export class ExecutorPool implements Executor.Executor {
       this.#sandboxes?.fitsSpare(spec) === true
   }
 
-  /** Spawns a worker in a new host, which is sandboxed if the node isolates functions. A spare has no `spec`. */
-  async #spawnAlone(
-    memoryMb: number,
-    { env, nice, spec }: {
-      readonly env?: Launcher.Environment | undefined
-      readonly spec?: Executor.StartSpec
-      readonly nice?: number | undefined
-    }
-  ): Promise<ExecutorHost.ExecutorWorker> {
-    if (this.#closed) throw startError("closed", "the function executor has shut down")
-    let launcher: Launcher.Launcher | undefined
-    try {
-      launcher = this.#sandboxes?.handler(this.#folder, memoryMb, spec)
-      return spawnDedicated(this.#host(env, "worker", launcher), memoryMb, nice)
-    } catch (error) {
-      await launcher?.close?.()
-      throw sandboxFailure(error)
-    }
-  }
-
-  /** Returns the supervisor, and starts it if necessary. */
-  #supervise(): ExecutorHost.ExecutorHost {
-    if (this.#closed) throw startError("closed", "the function executor has shut down")
-    if (this.#supervisor?.alive !== true) {
-      const PATH = process.env["PATH"] ?? "/usr/local/bin:/usr/bin:/bin"
-      this.#supervisor = this.#host({ PATH, TMPDIR: Os.tmpdir() }, "process", this.#sandboxes?.supervisor(this.#folder))
-    }
-    return this.#supervisor
-  }
-
-  #spawnApp(spec: Executor.StartSpec, env: Control.AppSpec["env"] = {}): Promise<ExecutorHost.ExecutorWorker> {
+  #spawnApp(spec: Executor.StartSpec, env: Control.AppSpec["env"] = {}): Promise<ExecutorWorker> {
     const { graceMs, startupMs: listenMs } = this.#timesOf(spec)
     const app = { ...Control.originOf(spec), env, variables: spec.env, listenMs, graceMs }
-    return this.#supervise().spawnWorker(spec.limits.memoryMb, this.#settings.nice, app)
+    return this.#hosts.supervise().spawnWorker(spec.limits.memoryMb, this.#settings.nice, app)
   }
 
-  #hostWith(env: Readonly<Record<string, string>>): ExecutorHost.ExecutorHost {
-    const key = JSON.stringify(env)
-    const known = this.#hostsByEnv.get(key)
-    if (known?.alive === true) return known
-    const host = this.#host(env)
-    this.#hostsByEnv.set(key, host)
-    void host.exited.then(() => {
-      if (this.#hostsByEnv.get(key) === host) this.#hostsByEnv.delete(key)
-    })
-    return host
-  }
-
-  #sharedHost(): ExecutorHost.ExecutorHost {
-    if (this.#shared === undefined || !this.#shared.alive || this.#shared.isFull) this.#shared = this.#host()
-    return this.#shared
-  }
-
-  /** Spawns a worker in the shared host. If the shared host is full, starts a new host first. */
-  async #spawn(memoryMb: number, nice?: number): Promise<ExecutorHost.ExecutorWorker> {
-    if (this.#sandboxes !== undefined) return this.#spawnAlone(memoryMb, { nice })
-    const host = this.#sharedHost()
-    try {
-      const worker = await host.spawnWorker(memoryMb, nice)
-      void worker.exited.then(() => {
-        if (host.size === 0 && (host.isFull || (this.#wanted === 0 && this.#settings.spares === undefined))) {
-          host.kill({ kind: "stopped", message: "the host process has no remaining instances" })
-        }
-      })
-      return worker
-    } catch (reason) {
-      // If even an empty host has no room, another host will not help.
-      if (!host.isFull || host.size === 0) throw reason
-      return this.#spawn(memoryMb, nice)
-    }
-  }
-
-  #host(
-    env?: Readonly<Record<string, string>>,
-    runtime: ExecutorHost.Options["runtime"] = "worker",
-    launcher = Launcher.plain(this.#folder)
-  ): ExecutorHost.ExecutorHost {
-    const host: ExecutorHost.ExecutorHost = new ExecutorHost.ExecutorHost({
-      runtime,
-      launcher,
-      env: env ?? {},
-      onLine: (worker, line) => this.#log(worker, line),
-      onExit: (reason) => this.#hostEnded(host, reason),
-      hasKernelKilled: () => this.memory.hasKernelKilled()
-    })
-    this.#hosts.add(host)
-    void host.exited.then(() => this.#hosts.delete(host))
-    return host
-  }
-
-  #hostEnded(host: ExecutorHost.ExecutorHost, reason: Executor.ExitReason): void {
-    const before = this.#spares.length
-    this.#spares = this.#spares.filter((spare) => spare.host !== host)
-    if ((host === this.#shared && reason.kind !== "stopped") || this.#spares.length < before) this.#retryLater()
+  #hostEnded(host: ExecutorHost, reason: Executor.ExitReason, isShared: boolean): void {
+    this.#spares.noteHostExit(host, isShared && reason.kind !== "stopped")
     if (reason.kind !== "host-crash") return
     const affected = [...this.#instances].filter(([worker]) => worker.host === host).map(([, instance]) => instance)
-    const culprit = host.culprit === undefined ? undefined : this.#instances.get(host.culprit)
-    const busy = affected.filter(({ inflight }) => inflight > 0)
-    const suspects = culprit !== undefined ? [culprit] : busy.length > 0 ? busy : affected
-    for (const { version } of suspects) this.#suspect(version)
+    this.#quarantine.blame(affected, host.culprit && this.#instances.get(host.culprit))
   }
 
-  #suspect(version: string): void {
-    this.#suspects.delete(version)
-    this.#suspects.set(version, this.#clock.now())
-    for (const oldest of this.#suspects.keys()) {
-      if (this.#suspects.size <= MaxSuspects) break
-      this.#suspects.delete(oldest)
-    }
-  }
-
-  #isSuspect(version: string): boolean {
-    const since = this.#suspects.get(version)
-    if (since === undefined) return false
-    if (this.#clock.now() - since < QuarantineMs) return true
-    this.#suspects.delete(version)
-    return false
-  }
-
-  /** Boots enough workers to serve the waiting instances and replenish the spares. */
-  #refill(): void {
-    const wanted = (): number => (this.#cancelPostponed === undefined ? this.#wanted : 0) + this.#workerWaiters.length
-    while (!this.#closed && this.#spares.length + this.#booting < wanted()) {
-      // Boot at full CPU priority only if a cold start is waiting for this worker, or if no worker has booted yet.
-      const isAwaited = !this.#hasBooted ||
-        (this.#booting < this.#workerWaiters.length && this.#cancelPostponed === undefined)
-      const nice = isAwaited ? 0 : this.#settings.nice
-      this.#booting++
-      this.#spawn(this.#settings.spareMemoryMb, nice).then(
-        (worker) => this.#booted(worker),
-        (reason) => {
-          this.#booting--
-          // A resource shortage may be temporary, so retry before failing a start.
-          if (reason.lacksRoom !== true || this.#failures >= MaxFailures) this.#workerWaiters.shift()?.reject(reason)
-          this.#retryLater()
-        }
-      )
-    }
-  }
-
-  #booted(worker: ExecutorHost.ExecutorWorker): void {
-    this.#booting--
-    this.#failures = 0
-    this.#hasBooted = true
-    const taker = this.#workerWaiters.shift()
-    if (taker !== undefined) return taker.resolve(worker)
-    this.#spares.push(worker)
-    this.#trim() // the burst may have ended while the worker was booting
-    if (this.#spares.length >= this.#wanted) { for (const next of this.#readyWaiters.splice(0)) next() }
-    void worker.exited.then(() => {
-      if (!this.#spares.includes(worker)) return
-      this.#spares = this.#spares.filter((spare) => spare !== worker)
-      this.#retryLater()
-    })
-  }
-
-  /** Schedules a refill after a failure. The first retry is immediate, and later retries back off exponentially. */
-  #retryLater(): void {
-    if (this.#cancelRefill !== undefined) return
-    this.#refillLater(this.#failures === 0 ? 0 : Math.min(MaxBackoffMs, 50 * 2 ** this.#failures))
-    this.#failures++
-  }
-
-  #refillLater(wait: number): void {
-    if (this.#closed || this.#cancelRefill !== undefined) return
-    this.#cancelRefill = this.#clock.setTimer(wait, () => {
-      this.#cancelRefill = undefined
-      if (this.memory.freeMb < RoomForSparesMb) this.memory.measure()
-      this.#trim()
-      this.#refill()
-    })
-  }
-
-  #log(worker: ExecutorHost.ExecutorWorker, line: Control.Line): void {
+  #log(worker: ExecutorWorker, line: Control.Line): void {
     const instance = this.#instances.get(worker)
     if (instance === undefined) return
     const { id, name, version } = instance
@@ -559,7 +315,7 @@ export class ExecutorPool implements Executor.Executor {
 const isApp = ({ bundlePath }: Executor.StartSpec): boolean => Launch.isLaunchFile(bundlePath)
 
 /** Returns the spec with the path at which the worker's host finds the bundle. */
-const provide = (worker: ExecutorHost.ExecutorWorker, spec: Executor.StartSpec): Executor.StartSpec => {
+const provide = (worker: ExecutorWorker, spec: Executor.StartSpec): Executor.StartSpec => {
   try {
     return { ...spec, bundlePath: worker.host.launcher.provide?.(spec.bundlePath) ?? spec.bundlePath }
   } catch (error) {
@@ -567,24 +323,5 @@ const provide = (worker: ExecutorHost.ExecutorWorker, spec: Executor.StartSpec):
     worker.kill(reason)
     // As with any bundle that cannot be read, the gateway then restores the files.
     throw startError("import-failed", reason.message)
-  }
-}
-
-/** Spawns a worker in a dedicated host, and stops the host when its last worker exits. */
-const spawnDedicated = async (
-  host: ExecutorHost.ExecutorHost,
-  memoryMb: number,
-  nice?: number
-): Promise<ExecutorHost.ExecutorWorker> => {
-  const end = (): void => {
-    if (host.size === 0) host.kill({ kind: "stopped", message: "the host process has no remaining instances" })
-  }
-  try {
-    const worker = await host.spawnWorker(memoryMb, nice)
-    void worker.exited.then(end)
-    return worker
-  } catch (reason) {
-    end()
-    throw reason
   }
 }

@@ -6,6 +6,8 @@ import * as NodeCheck from "./NodeCheck.ts"
 export const startError = (reason: Executor.StartReason, message: string): Executor.StartError =>
   new Executor.StartError({ reason, message })
 
+export const closedError = (): Executor.StartError => startError("closed", "the function executor has shut down")
+
 export const sandboxFailure = (error: unknown): Executor.ExitReason => ({
   kind: "host-crash",
   message: `its sandbox could not be created: ${error instanceof Error ? error.message : String(error)}`

@@ -20,8 +20,8 @@ const read = (pid: number, file: string): string => {
 }
 
 /** Returns the fields that follow the command name in a process's `stat` file. */
-const statOf = (pid: number): ReadonlyArray<string> => {
-  const stat = read(pid, "stat")
+const statOf = (pid: number, file = "stat"): ReadonlyArray<string> => {
+  const stat = read(pid, file)
   return stat.slice(stat.lastIndexOf(")") + 2).split(" ")
 }
 
@@ -74,6 +74,26 @@ export const isRunning = (leader: number): boolean =>
 /** Returns the group's total CPU time, or 0 outside Linux. */
 export const cpuMs = (leader: number): number =>
   TickMs * sum(withLeader(leader).flatMap((pid) => statOf(pid).slice(11, 15).map(Number)))
+
+export interface Activity {
+  /** The CPU time used so far. */
+  readonly cpuMs: number
+  /** Whether it is running, or waiting for a CPU. */
+  readonly isRunnable: boolean
+}
+
+const toActivity = (stats: ReadonlyArray<ReadonlyArray<string>>): Activity | undefined =>
+  stats.every((stat) => stat.length <= 1) ? undefined : {
+    cpuMs: TickMs * sum(stats.flatMap((stat) => stat.slice(11, 15).map(Number))),
+    isRunnable: stats.some(([state]) => state === "R")
+  }
+
+/** Measures a group's use of the CPU, on Linux. */
+export const activityOf = (leader: number): Activity | undefined =>
+  toActivity([...new Set([leader, ...membersOf(leader, 500)])].map((pid) => statOf(pid)))
+
+export const threadActivityOf = (thread: number): Activity | undefined =>
+  toActivity([statOf(thread, `task/${thread}/stat`)])
 
 const residentBytes = (leader: number): Promise<number> =>
   new Promise((resolve) =>

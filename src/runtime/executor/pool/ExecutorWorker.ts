@@ -1,0 +1,158 @@
+/** The node's connection to one worker, which is a thread or a process of an `ExecutorHost`. Invariants: F1, F2. */
+import type * as Net from "node:net"
+import * as BufferPool from "../../../library/os/BufferPool.ts"
+import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import * as Mux from "../../../platform/functions/protocol/Mux.ts"
+import type { Upstream } from "../adapters/Upstream.ts"
+import * as Control from "../channel/Control.ts"
+import { WriteBuffer } from "../channel/WriteBuffer.ts"
+import type { Activity } from "../process/ProcessGroup.ts"
+import type { Launcher } from "./Launcher.ts"
+
+/** What a worker needs from its host. */
+export interface Host {
+  readonly launcher: Launcher
+  readonly runtime: "worker" | "process"
+  /** If a worker outlives its grace period by this long, its whole host is killed. */
+  readonly killMarginMs: number
+  assign(id: number, memoryMb: number): void
+  serve(id: number): void
+  measure(id: number, started: number): void
+  activityOf(worker: ExecutorWorker): Activity | undefined
+  killWorker(id: number, graceMs: number): void
+  killGroup(id: number): void
+  killFor(worker: ExecutorWorker): void
+}
+
+/** How often to check whether a retired thread has finished its calls. */
+const DrainPollMs = 20
+/** How long to wait for the host to report why a connection closed. */
+const ExitReasonTimeoutMs = 2000
+
+export class ExecutorWorker {
+  readonly id: number
+  readonly mux: Mux.Mux
+  readonly host: Host
+  readonly exited: Promise<Executor.ExitReason>
+  /** Resolves when the worker stops accepting calls. */
+  readonly retired: Promise<Executor.ExitReason>
+  /** Set as soon as the worker starts terminating. */
+  reason: Executor.ExitReason | undefined
+  /** How long the worker may take to exit once it is killed. */
+  graceMs = 0
+  /** The latest sample. A function can forge it, so it is capped at `maxMemoryMb`. */
+  memoryMb = 0
+  maxMemoryMb = Infinity
+  /** The kernel's ID for a handler's thread, if known. */
+  thread: number | undefined
+  onLoad: ((payload: Uint8Array) => void) | undefined
+  /** Set if calls go directly to the app's port. `mux` then stays unconnected. */
+  upstream: Upstream | undefined
+  onListening: (() => void) | undefined
+  discarded: ReadonlyArray<string> | undefined
+  readonly unsaved = Promise.withResolvers<ReadonlyArray<string>>()
+  readonly #socket: Net.Socket
+  readonly #resolve: (reason: Executor.ExitReason) => void
+  readonly #retire: (reason: Executor.ExitReason) => void
+  #gone = false
+  #timer: NodeJS.Timeout | undefined
+  #latePath: string | undefined
+
+  constructor(host: Host, id: number, socket: Net.Socket, latePath?: string) {
+    this.#latePath = latePath
+    this.host = host
+    this.id = id
+    this.#socket = socket
+    const [exited, retired] = [
+      Promise.withResolvers<Executor.ExitReason>(),
+      Promise.withResolvers<Executor.ExitReason>()
+    ]
+    this.exited = exited.promise
+    this.retired = retired.promise
+    this.#resolve = exited.resolve
+    this.#retire = retired.resolve
+    const outgoing = new WriteBuffer(socket, () => this.mux)
+    this.mux = new Mux.Mux({
+      role: "client",
+      maxStreams: Control.MaxStreams,
+      buffers: BufferPool.shared,
+      write: outgoing.write,
+      onPending: outgoing.onPending,
+      onLoad: (payload) => this.onLoad?.(payload),
+      onBroken: (broken) =>
+        this.kill({ kind: "crashed", message: `the worker thread sent an invalid message: ${broken}` })
+    })
+    socket.on("error", () => {})
+    socket.on("close", () => {
+      // Wait for the host to report why the worker exited, which usually takes only a moment.
+      if (!this.#gone) this.#timer ??= setTimeout(() => this.kill(lost), ExitReasonTimeoutMs)
+    })
+  }
+
+  /** Connects a worker that was created before its socket existed, and sends the buffered messages. */
+  connect(): void {
+    if (this.reason === undefined && this.#latePath !== undefined) {
+      this.host.launcher.connect(this.#socket, this.#latePath)
+      this.#socket.uncork()
+    }
+    this.#latePath = undefined
+  }
+
+  get inflight(): number {
+    return this.upstream?.calls.size ?? this.mux.inflight
+  }
+
+  /** Sends the worker's calls to the port on which its app listens. */
+  async useServer({ host, port }: { readonly host: string; readonly port: number }): Promise<void> {
+    const { Upstream } = await import("../adapters/Upstream.ts")
+    if (this.reason !== undefined) return
+    this.upstream = new Upstream({ host, port, onUnresponsive: (message) => this.kill({ kind: "crashed", message }) })
+    this.onListening?.()
+  }
+
+  #failCalls({ kind, message }: Executor.ExitReason): void {
+    this.mux.closeAll(kind, message)
+    this.upstream?.close(kind, message)
+  }
+
+  /** Terminates the thread. If an exit reason has already been recorded, `reason` is ignored. */
+  kill(reason: Executor.ExitReason): void {
+    if (this.#gone) return
+    this.reason ??= reason
+    clearTimeout(this.#timer)
+    this.host.killWorker(this.id, this.graceMs)
+    this.#failCalls(this.reason)
+    this.#timer = setTimeout(() => this.host.killFor(this), this.graceMs + this.host.killMarginMs)
+  }
+
+  /** Like `kill`, but without the grace period. */
+  abort(reason: Executor.ExitReason): void {
+    this.graceMs = 0
+    this.kill(reason)
+    this.host.killGroup(this.id)
+  }
+
+  /** Terminates the thread once its calls have finished or timed out. */
+  retire(reason: Executor.ExitReason): void {
+    if (this.reason !== undefined) return
+    this.#retire(reason)
+    const poll = setInterval(() => {
+      if (this.inflight === 0) this.kill(reason)
+      if (this.reason !== undefined) clearInterval(poll)
+    }, DrainPollMs)
+  }
+
+  /** Called when the host reports that the thread has exited. */
+  ended(reason: Executor.ExitReason): void {
+    if (this.#gone) return
+    this.#gone = true
+    clearTimeout(this.#timer)
+    this.reason ??= reason
+    this.#failCalls(this.reason)
+    this.#socket.destroy()
+    this.#resolve(this.reason)
+    this.#retire(this.reason)
+  }
+}
+
+export const lost: Executor.ExitReason = { kind: "crashed", message: "its connection closed" }

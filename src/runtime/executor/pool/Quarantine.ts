@@ -1,0 +1,41 @@
+/** Remembers the versions that may have crashed their host, so that they get a dedicated one. Invariants: F2, M5. */
+import type * as Clock from "../../../library/os/Clock.ts"
+import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
+
+const MaxSuspects = 256
+const QuarantineMs = 5 * 60_000
+
+type Suspect = Pick<Executor.Instance, "inflight" | "version">
+
+export class Quarantine {
+  readonly #clock: Clock.Clock
+  readonly #suspects = new Map<string, number>()
+
+  constructor(clock: Clock.Clock) {
+    this.#clock = clock
+  }
+
+  /** Blames the culprit if it is known, or else the instances that were running calls, or else all of them. */
+  blame(affected: ReadonlyArray<Suspect>, culprit: Suspect | undefined): void {
+    const busy = affected.filter(({ inflight }) => inflight > 0)
+    const suspects = culprit !== undefined ? [culprit] : busy.length > 0 ? busy : affected
+    for (const { version } of suspects) this.#suspect(version)
+  }
+
+  #suspect(version: string): void {
+    this.#suspects.delete(version)
+    this.#suspects.set(version, this.#clock.now())
+    for (const oldest of this.#suspects.keys()) {
+      if (this.#suspects.size <= MaxSuspects) break
+      this.#suspects.delete(oldest)
+    }
+  }
+
+  has(version: string): boolean {
+    const since = this.#suspects.get(version)
+    if (since === undefined) return false
+    if (this.#clock.now() - since < QuarantineMs) return true
+    this.#suspects.delete(version)
+    return false
+  }
+}
