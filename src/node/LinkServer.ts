@@ -110,7 +110,7 @@ const makeHandlers = (
   checks: StartupChecks,
   record: {
     readonly crash: CrashLoops.Recorder
-    readonly shortage: MemoryShortages.Recorder
+    readonly memory: MemoryShortages.Recorder
     readonly discarded: DiscardedData.Recorder
   }
 ): Channel.Handlers<Omit<ControlApi, "offerJob">> => ({
@@ -149,7 +149,8 @@ const makeHandlers = (
   leaseEnd: (version) => enqueue("leaseEnd", Effect.sync(() => fork("leaseEnd", cluster.endLease(version)))),
   evicted: (evicted) => enqueue("evicted", Effect.sync(() => gateway.onEvicted(evicted))),
   crashed: (crash) => enqueue("crashed", record.crash(crash)),
-  shortage: (shortage) => enqueue("shortage", record.shortage(shortage)),
+  shortage: (shortage) => enqueue("shortage", record.memory.shortage(shortage)),
+  thrashing: (thrashing) => enqueue("thrashing", record.memory.thrashing(thrashing)),
   discarded: (discarded) => enqueue("discarded", record.discarded(discarded)),
   counted: (histograms) => enqueue("counted", Effect.sync(() => histograms.forEach((each) => stats.add(each)))),
   drained: () => enqueue("drained", Effect.logInfo("all in-flight calls have finished"))
@@ -167,7 +168,7 @@ const serve = Effect.fnUntraced(function*(services: Services, link: GatewayLink)
     )
   const record = {
     crash: yield* CrashLoops.make((name) => Effect.map(findLive(name), (live) => live?.version)),
-    shortage: yield* MemoryShortages.make,
+    memory: yield* MemoryShortages.make,
     discarded: yield* DiscardedData.make(findLive)
   }
   const runner: Runner = yield* makeRunner

@@ -4,24 +4,43 @@ import * as FiberMap from "effect/FiberMap"
 import type * as Scope from "effect/Scope"
 import * as Problems from "../library/cluster/Problems.ts"
 import type { Shortage } from "../platform/functions/protocol/Executor.ts"
+import type { Thrashing } from "../platform/functions/protocol/Link.ts"
 
 const lastsMs = 300_000
 
-export type Recorder = (shortage: Shortage) => Effect.Effect<unknown>
+export interface Recorder {
+  readonly shortage: (shortage: Shortage) => Effect.Effect<unknown>
+  readonly thrashing: (thrashing: Thrashing) => Effect.Effect<unknown>
+}
 
-export const make: Effect.Effect<Recorder, never, Scope.Scope> = Effect.map(
-  FiberMap.make<string>(),
-  (timers) => ({ isKill, message }) => {
-    const key = isKill ? "memory/killed" : "memory/refused"
-    const report = Problems.report(key, {
-      check: "memory",
-      message,
-      remedy: `Add memory or a node${isKill ? ", or lower the --memory limit of a function that keeps growing" : ""}.`,
-      isWarning: !isKill,
-      logAs: isKill
-        ? ["a function was killed because the node ran out of memory"]
-        : ["not enough memory to start a function"]
-    })
-    return Effect.andThen(report, FiberMap.run(timers, key, Effect.delay(Problems.resolve(key), lastsMs)))
+const describeShortage = ({ isKill, message }: Shortage): Problems.Report => ({
+  check: "memory",
+  message,
+  remedy: `Add memory or a node${isKill ? ", or lower the --memory limit of a function that keeps growing" : ""}.`,
+  isWarning: !isKill,
+  logAs: isKill
+    ? ["a function was killed because the node ran out of memory"]
+    : ["not enough memory to start a function"]
+})
+
+const describeThrashing = ({ coldStarts, functions, limit, missingMb }: Thrashing): Problems.Report => ({
+  check: "memory",
+  message: `the node is thrashing: evictions caused ${coldStarts} cold starts in the last 5 minutes`,
+  remedy: limit === undefined
+    ? `Add about ${missingMb} MiB of memory, to this node or as another node. \`shoal functions\` shows the evictions.`
+    : `The node needs ${functions} more instances than its limit of ${limit.max}. To run them, ${limit.remedy}.`,
+  isWarning: true,
+  logAs: ["evicted functions keep being started again"]
+})
+
+export const make: Effect.Effect<Recorder, never, Scope.Scope> = Effect.map(FiberMap.make<string>(), (timers) => {
+  const report = (key: string, problem: Problems.Report): Effect.Effect<unknown> =>
+    Effect.andThen(
+      Problems.report(key, problem),
+      FiberMap.run(timers, key, Effect.delay(Problems.resolve(key), lastsMs))
+    )
+  return {
+    shortage: (shortage) => report(shortage.isKill ? "memory/killed" : "memory/refused", describeShortage(shortage)),
+    thrashing: (thrashing) => report("memory/thrashing", describeThrashing(thrashing))
   }
-)
+})

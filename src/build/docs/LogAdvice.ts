@@ -175,6 +175,10 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       + "[Scaling](../functions/scaling.md#overload)."
     ],
     [
+      "evicted functions keep being started again",
+      "Add the memory that the message names. See [Eviction](../functions/scaling.md#eviction)."
+    ],
+    [
       "not enough memory to start a function",
       "a function was killed because the node ran out of memory",
       "Add memory or a node, or lower the function's `--memory` limit. See [Memory](../functions/scaling.md#memory)."

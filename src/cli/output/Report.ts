@@ -29,7 +29,7 @@ export const Status = Schema.Struct({
 })
 export type Status = typeof Status.Type
 
-export const Function = pick(Schemas.Listed, "name", "version", "warm", "stopped")
+export const Function = pick(Schemas.Listed, "name", "version", "warm", "stopped", "calls")
 export type Function = typeof Function.Type
 export const Functions = Schema.Array(Function)
 
@@ -88,9 +88,11 @@ export const status = (value: Status, style: Table.Style): string => {
   return lines.map(([name, text]) => `${Table.paint(name.padEnd(10), "dim", style)}${Table.clean(text)}`).join("\n")
 }
 
-export const functions = (list: ReadonlyArray<Function>, style: Table.Style): string =>
-  list.length === 0 ? "no functions; deploy one with `shoal deploy FILE`" : Table.render(
-    ["FUNCTION", "VERSION", "WARM ON"],
+export const functions = (list: ReadonlyArray<Function>, style: Table.Style): string => {
+  // Nodes older than 0.6.0 do not count these events.
+  const hasEvents = list.some(({ calls }) => calls?.coldStarts !== undefined)
+  return list.length === 0 ? "no functions; deploy one with `shoal deploy FILE`" : Table.render(
+    ["FUNCTION", "VERSION", "WARM ON", ...hasEvents ? ["COLD STARTS", "EVICTIONS"] : []],
     [...list].sort((a, b) => a.name < b.name ? -1 : 1).map((fn) => [
       fn.name,
       shortVersion(fn.version ?? "-"),
@@ -98,10 +100,12 @@ export const functions = (list: ReadonlyArray<Function>, style: Table.Style): st
         ? { text: "stopped", color: "yellow" }
         : fn.warm.length === 0
         ? { text: "nowhere yet", color: "dim" }
-        : fn.warm.toSorted().join(", ")
+        : fn.warm.toSorted().join(", "),
+      ...hasEvents ? [`${fn.calls?.coldStarts ?? 0}`, `${fn.calls?.evictions ?? 0}`] : []
     ]),
     style
   )
+}
 
 export const Load = pick(
   Schemas.Described,

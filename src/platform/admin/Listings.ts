@@ -113,7 +113,7 @@ const toListed = (
   }
 }
 
-const noCalls: Schemas.Calls = { total: 0, errors: 0, p50Ms: null, p99Ms: null }
+const noCalls: Schemas.Calls = { total: 0, errors: 0, coldStarts: 0, evictions: 0, p50Ms: null, p99Ms: null }
 
 const activeRollouts = Effect.gen(function*() {
   const all = yield* (yield* Catalog).values(RolloutRecord.kind)

@@ -103,7 +103,11 @@ export const Calls = Struct({
   errors: Finite,
   /** The median latency in milliseconds, or null before the first call. */
   p50Ms: NullOr(Finite),
-  p99Ms: NullOr(Finite)
+  p99Ms: NullOr(Finite),
+  /** How often calls waited for a node's first instance. Added in 0.6.0, like `evictions`. */
+  coldStarts: optionalKey(Finite),
+  /** How often an instance was stopped before its idle timeout, to make room for another. */
+  evictions: optionalKey(Finite)
 })
 export type Calls = typeof Calls.Type
 

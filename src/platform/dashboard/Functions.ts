@@ -29,12 +29,14 @@ const figure = (value: string, name: string, kind?: string): Element =>
 
 const stats = ({ calls }: Schemas.Listed): ReadonlyArray<Child> => {
   if (calls === undefined) return []
-  const { errors, p50Ms, p99Ms, total } = calls
+  const { coldStarts = 0, errors, evictions = 0, p50Ms, p99Ms, total } = calls
   return [
     figure(Text.amount(total), total === 1 ? "call" : "calls"),
     figure(Text.amount(errors), errors === 1 ? "error" : "errors", errors > 0 ? "bad" : "none"),
     figure(p50Ms === null ? "–" : Text.duration(p50Ms), "median"),
-    figure(p99Ms === null ? "–" : Text.duration(p99Ms), "p99")
+    figure(p99Ms === null ? "–" : Text.duration(p99Ms), "p99"),
+    coldStarts > 0 && figure(Text.amount(coldStarts), coldStarts === 1 ? "cold start" : "cold starts"),
+    evictions > 0 && figure(Text.amount(evictions), evictions === 1 ? "eviction" : "evictions")
   ]
 }
 

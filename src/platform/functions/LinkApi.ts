@@ -44,6 +44,7 @@ export interface ControlApi {
   /** An instance has data outside its volume. Once the instance has stopped, that data `isLost`. */
   readonly discarded: Notification<UnsavedData & { readonly name: string; readonly isLost: boolean }>
   readonly shortage: Notification<Executor.Shortage>
+  readonly thrashing: Notification<Link.Thrashing>
   /** Extends a version's start lease. Sent every 100 ms while an instance is starting. */
   readonly leaseRenew: Notification<string>
   /** Releases a version's start lease if no instance was started. */
@@ -68,6 +69,8 @@ export interface GatewayApi {
   readonly measure: Request<void, Link.NodeLoad>
   /** Sets how many instances of each function this node must keep running. */
   readonly reserve: Notification<Link.NodeLoad["reserved"]>
+  /** Starts a version somewhere in the cluster, because it is about to be called. */
+  readonly prewarm: Notification<Link.Version>
   /** The node is leaving: fail `/readyz`, close connections after their responses, and finish in-flight calls. */
   readonly draining: Notification
   /** `attempt` starts at 1. */

@@ -311,6 +311,7 @@ const makeHandlers = ({ dispatcher, known, masks, peers, prewarm, router }: Part
     sync: (_, reply) => reply.end(true),
     measure: (_, reply) => reply.end(capacity.measure()),
     reserve: (reserved) => capacity.reserve(reserved),
+    prewarm: (manifest) => dispatcher.prewarm(manifest),
     startupCheck: (request, reply) => void startupProbe.begin(request, reply),
     deliverJob: ({ attempt, job }, { end }) =>
       router.withJobs((jobs) => jobs.delivery.deliver({ job, attempt, report: end })),

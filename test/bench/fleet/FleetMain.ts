@@ -2,13 +2,14 @@
 import { execFileSync } from "node:child_process"
 import process from "node:process"
 import * as Growth from "./Growth.ts"
+import * as Policy from "./Policy.ts"
 import * as Starts from "./Starts.ts"
 import * as Trace from "./Trace.ts"
 
 const [name, ...pairs] = process.argv.slice(2)
 
 const usage = (problem: string): never => {
-  console.error(`${problem}\nusage: npm run bench:fleet -- trace|starts|growth [name=value...]`)
+  console.error(`${problem}\nusage: npm run bench:fleet -- trace|policy|starts|growth [name=value...]`)
   return process.exit(2)
 }
 
@@ -30,6 +31,7 @@ const parse = <A extends Record<string, string | number>>(defaults: A): A =>
 
 const scenarios = new Map([
   ["trace", () => Trace.run(parse(Trace.defaults))],
+  ["policy", async () => Policy.run(parse(Policy.defaults))],
   ["starts", () => Starts.run(parse(Starts.defaults))],
   ["growth", () => Growth.run(parse(Growth.defaults))]
 ])

@@ -13,6 +13,7 @@ export const defaults = {
   minutes: 5,
   warmup: 1,
   every: 1,
+  fits: 1,
   isolation: "required",
   timers: "aligned"
 }
@@ -45,22 +46,30 @@ const spread = (values: ReadonlyArray<number>): string =>
 const describe = ({ body, status }: Result): string =>
   `${status} ${body.replace(/"callId":"[^"]*",|\d+/g, "").slice(0, 170)}`
 
-const report = (results: ReadonlyArray<Result>): boolean => {
+const report = (results: ReadonlyArray<Result>, fits: boolean): boolean => {
   const isServed = ({ body, status, target }: Result): boolean => status === 200 && body === target.name
   const [served, failed] = [results.filter(isServed), results.filter((result) => !isServed(result))]
   const cold = served.filter(({ headers }) => headers["x-shoal-start"] !== "warm")
+  const waited = served.filter(({ headers }) => headers["x-shoal-start-wait"] !== undefined)
+  const busy = new Set(results.map(({ target }) => target).filter(({ calls }) => calls.every((count) => count >= 10)))
+  const busyCold = new Set([...cold, ...waited].filter(({ target }) => busy.has(target)))
   const waits = [...Map.groupBy(served, ({ target }) => target).values()].map(waitOf)
   console.log(
     `added delay in ms, p50 / p90 / p99 / max: calls ${spread(delays(served))};`,
     `cold calls ${cold.length === 0 ? "none" : spread(delays(cold))}; functions' medians ${spread(waits)}`
   )
   console.log(`hops ${tally(served.map(({ headers }) => headers["x-shoal-hops"]))}`)
+  console.log(
+    `${waited.length} calls waited for a start, ${busyCold.size} of them to the ${busy.size} functions that are called`,
+    `at least ten times in every minute; the delay of those functions' calls is`,
+    busy.size === 0 ? "unknown" : spread(delays(served.filter(({ target }) => busy.has(target))))
+  )
   if (failed.length > 0) console.log(tally(failed.map(describe)))
   console.log(
     `${failed.length} of ${results.length} calls failed; ${cold.length} cold;`,
     `the 90th percentile function waits ${quantile(waits, 0.9).toFixed(0)} ms`
   )
-  return failed.length === 0 && quantile(waits, 0.9) <= 100
+  return failed.length === 0 && busyCold.size === 0 && (!fits || quantile(waits, 0.9) <= 100)
 }
 
 export const run = async (options: typeof defaults): Promise<boolean> => {
@@ -85,5 +94,5 @@ export const run = async (options: typeof defaults): Promise<boolean> => {
     `CPU ${((total(ProcessTree.timeOf) - cpuBefore) / 1000).toFixed(0)} s;`,
     `kernel kills ${sum(nodes.map(Fleet.kernelKills))}`
   )
-  return report(results.filter(({ at }) => at >= warmup * 60_000))
+  return report(results.filter(({ at }) => at >= warmup * 60_000), options.fits === 1)
 }

@@ -28,20 +28,19 @@ const start = async (options: Partial<Parameters<typeof Nodes.simulate>[0]> = {}
 }
 
 describe("a node at its instance limit", () => {
-  it("evicts the longest-idle instance of any function", async () => {
+  it("evicts the instance that is least likely to be called next", async () => {
     const { call, nodes, stopped } = await start()
     await using _ = nodes
     for (const name of ["f0", "f1", "f2", "f3", "f0", "f1"]) {
       assert.strictEqual((await call(name)).status, 200)
-      await nodes.clock.advance(1)
+      await nodes.clock.advance(2000)
     }
-    for (const [name, ended] of [["f4", 2], ["f5", 3], ["f6", 0]] as const) {
+    for (const [name, ended] of [["f4", 2], ["f5", 3], ["f6", 4]] as const) {
       const before = stopped()
       assert.strictEqual((await call(name)).status, 200)
       assert.deepStrictEqual(stopped().filter((one) => !before.includes(one)), [nodes.first.executor.started[ended]])
     }
     assert.strictEqual(nodes.first.control.count("stopped"), 3)
-    assert.strictEqual(nodes.first.control.count("evicted"), 3)
     const warnings = nodes.first.log.filter(({ message }) => message.includes("evicting idle instances"))
     assert.deepStrictEqual(warnings.map(({ fields }) => fields?.["remedy"]), ["add places"])
   })

@@ -107,6 +107,13 @@ export class FakeInstance implements Executor.Instance {
     return Promise.resolve(!this.working && this.inflight === 0)
   }
 
+  /** Simulates a timer or a socket. */
+  hasTimers = false
+
+  isDormant(): Promise<boolean> {
+    return Promise.resolve(!this.hasTimers && !this.working && this.inflight === 0)
+  }
+
   stop(reason: string): Promise<void> {
     this.stopped = reason
     this.end({ kind: "stopped", message: reason })
@@ -306,6 +313,7 @@ export class FakeControl {
       evicted: ignore,
       crashed: ignore,
       shortage: ignore,
+      thrashing: ignore,
       leaseRenew: ignore,
       counted: ignore,
       drained: ignore

@@ -8,7 +8,10 @@ const bucketCount = 80
 
 export const maxFunctions = 10_000
 
-export interface CallHistogram {
+export type InstanceEvent = "coldStarts" | "evictions"
+
+/** Nodes older than 0.6.0 do not count instance events. */
+export interface CallHistogram extends Partial<Readonly<Record<InstanceEvent, number>>> {
   readonly name: string
   readonly errors: number
   /** The bucket index of `counts[0]`. */
@@ -17,14 +20,14 @@ export interface CallHistogram {
   readonly counts: ReadonlyArray<number>
 }
 
-export interface Sum {
+export interface Sum extends Pick<CallHistogram, InstanceEvent> {
   readonly total: number
   readonly errors: number
   readonly p50Ms: number | null
   readonly p99Ms: number | null
 }
 
-interface Counted {
+interface Counted extends Record<InstanceEvent, number> {
   errors: number
   readonly counts: Array<number>
 }
@@ -50,12 +53,19 @@ export class Histograms {
     if (isError) counted.errors++
   }
 
-  add({ counts, errors, first, name }: CallHistogram): void {
+  countEvent(name: string, event: InstanceEvent): void {
+    const counted = this.#all.get(name) ?? this.#begin(name)
+    counted[event]++
+  }
+
+  add({ coldStarts = 0, counts, errors, evictions = 0, first, name }: CallHistogram): void {
     const counted = this.#all.get(name) ?? this.#begin(name)
     // Reinsert the entry to mark it as most recently used.
     this.#all.delete(name)
     this.#all.set(name, counted)
     counted.errors += errors
+    counted.coldStarts += coldStarts
+    counted.evictions += evictions
     counts.slice(0, bucketCount).forEach((count, at) => {
       const own = Math.min(bucketCount - 1, Math.max(0, first + at))
       counted.counts[own] = (counted.counts[own] ?? 0) + count
@@ -67,10 +77,11 @@ export class Histograms {
     for (const name of names) {
       const counted = this.#all.get(name)
       if (counted === undefined) continue
-      const { counts, errors } = counted
+      const { coldStarts, counts, errors, evictions } = counted
       const first = Math.max(0, counts.findIndex((count) => count > 0))
       const last = counts.findLastIndex((count) => count > 0)
-      tallies.push({ name, errors, first, counts: counts.slice(first, last + 1) })
+      const events = coldStarts + evictions > 0 && { coldStarts, evictions }
+      tallies.push({ name, errors, first, counts: counts.slice(first, last + 1), ...events })
     }
     return tallies
   }
@@ -82,7 +93,12 @@ export class Histograms {
   #begin(name: string): Counted {
     const [oldest] = this.#all.keys()
     if (oldest !== undefined && this.#all.size >= maxFunctions) this.#all.delete(oldest)
-    const counted: Counted = { errors: 0, counts: Array.from({ length: bucketCount }, () => 0) }
+    const counted: Counted = {
+      errors: 0,
+      coldStarts: 0,
+      evictions: 0,
+      counts: Array.from({ length: bucketCount }, () => 0)
+    }
     this.#all.set(name, counted)
     return counted
   }
@@ -100,5 +116,13 @@ const quantile = ({ counts, first }: CallHistogram, total: number, share: number
 
 export const sum = (tally: CallHistogram): Sum => {
   const total = tally.counts.reduce((all, count) => all + count, 0)
-  return { total, errors: tally.errors, p50Ms: quantile(tally, total, 0.5), p99Ms: quantile(tally, total, 0.99) }
+  const { coldStarts = 0, errors, evictions = 0 } = tally
+  return {
+    total,
+    errors,
+    coldStarts,
+    evictions,
+    p50Ms: quantile(tally, total, 0.5),
+    p99Ms: quantile(tally, total, 0.99)
+  }
 }

@@ -141,6 +141,17 @@ export interface NodeLoad {
   readonly sizes?: ReadonlyArray<readonly [name: string, mb: number]>
 }
 
+/** A node keeps evicting functions that are then called again. The counts cover the last five minutes. */
+export interface Thrashing {
+  /** The cold starts that evictions caused. */
+  readonly coldStarts: number
+  /** The evicted functions that are not running on the node, and their total size. */
+  readonly functions: number
+  readonly missingMb: number
+  /** Set if the node is at its instance limit. */
+  readonly limit?: Executor.InstanceLimit | undefined
+}
+
 /** An authorized admin request. `query` excludes the leading `?`. */
 export interface AdminRequest {
   readonly method: string

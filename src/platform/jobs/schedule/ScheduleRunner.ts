@@ -30,6 +30,7 @@ import * as LiveSchedules from "./LiveSchedules.ts"
 import * as ScheduleMetrics from "./ScheduleMetrics.ts"
 import * as ScheduleRecord from "./ScheduleRecord.ts"
 import * as ScheduleState from "./ScheduleState.ts"
+import * as ScheduleWarmup from "./ScheduleWarmup.ts"
 
 export type Services = Catalog | CatalogNode | ClusterManager | Jobs | JobStore
 
@@ -138,6 +139,7 @@ const follow = Effect.fnUntraced(function*(name: Manifest.FunctionName, changed:
   const key = `schedules/stalled/${name}`
   let retryMs = minRetryMs
   let aheadForMs = 0
+  let warmedFor = 0
   let cause = "the catalog or the job queue is not responding"
   const attempt = Effect.suspend(() => reconcile(name, aheadForMs)).pipe(
     Effect.catchTag("Superseded", () => Effect.succeed(0)),
@@ -165,8 +167,14 @@ const follow = Effect.fnUntraced(function*(name: Manifest.FunctionName, changed:
     const record = ScheduleRecord.read(recordStore.state, name)
     const isAhead = record !== undefined && ScheduleState.isAhead(record, now)
     aheadForMs = isAhead ? aheadForMs + aheadPollMs : 0
+    const warmAt = dueAt - ScheduleWarmup.leadMs(name)
+    if (warmAt <= now && now < dueAt && warmedFor !== dueAt) {
+      warmedFor = dueAt
+      yield* ScheduleWarmup.run(recordStore.get(name), dueAt)
+    }
+    const wakeAt = warmAt > now ? warmAt : dueAt
     if (isAhead) yield* Effect.sleep(aheadPollMs)
-    else if (dueAt > now) yield* Effect.timeoutOption(changed.await, Math.min(dueAt - now, maxSleepMs))
+    else if (wakeAt > now) yield* Effect.timeoutOption(changed.await, Math.min(wakeAt - now, maxSleepMs))
   }
 }, Effect.scoped)
 

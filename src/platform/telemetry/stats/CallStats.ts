@@ -1,7 +1,8 @@
 /** Aggregates call counts and latencies from all live nodes on demand. If a node is slow to respond, its cached
  * statistics are used.
  *
- * Invariants: M5 (one request per node at a time, for up to `maxNames` functions). */
+ * Invariants: M5 (one request per node at a time, for up to `maxNames` functions, and `maxFunctions` per refresh). */
+import * as Arr from "effect/Array"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -40,29 +41,32 @@ const make = Effect.gen(function*() {
 
   const fetchStats = Effect.fnUntraced(function*(member: ClusterView.MemberView, names: ReadonlyArray<string>) {
     const { bootId, id } = member
-    const tallies = yield* call({ member, within: requestTimeout }, (client) => client.CallFigures({ names }))
+    const batches = yield* Effect.forEach(
+      Arr.chunksOf(names, maxNames),
+      (names) => call({ member, within: requestTimeout }, (client) => client.CallFigures({ names }))
+    )
     const before = cache.get(id)
     const known = before?.run === bootId && before.tallies.size < CallHistogram.maxFunctions
       ? before.tallies
       : new Map()
-    for (const tally of tallies) known.set(tally.name, tally)
+    for (const tally of batches.flat()) known.set(tally.name, tally)
     cache.set(id, { run: bootId, tallies: known })
   }, (request) => Effect.ignore(request))
 
   const refresh = Effect.suspend(() => {
-    const names = [...wanted].slice(0, maxNames)
+    const names = [...wanted]
     wanted.clear()
     if (names.length === 0) return Effect.void
     return Effect.flatMap(cluster.view, ({ members, self }) => {
       const others = members.filter(({ id, meta, status }) => status === "alive" && id !== self && meta !== undefined)
       const there = new Set<string>(others.map(({ id }) => id))
       for (const id of cache.keys()) if (!there.has(id)) cache.delete(id)
-      return Effect.forEach(others, (member) => fetchStats(member, names), { concurrency: "unbounded", discard: true })
+      return Effect.forEach(others, (member) => fetchStats(member, names), { concurrency: 16, discard: true })
     })
   })
 
   const of = Effect.fnUntraced(function*(names: ReadonlyArray<string>) {
-    for (const name of names) if (wanted.size < maxNames) wanted.add(name)
+    for (const name of names) if (wanted.size < CallHistogram.maxFunctions) wanted.add(name)
     if (names.length > 0) {
       // Requests that arrive during a refresh are batched into the next one.
       const refreshing = yield* Effect.forkIn(turn.withPermits(1)(refresh), scope)

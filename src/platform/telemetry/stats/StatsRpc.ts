@@ -18,7 +18,9 @@ const Tally = Schema.Struct({
   name: Schema.String,
   errors: Schema.Finite,
   first: Schema.Finite,
-  counts: Schema.Array(Schema.Finite)
+  counts: Schema.Array(Schema.Finite),
+  coldStarts: Schema.optionalKey(Schema.Finite),
+  evictions: Schema.optionalKey(Schema.Finite)
 })
 
 export class StatsRpc extends RpcGroup.make(

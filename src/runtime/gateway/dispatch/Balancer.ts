@@ -15,6 +15,7 @@ import * as ScalingPolicy from "./ScalingPolicy.ts"
 const settleMs = 200
 /** How long to wait for a node to start the version. The same node is not asked again during this time. */
 const attemptMs = 10_000
+const prewarmAttempts = 3
 
 export interface Options {
   readonly self: string
@@ -89,6 +90,13 @@ export class Balancer {
     return ms < withinMs && ScalingPolicy.prefersPeer(load, ms) ? node : undefined
   }
 
+  /** Starts one instance, on the first of a few nodes that has room. */
+  async prewarm(): Promise<void> {
+    for (const id of this.#rank([...this.#listHealthy(), this.#options.self]).slice(0, prewarmAttempts)) {
+      if (await this.#start(id, 1)) return
+    }
+  }
+
   /** Discards expired state, and scales out if the nodes that run the version are saturated. */
   sweep(now: number): void {
     for (const [id, at] of this.#attempts) if (now - at > attemptMs) this.#attempts.delete(id)
@@ -98,6 +106,16 @@ export class Balancer {
       isSaturated ||= load?.saturated === true
     }
     if (isSaturated && now >= this.#pausedUntil && now - this.calledAt < attemptMs) void this.#scaleOut(now)
+  }
+
+  #listHealthy(): Array<string> {
+    const { load, peers } = this.#options
+    return peers.members.filter((node) => load(node) >= 0 && load(node) < suspectLoad).map(({ id }) => id)
+  }
+
+  #rank(ids: ReadonlyArray<string>): ReadonlyArray<string> {
+    const { version } = this.#pool.manifest
+    return ids.toSorted((a, b) => ScalingPolicy.rank(version, b) - ScalingPolicy.rank(version, a))
   }
 
   #isLight(node: Link.NodeRef): boolean {
@@ -118,17 +136,16 @@ export class Balancer {
   }
 
   async #scaleOut(now: number): Promise<void> {
-    const { load, peers, routes, self } = this.#options
+    const { load, routes, self } = this.#options
     const { load: local, manifest: { version }, scaleLimit } = this.#pool
     const warm = RouteCache.nodes(routes, version).filter((node) => load(node) >= 0)
     const loads = warm.map((node) => this.#estimate(node))
     if (local.instances > 0) loads.push(local)
     const count = Math.min(ScalingPolicy.nodesToAdd(loads, scaleLimit), RouteCache.maxNodes - warm.length)
     if (count <= 0) return
-    const cold = peers.members.filter((node) => load(node) >= 0 && load(node) < suspectLoad).map(({ id }) => id)
+    const cold = this.#listHealthy()
     if (local.instances === 0) cold.push(self)
-    const chosen = cold.filter((id) => !this.#attempts.has(id) && !warm.some((node) => node.id === id))
-      .sort((a, b) => ScalingPolicy.rank(version, b) - ScalingPolicy.rank(version, a))
+    const chosen = this.#rank(cold.filter((id) => !this.#attempts.has(id) && !warm.some((node) => node.id === id)))
       .slice(0, count)
     this.#pausedUntil = now + attemptMs
     const instances = ScalingPolicy.instancesPerNode(loads, { limit: scaleLimit, nodes: count })

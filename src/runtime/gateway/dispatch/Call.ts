@@ -74,6 +74,8 @@ export abstract class Call {
   replied = false
   start: Hop.Start = "warm"
   initMs = 0
+  /** How long the call waited for an instance to start, whether or not it caused the start. */
+  startWaitMs = 0
   /** When the call was queued, run or forwarded. */
   placedAt = 0
   startedAt = 0
@@ -164,6 +166,12 @@ export abstract class Call {
   sendBody(stream: Mux.MuxStream): void {
     if (this.body !== undefined) this.body.attach(stream)
     else if (this.info.upgrade !== true) stream.end()
+  }
+
+  /** Records how the peer that ran the call started it. */
+  protected ranRemotely({ start, wait = 0 }: Hop.ExecutionInfo): void {
+    this.start = start
+    this.startWaitMs += wait
   }
 
   /** Called when the call is assigned to a local instance. */

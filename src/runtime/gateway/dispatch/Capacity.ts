@@ -30,7 +30,8 @@ export class Capacity {
     this.#index = index
   }
 
-  /** Both CPU and memory figures respect container limits. */
+  /** Both CPU and memory figures respect container limits. Instances that have outlived their idle timeout count as
+   * free room. */
   measure(): Link.NodeLoad {
     const { draining, local } = this.#dispatcher
     const pools = measurePools(this.#dispatcher)
@@ -42,14 +43,15 @@ export class Capacity {
     const { memory } = local.executor
     const { freeMb, totalMb } = memory?.measure() ??
       { freeMb: Os.freemem() / 2 ** 20, totalMb: Os.totalmem() / 2 ** 20 }
+    const { expired } = local.eviction
     return {
       spareCores: Math.max(cores / 10, cores - busy) / contention,
-      freeMb: Math.max(0, freeMb),
+      freeMb: Math.max(0, freeMb + expired.mb),
       totalMb,
       sizes: memory?.sizes ?? [],
-      instances: pools.reduce((sum, pool) => sum + pool.instances, 0),
+      instances: pools.reduce((sum, pool) => sum + pool.instances, -expired.instances),
       maxInstances: local.executor.limit.max,
-      isFull: draining || local.executor.isFull || local.isExecutorDown,
+      isFull: draining || (local.executor.isFull && expired.instances === 0) || local.isExecutorDown,
       reserved: this.#reserved,
       pools
     }

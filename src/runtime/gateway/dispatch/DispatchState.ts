@@ -2,7 +2,8 @@
  *
  * A call runs on a warm local instance unless a peer is clearly less loaded. If no local instance can take the call, it
  * goes to a peer from the route cache. If the cache has no usable peer, a lookup decides whether to forward the call,
- * start the version locally, or wait for another node to start it. A node at capacity asks a peer to start the version.
+ * start the version locally, or wait for another node to start it. A node without room offers the start to peers that
+ * have some, and evicts an instance only if they all refuse. If it cannot evict one, it asks a peer to do so.
  * While the first local instance is starting, calls go to a warm peer as soon as there is one.
  * A forwarded call is never forwarded again, so exceeding the hop limit indicates a bug.
  *
@@ -62,6 +63,8 @@ export interface DispatchState {
   awaiting: boolean
   /** True once a peer has been asked to start the version because this node cannot. */
   delegated: boolean
+  /** True while the call is on its way to a peer that may start the version only if it has room. */
+  isOverflow: boolean
   /** True if the call has been offloaded to a less loaded peer. */
   offloaded: boolean
   /** True once any peer has refused the call. */
@@ -86,6 +89,7 @@ export const make = (options: {
   missed: false,
   awaiting: false,
   delegated: false,
+  isOverflow: false,
   offloaded: false,
   refused: false
 })
@@ -107,6 +111,8 @@ export interface RoutingView {
   readonly pick: (tried: ReadonlyArray<string>) => Link.NodeRef | undefined
   /** Picks any available peer, warm or not. */
   readonly pickAny: (tried: ReadonlyArray<string>) => Link.NodeRef | undefined
+  /** Picks a peer that may have room for an instance, unless this node has room itself. */
+  readonly overflow?: (tried: ReadonlyArray<string>) => Link.NodeRef | undefined
   /** Picks a canary node, warm or not. */
   readonly canary: (tried: ReadonlyArray<string>) => Link.NodeRef | undefined
 }
@@ -171,13 +177,17 @@ export const detectLoop = (call: {
   call.hops > maxHops || call.depth > maxDepth || call.path.includes(call.self) ? "loop" : undefined
 
 export const step = (self: DispatchState, event: Event, routing: RoutingView): Action => {
+  const wasOverflow = self.isOverflow
+  self.isOverflow = false
   switch (event._tag) {
     case "Begin":
       return self.entry ? place(self, routing) : acceptFromPeer(self, routing.local(), event.draining)
     case "Located":
       return onLocated(self, event.lease, routing)
     case "Refused":
-      return onRefused(self, event, routing)
+      return wasOverflow && event.replayable && event.refusal !== "failing"
+        ? place(self, routing)
+        : onRefused(self, event, routing)
     case "PeerLost":
       self.tried.push(event.node)
       if (event.sent && !self.idempotent) return fail("peer-lost")
@@ -277,6 +287,14 @@ const place = (self: DispatchState, routing: RoutingView): Action => {
   return fallBack(self, local, routing)
 }
 
+/** Offers a cold start to a peer, so that this node need not evict an instance. Each offer follows a lookup, so
+ * `maxLookups` limits them. */
+const overflow = (self: DispatchState, routing: RoutingView): Action | undefined => {
+  const node = routing.overflow?.(self.tried)
+  self.isOverflow = node !== undefined
+  return node && { _tag: "Forward", node, starts: true }
+}
+
 /** Asks a peer to start the version and run the call. */
 const delegate = (self: DispatchState, routing: RoutingView): Action => {
   const node = self.forwards < maxForwards ? routing.pickAny(self.tried) : undefined
@@ -329,7 +347,7 @@ const onLocated = (self: DispatchState, lease: Link.Lease, routing: RoutingView)
   const local = routing.local()
   const here = runHere(local)
   if (here !== undefined) return here
-  if (lease === "granted" && local === "none") return start
+  if (lease === "granted" && local === "none") return overflow(self, routing) ?? start
   self.awaiting = lease === "wait"
   if (self.awaiting) self.lookups = Math.max(0, self.lookups - 1)
   // The lease holder may not know yet that it has the lease, so wait before forwarding to it again.

@@ -14,10 +14,12 @@ import type * as CallError from "./CallError.ts"
 import type { CallLifecycle } from "./CallLifecycle.ts"
 import * as ClientWaits from "./ClientWaits.ts"
 import * as DispatchState from "./DispatchState.ts"
+import { Eviction } from "./Eviction.ts"
 import { Forwarder, type Options as ForwardOptions } from "./Forwarder.ts"
 import * as FunctionIndex from "./FunctionIndex.ts"
 import { InFlightCalls } from "./InFlightCalls.ts"
 import { InstancePool } from "./InstancePool.ts"
+import * as KeepWarm from "./KeepWarm.ts"
 import { LocalDispatch, type Options as LocalOptions } from "./LocalDispatch.ts"
 import * as LongStreams from "./LongStreams.ts"
 import { limitOf, OpenConnections } from "./OpenConnections.ts"
@@ -38,6 +40,8 @@ export interface Options extends LocalOptions, LookupOptions, ForwardOptions {
 const lateMs = 120
 /** A queued call moves to a peer only if that peer can start it within roughly this time. */
 const shortQueueMs = 40
+/** How often resting pools are swept. */
+const restingSweepMs = 500
 
 export class Dispatcher implements CallLifecycle {
   readonly now: () => number
@@ -46,6 +50,7 @@ export class Dispatcher implements CallLifecycle {
   readonly pools = new Map<string, Pool>()
   readonly directory = FunctionIndex.make()
   readonly connections: OpenConnections = new OpenConnections(this)
+  readonly eviction: Eviction
   readonly local: LocalDispatch
   readonly forwarder: Forwarder
   readonly rejections: RejectionLog
@@ -59,17 +64,19 @@ export class Dispatcher implements CallLifecycle {
   readonly #lookup: RouteLookup
   readonly #options: Options
   #sweptAt = 0
+  #sweptAllAt = 0
 
   constructor(options: Options) {
     this.#options = options
     this.now = options.now
     this.setTimer = options.setTimer
-    this.local = new LocalDispatch(options, this)
+    this.forwarder = new Forwarder(options, this)
+    this.eviction = new Eviction(options, { pools: this.pools, overflow: this.forwarder.overflow })
+    this.local = new LocalDispatch(options, this, this.eviction)
     this.rejections = new RejectionLog(options)
     this.admission = new Admission(options, options.maxCalls)
     this.spool = options.spool
     this.uploads = new Uploads(this)
-    this.forwarder = new Forwarder(options, this)
     this.#sticky = new StickyRouting(options, this, this.local.volumes)
     this.#lookup = new RouteLookup(options, this)
   }
@@ -81,7 +88,8 @@ export class Dispatcher implements CallLifecycle {
   pool(manifest: Link.Version): Pool {
     const known = this.pools.get(manifest.version)
     if (known !== undefined) return known
-    const pool = new InstancePool<Call>(manifest, this.local, this.forwarder.makePeers(manifest.version))
+    const peers = this.forwarder.makePeers(manifest.version, () => this.eviction.hasRoom(manifest))
+    const pool = new InstancePool<Call>(manifest, this.local, peers)
     pool.usedAt = this.now()
     this.pools.set(manifest.version, pool)
     return pool
@@ -103,6 +111,7 @@ export class Dispatcher implements CallLifecycle {
   begin(call: Call): void {
     this.calls.add(call)
     if (call.info.entry) call.pool.balancer.calledAt = call.arrivedAt
+    KeepWarm.recordCall(call.pool.usage, call.arrivedAt)
     this.#options.tracing?.arrived(call)
     if (call.pool.manifest.options?.web === false) {
       return this.fail(call, "not-found", { message: "the function runs only background processes" })
@@ -161,7 +170,9 @@ export class Dispatcher implements CallLifecycle {
     const ms = now - call.arrivedAt - call.clientMs
     metrics.call(outcome, call.start, ms / 1000)
     const { canaries, counted, entry } = call.info
+    if (call.startWaitMs > 0) this.eviction.onStartWait(call.pool.manifest.name)
     if (!entry) return
+    if (call.startWaitMs > 0) metrics.startWaits++
     const isError = (call.status ?? 0) >= 500 ||
       (outcome !== "ok" && outcome !== "aborted" && outcome !== "request-timeout")
     metrics.functions.count(call.pool.manifest.name, ms, isError)
@@ -199,7 +210,13 @@ export class Dispatcher implements CallLifecycle {
     this.calls.forEach((call) => this.#sweepCall(call, now, Math.min(elapsedMs, now - call.arrivedAt)))
     this.uploads.sweep(Math.min(elapsedMs, lateMs))
     this.connections.sweep(now)
-    for (const [version, pool] of this.pools) {
+    const sweepsAll = now - this.#sweptAllAt >= restingSweepMs
+    if (sweepsAll) {
+      this.#sweptAllAt = now
+      if (this.eviction.allowsLingering) this.eviction.restoreHeadroom()
+    }
+    for (const pool of this.pools.values()) {
+      if (!sweepsAll && pool.isResting(now)) continue
       pool.isStopped = this.stopped.has(pool.manifest.name)
       if (pool.isPinned) this.#sticky.sweep(pool, this.connections, now)
       pool.sweep(now, late)
@@ -207,7 +224,8 @@ export class Dispatcher implements CallLifecycle {
       if (pool.policy.isHot && !pool.isPinned) this.#rebalance(pool, now)
       if (!this.draining && !pool.retired && !pool.isPinned) pool.balancer.sweep(now)
       if (pool.queue.size > 0) this.#shed(pool, now)
-      if (pool.isIdle && (pool.retired || now - pool.usedAt > pool.manifest.limits.idleMs)) this.pools.delete(version)
+      const { limits, version } = pool.manifest
+      if (pool.isIdle && (pool.retired || now - pool.usedAt > limits.idleMs)) this.pools.delete(version)
     }
   }
 
@@ -256,6 +274,13 @@ export class Dispatcher implements CallLifecycle {
       if (call.info.entry || pool.isPinned || call.findSlot !== undefined) this.fail(call, "concurrency")
       else this.#refuse(call, "busy")
     }
+  }
+
+  /** Starts a version on one node, unless it is running somewhere or would evict another. */
+  prewarm(manifest: Link.Version): void {
+    const pool = this.pool(manifest)
+    if (this.draining || pool.isPinned || !pool.hasDefaultIdle) return
+    this.#lookup.ifCold(pool, () => void pool.balancer.prewarm())
   }
 
   /** Marks versions that were removed from the catalog. Their instances are stopped once idle. */

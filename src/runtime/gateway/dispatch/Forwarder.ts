@@ -13,6 +13,7 @@ import type { CallLifecycle } from "./CallLifecycle.ts"
 import * as Canaries from "./Canaries.ts"
 import type * as DispatchState from "./DispatchState.ts"
 import type { Peers } from "./InstancePool.ts"
+import { Overflow } from "./Overflow.ts"
 import * as RouteCache from "./RouteCache.ts"
 
 export interface Options {
@@ -27,6 +28,7 @@ export interface Options {
 export class Forwarder {
   /** Set only while an upgrade sends traffic to canary nodes. */
   canaries: Canaries.Canaries | undefined
+  readonly overflow: Overflow
   readonly #options: Options
   readonly #lifecycle: CallLifecycle
   #load: RouteCache.Load
@@ -35,10 +37,11 @@ export class Forwarder {
     this.#options = options
     this.#lifecycle = lifecycle
     this.#load = options.peers.load
+    this.overflow = new Overflow({ ...options, load: (node) => this.#load(node) })
   }
 
   /** Creates the interface that a version's pool uses to select peers. */
-  makePeers(version: string): Peers {
+  makePeers(version: string, hasRoom: () => boolean): Peers {
     const { now, peers, routes, self } = this.#options
     return {
       now,
@@ -46,7 +49,8 @@ export class Forwarder {
       routes,
       self,
       load: (node) => this.#load(node),
-      canary: (tried) => this.#pickCanary(version, tried)
+      canary: (tried) => this.#pickCanary(version, tried),
+      overflow: (tried) => hasRoom() ? undefined : this.overflow.pick(version, tried)
     }
   }
 
@@ -108,6 +112,7 @@ export class Forwarder {
       base,
       client,
       starts: starts || undefined,
+      needsRoom: call.dispatchState.isOverflow || undefined,
       upgrade: upgrade || undefined
     }, peers.takesHeaderBlock(node))
     peers.open(node, head, (stream) => this.#onOpen(call, node, stream))
@@ -183,6 +188,7 @@ export class Forwarder {
 
   #onRefused(call: Call, node: Link.NodeRef, refusal: DispatchState.Refusal): void {
     if (refusal !== "busy" && call.report !== undefined) call.report.load = undefined
+    if (call.dispatchState.isOverflow) this.overflow.markFull(node.id)
     if (refusal === "not-warm") RouteCache.forget(this.#options.routes, call.pool.manifest.version, node.id)
     const { replayable } = call
     this.#retry(call, { _tag: "Refused", node: node.id, refusal, replayable }, refusal === "failing")

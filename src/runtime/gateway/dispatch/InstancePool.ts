@@ -11,6 +11,7 @@ import { ResponseHeadCache } from "../http/ResponseHeadCache.ts"
 import { Balancer, type Options as BalancerOptions } from "./Balancer.ts"
 import type * as DispatchState from "./DispatchState.ts"
 import { InstanceSet, maxBackoffMs, type Owner as SetOwner, workMs } from "./InstanceSet.ts"
+import * as KeepWarm from "./KeepWarm.ts"
 import { Locality } from "./Locality.ts"
 import * as ScalingPolicy from "./ScalingPolicy.ts"
 import type { Slot } from "./Slot.ts"
@@ -18,11 +19,18 @@ import type { Slot } from "./Slot.ts"
 /** The idle timeout of a replaced version. It is short so that the old code's timers stop soon after a deploy. */
 const replacedIdleMs = 3000
 const busyMs = 500
+/** A pool that has had no call for this long has nothing to scale. */
+const restAfterMs = 3000
+/** Duplicates a value in `Manifest.defaults`, because importing `Manifest` would slow down this thread's startup. */
+const defaultIdleMs = 300_000
 
-export type Peers = BalancerOptions & Pick<DispatchState.RoutingView, "canary">
+export type Peers = BalancerOptions & Required<Pick<DispatchState.RoutingView, "canary" | "overflow">>
 
 interface QueuedCall {
+  readonly arrivedAt: number
   readonly placedAt: number
+  readonly deadline: number
+  startWaitMs: number
   /** Set on the call that caused a cold start. */
   start: Executor.Instance["start"] | "warm"
   initMs: number
@@ -36,6 +44,8 @@ export interface Owner<Call> extends SetOwner {
   readonly run: (call: Call, slot: Slot) => void
   /** Called when an instance is blocked, so that the calls it has not read yet can be retried. */
   readonly stuck: (slot: Slot) => void
+  /** Called when the first instance is ready, if calls were waiting for it. */
+  readonly onColdStart: (manifest: Link.Version) => void
   /** Called when the pool starts shedding calls. */
   readonly onOverload: (manifest: Link.Version) => void
   /** Called for each queued call when no instance could be started. */
@@ -92,7 +102,8 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
       bypass: (tried) => this.slots.length > 0 || this.isLeased ? undefined : this.balancer.pickHealthy(tried),
       pick: (tried) => this.balancer.pick(tried),
       pickAny: (tried) => peers.peers.pickAny(tried),
-      canary: peers.canary
+      canary: peers.canary,
+      overflow: peers.overflow
     }
   }
 
@@ -120,6 +131,18 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
     return Math.min(this.manifest.limits.idleMs, this.isReplaced ? replacedIdleMs : Infinity)
   }
 
+  /** Whether the deploy left it to the node to decide when an instance runs. */
+  get hasDefaultIdle(): boolean {
+    return this.manifest.limits.idleMs === defaultIdleMs && this.manifest.limits.maxIdleMs === undefined
+  }
+
+  /** Whether the last instance may outlive the idle timeout. */
+  get #mayLinger(): boolean {
+    return this.#owner.eviction.allowsLingering && this.hasDefaultIdle && this.slots.length === 1 &&
+      this.manifest.options?.runtime === undefined &&
+      !(this.isPinned || this.isReplaced || this.retired || this.isStopped)
+  }
+
   /** How long a call may wait for an instance. At a concurrency of 1, a queue is normal and does not imply overload. */
   get #maxQueueMs(): number {
     const { concurrency, timeoutMs } = this.manifest.limits
@@ -143,6 +166,14 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
   get isBusy(): boolean {
     return this.starting > 0 || this.queue.size > 0 ||
       this.slots.some(({ pingedAt, checkAt }) => pingedAt !== 0 || checkAt !== Infinity)
+  }
+
+  /** Whether only the idle timeout can change the pool, so that an occasional sweep is enough. */
+  isResting(now: number): boolean {
+    const [slot, another] = this.slots
+    return now - this.usedAt > restAfterMs && now - this.balancer.calledAt > restAfterMs && another === undefined &&
+      this.starting + this.queue.size + this.minimum + this.connections === 0 && !this.isPinned && !this.policy.isHot &&
+      (slot === undefined || (slot.inflight === 0 && slot.pingedAt === 0 && slot.checkAt === Infinity))
   }
 
   local(): DispatchState.Local {
@@ -260,7 +291,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
   #updateConcurrency(): void {
     const { limits } = this.manifest
     const prefersCopies = this.slots.some(({ instance }) => instance.backlog === undefined) &&
-      this.#owner.executor.memory?.fits(this.manifest) !== false
+      (this.#owner.executor.memory?.fits(this.manifest) !== false || this.#owner.eviction.fits(this.manifest))
     this.#concurrency = prefersCopies ? limits.concurrency : ScalingPolicy.concurrencyLimit(limits, this.#busy)
   }
 
@@ -314,7 +345,8 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
       if (slot.connections > 0 && !slot.surplus) continue
       if (slot.surplus) this.#sweepSurplus(slot, now)
       else if (idle && (this.retired || this.isStopped || now - slot.idleSince >= this.#idleMs) && spare-- > 0) {
-        void this.stopIfIdle(slot, "idle")
+        if (!this.#mayLinger || now - slot.idleSince >= KeepWarm.lingerMs) void this.stopIfIdle(slot, "idle")
+        else if (!slot.isLingering) void this.lingerOrStop(slot)
       }
     }
     if (this.queue.size > 0) this.#drainQueue()
@@ -361,11 +393,13 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
     this.#readyAt = this.#owner.now()
     this.#updateConcurrency()
     instance.onLoad = () => this.#drainQueue()
-    // Only the first queued call reports the cold start. The others count as warm.
+    for (const call of this.queue) call.startWaitMs = this.#readyAt - call.arrivedAt
+    // Only the first queued call reports the start as its own. The others count as warm.
     const [first] = this.queue
     if (first !== undefined) {
       first.start = instance.start
       first.initMs = instance.initMs
+      if (this.slots.length === 1) this.#owner.onColdStart(this.manifest)
     }
     this.#drainQueue()
   }

@@ -8,6 +8,7 @@ import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as Volume from "../../../platform/functions/protocol/Volume.ts"
 import * as InstanceStart from "./InstanceStart.ts"
+import * as KeepWarm from "./KeepWarm.ts"
 import * as Replacement from "./Replacement.ts"
 import { Slot } from "./Slot.ts"
 
@@ -16,15 +17,23 @@ const renewMs = 100
 const minBackoffMs = 200
 /** Timeout for an instance's idle check. */
 const idleWithinMs = 100
+const dormantWithinMs = 2000
 /** Delay before repeating the idle check on a busy instance. */
 export const workMs = 1000
 export const maxBackoffMs = 5000
+/** Stands in for the deadline of a start that no call is waiting for. */
+const deployPatienceMs = 10_000
 const cores = availableParallelism()
 
 export interface Owner extends InstanceStart.Resources {
   /** True if the executor used to work but currently cannot start any function. */
   readonly isExecutorDown: boolean
   readonly link: Pick<ControlLink, "notify">
+  readonly eviction: InstanceStart.Resources["eviction"] & {
+    readonly allowsLingering: boolean
+    fits(manifest: Link.Version): boolean
+    usageOf(name: string): KeepWarm.Usage
+  }
   /** Called when a start fails because the node is at capacity. `isFirst` means that no instance is running. */
   readonly onCapacityError: (error: Executor.StartError, isFirst: boolean) => void
   readonly log: (level: "info" | "warn" | "error", message: string, fields: Readonly<Record<string, unknown>>) => void
@@ -50,13 +59,14 @@ export abstract class InstanceSet {
   /** True if no alias or rollout refers to the version any longer. */
   isReplaced = false
   usedAt = 0
+  readonly usage: KeepWarm.Usage
   /** Idle instances are kept until this time because the version is being deployed. */
   heldUntil = 0
   /** The domains that the latest deploy gave the function. */
   domains: ReadonlyArray<string> = []
   readonly #owner: Owner
   protected crashedAt = -Infinity
-  protected starting = 0
+  starting = 0
   #newest: Promise<Executor.Instance | Executor.StartError> | undefined
   #failures = 0
   protected failedUntil = 0
@@ -66,6 +76,7 @@ export abstract class InstanceSet {
   constructor(manifest: Link.Version, owner: Owner) {
     this.manifest = manifest
     this.#owner = owner
+    this.usage = owner.eviction.usageOf(manifest.name)
     this.isSingle = manifest.options?.singleInstance === true || Volume.isExclusive(manifest)
     this.isPinned = this.isSingle || manifest.options?.volumes !== undefined
     const { instances } = manifest.limits
@@ -76,6 +87,8 @@ export abstract class InstanceSet {
 
   /** Called when an instance answers a ping. */
   abstract heard(slot: Slot, now: number): void
+  /** The calls that are waiting for an instance, oldest first. */
+  abstract readonly queue: ReadonlySet<{ readonly deadline: number }>
   /** Called when a new instance can take calls. */
   protected abstract onReady(instance: Executor.Instance): void
   /** Called after an instance has exited. */
@@ -131,9 +144,9 @@ export abstract class InstanceSet {
   }
 
   protected canStart(evicts = false): boolean {
-    const { executor, isExecutorDown, now } = this.#owner
-    const hasRoom = evicts || (!executor.isFull && executor.memory?.fits(this.manifest) !== false)
-    return hasRoom && !isExecutorDown && Math.max(this.failedUntil, this.fullUntil) <= now()
+    const { eviction, isExecutorDown, now } = this.#owner
+    return !isExecutorDown && Math.max(this.failedUntil, this.fullUntil) <= now() &&
+      (evicts || eviction.fits(this.manifest))
   }
 
   /** Pings an instance, and marks it to be killed if it does not respond. */
@@ -161,6 +174,17 @@ export abstract class InstanceSet {
     if (!idle || slot.inflight + slot.connections > 0 || !this.slots.includes(slot)) return false
     await this.stop(slot, reason)
     return true
+  }
+
+  /** Lets an idle instance outlive its idle timeout if only a call can make it run code, and stops it otherwise. */
+  protected async lingerOrStop(slot: Slot): Promise<void> {
+    const { idleSince } = slot
+    slot.workingUntil = Infinity
+    const isDormant = await slot.instance.isDormant?.(dormantWithinMs)
+    slot.workingUntil = 0
+    if (slot.idleSince !== idleSince || slot.inflight > 0) return
+    if (isDormant === true) slot.dormantSince = idleSince
+    else await this.stopIfIdle(slot, "idle")
   }
 
   protected fields(slot: Slot): Readonly<Record<string, unknown>> {
@@ -197,15 +221,18 @@ export abstract class InstanceSet {
     evicts: boolean
   ): Promise<Executor.Instance | Executor.StartError> {
     const { version } = this.manifest
-    const isFirst = (): boolean => this.slots.length === 0
+    const since = this.#owner.now()
+    const room: InstanceStart.RoomRequest = {
+      manifest: this.manifest,
+      since,
+      need: () => !evicts ? "optional" : this.slots.length === 0 ? "first" : "more",
+      waiting: () => this.queue.size,
+      // Leave the oldest call half of its time to run, here or on another node.
+      patienceMs: () => ((this.queue.values().next().value?.deadline ?? since + deployPatienceMs) - since) / 2
+    }
     const stopRenewing = Clock.repeat(this.#owner, renewMs, () => this.#owner.link.notify("leaseRenew", version))
     try {
-      const instance = await InstanceStart.run(this.#owner, this.manifest, {
-        hooks,
-        evicts,
-        isFirst,
-        domains: this.domains
-      })
+      const instance = await InstanceStart.run(this.#owner, this.manifest, { hooks, room, domains: this.domains })
       this.#onStarted(instance)
       return instance
     } catch (cause) {
@@ -221,6 +248,7 @@ export abstract class InstanceSet {
   #onStarted(instance: Executor.Instance): void {
     this.starting--
     this.#failures = 0
+    KeepWarm.recordStart(this.usage, instance.initMs)
     const slot = new Slot(instance, this.#owner.now())
     this.slots.push(slot)
     void instance.exited.then((reason) => this.#onExit(slot, reason))

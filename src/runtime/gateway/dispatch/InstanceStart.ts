@@ -23,19 +23,30 @@ export interface Resources extends Clock.Clock {
   /** The domains in the catalog. */
   readonly routes?: ReadonlyMap<string, Route> | undefined
   readonly bundle: (manifest: Link.Version) => Promise<string>
-  /** Evicts the instance that has been idle the longest. If none is idle and the version has no instance yet
-   * (`isFirst`), a busy instance may be stopped instead. Nothing is evicted if that could not free `missingMb`. */
-  readonly makeRoom: (isFirst: boolean, missingMb?: number) => Promise<boolean>
+  readonly eviction: {
+    /** Resolves to true if the start should try again. Nothing is evicted if that could not free `missingMb`. */
+    makeRoom(request: RoomRequest, missingMb?: number): Promise<boolean>
+  }
   /** Resolves to true if the bundle was corrupt and has been restored. */
   readonly repair: (manifest: Link.Version) => Promise<boolean>
 }
 
+/** A start's claim on the room that other instances use. */
+export interface RoomRequest {
+  readonly manifest: Link.Version
+  readonly since: number
+  /** `first`: the version has no instance. `more`: its instances cannot take all of its calls. `optional`: the start
+   * may replace only instances that have outlived their idle timeout. */
+  readonly need: () => "first" | "more" | "optional"
+  /** Counts the calls that are waiting for the start. */
+  readonly waiting: () => number
+  /** How long the start may wait for room, counted from `since`. */
+  readonly patienceMs: () => number
+}
+
 export interface Options {
   readonly hooks: Hooks | undefined
-  /** Whether to evict another instance if the node is at capacity. */
-  readonly evicts: boolean
-  /** Whether the version has no running instance. */
-  readonly isFirst: () => boolean
+  readonly room: RoomRequest
   /** Domains that may not be in the catalog yet. */
   readonly domains: ReadonlyArray<string>
 }
@@ -67,7 +78,7 @@ export const asStartError = (error: unknown): Executor.StartError =>
 export const run = async (
   resources: Resources,
   manifest: Link.Version,
-  { domains: deployed, evicts, hooks, isFirst }: Options
+  { domains: deployed, hooks, room }: Options
 ): Promise<Executor.Instance> => {
   const { executor } = resources
   const { limits, name, options, version } = manifest
@@ -75,7 +86,8 @@ export const run = async (
   const bundlePath = await resources.bundle(manifest)
   const routes = options?.health === undefined ? [] : [...resources.routes?.values() ?? []]
   const domains = [...deployed, ...routes.filter((route) => route.function === name).map(({ domain }) => domain)]
-  const spec = { version, name, bundlePath, env, limits, options, domains, isScaleUp: !evicts, ...hooks }
+  const isScaleUp = room.need() === "optional"
+  const spec = { version, name, bundlePath, env, limits, options, domains, isScaleUp, waiting: room.waiting, ...hooks }
   const launch = (spec: Executor.StartSpec): Promise<Executor.Instance> =>
     options?.volumes === undefined || resources.volumes === undefined
       ? launchWithRoom(spec)
@@ -86,8 +98,8 @@ export const run = async (
         return await executor.start(spec)
       } catch (error) {
         // Keep trying, because a concurrent start may take the freed capacity.
-        if (!evicts || !isCapacity(error) || !(executor.isFull || error.missingMb !== undefined)) throw error
-        if (!await resources.makeRoom(isFirst(), error.missingMb)) throw error
+        if (!isCapacity(error) || !(executor.isFull || error.missingMb !== undefined)) throw error
+        if (!await resources.eviction.makeRoom(room, error.missingMb)) throw error
       }
     }
   }

@@ -1,4 +1,4 @@
-/** Runs calls on local instances. It also fetches bundles and frees up capacity on behalf of each `InstancePool`. */
+/** Runs calls on local instances. It also fetches bundles on behalf of each `InstancePool`. */
 import { LogThrottle } from "../../../library/membership/LogThrottle.ts"
 import type * as Clock from "../../../library/os/Clock.ts"
 import { young } from "../../../library/os/Closures.ts"
@@ -12,6 +12,7 @@ import type { Call } from "./Call.ts"
 import * as CallError from "./CallError.ts"
 import type { CallLifecycle } from "./CallLifecycle.ts"
 import * as DispatchState from "./DispatchState.ts"
+import type { Eviction } from "./Eviction.ts"
 import type { Owner } from "./InstancePool.ts"
 import * as SessionTag from "./SessionTag.ts"
 import type { Slot } from "./Slot.ts"
@@ -29,10 +30,6 @@ export interface Options extends Clock.Clock {
 
 /** How long to wait after a stream error for the instance's exit reason. */
 const exitReasonMs = 200
-/** How long a cold start waits for another function's instance to stop and free up capacity. */
-const reclaimMs = 2000
-/** A function that was called this recently keeps its memory when another function merely wants to scale. */
-const inUseMs = 10_000
 
 export class LocalDispatch implements Owner<Call> {
   readonly executor: Executor.Executor
@@ -43,23 +40,25 @@ export class LocalDispatch implements Owner<Call> {
   secrets: Owner<Call>["secrets"]
   routes: Owner<Call>["routes"]
   readonly volumes: VolumeGate
+  readonly eviction: Eviction
   catchUpUntil = 0
   readonly #options: Options
   readonly #lifecycle: CallLifecycle
   readonly #logThrottle = new LogThrottle()
   #wasAble = false
 
-  constructor(options: Options, lifecycle: CallLifecycle) {
+  constructor(options: Options, lifecycle: CallLifecycle, eviction: Eviction) {
     this.#options = options
     this.#lifecycle = lifecycle
     this.executor = options.executor
+    this.eviction = eviction
     this.now = options.now
     this.setTimer = options.setTimer
     this.log = options.log
     this.volumes = new VolumeGate(options, lifecycle)
     const { memory } = this.executor
     if (memory === undefined) return
-    memory.listener = { evict: () => this.makeRoom(false, 0), report: (event) => this.link.notify("shortage", event) }
+    memory.listener = { evict: () => eviction.relieve(), report: (event) => this.link.notify("shortage", event) }
   }
 
   get isExecutorDown(): boolean {
@@ -129,7 +128,8 @@ export class LocalDispatch implements Owner<Call> {
       node: this.#options.self,
       queue: Math.max(0, call.startedAt - call.placedAt - call.initMs),
       init: call.initMs,
-      exec: now - call.startedAt
+      exec: now - call.startedAt,
+      wait: call.startWaitMs
     }
     if (call.localHead(this.#tagSession(call, raw), execution)) this.#lifecycle.replied(call)
     else {this.#lifecycle.fail(call, "bad-reply", {
@@ -197,40 +197,8 @@ export class LocalDispatch implements Owner<Call> {
     this.#lifecycle.fail(call, "start-failed", { message })
   }
 
-  readonly makeRoom = async (isFirst: boolean, missingMb = 0): Promise<boolean> => {
-    while (true) {
-      const idleBy = isFirst || missingMb === 0 ? Infinity : this.now() - inUseMs
-      const idle = [...this.#lifecycle.pools.values()]
-        .flatMap((pool) => pool.listEvictable().map((slot) => ({ pool, slot })))
-        .filter(({ slot }) => slot.idleSince <= idleBy)
-        .sort((a, b) => a.slot.idleSince - b.slot.idleSince)
-      const [found] = idle
-      const idleMb = idle.reduce((sum, { slot }) => sum + (slot.instance.memoryMb ?? 0), 0)
-      if (found === undefined || idleMb < missingMb) return isFirst && this.#reclaim()
-      const { pool, slot } = found
-      const { isFull, limit: { cause, max, remedy } } = this.executor
-      if (!await pool.stopIfIdle(slot, "evicted to make room for another function")) continue
-      if (isFull && this.#logThrottle.due("eviction", this.now())) {
-        this.log("warn", "node is at capacity; evicting idle instances", { instances: max, cause, remedy })
-      }
-      const { name, version } = pool.manifest
-      const isWanted = !pool.retired && !pool.isReplaced && !pool.isPinned
-      if (isWanted && pool.slots.length === 0) this.link.notify("evicted", { name, version })
-      return true
-    }
-  }
-
-  /** Finds the busy function with the most instances and stops one of them, so that no function can monopolize the
-   * node. */
-  async #reclaim(): Promise<boolean> {
-    const hot = [...this.#lifecycle.pools.values()].filter(({ policy }) => policy.isHot)
-    const [largest] = hot.sort((a, b) => b.slots.length - a.slots.length)
-    const [slot] = largest?.shrink(1) ?? []
-    if (slot === undefined) return false
-    return new Promise((done) => {
-      this.setTimer(reclaimMs, () => done(false), { ref: false })
-      void slot.instance.exited.then(() => setImmediate(done, true))
-    })
+  onColdStart({ name }: Link.Version): void {
+    this.#options.metrics.instanceEvent(name, "coldStarts")
   }
 
   onOverload({ name }: Link.Version): void {

@@ -52,7 +52,18 @@ export class RouteLookup {
     this.#options.setTimer(this.#options.waitMs, () => {
       const waiting = pool.waiting
       pool.waiting = []
-      for (const each of waiting) if (!each.done) this.locate(each, true)
+      for (const each of waiting) {
+        each.startWaitMs = this.#options.now() - each.arrivedAt
+        if (!each.done) this.locate(each, true)
+      }
+    })
+  }
+
+  /** Runs `start` if no node is running or starting the version. */
+  ifCold(pool: Pool, start: () => void): void {
+    this.#request(pool, true, (response) => {
+      if (response === "granted" && pool.isIdle) start()
+      this.#releaseUnused(pool, response)
     })
   }
 

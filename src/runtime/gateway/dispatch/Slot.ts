@@ -23,6 +23,8 @@ export class Slot {
   /** Open WebSockets and long-lived streams, which `inflight` excludes. */
   connections = 0
   idleSince: number
+  /** The value of `idleSince` when the instance was last found to have no work of its own. */
+  dormantSince: number | undefined
   /** When the instance last responded. */
   heardAt: number
   /** When the pending ping was sent, or 0 if there is none. */
@@ -47,6 +49,11 @@ export class Slot {
   constructor(instance: Executor.Instance, now: number) {
     this.instance = instance
     this.startedAt = this.idleSince = this.heardAt = now
+  }
+
+  /** Whether the instance has outlived its idle timeout, and stays only while nothing needs its room. */
+  get isLingering(): boolean {
+    return this.dormantSince === this.idleSince && this.inflight + this.connections === 0
   }
 
   /** Whether the instance is responsive enough to receive calls. */

@@ -32,6 +32,8 @@ export interface Request {
   /** Allows the receiver to start an instance for this call. Nodes on 0.1.0 ignore this field and refuse the call if
    * they have no instance. */
   readonly starts?: boolean | undefined
+  /** Restricts `starts` to a receiver that need not evict an instance. Nodes older than 0.6.0 ignore this field. */
+  readonly needsRoom?: boolean | undefined
   /** True for a WebSocket handshake, which may get status 101. Never sent to nodes older than 0.3.0. */
   readonly upgrade?: boolean | undefined
 }
@@ -45,6 +47,8 @@ export interface ExecutionInfo {
   readonly queue: number
   readonly init: number
   readonly exec: number
+  /** The wait for an instance to start. Not sent by nodes older than 0.6.0. */
+  readonly wait?: number
 }
 
 export interface ReplyHead {
@@ -132,6 +136,7 @@ export const decodeRequest = (bytes: Uint8Array): Request | undefined => {
   if (!isCount(timeoutMs) || !isCount(depth) || !isCount(hops) || !isPath(path)) return undefined
   if (!isOptionalText(origin, 1024) || !isOptionalText(base, 1024) || !isOptionalText(client, 64)) return undefined
   const common = { callId, version, method, url, headers, timeoutMs, depth, hops, path, large, origin, base, client }
+  if (read["needsRoom"] === true) Object.assign(common, { needsRoom: true })
   if (read["upgrade"] === true) return { ...common, starts: starts === true, upgrade: true }
   if (read["empty"] === true && !large) return Object.assign(common, { starts: starts === true, empty: true })
   return starts === true ? { ...common, starts } : common
@@ -165,9 +170,10 @@ export const encodeReply = (told: ExecutionInfo, replyHead: Uint8Array, load?: L
 }
 
 /** Rounds durations to the precision of `Server-Timing`, because long fractions are slow to write and to parse. */
-const encodeExecution = ({ exec, init, node, queue, start }: ExecutionInfo): string => {
+const encodeExecution = ({ exec, init, node, queue, start, wait = 0 }: ExecutionInfo): string => {
   const round = (ms: number): number => Math.round(ms * 100) / 100
-  return JSON.stringify({ start, node, queue: round(queue), init: round(init), exec: round(exec) })
+  const told = { start, node, queue: round(queue), init: round(init), exec: round(exec) }
+  return JSON.stringify(wait > 0 ? { ...told, wait: round(wait) } : told)
 }
 
 /** Encodes the load as integers, which convert to text much faster than fractions. Nodes older than 0.3.0 neither send
@@ -191,10 +197,12 @@ export const decodeReply = (
   const told = read?.["told"]
   const head = readReplyHead(read?.["reply"], upgrade)
   if (head === undefined || !isRecord(told)) return undefined
-  const { exec, init, node, queue, start } = told
+  const { exec, init, node, queue, start, wait } = told
   if (start !== "warm" && start !== "prewarmed" && start !== "cold") return undefined
   if (!isText(node, 256) || !isCount(queue) || !isCount(init) || !isCount(exec)) return undefined
-  const execution: ExecutionInfo = { start, node, queue, init, exec }
+  const execution: ExecutionInfo = isCount(wait)
+    ? { start, node, queue, init, exec, wait }
+    : { start, node, queue, init, exec }
   const load = readLoad(read?.["load"])
   return load === undefined ? { told: execution, head } : { told: execution, head, load }
 }

@@ -110,7 +110,9 @@ export class PeerListener {
     if (loop !== undefined) return stream.error(Hop.failedCode(loop), [...request.path, self].join(" "))
     const manifest = request.starts === true ? versionOf(request.version) : undefined
     const pool = manifest === undefined ? dispatcher.pools.get(request.version) : dispatcher.pool(manifest)
-    if (pool === undefined || dispatcher.isFull) {
+    const lacksRoom = request.needsRoom === true && pool?.local() === "none" &&
+      !dispatcher.eviction.hasRoom(pool.manifest)
+    if (pool === undefined || dispatcher.isFull || lacksRoom) {
       metrics.refused++
       return stream.error(Hop.refusedCode(pool === undefined ? "not-warm" : "busy"), "")
     }

@@ -107,7 +107,7 @@ export class HttpCall extends BufferedCall.BufferedCall {
 
   remoteHead(raw: Uint8Array): boolean {
     const reply = Hop.decodeReply(raw, this.info.upgrade)
-    if (reply !== undefined) this.start = reply.told.start
+    if (reply !== undefined) this.ranRemotely(reply.told)
     if (reply?.load !== undefined && this.report !== undefined) this.pool.balancer.record(this.report, reply.load)
     return this.take(reply && ResponseHeadCache.of(reply.head), reply?.told)
   }
@@ -237,6 +237,7 @@ export class HttpCall extends BufferedCall.BufferedCall {
         formatMs(execution.init)
       }, exec;dur=${formatMs(execMs ?? execution.exec)}`
     )
+    if (this.startWaitMs > 0) flat.push("X-Shoal-Start-Wait", formatMs(this.startWaitMs))
     this.#exchange.finishHead(flat)
     try {
       response.writeHead(head.status, flat)

@@ -44,7 +44,7 @@ export class JobCall extends Call.Call {
   remoteHead(raw: Uint8Array): boolean {
     const reply = Hop.decodeReply(raw)
     if (reply === undefined) return false
-    this.start = reply.told.start
+    this.ranRemotely(reply.told)
     if (reply.load !== undefined && this.report !== undefined) this.pool.balancer.record(this.report, reply.load)
     this.#head = ResponseHeadCache.of(reply.head)
     return true

@@ -6,8 +6,8 @@ import type { PoolLoad } from "../../../platform/functions/protocol/Link.ts"
 
 const bounds = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30]
 
-/** The responses of further functions are counted without their names. */
-const maxFunctions = 2000
+/** The events of further functions are counted without their names. */
+const maxFunctions = CallHistogram.maxFunctions
 
 /** Values sampled at scrape time. */
 export interface Gauges {
@@ -30,6 +30,10 @@ export class GatewayMetrics {
   readonly #rejected = new Map<string, number>()
   /** Keyed by function, and indexed by the first digit of the status. */
   readonly #responses = new Map<string, Array<number>>()
+  readonly #instanceEvents: Readonly<Record<CallHistogram.InstanceEvent, Map<string, number>>> = {
+    coldStarts: new Map(),
+    evictions: new Map()
+  }
   readonly #buckets = new Float64Array(bounds.length + 1)
   /** Per-function statistics for client calls since the last report. */
   readonly functions = new CallHistogram.Histograms()
@@ -39,6 +43,7 @@ export class GatewayMetrics {
   #longest = 0
   readonly #connectionsClosed = new Map<string, number>()
   connectionsOpened = 0
+  startWaits = 0
   forwarded = 0
   received = 0
   refused = 0
@@ -75,6 +80,13 @@ export class GatewayMetrics {
     if (counts === undefined) this.#responses.set(name, counts = [0, 0, 0, 0, 0, 0])
     const digit = Math.floor(status / 100)
     counts[digit] = (counts[digit] ?? 0) + 1
+  }
+
+  instanceEvent(name: string, event: CallHistogram.InstanceEvent): void {
+    const counts = this.#instanceEvents[event]
+    const key = counts.has(name) || counts.size < maxFunctions ? name : ""
+    counts.set(key, (counts.get(key) ?? 0) + 1)
+    this.functions.countEvent(name, event)
   }
 
   /** Records the end of a WebSocket or long-lived stream. */
@@ -147,6 +159,7 @@ export class GatewayMetrics {
       gauge("shoal_gateway_routes", "Function versions in the route cache", gauges.routes),
       gauge("shoal_gateway_peers", "Data connections to other nodes", gauges.peers),
       ...this.#clientFamilies(gauges),
+      ...this.#startFamilies(),
       ...poolGauges(gauges.pools ?? []),
       ...this.#publicFamilies()
     ]
@@ -162,6 +175,20 @@ export class GatewayMetrics {
         { labels: { medium: "memory" }, value: spool?.memoryBytes ?? 0 },
         { labels: { medium: "disk" }, value: spool?.diskBytes ?? 0 }
       ])
+    ]
+  }
+
+  #startFamilies(): ReadonlyArray<Family> {
+    const each = (event: CallHistogram.InstanceEvent): ReadonlyArray<Value> =>
+      Array.from(this.#instanceEvents[event], ([name, value]) => ({ labels: { function: name }, value }))
+    return [
+      counter("shoal_gateway_start_waits_total", "Client calls that waited for an instance to start", this.startWaits),
+      counter(
+        "shoal_function_cold_starts_total",
+        "First instances that calls waited for, by function",
+        each("coldStarts")
+      ),
+      counter("shoal_function_evictions_total", "Instances stopped early to make room, by function", each("evictions"))
     ]
   }
 

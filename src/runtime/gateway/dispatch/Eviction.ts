@@ -1,0 +1,263 @@
+/** Makes room for new instances by stopping idle ones, in the order that `KeepWarm` gives.
+ *
+ * During a burst of cold starts, rarely called functions take turns in the room that busy functions leave them. A start
+ * waits for its turn only while the node makes progress.
+ *
+ * Invariants: M5 (the histories, the waiting starts and their waits are bounded). */
+import process from "node:process"
+import { LogThrottle } from "../../../library/membership/LogThrottle.ts"
+import * as Clock from "../../../library/os/Clock.ts"
+import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
+import * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
+import type { Pool } from "./Call.ts"
+import type { Owner } from "./InstanceSet.ts"
+import type { RoomRequest } from "./InstanceStart.ts"
+import * as KeepWarm from "./KeepWarm.ts"
+import type { Overflow } from "./Overflow.ts"
+import type { Slot } from "./Slot.ts"
+import { Thrashing } from "./Thrashing.ts"
+
+/** How long a cold start waits for another function's instance to stop and free up capacity. */
+const reclaimMs = 2000
+/** A function that was called this recently keeps its memory when another function merely wants to scale. */
+const inUseMs = 10_000
+/** Starts stop waiting for room once nothing has been evicted or is starting for this long. */
+const stallMs = 3000
+const maxWaitMs = 15_000
+const pollMs = 50
+/** How many starts may wait for room, for each instance that the node runs. */
+const waitersPerInstance = 4
+const maxHistories = 20_000
+const thrashingReportMs = 10_000
+
+export interface Options extends Clock.Clock {
+  readonly executor: Executor.Executor
+  readonly link: Pick<ControlLink, "notify">
+  readonly metrics: GatewayMetrics
+  readonly log: Owner["log"]
+}
+
+interface Cluster {
+  readonly pools: ReadonlyMap<string, Pool>
+  readonly overflow: Pick<Overflow, "pick">
+}
+
+interface Candidate extends KeepWarm.Candidate {
+  readonly pool: Pool
+  readonly slot: Slot
+}
+
+const totalMb = (candidates: ReadonlyArray<Candidate>): number => candidates.reduce((sum, _) => sum + _.sizeMb, 0)
+
+export class Eviction {
+  /** Whether instances may outlive their idle timeout. That requires knowing when their memory is needed. */
+  readonly allowsLingering: boolean
+  readonly #options: Options
+  readonly #cluster: Cluster
+  readonly #histories = new Map<string, KeepWarm.Usage>()
+  /** The starts that are waiting for room, with the functions that give them their turn. */
+  readonly #waiting = new Map<RoomRequest, () => void>()
+  readonly #thrashing = new Thrashing()
+  readonly #logThrottle = new LogThrottle()
+  #isPolling = false
+  #evictedAt = -Infinity
+  #reportedAt = -Infinity
+  #totalMb: number | undefined
+
+  constructor(options: Options, cluster: Cluster) {
+    this.#options = options
+    this.#cluster = cluster
+    this.allowsLingering = options.executor.memory !== undefined && process.platform === "linux"
+  }
+
+  /** Returns a function's history, which all of its versions share. */
+  usageOf(name: string): KeepWarm.Usage {
+    const usage = this.#histories.get(name) ?? KeepWarm.make(this.#options.now())
+    this.#histories.delete(name)
+    this.#histories.set(name, usage)
+    if (this.#histories.size > maxHistories) this.#histories.delete(this.#histories.keys().next().value ?? name)
+    return usage
+  }
+
+  /** The instances that run only because nothing needs their room. */
+  get expired(): { readonly instances: number; readonly mb: number } {
+    const expired = this.#listIdle().filter(({ isExpired }) => isExpired)
+    return { instances: expired.length, mb: totalMb(expired) }
+  }
+
+  /** Whether an instance fits, once expired ones have stopped. */
+  fits(manifest: Link.Version): boolean {
+    const { isFull, memory } = this.#options.executor
+    if (!isFull && memory?.fits(manifest) !== false) return true
+    const { instances, mb } = this.expired
+    return instances > 0 && (memory === undefined || memory.sizeOf(manifest) <= memory.freeMb + mb)
+  }
+
+  /** Whether an instance fits without stopping any other, now or to restore the headroom. */
+  hasRoom(manifest: Link.Version): boolean {
+    const { isFull, memory } = this.#options.executor
+    if (isFull || memory?.fits(manifest) === false) return false
+    const { instances, mb } = this.#findExcess(memory?.sizeOf(manifest) ?? 0)
+    return (instances < 0 && mb <= 0) || this.expired.instances === 0
+  }
+
+  /** Stops an instance for a start that did not fit. Resolves to true if the start should try again. */
+  async makeRoom(request: RoomRequest, missingMb = 0): Promise<boolean> {
+    try {
+      while (true) {
+        const need = request.need()
+        const idle = this.#listIdle().filter((candidate) => this.#mayTake(candidate, need, missingMb))
+        const victim = totalMb(idle) < missingMb ? undefined : idle[0]
+        if (need === "first" && this.#shouldWait(request, victim, missingMb)) {
+          if (!await this.#awaitTurn(request)) return false
+          if (this.#fitsNow(request.manifest)) return true
+          continue
+        }
+        this.#waiting.delete(request)
+        if (victim === undefined) return need === "first" && await this.#reclaim()
+        if (await this.#evict(victim)) return true
+      }
+    } finally {
+      this.#waiting.delete(request)
+    }
+  }
+
+  /** Frees memory that running code needs: every expired instance, or else the least valuable one. */
+  async relieve(): Promise<void> {
+    const idle = this.#listIdle()
+    const expired = idle.filter(({ isExpired }) => isExpired)
+    if (expired.length > 0) return void await Promise.all(expired.map((each) => this.#evict(each)))
+    for (const candidate of idle) if (await this.#evict(candidate)) return
+  }
+
+  /** Stops expired instances until the node has its headroom again. */
+  restoreHeadroom(): void {
+    let { instances, mb } = this.#findExcess(0)
+    if (instances <= 0 && mb <= 0) return
+    for (const candidate of this.#listIdle()) {
+      if (!candidate.isExpired || (instances <= 0 && mb <= 0)) return
+      void this.#evict(candidate)
+      instances--
+      mb -= candidate.sizeMb
+    }
+  }
+
+  /** Records that a call had to wait for a start, on this node or another. */
+  onStartWait(name: string): void {
+    const { executor: { isFull, limit }, link, now } = this.#options
+    if (!this.#thrashing.waited(name, now()) || now() - this.#reportedAt < thrashingReportMs) return
+    this.#reportedAt = now()
+    const running = this.#cluster.pools.values().filter(({ slots }) => slots.length > 0).map((_) => _.manifest.name)
+    link.notify("thrashing", { ...this.#thrashing.report(new Set(running), now()), limit: isFull ? limit : undefined })
+  }
+
+  #fitsNow(manifest: Link.Version): boolean {
+    const { isFull, memory } = this.#options.executor
+    return !isFull && memory?.fits(manifest) !== false
+  }
+
+  /** How far the node would be into its headroom with `addedMb` more in use. */
+  #findExcess(addedMb: number): { readonly instances: number; readonly mb: number } {
+    const { limit, memory } = this.#options.executor
+    if (memory === undefined) return { instances: -Infinity, mb: 0 }
+    this.#totalMb ??= memory.measure().totalMb
+    const running = this.#cluster.pools.values().reduce((sum, { slots, starting }) => sum + slots.length + starting, 0)
+    return {
+      instances: running - Math.floor(limit.max * (1 - KeepWarm.headroom)),
+      mb: addedMb + this.#totalMb * KeepWarm.headroom - memory.freeMb
+    }
+  }
+
+  #toCandidate(pool: Pool, slot: Slot): Candidate {
+    return {
+      pool,
+      slot,
+      usage: pool.usage,
+      sizeMb: slot.instance.memoryMb ?? Executor.guessMemoryMb(pool.manifest),
+      isExpired: slot.isLingering,
+      isLast: pool.slots.length === 1 && !pool.isReplaced && !pool.retired
+    }
+  }
+
+  #listIdle(): ReadonlyArray<Candidate> {
+    const pools = this.#cluster.pools.values()
+    const idle = pools.flatMap((pool) => pool.listEvictable().map((slot) => this.#toCandidate(pool, slot)))
+    return KeepWarm.order([...idle], this.#options.now())
+  }
+
+  #mayTake(candidate: Candidate, need: ReturnType<RoomRequest["need"]>, missingMb: number): boolean {
+    if (need === "first" || candidate.isExpired) return true
+    const now = this.#options.now()
+    return need === "more" && !KeepWarm.isProtected(candidate, now) &&
+      (missingMb === 0 || now - candidate.slot.idleSince >= inUseMs)
+  }
+
+  /** Whether other instances will soon offer a better victim, or the only one. */
+  #shouldWait({ manifest }: RoomRequest, victim: Candidate | undefined, missingMb: number): boolean {
+    const now = this.#options.now()
+    const isBusy = KeepWarm.isBusy(this.usageOf(manifest.name), now)
+    if (victim !== undefined && (isBusy || !KeepWarm.isProtected(victim, now))) return false
+    const blocked = new Set([manifest.version, ...this.#waiting.keys().map((request) => request.manifest.version)])
+    const pools = [...this.#cluster.pools.values()]
+    const starting = pools.filter((pool) => pool.starting > 0 && !blocked.has(pool.manifest.version)).length
+    if (starting === 0 && now - this.#evictedAt >= stallMs) return false
+    const running = pools.flatMap((pool) => pool.slots.map((slot) => this.#toCandidate(pool, slot)))
+    if (victim === undefined) return starting > 0 || totalMb(running) > missingMb
+    const rare = running.filter((candidate) => !KeepWarm.isProtected(candidate, now)).length
+    return KeepWarm.mustWait({ rare: rare + starting, all: running.length + starting })
+  }
+
+  /** Resolves to false if the start has waited for too long, or too many are waiting. */
+  async #awaitTurn(request: RoomRequest): Promise<boolean> {
+    const { now } = this.#options
+    const instances = this.#cluster.pools.values().reduce((sum, { slots }) => sum + slots.length, 0)
+    const isCrowded = !this.#waiting.has(request) && this.#waiting.size >= waitersPerInstance * Math.max(16, instances)
+    if (isCrowded || now() - request.since >= Math.min(maxWaitMs, request.patienceMs())) return false
+    await new Promise<void>((resume) => {
+      this.#waiting.set(request, resume)
+      if (!this.#isPolling) void this.#poll()
+    })
+    return true
+  }
+
+  /** Gives every waiting start a turn, beginning with those that have the most calls. */
+  async #poll(): Promise<void> {
+    this.#isPolling = true
+    await Clock.sleep(this.#options, pollMs)
+    this.#isPolling = false
+    const turns = [...this.#waiting].sort(([a], [b]) => b.waiting() - a.waiting() || a.since - b.since)
+    for (const [, resume] of turns) resume()
+  }
+
+  /** Resolves to false if the instance turns out to be working. */
+  async #evict({ isExpired, pool, sizeMb, slot }: Candidate): Promise<boolean> {
+    const { executor: { isFull, limit: { cause, max, remedy } }, link, log, metrics, now } = this.#options
+    if (isExpired) return pool.stopIfIdle(slot, "idle")
+    if (!await pool.stopIfIdle(slot, "evicted to make room for another function")) return false
+    this.#evictedAt = now()
+    const { name, version } = pool.manifest
+    metrics.instanceEvent(name, "evictions")
+    if (isFull && this.#logThrottle.due("eviction", now())) {
+      log("warn", "node is at capacity; evicting idle instances", { instances: max, cause, remedy })
+    }
+    if (pool.retired || pool.isReplaced || pool.slots.length > 0) return true
+    this.#thrashing.evicted(name, sizeMb, now())
+    if (!pool.isPinned && this.#cluster.overflow.pick(version, [])) link.notify("evicted", { name, version })
+    return true
+  }
+
+  /** Finds the busy function with the most instances and stops one of them, so that no function can monopolize the
+   * node. */
+  async #reclaim(): Promise<boolean> {
+    const hot = [...this.#cluster.pools.values()].filter(({ policy }) => policy.isHot)
+    const [largest] = hot.sort((a, b) => b.slots.length - a.slots.length)
+    const [slot] = largest?.shrink(1) ?? []
+    if (slot === undefined) return false
+    return new Promise((done) => {
+      this.#options.setTimer(reclaimMs, () => done(false), { ref: false })
+      void slot.instance.exited.then(() => setImmediate(done, true))
+    })
+  }
+}
