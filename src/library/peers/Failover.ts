@@ -45,6 +45,20 @@ interface Call {
   readonly attempt: Attempt
   /** All service names in the cluster, for error messages. */
   readonly announced: Effect.Effect<ReadonlyArray<string>>
+  /** Set for a call to the owner of a key. */
+  readonly ownership?: Ownership | undefined
+}
+
+/** What a stream does once its key has moved to another server. */
+export type OnKeyMoved = "fail" | "continue"
+
+export interface Ownership {
+  /** Emits whenever the owner may have changed. */
+  readonly changes: Stream.Stream<unknown>
+  /** If undefined, the stream continues with a warning. */
+  readonly onKeyMoved: OnKeyMoved | undefined
+  /** Limits the warning to one for each router. */
+  hasWarned: boolean
 }
 
 /** Whether a failed attempt ends the call or moves on to the next server. */
@@ -151,6 +165,27 @@ export const makeUnary = (call: Call): Method => (payload, options) =>
 
 const defaultBuffer = 16
 
+/** Applies `onKeyMoved` once `server` no longer owns the call's key. It never succeeds. */
+const watchOwner = Effect.fnUntraced(function*({ candidates, target }: Call, ownership: Ownership, { peer }: Server) {
+  yield* ownership.changes.pipe(
+    Stream.mapEffect(() => candidates),
+    Stream.filter(([owner]) => owner !== undefined && (owner.peer.id !== peer.id || owner.peer.bootId !== peer.bootId)),
+    Stream.concat(Stream.never),
+    Stream.runHead
+  )
+  const about = { service: target.service, procedure: target.procedure, member: peer.id }
+  if (ownership.onKeyMoved === "fail") return yield* new PeerLost({ ...about, keyMoved: true })
+  if (!ownership.hasWarned) {
+    ownership.hasWarned = true
+    yield* Effect.annotateLogs(Effect.logWarning("a stream is still open on its key's former owner"), {
+      ...about,
+      remedy:
+        "Create the router with `onKeyMoved: \"fail\"` and retry the stream, or with `\"continue\"` to accept this."
+    })
+  }
+  return yield* Effect.never
+})
+
 /** Adds failover to a streaming procedure. A stream is never retried after its first element. */
 export const makeStreaming = (call: Call): Method => (payload, options) => {
   const from = (attempts: Attempts): Stream.Stream<unknown, CallError> => {
@@ -177,7 +212,12 @@ export const makeStreaming = (call: Call): Method => (payload, options) => {
       )
     )
   }
-  const stream = Stream.unwrap(Effect.map(call.candidates, (servers) => from(new Attempts(call, servers))))
+  const stream = Stream.unwrap(Effect.map(call.candidates, (servers) => {
+    const [{ ownership }, [owner], opened] = [call, servers, from(new Attempts(call, servers))]
+    return ownership === undefined || ownership.onKeyMoved === "continue" || owner === undefined
+      ? opened
+      : Stream.interruptWhen(opened, watchOwner(call, ownership, owner))
+  }))
   return options?.asQueue === true
     ? Stream.toQueue(stream, { capacity: options.streamBufferSize ?? defaultBuffer })
     : stream

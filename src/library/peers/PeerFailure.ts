@@ -38,9 +38,15 @@ export class PeerLost extends Schema.TaggedError<PeerLost>()("PeerLost", {
   procedure: Schema.String,
   member: MemberIdSchema,
   /** True if a stream had already emitted elements. Such a stream is never retried. */
-  midStream: Schema.optionalKey(Schema.Boolean)
+  midStream: Schema.optionalKey(Schema.Boolean),
+  /** True if a `forKey` stream ended because its key has a new owner. See the router's `onKeyMoved`. */
+  keyMoved: Schema.optionalKey(Schema.Boolean)
 }) {
   override get message(): string {
+    if (this.keyMoved === true) {
+      return `the key moved away from "${this.member}" while streaming "${this.procedure}" from service "${this.service}"; `
+        + "call the procedure again to reach its new owner"
+    }
     if (this.midStream === true) {
       return `lost the connection to "${this.member}" while streaming "${this.procedure}" from service "${this.service}". `
         + "A stream is not retried after its first element; call the procedure again, and resume from the last element you received"

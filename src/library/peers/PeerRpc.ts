@@ -116,6 +116,14 @@ export const client = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
   ))
 })
 
+/** Options for `router`. */
+export interface RouterOptions extends ClientOptions {
+  /** What a `forKey` stream does once its key has a new owner. `fail` ends it with `PeerLost`, so that a subscription can
+   * follow its key with `Stream.retry`. `continue` lets it finish on the former owner, as does the default, which also
+   * logs a warning. */
+  readonly onKeyMoved?: Failover.OnKeyMoved | undefined
+}
+
 /** One server's outcome in `Router.all`. */
 export interface Reply<A, E> {
   readonly peer: Peer
@@ -151,12 +159,13 @@ export interface MemberRouter<Rpcs extends Rpc.Any> extends Router<Rpcs> {
 export const router = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
   service: string,
   group: RpcGroup.RpcGroup<Rpcs>,
-  options: ClientOptions = {}
+  options: RouterOptions = {}
 ): Effect.fn.Return<MemberRouter<Rpcs>, never, PeerNetwork | Rpc.MiddlewareClient<Rpcs> | Scope.Scope> {
   const { clientFor, servers } = yield* connect(service, group, options)
   const ownerOf = KeyRing.make()
+  const ownership = { changes: (yield* PeerNetwork).changes, onKeyMoved: options.onKeyMoved, hasWarned: false }
   return {
-    forKey: (key) => clientFor(Effect.map(servers, (all) => Arr.fromNullishOr(ownerOf(all, key)))),
+    forKey: (key) => clientFor(Effect.map(servers, (all) => Arr.fromNullishOr(ownerOf(all, key))), ownership),
     ownerOf: (key) => Effect.map(servers, (all) => Option.fromUndefinedOr(ownerOf(all, key)?.peer)),
     forMember: (id) => clientFor(Effect.map(servers, (all) => all.filter(({ peer }) => peer.id === id))),
     all: (call) => {
@@ -205,10 +214,10 @@ const connect = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
       make: RpcSchema.isStreamSchema(successSchema) ? Failover.makeStreaming : Failover.makeUnary
     }
   })
-  const clientFor = (candidates: Effect.Effect<ReadonlyArray<Server>>) => {
+  const clientFor = (candidates: Effect.Effect<ReadonlyArray<Server>>, ownership?: Failover.Ownership) => {
     const calls: Record<string, unknown> = {}
     for (const { attempt, make, target } of procedures) {
-      calls[target.procedure] = make({ target, candidates, attempt, announced })
+      calls[target.procedure] = make({ target, candidates, attempt, announced, ownership })
     }
     return calls as RpcClient.RpcClient<Rpcs, Failure>
   }
