@@ -9,6 +9,8 @@ const intervalMs = 5000
 const maxFailures = 3
 const maxDomains = 8
 const maxRedirects = 3
+/** A host that no app serves. */
+const unknownHost = "shoal-health-check.invalid"
 
 export interface Target {
   readonly clock: Clock.Clock
@@ -35,6 +37,11 @@ const check = async (target: Target, withinMs: number): Promise<string | undefin
   let isRedirected = false
   for (const host of hosts) {
     for await (const { outcome, status } of follow(target, host, withinMs)) {
+      const isFailure = status === undefined || status >= 500
+      if (isFailure && isRedirected && host === "localhost" && await failsUnknownHosts(target, withinMs)) {
+        hosts.splice(hosts.indexOf(host), 1)
+        return error
+      }
       if (status === undefined) return error ?? outcome
       if (status >= 200 && status < 300) return void hosts.unshift(...hosts.splice(hosts.indexOf(host), 1))
       if (isRedirect(status)) isRedirected = true
@@ -43,6 +50,13 @@ const check = async (target: Target, withinMs: number): Promise<string | undefin
     }
   }
   return error ?? (isRedirected ? undefined : rejection)
+}
+
+/** Some apps reject an unknown host by failing, so their failure for `localhost` says nothing about their health. */
+const failsUnknownHosts = async (target: Target, withinMs: number): Promise<boolean> => {
+  if (target.hosts.length === 1) return false
+  const { status = 500 } = await request(target, { protocol: "http:", host: unknownHost, path: target.path }, withinMs)
+  return status >= 500
 }
 
 interface Address {
