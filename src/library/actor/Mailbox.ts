@@ -6,7 +6,7 @@ import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import type * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
-import type * as Duration from "effect/Duration"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Latch from "effect/Latch"
@@ -45,8 +45,8 @@ export type Overflow = "wait" | "reject" | "drop-oldest"
 
 /** Completes a request. The consumer may keep it and reply later. Only the first call has an effect.
  *
- * Pass a finished result, such as `Effect.succeed(value)` or an `Exit`. Any other effect delays the next message until
- * it completes. After 5 seconds, the consumer logs a warning and continues, because the effect may need that message. */
+ * Pass a finished result, such as `Effect.succeed(value)` or an `Exit`. Any other effect runs in the sender's fiber, and
+ * the `replies` option decides whether it delays the next message. */
 export type Reply<A, E = never> = (result: Effect.Effect<A, E>) => void
 
 /** Options for a mailbox. */
@@ -61,6 +61,10 @@ export interface Options {
   /** How long the layer keeps handling queued messages once it starts to close. Default: 5 seconds, or 0 inside a
    * leader's work. */
   readonly drainTimeout?: Duration.Input | undefined
+  /** What happens while an effect that was passed to `reply` is running. `sequential` delays the next message until it
+   * completes, for up to 5 seconds. `concurrent` continues at once, which suits a reply that waits for a lock or for a
+   * later message. Default: `sequential`. */
+  readonly replies?: "sequential" | "concurrent" | undefined
 }
 
 /** Sends messages of type `M` to a consumer. Passing `overflow` overrides the mailbox's policy for one message. */
@@ -108,7 +112,7 @@ export const layer = <I, M, E, R, E2, R2>(
         state = "waiting"
         for (let next = yield* inbox.take; next !== empty; next = yield* inbox.take) {
           state = "handling"
-          if (inbox.isReplying()) yield* named(inbox.awaitReplies)
+          if (options.replies !== "concurrent" && inbox.isReplying()) yield* named(inbox.awaitReplies)
           yield* handle(next)
           state = "waiting"
           inbox.resetBackoff()
@@ -158,6 +162,8 @@ class Request<M> {
 const minRestartMs = 10
 const maxRestartMs = 5000
 const maxReplyMs = 5000
+const slowReplyMs = 250
+const replyRemedy = "Set the mailbox option `replies: \"concurrent\"`, or pass `reply` a finished result."
 const slowAskMs = 5 * 60_000
 
 const refuse = (reason: MailboxError["reason"]): Effect.Effect<never, MailboxError> =>
@@ -179,11 +185,14 @@ export class Inbox<M> implements Mailbox<M> {
   private isClosed = false
   /** The number of times that the consumer has failed in a row. */
   private failures = 0
+  /** Cleared by the first warning, or by choosing how replies run. */
+  private warnsOfDelay: boolean
 
-  private constructor(queue: Inbox<M>["queue"], { askTimeout, overflow = "wait" }: Options) {
+  private constructor(queue: Inbox<M>["queue"], { askTimeout, overflow = "wait", replies }: Options) {
     this.queue = queue
     this.overflow = overflow
     this.askTimeout = askTimeout
+    this.warnsOfDelay = replies === undefined
   }
 
   static make<M>({ capacity = 1024, ...options }: Options): Effect.Effect<Inbox<M>, never, Scope.Scope> {
@@ -261,13 +270,18 @@ export class Inbox<M> implements Mailbox<M> {
   }
 
   /** Waits for the effects that were passed to `reply`. They run in their senders' fibers. */
-  readonly awaitReplies: Effect.Effect<void> = Effect.flatMap(
-    Effect.raceFirst(Effect.as(this.replied.await, false), Effect.as(Grace.sleep(maxReplyMs), true)),
-    (isSlow) =>
-      isSlow
-        ? Effect.andThen(this.replied.open, Effect.logWarning("mailbox stopped waiting for a slow reply"))
-        : Effect.void
-  )
+  readonly awaitReplies: Effect.Effect<void> = Effect.gen({ self: this }, function*() {
+    const [waited, isStuck] = yield* Effect.timed(
+      Effect.raceFirst(Effect.as(this.replied.await, false), Effect.as(Grace.sleep(maxReplyMs), true))
+    )
+    if (isStuck) {
+      yield* this.replied.open
+      yield* Effect.logWarning("mailbox stopped waiting for a slow reply")
+    } else if (this.warnsOfDelay && Duration.toMillis(waited) >= slowReplyMs) {
+      this.warnsOfDelay = false
+      yield* Effect.logWarning("mailbox delayed a message for a slow reply")
+    }
+  }).pipe(Effect.annotateLogs("remedy", replyRemedy))
 
   resetBackoff(): void {
     this.failures = 0

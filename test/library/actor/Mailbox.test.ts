@@ -292,6 +292,30 @@ describe("Mailbox.ask", () => {
       yield* tell(gate.open)
       yield* TestClock.adjust("5 seconds")
       assert.deepStrictEqual([asked.pollUnsafe(), warnings.length], [Exit.succeed([7, 7, 7]), 1])
+      assert.include(JSON.stringify(warnings), "concurrent")
+    }))
+
+  for (
+    const [replies, took, warned] of [[undefined, 5000, 1], ["sequential", 5000, 0], ["concurrent", 500, 0]] as const
+  ) {
+    it.effect(`answers ten slow replies in ${took} ms with replies: ${replies}`, () =>
+      Effect.gen(function*() {
+        const { run, warnings } = yield* openJobs({ replies })
+        const ask = run((reply) => Effect.sync(() => reply(Effect.delay(Clock.currentTimeMillis, 500))))
+        const asked = yield* fork(Effect.all(Array.from({ length: 10 }, () => ask), { concurrency: "unbounded" }))
+        yield* TestClock.adjust("5 seconds")
+        assert.strictEqual(Math.max(...yield* Fiber.join(asked)), took)
+        assert.lengthOf(warnings.filter((warning) => JSON.stringify(warning).includes("concurrent")), warned)
+      }))
+  }
+
+  it.effect("lets a concurrent reply wait for a later message", () =>
+    Effect.gen(function*() {
+      const { run, tell } = yield* openJobs({ replies: "concurrent" })
+      const gate = yield* Latch.make()
+      const asked = yield* fork(run((reply) => Effect.sync(() => reply(Effect.as(gate.await, 7)))))
+      yield* tell(gate.open)
+      assert.strictEqual(yield* Fiber.join(asked), 7)
     }))
 })
 
