@@ -64,7 +64,7 @@ export interface ActiveTerm extends Term {
  * again until the next term.
  *
  * The returned effect never succeeds. It fails if `work` fails and dies if `work` interrupts itself. In both cases,
- * another member takes over, except with `layerNode` on a function node.
+ * another member takes over, except with `layerNode` on a function node or on a master that leads other work.
  *
  * The guarantees during crashes, partitions and pauses depend on the layer. Send the term's `fence` (a fencing token)
  * with every write, so that the store can reject writes from a former leader. */
@@ -243,8 +243,8 @@ export const layerVoters = ({ lease = "5 seconds", voters }: VoterOptions): Laye
  * Call `run` on every node that can become master. The master wins the election even if it has not called `run`, and in
  * that case no node does the work. During a partition, each side has its own master.
  *
- * On `Roles.layer`, a master whose work fails hands over its role, and fencing tokens start from the wall clock. A
- * function node keeps its role, and derives the tokens from the epoch in its data directory. */
+ * On `Roles.layer`, a master whose work fails hands over its role unless it leads other work, and fencing tokens start
+ * from the wall clock. A function node keeps its role, and derives the tokens from the epoch in its data directory. */
 export const layerNode: Layer.Layer<Leader, never, Roles> = Layer.effect(
   Leader,
   Effect.map(NodeElections.make, ({ campaign, observe, stepDown }) => Leader.of({ campaign, observe, stepDown }))

@@ -47,6 +47,9 @@ const handOver = Effect.fnUntraced(function*(actor: ClusterActor["Service"]) {
   }
 })
 
+/** The campaigns on each member, which may build this strategy more than once. */
+const campaigns = new WeakMap<ClusterActor["Service"], number>()
+
 export const make: Effect.Effect<
   Elections.Elections<void> & { readonly stepDown: Effect.Effect<void> },
   never,
@@ -75,14 +78,23 @@ export const make: Effect.Effect<
       issued = now.reign.epoch
       return elections.publish(election, state)
     })
+  const count = ({ isObserver }: Elections.Election<void>, change: number) =>
+    Effect.sync(() => {
+      if (actor !== undefined && !isObserver) campaigns.set(actor, (campaigns.get(actor) ?? 0) + change)
+    })
   const elections: Elections.Elections<void> = yield* Elections.make<void>({
     open: () => undefined,
-    begin: (election) => Effect.flatMap(roles.current, (now) => update(election, now)),
+    begin: (election) =>
+      Effect.flatMap(Effect.andThen(count(election, 1), roles.current), (now) => update(election, now)),
     refresh: () => Effect.void,
-    resign: () => Effect.void
+    resign: (election) => count(election, -1)
   })
   const follow = (now: ClusterRoles) =>
     Effect.forEach([...elections.all.values()], (election) => update(election, now), { discard: true })
   yield* Effect.forkScoped(Stream.runForEach(roles.changes, follow))
-  return { ...elections, stepDown: actor === undefined ? Effect.void : handOver(actor) }
+  // A handover ends every term on this member, so work that is still running keeps the role here.
+  const stepDown = Effect.suspend(() =>
+    actor !== undefined && campaigns.get(actor) === 0 ? handOver(actor) : Effect.void
+  )
+  return { ...elections, stepDown }
 })

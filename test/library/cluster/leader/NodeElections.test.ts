@@ -66,6 +66,23 @@ describe("Leader.layerNode on Roles.layer", () => {
       assertIncreasing()
     }).pipe(quiet))
 
+  for (const isShared of [true, false]) {
+    it.effect(`lets healthy work finish beside failing work, with ${isShared ? "one layer" : "two layers"}`, () =>
+      Effect.gen(function*() {
+        const seen = { failures: 0, starts: 0, finishes: 0 }
+        const note = (event: keyof typeof seen) => Effect.sync(() => seen[event]++)
+        const jobs = [
+          Leader.layerRun("sync", Effect.andThen(note("failures"), Effect.fail("the backend is down"))),
+          Leader.layerRun("report", Effect.andThen(note("starts"), Effect.delay(note("finishes"), "20 seconds")))
+        ].map(Layer.provide(isShared ? Leader.layerNode : Layer.fresh(Leader.layerNode)))
+        const layer = Layer.provideMerge(Layer.mergeAll(Layer.empty, ...jobs), Roles.layer)
+        yield* (yield* TestCluster.make({ layer })).startAll(["a", "b", "c"])
+        yield* TestClock.adjust("30 seconds")
+        assert.deepStrictEqual([seen.starts, seen.finishes], [1, 1])
+        assert.isAbove(seen.failures, 3)
+      }).pipe(quiet))
+  }
+
   it.effect("backs off when the work fails everywhere", () =>
     Effect.gen(function*() {
       const { start, terms } = yield* begin(() => Effect.fail("broken"))
