@@ -85,6 +85,7 @@ const retire = (actor: Actor): Effect.Effect<void> =>
     const began = yield* monotonicTime
     /** The last refusal from each process. */
     const refusals = new Map<BootId, string>()
+    const leavers = new Set<BootId>()
     while (true) {
       const holdsState = [...actor.parts.values()].some(({ state }) => state?.needsSuccessor())
       const { isSuccessor, role, topology } = yield* actor.read(({ role, succession, topology }) => ({
@@ -95,11 +96,12 @@ const retire = (actor: Actor): Effect.Effect<void> =>
       // A handover to this member that is already under way can still make it master.
       if (role !== "master" && !isSuccessor) return
       const candidates = role === "master" ? candidatesOf(topology, actor.self.id, holdsState) : []
-      const open = candidates.filter(({ bootId }) => !refusals.get(bootId)?.endsWith(HandoverDriver.leaving))
+      const open = candidates.filter(({ bootId }) => !leavers.has(bootId))
       for (const { bootId, id, member } of open) {
         if (member.status !== "alive") continue
         const result = yield* Effect.result(transfer(actor, id))
         if (Result.isSuccess(result) || result.failure._tag === "NotMaster") return
+        if (actor.peek(({ succession }) => succession.leaver?.bootId === bootId)) leavers.add(bootId)
         const { message: reason } = result.failure
         if (refusals.get(bootId) === reason) continue
         refusals.set(bootId, reason)

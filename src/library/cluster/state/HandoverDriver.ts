@@ -34,6 +34,8 @@ export interface HandoverDriver {
   readonly held: Array<Held>
   /** Set during shutdown, so that this node rejects incoming handovers. */
   retiring: boolean
+  /** The last target that refused a handover because it is shutting down. */
+  leaver: Run | undefined
 }
 
 /** The maximum number of queued requests. Further requests fail with `NotMaster`. */
@@ -47,7 +49,8 @@ export const make = (self: Run, former?: HandoverDriver): HandoverDriver => ({
   closedAt: undefined,
   closedFor: 0,
   held: [],
-  retiring: former?.retiring ?? false
+  retiring: former?.retiring ?? false,
+  leaver: undefined
 })
 
 /** The subset of `ClusterState` that this module uses. */
@@ -128,15 +131,13 @@ export const apply = (
   }
 }
 
-/** The reason with which a node that is shutting down refuses a handover. */
-export const leaving = "the node is leaving"
-
 const busy: Refused = { reason: "busy", detail: "another handover is in progress" }
 
 const receive = (parts: Parts, { from, message, now }: Of<"HandoverReceived">, out: Array<Output>): void => {
   if (!HandoverMessage.isValid(message)) {
     return void out.push({ _tag: "Rejected", reason: "malformed handover" })
   }
+  if (HandoverMessage.isFromLeaver(message)) parts.succession.leaver = from
   // A master that passes its role straight on may not have announced its reign yet.
   if (message._tag === "Prepare") Election.hear(parts.election, parts.topology, message.reign, from, now, out)
   const refuses = message._tag === "Prepare" && parts.succession.retiring && !isFollowing(parts.succession)
@@ -145,7 +146,7 @@ const receive = (parts: Parts, { from, message, now }: Of<"HandoverReceived">, o
   out.push({
     _tag: "SendHandover",
     to: from,
-    message: { _tag: "Abort", reign, attempt, reason: leaving }
+    message: { _tag: "Abort", reign, attempt, reason: HandoverMessage.leavingReason, isLeaving: true }
   })
 }
 

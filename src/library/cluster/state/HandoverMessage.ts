@@ -21,8 +21,9 @@ export const Message = Schema.Union([
   Schema.TaggedStruct("Commit", { ...attempt, need: Need, grant: Reign.Wire }),
   /** The target is now master. */
   Schema.TaggedStruct("Accepted", attempt),
-  /** Cancels the attempt. By sending this message, the target promises never to take over as part of this attempt. */
-  Schema.TaggedStruct("Abort", { ...attempt, reason: Schema.String })
+  /** Cancels the attempt. By sending this message, the target promises never to take over as part of this attempt.
+   * `isLeaving` is set if the target is shutting down, and will refuse every later attempt. */
+  Schema.TaggedStruct("Abort", { ...attempt, reason: Schema.String, isLeaving: Schema.optionalKey(Schema.Boolean) })
 ])
 export type Message = typeof Message.Type
 /* oxlint-enable effecttsgo/schema-number */
@@ -37,6 +38,13 @@ export const isValid = (message: Message): boolean => {
   return Number.isSafeInteger(message.need.sequence) && message.need.sequence >= 0 && marks.length <= maxMarks &&
     marks.every(([part, mark]) => part.length <= maxMark && mark.length <= maxMark)
 }
+
+/** The reason with which a node that is shutting down refuses a handover. Releases before 0.6.0 recognize such a refusal
+ * by this text and send nothing else, so it must not change. */
+export const leavingReason = "the node is leaving"
+
+export const isFromLeaver = (message: Message): boolean =>
+  message._tag === "Abort" && (message.isLeaving ?? message.reason === leavingReason)
 
 const maxReason = 300
 const maxMarks = 16
