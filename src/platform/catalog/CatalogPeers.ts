@@ -52,6 +52,38 @@ const maxFileLanes = 4
 const pollMs = 2000
 const firstChunkTimeout = "10 seconds"
 
+const stalled = (progress: Progress, id: string, within: Duration.Input) =>
+  Effect.andThen(
+    progress.stalled(within),
+    Effect.fail(new PeerClient.Unreachable({ id, reason: "Timeout", detail: "the request timed out" }))
+  )
+
+/** Returns a function that downloads a file of bounded size, and fails only once `progress` has stalled. */
+export const makeDownload = <E>(
+  progress: Progress,
+  request: (
+    target: { readonly id: string; readonly lane: string; readonly digest: string },
+    collect: <E2>(chunks: Stream.Stream<Uint8Array, E2>) => Effect.Effect<Uint8Array, E2>
+  ) => Effect.Effect<Uint8Array, E>,
+  maxBytes = maxBundleBytes
+) => {
+  const lanes = Arr.makeBy(maxFileLanes, (i) => ({ name: `files-${i}`, downloads: 0 }))
+  return (id: string, digest: string) =>
+    Effect.suspend(() => {
+      const lane = lanes.reduce((best, each) => each.downloads < best.downloads ? each : best)
+      lane.downloads++
+      let size = 0
+      const reading = request({ id, digest, lane: lane.name }, (chunks) =>
+        chunks.pipe(
+          Stream.tap(() => progress.note),
+          Stream.takeWhile((chunk) => (size += chunk.length) <= maxBytes),
+          Stream.mkUint8Array
+        ))
+      const release = Effect.sync(() => lane.downloads--)
+      return Effect.ensuring(Effect.raceFirst(reading, stalled(progress, id, firstChunkTimeout)), release)
+    })
+}
+
 export const layer: Layer.Layer<CatalogPeers, never, ClusterManager | Peers.Peers> = Layer.effect(
   CatalogPeers,
   Effect.gen(function*() {
@@ -59,33 +91,17 @@ export const layer: Layer.Layer<CatalogPeers, never, ClusterManager | Peers.Peer
     // Members that have just left are included, because they may still be handing over bundles.
     const { call } = yield* PeerClient.make(CatalogRpc, ({ status }) => status !== "dead")
     const progress = new Progress()
-    const stalled = (id: string, within: Duration.Input) =>
-      Effect.andThen(
-        progress.stalled(within),
-        Effect.fail(new PeerClient.Unreachable({ id, reason: "Timeout", detail: "the request timed out" }))
-      )
     const transfer: Call = ({ within = Duration.infinity, ...target }, use) => {
       // Releases before 0.5.0 do not report progress, so they get only `within`.
       const ask = Effect.ignore(progress.follow(call(target, (client) => client.CatalogProgress())))
       const following = Effect.forever(Effect.delay(ask, Math.min(pollMs, Duration.toMillis(within) / 8)))
       const id = "id" in target ? target.id : target.member.id
-      return Effect.raceFirst(call(target, use), Effect.raceFirst(stalled(id, within), following))
+      return Effect.raceFirst(call(target, use), Effect.raceFirst(stalled(progress, id, within), following))
     }
-    const lanes = Arr.makeBy(maxFileLanes, (i) => ({ name: `files-${i}`, downloads: 0 }))
-    const download = (id: string, digest: string) =>
-      Effect.suspend(() => {
-        const lane = lanes.reduce((best, each) => each.downloads < best.downloads ? each : best)
-        lane.downloads++
-        let size = 0
-        const reading = call({ id, lane: lane.name }, (client) =>
-          client.CatalogBundle({ digest }).pipe(
-            Stream.tap(() => progress.note),
-            Stream.takeWhile((chunk) => (size += chunk.length) <= maxBundleBytes),
-            Stream.mkUint8Array
-          ))
-        const release = Effect.sync(() => lane.downloads--)
-        return Effect.ensuring(Effect.raceFirst(reading, stalled(id, firstChunkTimeout)), release)
-      })
+    const download = makeDownload(
+      progress,
+      ({ digest, ...target }, collect) => call(target, (client) => collect(client.CatalogBundle({ digest })))
+    )
     return CatalogPeers.of({ view: cluster.view, call, transfer, download, progress })
   })
 )
