@@ -64,7 +64,7 @@ describe("FunctionSettings", () => {
       `{\r\n  "limits": {\r\n    "timeout": 5 } }`,
       /^function\.json:3:5 unknown field "timeout": did you mean "timeoutMs"\?$/
     ],
-    [`{ "bindings": [] }`, /^function\.json:1:3 unknown field "bindings": expected one of .*, name, main, env/],
+    [`{ "bindings": [] }`, /^function\.json:1:3 unknown field "bindings": expected one of .*, name, main, .*, env/],
     [`{ "name": "A b" }`, /^function\.json:1:3 "name": .*lowercase letters/],
     [`{ "env": {\n "PORT": [80] } }`, /^function\.json:2:2 "env\.PORT": .*string/i],
     [`{ "limits": { "memoryMb": 1 } }`, /^function\.json:1:15 "limits\.memoryMb": .*from 16 to 16384 \(MiB\)/],

@@ -5,12 +5,11 @@ import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import { readFile } from "node:fs/promises"
-import { dirname, resolve } from "node:path"
+import { resolve } from "node:path"
 import { gzipSync } from "node:zlib"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as AdminRequest from "../../platform/admin/AdminRequest.ts"
 import * as Schemas from "../../platform/admin/Schemas.ts"
-import * as WebSocketHint from "../../platform/bundler/WebSocketHint.ts"
 import * as Lifecycle from "../../platform/functions/Lifecycle.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
 import * as Options from "../../platform/functions/options/Options.ts"
@@ -20,34 +19,30 @@ import * as OldNodes from "../client/OldNodes.ts"
 import * as ProgressStream from "../client/ProgressStream.ts"
 import { pick } from "../client/Responses.ts"
 import * as CertificateWait from "../deploy/CertificateWait.ts"
-import * as DeployPath from "../deploy/DeployPath.ts"
+import * as DeployBundle from "../deploy/DeployBundle.ts"
+import type { Bundle } from "../deploy/DeployBundle.ts"
 import * as DeployReport from "../deploy/DeployReport.ts"
 import * as DeployValues from "../deploy/DeployValues.ts"
 import * as EntryFallback from "../deploy/EntryFallback.ts"
 import * as EnvFile from "../deploy/EnvFile.ts"
-import * as FunctionSettings from "../deploy/FunctionSettings.ts"
 import * as LiveSettings from "../deploy/LiveSettings.ts"
 import * as SavedSettings from "../deploy/SavedSettings.ts"
 import * as StartupReport from "../deploy/StartupReport.ts"
 import * as Upload from "../deploy/Upload.ts"
 import { CommandError, render, toJson, UsageError } from "../Failure.ts"
-import * as DeployOption from "../options/DeployOption.ts"
-import * as DeployOptions from "../options/DeployOptions.ts"
 import * as Domains from "../options/Domains.ts"
 import * as FunctionJson from "../options/FunctionJson.ts"
-import type * as OptionFlags from "../options/OptionFlags.ts"
 import * as ScheduleOption from "../options/ScheduleOption.ts"
 import * as StaticFiles from "../options/StaticFiles.ts"
-import * as TasksOption from "../options/TasksOption.ts"
 import * as Progress from "../output/Progress.ts"
 import * as Report from "../output/Report.ts"
 import type * as Table from "../output/Table.ts"
-import { type Bundled, Session } from "../Session.ts"
+import { Session } from "../Session.ts"
 import type { Flags } from "./Inspect.ts"
 import * as Inspect from "./Inspect.ts"
 import * as Rollout from "./Rollout.ts"
 
-export interface DeployFlags extends Flags, Rollout.StepFlags, BundleFlags {
+export interface DeployFlags extends Flags, Rollout.StepFlags, DeployBundle.Flags {
   readonly paths: ReadonlyArray<string>
   readonly name: string | undefined
   readonly env: ReadonlyArray<string>
@@ -57,21 +52,6 @@ export interface DeployFlags extends Flags, Rollout.StepFlags, BundleFlags {
   readonly save?: boolean
   readonly dryRun?: boolean
   readonly envFile?: ReadonlyArray<string>
-}
-
-export interface Bundle extends EntryFallback.Candidate<Bundle> {
-  /** The base directory for source locations. */
-  readonly folder: string
-  /** Settings from `function.json`. */
-  readonly settings: Pick<FunctionSettings.Settings, "env" | "limits">
-  /** The live version, if the bundle inherits its settings. */
-  readonly live?: LiveSettings.Live | undefined
-  /** The source and settings files that went into the bundle. */
-  readonly inputs: ReadonlyArray<string>
-  /** A warning to print, or an empty string. */
-  readonly warning: string
-  /** Rebuilds the function for the worker runtime. Only present if the function can also run as a worker. */
-  readonly fallback?: Effect.Effect<Bundle, CommandError, Session>
 }
 
 /** The response to a deploy request. */
@@ -93,162 +73,6 @@ export const Deployed = Schema.Struct({
   rollout: Schema.optional(Schema.NullOr(Rollout.Rollout))
 })
 export type Deployed = typeof Deployed.Type
-
-interface BundleFlags extends OptionFlags.Values {
-  readonly external?: ReadonlyArray<string>
-  readonly runtime?: string | undefined
-  readonly spa?: boolean
-  readonly name?: string | undefined
-  /** The node whose live version supplies the settings that the project and the flags leave out. */
-  readonly inheritFrom?: URL | undefined
-  readonly startScript?: boolean
-  readonly detachVolume?: ReadonlyArray<string>
-  readonly start?: "entry" | "legacy"
-}
-
-/** Returns the options that select a bundle's runtime. */
-const runtimeOptions = ({ runtime, style }: Bundled, spa = style === "spa"): Options.Options =>
-  runtime === "process" ? { runtime } : runtime === "static" ? { static: spa ? { spa } : {} } : {}
-
-/** Tells the bundler which commands the function runs besides its server. */
-const tasksOf = ({ processes, release, schedules = [] }: Options.Options) => {
-  const tasks = [release, ...Object.values(processes ?? {}), ...schedules].flatMap((task) => task?.command ?? [])
-  return processes === undefined && tasks.length === 0 ? {} : { tasks, hasProcesses: processes !== undefined }
-}
-
-const canScale = (options: Options.Options): boolean => (options.singleInstance ?? options.volumes) === undefined
-
-/** Returns a function's options, and the runtime that the flags request. */
-const resolveFlags = (flags: BundleFlags, { fields, procfile }: FunctionSettings.Settings) =>
-  Effect.catchTag(
-    Effect.all([
-      DeployOptions.resolve(flags, fields, procfile),
-      DeployOption.decodeFlag("runtime", Schema.UndefinedOr(FunctionSettings.Runtime), flags.runtime)
-    ]),
-    "UsageError",
-    ({ message }) => Effect.fail(new CommandError({ message, reason: "usage" }))
-  )
-
-/** Bundles a file or directory. Compile errors include `file:line:column`. */
-export const bundle: (
-  path: string,
-  flags?: BundleFlags
-) => Effect.Effect<Bundle, CommandError, Session> = Effect.fn("Deploy.bundle")(
-  function*(path: string, flags: BundleFlags = {}) {
-    const session = yield* Session
-    const bundler = yield* session.loadBundler
-    const own = yield* FunctionSettings.read(path)
-    const usesProcfile = flags.procfile === true || own.fields.procfile === true
-    const expected = flags.name ?? own.name ?? bundler.nameOf(path)
-    const live = flags.inheritFrom && isName(expected)
-      ? yield* LiveSettings.read(flags.inheritFrom, expected)
-      : undefined
-    const settings = live === undefined ? own : LiveSettings.inherit(live, own, usesProcfile, flags.detachVolume)
-    const [options, runtime = settings.build?.runtime] = yield* resolveFlags(flags, settings)
-    const { entry = path, inputs = [entry], warnings = [], ...sent } = yield* Effect.mapError(
-      bundler.bundle(settings.path, {
-        ...settings.build,
-        runtime,
-        start: flags.start,
-        procfile: settings.procfile,
-        ...tasksOf(options),
-        volumes: options.volumes,
-        external: [...flags.external ?? [], ...settings.external],
-        files: settings.files
-      }),
-      ({ message }) => new CommandError({ message, reason: "not-bundled" })
-    )
-    // A build is named after its project, which only the bundler finds.
-    const name = flags.name ?? own.name ?? sent.name ?? expected
-    if (flags.inheritFrom !== undefined && name !== expected) return yield* bundle(path, { ...flags, name })
-    const wantsScript = flags.startScript === true || usesProcfile
-    if (wantsScript && sent.scriptProblem !== undefined) {
-      return yield* new CommandError({ message: sent.scriptProblem, reason: "not-bundled" })
-    }
-    const warning = warnings.length === 0 ? "" : DeployPath.formatSkippedPackages(warnings)
-    const spa = flags.spa === true || settings.spa
-    const notices = [
-      ...settings.notices,
-      ...TasksOption.notices(options, settings.procfile),
-      ...sent.notices ?? [],
-      ...(sent.runtime === "process" && canScale(options) ? WebSocketHint.notices(dirname(entry)) : []),
-      ...(settings.ignored === undefined ? [] : [DeployPath.formatIgnoredSettings(path, settings.ignored)]),
-      ...(spa === true && sent.runtime !== "static" ? [`"spa" has no effect because ${path} is not a static site`] : [])
-    ]
-    return {
-      ...sent,
-      name,
-      live,
-      hasDefaultName: settings.name === undefined,
-      notices,
-      folder: dirname(entry),
-      settings,
-      options: {
-        ...options,
-        ...sent.options,
-        ...runtimeOptions(sent, spa),
-        ...sent.command === null ? { web: false } : {}
-      },
-      domains: [...flags.domain ?? [], ...Domains.domainsIn(settings.fields)],
-      inputs: [...inputs, ...settings.inputs],
-      warning,
-      ...(wantsScript ? {} : { withoutScript: (start: "entry" | "legacy") => bundle(path, { ...flags, start }) }),
-      ...(sent.worksInWorker === true ? { fallback: bundle(path, { ...flags, runtime: "worker" }) } : {})
-    }
-  }
-)
-
-/** Bundles every path up front, so that compile errors and duplicate names are reported before anything is deployed. */
-export const bundleAll = Effect.fn("Deploy.bundleAll")(function*(
-  paths: ReadonlyArray<string>,
-  { remedy, target, ...flags }: BundleFlags & {
-    /** The node that will receive the deploy. */
-    readonly target?: URL | undefined
-    readonly remedy?: string
-    readonly json?: boolean
-  }
-) {
-  const { name } = flags
-  if (paths.includes("")) return yield* new UsageError({ message: "the path to deploy must not be empty" })
-  const results = yield* Effect.forEach(
-    paths,
-    (path) => Effect.result(Progress.unless(flags.json !== false, `preparing ${path}`, bundle(path, flags)))
-  )
-  const failures = results.filter(Result.isFailure).map(({ failure }) => failure)
-  const misuse = failures.find(({ reason }) => reason === "usage")
-  if (misuse !== undefined) return yield* new UsageError({ message: misuse.message })
-  const refusal = failures.find(({ answer, reason }) => answer !== undefined || reason === "unreachable")
-  if (refusal !== undefined) return yield* refusal
-  if (failures.length > 0) {
-    return yield* new CommandError({
-      message: failures.map(({ message }) => message).join("\n"),
-      ...(paths.length > 1 ? { remedy: `None of the ${paths.length} functions was deployed.` } : {}),
-      reason: "not-bundled"
-    })
-  }
-  const bundles = yield* Effect.forEach(
-    results.filter(Result.isSuccess),
-    ({ success }) => EntryFallback.choose<Bundle>(isName(success.name) ? target : undefined, success)
-  )
-  const { printError } = yield* Session
-  yield* Effect.forEach(bundles, ({ warning }) => warning === "" ? Effect.void : printError(warning), { discard: true })
-  for (const each of bundles) {
-    if (flags.json !== true) yield* printError(DeployReport.runtime(name ?? each.name, each))
-    for (const notice of each.notices ?? []) yield* DeployReport.warn(notice)
-  }
-  const names = yield* Effect.forEach(
-    bundles,
-    (bundle, at) => DeployPath.requireName(paths[at] ?? "", name ?? bundle.name, remedy)
-  )
-  const duplicate = names.findIndex((name, index) => names.indexOf(name) < index)
-  if (duplicate === -1) {
-    return bundles.map((bundle) => name === undefined ? bundle : { ...bundle, name, hasDefaultName: false })
-  }
-  const first = paths[names.indexOf(names[duplicate] ?? "")]
-  return yield* new UsageError({
-    message: `${first} and ${paths[duplicate]} would both be deployed as "${names[duplicate]}"`
-  })
-})
 
 export interface DeployRequest {
   readonly bundle: Bundle
@@ -378,7 +202,7 @@ export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
   if (flags.name !== undefined && flags.paths.length > 1) {
     return yield* new UsageError({ message: `--name: cannot use the same name for ${flags.paths.length} functions` })
   }
-  if (flags.name !== undefined && !isName(flags.name)) {
+  if (flags.name !== undefined && !DeployBundle.isName(flags.name)) {
     return yield* new UsageError({
       message:
         `--name: "${flags.name}" is not a valid name; use 1 to 63 lowercase letters, digits and hyphens, with no hyphen at either end`
@@ -394,7 +218,11 @@ export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
   }
   if (flags.save === true) yield* Effect.forEach(flags.paths, SavedSettings.directoryOf)
   const target = flags.dryRun === true && flags.keep !== true ? undefined : server
-  const bundles = yield* bundleAll(flags.paths, { ...flags, target, inheritFrom: flags.keep ? server : undefined })
+  const bundles = yield* DeployBundle.makeAll(flags.paths, {
+    ...flags,
+    target,
+    inheritFrom: flags.keep ? server : undefined
+  })
   const deployOne = Effect.fnUntraced(function*(bundle: Bundle, at: number) {
     const path = flags.paths[at] ?? ""
     let request: DeployRequest = {
@@ -408,7 +236,12 @@ export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
     }
     if (flags.dryRun === true) return yield* preview(request, flags.json)
     if (flags.keep !== true && (yield* wantsToKeep(server, request, flags))) {
-      const [kept = bundle] = yield* bundleAll([path], { ...flags, name: bundle.name, target, inheritFrom: server })
+      const [kept = bundle] = yield* DeployBundle.makeAll([path], {
+        ...flags,
+        name: bundle.name,
+        target,
+        inheritFrom: server
+      })
       request = { ...request, bundle: kept, keepEnv: true }
     }
     const value = yield* deployAndReport(server, request, flags.json)
@@ -470,8 +303,6 @@ const deployAndReport = Effect.fnUntraced(function*(server: URL, request: Deploy
     ? value
     : Object.assign({}, value, { runtime, runtimeReason: reason, command, uploadedBytes: uploaded })
 })
-
-const isName = Schema.is(Manifest.FunctionName)
 
 /** Captures a failure so that the remaining functions are still deployed. If the node is unreachable, the whole command
  * fails instead. */

@@ -34,9 +34,20 @@ export const deploy = Command.make("deploy", {
     description: "How to run the function: worker, process or static",
     default: "detected"
   }),
+  type: text({
+    flag: "type",
+    metavar: "TYPE",
+    description: "Handler type, such as fetch, node, vercel or lambda",
+    default: "detected"
+  }),
+  environment: text({
+    flag: "environment",
+    metavar: "NAME",
+    description: "Use one of the environments in function.json, such as staging"
+  }),
   spa: toggle("spa", "Serve index.html when a static site has no matching page"),
   startScript: toggle("start-script", "Run the project's start script or Procfile, even if the live version does not"),
-  dryRun: toggle("dry-run", "Show the runtime and the files to upload without deploying"),
+  dryRun: toggle("dry-run", "Show the plan and the files to upload without deploying"),
   ...envFlags,
   keep: toggle("keep", "Start from the live version's variables, secrets and settings; new values take precedence"),
   replace: toggle("replace", "Remove the settings that this deploy leaves out, without asking"),

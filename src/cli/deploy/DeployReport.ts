@@ -1,5 +1,6 @@
 /** Tells the user what a deploy does: the chosen runtime, the dry-run plan, and warnings about likely mistakes. */
 import * as Effect from "effect/Effect"
+import type { Plan } from "../../platform/bundler/Bundled.ts"
 import type * as Manifest from "../../platform/functions/Manifest.ts"
 import type { Options } from "../../platform/functions/options/Options.ts"
 import * as Volume from "../../platform/functions/protocol/Volume.ts"
@@ -27,12 +28,34 @@ export const size = (bytes: number): string =>
 export const countFiles = (files: number, bytes: number): string =>
   `${files} file${files === 1 ? "" : "s"} totaling ${size(bytes)}`
 
-/** Formats the line that says how a function will run, and why. */
-export const runtime = (name: string, { command, options, reason, runtime }: Subject): string => {
+const maxEntries = 12
+
+/** Lists a directory's top-level entries, which show at a glance whether something private is among them. */
+const describePublic = ({ directory, files }: NonNullable<Plan["public"]>): string => {
+  const entries = [...new Set(files.map((path) => path.replace(/\/.*/s, "/")))]
+  const more = entries.length > maxEntries ? ` and ${entries.length - maxEntries} more` : ""
+  return `public: ${files.length} file${files.length === 1 ? "" : "s"} from ${directory}: ` +
+    entries.slice(0, maxEntries).join(", ") + more
+}
+
+const describeRoutes = (routes: NonNullable<Plan["routes"]>): ReadonlyArray<string> => {
+  const width = Math.max(...routes.map(({ trigger }) => trigger.length))
+  return routes.map(({ blocked, export: name, file, trigger, type }) =>
+    `  ${trigger.padEnd(width)}  ${
+      blocked === undefined ? `${file}${name === undefined ? "" : `#${name}`} (${type})` : `blocked: ${blocked}`
+    }`
+  )
+}
+
+/** Formats the lines that say how a function will run and why, and what will be public. */
+export const runtime = (name: string, { command, options, plan = {}, reason, runtime }: Subject): string => {
   const kind = runtime !== "static" ? runtime : options.static?.spa === true ? "static single-page app" : "static site"
   const lines = [
     `${name} runs as a ${kind} because ${reason}`,
-    ...typeof command === "string" ? [`command: ${command}`] : []
+    ...typeof command === "string" ? [`command: ${command}`] : [],
+    ...plan.handler === undefined ? [] : [`handler: ${plan.handler}`],
+    ...describeRoutes(plan.routes ?? []),
+    ...plan.public === undefined ? [] : [describePublic(plan.public)]
   ]
   return kind === undefined ? "" : lines.map((line) => `${Table.clean(line)}\n`).join("")
 }
@@ -90,7 +113,7 @@ export const advise = Effect.fnUntraced(function*(bundle: Subject, { env, limits
 
 /** Describes what a deploy would send. It lists the names of variables but not their values. */
 export const plan = (
-  { assets, code, command, domains, name, options, reason, runtime = "worker" }: Subject,
+  { assets, code, command, domains, name, options, plan, reason, runtime = "worker" }: Subject,
   settings: Settings
 ) => {
   const files = assets?.listing ?? []
@@ -106,6 +129,7 @@ export const plan = (
     limits: settings.limits,
     options,
     domains,
+    ...plan,
     files
   }
 }

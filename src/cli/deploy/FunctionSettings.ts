@@ -16,6 +16,7 @@ import * as Manifest from "../../platform/functions/Manifest.ts"
 import { CommandError } from "../Failure.ts"
 import * as FunctionJson from "../options/FunctionJson.ts"
 import * as EnvFile from "./EnvFile.ts"
+import * as Environments from "./Environments.ts"
 
 export { Runtime } from "../options/FunctionJson.ts"
 
@@ -85,11 +86,11 @@ const toVariables = (values: NonNullable<JsonText.Value["fields"]>): Record<stri
     typeof value === "number" || typeof value === "boolean" ? String(value) : value
   ]))
 
-const check = (root: JsonText.Value): FunctionJson.Decoded => {
+const check = (root: JsonText.Value, known = Object.keys(schemas)): FunctionJson.Decoded => {
   if (root.fields === undefined) {
     throw new ValidationError(root.at, "expected an object: { \"name\": ... }")
   }
-  checkNames(root, Object.keys(schemas))
+  checkNames(root, known)
   const limits = root.fields.get("limits")
   if (limits !== undefined) checkNames(limits, Object.keys(Manifest.PartialLimits.fields))
   const decoded: Record<string, unknown> = {}
@@ -105,10 +106,33 @@ const check = (root: JsonText.Value): FunctionJson.Decoded => {
       continue
     }
     const [cause = ""] = result.failure.message.split("\n")
+    const entry = name === "routes" ? /at (\[\d+\])(?:\["(.*?)"\])?/.exec(result.failure.message) : null
+    if (entry !== null) throw new ValidationError(at, `"routes${entry[1]}${entry[2] ? `.${entry[2]}` : ""}": ${cause}`)
     const place = [...inner ?? []].find(([key]) => result.failure.message.includes(`["${key}"]`))
     throw new ValidationError(place?.[1].at ?? at, `"${place === undefined ? name : `${name}.${place[0]}`}": ${cause}`)
   }
   return decoded
+}
+
+const overridable = Object.keys(schemas).filter((name) => name !== "$schema" && name !== "environments")
+
+/** Validates the file, and returns its fields for an environment. */
+const select = (root: JsonText.Value, environment: string | undefined): Environments.Selection => {
+  const base = check(root)
+  const declared = root.fields?.get("environments")
+  const all = new Map([...declared?.fields ?? []].map(([name, value]) => [name, check(value, overridable)]))
+  const selection = Environments.select(base, all, environment)
+  if (typeof selection === "string") throw new ValidationError((declared ?? root).at, selection)
+  const { blocked, main, routes } = selection.fields
+  const at = (name: string): number => (root.fields?.get(name) ?? declared ?? root).at
+  if (routes !== undefined && main !== undefined) {
+    throw new ValidationError(at("main"), `"main" cannot be combined with "routes": add a route with the path "/*"`)
+  }
+  if (blocked === undefined) return selection
+  throw new ValidationError(
+    at("blocked"),
+    `blocks this deploy: ${blocked}. Once the handlers make that check or do not need it, remove "blocked"`
+  )
 }
 
 const list = (value: string | ReadonlyArray<string> = []): ReadonlyArray<string> =>
@@ -135,15 +159,18 @@ const readProcfile = (directory: string): Pick<Settings, "inputs" | "notices" | 
 }
 
 /** Reads a function's settings, or returns the defaults if it has no `function.json`. */
-export const read = Effect.fn("FunctionSettings.read")(function*(path: string) {
+export const read = Effect.fn("FunctionSettings.read")(function*(path: string, environment?: string) {
   const defaults: Settings = { path, env: {}, limits: {}, external: [], files: [], fields: {}, ...readProcfile(path) }
   const directory = yield* Effect.promise(() => findDirectory(path))
+  const failed = (message: string) => new CommandError({ message, reason: "not-bundled" })
+  if (environment !== undefined && (directory === undefined || !existsSync(join(directory, "function.json")))) {
+    return yield* failed(`--environment: ${path} has no function.json to declare "environments" in`)
+  }
   if (directory === undefined) {
     const ignored = join(dirname(path), "function.json")
     return existsSync(ignored) ? { ...defaults, ignored } : defaults
   }
   const file = join(directory, "function.json")
-  const failed = (message: string) => new CommandError({ message, reason: "not-bundled" })
   const bytes = yield* Effect.tryPromise({
     try: () =>
       readFile(file).catch((cause: NodeJS.ErrnoException) =>
@@ -157,8 +184,8 @@ export const read = Effect.fn("FunctionSettings.read")(function*(path: string) {
   const invalid = ({ cause, column, line }: JsonText.Mistake) => failed(`${file}:${line}:${column} ${cause}`)
   const root = JsonText.parse(text, { lenient: true })
   if ("cause" in root) return yield* invalid(root)
-  const found = yield* Effect.try({
-    try: () => check(root),
+  const { fields: found, notices } = yield* Effect.try({
+    try: () => select(root, environment),
     catch: (cause) =>
       cause instanceof ValidationError
         ? invalid({ ...JsonText.locate(text, cause.at), cause: cause.message })
@@ -181,6 +208,7 @@ export const read = Effect.fn("FunctionSettings.read")(function*(path: string) {
     build: { runtime: found.runtime, command: found.command, directory, excluded, envFiles, staticDirectory },
     spa: found.spa,
     fields: found,
+    notices: [...notices, ...defaults.notices],
     inputs: [file, ...envFiles, ...defaults.inputs]
   }
   return settings

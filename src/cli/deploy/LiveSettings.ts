@@ -1,10 +1,12 @@
 /** Compares a deploy with the live version before anything changes, and carries over that version's settings. */
 import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
 import { createInterface } from "node:readline"
 import * as Schemas from "../../platform/admin/Schemas.ts"
 import * as SettingChanges from "../../platform/admin/SettingChanges.ts"
+import * as Routing from "../../platform/bundler/Routing.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
 import type { Options } from "../../platform/functions/options/Options.ts"
 import * as AdminClient from "../client/AdminClient.ts"
@@ -40,11 +42,13 @@ export const read = (server: URL, name: string): Effect.Effect<Live | undefined,
 /** Converts options to the fields of `function.json` that produce them, leaving out those that describe the code. */
 export const toFields = (options: Options = {}): FunctionJson.Decoded => {
   const { hashedAssets: _, keptEnv: __, runtime: ___, staticDirectory: ____, ...settings } = options
-  const { schedules, secrets, static: site, ...same } = settings
+  const { schedules: all = [], secrets, static: site, ...same } = settings
+  // Routes declare their own schedules.
+  const schedules = all.filter(({ path }) => !Routing.isRunPath(path))
   const references = Object.entries(secrets ?? {}).map(([key, name]) => key === name ? name : `${key}=@${name}`)
   return {
     ...same,
-    ...schedules && { schedule: schedules },
+    ...schedules.length > 0 && { schedule: schedules },
     ...secrets && { secrets: references },
     ...site?.spa === true && { spa: true }
   }
@@ -94,17 +98,22 @@ export const dropped = (live: Live, { env, keepsEnv, limits, options }: Next): R
   return [...names.sort(), ...SettingChanges.lost(live, { limits: Manifest.withDefaults(limits), options })]
 }
 
+/** A script may have a terminal that nobody watches. */
+const answerTimeout = "20 seconds"
+
 /** Warns about the `lost` settings, or asks in a terminal. Returns whether the user wants to keep them. */
 export const confirm = Effect.fnUntraced(
   function*(name: string, lost: ReadonlyArray<string>, mayAsk: boolean) {
     const { env, input, printError, terminal } = yield* Session
     const stdin = mayAsk && terminal.interactive && !env["CI"] ? input() : undefined
-    if (stdin === undefined || !("isTTY" in stdin) || stdin.isTTY !== true) {
-      yield* DeployReport.warn(`about to remove from ${name}: ${lost.join("; ")}. To keep them, pass --keep`)
-      return false
-    }
+    const warning = `about to remove from ${name}: ${lost.join("; ")}. To keep them, pass --keep`
+    const remove = Effect.as(DeployReport.warn(warning), false)
+    if (stdin === undefined || !("isTTY" in stdin) || stdin.isTTY !== true) return yield* remove
     const list = lost.map((each) => `  ${Table.clean(each)}\n`).join("")
     yield* printError(`This deploy would remove these settings from ${name}:\n${list}`)
+    yield* printError(
+      `Without an answer in ${answerTimeout}, they are removed. To skip this, pass --keep or --replace.\n`
+    )
     const reader = yield* Effect.acquireRelease(
       Effect.sync(() => createInterface({ input: stdin, terminal: false })),
       (reader) => Effect.sync(() => reader.close())
@@ -112,7 +121,9 @@ export const confirm = Effect.fnUntraced(
     const lines = reader[Symbol.asyncIterator]()
     while (true) {
       yield* printError("Keep them, remove them, or cancel? [K/r/c] ")
-      const { value = "c" } = yield* Effect.promise(() => lines.next())
+      const line = yield* Effect.timeoutOption(Effect.promise(() => lines.next()), answerTimeout)
+      if (Option.isNone(line)) return yield* Effect.andThen(printError("no answer\n"), remove)
+      const { value = "c" } = line.value
       const answer = String(value).trim()
       if (/^(?:k|keep|)$/i.test(answer)) return true
       if (/^(?:r|remove)$/i.test(answer)) return false

@@ -24,6 +24,8 @@ interface Flags extends OptionFlags.Values {
   readonly envFile?: ReadonlyArray<string>
   readonly external?: ReadonlyArray<string>
   readonly runtime?: string | undefined
+  readonly type?: string | undefined
+  readonly environment?: string | undefined
   readonly spa?: boolean
 }
 
@@ -46,7 +48,7 @@ export const save = Effect.fnUntraced(
     { live, variables }: { live: LiveSettings.Live | undefined; variables: object }
   ) {
     const directory = yield* directoryOf(path)
-    const own = yield* FunctionSettings.read(path)
+    const own = yield* FunctionSettings.read(path, flags.environment)
     const { fields, procfile } = own
     const usesProcfile = flags.procfile === true || fields.procfile === true
     const merged = live === undefined ? own : LiveSettings.inherit(live, own, usesProcfile)
@@ -68,6 +70,7 @@ export const save = Effect.fnUntraced(
     const changes = Record.filter({
       name: flags.name,
       runtime: flags.runtime,
+      type: flags.type,
       spa: flags.spa || merged.spa,
       domains: add(fields.domains, flags.domain),
       env: DeployValues.nonEmpty(yield* DeployValues.parseEnv(flags.env.filter((text) => text.includes("=")), {})),
@@ -79,10 +82,11 @@ export const save = Effect.fnUntraced(
     }, (value, name) => value !== undefined && !Equal.equals(value, written[name]))
     const file = join(directory, "function.json")
     const names = Object.keys(changes)
+    const edit = flags.environment === undefined ? changes : { environments: { [flags.environment]: changes } }
     yield* Effect.try({
       try: () => {
         const text = existsSync(file) ? TextFile.decode(readFileSync(file)) ?? "" : "{}\n"
-        if (names.length > 0) writeFileSync(file, JsonEdit.merge(text, changes))
+        if (names.length > 0) writeFileSync(file, JsonEdit.merge(text, edit))
       },
       catch: (cause) =>
         new CommandError({

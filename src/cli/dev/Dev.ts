@@ -24,6 +24,7 @@ import * as Since from "../../platform/telemetry/logs/Since.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as LogStream from "../client/LogStream.ts"
 import * as Deploy from "../commands/Deploy.ts"
+import * as DeployBundle from "../deploy/DeployBundle.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as KeyOption from "../input/KeyOption.ts"
 import * as Report from "../output/Report.ts"
@@ -72,7 +73,7 @@ export const dev = Effect.fn("Dev.dev")(function*(flags: DevFlags) {
     // Bundle while the nodes start, so that a compile error aborts startup early.
     const [bundles, nodes] = yield* Effect.all(
       [
-        Deploy.bundleAll(flags.files, { remedy: "rename it" }),
+        DeployBundle.makeAll(flags.files, { remedy: "rename it" }),
         startNodes({ ...options, folder, releases, screen })
       ],
       { concurrency: "unbounded" }
@@ -299,7 +300,7 @@ const status = (server: URL) =>
   AdminClient.call(server, "GET /system/status", { reads: Report.Status, timeout: "1 second" })
 
 /** Deploys through the first running node, retrying transient failures. */
-const makeDeployer = (nodes: ReadonlyArray<Node>) => (bundle: Deploy.Bundle) =>
+const makeDeployer = (nodes: ReadonlyArray<Node>) => (bundle: DeployBundle.Bundle) =>
   Effect.suspend(() => {
     const node = nodes.find(({ process }) => process.isRunning())
     if (node === undefined) return Effect.fail(new CommandError({ message: "all nodes have exited" }))

@@ -5,7 +5,8 @@
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
-import * as Deploy from "../commands/Deploy.ts"
+import type * as Deploy from "../commands/Deploy.ts"
+import * as DeployBundle from "../deploy/DeployBundle.ts"
 import * as StartupReport from "../deploy/StartupReport.ts"
 import type { CommandError } from "../Failure.ts"
 import type { Session } from "../Session.ts"
@@ -15,11 +16,11 @@ import * as SourceWatch from "./SourceWatch.ts"
 export interface Source {
   /** The path as given on the command line. */
   readonly path: string
-  readonly bundle: Deploy.Bundle
+  readonly bundle: DeployBundle.Bundle
 }
 
 export interface Dependencies {
-  readonly deploy: (bundle: Deploy.Bundle) => Effect.Effect<Deploy.Deployed, CommandError, Session>
+  readonly deploy: (bundle: DeployBundle.Bundle) => Effect.Effect<Deploy.Deployed, CommandError, Session>
   readonly show: (event: DevView.Event) => Effect.Effect<void>
 }
 
@@ -31,7 +32,10 @@ const errorDebounce = "250 millis"
 const retryInterval = "1 second"
 
 /** Deploys a function, shows the result and returns whether the version is live. */
-export const deploy = ({ deploy, show }: Dependencies, bundle: Deploy.Bundle): Effect.Effect<boolean, never, Session> =>
+export const deploy = (
+  { deploy, show }: Dependencies,
+  bundle: DeployBundle.Bundle
+): Effect.Effect<boolean, never, Session> =>
   Effect.matchEffect(deploy(bundle), {
     onSuccess: ({ name, started, version }) =>
       Effect.as(
@@ -57,7 +61,7 @@ const toBrokenEvent = (name: string, error: CommandError): DevView.Event => {
 }
 
 /** Returns bytes that change whenever the function's code, assets or settings change. */
-const contentOf = ({ code, domains, options, assets, settings: { env, limits } }: Deploy.Bundle): Uint8Array =>
+const contentOf = ({ code, domains, options, assets, settings: { env, limits } }: DeployBundle.Bundle): Uint8Array =>
   Buffer.concat([assets?.index ?? code, Buffer.from(JSON.stringify([env, limits, options, domains]))])
 
 /** Watches and redeploys one function until interrupted. `isLive` says whether the initial deploy succeeded. */
@@ -76,7 +80,7 @@ export const follow = Effect.fnUntraced(
         yield* watch.changed
         isSaved = true
       }
-      const built = yield* Effect.result(Deploy.bundle(path))
+      const built = yield* Effect.result(DeployBundle.make(path))
       if (Result.isFailure(built)) {
         const { failure } = built
         isSaved = true

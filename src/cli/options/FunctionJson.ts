@@ -4,6 +4,7 @@
 import * as Predicate from "effect/Predicate"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
+import * as Routing from "../../platform/bundler/Routing.ts"
 import * as DomainPattern from "../../platform/domains/DomainPattern.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
 import { Options } from "../../platform/functions/options/Options.ts"
@@ -11,7 +12,7 @@ import * as Schedules from "../../platform/functions/options/Schedules.ts"
 import * as Tasks from "../../platform/functions/options/Tasks.ts"
 import type * as OptionFlags from "./OptionFlags.ts"
 
-type Flag = keyof OptionFlags.Values | "name" | "runtime" | "spa" | "env" | "envFile" | "external"
+type Flag = keyof OptionFlags.Values | "name" | "runtime" | "type" | "spa" | "env" | "envFile" | "external"
 
 /** Declares a field, the flag that overrides it, and its default. `{ text }` describes a default that varies. */
 const field = <S extends Schema.Top>(
@@ -140,10 +141,39 @@ const Processes = Schema.Record(Text, Schema.Union([Tasks.Command, Process]))
 const Variables = Schema.Record(Text, Schema.Union([Text, Schema.Finite, Schema.Boolean]))
 const Command = Schema.Union([Schema.NonEmptyString, Schema.NonEmptyArray(Text)])
 
-export const FunctionJson = Schema.Struct({
-  $schema: field(Text, "The location of the JSON Schema, for editors."),
+export const HandlerType = Schema.Literals(Routing.handlerTypes)
+const Line = Text.check(Schema.isPattern(/^[^\r\n]*$/, { message: "expected a single line" }))
+const Method = Schema.Literals(Routing.methods)
+const Route = Schema.Struct({
+  method: field(Schema.Union([Method, Schema.NonEmptyArray(Method)]), "The HTTP methods.", undefined, { text: "all" }),
+  path: field(Text, "The [path](routes.md#paths), such as `/users/:id`."),
+  schedule: field(Text, "A cron expression that [runs the handler](routes.md#scheduled-routes), in place of `path`."),
+  input: field(Schema.Json, "The event for a Lambda handler's scheduled runs."),
+  file: field(Text, "The handler's module."),
+  export: field(Text, "The handler's export.", undefined, { text: "the top-level `export`" }),
+  type: field(HandlerType, "The handler's type.", undefined, { text: "the top-level `type`, or `fetch`" }),
+  overridesFiles: field(
+    Schema.Boolean,
+    "Takes precedence over [static files](routes.md#static-files).",
+    undefined,
+    false
+  ),
+  blocked: field(Text, "A reason to [refuse the route's requests](routes.md#access-checks) with status 403.")
+})
+
+/** The fields that an environment can override. */
+const Settings = Schema.Struct({
   name: field(Manifest.FunctionName, "The function's [name](deploying.md#names).", "name", { text: "from the path" }),
   main: field(Text, "The entry file, in place of the `Procfile` and the start script."),
+  type: field(HandlerType, "The [handler type](routes.md#handler-types).", "type", { text: "detected" }),
+  export: field(Text, "The export that holds the handler.", undefined, { text: "depends on `type`" }),
+  routes: field(List(Route), "Several handlers, by [method and path](routes.md), in place of `main`."),
+  redirects: field(List(Line), "[Redirects and rewrites](routes.md#redirects-and-headers), as lines of `_redirects`."),
+  headers: field(
+    Schema.Record(Line, Schema.Record(Line, Line)),
+    "[Response headers](routes.md#redirects-and-headers) by path."
+  ),
+  blocked: field(Text, "A reason to [refuse every deploy](routes.md#access-checks)."),
   env: field(Variables, "[Environment variables](secrets.md#environment-variables).", "env"),
   envFile: field(TextOrList, "Env files to load. Variables in `env` take precedence.", "envFile"),
   limits: field(Limits, "The function's [resource limits](../reference/limits.md#functions)."),
@@ -178,6 +208,15 @@ export const FunctionJson = Schema.Struct({
     "Whether the app [serves requests](processes.md#apps-without-a-web-server).",
     "noWeb",
     true
+  )
+})
+
+export const FunctionJson = Schema.Struct({
+  $schema: field(Text, "The location of the JSON Schema, for editors."),
+  ...Settings.fields,
+  environments: field(
+    Schema.Record(Text, Schema.Record(Text, Schema.Unknown)),
+    "Named sets of these fields, for [staging and production](deploying.md#environments)."
   )
 })
 

@@ -3,6 +3,7 @@ import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type * as Schemas from "../../platform/admin/Schemas.ts"
+import * as Routing from "../../platform/bundler/Routing.ts"
 import * as Schedules from "../../platform/functions/options/Schedules.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as DeployOption from "./DeployOption.ts"
@@ -35,7 +36,7 @@ export const resolve = Effect.fnUntraced(function*(flags: OptionFlags.Values, fi
   const overrides = yield* DeployOption.applyFlags(FunctionJson.ScheduleSettings.ast, flags, {})
   const override = Object.entries(FunctionJson.ScheduleSettings.fields).find(([name]) => name in overrides)?.[1]
   const isFromFlags = (flags.schedule?.length ?? 0) > 0
-  const entries = [(isFromFlags ? flags.schedule : file.schedule) ?? []].flat()
+  const entries = [(isFromFlags ? flags.schedule : file.schedule) ?? [], Routing.schedulesOf(file.routes)].flat()
   if (entries.length === 0) {
     if (override === undefined) return {}
     const flag = DeployOption.flagName(String(Schema.resolveAnnotationsKey(override)?.["flag"]))

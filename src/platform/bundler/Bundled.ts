@@ -4,6 +4,33 @@ import type { Options as FunctionOptions } from "../functions/options/Options.ts
 import type * as AssetPack from "./AssetPack.ts"
 import type { Problem } from "./Diagnostic.ts"
 import type { Procfile } from "./Procfile.ts"
+import type { HandlerType, Routing } from "./Routing.ts"
+
+/** What a deploy adds to a project that declares its handlers. None of it exists on disk. */
+export interface Generated {
+  /** The code of the entry module and the router, by path. */
+  readonly code: ReadonlyMap<string, string>
+  /** The handlers' modules. */
+  readonly modules: ReadonlyArray<string>
+  /** The source of each public file, by the path of its copy. */
+  readonly copies?: ReadonlyMap<string, string>
+  /** The directory of those copies, if the gateway may serve them. */
+  readonly served?: string
+}
+
+/** What will run and what will be public. */
+export interface Plan {
+  /** Describes a handler whose type is not declared. */
+  readonly handler?: string
+  readonly routes?: ReadonlyArray<{
+    readonly trigger: string
+    readonly type: HandlerType
+    readonly file?: string | undefined
+    readonly export?: string | undefined
+    readonly blocked?: string | undefined
+  }>
+  readonly public?: { readonly directory: string; readonly files: ReadonlyArray<string> }
+}
 
 export interface Options {
   /** Overrides the choice of runtime. */
@@ -30,6 +57,9 @@ export interface Options {
   readonly staticDirectory?: string | undefined
   /** Files, directories and globs to leave out. */
   readonly excluded?: ReadonlyArray<string>
+  readonly routing?: Routing | undefined
+  /** Set by the bundler itself. */
+  readonly generated?: Generated
 }
 
 export interface Bundled {
@@ -39,6 +69,7 @@ export interface Bundled {
   /** Overrides the default function name, which is normally derived from the path. */
   readonly name?: string
   readonly entry: string
+  readonly plan?: Plan
   /** The command that starts a process. Null if the function has only background processes. */
   readonly command?: string | null
   /** Whether only nodes that run start scripts can start the function. */

@@ -19,6 +19,7 @@ import * as Frameworks from "./Frameworks.ts"
 import * as Needs from "./Needs.ts"
 import * as Packer from "./Packer.ts"
 import * as Requirements from "./Requirements.ts"
+import * as Routing from "./Routing.ts"
 import * as SourceMap from "./SourceMap.ts"
 import * as Start from "./Start.ts"
 import * as WorkerBundle from "./WorkerBundle.ts"
@@ -91,6 +92,20 @@ const packFunction = async (entry: string, options: Options): Promise<Bundled> =
     inputs: packed.inputs,
     needsAssets,
     notices: [...packed.notices, ...problems]
+  }
+}
+
+const packRouted = async (path: string, routing: Routing.Routing, options: Options): Promise<Bundled> => {
+  const RouterEntry = await import("./RouterEntry.ts")
+  const { entry, generated, inputs, notices, plan } = await RouterEntry.make(path, routing, options)
+  const { command: _, ...bundled } = await packFunction(entry, { ...options, generated })
+  return {
+    ...bundled,
+    plan,
+    ...bundled.runtime === "worker" && options.runtime === undefined && { reason: "its handlers are self-contained" },
+    style: plan.routes?.some(({ type }) => type.startsWith("lambda")) === true ? "lambda" : undefined,
+    inputs: [...bundled.inputs, ...inputs],
+    notices: [...notices, ...bundled.notices ?? []]
   }
 }
 
@@ -192,6 +207,10 @@ const realPath = (path: string): string =>
     ? Fs.realpathSync(path)
     : Path.join(realPath(Path.dirname(Path.resolve(path))), Path.basename(path))
 
+/** Tells a later deploy that this version did not ignore a start script. */
+const marked = (bundled: Bundled): Bundled =>
+  bundled.assets === undefined ? { ...bundled, code: SourceMap.addComment(bundled.code, Launch.inferredMark) } : bundled
+
 const make = async (given: string, settings: Options): Promise<Bundled> => {
   const path = realPath(given)
   const inRealDirectory = (file: string): string => Path.join(realPath(Path.dirname(file)), Path.basename(file))
@@ -208,6 +227,11 @@ const make = async (given: string, settings: Options): Promise<Bundled> => {
   if (options.staticDirectory !== undefined && runtime !== undefined && runtime !== "process") {
     throw fileError(given, `specifies a "static" directory, which the ${runtime} runtime does not support`)
   }
+  if (Routing.isDeclared(options.routing)) {
+    if (command === undefined && runtime !== "static") return marked(await packRouted(path, options.routing, options))
+    const rival = command === undefined ? "the static runtime" : "a command"
+    throw fileError(given, `declares routes or a handler type, which cannot be combined with ${rival}`)
+  }
   if (command !== undefined) {
     if (runtime === undefined || runtime === "process") {
       return Packer.packCommand(options.directory ?? path, command, options)
@@ -223,8 +247,7 @@ const make = async (given: string, settings: Options): Promise<Bundled> => {
   const start = isDeclared && options.start === undefined ? Start.of(path, options.procfile?.get("web")) : undefined
   const inferred = async (): Promise<Bundled> => {
     const bundled = await packInferred(given, path, options, start)
-    const isMarked = isDeclared && options.start !== "legacy" && bundled.assets === undefined
-    return isMarked ? { ...bundled, code: SourceMap.addComment(bundled.code, Launch.inferredMark) } : bundled
+    return (isDeclared || !FileTree.isDirectory(path)) && options.start !== "legacy" ? marked(bundled) : bundled
   }
   if (start === undefined) return inferred()
   const bundled = await packDeclared(start, path, options).then(

@@ -5,7 +5,7 @@ import * as Path from "node:path"
 import type { Launch } from "../functions/Launch.ts"
 import * as Scripts from "../functions/Scripts.ts"
 import * as AssetPack from "./AssetPack.ts"
-import type { Bundled, Options } from "./Bundled.ts"
+import type { Bundled, Generated, Options } from "./Bundled.ts"
 import { Dependencies } from "./Dependencies.ts"
 import { displayPath, fileError, listPaths } from "./Diagnostic.ts"
 import * as Entry from "./Entry.ts"
@@ -77,7 +77,10 @@ export const packSite = (build: Frameworks.Site, options: Options): Bundled => {
   const backend = SiteBackend.separate(build, tree.list(output).map(({ path }) => path), options)
   for (const path of backend.withheld) tree.remove(Path.join(output, path))
   const entry = Path.join(output, "index.html")
-  const site = Site.pack(output, tree.list(output))
+  const site = Site.pack(output, tree.list(output), {
+    directory: options.directory ?? project,
+    rules: options.routing ?? {}
+  })
   const described = describeTree(tree, site.assets)
   described.notices.push(...site.notices, ...output === project ? IgnoredFiles.describe(tree, output) : [])
   const programs = tree.sources.filter((file) => Path.dirname(file) === output && /\.(?:py|go|rb|php)$/.test(file))
@@ -93,6 +96,7 @@ export const packSite = (build: Frameworks.Site, options: Options): Bundled => {
     runtime: "static",
     reason: `${displayPath(output)} has an index.html and no server`,
     name: Entry.nameOf(project),
+    plan: { public: { directory: displayPath(output), files: site.assets.listing.map(({ path }) => path) } },
     style: isSpa ? "spa" : undefined,
     entry
   }
@@ -142,6 +146,13 @@ const addServed = (
   }
 }
 
+/** Like `addServed`, for a project that declares its handlers. */
+const addGenerated = (tree: FileTree.FileTree, cwd: string, { code, copies = new Map(), served }: Generated) => {
+  for (const [path, text] of code) tree.add(path, Buffer.from(text))
+  for (const [path, source] of copies) tree.add(path, source)
+  return served === undefined ? {} : { staticDirectory: FileTree.relativeTo(tree.rootWith(cwd), served) }
+}
+
 type App = Pick<ProjectFiles.Options, "bundle" | "cwd" | "isHandler" | "isProject" | "modules"> & {
   readonly start: Launcher
   /** A framework's build to include. */
@@ -179,7 +190,7 @@ export const packApp = async ({ server, start, ...app }: App, options: Options) 
     ...start.script !== undefined && start.entry === undefined && commands ? { variables: commands.variables } : {},
     path
   }
-  const served = addServed(
+  const served = options.generated !== undefined ? addGenerated(tree, cwd, options.generated) : addServed(
     tree,
     cwd,
     options.staticDirectory ?? server?.staticFiles,
@@ -287,7 +298,7 @@ export const packWorkerFiles = async (entry: string, bundle: WorkerBundle.Worker
     external,
     listed: tree.sources,
     isProject: false,
-    modules: [entry]
+    modules: options.generated?.modules ?? [entry]
   })
   tree.add(Path.join(folder, codeName), (await WorkerBundle.make(entry, { ...options, keepsLocations: true })).code)
   const root = tree.rootWith(folder)
@@ -304,6 +315,10 @@ export const packModule = (
   options: Options
 ) => {
   const cwd = options.directory ?? Packages.projectOf(Path.dirname(entry))
+  if (options.generated !== undefined) {
+    const app = { cwd, bundle, modules: options.generated.modules, start: { entry, imports: true as const } }
+    return packApp({ ...app, isProject: options.directory !== undefined, isHandler: true }, options)
+  }
   const isHandler = bundle !== undefined && Needs.exportsHandler(entry, bundle)
   const isProject = options.directory !== undefined ||
     (!isHandler && FileTree.isFile(Path.join(cwd, "package.json")) && ![Os.homedir(), Os.tmpdir()].includes(cwd))

@@ -7,6 +7,7 @@ import * as SiteRedirects from "../functions/SiteRedirects.ts"
 import * as AssetPack from "./AssetPack.ts"
 import { displayPath, fileError, listPaths } from "./Diagnostic.ts"
 import * as PackedFile from "./PackedFile.ts"
+import * as Routing from "./Routing.ts"
 
 const maxRulesBytes = 8 * 1024 * 1024
 const maxWarnings = 10
@@ -14,11 +15,16 @@ const maxWarnings = 10
 const maxHops = 20
 
 /** Follows the redirects that start at a rule, and returns the paths that were visited if they never end. */
-const findLoop = (site: SiteIndex.Site, { pattern }: SiteRedirects.Redirect): ReadonlyArray<string> | undefined => {
+const findLoop = (
+  site: SiteIndex.Site,
+  { pattern }: SiteRedirects.Redirect,
+  isRouted: (path: string) => boolean
+): ReadonlyArray<string> | undefined => {
   const paths = [pattern.text.replace(/\*|(?<=\/):[a-z]\w*/gi, "example")]
   for (let path = paths[0]; path !== undefined; path = paths.at(-1)) {
     if (paths.length > maxHops || paths.indexOf(path) < paths.length - 1) return paths
     const [url, hasSlash] = [SiteIndex.encodePath(path), path.endsWith("/")]
+    if (isRouted(url) && site.settings?.redirects.match(path).some(([rule]) => rule.isForced) !== true) return undefined
     const found = SiteIndex.resolve(site, { path, url, hasSlash, acceptsHtml: true, spa: false })
     const next = found._tag === "AddSlash" ? `${path}/` : found._tag === "Redirect" ? found.target : ""
     const decoded = next.startsWith("/") ? SiteIndex.pathOf(next.replace(/#.*/, "")) : undefined
@@ -28,14 +34,33 @@ const findLoop = (site: SiteIndex.Site, { pattern }: SiteRedirects.Redirect): Re
   return undefined
 }
 
+/** Finds what was meant as a placeholder, but only matches its own text. */
+const findLiteral = ({ pattern: { names, text }, target }: SiteRedirects.Redirect): string | undefined =>
+  // In `/wiki/Help:Contents /docs/Help:Contents`, both colons are text.
+  [...text.matchAll(/(\w*)(:[a-z]\w*)/gi)].find(([word, prefix, token = ""]) =>
+    !names.includes(token.slice(1)) && (prefix === "" || (target.includes(token) && !target.includes(word)))
+  )?.[2]
+
 /** Rejects redirect loops, and returns the rules that never apply, because their target is missing or a file shadows them. */
-const checkRedirects = (site: SiteIndex.Site, file: string): ReadonlyArray<SitePattern.Problem> =>
+const checkRedirects = (
+  site: SiteIndex.Site,
+  locate: (line: number) => readonly [file: string, place: string],
+  isRouted: (path: string) => boolean
+): ReadonlyArray<SitePattern.Problem> =>
   (site.settings?.redirects.rules ?? []).flatMap((rule) => {
     const { isForced, line, pattern, status, target } = rule
-    const loop = SiteRedirects.isRedirect(status) ? findLoop(site, rule) : undefined
+    const literal = findLiteral(rule)
+    if (literal !== undefined) {
+      return [{
+        line,
+        message: `${literal} is not a placeholder there. Use a whole segment, as in /:name or /:name.html`
+      }]
+    }
+    const loop = SiteRedirects.isRedirect(status) ? findLoop(site, rule, isRouted) : undefined
     if (loop !== undefined) {
       const shown = [...loop.slice(0, 4), ...(loop.length > 4 ? ["..."] : [])].join(" -> ")
-      throw fileError(file, `has a redirect loop that starts on line ${line}: ${shown}. Change or remove the rule`)
+      const [file, place] = locate(line)
+      throw fileError(file, `has a redirect loop that starts ${place}: ${shown}. Change or remove the rule`)
     }
     const found = SiteIndex.find(site.files, SiteIndex.pathOf(target))
     const shadow = isForced || pattern.names.length > 0 ? undefined : SiteIndex.find(site.files, pattern.text)
@@ -43,7 +68,9 @@ const checkRedirects = (site: SiteIndex.Site, file: string): ReadonlyArray<SiteP
       return [{ line, message: `${shadow} takes precedence. Delete the file, or end the rule with ${status}!` }]
     }
     const isFixed = !SiteRedirects.isRedirect(status) && !pattern.names.some((name) => target.includes(`:${name}`))
-    return isFixed && found === undefined ? [{ line, message: `${target} does not exist` }] : []
+    return isFixed && found === undefined && !isRouted(target.replace(/\?.*/, ""))
+      ? [{ line, message: `${target} does not exist` }]
+      : []
   })
 
 /** Returns a test for the files that the ignored lines of `_redirects` were meant to hide, under any of their URLs. */
@@ -54,7 +81,7 @@ const isProtectedBy = (text: string, problems: ReadonlyArray<SitePattern.Problem
     const pattern = ignored.has(line) ? SiteRedirects.protectedBy(each) : undefined
     if (pattern !== undefined) table.add({ line, pattern })
   }
-  return ({ path }: AssetPack.Input): boolean => {
+  return (path: string): boolean => {
     const url = `/${path}`.normalize()
     return [url, url.replace(/(?:(?<=\/)index)?\.html$/, "")].some((each) => table.match(each).length > 0)
   }
@@ -67,10 +94,73 @@ const describe = (file: string, problems: ReadonlyArray<SitePattern.Problem>): R
     : [])
 ]
 
+/** Describes the problems in a field of `function.json`, whose entries became `lines`. */
+export const describeDeclared = (
+  directory: string,
+  field: string,
+  lines: ReadonlyArray<string>,
+  problems: ReadonlyArray<SitePattern.Problem>
+): ReadonlyArray<string> =>
+  problems.slice(0, maxWarnings).map(({ line, message }) =>
+    `"${lines[line - 1]}" under "${field}" in ${
+      displayPath(Path.join(directory, "function.json"))
+    } is ignored: ${message}`
+  )
+
+interface Content {
+  readonly output: string
+  /** The text of the site's own `_redirects` and `_headers`. */
+  readonly own: SiteIndex.SettingsFile
+  readonly paths: ReadonlyArray<string>
+  /** Whether a handler answers a path. */
+  readonly isRouted: (path: string) => boolean
+}
+
+/** The rules of the `function.json` in `directory`. They follow those in the site's files. */
+export interface Declared {
+  readonly directory: string
+  readonly rules: Routing.Rules
+}
+
+/** Combines and checks a site's rules. `hidden` holds the files that must not be published. */
+export const checkRules = ({ isRouted, output, own, paths }: Content, { directory, rules }: Declared) => {
+  const added = { redirects: rules.redirects ?? [], headers: Routing.headerLines(rules) }
+  const join = (kind: keyof typeof own): string => [own[kind], ...added[kind]].join("\n")
+  const texts: SiteIndex.SettingsFile = { redirects: join("redirects"), headers: join("headers") }
+  const lengthOf = (kind: keyof typeof own): number => own[kind].split(/\r\n|[\r\n]/).length
+  const [redirectsFile, ownRedirects] = [Path.join(output, "_redirects"), lengthOf("redirects")]
+  const locate = (line: number) =>
+    line <= ownRedirects
+      ? [redirectsFile, `on line ${line}`] as const
+      : [Path.join(directory, "function.json"), `at "${added.redirects[line - ownRedirects - 1]}"`] as const
+  const settings = SiteIndex.parseSettings(texts)
+  const files = new Set(paths.map((path) => `/${path}`.normalize()))
+  const redirects = [...settings.problems.redirects, ...checkRedirects({ files, settings }, locate, isRouted)]
+  const report = (kind: keyof typeof own, problems: ReadonlyArray<SitePattern.Problem>): ReadonlyArray<string> => {
+    const length = lengthOf(kind)
+    const declared = problems.filter(({ line }) => line > length).map((each) => ({ ...each, line: each.line - length }))
+    return [
+      ...describe(Path.join(output, `_${kind}`), problems.filter(({ line }) => line <= length)),
+      ...describeDeclared(directory, kind, added[kind], declared)
+    ]
+  }
+  const notices = [...report("redirects", redirects), ...report("headers", settings.problems.headers)]
+  const hidden = new Set(paths.filter(isProtectedBy(texts.redirects, redirects)))
+  if (hidden.size > 0) {
+    const where = added.redirects.length === 0 ? ` in ${displayPath(redirectsFile)}` : ""
+    notices.push(
+      `these files were not published, because an ignored rule${where} protects them: ` +
+        `${listPaths([...hidden].map((path) => Path.join(output, path)))}. To make them public, remove the rule`
+    )
+  }
+  return { texts, hidden, notices, hasRules: settings.redirects.rules.length + settings.headers.rules.length > 0 }
+}
+
 /** Packs the files of the directory `output`. Also returns warnings, as complete sentences. */
 export const pack = (
   output: string,
-  inputs: ReadonlyArray<AssetPack.Input>
+  inputs: ReadonlyArray<AssetPack.Input>,
+  declared: Declared = { directory: output, rules: {} }
 ): { readonly assets: AssetPack.AssetPack; readonly notices: ReadonlyArray<string> } => {
   const notices: Array<string> = []
   const [redirectsFile, headersFile] = [Path.join(output, "_redirects"), Path.join(output, "_headers")]
@@ -84,23 +174,12 @@ export const pack = (
     notices.push(`${displayPath(path)} is ignored: ${isTooLarge ? "it is larger than 8 MiB" : "save it as UTF-8 text"}`)
     return ""
   }
-  const texts: SiteIndex.SettingsFile = { redirects: read(redirectsFile), headers: read(headersFile) }
+  const own = { redirects: read(redirectsFile), headers: read(headersFile) }
   const pages = inputs.filter(({ path }) => path !== "_redirects" && path !== "_headers")
-  const settings = SiteIndex.parseSettings(texts)
-  const files = new Set(pages.map(({ path }) => `/${path}`.normalize()))
-  const problems = [...settings.problems.redirects, ...checkRedirects({ files, settings }, redirectsFile)]
-  notices.push(...describe(redirectsFile, problems), ...describe(headersFile, settings.problems.headers))
-  const isProtected = isProtectedBy(texts.redirects, problems)
-  const { withheld = [], published = [] } = Object.groupBy(
-    pages,
-    (page) => isProtected(page) ? "withheld" : "published"
-  )
-  if (withheld.length > 0) {
-    notices.push(
-      `these files were not published, because an ignored rule in ${displayPath(redirectsFile)} protects them: ` +
-        `${listPaths(withheld.map(({ path }) => Path.join(output, path)))}. To make them public, remove the rule`
-    )
-  }
+  const content = { output, own, paths: pages.map(({ path }) => path), isRouted: () => false }
+  const { hasRules, hidden, texts, ...checked } = checkRules(content, declared)
+  notices.push(...checked.notices)
+  const published = pages.filter(({ path }) => !hidden.has(path))
   const assets = AssetPack.pack({
     source: output,
     entry: published.some(({ path }) => path === "index.html") ? "index.html" : SiteIndex.settingsFile,
@@ -110,7 +189,6 @@ export const pack = (
       executable: false
     }]
   })
-  const hasRules = settings.redirects.rules.length + settings.headers.rules.length > 0
   const listing = assets.listing.filter(({ path }) => path !== SiteIndex.settingsFile)
   const bytes = listing.reduce((sum, file) => sum + file.bytes, 0)
   return {

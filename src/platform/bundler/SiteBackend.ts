@@ -114,6 +114,18 @@ const middlewareBeside = ({ output, project }: Frameworks.Site): ReadonlyArray<s
     : Fs.globSync(globs, { cwd, exclude: ["**/node_modules"] }).map((path) => Path.join(cwd, path))
 }
 
+const filesIn = (output: string, paths: ReadonlyArray<string>): SiteReferences.Files => ({
+  paths: new Set(paths),
+  read: (path) => {
+    const bytes = FileTree.read(Path.join(output, path))
+    return TextFile.decode(bytes) ?? bytes.toString("latin1")
+  }
+})
+
+/** Finds the server code among the `paths` in a project's own directory. */
+export const findIn = (output: string, paths: ReadonlyArray<string>): ReadonlySet<string> =>
+  new Set(find(filesIn(output, paths), false))
+
 /** Chooses which of a site's `paths` to withhold. Also returns warnings, as complete sentences. */
 export const separate = (
   site: Frameworks.Site,
@@ -121,13 +133,9 @@ export const separate = (
   { files: listed = [], runtime }: Options
 ): { readonly withheld: ReadonlySet<string>; readonly notices: ReadonlyArray<string> } => {
   const locate = (path: string): string => Path.join(site.output, path)
-  const read = (path: string): string => {
-    const bytes = FileTree.read(locate(path))
-    return TextFile.decode(bytes) ?? bytes.toString("latin1")
-  }
   const isListed = (path: string): boolean =>
     listed.some((each) => !FileTree.isInside(each, site.output) && FileTree.isInside(each, locate(path)))
-  const found = find({ paths: new Set(paths), read }, site.output !== site.project).filter((path) => !isListed(path))
+  const found = find(filesIn(site.output, paths), site.output !== site.project).filter((path) => !isListed(path))
   const guards = [...found.filter((path) => middleware.test(path)).map(locate), ...middlewareBeside(site)]
   const notices = guards.length === 0 ? [] : [
     `a static site does not run middleware, so any access check in ${listPaths(guards)} is not applied and ` +
@@ -144,7 +152,7 @@ export const separate = (
   }
   const subject = found.length === 1 ? "is the source of a server, so it was" : "belong to a server, so they were"
   const handlers = found.some(ServerSource.isScript)
-    ? "To run a handler, deploy it separately with `shoal deploy FILE --domain HOST/PATH`. "
+    ? "To run the handlers beside the site, declare their routes in function.json, as `shoal init` does. "
     : ""
   notices.push(
     `${names} ${subject} not published and will not run. ${handlers}` +

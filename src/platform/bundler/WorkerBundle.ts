@@ -7,6 +7,7 @@ import * as Path from "node:path"
 import type { OutputChunk, Plugin } from "rolldown"
 import * as NativeTarget from "../../library/os/NativeTarget.ts"
 import * as AssetLoader from "./AssetLoader.ts"
+import type { Generated } from "./Bundled.ts"
 import * as Decorators from "./Decorators.ts"
 import { BundleError, type Diagnostic, fileError, fromDiagnostic, maxProblems, type Problem } from "./Diagnostic.ts"
 import * as FileTree from "./FileTree.ts"
@@ -44,7 +45,20 @@ export interface Options {
   /** Whether each module keeps its original `__dirname` and `import.meta.url`, so that it can find the files deployed
    * alongside it. */
   readonly keepsLocations?: boolean
+  readonly generated?: Generated
 }
+
+const generatedModules = ({ code }: Generated): Plugin => ({
+  name: "shoal-generated",
+  resolveId: {
+    filter: { id: /\.shoal-|%/ },
+    handler: (specifier, importer) => {
+      if (importer === undefined) return specifier
+      return code.has(importer) ? Path.resolve(Path.dirname(importer), decodeURIComponent(specifier)) : null
+    }
+  },
+  load: { filter: { id: /\.shoal-/ }, handler: (id) => code.get(id) }
+})
 
 const withoutQuery = (id: string): string => id.replace(/^\0|\?.*$/gs, "")
 
@@ -151,16 +165,19 @@ const modulesOf = ({ modules }: OutputChunk): WorkerBundle["modules"] =>
   )
 
 /** Throws if the code does not compile or a required import is missing. */
-export const make = async (entry: string, { external = [], keepsLocations }: Options): Promise<WorkerBundle> => {
+export const make = async (entry: string, options: Options): Promise<WorkerBundle> => {
+  const { external = [], generated, keepsLocations } = options
   const { rolldown } = await import("rolldown")
   const unresolved: Array<Diagnostic> = []
   const unbundled: Array<Unbundled> = []
+  const isOnDisk = (file: string): boolean => !file.startsWith("\0") && generated?.code.has(file) !== true
   const build = await rolldown({
     input: entry,
     cwd: Path.dirname(entry),
     platform: "node",
     external: isBuiltin,
     plugins: [
+      generated !== undefined && generatedModules(generated),
       externals(entry, external, unbundled),
       decorators,
       AssetLoader.plugin,
@@ -188,9 +205,9 @@ export const make = async (entry: string, { external = [], keepsLocations }: Opt
     return {
       code: new TextEncoder().encode(SourceMap.attach(chunk)),
       exports: chunk.exports,
-      modules: modulesOf(chunk),
+      modules: new Map([...modulesOf(chunk)].filter(([file]) => isOnDisk(file))),
       unbundled: unbundled.sort((a, b) => a.name < b.name ? -1 : 1),
-      inputs: [...new Set((await build.watchFiles).filter((file) => !file.startsWith("\0")).map(withoutQuery))],
+      inputs: [...new Set((await build.watchFiles).filter(isOnDisk).map(withoutQuery))],
       warnings: unresolved.map((log) => fromDiagnostic(entry, log))
     }
   } finally {

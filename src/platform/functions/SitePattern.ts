@@ -1,6 +1,6 @@
 /** The path patterns and line format that `_redirects` and `_headers` have in common. PURE.
  *
- * In a pattern, `:name` matches one segment and `*` matches anything. A trailing slash is ignored. */
+ * In a pattern, `:name` matches one segment, up to any extension that follows it, and `*` matches anything. A trailing slash is ignored. */
 import * as Result from "effect/Result"
 
 export type Captures = Readonly<Record<string, string>>
@@ -45,7 +45,7 @@ export const parse = (source: string): Result.Result<Pattern, string> => {
   if (text?.startsWith("/") !== true) return Result.fail("expected a path that starts with /")
   if (source.includes("?")) return Result.fail("rules that match a query string are not supported")
   const names: Array<string> = []
-  const body = withoutSlash(text).replace(/\/\*$|\*|(?<=\/):[a-z]\w*(?=\/|$)|[^\w/]/gi, (token) => {
+  const body = withoutSlash(text).replace(/\/\*$|\*|(?<=\/):[a-z]\w*(?=(?:\.\w+)*(?:\/|$))|[^\w/]/gi, (token) => {
     if (token.length === 1 && token !== "*") return `\\u${token.charCodeAt(0).toString(16).padStart(4, "0")}`
     names.push(token.endsWith("*") ? "splat" : token.slice(1))
     return token === "/*" ? "(?:/(.*))?" : token === "*" ? "(.*)" : "([^/]+)"

@@ -5,7 +5,7 @@ import * as fs from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { afterAll } from "vitest"
-import * as Deploy from "../../../src/cli/commands/Deploy.ts"
+import * as DeployBundle from "../../../src/cli/deploy/DeployBundle.ts"
 import * as DevFunctions from "../../../src/cli/dev/DevFunctions.ts"
 import type * as DevView from "../../../src/cli/dev/DevView.ts"
 import { CommandError } from "../../../src/cli/Failure.ts"
@@ -34,7 +34,7 @@ const follow = Effect.fnUntraced(function*(name: string, text: string, bundler: 
     })
   }
   const session = Session.of({ ...Sessions.make().session, loadBundler: Effect.succeed(bundler) })
-  const bundle = yield* Effect.provideService(Deploy.bundle(path), Session, session)
+  const bundle = yield* Effect.provideService(DeployBundle.make(path), Session, session)
   const following = DevFunctions.follow(around, { path, bundle }, true)
   yield* Effect.forkScoped(Effect.provideService(following, Session, session))
   const next = Effect.map(

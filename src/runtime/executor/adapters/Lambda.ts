@@ -1,8 +1,6 @@
-/** Runs AWS Lambda handlers, using API Gateway payload format 2.0 plus the compatible fields of 1.0.
- *
- * Request and response bodies are buffered. Account, stage and log stream names are placeholders. */
-import { Buffer, isUtf8 } from "node:buffer"
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
+/** Runs AWS Lambda handlers whose type is not declared. Request and response bodies are buffered. */
+import { Buffer } from "node:buffer"
+import * as LambdaPayload from "../../../platform/functions/LambdaPayload.ts"
 import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
 import type * as Control from "../channel/Control.ts"
 import type { Call } from "../guest/Call.ts"
@@ -12,18 +10,8 @@ import * as StackTraces from "../StackTraces.ts"
 
 type Method = (...values: ReadonlyArray<unknown>) => unknown
 type Fields = Readonly<Record<string, unknown>>
-type Lists = Record<string, Array<string>>
 
 const isObject = (value: unknown): value is Fields => typeof value === "object" && value !== null
-
-const add = (lists: Lists, name: string, value: string): void => {
-  if (Object.hasOwn(lists, name)) lists[name]?.push(value)
-  // Plain assignment would mishandle `__proto__`.
-  else Object.defineProperty(lists, name, { value: [value], enumerable: true, configurable: true, writable: true })
-}
-
-const joinValues = (lists: Lists): Record<string, string> =>
-  Object.fromEntries(Object.entries(lists).map(([name, values]) => [name, values.join(",")]))
 
 const readBody = (call: Call): Promise<Buffer> => {
   const { promise, reject, resolve } = Promise.withResolvers<Buffer>()
@@ -39,82 +27,6 @@ const readBody = (call: Call): Promise<Buffer> => {
   body.read(next)
   return promise
 }
-
-const bodyOf = (bytes: Buffer): { readonly body?: string; readonly isBase64Encoded: boolean } => {
-  if (bytes.length === 0) return { isBase64Encoded: false }
-  const isText = isUtf8(bytes)
-  return { body: bytes.toString(isText ? "utf8" : "base64"), isBase64Encoded: !isText }
-}
-
-const months = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"]
-
-/** Formats a date as `12/Mar/2020:19:03:58 +0000`. */
-const timeOf = (date: Date): string => {
-  const [day = "", time = ""] = date.toISOString().split("T")
-  const [year, month, dayOfMonth] = day.split("-")
-  return `${dayOfMonth}/${months[Number(month) - 1]}/${year}:${time.slice(0, 8)} +0000`
-}
-
-const eventOf = (head: Executor.CallHead, bytes: Buffer): Fields => {
-  const [rawPath = "/", ...query] = head.url.split("?")
-  const rawQueryString = query.join("?")
-  const headers: Lists = {}
-  for (const [name, value] of HeaderBlock.toPairs(head.headers)) add(headers, name, value)
-  const cookies = (headers["cookie"] ?? []).flatMap((line) => line.split(/;\s*/)).filter((cookie) => cookie !== "")
-  const parameters: Lists = {}
-  for (const [name, value] of new URLSearchParams(rawQueryString)) add(parameters, name, value)
-  const domainName = URL.parse(head.origin ?? "")?.hostname ?? headers["host"]?.[0] ?? "function"
-  const now = new Date()
-  const { method } = head
-  const sourceIp = head.client ?? "127.0.0.1"
-  const userAgent = headers["user-agent"]?.[0] ?? ""
-  const hasQuery = rawQueryString !== ""
-  return {
-    version: "2.0",
-    routeKey: "$default",
-    rawPath,
-    rawQueryString,
-    ...(cookies.length === 0 ? {} : { cookies }),
-    headers: joinValues(headers),
-    ...(hasQuery ? { queryStringParameters: joinValues(parameters) } : {}),
-    requestContext: {
-      accountId: "anonymous",
-      apiId: "shoal",
-      domainName,
-      domainPrefix: domainName.split(".")[0],
-      http: { method, path: rawPath, protocol: "HTTP/1.1", sourceIp, userAgent },
-      identity: { sourceIp, userAgent },
-      requestId: head.callId,
-      routeKey: "$default",
-      stage: "$default",
-      time: timeOf(now),
-      timeEpoch: now.getTime()
-    },
-    ...bodyOf(bytes),
-    httpMethod: method,
-    path: rawPath,
-    multiValueHeaders: headers,
-    ...(hasQuery ? { multiValueQueryStringParameters: parameters } : {})
-  }
-}
-
-/** Builds the Lambda context, including the legacy `done`, `fail` and `succeed` callbacks. */
-const contextOf = (call: Call, about: Control.StartHead, answer: Callback): Fields => ({
-  callbackWaitsForEmptyEventLoop: true,
-  functionName: about.name,
-  functionVersion: about.version,
-  invokedFunctionArn: `arn:aws:lambda:local:000000000000:function:${about.name}`,
-  memoryLimitInMB: String(about.memoryMb),
-  awsRequestId: call.head.callId,
-  logGroupName: `/aws/lambda/${about.name}`,
-  logStreamName: about.version,
-  getRemainingTimeInMillis: () => Math.max(0, call.context.deadline - Date.now()),
-  done: answer,
-  fail: (error: unknown) => answer(error ?? new StackTraces.UsageError("the handler called context.fail()")),
-  succeed: (result: unknown) => answer(null, result)
-})
-
-type Callback = (error?: unknown, result?: unknown) => void
 
 /** A handler that takes a callback often returns something incidental, such as a timer. Its return value is used as the
  * result only if it is clearly a response, or if the handler never uses the callback. */
@@ -139,7 +51,7 @@ const resultOf = (
 ) => {
   const { promise, reject, resolve } = Promise.withResolvers<unknown>()
   let answered = false
-  const answer: Callback = (error, result) => {
+  const answer: LambdaPayload.Callback = (error, result) => {
     if (answered) return console.error("the handler responded twice; the second response was ignored")
     answered = true
     if (error === undefined || error === null) resolve(result)
@@ -147,7 +59,7 @@ const resultOf = (
   }
   // A callback-style handler may fail with an unhandled rejection and never call back.
   call.onLost = (error) => answered || answer(error)
-  const returned = handler(values.event, contextOf(call, values.about, answer), answer)
+  const returned = handler(values.event, LambdaPayload.contextOf(call.context, values.about, answer), answer)
   if (isObject(returned) && typeof returned["then"] === "function") {
     Promise.resolve(returned).then(
       (result) => result === undefined && answered ? undefined : answer(null, result),
@@ -157,40 +69,12 @@ const resultOf = (
   return promise
 }
 
-/** A result without `statusCode` becomes the response body. */
-const responseOf = (result: unknown): Response => {
-  if (!isObject(result) || !("statusCode" in result)) {
-    if (result === undefined) throw new StackTraces.UsageError("the handler returned nothing: is a `return` missing?")
-    const text = typeof result === "string" ? result : JSON.stringify(result)
-    return new Response(text, { headers: { "content-type": "application/json" } })
-  }
-  const { body, cookies, headers, isBase64Encoded, multiValueHeaders, statusCode } = result
-  const status = Number(statusCode)
-  if (!Number.isInteger(status) || status < 200 || status > 599) {
-    throw new StackTraces.UsageError(
-      `the handler returned statusCode ${String(statusCode)}; expected an integer from 200 to 599`
-    )
-  }
-  const all = new Headers()
-  for (const [name, value] of entriesOf(headers)) all.set(name, String(value))
-  for (const [name, values] of entriesOf(multiValueHeaders)) {
-    const list = (Array.isArray(values) ? values : [values]).map(String)
-    // API Gateway merges `headers` and `multiValueHeaders`. A value that appears in both is sent only once.
-    if (list.some((value) => value === all.get(name))) all.delete(name)
-    for (const value of list) all.append(name, value)
-  }
-  for (const cookie of Array.isArray(cookies) ? cookies : []) all.append("set-cookie", String(cookie))
-  const text = typeof body === "string" || body === undefined || body === null ? body ?? "" : JSON.stringify(body)
-  const bytes = Buffer.from(text, isBase64Encoded === true ? "base64" : "utf8")
-  const isEmpty = bytes.length === 0 || status === 204 || status === 205 || status === 304
-  return new Response(isEmpty ? null : bytes, { status, headers: all })
-}
-
-const entriesOf = (fields: unknown): ReadonlyArray<[string, unknown]> =>
-  isObject(fields) ? Object.entries(fields).filter(([, value]) => value !== undefined && value !== null) : []
-
 export const make = (handler: Method, about: Control.StartHead): Handler => async (call) => {
   call.awaits = "the handler's promise or callback"
-  const event = eventOf(call.head, await readBody(call))
-  await ResponseWriter.send(call, responseOf(await resultOf(handler, call, { event, about })))
+  const { callId, client, headers, method, origin, url } = call.head
+  const request = { callId, client, method, origin, url, headers: HeaderBlock.toPairs(headers) }
+  const event = LambdaPayload.eventOf(request, await readBody(call))
+  const response = LambdaPayload.responseOf(await resultOf(handler, call, { event, about }))
+  if (typeof response === "string") throw new StackTraces.UsageError(response)
+  await ResponseWriter.send(call, response)
 }

@@ -1,55 +1,11 @@
 /** Chooses the encoding, status, headers and byte range of a static file's response. */
-import { lookup } from "mrmime"
 import Negotiator from "negotiator"
 import type * as Http from "node:http"
-import * as Path from "node:path"
 import { combineRanges, parse as parseRange } from "range-parser"
+import * as MediaType from "../../../platform/functions/MediaType.ts"
 import type { Content, Site } from "./SiteFiles.ts"
 
 const encodings = [["br", ".br"], ["zstd", ".zst"], ["gzip", ".gz"]] as const
-
-const office = "application/vnd.openxmlformats-officedocument"
-
-/** `mrmime` omits vendor types. */
-const extraTypes: Readonly<Record<string, string>> = {
-  ".7z": "application/x-7z-compressed",
-  ".apk": "application/vnd.android.package-archive",
-  ".avi": "video/x-msvideo",
-  ".bz2": "application/x-bzip2",
-  ".deb": "application/vnd.debian.binary-package",
-  ".dmg": "application/x-apple-diskimage",
-  ".docx": `${office}.wordprocessingml.document`,
-  ".eot": "application/vnd.ms-fontobject",
-  ".flac": "audio/flac",
-  ".ico": "image/x-icon",
-  ".kml": "application/vnd.google-earth.kml+xml",
-  ".m3u": "audio/x-mpegurl",
-  ".m3u8": "application/vnd.apple.mpegurl",
-  ".m4v": "video/x-m4v",
-  ".mkv": "video/x-matroska",
-  ".odp": "application/vnd.oasis.opendocument.presentation",
-  ".ods": "application/vnd.oasis.opendocument.spreadsheet",
-  ".odt": "application/vnd.oasis.opendocument.text",
-  ".pkpass": "application/vnd.apple.pkpass",
-  ".ppt": "application/vnd.ms-powerpoint",
-  ".pptx": `${office}.presentationml.presentation`,
-  ".rar": "application/vnd.rar",
-  ".srt": "application/x-subrip",
-  ".tar": "application/x-tar",
-  ".usdz": "model/vnd.usdz+zip",
-  ".vcf": "text/vcard",
-  ".xls": "application/vnd.ms-excel",
-  ".xlsx": `${office}.spreadsheetml.sheet`,
-  ".xz": "application/x-xz"
-}
-
-const typeOf = (path: string): string => {
-  if (path.endsWith("/apple-app-site-association")) return "application/json"
-  const extension = Path.posix.extname(path).toLowerCase()
-  const type: unknown = extraTypes[extension] ?? lookup(extension)
-  if (typeof type !== "string") return "application/octet-stream"
-  return type.startsWith("text/") ? `${type}; charset=utf-8` : type
-}
 
 /** Selects a file or one of its precompressed variants, and returns the headers that describe the selection. */
 export const select = (
@@ -57,7 +13,7 @@ export const select = (
   path: string,
   headers: Http.IncomingHttpHeaders
 ): { readonly location: string; readonly fields: ReadonlyArray<string> } => {
-  const fields = ["Content-Type", typeOf(path)]
+  const fields = ["Content-Type", MediaType.of(path)]
   const available = encodings.filter(([, suffix]) => files.has(path + suffix))
   if (available.length > 0) fields.push("Vary", "Accept-Encoding")
   const accepted = available.length > 0 && headers.range === undefined

@@ -1,0 +1,235 @@
+/** Reads a function's settings and bundles it. This happens locally, so code that fails to compile never reaches the
+ * cluster. */
+import * as Effect from "effect/Effect"
+import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import { dirname } from "node:path"
+import type * as Bundler from "../../platform/bundler/Bundler.ts"
+import * as Routing from "../../platform/bundler/Routing.ts"
+import * as WebSocketHint from "../../platform/bundler/WebSocketHint.ts"
+import * as Manifest from "../../platform/functions/Manifest.ts"
+import type * as Options from "../../platform/functions/options/Options.ts"
+import { CommandError, UsageError } from "../Failure.ts"
+import * as DeployOption from "../options/DeployOption.ts"
+import * as DeployOptions from "../options/DeployOptions.ts"
+import * as Domains from "../options/Domains.ts"
+import * as FunctionJson from "../options/FunctionJson.ts"
+import type * as OptionFlags from "../options/OptionFlags.ts"
+import * as TasksOption from "../options/TasksOption.ts"
+import * as Progress from "../output/Progress.ts"
+import { type Bundled, Session } from "../Session.ts"
+import * as DeployPath from "./DeployPath.ts"
+import * as DeployReport from "./DeployReport.ts"
+import * as EntryFallback from "./EntryFallback.ts"
+import * as Environments from "./Environments.ts"
+import * as FunctionSettings from "./FunctionSettings.ts"
+import * as LiveSettings from "./LiveSettings.ts"
+
+export interface Bundle extends EntryFallback.Candidate<Bundle> {
+  /** The base directory for source locations. */
+  readonly folder: string
+  /** Settings from `function.json`. */
+  readonly settings: Pick<FunctionSettings.Settings, "env" | "limits">
+  /** The live version, if the bundle inherits its settings. */
+  readonly live?: LiveSettings.Live | undefined
+  /** The source and settings files that went into the bundle. */
+  readonly inputs: ReadonlyArray<string>
+  /** A warning to print, or an empty string. */
+  readonly warning: string
+  /** Rebuilds the function for the worker runtime. Only present if the function can also run as a worker. */
+  readonly fallback?: Effect.Effect<Bundle, CommandError, Session>
+}
+
+export interface Flags extends OptionFlags.Values {
+  readonly external?: ReadonlyArray<string>
+  readonly runtime?: string | undefined
+  readonly spa?: boolean
+  readonly name?: string | undefined
+  /** The node whose live version supplies the settings that the project and the flags leave out. */
+  readonly inheritFrom?: URL | undefined
+  readonly startScript?: boolean
+  readonly detachVolume?: ReadonlyArray<string>
+  readonly type?: string | undefined
+  readonly environment?: string | undefined
+}
+
+/** Returns the options that select a bundle's runtime. */
+const runtimeOptions = ({ runtime, style }: Bundled, spa = style === "spa"): Options.Options =>
+  runtime === "process" ? { runtime } : runtime === "static" ? { static: spa ? { spa } : {} } : {}
+
+/** Tells the bundler which commands the function runs besides its server. */
+const tasksOf = ({ processes, release, schedules = [] }: Options.Options) => {
+  const tasks = [release, ...Object.values(processes ?? {}), ...schedules].flatMap((task) => task?.command ?? [])
+  return processes === undefined && tasks.length === 0 ? {} : { tasks, hasProcesses: processes !== undefined }
+}
+
+const canScale = (options: Options.Options): boolean => (options.singleInstance ?? options.volumes) === undefined
+
+/** Returns a function's options, and the runtime and the handler type that the flags request. */
+const resolveFlags = (flags: Flags, { fields, procfile }: FunctionSettings.Settings) =>
+  Effect.catchTag(
+    Effect.all([
+      DeployOptions.resolve(flags, fields, procfile),
+      DeployOption.decodeFlag("runtime", Schema.UndefinedOr(FunctionSettings.Runtime), flags.runtime),
+      DeployOption.decodeFlag("type", Schema.UndefinedOr(FunctionJson.HandlerType), flags.type)
+    ]),
+    "UsageError",
+    ({ message }) => Effect.fail(new CommandError({ message, reason: "usage" }))
+  )
+
+export const isName = Schema.is(Manifest.FunctionName)
+
+/** A function's settings, once the flags and any live version are applied. */
+interface Recipe {
+  readonly path: string
+  readonly flags: Flags
+  /** Absent until the bundler has named the function. */
+  readonly name: string | undefined
+  readonly live: LiveSettings.Live | undefined
+  readonly settings: FunctionSettings.Settings
+  readonly options: Options.Options
+  readonly build: Bundler.Options
+}
+
+const usesProcfile = (flags: Flags, { fields }: FunctionSettings.Settings): boolean =>
+  flags.procfile === true || fields.procfile === true
+
+const prepare = Effect.fnUntraced(
+  function*(path: string, flags: Flags, own: FunctionSettings.Settings, name: string | undefined) {
+    const live = flags.inheritFrom !== undefined && isName(name)
+      ? yield* LiveSettings.read(flags.inheritFrom, name)
+      : undefined
+    const settings = live ? LiveSettings.inherit(live, own, usesProcfile(flags, own), flags.detachVolume) : own
+    const { fields } = settings
+    const [options, runtime = settings.build?.runtime, type = fields.type] = yield* resolveFlags(flags, settings)
+    const { export: exported, headers, redirects, routes } = fields
+    const build: Bundler.Options = {
+      ...settings.build,
+      runtime,
+      routing: { type, export: exported, routes, redirects, headers, spa: flags.spa === true || settings.spa },
+      procfile: settings.procfile,
+      ...tasksOf(options),
+      volumes: options.volumes,
+      external: [...flags.external ?? [], ...settings.external],
+      files: settings.files
+    }
+    const recipe: Recipe = { path, flags, name, live, settings, options, build }
+    return recipe
+  }
+)
+
+const noticesOf = ({ build: { routing }, flags, options, path, settings }: Recipe, sent: Bundled, folder: string) => {
+  const isServed = sent.runtime === "static" || Routing.isDeclared(routing)
+  const idle = isServed ? [] : (["redirects", "headers"] as const).filter((name) => routing?.[name] !== undefined)
+  return [
+    ...settings.notices,
+    ...Environments.checkRename(settings.fields, flags.name),
+    ...TasksOption.notices(options, settings.procfile),
+    ...sent.notices ?? [],
+    ...sent.runtime === "process" && canScale(options) ? WebSocketHint.notices(folder) : [],
+    ...settings.ignored === undefined ? [] : [DeployPath.formatIgnoredSettings(path, settings.ignored)],
+    ...routing?.spa === true && !isServed ? [`"spa" has no effect because ${path} is not a static site`] : [],
+    ...idle.map((name) => `"${name}" has no effect because ${path} is not a static site and has no "routes" or "type"`)
+  ]
+}
+
+/** Runs the bundler. The result can rebuild itself in the ways that an older cluster or function may need. */
+const build: (recipe: Recipe) => Effect.Effect<Bundle, CommandError, Session> = Effect.fnUntraced(
+  function*(recipe: Recipe) {
+    const { flags, live, options, path, settings } = recipe
+    const bundler = yield* (yield* Session).loadBundler
+    const { entry = path, inputs = [entry], warnings = [], ...sent } = yield* Effect.mapError(
+      bundler.bundle(settings.path, recipe.build),
+      ({ message }) => new CommandError({ message, reason: "not-bundled" })
+    )
+    const wantsScript = flags.startScript === true || usesProcfile(flags, settings)
+    if (wantsScript && sent.scriptProblem !== undefined) {
+      return yield* new CommandError({ message: sent.scriptProblem, reason: "not-bundled" })
+    }
+    const rebuild = (changes: Bundler.Options) => build({ ...recipe, build: { ...recipe.build, ...changes } })
+    const inferred = sent.name ?? bundler.nameOf(path)
+    return {
+      ...sent,
+      name: recipe.name ?? (flags.environment === undefined ? inferred : `${inferred}-${flags.environment}`),
+      live,
+      hasDefaultName: settings.name === undefined,
+      notices: noticesOf(recipe, sent, dirname(entry)),
+      folder: dirname(entry),
+      settings,
+      options: {
+        ...options,
+        ...sent.options,
+        ...runtimeOptions(sent, recipe.build.routing?.spa),
+        ...sent.command === null ? { web: false } : {}
+      },
+      domains: [...flags.domain ?? [], ...Domains.domainsIn(settings.fields)],
+      inputs: [...inputs, ...settings.inputs],
+      warning: warnings.length === 0 ? "" : DeployPath.formatSkippedPackages(warnings),
+      ...!wantsScript && { withoutScript: (start: "entry" | "legacy") => rebuild({ start }) },
+      ...sent.worksInWorker === true && { fallback: rebuild({ runtime: "worker" }) }
+    }
+  }
+)
+
+/** Bundles a file or directory. Compile errors include `file:line:column`. */
+export const make = Effect.fn("DeployBundle.make")(function*(path: string, flags: Flags = {}) {
+  const own = yield* FunctionSettings.read(path, flags.environment)
+  const name = flags.name ?? own.name
+  const bundle = yield* build(yield* prepare(path, flags, own, name))
+  if (name !== undefined || flags.inheritFrom === undefined) return bundle
+  // A build is named after its project, which only the bundler finds. The name leads to the live version.
+  const named = yield* prepare(path, flags, own, bundle.name)
+  return named.live === undefined ? bundle : yield* build(named)
+})
+
+/** Bundles every path up front, so that compile errors and duplicate names are reported before anything is deployed. */
+export const makeAll = Effect.fn("DeployBundle.makeAll")(function*(
+  paths: ReadonlyArray<string>,
+  { remedy, target, ...flags }: Flags & {
+    /** The node that will receive the deploy. */
+    readonly target?: URL | undefined
+    readonly remedy?: string
+    readonly json?: boolean
+  }
+) {
+  const { name } = flags
+  if (paths.includes("")) return yield* new UsageError({ message: "the path to deploy must not be empty" })
+  const results = yield* Effect.forEach(
+    paths,
+    (path) => Effect.result(Progress.unless(flags.json !== false, `preparing ${path}`, make(path, flags)))
+  )
+  const failures = results.filter(Result.isFailure).map(({ failure }) => failure)
+  const misuse = failures.find(({ reason }) => reason === "usage")
+  if (misuse !== undefined) return yield* new UsageError({ message: misuse.message })
+  const refusal = failures.find(({ answer, reason }) => answer !== undefined || reason === "unreachable")
+  if (refusal !== undefined) return yield* refusal
+  if (failures.length > 0) {
+    return yield* new CommandError({
+      message: failures.map(({ message }) => message).join("\n"),
+      ...(paths.length > 1 ? { remedy: `None of the ${paths.length} functions was deployed.` } : {}),
+      reason: "not-bundled"
+    })
+  }
+  const bundles = yield* Effect.forEach(
+    results.filter(Result.isSuccess),
+    ({ success }) => EntryFallback.choose<Bundle>(isName(success.name) ? target : undefined, success)
+  )
+  const { printError } = yield* Session
+  yield* Effect.forEach(bundles, ({ warning }) => warning === "" ? Effect.void : printError(warning), { discard: true })
+  for (const each of bundles) {
+    if (flags.json !== true) yield* printError(DeployReport.runtime(name ?? each.name, each))
+    for (const notice of each.notices ?? []) yield* DeployReport.warn(notice)
+  }
+  const names = yield* Effect.forEach(
+    bundles,
+    (bundle, at) => DeployPath.requireName(paths[at] ?? "", name ?? bundle.name, remedy)
+  )
+  const duplicate = names.findIndex((name, index) => names.indexOf(name) < index)
+  if (duplicate === -1) {
+    return bundles.map((bundle) => name === undefined ? bundle : { ...bundle, name, hasDefaultName: false })
+  }
+  const first = paths[names.indexOf(names[duplicate] ?? "")]
+  return yield* new UsageError({
+    message: `${first} and ${paths[duplicate]} would both be deployed as "${names[duplicate]}"`
+  })
+})

@@ -1,0 +1,131 @@
+/** Chooses the public files of a project that declares its handlers, and checks its redirects and headers.
+ *
+ * The public files are copied to a directory of their own, so nothing else in the project can be served. */
+import * as Path from "node:path"
+import * as TextFile from "../../library/os/TextFile.ts"
+import * as MediaType from "../functions/MediaType.ts"
+import * as SiteHeaders from "../functions/SiteHeaders.ts"
+import * as SiteIndex from "../functions/SiteIndex.ts"
+import type { Generated, Options, Plan } from "./Bundled.ts"
+import { displayPath, fileError, listPaths } from "./Diagnostic.ts"
+import * as FileTree from "./FileTree.ts"
+import * as Packages from "./Packages.ts"
+import * as RouteTable from "./router/RouteTable.ts"
+import * as Routing from "./Routing.ts"
+import * as Site from "./Site.ts"
+import * as SiteBackend from "./SiteBackend.ts"
+
+export const name = ".shoal-public"
+
+export interface Project {
+  readonly directory: string
+  readonly routes: ReadonlyArray<Routing.Route & { readonly source: string | undefined }>
+  readonly routing: Routing.Routing
+  readonly options: Options
+  /** Lists the modules and other files that the handlers import. */
+  readonly findCode: () => Promise<ReadonlyArray<string>>
+}
+
+export interface PublicDirectory {
+  /** The options of the router's `Pages`, if it has anything to do. */
+  readonly pages?: object
+  readonly files: Pick<Generated, "copies" | "served">
+  readonly plan: Pick<Plan, "public">
+  readonly notices: ReadonlyArray<string>
+  readonly inputs: ReadonlyArray<string>
+}
+
+/** The files in a project's root that configure tools. */
+const toolFile =
+  /^(?:package(?:-lock)?\.json|(?:yarn|bun|deno)\.lockb?|pnpm-.*\.yaml|[jt]sconfig.*\.json|(?:vercel|now)\.json|netlify\.toml|wrangler\..*|Procfile)$/
+
+/** Splits the files of the static directory into public files and server code, by their paths in that directory. */
+const select = async (output: string, { directory, findCode, options, routes }: Project) => {
+  const boundary = Packages.workspaceOf(directory) ?? directory
+  if (!FileTree.isDirectory(output)) {
+    throw fileError(output, `is the "static" directory, but does not exist: build the project first`)
+  }
+  if (!FileTree.isInside(boundary, output)) {
+    throw fileError(output, `is the "static" directory, but is outside the project`)
+  }
+  const { envFiles = [], excluded = [], files: listed = [] } = options
+  const tree = new FileTree.FileTree({ copiesLinks: true, excluded: [...excluded, ...envFiles] })
+  const skip = (path: string): boolean =>
+    /^(?:\.(?!well-known$)|node_modules$|function\.json$)/.test(Path.basename(path)) ||
+    (Path.dirname(path) === directory && toolFile.test(Path.basename(path)))
+  tree.addAll(output, { boundary, skip })
+  const sources = new Map(tree.list(output).flatMap((file) => "source" in file ? [[file.path, file.source]] : []))
+  const handlers = routes.flatMap(({ source }) => source ?? [])
+  // A handler may import a page or a data file from a directory that is meant to be public.
+  const holdsCode = FileTree.isInside(output, directory) || handlers.some((file) => FileTree.isInside(output, file))
+  const code = new Set(holdsCode ? [...handlers, ...await findCode()] : [])
+  const guessed = holdsCode ? SiteBackend.findIn(output, [...sources.keys()]) : new Set()
+  const isServer = ([path, source]: readonly [string, string]): boolean =>
+    (code.has(source) || guessed.has(path)) && (handlers.includes(source) || !listed.includes(source))
+  const { server = [], visible = [] } = Object.groupBy(sources, (file) => isServer(file) ? "server" : "visible")
+  const withheld = server.map(([, source]) => source).filter((source) => !handlers.includes(source))
+  return { sources: new Map(visible), withheld, inputs: [...tree.sources, ...tree.directories] }
+}
+
+const read = (file: string | undefined): string => {
+  const text = file === undefined ? "" : TextFile.decode(FileTree.read(file))
+  if (text === undefined) throw fileError(file ?? "", "is not UTF-8 text: save it as UTF-8")
+  return text
+}
+
+export const make = async (project: Project): Promise<PublicDirectory> => {
+  const { directory, options: { staticDirectory: output }, routes, routing } = project
+  const { inputs = [], sources = new Map<string, string>(), withheld = [] } = output === undefined
+    ? {}
+    : await select(output, project)
+  const own = { redirects: read(sources.get("_redirects")), headers: read(sources.get("_headers")) }
+  for (const each of ["_redirects", "_headers"]) sources.delete(each)
+  const table = RouteTable.make(routes.map((route) => ({ ...route, methods: Routing.methodsOf(route) })))
+  const isRouted = (target: string): boolean => RouteTable.methods.some((method) => table(method, target) !== undefined)
+  const rules = Site.checkRules({ output: output ?? directory, own, paths: [...sources.keys()], isRouted }, {
+    directory,
+    rules: { redirects: routing.redirects }
+  })
+  const routeOf = (path: string) => table("GET", SiteIndex.encodePath(`/${path}`))?.route
+  for (const path of sources.keys()) {
+    if (rules.hidden.has(path) || routeOf(path)?.blocked !== undefined) sources.delete(path)
+  }
+  const shadows = [...sources].filter(([path]) => {
+    const route = routeOf(path.replace(/\bindex\.html$/, ""))
+    return route?.overridesFiles !== true && /^[^:*]*$/.test(route?.path ?? "*")
+  })
+  const lines = Routing.headerLines(routing)
+  const sharedHeaders = lines.join("\n")
+  const notices = [
+    ...rules.notices,
+    ...Site.describeDeclared(directory, "headers", lines, SiteHeaders.parse(sharedHeaders).problems),
+    ...withheld.length === 0 ? [] : [
+      `these files are not public, because they are server code or a handler imports them: ${
+        listPaths(withheld, 20)
+      }. ` +
+      `To publish one, list it under "files" in function.json`
+    ],
+    ...shadows.map(([, source]) => `${displayPath(source)} answers GET requests in place of the route with its path`)
+  ]
+  const hasFiles = sources.size > 0
+  if (!hasFiles && rules.texts.redirects + sharedHeaders === "") return { files: {}, plan: {}, notices, inputs }
+  // The gateway knows nothing of the rules, so it may serve only the files of a project whose rules leave them alone.
+  const settings = SiteIndex.parseSettings({ ...rules.texts, headers: `${rules.texts.headers}\n${sharedHeaders}` })
+  const isRuled = (url: string): boolean =>
+    routeOf(url.slice(1))?.overridesFiles === true || settings.headers.match(url).length > 0 ||
+    settings.redirects.match(url).some(([rule]) => rule.isForced)
+  const isPlain = sources.keys().every((path) =>
+    !isRuled(`/${path}`) && !isRuled(`/${path.replace(/\bindex\.html$/, "")}`)
+  )
+  const types = Object.fromEntries(sources.keys().map((path) => [`/${path}`, MediaType.of(`/${path}`)]))
+  const copies = new Map(sources.entries().map(([path, source]) => [Path.join(directory, name, path), source]))
+  return {
+    pages: { ...rules.texts, sharedHeaders, types, spa: routing.spa === true },
+    files: hasFiles ? { copies, ...isPlain && { served: Path.join(directory, name) } } : {},
+    plan: output !== undefined && hasFiles
+      ? { public: { directory: displayPath(output), files: [...sources.keys()] } }
+      : {},
+    notices,
+    inputs
+  }
+}

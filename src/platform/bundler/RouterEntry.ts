@@ -1,0 +1,151 @@
+/** Generates the entry module of a project that declares its handlers, and the router that the module imports. */
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import { fileURLToPath } from "node:url"
+import { ResolverFactory } from "rolldown/experimental"
+import type { Generated, Options, Plan } from "./Bundled.ts"
+import { type BundleError, displayPath, fileError } from "./Diagnostic.ts"
+import * as Entry from "./Entry.ts"
+import * as FileTree from "./FileTree.ts"
+import * as Packages from "./Packages.ts"
+import * as PublicDirectory from "./PublicDirectory.ts"
+import * as Routing from "./Routing.ts"
+import * as WorkerBundle from "./WorkerBundle.ts"
+
+export interface Project {
+  readonly entry: string
+  readonly generated: Generated
+  readonly plan: Plan
+  readonly notices: ReadonlyArray<string>
+  /** The files and directories to watch, besides the code. */
+  readonly inputs: ReadonlyArray<string>
+}
+
+interface Resolved extends Routing.Route {
+  readonly type: Routing.HandlerType
+  readonly label: string
+  /** The real path of `file`. Absent if the route is blocked and has no file. */
+  readonly source: string | undefined
+}
+
+const routerName = ".shoal-router.mjs"
+const googleFramework = "@google-cloud/functions-framework"
+
+let router: Promise<string> | undefined
+
+/** In a checkout, the router is several TypeScript modules. */
+const buildRouter = async (): Promise<string> => {
+  const { build } = await import("rolldown")
+  const input = fileURLToPath(new URL("./router/RouterMain.ts", import.meta.url))
+  const experimental = { attachDebugInfo: "none" } as const
+  const { output } = await build({ input, platform: "node", write: false, experimental, output: { comments: false } })
+  return output[0].code
+}
+
+const routeError = (directory: string, at: number, route: Routing.Route, message: string): BundleError => {
+  const trigger = (route.path ?? route.schedule) === undefined ? "" : ` (${Routing.triggerOf(route)})`
+  return fileError(Path.join(directory, "function.json"), `has an invalid entry, routes[${at}]${trigger}: ${message}`)
+}
+
+const resolveRoutes = (directory: string, routing: Routing.Routing, routes: ReadonlyArray<Routing.Route>) => {
+  const problem = Routing.check(routes)
+  if (problem !== undefined) throw routeError(directory, problem.at, routes[problem.at] ?? {}, problem.message)
+  const boundary = Packages.workspaceOf(directory) ?? directory
+  return routes.map((route, at): Resolved => {
+    const type = route.type ?? routing.type ?? "fetch"
+    const name = route.export ?? routing.export
+    const found = route.file === undefined ? undefined : Entry.resolveSource(Path.resolve(directory, route.file))
+    const source = found && Fs.realpathSync(found)
+    if (route.blocked === undefined && source === undefined) {
+      throw routeError(directory, at, route, `${route.file} does not exist, or is not JavaScript or TypeScript`)
+    }
+    if (source !== undefined && routing.routes !== undefined && !FileTree.isInside(boundary, source)) {
+      throw routeError(directory, at, route, `${route.file} is outside the project, ${displayPath(boundary)}`)
+    }
+    const label = `the ${type} route ${Routing.triggerOf(route)}`
+    return { ...route, ...name !== undefined && { export: name }, type, label, source }
+  })
+}
+
+const importOf = (directory: string, file: string): string =>
+  `import(${JSON.stringify(`./${FileTree.relativeTo(directory, file).replace(/[%?#]/g, encodeURIComponent)}`)})`
+
+/** Google's framework must be the project's own copy, because the handlers register with it. */
+const googleAdapter = (directory: string, source: string): string => {
+  const resolver = new ResolverFactory({ conditionNames: ["node", "require", "default"] })
+  const imports = [googleFramework, `${googleFramework}/testing`].map((specifier) => {
+    const { path } = resolver.sync(Path.dirname(source), specifier)
+    if (path !== undefined) return importOf(directory, path)
+    const folder = displayPath(Packages.projectOf(Path.dirname(source)))
+    throw fileError(source, `needs Google's framework: run \`npm install ${googleFramework}@latest\` in ${folder}`)
+  })
+  return `Router.google(() => Promise.all([${imports.join(", ")}]))`
+}
+
+const adapterOf = (directory: string, source: string, type: Routing.HandlerType): string =>
+  type === "google"
+    ? googleAdapter(directory, source)
+    : `Router.${type === "lambda-rest" ? "lambdaRest" : type === "openfaas" ? "openFaas" : type}`
+
+const entryCode = (directory: string, routes: ReadonlyArray<Resolved>, pages: object | undefined): string => {
+  const runPaths = Routing.runPaths(routes)
+  const lines = routes.map((route, at) => {
+    const { blocked, export: name, file = "", input, label, overridesFiles, path, source, type } = route
+    const data = { label, methods: Routing.methodsOf(route), path, runPath: runPaths[at], file, export: name, input }
+    const code = blocked !== undefined || source === undefined
+      ? ""
+      : `, code: { adapter: ${adapterOf(directory, source, type)}, load: () => ${importOf(directory, source)} }`
+    return `  { ...${JSON.stringify({ ...data, overridesFiles })}${code} }`
+  })
+  const uses = (...types: ReadonlyArray<Routing.HandlerType>): boolean =>
+    routes.some(({ type }) => types.includes(type))
+  const location = `new URL("./${PublicDirectory.name}/", import.meta.url)`
+  return [
+    `import * as Router from "./${routerName}"`,
+    uses("cloudflare") && "Router.prepareCloudflare()",
+    uses("netlify") && "Router.prepareNetlify()",
+    "Router.intercept()",
+    `const pages = ${pages && `Router.pages({ ...${JSON.stringify(pages)}, directory: ${location} })`}`,
+    `export default await Router.make([\n${lines.join(",\n")}\n], pages)\n`
+  ].filter((line) => line !== false).join("\n")
+}
+
+/** `path` is the project's directory, or its entry file if it has no routes. */
+export const make = async (path: string, routing: Routing.Routing, options: Options): Promise<Project> => {
+  const main = routing.routes === undefined ? Fs.realpathSync(Entry.entryOf(path)) : undefined
+  const directory = options.directory ?? (FileTree.isDirectory(path) ? path : Path.dirname(main ?? path))
+  const declared = routing.routes ?? [{ path: "/*", file: FileTree.relativeTo(directory, main ?? path) }]
+  const routes = resolveRoutes(directory, routing, declared)
+  const entry = Path.join(directory, ".shoal-routes.mjs")
+  const code = await (router ??= buildRouter())
+  const modules = [...new Set(routes.flatMap(({ blocked, source }) => blocked === undefined && source || []))]
+  const generate = (pages?: object): Generated => ({
+    modules,
+    code: new Map([[entry, entryCode(directory, routes, pages)], [Path.join(directory, routerName), code]])
+  })
+  const site = await PublicDirectory.make({
+    directory,
+    routes,
+    routing,
+    options,
+    // The real build reports any error.
+    findCode: () =>
+      WorkerBundle.make(entry, { ...options, generated: generate() }).then(({ inputs }) => inputs, () => modules)
+  })
+  return {
+    entry,
+    generated: { ...generate(site.pages), ...site.files },
+    notices: site.notices,
+    inputs: site.inputs,
+    plan: {
+      ...site.plan,
+      routes: routes.map(({ blocked, export: name, file, type, ...route }) => ({
+        trigger: Routing.triggerOf(route),
+        type,
+        file,
+        export: name,
+        blocked
+      }))
+    }
+  }
+}

@@ -1,0 +1,181 @@
+/** Calls the handlers that take a `Request`: Shoal's own, Cloudflare Workers, and Netlify Functions. */
+import * as Adapter from "./Adapter.ts"
+import * as EventAdapters from "./EventAdapters.ts"
+import * as RoutePath from "./RoutePath.ts"
+
+/** Finds a function, an object with `fetch`, or one export per method. */
+export const find = (module: unknown, name?: string): Adapter.Method | undefined => {
+  const exported = Adapter.exportOf(module, name ?? "default")
+  const main = Adapter.methodOf(exported, "fetch") ?? exported
+  if (Adapter.isFunction(main)) return main
+  const of = (method: string): unknown => Adapter.exportOf(module, method) ?? (method === "HEAD" && of("GET"))
+  const allowed: ReadonlyArray<string> = name === undefined
+    ? RoutePath.methods.filter((method) => Adapter.isFunction(of(method)))
+    : []
+  return allowed.length === 0 ? undefined : (request, ...rest) => {
+    const method = String(Adapter.fieldOf(request, "method"))
+    const handler = allowed.includes(method) && of(method)
+    return Adapter.isFunction(handler)
+      ? handler(request, ...rest)
+      : new Response(null, { status: method === "OPTIONS" ? 204 : 405, headers: { allow: allowed.join(", ") } })
+  }
+}
+
+/** Adds fields to a context, whose own members may be getters. */
+const extend = (context: object, fields: object): object =>
+  new Proxy(context, { get: (target, name) => Reflect.get(Object.hasOwn(fields, name) ? fields : target, name) })
+
+/** Runs a Workers-style `scheduled` handler. The run fails if one of its `waitUntil` tasks does. */
+const runScheduled = async (scheduled: Adapter.Method, { context, run }: Adapter.Call, env: object) => {
+  const tasks: Array<Promise<unknown>> = []
+  let mayRetry = true
+  const noRetry = (): void => void (mayRetry = false)
+  const waitUntil = (work: unknown): void => {
+    const task = Promise.resolve(work)
+    tasks.push(task)
+    context.waitUntil(task.catch(() => {}))
+  }
+  try {
+    const controller = { type: "scheduled", cron: run?.cron, scheduledTime: Date.parse(run?.time ?? ""), noRetry }
+    await scheduled({ ...controller, waitUntil }, env, extend(context, { waitUntil }))
+    while (tasks.length > 0) await Promise.all(tasks.splice(0))
+    return new Response(null, { status: 204 })
+  } catch (error) {
+    if (mayRetry) throw error
+    console.error(error)
+    // Jobs are not retried after a 4xx status.
+    return new Response("the scheduled handler failed after calling noRetry()", { status: 422 })
+  }
+}
+
+const scheduledOf = ({ module, route }: Adapter.Source): Adapter.Method | undefined =>
+  [Adapter.exportOf(module, route.export ?? "default"), module]
+    .filter((owner) => Adapter.isObject(owner) && "scheduled" in owner)
+    .map((owner) => Adapter.methodOf(owner, "scheduled"))[0]
+
+export const fetch: Adapter.Adapter = (source) => {
+  const [handler, scheduled] = [find(source.module, source.route.export), scheduledOf(source)]
+  if (handler === undefined && (scheduled === undefined || source.route.path !== undefined)) return undefined
+  return async (call) =>
+    call.run !== undefined && scheduled !== undefined
+      ? runScheduled(scheduled, call, call.env)
+      : handler?.(call.request, call.env, extend(call.context, { params: call.params }))
+}
+
+const listeners = new Map<string, Array<Adapter.Method>>()
+
+/** Defines the globals of a Worker. They must exist before its module loads. */
+export const prepareCloudflare = (): void => {
+  const addEventListener = (type: string, listener: Adapter.Method): void => {
+    if (!listeners.has(type)) {
+      // A Worker in the service worker format reads its variables from globals.
+      for (const [name, value] of Object.entries(process.env)) {
+        if (!(name in globalThis)) Reflect.set(globalThis, name, value)
+      }
+    }
+    listeners.set(type, [...listeners.get(type) ?? [], listener])
+  }
+  // A cache may always miss.
+  const cache = { match: async () => undefined, put: async () => undefined, delete: async () => false }
+  Object.assign(globalThis, { addEventListener, self: globalThis, caches: { default: cache, open: async () => cache } })
+}
+
+const dispatchFetch: Adapter.Method = (request, _, context) => {
+  const responses: Array<unknown> = []
+  const event = {
+    type: "fetch",
+    request,
+    respondWith: (response: unknown) => void responses.push(response),
+    waitUntil: Adapter.fieldOf(context, "waitUntil"),
+    passThroughOnException: () => {}
+  }
+  for (const listener of listeners.get("fetch") ?? []) if (responses.length === 0) listener(event)
+  if (responses.length === 0) throw new Error("no fetch listener called respondWith(), and there is no origin server")
+  return responses[0]
+}
+
+const dispatchScheduled: Adapter.Method = (event) =>
+  Promise.all((listeners.get("scheduled") ?? []).map(async (listener) => listener(event)))
+
+export const cloudflare: Adapter.Adapter = (source) => {
+  const { module, route } = source
+  const handler = find(module, route.export) ?? (listeners.has("fetch") ? dispatchFetch : undefined)
+  const scheduled = scheduledOf(source) ?? (listeners.has("scheduled") ? dispatchScheduled : undefined)
+  if ((route.path === undefined ? scheduled : handler ?? scheduled) === undefined) return undefined
+  return async (call) => {
+    const fetch = (input: string | URL | Request, init?: RequestInit) => call.serveFile(new Request(input, init))
+    const env = { ASSETS: { fetch }, ...call.env }
+    if (call.run !== undefined && scheduled !== undefined) return runScheduled(scheduled, call, env)
+    if (handler === undefined) return new Response("This function only runs on a schedule.\n", { status: 404 })
+    Adapter.setClient(call, "cf-connecting-ip", "x-real-ip")
+    const context = extend(call.context, { passThroughOnException: () => {}, props: {} })
+    return handler(Object.assign(call.request, { cf: {} }), env, context)
+  }
+}
+
+/** Defines the global that Netlify's functions read their variables from. */
+export const prepareNetlify = (): void => {
+  const env = {
+    get: (name: string) => process.env[name],
+    has: (name: string) => name in process.env,
+    set: (name: string, value: string) => void (process.env[name] = value),
+    delete: (name: string) => void delete process.env[name],
+    toObject: () => ({ ...process.env })
+  }
+  Object.assign(globalThis, { Netlify: { env } })
+}
+
+type Cookie = Readonly<Record<string, unknown>>
+
+const formatCookie = ({ expires, name, value, ...cookie }: Cookie): string => {
+  const date = expires instanceof Date || typeof expires === "number" ? new Date(expires).toUTCString() : undefined
+  const { domain, httpOnly, maxAge, path, sameSite, secure } = cookie
+  const attributes = { Secure: secure, HttpOnly: httpOnly, "Max-Age": maxAge, Domain: domain, SameSite: sameSite }
+  const parts = Object.entries({ [String(name)]: value, ...attributes, Path: path, Expires: date })
+    .filter(([, each]) => each !== undefined && each !== false)
+    .map(([key, each]) => each === true ? key : `${key}=${String(each)}`)
+  if (parts.some((part) => part.includes(";"))) throw new TypeError(`the cookie ${String(name)} contains a semicolon`)
+  return parts.join("; ")
+}
+
+const netlifyContext = ({ context, params, request, url }: Adapter.Call, changed: Array<string>): object => {
+  const { splat, ...named } = params
+  const set = (cookie: Cookie | string, value?: string): void =>
+    void changed.push(formatCookie(typeof cookie === "string" ? { name: cookie, value } : cookie))
+  return {
+    account: { id: "" },
+    cookies: {
+      get: (name: string) => new Map(Object.entries(Adapter.cookiesOf(request.headers))).get(name),
+      set,
+      delete: (cookie: Cookie | string) =>
+        set({ ...typeof cookie === "string" ? { name: cookie } : cookie, value: "", expires: 0 })
+    },
+    deploy: { context: "production", id: "", published: true },
+    geo: {},
+    ip: context.client ?? "",
+    json: (value: unknown) => Response.json(value),
+    log: console.log,
+    params: { ...named, ...splat !== undefined && { 0: splat } },
+    requestId: context.callId,
+    server: { region: "" },
+    site: { id: "", name: "", url: url.origin },
+    url,
+    waitUntil: context.waitUntil
+  }
+}
+
+/** As on Netlify, a module that exports `handler` and no default function is in the Lambda-compatible format. */
+export const netlify: Adapter.Adapter = (source) => {
+  const { module, route } = source
+  const handler = Adapter.exportOf(module, route.export ?? "default")
+  if (route.export === "handler" || !Adapter.isFunction(handler)) return EventAdapters.netlifyLambda(source)
+  return async (call) => {
+    const changed: Array<string> = []
+    Adapter.setClient(call, "x-nf-client-connection-ip")
+    const returned = await handler(call.request, netlifyContext(call, changed)) ?? new Response(null, { status: 204 })
+    if (changed.length === 0 || !(returned instanceof Response)) return returned
+    const response = Adapter.editable(returned)
+    for (const cookie of changed) response.headers.append("set-cookie", cookie)
+    return response
+  }
+}

@@ -1,0 +1,161 @@
+/** Calls the handlers that take `(req, res)`: plain listeners and apps, Vercel Functions, and Google's functions. */
+import type * as Http from "node:http"
+import * as Adapter from "./Adapter.ts"
+import * as FetchAdapters from "./FetchAdapters.ts"
+import * as NodeBridge from "./NodeBridge.ts"
+
+/** Finds the listener of a function, a server, or an Express, Koa or Fastify app. */
+const listenerOf = async (app: unknown): Promise<NodeBridge.Listener | undefined> => {
+  if (Adapter.isFunction(app)) return app
+  const ready = Adapter.methodOf(app, "ready")
+  if (ready !== undefined) {
+    await ready()
+    return listenerOf(Adapter.fieldOf(app, "server"))
+  }
+  const callback = Adapter.methodOf(app, "callback")
+  if (callback !== undefined) return listenerOf(callback())
+  const all = Adapter.methodOf(app, "listeners")?.("request")
+  if (!Array.isArray(all) || all.length === 0) return undefined
+  return (...values) => Promise.all(all.filter(Adapter.isFunction).map(async (each) => each.apply(app, values)))
+}
+
+const find = async ({ module, route, server }: Adapter.Source): Promise<NodeBridge.Listener | undefined> =>
+  await listenerOf(await Adapter.exportOf(module, route.export ?? "default")) ??
+    (route.export === undefined ? listenerOf(await server()) : undefined)
+
+const messageOf = ({ request: { body, method }, url }: Adapter.Call, path = url.pathname): NodeBridge.Message => ({
+  method,
+  url: path + url.search,
+  body
+})
+
+export const node: Adapter.Adapter = async (source) => {
+  const listener = await find(source)
+  return listener &&
+    ((call) =>
+      NodeBridge.send(
+        call,
+        messageOf(call),
+        (request, response) => listener(Object.assign(request, { params: call.params }), response)
+      ))
+}
+
+/** The framework's main module and its `testing` module, which is its API for getting a server without a port. */
+type Framework = readonly [main: unknown, testing: unknown]
+
+export const google = (load: () => Promise<Framework>): Adapter.Adapter => async ({ module, route }) => {
+  const [main, testing] = await load()
+  const invoke = (owner: unknown, name: string, ...values: ReadonlyArray<unknown>): unknown => {
+    const method = Adapter.exportOf(owner, name)
+    return Adapter.isFunction(method) ? method(...values) : undefined
+  }
+  const exported = Adapter.exportOf(module, route.export ?? "default")
+  const isRegistered = route.export !== undefined && invoke(testing, "getFunction", route.export) !== undefined
+  if (!isRegistered && !Adapter.isFunction(exported)) return undefined
+  const name = isRegistered ? route.export : `f-${crypto.randomUUID()}`
+  if (!isRegistered) invoke(main, "http", name, exported)
+  const listener = await listenerOf(invoke(testing, "getTestServer", name))
+  return listener && ((call) => NodeBridge.send(call, messageOf(call, Adapter.pathWithin(route, call.url)), listener))
+}
+
+class InvalidJson extends Error {
+  readonly statusCode = 400
+}
+
+const parseBody = (type: string, bytes: Buffer): unknown => {
+  if (type === "application/octet-stream") return bytes
+  if (type === "text/plain") return bytes.toString()
+  if (type === "application/x-www-form-urlencoded") return Adapter.parseQuery(bytes.toString())
+  if (type !== "application/json") return undefined
+  try {
+    return bytes.length === 0 ? {} : JSON.parse(bytes.toString())
+  } catch {
+    throw new InvalidJson("Invalid JSON")
+  }
+}
+
+const responseHelpers = (response: Http.ServerResponse): object => {
+  const end = (fallback: string | undefined, body: string | Uint8Array): Http.ServerResponse => {
+    const type = response.getHeader("content-type")?.toString() ?? fallback
+    if (response.statusCode === 204 || response.statusCode === 304) return response.end()
+    if (type !== undefined) {
+      const isText = typeof body === "string"
+      response.setHeader("content-type", isText ? `${type.replace(/;\s*charset=[^;]*/i, "")}; charset=utf-8` : type)
+    }
+    return response.setHeader("content-length", Buffer.byteLength(body)).end(body)
+  }
+  const json = (value: unknown): Http.ServerResponse => end("application/json", JSON.stringify(value) ?? "")
+  return {
+    json,
+    status: (statusCode: number) => Object.assign(response, { statusCode }),
+    send: (body: unknown) => {
+      if (body === undefined || body === null) return end(undefined, "")
+      if (typeof body === "string") return end("text/html", body)
+      return body instanceof Uint8Array ? end("application/octet-stream", body) : json(body)
+    },
+    redirect: (first: number | string, location = String(first)) =>
+      response.writeHead(typeof first === "number" ? first : 307, { location }).end()
+  }
+}
+
+/** `req.body` is parsed on first use, and the request stream can still be read. */
+const withHelpers =
+  (listener: NodeBridge.Listener, { request: { headers } }: Adapter.Call, bytes: Buffer) =>
+  async (request: Http.IncomingMessage, response: Http.ServerResponse): Promise<unknown> => {
+    const set = (value: unknown): unknown => {
+      Object.defineProperty(request, "body", { value, writable: true, enumerable: true, configurable: true })
+      return value
+    }
+    const get = (): unknown =>
+      set(parseBody(Adapter.mediaTypeOf(headers), headers.has("content-type") ? bytes : Buffer.alloc(0)))
+    Object.defineProperty(request, "body", { get, set, enumerable: true, configurable: true })
+    const query = Adapter.parseQuery(request.url?.replace(/^[^?]*/, "") ?? "")
+    Object.assign(request, { query, cookies: Adapter.cookiesOf(headers) })
+    try {
+      return await listener(request, Object.assign(response, responseHelpers(response)))
+    } catch (error) {
+      if (!(error instanceof InvalidJson) || response.headersSent) throw error
+      return response.writeHead(400).end(error.message)
+    }
+  }
+
+/** Vercel passes a route's parameters in the query, and calls a cron job with `GET` and the project's secret. */
+const prepare = (call: Adapter.Call): { readonly method: string; readonly url: URL } => {
+  Adapter.setClient(call, "x-real-ip", "x-vercel-forwarded-for")
+  const url = new URL(call.url)
+  const { splat: _, ...named } = call.params
+  const added = [...new URLSearchParams(call.addedQuery), ...Object.entries(named)]
+  for (const [name, value] of added) url.searchParams.set(name, value)
+  if (call.run === undefined) return { method: call.request.method, url }
+  const { headers } = call.request
+  for (const name of ["content-type", "content-length"]) headers.delete(name)
+  headers.set("user-agent", "vercel-cron/1.0")
+  if (call.env["CRON_SECRET"] !== undefined) headers.set("authorization", `Bearer ${call.env["CRON_SECRET"]}`)
+  return { method: "GET", url }
+}
+
+export const vercel: Adapter.Adapter = async (source) => {
+  const { module, route } = source
+  const exported = Adapter.exportOf(module, route.export ?? "default")
+  const runtime = Adapter.fieldOf(Adapter.exportOf(module, "config"), "runtime") ?? Adapter.exportOf(module, "runtime")
+  const isWeb = runtime === "edge" || runtime === "experimental-edge" || !Adapter.isFunction(exported) ||
+    Adapter.methodOf(exported, "fetch") !== undefined
+  const web = isWeb ? FetchAdapters.find(module, route.export) : undefined
+  if (web !== undefined) {
+    return async (call) => {
+      const [{ method, url }, { body, headers, signal }] = [prepare(call), call.request]
+      const request = new Request(url, { method, headers, signal, ...method !== "GET" && { body, duplex: "half" } })
+      return web(request, { waitUntil: call.context.waitUntil })
+    }
+  }
+  const listener = await find(source)
+  // An app brings its own helpers.
+  const isApp = exported !== listener || Adapter.methodOf(exported, "listen") !== undefined
+  return listener && (async (call) => {
+    const { method, url } = prepare(call)
+    const message = { method, url: url.pathname + url.search, body: method === "GET" ? null : call.request.body }
+    if (isApp) return NodeBridge.send(call, message, listener)
+    const body = message.body === null ? Buffer.alloc(0) : await Adapter.bodyOf(call.request)
+    return NodeBridge.send(call, { ...message, body }, withHelpers(listener, call, body))
+  })
+}

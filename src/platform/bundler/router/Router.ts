@@ -1,0 +1,89 @@
+/** Combines a project's routes into one fetch handler. */
+import * as ScheduledCall from "../../functions/protocol/ScheduledCall.ts"
+import * as Adapter from "./Adapter.ts"
+import type * as Pages from "./Pages.ts"
+import * as RouteTable from "./RouteTable.ts"
+import * as Servers from "./Servers.ts"
+
+export interface Route extends Adapter.Route {
+  /** Names the route and its type in errors. */
+  readonly label: string
+  readonly overridesFiles?: boolean
+  /** The private path that its scheduled runs call. */
+  readonly runPath?: string
+  /** Absent if the route is blocked. */
+  readonly code?: { readonly adapter: Adapter.Adapter; readonly load: () => Promise<unknown> }
+}
+
+interface Loaded extends Route {
+  readonly handler: Adapter.Handler
+}
+
+const text = (status: number, body: string, headers: Record<string, string> = {}): Response =>
+  new Response(`${body}\n`, { status, headers: { ...headers, "content-type": "text/plain; charset=utf-8" } })
+
+const blocked: Adapter.Handler = async () => text(403, "This route is blocked in function.json.")
+
+const describeExports = (module: unknown): string => {
+  const inner = Adapter.fieldOf(module, "default")
+  const names = [module, typeof inner === "object" ? inner : undefined].flatMap((each) => Object.keys(each ?? {}))
+  return [...new Set(names)].filter((name) => !/^(?:module\.exports|__esModule)$/.test(name)).slice(0, 10).join(", ")
+}
+
+/** Loads the modules one at a time, so that each server belongs to the module that started it. */
+const load = async (routes: ReadonlyArray<Route>): Promise<ReadonlyArray<Loaded>> => {
+  const servers = new Map<string, Adapter.Source["server"]>()
+  const loaded: Array<Loaded> = []
+  for (const route of routes) {
+    const server = servers.get(route.file) ?? Servers.watch()
+    if (route.code !== undefined) servers.set(route.file, server)
+    const module = await route.code?.load()
+    const handler = route.code === undefined ? blocked : await route.code.adapter({ route, module, server })
+    if (handler === undefined) {
+      const wanted = route.export === undefined ? "no such handler" : `no such handler named "${route.export}"`
+      throw new Error(
+        `${route.label}: ${route.file} has ${wanted}. It exports ${describeExports(module) || "nothing"}. ` +
+          `Correct "export" or "type" in function.json`
+      )
+    }
+    loaded.push({ ...route, handler })
+  }
+  return loaded
+}
+
+export const make = async (routes: ReadonlyArray<Route>, pages?: Pages.Pages) => {
+  const loaded = await load(routes)
+  const table = RouteTable.make(loaded)
+  const fetch = async (request: Request, env: Adapter.Environment, context: Adapter.Context): Promise<unknown> => {
+    const [url, { base }] = [new URL(request.url), context]
+    const [cron, time] = [ScheduledCall.cronHeader, ScheduledCall.timeHeader].map((name) => request.headers.get(name))
+    const run = typeof cron === "string" && typeof time === "string" ? { cron, time } : undefined
+    const serveFile = async (request: Request): Promise<Response> => {
+      const response = await pages?.({ request, url: new URL(request.url), base, find: () => undefined })
+      return response instanceof Response ? response : text(404, "Not Found")
+    }
+    const call = async ({ handler, label }: Loaded, rawParams: Adapter.Call["rawParams"], addedQuery: string) => {
+      const params = Object.fromEntries(Object.entries(rawParams).map(([name, raw]) => [name, Adapter.decode(raw)]))
+      const response = await handler({ request, url, env, context, params, rawParams, addedQuery, run, serveFile })
+      if (response !== undefined && response !== null) return response
+      throw new Error(`${label} returned no response: is a \`return\` missing?`)
+    }
+    const scheduled = run && loaded.find(({ runPath }) => runPath === url.pathname)
+    if (scheduled !== undefined) return call(scheduled, {}, "")
+    const find: Pages.Visit["find"] = (target) => {
+      const [path = "", query = ""] = target.split(/\?(.*)/s)
+      const match = table(request.method, path)
+      const allow = match === undefined ? RouteTable.methods.filter((each) => table(each, path)).join(", ") : ""
+      if (match === undefined && allow === "") return undefined
+      const refuse = async (): Promise<Response> =>
+        request.method === "OPTIONS"
+          ? new Response(null, { status: 204, headers: { allow } })
+          : text(405, "Method Not Allowed", { allow })
+      return match === undefined
+        ? { path: "*", run: refuse }
+        : { ...match.route, run: () => call(match.route, match.rawParams, query) }
+    }
+    return await (pages?.({ request, url, base, find }) ?? find(url.pathname)?.run()) ?? text(404, "Not Found")
+  }
+  return { fetch }
+}

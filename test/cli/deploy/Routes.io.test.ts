@@ -1,0 +1,201 @@
+import { afterAll, assert, describe, it } from "@effect/vitest"
+import * as Calls from "../../runtime/executor/Calls.ts"
+import * as Projects from "./Projects.ts"
+
+const projects = Projects.make()
+afterAll(projects.close)
+
+const start = (settings: object, files: Projects.Files) =>
+  projects.start(projects.write({ "function.json": settings, ...files }))
+
+const answers = async (app: Awaited<ReturnType<typeof start>>, expected: Record<string, string>) => {
+  const actual: Record<string, string> = {}
+  for (const line of Object.keys(expected)) actual[line] = await app.text(line)
+  assert.deepStrictEqual(actual, expected)
+}
+
+const json = { headers: { "content-type": "application/json" }, body: `{"a":1}` }
+const run = { headers: { "x-shoal-schedule": "0 3 * * *", "x-shoal-scheduled-time": "2030-01-01T03:00:00.000Z" } }
+
+describe("A project with routes", () => {
+  it("calls the most specific route, in one worker", async () => {
+    const paths = {
+      list: ["GET", "/users"],
+      me: ["GET", "/users/me"],
+      one: [["GET", "PUT"], "/users/:user-id"],
+      page: ["GET", "/posts/:slug.html"],
+      some: [undefined, "/files/:path+"],
+      any: [undefined, "/all/*"],
+      own: ["POST", "/all/*"],
+      maybe: ["GET", "/tags/:tag?"],
+      text: ["GET", "/größe/a:b"]
+    }
+    const routes = Object.entries(paths).map(([name, [method, path]]) => ({ method, path, file: "a.ts", export: name }))
+    const code = Object.keys(paths).map((name) =>
+      `export const ${name} = (_: Request, env, { params }) => new Response("${name} " + Object.entries(params))`
+    )
+    const app = await start({ routes: [...routes, { path: "/admin", blocked: "no check" }] }, {
+      "a.ts": code.join("\n")
+    })
+    assert.strictEqual(app.runtime, "worker")
+    assert.match(app.printed, /GET,PUT \/users\/:user-id +a\.ts#one \(fetch\)\n[^]*ANY \/admin +blocked: no check/)
+    await answers(app, {
+      "/users/": "200 list",
+      "HEAD /users": "200 list",
+      "/users/me": "200 me",
+      "PUT /users/me": "200 one user-id,me",
+      "/users/a%2Fb;c%20d?x=1": "200 one user-id,a/b;c d",
+      [`/users/${"x".repeat(300)}`]: `200 one user-id,${"x".repeat(300)}`,
+      "/posts/a.b.html": "200 page slug,a.b",
+      "/posts/a": "404 Not Found",
+      "PURGE /files/a/b": "200 some path,a/b",
+      "/files": "404 Not Found",
+      "/all": "200 any",
+      "POST /all/x": "200 own splat,x",
+      "/tags": "200 maybe",
+      "/gr%C3%B6%C3%9Fe/a:b": "200 text",
+      "/Users": "404 Not Found",
+      "/users/%zz": "404 Not Found",
+      "DELETE /users/1": "405 Method Not Allowed",
+      "OPTIONS /users/1": "204",
+      "/admin": "403 This route is blocked in function.json."
+    })
+  })
+
+  it("gives a handler the same arguments when it is wrapped", async () => {
+    const handlers = {
+      fetch: `async (request) => Response.json(await request.json())`,
+      cloudflare:
+        `async (request, env, context) => (context.passThroughOnException(), Response.json(await request.json()))`,
+      netlify: `async (request, context) => context.ip === "192.0.2.7" && Response.json(await request.json())`,
+      node: `(req, res) => req.pipe(res)`,
+      vercel: `(req, res) => res.json(req.body)`,
+      lambda: `(event, context, done) => setTimeout(done, 1, null, { statusCode: 200, body: event.body })`,
+      "lambda-rest": `async (event) => ({ statusCode: event.headers["Content-Type"] && 200, body: event.body })`,
+      openfaas: `(event, context) => context.status(200).succeed(event.body)`
+    }
+    const routes = Object.keys(handlers).flatMap((type) =>
+      ["plain", "wrapped"].map((name) => ({ path: `/${type}/${name}`, file: `${type}.js`, export: name, type }))
+    )
+    const files = Object.entries(handlers).map(([type, code]) => [
+      `${type}.js`,
+      `exports.plain = ${code}\nexports.wrapped = (...values) => exports.plain(...values)`
+    ])
+    const app = await start({ routes }, Object.fromEntries(files))
+    for (const { path } of routes) assert.strictEqual(await app.text(`POST ${path}`, json), `200 {"a":1}`, path)
+  })
+
+  it("streams a listener's response, reports its errors and opens no port for it", async () => {
+    const app = await start({ type: "node", routes: [{ path: "/*", file: "server.js" }] }, {
+      "server.js": `
+        let open
+        const server = require("node:http").createServer(async (req, res) => {
+          if (req.url === "/throw") throw new Error("broken")
+          if (req.url === "/cut") return res.write("a", () => res.destroy())
+          if (req.url === "/large") return res.end("x".repeat(1e6))
+          if (req.url === "/stream") return open = new Promise((done) => res.on("close", done).write("first"))
+          await open
+          res.end(server.listening + " " + req.socket.remoteAddress + " " + req.headers.host)
+        })
+        setTimeout(() => server.listen(3999), 10)`
+    })
+    assert.include(await app.text("/throw"), "500 Error: broken")
+    assert.strictEqual((await app.call("/cut")).status, 500)
+    assert.lengthOf((await app.call("POST /large", { body: "y".repeat(1e5) })).body, 1e6)
+    const stream = Calls.open(app.instance, "/stream")
+    await new Promise((resolve) => (stream.onData = resolve, stream.end()))
+    stream.cancel()
+    assert.strictEqual(await app.text("/"), "200 false 192.0.2.7 shop.test")
+  })
+
+  it("runs a scheduled route only on its schedule", async () => {
+    const app = await start({
+      routes: [
+        { schedule: "0 3 * * *", file: "jobs.js", export: "clean", type: "lambda", input: { days: 7 } },
+        { schedule: "0 3 * * *", file: "worker.js", type: "cloudflare" }
+      ]
+    }, {
+      "jobs.js": `export const clean = async (event) => console.log("cleaned", event.days)`,
+      "worker.js":
+        `export default { scheduled: (event, env, context) => context.waitUntil(Promise.reject(event.cron)) }`
+    })
+    const [first, second] = app.options.schedules?.map(({ path }) => path) ?? []
+    assert.strictEqual(await app.text(`POST ${first}`), "404 Not Found")
+    assert.strictEqual(await app.text(`POST ${first}`, run), "204")
+    await projects.log.find("cleaned 7")
+    assert.match(await app.text(`POST ${second}`, run), /^500 .*0 3 \* \* \*/)
+  })
+
+  it("serves the files beside its handlers, but not their code", async () => {
+    const app = await start({
+      type: "vercel",
+      static: ".",
+      routes: [{ path: "/api/:id", file: "api/item.js" }, { path: "/private/*", blocked: "a login" }],
+      redirects: [
+        "/old/:slug.html /posts/:slug 308",
+        "/v1/* /api/:splat?version=1 200",
+        "/a-:id /b/:id",
+        "/out https://a.test 200"
+      ],
+      headers: { "/*": { "X-Frame-Options": "DENY" } }
+    }, {
+      "package.json": {},
+      "index.html": "home",
+      "about.html": "about",
+      "docs/index.html": "docs",
+      "404.html": "lost",
+      "private/plan.txt": "",
+      "_redirects": "/team /about 302",
+      "lib/keys.json": { key: 1 },
+      "api/item.js": `import { key } from "../lib/keys.json"\nexport default (req, res) => res.json([key, req.url])`
+    })
+    assert.match(app.printed, /public: 4 files from \S+: 404.html, about.html, docs\/, index.html\n/)
+    assert.match(app.printed, /"\/a-:id \/b\/:id" under "redirects" in function.json is ignored: :id is not a/)
+    assert.include(app.printed, "proxying to another server is not supported")
+    assert.include(app.printed, "a handler imports them: lib/keys.json")
+    assert.isUndefined(app.options.staticDirectory, "the gateway would leave out the header")
+    await answers(app, {
+      "/": "200 home",
+      "/about": "200 about",
+      "/docs?a=1": "301 /docs/?a=1",
+      "/team": "302 /about",
+      "/old/hello.html": "308 /posts/hello",
+      "/api/7": `200 [1,"/api/7?id=7"]`,
+      "POST /v1/7?a=b": `200 [1,"/v1/7?a=b&version=1&id=7"]`,
+      "/lib/keys.json": "404 lost",
+      "/package.json": "404 lost",
+      "/function.json": "404 lost",
+      "/x/..%2f..%2fpackage.json": "404 lost",
+      "/private/plan.txt": "403 This route is blocked in function.json."
+    })
+    for (const path of ["/", "/api/7"]) {
+      assert.strictEqual((await app.call(path)).headers.get("x-frame-options"), "DENY")
+    }
+    const headers = { "if-none-match": (await app.call("/about")).headers.get("etag") ?? "" }
+    assert.strictEqual(await app.text("/about", { headers }), "304")
+    assert.strictEqual(await app.text("/about", { headers: { range: "bytes=1-2" } }), "206 bo")
+  })
+
+  it.each([
+    [
+      [{ path: "/:a", file: "a.js" }, { path: "/:b/", file: "a.js" }],
+      "routes[1] (ANY /:b/): it matches the same requests as routes[0]"
+    ],
+    [[{ path: "/{id}", file: "a.js" }], `routes[0] (ANY /{id}): "{id}" is not a valid segment`],
+    [[{ path: "/*/a", file: "a.js" }], `"*" must be the last segment`],
+    [[{ file: "a.js" }], `routes[0]: expected either "path" or "schedule"`],
+    [[{ path: "/", file: "b.js" }], "routes[0] (ANY /): b.js does not exist"],
+    [[{ path: "/", file: "../outside.js" }], "routes[0] (ANY /): ../outside.js is outside the project"],
+    [[{ path: "/", file: "a.js", type: "azure" }], `"routes[0].type": Expected`],
+    [
+      [{ path: "/", file: "a.js", export: "lsit" }],
+      `route ANY /: a.js has no such handler named "lsit". It exports list`
+    ]
+  ])("is refused if they are %j", async (routes, message) => {
+    const error = await Projects.failure(
+      start({ routes }, { "a.js": "export const list = () => {}", "../outside.js": "" })
+    )
+    assert.include(error, message)
+    assert.include(error, "function.json")
+  })
+})
