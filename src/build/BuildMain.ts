@@ -199,6 +199,7 @@ for (
   const [folder, entries] of [
     ["executor", Entries.executor],
     ["hooks", Entries.handlers],
+    ["bundler/router", Entries.router],
     ["node/jobs", Entries.jobs]
   ] as const
 ) {

@@ -21,6 +21,8 @@ export const executor = [
 ]
 export const gateway = ["src/runtime/gateway/GatewayMain.ts"]
 export const handlers = ["src/library/hooks/StarterMain.ts"]
+/** The code that a deploy compiles into a project with routes. */
+export const router = ["src/platform/bundler/router/RouterMain.ts"]
 export const jobs = ["src/node/jobs/DatabaseMain.ts"]
 
 /** The dashboard, built into a single file. */
@@ -30,4 +32,4 @@ export const page = "src/platform/dashboard/DashboardMain.ts"
 const scripts = ["BuildMain", "PackMain", "VendorHook", "docs/GenerateMain"].map((name) => `src/build/${name}.ts`)
 
 export const isEntry = (file: string): boolean =>
-  [...library, command, ...executor, ...gateway, ...handlers, ...jobs, page, ...scripts].includes(file)
+  [...library, command, ...executor, ...gateway, ...handlers, ...router, ...jobs, page, ...scripts].includes(file)
