@@ -13,6 +13,7 @@ export const command = "src/cli/main.ts"
 export const executor = [
   "src/runtime/executor/HostMain.ts",
   "src/runtime/executor/WorkerMain.ts",
+  "src/runtime/executor/SandboxMain.ts",
   "src/runtime/executor/SupervisorMain.ts",
   "src/runtime/executor/ProcessMain.ts",
   "src/runtime/executor/PreloadMain.ts",

@@ -10,12 +10,10 @@ import { Worker } from "node:worker_threads"
 import * as IdleHeap from "../../library/os/IdleHeap.ts"
 import * as OpenFiles from "../../library/os/OpenFiles.ts"
 import * as Control from "./channel/Control.ts"
+import * as Limits from "./host/Limits.ts"
 import * as MemoryWatch from "./host/MemoryWatch.ts"
 import * as WorkerSource from "./host/WorkerSource.ts"
 
-const WatchMs = 100
-/** The memory sampling interval while all instances are idle. */
-const IdleWatchMs = 300
 /** How long to delay teardown after the node dies, so that teardown does not take CPU time from a failover on the same
  * machine. */
 const OrphanMs = 500
@@ -23,9 +21,6 @@ const MiB = 1024 * 1024
 const ThreadFiles = 8
 /** The memory that a worker needs besides its heap and buffers. */
 const ThreadMb = 8
-
-/** By default, V8 lets each busy thread accumulate over 100 MiB of short-lived garbage, whatever its memory limit. */
-const youngGenerationMb = (memoryMb: number): number => Math.min(192, 24 * Math.ceil(memoryMb / 128))
 
 interface Entry {
   readonly worker: Worker
@@ -75,10 +70,10 @@ const isFull = (): boolean => {
   return workers.size > 0 && openFiles - open - (booting + 1) * ThreadFiles < Math.max(8, Math.min(256, openFiles / 8))
 }
 
-const spawn = ({ id, memoryMb, nice, path }: Control.Spawn): void => {
+const spawn = ({ id, isWarm, memoryMb, nice, path }: Control.Spawn): void => {
   folder = Path.dirname(path)
   if (isFull()) return send({ _tag: "Full", id, message: `the process is near its open file limit (${openFiles})` })
-  const data: Control.WorkerData = { path, nice, sources: code.sources }
+  const data: Control.WorkerData = { path, nice, isWarm, sources: code.sources }
   const worker = new Worker(code.entry, {
     eval: typeof code.entry === "string",
     env: process.env,
@@ -86,10 +81,7 @@ const spawn = ({ id, memoryMb, nice, path }: Control.Spawn): void => {
     stdout: true,
     stderr: true,
     name: `function ${id}`,
-    resourceLimits: {
-      maxOldGenerationSizeMb: memoryMb + MemoryWatch.heapSlack / MiB,
-      maxYoungGenerationSizeMb: youngGenerationMb(memoryMb)
-    }
+    resourceLimits: Limits.ofThread(memoryMb)
   })
   const entry: Entry = {
     worker,
@@ -182,7 +174,7 @@ const watch = (): void => {
       // The worker is already terminating.
     })
   }
-  if (isWatching) setTimeout(watch, isBusy ? WatchMs : IdleWatchMs)
+  if (isWatching) setTimeout(watch, isBusy ? MemoryWatch.intervalMs : MemoryWatch.idleIntervalMs)
 }
 
 const receive = (message: Control.ToHost): void => {
@@ -192,7 +184,7 @@ const receive = (message: Control.ToHost): void => {
     case "Assign": {
       const entry = workers.get(message.id)
       if (entry !== undefined) entry.memory = MemoryWatch.make(message.memoryMb * MiB)
-      if (!isWatching) setTimeout(watch, IdleWatchMs)
+      if (!isWatching) setTimeout(watch, MemoryWatch.idleIntervalMs)
       isWatching = true
       return undefined
     }

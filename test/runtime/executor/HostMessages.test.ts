@@ -11,7 +11,7 @@ const lineWith = (fields: object = {}) => ({
   line: { level: "info", text: "hello", at: 0, dropped: 0, ...fields }
 })
 
-const lineOf = (message: Control.ToAgent | undefined): Control.Line => {
+const lineOf = (message: Control.FromSandbox | undefined): Control.Line => {
   assert(message?._tag === "Line")
   return message.line
 }
@@ -21,14 +21,15 @@ describe("HostMessages", () => {
     null,
     "Ready",
     [],
-    { _tag: "Ready" },
-    { _tag: "Ready", id: "1" },
-    { _tag: "Ready", id: 0.5 },
+    { _tag: "Heap", heap: -1, buffers: 0 },
+    { _tag: "Heap", heap: 1 },
+    { _tag: "Exiting", code: "1" },
+    { _tag: "Memory", id: 1, mb: 1 },
     { _tag: "Group", id: 1, pid: 4242 },
     { _tag: "Child", id: 1, pid: 4242, runs: true },
     { _tag: "Prepared", id: 1 },
     { _tag: "Listening", id: 1, host: "127.0.0.1", port: 1 },
-    { _tag: "Exit", id: 1, kind: "crashed", message: {} },
+    { _tag: "Exit", id: 1, kind: "crashed", message: "m", lacksRoom: true },
     { _tag: "Retired", id: 1 },
     { _tag: "Line", id: 1, line: null },
     lineWith({ level: "constructor" }),
@@ -49,12 +50,10 @@ describe("HostMessages", () => {
     assert.isBelow(line.at, 1e13)
   })
 
-  it("passes each event once, and only with a reason that a host can know", () => {
+  it("passes each event once, and without a thread ID", () => {
     const decode = HostMessages.make()
-    const exit = { _tag: "Exit", id: 1, kind: "stopped", message: "m", lacksRoom: true }
-    assert.deepStrictEqual(decode(exit), { _tag: "Exit", id: 1, kind: "crashed", message: "m" })
-    assert.isUndefined(decode(exit))
-    assert.isBelow(Array.from({ length: 1000 }, (_, id) => decode({ _tag: "Ready", id })).filter(Boolean).length, 100)
+    assert.deepStrictEqual(decode({ _tag: "Ready", thread: 1 }), { _tag: "Ready" })
+    assert.isUndefined(decode({ _tag: "Ready", thread: 2 }))
   })
 
   it("drops a flood of lines, and counts them on the next line", () => {
@@ -63,7 +62,7 @@ describe("HostMessages", () => {
     for (; sent === passed && sent < 100_000; sent++) if (decode(lineWith()) !== undefined) passed++
     assert.isAbove(passed, Control.LineBurst)
     assert.isBelow(passed, sent)
-    let next: Control.ToAgent | undefined
+    let next: Control.FromSandbox | undefined
     for (; next === undefined; sent++) next = decode(lineWith())
     assert.strictEqual(lineOf(next).dropped, sent - passed - 1)
   })

@@ -22,7 +22,7 @@ const MaxChildren = 1000
  * calls before it stops them. */
 export const ignoredSignals = ["SIGTERM", "SIGINT", "SIGHUP", "SIGUSR1"] as const
 
-/** The file descriptor to which a Node.js app's process writes `FromWorker` messages. */
+/** The file descriptor to which a Node.js app or a sandboxed handler writes `FromWorker` messages. */
 export const messageDescriptor = 3
 
 /** An app for the supervisor to run. */
@@ -50,12 +50,19 @@ export const originOf = (
   volume
 })
 
-export interface Spawn {
+/** How a worker boots. */
+export interface Boot {
+  /** Its `nice` level until it gets a function. */
+  readonly nice: number
+  /** Whether to spend time and memory on making its first call faster. */
+  readonly isWarm: boolean
+}
+
+export interface Spawn extends Boot {
   readonly _tag: "Spawn"
   readonly id: number
   readonly path: string
   readonly memoryMb: number
-  readonly nice: number
   readonly app?: AppSpec | undefined
 }
 
@@ -153,6 +160,16 @@ export type FromWorker =
   /** A child process started or exited. */
   | { readonly _tag: "Child"; readonly pid: number; readonly runs: boolean }
 
+/** Sent by a sandboxed handler to the node. */
+export type FromSandbox =
+  | FromWorker
+  /** Answers `commands.measure`, in bytes. */
+  | { readonly _tag: "Heap"; readonly heap: number; readonly buffers: number }
+  | { readonly _tag: "Exiting"; readonly code: number }
+
+/** The bytes that the node sends to a sandboxed handler. */
+export const commands = { measure: "m", terminate: "t" } as const
+
 const levels = ["debug", "info", "warn", "error"] as const
 
 const parseLine = (value: object): Line | undefined => {
@@ -208,11 +225,13 @@ export interface ScriptData extends ProcessData {
   readonly words: ReadonlyArray<string>
 }
 
-export interface WorkerData {
+/** The startup data passed to `SandboxMain`. */
+export interface SandboxData extends Boot {
   /** The Unix socket to listen on. */
   readonly path: string
-  /** The thread's `nice` level while it boots. The level is 0 if a call is waiting for this worker. */
-  readonly nice: number
+}
+
+export interface WorkerData extends SandboxData {
   /** See `WorkerSource`. */
   readonly sources: Readonly<Record<string, string>>
 }

@@ -7,11 +7,10 @@ import * as Control from "./Control.ts"
 
 /** The node's limits are looser than a process's own, so that lines that arrive in a clump are not lost. */
 const slack = 2
-const maxEvents = 64
 /** A line's time may be this far in the past, but not in the future, where it would hide other functions' lines. */
 const maxAgeMs = 60_000
 
-type Message = Control.FromWorker | Control.ToAgent
+type Message = Control.FromSandbox
 
 /** Returns a filter for the valid messages of one process. */
 export const limit = (): <M extends Message>(message: M | undefined) => M | undefined => {
@@ -20,11 +19,10 @@ export const limit = (): <M extends Message>(message: M | undefined) => M | unde
   let filledAt = performance.now()
   let dropped = 0
   return (message) => {
-    if (message === undefined || message._tag === "Child" || message._tag === "Memory") return message
+    if (message === undefined || message._tag === "Child" || message._tag === "Heap") return message
     if (message._tag !== "Line") {
-      const event = `${message._tag} ${"id" in message ? message.id : ""}`
-      if (seen.has(event) || seen.size >= maxEvents) return undefined
-      seen.add(event)
+      if (seen.has(message._tag)) return undefined
+      seen.add(message._tag)
       return message
     }
     const [now, time] = [performance.now(), Date.now()]
@@ -39,25 +37,20 @@ export const limit = (): <M extends Message>(message: M | undefined) => M | unde
   }
 }
 
-/** A handler's host never has a process group or a port to report, so those messages are invalid too. */
-const parse = (value: unknown): Control.ToAgent | undefined => {
+const isSize = (value: unknown): value is number => Number.isSafeInteger(value) && Number(value) >= 0
+
+const parse = (value: unknown): Control.FromSandbox | undefined => {
   if (typeof value !== "object" || value === null) return undefined
-  const { _tag, id, kind, mb, message }: Readonly<Record<string, unknown>> = { ...value }
-  if (typeof id !== "number" || !Number.isSafeInteger(id)) return undefined
-  if (_tag === "Memory" && typeof mb === "number" && mb === mb >>> 0) return { _tag, id, mb }
-  if (typeof message === "string" && (_tag === "Full" || _tag === "Exit")) {
-    const text = message.slice(0, Control.MaxMessage)
-    return _tag === "Full"
-      ? { _tag, id, message: text }
-      : { _tag, id, kind: kind === "out-of-memory" ? kind : "crashed", message: text }
-  }
-  if (_tag === "Ready") return { _tag, id } // A thread's ID means nothing outside its sandbox.
-  const parsed = Control.parse(value)
-  return parsed === undefined || parsed._tag === "Child" || parsed._tag === "Graceful" ? undefined : { ...parsed, id }
+  const { _tag, buffers, code, heap }: Readonly<Record<string, unknown>> = { ...value }
+  if (_tag === "Heap" && isSize(heap) && isSize(buffers)) return { _tag, heap, buffers }
+  if (_tag === "Exiting" && typeof code === "number") return { _tag, code }
+  // Process and thread IDs mean nothing outside their sandbox.
+  if (_tag === "Ready") return { _tag }
+  return _tag === "Child" ? undefined : Control.parse(value)
 }
 
-/** Returns the decoder for one sandboxed host. It yields undefined for a message that must be ignored. */
-export const make = (): (value: unknown) => Control.ToAgent | undefined => {
+/** Returns the decoder for one sandboxed handler. It yields undefined for a message that must be ignored. */
+export const make = (): (value: unknown) => Control.FromSandbox | undefined => {
   const admit = limit()
   return (value) => admit(parse(value))
 }

@@ -39,9 +39,9 @@ export const withController = (
 
 /** Patches `clone` so that aborting a request also aborts its clones. Node.js does this only for requests created
  * with a `signal`. */
-export const install = (): void => {
-  const clone: (this: Request) => Request = Reflect.get(Request.prototype, "clone")
-  Request.prototype.clone = function(this: Request): Request {
+export const install = (prototype = Request.prototype): void => {
+  const clone: (this: Request) => Request = Reflect.get(prototype, "clone")
+  prototype.clone = function(this: Request): Request {
     const { signal } = this
     const { controller, request } = withController(() => clone.call(this))
     if (controller === undefined) return new Request(request, { signal })

@@ -3,22 +3,19 @@
  * The diagnostic report lists every handle of the event loop, including those that are unref'd. Unlike an async hook,
  * it costs nothing until it is needed. */
 import process from "node:process"
-import { isMainThread } from "node:worker_threads"
+import * as Control from "../channel/Control.ts"
 
 interface Handle {
   readonly type: string
   readonly is_active: boolean
+  readonly fd?: number
 }
 
-/** The handles that an instance has before its function loads. A message port adds an `async` one. */
-const ownHandles: Readonly<Record<string, number>> = {
-  async: isMainThread ? 3 : 5,
-  pipe: 1,
-  check: 2,
-  idle: 1,
-  prepare: 1,
-  loop: 1
-}
+/** The number of handles of each type. */
+export type Handles = Readonly<Record<string, number>>
+
+/** The pipe is the connection to the node. */
+const ofEveryLoop: Handles = { pipe: 1, check: 2, idle: 1, prepare: 1, loop: 1 }
 
 let isRuledOut = false
 
@@ -45,13 +42,15 @@ const listHandles = (): ReadonlyArray<Handle> => {
   Object.assign(process.report, { excludeNetwork: true }) // Otherwise, it looks up the name of each socket's peer.
   const report = process.report.getReport()
   Object.assign(process.report, { excludeNetwork })
-  return Reflect.get(report, "libuv")
+  const handles: ReadonlyArray<Handle> = Reflect.get(report, "libuv")
+  return handles.filter(({ fd }) => fd === undefined || fd > Control.messageDescriptor)
 }
 
-export const check = (): boolean => {
+/** `own` lists the handles that are not the function's. */
+export const check = (own: Handles): boolean => {
   if (isRuledOut || process.getActiveResourcesInfo().some((type) => type !== "PipeWrap")) return false
   const { timer = [], ...others } = Object.groupBy(listHandles(), ({ type }) => type)
   // All JavaScript timers share the first timer handle, which is active while any of them is pending.
   return timer[0]?.is_active === false &&
-    Object.entries(others).every(([type, handles = []]) => handles.length <= (ownHandles[type] ?? 0))
+    Object.entries(others).every(([type, handles = []]) => handles.length <= (own[type] ?? ofEveryLoop[type] ?? 0))
 }

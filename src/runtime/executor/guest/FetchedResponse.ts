@@ -4,6 +4,7 @@
  * response. This module hides both headers from iteration, so they are left out when the headers are copied. They can
  * still be read by name. */
 import process from "node:process"
+import * as FetchClasses from "./FetchClasses.ts"
 import * as LazyRequest from "./LazyRequest.ts"
 import * as LogCapture from "./LogCapture.ts"
 
@@ -80,6 +81,7 @@ const noteLength = (length: string | null): void => {
 export const install = (): void => {
   const original = globalThis.fetch
   globalThis.fetch = function fetch(input, init) {
+    FetchClasses.flush()
     return original(LazyRequest.realOf(input), init).then(patchResponse)
   }
 }

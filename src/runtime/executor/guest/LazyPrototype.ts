@@ -3,6 +3,7 @@
  * A lazy object is a cheap stand-in for a native `Request` or `Response`. It inherits the native prototype but lacks
  * the internal state, so each patched member delegates to a real object that is created on demand. */
 import { markAsUncloneable } from "node:worker_threads"
+import * as FetchClasses from "./FetchClasses.ts"
 
 export type Member<Light> = (light: Light, values: ReadonlyArray<unknown>) => unknown
 
@@ -11,11 +12,13 @@ export interface Options<Light> {
   readonly of: (value: unknown) => Light | undefined
   readonly real: (light: Light) => object
   /** The members that can be implemented without a real object. */
-  readonly own: Readonly<Record<string, Member<Light>>>
+  readonly getters: Readonly<Record<string, Member<Light>>>
+  readonly methods: Readonly<Record<string, Member<Light>>>
 }
 
 /** Replaces the members of `prototype`, preserving their names, lengths and attributes. */
-export const overlay = <Light>(prototype: object, { of, own, real }: Options<Light>): void => {
+const overlay = <Light>(prototype: object, { getters, methods, of, real }: Options<Light>): void => {
+  const own = { ...getters, ...methods }
   for (const key of Reflect.ownKeys(prototype)) {
     const descriptor = Object.getOwnPropertyDescriptor(prototype, key)
     if (descriptor === undefined || key === "constructor") continue
@@ -49,10 +52,38 @@ export const overlay = <Light>(prototype: object, { of, own, real }: Options<Lig
 
 const none: ReadonlyArray<unknown> = []
 
-/** Makes lazy objects pass `instanceof` and `constructor` checks for the real class. */
-export const disguise = (light: { readonly prototype: object }, prototype: object): void => {
-  Reflect.deleteProperty(light.prototype, "constructor")
-  Object.setPrototypeOf(light.prototype, prototype)
+/** Makes the instances of `Class` pass for instances of a native class. Until that class has loaded, they have only
+ * their own members, and looking up any other loads it. */
+export const install = <Light>(
+  Class: { readonly prototype: object },
+  name: "Request" | "Response",
+  options: Options<Light>
+): void => {
+  const { getters, methods, of } = options
+  const native = (): object => FetchClasses.load()[name].prototype
+  for (const [key, member] of Object.entries(getters)) {
+    const get = function(this: unknown): unknown {
+      const light = of(this)
+      return light === undefined ? Reflect.get(native(), key, this) : member(light, none)
+    }
+    Object.defineProperty(Class.prototype, key, { get, configurable: true, enumerable: true })
+  }
+  for (const [key, member] of Object.entries(methods)) {
+    const value = function(this: unknown, ...values: ReadonlyArray<unknown>): unknown {
+      const light = of(this)
+      return light === undefined ? Reflect.apply(Reflect.get(native(), key), this, values) : member(light, values)
+    }
+    Object.defineProperty(Class.prototype, key, { value, configurable: true, enumerable: true, writable: true })
+  }
+  const placeholder = {}
+  Reflect.deleteProperty(Class.prototype, "constructor")
+  // Awaiting an object reads its `then`.
+  Object.setPrototypeOf(Class.prototype, FetchClasses.loadOnUse(placeholder, ["then"]))
+  FetchClasses.onLoad(({ [name]: { prototype } }) => {
+    overlay(prototype, options)
+    for (const key of Object.keys({ ...getters, ...methods })) Reflect.deleteProperty(Class.prototype, key)
+    for (const heir of [placeholder, Class.prototype]) Object.setPrototypeOf(heir, prototype)
+  })
 }
 
 /** Makes `structuredClone` reject a lazy object, as it rejects a real one. */

@@ -5,6 +5,7 @@
 import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
 import * as AbortSignals from "./AbortSignals.ts"
 import type { Call } from "./Call.ts"
+import * as FetchClasses from "./FetchClasses.ts"
 import * as LazyPrototype from "./LazyPrototype.ts"
 
 /** Only requests with these HTTP methods can be lazy. All others use the native `Request` class, which validates and
@@ -13,14 +14,7 @@ const commonMethods = new Set(["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", 
 /** Matches URLs that need no normalization: no dot segments and no characters to escape. */
 const plain = /^(?:\/(?!\.|%2e)[\w\-.~:@,+;=%]*)+(?:\?[\w\-.~:@,+;=%/?&]*)?$/i
 
-let RealRequest: typeof Request
-let RealHeaders: typeof Headers
-
-/** Reading these globals loads Node's entire `fetch` implementation, which a `node:http` app may never need. */
-const loadClasses = (): void => {
-  RealRequest ??= globalThis.Request
-  RealHeaders ??= globalThis.Headers
-}
+let isInstalled = false
 
 const decoder = new TextDecoder()
 
@@ -42,7 +36,7 @@ const hasBody = ({ body, head: { method } }: Call): boolean =>
   body !== undefined && method !== "GET" && method !== "HEAD"
 
 const makeHeaders = ({ head }: Call): Headers => {
-  const headers = new RealHeaders()
+  const headers = new (FetchClasses.load().Headers)()
   for (const [name, value] of HeaderBlock.toPairs(head.headers)) headers.append(name, value)
   return headers
 }
@@ -53,6 +47,7 @@ const makeReal = (
   body: ReadableStream | Uint8Array<ArrayBuffer> | undefined
 ): Request => {
   const { method } = call.head
+  const RealRequest = FetchClasses.load().Request
   const init: RequestInit = body === undefined ? { method, headers } : { method, headers, body, duplex: "half" }
   const { controller, request } = AbortSignals.withController(() => new RealRequest(call.url, init))
   if (controller === undefined) return new RealRequest(request, { signal: call.signal })
@@ -131,32 +126,25 @@ const makeBodyReader = (
 (light) => LazyRequest.whole(light)?.then(read) ?? LazyRequest.real(light)[name]()
 
 export const install = (): void => {
-  loadClasses()
-  LazyPrototype.disguise(LazyRequest, RealRequest.prototype)
-  LazyPrototype.overlay<LazyRequest>(RealRequest.prototype, {
+  isInstalled = true
+  LazyPrototype.install<LazyRequest>(LazyRequest, "Request", {
     of: LazyRequest.of,
     real: LazyRequest.real,
-    own: {
+    getters: {
       method: LazyRequest.method,
       url: LazyRequest.url,
       headers: LazyRequest.headers,
       signal: LazyRequest.signal,
-      bodyUsed: LazyRequest.bodyUsed,
+      bodyUsed: LazyRequest.bodyUsed
+    },
+    methods: {
       text: makeBodyReader("text", (bytes) => decoder.decode(bytes)),
       json: makeBodyReader("json", (bytes) => JSON.parse(decoder.decode(bytes))),
       bytes: makeBodyReader("bytes", (bytes) => bytes),
       arrayBuffer: makeBodyReader("arrayBuffer", ({ buffer }) => buffer)
     }
   })
-  const construct = (Real: typeof Request, [input, ...rest]: ReadonlyArray<unknown>, Target: Function): object =>
-    Reflect.construct(Real, [realOf(input), ...rest], Target === RequestProxy ? Real : Target)
-  const RequestProxy = new Proxy(RealRequest, { construct })
-  Object.defineProperty(RealRequest.prototype, "constructor", {
-    value: RequestProxy,
-    configurable: true,
-    writable: true
-  })
-  globalThis.Request = RequestProxy
+  FetchClasses.replace("Request", { convert: ([input, ...rest]) => [realOf(input), ...rest] })
 }
 
 /** Converts a lazy request to a real one, and returns any other value unchanged. */
@@ -167,8 +155,7 @@ export const realOf = <A>(value: A): A | Request => {
 
 /** Creates a call's request. It is lazy if `install` has run and the method is a common one. */
 export const make = (call: Call): Request => {
-  loadClasses()
-  const light: unknown = commonMethods.has(call.head.method) ? new LazyRequest(call) : undefined
-  if (light instanceof RealRequest) return light
+  const light: unknown = isInstalled && commonMethods.has(call.head.method) ? new LazyRequest(call) : undefined
+  if (light !== undefined) return light as Request
   return makeReal(call, makeHeaders(call), hasBody(call) ? call.body?.readable() : undefined)
 }

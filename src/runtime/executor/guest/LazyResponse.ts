@@ -2,11 +2,8 @@
  *
  * Constructing and streaming a native `Response` would take up most of a short call's time. The native response is
  * therefore created only if the function reads something other than the status. */
+import * as FetchClasses from "./FetchClasses.ts"
 import * as LazyPrototype from "./LazyPrototype.ts"
-
-/** The native class. It is not read until `install` runs, because reading the global loads Node's entire `fetch`
- * implementation. */
-let RealResponse: typeof Response
 
 /** Header names are lowercase and sorted, as `Headers` would list them. */
 export interface Plain {
@@ -66,6 +63,7 @@ class LazyResponse {
   static real(this: void, self: LazyResponse): Response {
     if (self.#real !== undefined) return self.#real
     const { headers, status, text } = self.#plain
+    const RealResponse = FetchClasses.load().Response
     self.#real = new RealResponse(text ?? null, { status, headers: headers.map(([name, value]) => [name, value]) })
     if (self.#isSent) void self.#real.text() // marks the body as used
     return self.#real
@@ -101,37 +99,28 @@ const tryLazy = ([body, init]: ReadonlyArray<unknown>): LazyResponse | undefined
   return settings === undefined ? undefined : new LazyResponse({ ...settings, text })
 }
 
-/** Wraps `Response.json` to return a lazy response where possible. */
-const jsonOf = (original: (data: unknown, init?: ResponseInit) => Response) =>
-  function json(data: unknown, init?: ResponseInit): unknown {
-    const settings = settingsOf(init, "application/json")
-    // Despite its type, `JSON.stringify` can return undefined.
-    const text: string | undefined = settings === undefined ? undefined : JSON.stringify(data)
-    return settings === undefined || text === undefined ? original(data, init) : new LazyResponse({ ...settings, text })
-  }
+let nativeJson: typeof Response.json
+
+/** Replaces `Response.json`, and returns a lazy response where possible. */
+function json(data: unknown, init?: ResponseInit): unknown {
+  const settings = settingsOf(init, "application/json")
+  // Despite its type, `JSON.stringify` can return undefined.
+  const text: string | undefined = settings === undefined ? undefined : JSON.stringify(data)
+  if (settings !== undefined && text !== undefined) return new LazyResponse({ ...settings, text })
+  FetchClasses.load()
+  return nativeJson(data, init)
+}
 
 export const install = (): void => {
-  RealResponse = globalThis.Response
-  LazyPrototype.disguise(LazyResponse, RealResponse.prototype)
-  LazyPrototype.overlay<LazyResponse>(RealResponse.prototype, {
+  LazyPrototype.install<LazyResponse>(LazyResponse, "Response", {
     of: LazyResponse.of,
     real: LazyResponse.real,
-    own: { status: LazyResponse.status, ok: (light) => LazyResponse.status(light) < 300 }
+    getters: { status: LazyResponse.status, ok: (light) => LazyResponse.status(light) < 300 },
+    methods: {}
   })
-  const construct = (Real: typeof Response, values: ReadonlyArray<unknown>, Target: Function): object =>
-    Target !== ResponseProxy
-      ? Reflect.construct(Real, values, Target)
-      : tryLazy(values) ?? Reflect.construct(Real, values)
-  const ResponseProxy = new Proxy(RealResponse, { construct })
-  const json = jsonOf(Reflect.get(RealResponse, "json"))
+  FetchClasses.onLoad(({ Response }) => nativeJson = Reflect.get(Response, "json"))
   Object.defineProperty(json, "length", { value: 1, configurable: true })
-  Object.defineProperty(RealResponse, "json", { value: json, configurable: true, enumerable: true, writable: true })
-  Object.defineProperty(RealResponse.prototype, "constructor", {
-    value: ResponseProxy,
-    configurable: true,
-    writable: true
-  })
-  globalThis.Response = ResponseProxy
+  FetchClasses.replace("Response", { construct: tryLazy, statics: { json } })
 }
 
 /** Returns the contents of a response that is still lazy, or undefined for any other value. */

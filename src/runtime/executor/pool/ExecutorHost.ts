@@ -1,12 +1,11 @@
 /** Controls one executor host process from the node process. The host's workers are threads in the worker runtime
- * (`HostMain`) and processes in the process runtime (`SupervisorMain`).
+ * (`HostMain`) and processes in the process runtime (`SupervisorMain`). A sandboxed handler is its own host (`HandlerProcess`).
  *
  * The host inherits no environment variables. It runs in its own process group, so Ctrl-C does not reach it, and the
  * node can kill the host and its children together. Invariants: F2. */
 import type { ChildProcess } from "node:child_process"
 import * as Net from "node:net"
 import process from "node:process"
-import { fileURLToPath } from "node:url"
 import * as Memory from "../../../library/os/Memory.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
@@ -34,12 +33,14 @@ export interface Options {
 const runtimes = {
   worker: {
     main: new URL("../HostMain.ts", import.meta.url),
+    flags: ["--expose-internals"], // See `FetchClasses`.
     bootTimeoutMs: 15_000,
     killMarginMs: 2000,
     oomScore: 1000
   },
   process: {
     main: new URL("../SupervisorMain.ts", import.meta.url),
+    flags: [],
     bootTimeoutMs: Lifecycle.filesMs,
     killMarginMs: 10_000,
     oomScore: 500
@@ -86,8 +87,8 @@ export class ExecutorHost implements Host {
     this.#options = options
     const { promise, resolve } = Promise.withResolvers<Executor.ExitReason>()
     this.exited = promise
-    const main = fileURLToPath(runtimes[options.runtime].main)
-    const { child, send } = options.launcher.launch(main, options.env, (message) => this.#receive(message))
+    const program = runtimes[options.runtime]
+    const { child, drain, send } = options.launcher.launch(program, options.env, (message) => this.#receive(message))
     this.#child = child
     this.#send = send
     if (child.pid !== undefined) Memory.preferToKill(child.pid, runtimes[options.runtime].oomScore)
@@ -97,10 +98,9 @@ export class ExecutorHost implements Host {
     })
     this.#child.on("exit", (code, signal) => {
       const isKernel = (signal === "SIGKILL" || code === 137) && options.hasKernelKilled()
-      this.#ended(
-        isKernel ? killedByKernel : { message: `the function process exited with ${signal ?? code}` },
-        resolve
-      )
+      const end = isKernel ? killedByKernel : { message: `the function process exited with ${signal ?? code}` }
+      if (drain === undefined) this.#ended(end, resolve)
+      else void drain().then(() => this.#ended(end, resolve))
     })
   }
 
@@ -138,7 +138,7 @@ export class ExecutorHost implements Host {
   }
 
   /** Boots a worker. Rejects with an `Executor.ExitReason`. */
-  spawnWorker(memoryMb: number, nice = 0, app?: Control.AppSpec): Promise<ExecutorWorker> {
+  spawnWorker(memoryMb: number, boot: Control.Boot, app?: Control.AppSpec): Promise<ExecutorWorker> {
     if (this.#reason !== undefined) return Promise.reject(this.#reason)
     const id = ++this.#lastId
     const { promise, reject, resolve } = Promise.withResolvers<ExecutorWorker>()
@@ -154,7 +154,7 @@ export class ExecutorHost implements Host {
       runtimes[this.runtime].bootTimeoutMs
     )
     this.#booting.set(id, { path, timer, resolve, reject, socket: undefined })
-    this.#send({ _tag: "Spawn", id, path, memoryMb, nice, app })
+    this.#send({ _tag: "Spawn", id, path, memoryMb, ...boot, app })
     return promise
   }
 

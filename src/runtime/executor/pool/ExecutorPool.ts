@@ -118,7 +118,8 @@ export class ExecutorPool implements Executor.Executor {
       clock: this.#clock,
       count: options.spares,
       memory: this.memory,
-      boot: (isUrgent) => this.#hosts.spawn(this.#settings.spareMemoryMb, isUrgent ? 0 : this.#settings.nice),
+      boot: ({ isUrgent, isWarm }) =>
+        this.#hosts.spawn(this.#settings.spareMemoryMb, { nice: isUrgent ? 0 : this.#settings.nice, isWarm }),
       isBacklogged: () => this.#queue.length > 0
     })
   }
@@ -260,14 +261,15 @@ export class ExecutorPool implements Executor.Executor {
     const sandboxes = this.#sandboxes
     const locate = (path: string) => sandboxes === undefined ? path : sandboxes.locate(spec.name, path)
     const env = HostEnvironment.resolve(spec.env, (text) => warnings.add(text), locate)
+    const boot = { nice: this.#queue.length > 0 ? this.#settings.nice : 0, isWarm: false }
     try {
       if (isApp(spec)) return { worker: await this.#spawnApp(spec, env), start: "cold" }
       if (sandboxes === undefined ? this.#quarantine.has(spec.version) : !this.#fitsSpare(spec, env)) {
-        return { worker: await this.#hosts.spawnAlone(memoryMb, { env, spec }), start: "cold" }
+        return { worker: await this.#hosts.spawnAlone(memoryMb, boot, { env, spec }), start: "cold" }
       }
-      if (env !== undefined) return { worker: await this.#hosts.spawnWith(env, memoryMb), start: "cold" }
+      if (env !== undefined) return { worker: await this.#hosts.spawnWith(env, memoryMb, boot), start: "cold" }
       if (memoryMb > this.#settings.spareMemoryMb) {
-        return { worker: await this.#hosts.spawn(memoryMb), start: "cold" }
+        return { worker: await this.#hosts.spawn(memoryMb, boot), start: "cold" }
       }
       return await this.#spares.take()
     } catch (reason) {
@@ -292,7 +294,7 @@ export class ExecutorPool implements Executor.Executor {
   #spawnApp(spec: Executor.StartSpec, env: Control.AppSpec["env"] = {}): Promise<ExecutorWorker> {
     const { graceMs, startupMs: listenMs } = this.#timesOf(spec)
     const app = { ...Control.originOf(spec), env, variables: spec.env, listenMs, graceMs }
-    return this.#hosts.supervise().spawnWorker(spec.limits.memoryMb, this.#settings.nice, app)
+    return this.#hosts.supervise().spawnWorker(spec.limits.memoryMb, { nice: this.#settings.nice, isWarm: false }, app)
   }
 
   #hostEnded(host: ExecutorHost, reason: Executor.ExitReason, isShared: boolean): void {

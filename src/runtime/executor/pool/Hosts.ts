@@ -3,6 +3,7 @@
 import * as Os from "node:os"
 import process from "node:process"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import type * as Control from "../channel/Control.ts"
 import type { Sandboxes } from "../sandbox/Sandboxes.ts"
 import * as ExecutorHost from "./ExecutorHost.ts"
 import type { ExecutorWorker } from "./ExecutorWorker.ts"
@@ -49,17 +50,14 @@ export class Hosts {
   /** Spawns a worker in a new host, which is sandboxed if the node isolates functions. A spare has no `spec`. */
   async spawnAlone(
     memoryMb: number,
-    { env, nice, spec }: {
-      readonly env?: Launcher.Environment | undefined
-      readonly spec?: Executor.StartSpec
-      readonly nice?: number | undefined
-    }
+    boot: Control.Boot,
+    { env, spec }: { readonly env?: Launcher.Environment | undefined; readonly spec?: Executor.StartSpec } = {}
   ): Promise<ExecutorWorker> {
     if (this.#closed) throw closedError()
     let launcher: Launcher.Launcher | undefined
     try {
-      launcher = this.#sandboxes?.handler(this.#folder, memoryMb, spec)
-      return spawnDedicated(this.#host(env, "worker", launcher), memoryMb, nice)
+      launcher = this.#sandboxes?.handler(this.#folder, { memoryMb, boot, spec })
+      return spawnDedicated(this.#host(env, "worker", launcher), memoryMb, boot)
     } catch (error) {
       await launcher?.close?.()
       throw sandboxFailure(error)
@@ -77,8 +75,8 @@ export class Hosts {
   }
 
   /** Spawns a worker in the host of the functions that need these process variables. */
-  spawnWith(env: Launcher.Environment, memoryMb: number): Promise<ExecutorWorker> {
-    return spawnDedicated(this.#hostWith(env), memoryMb)
+  spawnWith(env: Launcher.Environment, memoryMb: number, boot: Control.Boot): Promise<ExecutorWorker> {
+    return spawnDedicated(this.#hostWith(env), memoryMb, boot)
   }
 
   #hostWith(env: Launcher.Environment): ExecutorHost.ExecutorHost {
@@ -99,11 +97,11 @@ export class Hosts {
   }
 
   /** Spawns a worker in the shared host. If the shared host is full, starts a new host first. */
-  async spawn(memoryMb: number, nice?: number): Promise<ExecutorWorker> {
-    if (this.#sandboxes !== undefined) return this.spawnAlone(memoryMb, { nice })
+  async spawn(memoryMb: number, boot: Control.Boot): Promise<ExecutorWorker> {
+    if (this.#sandboxes !== undefined) return this.spawnAlone(memoryMb, boot)
     const host = this.#sharedHost()
     try {
-      const worker = await host.spawnWorker(memoryMb, nice)
+      const worker = await host.spawnWorker(memoryMb, boot)
       void worker.exited.then(() => {
         if (host.size === 0 && (host.isFull || this.#options.isResting())) {
           host.kill({ kind: "stopped", message: "the host process has no remaining instances" })
@@ -113,7 +111,7 @@ export class Hosts {
     } catch (reason) {
       // If even an empty host has no room, another host will not help.
       if (!host.isFull || host.size === 0) throw reason
-      return this.spawn(memoryMb, nice)
+      return this.spawn(memoryMb, boot)
     }
   }
 
@@ -140,13 +138,13 @@ export class Hosts {
 const spawnDedicated = async (
   host: ExecutorHost.ExecutorHost,
   memoryMb: number,
-  nice?: number
+  boot: Control.Boot
 ): Promise<ExecutorWorker> => {
   const end = (): void => {
     if (host.size === 0) host.kill({ kind: "stopped", message: "the host process has no remaining instances" })
   }
   try {
-    const worker = await host.spawnWorker(memoryMb, nice)
+    const worker = await host.spawnWorker(memoryMb, boot)
     void worker.exited.then(end)
     return worker
   } catch (reason) {

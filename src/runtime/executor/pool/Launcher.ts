@@ -3,20 +3,29 @@ import { type ChildProcess, spawn } from "node:child_process"
 import type * as Net from "node:net"
 import * as Path from "node:path"
 import process from "node:process"
+import { fileURLToPath } from "node:url"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Control from "../channel/Control.ts"
 import type { SocketDirectory } from "./SocketDirectory.ts"
 
 export type Environment = Readonly<Record<string, string>>
 
+export interface Program {
+  /** The options for Node.js. */
+  readonly flags: ReadonlyArray<string>
+  readonly main: URL
+}
+
 export interface Launched {
   /** The leader of a new process group. */
   readonly child: ChildProcess
   readonly send: (message: Control.ToHost) => void
+  /** Resolves once the last messages of a child that has exited have arrived. */
+  readonly drain?: () => Promise<unknown>
 }
 
 export interface Launcher {
-  launch(main: string, env: Environment, onMessage: (message: Control.ToAgent) => void): Launched
+  launch(program: Program, env: Environment, onMessage: (message: Control.ToAgent) => void): Launched
   /** Returns the path on which a new worker is to listen. */
   socketPath(): string
   connect(socket: Net.Socket, path: string): void
@@ -33,8 +42,8 @@ let sockets = 0
 /** Runs the host as an ordinary child process. The node removes `folder` on shutdown, and the host removes it if the node
  * dies. */
 export const plain = (folder: SocketDirectory, args: ReadonlyArray<string> = []): Launcher => ({
-  launch: (main, env, onMessage) => {
-    const child = spawn(process.execPath, [main, ...args], {
+  launch: ({ flags, main }, env, onMessage) => {
+    const child = spawn(process.execPath, [...flags, fileURLToPath(main), ...args], {
       stdio: ["ignore", "ignore", "ignore", "ipc"],
       env: { ...env },
       detached: true

@@ -26,7 +26,7 @@ export interface Options {
   readonly count: number | undefined
   readonly memory: Pick<Executor.Memory, "freeMb" | "measure">
   /** Boots a worker. It is urgent if nothing should delay it. Rejects with an `Executor.ExitReason`. */
-  readonly boot: (isUrgent: boolean) => Promise<ExecutorWorker>
+  readonly boot: (how: { readonly isUrgent: boolean; readonly isWarm: boolean }) => Promise<ExecutorWorker>
   /** Whether starts are queued, and so need the CPU more than a spare does. */
   readonly isBacklogged: () => boolean
 }
@@ -157,10 +157,12 @@ export class Spares {
     const isPostponed = this.#cancelPostponed !== undefined || this.#options.isBacklogged()
     const wanted = (isPostponed ? 0 : this.#wanted) + this.#takers.length
     while (!this.#closed && this.#spares.length + this.#booting < wanted) {
+      const isAwaited = this.#booting < this.#takers.length
       // In a burst of starts, booting at full CPU priority would starve the running instances.
-      const isUrgent = !this.#hasBooted || (this.#booting < this.#takers.length && !isPostponed)
+      const isUrgent = !this.#hasBooted || (isAwaited && !isPostponed)
+      const isWarm = !isAwaited && this.#hasMemoryToSpare()
       this.#booting++
-      this.#options.boot(isUrgent).then(
+      this.#options.boot({ isUrgent, isWarm }).then(
         (worker) => this.#booted(worker),
         (reason) => {
           this.#booting--
@@ -170,6 +172,12 @@ export class Spares {
         }
       )
     }
+  }
+
+  /** Warming up adds half to the size of an instance that never uses the code. */
+  #hasMemoryToSpare(): boolean {
+    const { freeMb, totalMb } = this.#options.memory.measure()
+    return freeMb >= totalMb / 2
   }
 
   #booted(worker: ExecutorWorker): void {

@@ -45,6 +45,14 @@ export const killEnclosed = (leader: number): boolean => {
   return false
 }
 
+/** Finds the first child of a sandbox's init process. Its ID is normally among the next few, which saves a scan. */
+export const findCommand = (leader: number): number | undefined => {
+  const init = inits.get(leader)?.pid
+  if (init === undefined) return undefined
+  const isChild = (pid: number): boolean => Number(statOf(pid)[1]) === init
+  return Array.from({ length: 64 }, (_, index) => init + 1 + index).find(isChild) ?? membersOf(leader, 0).find(isChild)
+}
+
 let scan = { at: -Infinity, groups: new Map<number, Array<number>>() }
 
 /** Lists a group's running processes. All groups share one scan of the process table. */

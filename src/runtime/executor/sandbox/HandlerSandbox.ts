@@ -1,21 +1,26 @@
-/** The sandbox of one handler instance, which holds a host process with one worker thread.
+/** The sandbox of one handler instance, which holds a process with one JavaScript thread.
  *
  * A spare starts before its function is known, and mounts cannot be added later. So it mounts an empty directory, and
  * the node links the function's files into that directory. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
-import type { Duplex } from "node:stream"
+import { fileURLToPath } from "node:url"
+import * as KernelFiles from "../../../library/os/KernelFiles.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Control from "../channel/Control.ts"
-import * as HostMessages from "../channel/HostMessages.ts"
+import * as Limits from "../host/Limits.ts"
+import * as Priority from "../host/Priority.ts"
 import type * as Launcher from "../pool/Launcher.ts"
 import type { SocketDirectory } from "../pool/SocketDirectory.ts"
-import * as Output from "../process/Output.ts"
+import { HandlerProcess } from "./HandlerProcess.ts"
 import { type Profile, Sandbox } from "./Sandbox.ts"
 import * as Sockets from "./Sockets.ts"
 import * as SystemMounts from "./SystemMounts.ts"
 
+const main = fileURLToPath(new URL("../SandboxMain.ts", import.meta.url))
+const systemStackKb = Number(/^Max stack size +(\d+)/m.exec(KernelFiles.read("/proc/self/limits"))?.[1] ?? Infinity) /
+  1024
 /** Where a handler finds its files. */
 const mountPoint = "/function"
 /** Linking more files than this would stall the gateway, so such a function mounts its directory in a new sandbox. */
@@ -54,20 +59,27 @@ export const fitsSpare = (profile: Profile, { bundlePath, name }: Executor.Start
     (assets === undefined || list(assets) !== undefined)
 }
 
+export interface Options {
+  readonly memoryMb: number
+  readonly boot: Control.Boot
+  /** Absent for a spare. */
+  readonly spec?: Executor.StartSpec | undefined
+}
+
 export class HandlerSandbox implements Launcher.Launcher {
   readonly connect = Sockets.connect
   readonly #profile: Profile
   readonly #sandbox: Sandbox
   readonly #socket: string
-  readonly #memoryMb: number
+  readonly #options: Options
   /** The host's side of `mountPoint`, unless the function's directory is mounted there. */
   readonly #files: string | undefined
-  #setupError: string | undefined
+  #process: HandlerProcess | undefined
 
-  /** Without a `spec`, the sandbox is a spare. */
-  constructor(profile: Profile, folder: SocketDirectory, memoryMb: number, spec?: Executor.StartSpec) {
+  constructor(profile: Profile, folder: SocketDirectory, options: Options) {
     this.#profile = profile
-    this.#memoryMb = memoryMb
+    this.#options = options
+    const { spec } = options
     const sandbox = this.#sandbox = new Sandbox(profile, spec?.name)
     const assets = spec && assetsOf(profile, spec.bundlePath)
     const files = assets ?? (this.#files = sandbox.makeDirectory("function"))
@@ -79,28 +91,26 @@ export class HandlerSandbox implements Launcher.Launcher {
     return this.#socket
   }
 
-  /** The host believes that it has an IPC channel. The node reads a plain pipe instead, because its own end of such a
-   * channel would buffer without limit, and would throw on malformed input. */
-  launch(main: string, env: Launcher.Environment, onMessage: (message: Control.ToAgent) => void): Launcher.Launched {
+  launch(
+    { flags }: Launcher.Program,
+    env: Launcher.Environment,
+    onMessage: (message: Control.ToAgent) => void
+  ): Launcher.Launched {
+    const { boot, memoryMb } = this.#options
+    const data: Control.SandboxData = { ...boot, path: this.#socket }
     const child = this.#sandbox.spawn({
-      args: [process.execPath, main],
+      args: [process.execPath, ...flags, ...Limits.toFlags(memoryMb, systemStackKb), main, JSON.stringify(data)],
       cwd: "/tmp",
-      env: { ...env, NODE_CHANNEL_FD: "3" },
+      env,
       stdio: ["ignore", "ignore", "pipe", "pipe"],
-      memoryMb: this.#memoryMb,
+      memoryMb,
       isHost: true
     })
     if (child.pid === undefined) return { child, send: () => {} }
-    child.stderr?.on("error", () => {}).once("data", (data: Buffer) => {
-      this.#setupError = /^bwrap: .{1,500}/.exec(data.toString())?.[0]
-      child.stderr?.resume()
-    })
-    const [pipe, parse] = [child.stdio[3] as Duplex, HostMessages.make()]
-    Output.readJson(pipe, (value) => {
-      const message = parse(value)
-      if (message !== undefined) onMessage(message)
-    })
-    return { child, send: (message) => void pipe.write(`${JSON.stringify(message)}\n`) }
+    // bubblewrap is still waiting for its arguments, so every process in the sandbox inherits this.
+    if (boot.nice > 0) Priority.lower(boot.nice, child.pid)
+    const { drain, send } = this.#process = new HandlerProcess(this.#sandbox, child, onMessage)
+    return { child, drain, send }
   }
 
   provide(bundlePath: string): string {
@@ -121,7 +131,7 @@ export class HandlerSandbox implements Launcher.Launcher {
 
   explainExit(): Partial<Executor.ExitReason> {
     if (this.#sandbox.isOutOfMemory) return { kind: "out-of-memory", message: "the kernel enforced its memory limit" }
-    return this.#setupError === undefined ? {} : { message: `its sandbox could not be created: ${this.#setupError}` }
+    return this.#process?.explainExit() ?? {}
   }
 
   async close(): Promise<void> {

@@ -132,12 +132,19 @@ export class Sandbox {
     return child
   }
 
+  /** Returns the ID that the command's process has outside the sandbox. Call it once the command is running. */
+  async findCommand(): Promise<number | undefined> {
+    await this.#started
+    return this.#leader === undefined ? undefined : ProcessGroup.findCommand(this.#leader)
+  }
+
   /** Resolves once no process is left in the sandbox. */
   async kill(): Promise<void> {
-    if (this.#leader === undefined) return
+    const leader = this.#leader
+    if (leader === undefined) return
     await Promise.race([this.#started, sleep(reportMs, undefined, { ref: false })])
-    ProcessGroup.signal(this.#leader, "SIGKILL")
-    for (let waitMs = 1; ProcessGroup.killEnclosed(this.#leader); waitMs = Math.min(1000, 2 * waitMs)) {
+    ProcessGroup.signal(leader, "SIGKILL")
+    for (let waitMs = 1; ProcessGroup.killEnclosed(leader); waitMs = Math.min(1000, 2 * waitMs)) {
       await sleep(waitMs)
     }
     this.#leader = undefined

@@ -38,9 +38,8 @@ export class Sandboxes {
     return output?.replace(/^\S*node\S*: /, "")
   }
 
-  /** Without a `spec`, the sandbox is a spare. */
-  handler(folder: SocketDirectory, memoryMb: number, spec?: Executor.StartSpec): Launcher.Launcher {
-    return new HandlerSandbox.HandlerSandbox(this.profile, folder, memoryMb, spec)
+  handler(folder: SocketDirectory, options: HandlerSandbox.Options): Launcher.Launcher {
+    return new HandlerSandbox.HandlerSandbox(this.profile, folder, options)
   }
 
   /** The supervisor runs no user code, so it stays outside and creates a sandbox for each app. */

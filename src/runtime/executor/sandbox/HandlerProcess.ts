@@ -1,0 +1,119 @@
+/** Supervises the process of a sandboxed handler. That process has no thread to spare, so this class stands in for its
+ * host: it obeys the node's `Control` messages, and reports what a host would. Invariants: F2. */
+import type { ChildProcess } from "node:child_process"
+import type { Duplex } from "node:stream"
+import { setTimeout as sleep } from "node:timers/promises"
+import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import * as Control from "../channel/Control.ts"
+import * as HostMessages from "../channel/HostMessages.ts"
+import * as Output from "../process/Output.ts"
+import { MemoryMonitor } from "./MemoryMonitor.ts"
+import type { Sandbox } from "./Sandbox.ts"
+
+/** How long the pipes of a process that has exited may take to close. */
+const DrainMs = 1000
+/** The exit code of Node.js when an `uncaughtException` listener throws. */
+const listenerFailed = 7
+
+type Verdict = Partial<Executor.ExitReason>
+
+export class HandlerProcess {
+  readonly #sandbox: Sandbox
+  readonly #child: ChildProcess
+  readonly #pipe: Duplex
+  readonly #closed: Promise<unknown>
+  readonly #report: (message: Control.ToAgent) => void
+  #id = 0
+  #pid: number | undefined
+  #monitor: MemoryMonitor | undefined
+  #isGraceful = false
+  #graceTimer: NodeJS.Timeout | undefined
+  /** The latest output on standard error, where bubblewrap and Node.js explain a failure. */
+  #errors = ""
+  #verdict: Verdict | undefined
+
+  /** The node reads a plain pipe, because an IPC channel would buffer without limit, and throw on malformed input. */
+  constructor(sandbox: Sandbox, child: ChildProcess, report: (message: Control.ToAgent) => void) {
+    this.#sandbox = sandbox
+    this.#child = child
+    this.#report = report
+    this.#pipe = child.stdio[Control.messageDescriptor] as Duplex
+    this.#closed = new Promise((resolve) => child.once("close", resolve))
+    child.once("exit", () => {
+      this.#monitor?.close()
+      clearTimeout(this.#graceTimer)
+    })
+    child.stderr?.on("error", () => {}).setEncoding("utf8").on("data", (text: string) => {
+      this.#errors = (this.#errors + text).slice(-2 * Control.MaxMessage)
+    })
+    const parse = HostMessages.make()
+    Output.readJson(this.#pipe, (value) => {
+      const message = parse(value)
+      if (message !== undefined) this.#receive(message)
+    })
+  }
+
+  readonly send = (message: Control.ToHost): void => {
+    if (message._tag === "Spawn") this.#id = message.id
+    if (message._tag === "Assign") this.#assign(message.memoryMb)
+    if (message._tag !== "Kill") return
+    if (!this.#isGraceful || message.graceMs === 0) return this.#kill()
+    if (this.#graceTimer !== undefined) return
+    this.#pipe.write(Control.commands.terminate)
+    this.#graceTimer = setTimeout(() => this.#kill(), message.graceMs).unref()
+  }
+
+  readonly drain = (): Promise<unknown> => Promise.race([this.#closed, sleep(DrainMs, undefined, { ref: false })])
+
+  explainExit(): Verdict {
+    if (this.#verdict !== undefined) return this.#verdict
+    if (this.#pid === undefined) {
+      const cause = /^bwrap: .{1,500}/.exec(this.#errors)?.[0]
+      return cause === undefined ? {} : { message: `its sandbox could not be created: ${cause}` }
+    }
+    if (this.#errors.includes("JavaScript heap out of memory")) {
+      return { kind: "out-of-memory", message: "the JavaScript heap reached its size limit" }
+    }
+    const message = this.#errors.trim().slice(-Control.MaxMessage)
+    return this.#child.exitCode === listenerFailed ? { kind: "crashed", message } : {}
+  }
+
+  #receive(message: Control.FromSandbox): void {
+    switch (message._tag) {
+      case "Ready":
+        return void this.#sandbox.findCommand().then((pid) => {
+          this.#pid = pid
+          // Without its ID, the process could not be held to its memory limit.
+          if (pid === undefined) this.#kill({ message: "its process could not be found in /proc" })
+          else this.#report({ _tag: "Ready", id: this.#id, thread: pid })
+        })
+      case "Graceful":
+        return void (this.#isGraceful = true)
+      case "Heap":
+        return this.#monitor?.record(message)
+      case "Exiting":
+        return void (this.#verdict ??= { kind: "crashed", message: `it exited with code ${message.code}` })
+      case "Child":
+        return undefined // Child processes end with the sandbox.
+      case "Line":
+      case "Retired":
+        return this.#report({ ...message, id: this.#id })
+    }
+  }
+
+  #assign(limitMb: number): void {
+    if (this.#pid === undefined || this.#child.exitCode !== null || this.#child.signalCode !== null) return
+    this.#monitor ??= new MemoryMonitor({
+      pid: this.#pid,
+      limitMb,
+      ask: () => this.#pipe.write(Control.commands.measure),
+      onSize: (mb) => this.#report({ _tag: "Memory", id: this.#id, mb }),
+      onExceeded: (message) => this.#kill({ kind: "out-of-memory", message, lacksRoom: false })
+    })
+  }
+
+  #kill(verdict?: Verdict): void {
+    this.#verdict ??= verdict
+    void this.#sandbox.kill()
+  }
+}
