@@ -44,9 +44,10 @@ const builtins: Plugin = {
   name: "builtins",
   renderChunk: (code) =>
     code.replace(
-      /^import (?:\* as (\S+)|(\w\S*)|\{(.*)\}) from "(node:[^"]+)";$/gm,
+      /^import (?:\* as (\S+)|([\w$]+))?(?:, )?(?:\{(.*)\})? from "(node:[^"]+)";$/gm,
       (_, all, whole, some, id) =>
-        `const ${all ?? whole ?? `{${some.replaceAll(" as ", ": ")}}`} = globalThis.process.getBuiltinModule("${id}");`
+        [all ?? whole, some && `{${some.replaceAll(" as ", ": ")}}`].filter(Boolean)
+          .map((names) => `const ${names} = globalThis.process.getBuiltinModule("${id}");`).join(" ")
     )
 }
 
@@ -205,6 +206,10 @@ for (
 ) {
   await bundle(entries, carried(folder), { chunkFileNames: `${folder}/[name]-[hash].js` })
 }
+await bundle(Entries.instances, carried("executor"), {
+  chunkFileNames: "executor/[name]-[hash].js",
+  codeSplitting: { groups: [{ name: "HandlerRuntime", test: Entries.instanceRuntime }] }
+})
 await page()
 declarations()
 complete()

@@ -12,14 +12,16 @@ export const command = "src/cli/main.ts"
 /** Process and worker entry points, bundled with their dependencies. */
 export const executor = [
   "src/runtime/executor/HostMain.ts",
-  "src/runtime/executor/WorkerMain.ts",
-  "src/runtime/executor/SandboxMain.ts",
   "src/runtime/executor/SupervisorMain.ts",
   "src/runtime/executor/ProcessMain.ts",
   "src/runtime/executor/PreloadMain.ts",
   "src/runtime/executor/ScriptMain.ts",
   "src/runtime/executor/ScanMain.ts"
 ]
+/** The entry points of a handler's instance. Every file that they load adds to each cold start, so they share no chunks
+ * with the others, and `instanceRuntime` goes into one chunk with all its imports. */
+export const instances = ["src/runtime/executor/WorkerMain.ts", "src/runtime/executor/SandboxMain.ts"]
+export const instanceRuntime = /[\\/](?:HandlerRuntime|SandboxedHandler|ChildProcesses)\.ts$/
 export const gateway = ["src/runtime/gateway/GatewayMain.ts"]
 export const handlers = ["src/library/hooks/StarterMain.ts"]
 /** The code that a deploy compiles into a project with routes. */
@@ -33,4 +35,4 @@ export const page = "src/platform/dashboard/DashboardMain.ts"
 const scripts = ["BuildMain", "PackMain", "VendorHook", "docs/GenerateMain"].map((name) => `src/build/${name}.ts`)
 
 export const isEntry = (file: string): boolean =>
-  [...library, command, ...executor, ...gateway, ...handlers, ...router, ...jobs, page, ...scripts].includes(file)
+  [library, [command, page], executor, instances, gateway, handlers, router, jobs, scripts].flat().includes(file)

@@ -87,6 +87,7 @@ export const make = Effect.fnUntraced(function*(options: {
           data: config.data,
           self: { id: config.name, bootId, label: config.label },
           spares: config.spares,
+          compileCache: `${config.dataDir}/compile-cache`,
           clients: {
             keepAliveMs: config.keepAliveMs,
             fastHttp: config.fastHttp,

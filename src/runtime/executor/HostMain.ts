@@ -101,6 +101,7 @@ const spawn = ({ id, isWarm, memoryMb, nice, path }: Control.Spawn): void => {
   })
   worker.on("exit", (code) => {
     workers.delete(id)
+    Fs.rm(Control.scratchOf(path), { recursive: true, force: true }, () => {})
     for (const pid of entry.children) endProcess(pid)
     const { kind, message } = entry.end ?? { kind: "crashed" as const, message: `it exited with code ${code}` }
     send(kind === "full" ? { _tag: "Full", id, message } : { _tag: "Exit", id, kind, message })

@@ -30,6 +30,8 @@ export interface Settings extends Pick<Gateway.Options, "http" | "public" | "dat
   readonly clients?: Router.Settings | undefined
   /** Number of pre-warmed workers. `ExecutorPool` supplies the default. */
   readonly spares: number | undefined
+  /** The directory for the compiled code of large bundles. */
+  readonly compileCache?: string | undefined
   /** Secret cluster keys, primary first. Undefined in an unencrypted cluster. */
   readonly keys: ReadonlyArray<KeyCopy> | undefined
   /** The keys that decrypt secrets in `shoal dev`, where there are no cluster keys. */
@@ -134,6 +136,7 @@ class ThreadServer {
     this.#keys = ring
     try {
       this.#executor ??= this.#makeExecutor(spares)
+      if (rest.compileCache !== undefined) this.#executor.useCompileCache(rest.compileCache)
       if (telemetry !== undefined) this.#telemetry = await this.#export(telemetry)
       this.#gateway = await Gateway.makeGateway({
         http,

@@ -30,7 +30,10 @@ it.each<[string, unknown]>([
   ["[request instanceof Request, request instanceof Response, request.constructor === Request]", [true, false, true]],
   ["[Response.name, Request.length, Object.keys(Response).sort()]", ["Response", 1, ["error", "json", "redirect"]]],
   ["[await request.text(), request.headers.has('a'), request.bodyUsed]", ["1", false, true]],
-  ["{ const keys = []; for (const key in request) keys.push(key); return ['url', 'body'].every((key) => keys.includes(key)) }", true],
+  [
+    "{ const keys = []; for (const key in request) keys.push(key); return ['url', 'body'].every((key) => keys.includes(key)) }",
+    true
+  ],
   ["Object.prototype.toString.call(new Response())", "[object Response]"],
   ["new (class extends Object.freeze(Response) {})('a').text()", "a"],
   ["(await fetch('data:,a')).constructor === globalThis.Response", true],

@@ -76,6 +76,7 @@ export const state: ReadonlyArray<string> = [
   "aside",
   "bundles",
   "cluster",
+  "compile-cache",
   "files",
   "folders",
   "folders.old",

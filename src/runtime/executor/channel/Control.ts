@@ -16,6 +16,8 @@ export const LineBurst = 1000
 export const MaxMessage = 4096
 /** The maximum number of calls and WebSockets on one instance's connection. */
 export const MaxStreams = 65_536
+/** The maximum size of an entry in the `CompileCache`. */
+export const MaxCompiledBytes = 32 * 1024 * 1024
 const MaxChildren = 1000
 
 /** Service managers signal every process in a service. Hosts ignore these signals so that the node can drain their
@@ -244,4 +246,9 @@ export interface StartHead {
   readonly env: Readonly<Record<string, string>>
   readonly nice: number
   readonly memoryMb: number
+  /** Whether the stream's body is an entry of the `CompileCache`. The response's body may then be a new entry. */
+  readonly isCached?: boolean
 }
+
+/** Returns the temporary directory of the worker that listens on `socketPath`. */
+export const scratchOf = (socketPath: string): string => `${socketPath}.tmp`

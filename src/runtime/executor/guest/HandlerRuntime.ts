@@ -5,12 +5,13 @@ import * as Module from "node:module"
 import * as Path from "node:path"
 import process from "node:process"
 import { pathToFileURL } from "node:url"
-import type * as Control from "../channel/Control.ts"
+import * as Control from "../channel/Control.ts"
 import * as Priority from "../host/Priority.ts"
 import * as StackTraces from "../StackTraces.ts"
 import * as AbortSignals from "./AbortSignals.ts"
 import * as Call from "./Call.ts"
 import * as CallDepth from "./CallDepth.ts"
+import * as CompiledCode from "./CompiledCode.ts"
 import * as Dormancy from "./Dormancy.ts"
 import * as FetchClasses from "./FetchClasses.ts"
 import * as FetchedResponse from "./FetchedResponse.ts"
@@ -21,6 +22,7 @@ import * as LazyRequest from "./LazyRequest.ts"
 import * as LazyResponse from "./LazyResponse.ts"
 import * as ListenInterceptor from "./ListenInterceptor.ts"
 import * as LogCapture from "./LogCapture.ts"
+import { RequestBody } from "./RequestBody.ts"
 import * as Shutdown from "./Shutdown.ts"
 import * as Uncaught from "./Uncaught.ts"
 
@@ -78,12 +80,18 @@ const defineModule = (): void => {
 /** Resolves once the worker is ready for a function. */
 export const start = async ({ isWarm, nice, onGraceful, onSource, ownHandles, path, post }: Options): Promise<void> => {
   const server = new InstanceServer({
-    load: async (head) => {
+    load: async (head, stream) => {
       Priority.lower(head.nice)
       Object.assign(process.env, { PORT: simulatedPort }, head.env)
       bundlePath = head.bundlePath
       StackTraces.follow(bundlePath)
-      return HandlerDetection.find(await importModule(bundlePath, onSource), head)
+      const finish = head.isCached === true
+        ? CompiledCode.use(Control.scratchOf(path), Buffer.from((await new RequestBody(stream).readAll()).buffer))
+        : undefined
+      const module = await importModule(bundlePath, onSource)
+      const compiled = finish?.()
+      if (compiled !== undefined) stream.write(compiled)
+      return HandlerDetection.find(module, head)
     },
     hasBackgroundWork: Call.hasBackgroundWork,
     isDormant: () => Dormancy.check(ownHandles),

@@ -16,7 +16,8 @@ import * as HandlerDetection from "./HandlerDetection.ts"
 import { LoadMeter } from "./LoadMeter.ts"
 
 export interface Options {
-  readonly load: (head: Control.StartHead) => Promise<Handler.Handler>
+  /** `stream` carries the compiled code, if `head.isCached` is set. */
+  readonly load: (head: Control.StartHead, stream: Mux.MuxStream) => Promise<Handler.Handler>
   readonly hasBackgroundWork: () => boolean
   /** Whether nothing but a call can wake the function. Default: false. */
   readonly isDormant?: () => boolean
@@ -74,7 +75,7 @@ export class InstanceServer {
   async #start(stream: Mux.MuxStream, head: Control.StartHead): Promise<void> {
     this.#starting = stream
     try {
-      const handler = await this.#options.load(head)
+      const handler = await this.#options.load(head, stream)
       // Wait one event loop turn, so that an unhandled rejection during loading is reported as a startup failure.
       await new Promise((resolve) => setImmediate(resolve))
       if (stream.finished) return

@@ -82,6 +82,8 @@ export const install = <Light>(
   FetchClasses.onLoad(({ [name]: { prototype } }) => {
     overlay(prototype, options)
     for (const key of Object.keys({ ...getters, ...methods })) Reflect.deleteProperty(Class.prototype, key)
+    // A `for...in` loop that has just triggered this does not look beyond the placeholder.
+    Object.defineProperties(placeholder, Object.getOwnPropertyDescriptors(prototype))
     for (const heir of [placeholder, Class.prototype]) Object.setPrototypeOf(heir, prototype)
   })
 }

@@ -3,13 +3,12 @@
 import { writeSync } from "node:fs"
 import { Socket } from "node:net"
 import process from "node:process"
-import { getHeapStatistics } from "node:v8"
 import * as Control from "../channel/Control.ts"
 import * as HandlerRuntime from "./HandlerRuntime.ts"
 import * as WorkerDisguise from "./WorkerDisguise.ts"
 
 /** The function may replace the originals. */
-const [write, measureHeap, stringify] = [writeSync, getHeapStatistics, JSON.stringify]
+const [write, stringify] = [writeSync, JSON.stringify]
 const pause = new Int32Array(new SharedArrayBuffer(4))
 
 /** Writes synchronously, so that the message arrives even if the function then hangs or exits. */
@@ -29,7 +28,7 @@ export const start = (data: Control.SandboxData): Promise<void> => {
   let terminate: (() => void) | undefined
   const obey = (commands: Buffer): void => {
     if (commands.includes(Control.commands.measure)) {
-      const { external_memory: buffers, used_heap_size: heap } = measureHeap()
+      const { external_memory: buffers, used_heap_size: heap } = process.getBuiltinModule("node:v8").getHeapStatistics()
       post({ _tag: "Heap", heap, buffers })
     }
     if (commands.includes(Control.commands.terminate)) terminate?.()

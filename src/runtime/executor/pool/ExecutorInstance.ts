@@ -11,6 +11,14 @@ import type { ExecutorWorker } from "./ExecutorWorker.ts"
 /** A worker that has not sent a load report for this long is either idle or blocked. */
 const SilentMs = 60
 
+export interface Loading {
+  readonly began: number
+  readonly nice: number
+  readonly timeoutMs: number
+  /** See `CompileCache.read`. */
+  readonly compiled: Uint8Array | undefined
+}
+
 let instances = 0
 
 export class ExecutorInstance implements Executor.Instance {
@@ -91,11 +99,12 @@ export class ExecutorInstance implements Executor.Instance {
     return silentMs < this.inflight * costMs ? utilization : 0
   }
 
-  /** Loads the bundle. Rejects with `StartError`. */
-  init(how: { readonly began: number; readonly nice: number; readonly timeoutMs: number }): Promise<void> {
+  /** Loads the bundle. Resolves to a new entry for the `CompileCache`, if there is one. Rejects with `StartError`. */
+  init({ began, compiled, nice, timeoutMs }: Loading): Promise<Uint8Array | undefined> {
     const { bundlePath, env, limits: { memoryMb }, name, version } = this.#spec
-    const head: Control.StartHead = { name, version, bundlePath, env, memoryMb, nice: how.nice }
-    const { promise, reject, resolve } = Promise.withResolvers<void>()
+    const isCached = compiled !== undefined
+    const head: Control.StartHead = { name, version, bundlePath, env, memoryMb, nice, isCached }
+    const { promise, reject, resolve } = Promise.withResolvers<Uint8Array | undefined>()
     const fail = (reason: Executor.StartReason, message: string): void =>
       reject(new Executor.StartError({ reason, message }))
     const stream = this.#worker.mux.open(Buffer.from(JSON.stringify(head)))
@@ -105,8 +114,8 @@ export class ExecutorInstance implements Executor.Instance {
       return promise
     }
     const timer = setTimeout(
-      () => fail("init-timeout", `${name} did not load within ${how.timeoutMs} ms`),
-      how.timeoutMs
+      () => fail("init-timeout", `${name} did not load within ${timeoutMs} ms`),
+      timeoutMs
     )
     stream.onError = (code, message) => {
       clearTimeout(timer)
@@ -114,12 +123,20 @@ export class ExecutorInstance implements Executor.Instance {
       const claimed = code === "no-handler" || code === "import-failed" ? code : "crashed"
       fail(this.#worker.reason?.kind ?? claimed, message.slice(0, Control.MaxMessage))
     }
+    const chunks: Array<Uint8Array> = []
+    let room = isCached ? Control.MaxCompiledBytes : 0
+    stream.onData = (chunk) => {
+      room -= chunk.length
+      if (room >= 0) chunks.push(chunk)
+      stream.consumed(chunk.length)
+    }
     stream.onEnd = this.#worker.onListening = () => {
       clearTimeout(timer)
-      this.#initMs = performance.now() - how.began
+      this.#initMs = performance.now() - began
       this.#worker.host.serve(this.#worker.id)
-      resolve()
+      resolve(chunks.length > 0 && room >= 0 ? Buffer.concat(chunks.splice(0)) : undefined)
     }
+    if (compiled !== undefined) stream.write(compiled)
     stream.end()
     return promise
   }

@@ -11,6 +11,7 @@ import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as Control from "../channel/Control.ts"
 import type { Sandboxes } from "../sandbox/Sandboxes.ts"
+import { CompileCache } from "./CompileCache.ts"
 import type { ExecutorHost } from "./ExecutorHost.ts"
 import { ExecutorInstance } from "./ExecutorInstance.ts"
 import type { ExecutorWorker } from "./ExecutorWorker.ts"
@@ -83,6 +84,7 @@ export class ExecutorPool implements Executor.Executor {
   readonly #spares: Spares
   readonly #queue: StartQueue
   readonly #quarantine: Quarantine
+  #compileCache: CompileCache | undefined
   /** The number of starts that have no worker yet. */
   #acquiring = 0
   #closed = false
@@ -130,6 +132,11 @@ export class ExecutorPool implements Executor.Executor {
 
   expectHandlers(isExpected: boolean): void {
     this.#spares.expectHandlers(isExpected)
+  }
+
+  /** Keeps the compiled code of large bundles in `directory`. */
+  useCompileCache(directory: string): void {
+    this.#compileCache = new CompileCache(directory)
   }
 
   get isAble(): boolean {
@@ -185,11 +192,11 @@ export class ExecutorPool implements Executor.Executor {
     return run(spec, { ...this.#settings, ...this.#timesOf(spec), memory: this.memory, supervisor })
   }
 
-  close(): Promise<void> {
+  async close(): Promise<void> {
     this.#closed = true
     this.#queue.close()
     this.#spares.close()
-    return this.#hosts.close()
+    await Promise.all([this.#hosts.close(), this.#compileCache?.flush()])
   }
 
   async #start(
@@ -201,6 +208,7 @@ export class ExecutorPool implements Executor.Executor {
       slot.measure = () => booting
     }
     const warnings = new Set<string>()
+    const cached = isApp(spec) ? undefined : this.#compileCache?.read(spec)
     this.#acquiring++
     const { start, worker } = await this.#worker(spec, warnings).finally(() => this.#acquiring--)
     track(worker)
@@ -211,9 +219,7 @@ export class ExecutorPool implements Executor.Executor {
       this.#instances.delete(worker)
       this.#spares.noteExit()
     })
-    for (const text of warnings) {
-      this.#log(worker, { level: "warn", text, at: Date.now(), callId: undefined, dropped: 0 })
-    }
+    for (const text of warnings) this.#warn(worker, text)
     const { graceMs, startupMs } = this.#timesOf(spec)
     worker.graceMs = graceMs
     worker.maxMemoryMb = 2 * spec.limits.memoryMb + 256
@@ -228,7 +234,7 @@ export class ExecutorPool implements Executor.Executor {
       // An app reports its own startup timeout with a more helpful message, so let that timeout fire first. This one is
       // a fallback for apps whose event loop is blocked.
       const timeoutMs = Math.max(configured ?? initTimeoutMs, isApp(spec) ? startupMs + 1500 : 0)
-      await instance.init({ began, nice, timeoutMs })
+      this.#save(worker, spec, await instance.init({ began, nice, timeoutMs, compiled: await cached }))
       if (health !== undefined) {
         const target = { clock: this.#clock, instance, path: health, hosts: HealthCheck.hostsOf(spec.domains) }
         await HealthCheck.admit(target, deadline - this.#clock.now())
@@ -302,6 +308,17 @@ export class ExecutorPool implements Executor.Executor {
     if (reason.kind !== "host-crash") return
     const affected = [...this.#instances].filter(([worker]) => worker.host === host).map(([, instance]) => instance)
     this.#quarantine.blame(affected, host.culprit && this.#instances.get(host.culprit))
+  }
+
+  #save(worker: ExecutorWorker, spec: Executor.StartSpec, compiled: Uint8Array | undefined): void {
+    if (compiled === undefined) return
+    this.#compileCache?.write(spec, compiled).catch((error: Error) =>
+      this.#warn(worker, `the node could not cache the compiled code, so cold starts are slower: ${error.message}`)
+    )
+  }
+
+  #warn(worker: ExecutorWorker, text: string): void {
+    this.#log(worker, { level: "warn", text, at: Date.now(), callId: undefined, dropped: 0 })
   }
 
   #log(worker: ExecutorWorker, line: Control.Line): void {
