@@ -155,10 +155,9 @@ const post = Effect.fnUntraced(function*(server: URL, wanted: DeployRequest) {
       rollout: wanted.steps
     }
   })
-  const { json: value, read } = yield* Effect.catchIf(
+  const { json: value, read } = yield* Effect.catch(
     ProgressStream.send(server, request, requestTimeout(wanted.bundle)),
-    ({ answer }) => Option.isSome(StartupReport.decodeFailure(answer)),
-    (error) => addSourceExcerpt(error, wanted)
+    (error) => addSourceExcerpt(addInstallCommand(error, wanted.bundle), wanted)
   )
   const sent: Bundle = code === wanted.bundle.code ? { ...wanted.bundle, assets: undefined } : wanted.bundle
   return {
@@ -168,6 +167,16 @@ const post = Effect.fnUntraced(function*(server: URL, wanted: DeployRequest) {
     deployed: yield* read(Deployed, "the deploy")
   }
 })
+
+/** Replaces a node's general advice about native add-ons with the command for this project. Every release names its
+ * platform only in the message. */
+const addInstallCommand = (error: CommandError, { adviseFor }: Bundle): CommandError => {
+  const [, problem, platform = ""] = /^(.* native add-ons .* runs on ([\w-]+)):/s.exec(error.message) ?? []
+  const advice = problem === undefined ? undefined : adviseFor?.(platform)
+  if (advice === undefined) return error
+  const { answer, reason } = error
+  return new CommandError({ message: `${problem}. ${advice}`, ...reason && { reason }, ...answer && { answer } })
+}
 
 /** Columns reserved for indenting a source excerpt. */
 const margin = 12

@@ -1,13 +1,21 @@
-/** `shoal init`: creates a starter function, or the settings for an existing app. It never overwrites a file. */
+/** `shoal init`: creates a starter function, or the settings for an existing app or another platform's
+ * project. It never overwrites a file. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
+import * as Schema from "effect/Schema"
 import { mkdir, readdir, writeFile } from "node:fs/promises"
 import { basename, join, resolve } from "node:path"
 import * as SystemError from "../../library/os/SystemError.ts"
+import { BundleError } from "../../platform/bundler/Diagnostic.ts"
 import * as Entry from "../../platform/bundler/Entry.ts"
+import * as Platforms from "../../platform/bundler/Platforms.ts"
+import * as Routing from "../../platform/bundler/Routing.ts"
 import { defaultServer } from "../client/Client.ts"
 import * as Contexts from "../client/Contexts.ts"
+import * as DeployReport from "../deploy/DeployReport.ts"
 import { CommandError } from "../Failure.ts"
+import * as DeployOption from "../options/DeployOption.ts"
+import * as Table from "../output/Table.ts"
 import { Session } from "../Session.ts"
 
 const handler = `export default (request: Request): Response => {
@@ -28,45 +36,111 @@ const hasEntry = (directory: string): boolean =>
 
 const quote = (path: string): string => /^[\w./-]+$/.test(path) ? path : `'${path.replaceAll("'", "'\\''")}'`
 
-export const init = Effect.fn("Init.init")(
-  function*(flags: { readonly directory: string | undefined; readonly json: boolean }) {
-    const session = yield* Session
-    const directory = flags.directory ?? "."
-    const name = nameOf(directory)
-    const attempt = <A>(run: () => Promise<A>): Effect.Effect<A, CommandError> =>
-      Effect.tryPromise({
-        try: run,
-        catch: (cause) =>
-          new CommandError({
-            message: `cannot create a function in ${directory}: ${SystemError.explainFile(cause, directory)}`
-          })
+interface Flags {
+  readonly directory: string | undefined
+  readonly from?: string | undefined
+  readonly json: boolean
+}
+
+interface Outcome {
+  readonly name: string
+  readonly contents: Readonly<Record<string, string>>
+  /** Follows "created FILE". */
+  readonly summary: string
+  /** Further fields for `--json`. */
+  readonly details?: object
+}
+
+const attempt = <A>(directory: string, run: () => Promise<A>): Effect.Effect<A, CommandError> =>
+  Effect.tryPromise({
+    try: run,
+    catch: (cause) =>
+      new CommandError({
+        message: Schema.is(BundleError)(cause)
+          ? cause.message
+          : `cannot create a function in ${directory}: ${SystemError.explainFile(cause, directory)}`
       })
-    yield* attempt(() => mkdir(directory, { recursive: true }))
-    const names = yield* attempt(() => readdir(directory))
-    const existing = names.find((file) => file === "index.ts" || file === "function.json")
-    if (existing !== undefined) {
+  })
+
+const create = (name: string, hasApp: boolean): Outcome => {
+  const settings = `${Formatter.formatJson(hasApp ? { name } : { name, main: "index.ts" }, { space: 2 })}\n`
+  const contents = { ...hasApp ? {} : { "index.ts": handler }, "function.json": settings }
+  return { name, contents, summary: hasApp ? " for the existing app" : "" }
+}
+
+const translate = Effect.fnUntraced(
+  function*(directory: string, hasApp: boolean, found: readonly [Platforms.Found, ...Array<Platforms.Found>]) {
+    const { draft, platform } = yield* attempt(
+      directory,
+      () => import("../init/Translation.ts").then(({ make }) => make(directory, found))
+    )
+    const { fields: { name = nameOf(directory), static: site }, notes, routes } = draft
+    const list = notes.map(({ message, source }) => `\n  ${Table.clean(`${source}: ${message}`)}`).join("")
+    if (routes.length === 0 && site === undefined && !hasApp) {
       return yield* new CommandError({
-        reason: "exists",
-        message: `${join(directory, existing)} already exists, so no files were created`,
-        remedy: `Choose another directory, or run the existing code with \`shoal dev ${quote(directory)}\`.`
+        message: `found nothing to run in this project for ${platform.name}, so no files were created${list}`
       })
     }
-    // A starter function would be deployed in place of an app that is already there.
-    const hasApp = names.some((file) => appMarkers.test(file)) ||
-      (yield* attempt(() => Promise.resolve(hasEntry(directory))))
-    const settings = `${Formatter.formatJson(hasApp ? { name } : { name, main: "index.ts" }, { space: 2 })}\n`
-    const contents = { ...hasApp ? {} : { "index.ts": handler }, "function.json": settings }
-    for (const [file, text] of Object.entries(contents)) {
-      yield* attempt(() => writeFile(join(directory, file), text, { flag: "wx" }))
+    const table = routes.map((route) => ({ ...route, trigger: Routing.triggerOf(route), type: route.type ?? "fetch" }))
+    const lines = [...DeployReport.describeRoutes(table), ...site === undefined ? [] : [`  static files from ${site}`]]
+    const outcome: Outcome = {
+      name,
+      contents: { "function.json": draft.format(platform.name, name) },
+      summary: ` from the project for ${platform.name}${lines.map((line) => `\n${Table.clean(line)}`).join("")}` +
+        (list === "" ? "" : `\n\nNot carried over:${list}`),
+      details: { from: platform.id, routes, notCarriedOver: notes }
     }
-    const files = Object.keys(contents).map((file) => join(directory, file))
-    const { current } = yield* Effect.orElseSucceed(Contexts.read, () => ({ current: Contexts.local }))
-    const steps = [
-      `created ${files.join(" and ")}${hasApp ? " for the existing app" : ""}`,
-      `Run the function locally, reloading on every change:\n  shoal dev ${quote(directory)}`,
-      `Call it from another terminal:\n  curl ${defaultServer}/function/${name}`,
-      `Deploy it to a cluster:\n  shoal deploy ${quote(directory)}${current === Contexts.local ? " --server URL" : ""}`
-    ]
-    return yield* session.print(`${flags.json ? Formatter.formatJson({ name, files }) : steps.join("\n\n")}\n`)
+    return outcome
   }
 )
+
+export const init = Effect.fn("Init.init")(function*(flags: Flags) {
+  const session = yield* Session
+  const directory = flags.directory ?? "."
+  const from = yield* DeployOption.decodeFlag("from", Schema.UndefinedOr(Schema.Literals(Platforms.ids)), flags.from)
+  yield* attempt(directory, () => mkdir(directory, { recursive: true }))
+  const names = yield* attempt(directory, () => readdir(directory))
+  const exists = (file: string) =>
+    new CommandError({
+      reason: "exists",
+      message: `${join(directory, file)} already exists, so no files were created`,
+      remedy: `Choose another directory, or run the existing code with \`shoal dev ${quote(directory)}\`.`
+    })
+  if (names.includes("function.json")) return yield* exists("function.json")
+  const { isApp, platforms: [first, ...others] } = yield* attempt(directory, () => {
+    const isApp = hasEntry(directory)
+    const platforms = from === undefined
+      ? Platforms.find(directory, { isApp: isApp && !names.includes("index.html") })
+      : [Platforms.describe(directory, from)]
+    return Promise.resolve({ isApp, platforms })
+  })
+  if (first === undefined && names.includes("index.ts")) return yield* exists("index.ts")
+  if (first?.marker === "" && !["google", "netlify", "vercel"].includes(first.id)) {
+    return yield* new CommandError({ message: `${directory} has no configuration file for ${first.name}` })
+  }
+  const [unread] = first === undefined ? names.filter((file) => /^serverless\.[cm]?[jt]s$/.test(file)) : []
+  if (unread !== undefined) {
+    return yield* new CommandError({
+      message: `${join(directory, unread)} is a program, which \`shoal init\` does not run`,
+      remedy: "Save the output of `serverless print` as serverless.yml, and try again."
+    })
+  }
+  // A starter function would be deployed in place of an app that is already there.
+  const hasApp = isApp || names.some((file) => appMarkers.test(file))
+  const { contents, details, name, summary } = first === undefined
+    ? create(nameOf(directory), hasApp)
+    : yield* translate(directory, hasApp, [first, ...others])
+  for (const [file, text] of Object.entries(contents)) {
+    yield* attempt(directory, () => writeFile(join(directory, file), text, { flag: "wx" }))
+  }
+  const files = Object.keys(contents).map((file) => join(directory, file))
+  const { current } = yield* Effect.orElseSucceed(Contexts.read, () => ({ current: Contexts.local }))
+  const steps = [
+    `created ${files.join(" and ")}${summary}`,
+    `Run the function locally, reloading on every change:\n  shoal dev ${quote(directory)}`,
+    `Call it from another terminal:\n  curl ${defaultServer}/function/${name}`,
+    `Deploy it to a cluster:\n  shoal deploy ${quote(directory)}${current === Contexts.local ? " --server URL" : ""}`
+  ]
+  const text = flags.json ? Formatter.formatJson({ name, files, ...details }) : steps.join("\n\n")
+  return yield* session.print(`${text}\n`)
+})

@@ -1,11 +1,20 @@
 /** Flags and help for `shoal init`. */
-import { Command, optionalArgument } from "../parser/Cli.ts"
+import { Command, optionalArgument, text } from "../parser/Cli.ts"
 import { client, loadAndRun } from "./Shared.ts"
 
 export const init = Command.make("init", {
   directory: optionalArgument("directory", "Where to create the function (default: the current directory)"),
+  from: text({
+    flag: "from",
+    metavar: "PLATFORM",
+    description: "Translate a project for vercel, netlify, cloudflare, serverless, sam, google or openfaas",
+    default: "detected"
+  }),
   json: client.json
 }, (flags) => loadAndRun(() => import("../commands/Init.ts"), (_) => _.init(flags))).pipe(
-  Command.withDescription("Create a starter function"),
-  Command.withExamples([{ command: "shoal init hello" }])
+  Command.withDescription("Create a starter function, or translate another platform's project"),
+  Command.withExamples([
+    { command: "shoal init hello" },
+    { command: "shoal init .", description: "Write a function.json for the project in this directory" }
+  ])
 )

@@ -87,6 +87,19 @@ export const dev = Command.make("dev", {
     default: "a temporary directory"
   }),
   logLevel: text({ ...settings.logLevel, default: "warn" }),
+  inspect: toggle("inspect", "Run one node, and let a debugger attach to each Node.js function"),
+  inspectPort: text({
+    flag: "inspect-port",
+    metavar: "PORT",
+    description: "Debugger port of the first function; the rest use consecutive ports",
+    default: "9229"
+  }),
+  type: text({ flag: "type", metavar: "TYPE", description: "Handler type, as for deploy", default: "detected" }),
+  environment: text({
+    flag: "environment",
+    metavar: "NAME",
+    description: "Use one of the environments in function.json"
+  }),
   upgrade: toggle("upgrade", "Demonstrate a cluster upgrade under load and count failed calls"),
   ...keyFlags,
   json: toggle("json", "Print JSON, one object per line")

@@ -5,6 +5,7 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import { dirname } from "node:path"
 import type * as Bundler from "../../platform/bundler/Bundler.ts"
+import * as FileTree from "../../platform/bundler/FileTree.ts"
 import * as Routing from "../../platform/bundler/Routing.ts"
 import * as WebSocketHint from "../../platform/bundler/WebSocketHint.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
@@ -28,6 +29,8 @@ import * as LiveSettings from "./LiveSettings.ts"
 export interface Bundle extends EntryFallback.Candidate<Bundle> {
   /** The base directory for source locations. */
   readonly folder: string
+  /** The directory that was deployed, or that contains the deployed file. */
+  readonly directory: string
   /** Settings from `function.json`. */
   readonly settings: Pick<FunctionSettings.Settings, "env" | "limits">
   /** The live version, if the bundle inherits its settings. */
@@ -51,6 +54,8 @@ export interface Flags extends OptionFlags.Values {
   readonly detachVolume?: ReadonlyArray<string>
   readonly type?: string | undefined
   readonly environment?: string | undefined
+  /** The inspector port of the first function. The others use the following ports. */
+  readonly inspectPort?: number | undefined
 }
 
 /** Returns the options that select a bundle's runtime. */
@@ -105,8 +110,9 @@ const prepare = Effect.fnUntraced(
     const { export: exported, headers, redirects, routes } = fields
     const build: Bundler.Options = {
       ...settings.build,
-      runtime,
+      runtime: runtime === "worker" && flags.inspectPort !== undefined ? undefined : runtime,
       routing: { type, export: exported, routes, redirects, headers, spa: flags.spa === true || settings.spa },
+      inspectPort: flags.inspectPort,
       procfile: settings.procfile,
       ...tasksOf(options),
       volumes: options.volumes,
@@ -155,6 +161,7 @@ const build: (recipe: Recipe) => Effect.Effect<Bundle, CommandError, Session> = 
       hasDefaultName: settings.name === undefined,
       notices: noticesOf(recipe, sent, dirname(entry)),
       folder: dirname(entry),
+      directory: FileTree.isDirectory(path) ? path : dirname(path),
       settings,
       options: {
         ...options,
@@ -182,6 +189,10 @@ export const make = Effect.fn("DeployBundle.make")(function*(path: string, flags
   return named.live === undefined ? bundle : yield* build(named)
 })
 
+/** Returns the flags for one of several functions. */
+export const flagsAt = (flags: Flags, at: number): Flags =>
+  flags.inspectPort === undefined ? flags : { ...flags, inspectPort: flags.inspectPort + at }
+
 /** Bundles every path up front, so that compile errors and duplicate names are reported before anything is deployed. */
 export const makeAll = Effect.fn("DeployBundle.makeAll")(function*(
   paths: ReadonlyArray<string>,
@@ -196,7 +207,8 @@ export const makeAll = Effect.fn("DeployBundle.makeAll")(function*(
   if (paths.includes("")) return yield* new UsageError({ message: "the path to deploy must not be empty" })
   const results = yield* Effect.forEach(
     paths,
-    (path) => Effect.result(Progress.unless(flags.json !== false, `preparing ${path}`, make(path, flags)))
+    (path, at) =>
+      Effect.result(Progress.unless(flags.json !== false, `preparing ${path}`, make(path, flagsAt(flags, at))))
   )
   const failures = results.filter(Result.isFailure).map(({ failure }) => failure)
   const misuse = failures.find(({ reason }) => reason === "usage")

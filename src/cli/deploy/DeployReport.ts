@@ -38,7 +38,7 @@ const describePublic = ({ directory, files }: NonNullable<Plan["public"]>): stri
     entries.slice(0, maxEntries).join(", ") + more
 }
 
-const describeRoutes = (routes: NonNullable<Plan["routes"]>): ReadonlyArray<string> => {
+export const describeRoutes = (routes: NonNullable<Plan["routes"]>): ReadonlyArray<string> => {
   const width = Math.max(...routes.map(({ trigger }) => trigger.length))
   return routes.map(({ blocked, export: name, file, trigger, type }) =>
     `  ${trigger.padEnd(width)}  ${

@@ -29,6 +29,7 @@ import { CommandError, UsageError } from "../Failure.ts"
 import * as KeyOption from "../input/KeyOption.ts"
 import * as Report from "../output/Report.ts"
 import { type Ready, Session } from "../Session.ts"
+import * as DevDebugger from "./DevDebugger.ts"
 import * as DevEntry from "./DevEntry.ts"
 import * as DevFunctions from "./DevFunctions.ts"
 import * as DevProcess from "./DevProcess.ts"
@@ -44,6 +45,10 @@ export interface DevFlags extends KeyOption.Flags {
   readonly dataDir: string | undefined
   readonly logLevel: string | undefined
   readonly upgrade: boolean
+  readonly inspect?: boolean
+  readonly inspectPort?: string | undefined
+  readonly type?: string | undefined
+  readonly environment?: string | undefined
   readonly json: boolean
 }
 
@@ -73,13 +78,16 @@ export const dev = Effect.fn("Dev.dev")(function*(flags: DevFlags) {
     // Bundle while the nodes start, so that a compile error aborts startup early.
     const [bundles, nodes] = yield* Effect.all(
       [
-        DeployBundle.makeAll(flags.files, { remedy: "rename it" }),
+        DeployBundle.makeAll(flags.files, { ...options.build, remedy: "rename it" }),
         startNodes({ ...options, folder, releases, screen })
       ],
       { concurrency: "unbounded" }
     )
     yield* awaitCluster(nodes)
-    const dependencies: DevFunctions.Dependencies = { deploy: makeDeployer(nodes), show: screen.show }
+    const { inspectPort } = options.build
+    if (inspectPort !== undefined) yield* DevDebugger.announce(bundles, inspectPort)
+    const deploy = makeDeployer(nodes, inspectPort !== undefined)
+    const dependencies: DevFunctions.Dependencies = { deploy, show: screen.show }
     const live = yield* Effect.forEach(bundles, (bundle) => DevFunctions.deploy(dependencies, bundle), {
       concurrency: 4
     })
@@ -87,7 +95,11 @@ export const dev = Effect.fn("Dev.dev")(function*(flags: DevFlags) {
     const millis = (yield* Clock.currentTimeMillis) - started
     yield* screen.show({ event: "ready", nodes: nodes.length, millis, dataDir: folder, urls: urls(nodes, names) })
     const following = bundles.map((bundle, at) =>
-      DevFunctions.follow(dependencies, { bundle, path: flags.files[at] ?? "" }, live[at] === true)
+      DevFunctions.follow(dependencies, {
+        bundle,
+        path: flags.files[at] ?? "",
+        flags: DeployBundle.flagsAt(options.build, at)
+      }, live[at] === true)
     )
     const { logLevel } = options
     const logs = follow(nodes, { screen, logLevel, since: started })
@@ -115,7 +127,19 @@ export const dev = Effect.fn("Dev.dev")(function*(flags: DevFlags) {
 
 const optionsOf = (flags: DevFlags) =>
   Effect.gen(function*() {
-    const count = yield* parseInteger("--nodes", flags.nodes ?? "3", 1, maxNodes)
+    const isDebugged = flags.inspect === true || flags.inspectPort !== undefined
+    const count = yield* parseInteger("--nodes", flags.nodes ?? (isDebugged ? "1" : "3"), 1, maxNodes)
+    if (isDebugged && count > 1) {
+      return yield* new UsageError({ message: "--inspect: a debugger attaches to one instance, so leave out --nodes" })
+    }
+    const inspectPort = isDebugged
+      ? yield* parseInteger("--inspect-port", flags.inspectPort ?? "9229", 1, 65_000)
+      : undefined
+    for (const at of inspectPort === undefined ? [] : flags.files.keys()) {
+      const refused = yield* checkPort((inspectPort ?? 0) + at)
+      if (refused !== undefined) return yield* new CommandError({ message: `--inspect-port: ${refused}` })
+    }
+    const build = { inspectPort, type: flags.type, environment: flags.environment }
     const port = yield* parseInteger("--port", flags.port ?? "8080", 0, 65_535)
     const logLevel = NodeSettings.logLevels.find((level) => level === (flags.logLevel ?? "warn"))
     if (logLevel === undefined) {
@@ -126,7 +150,7 @@ const optionsOf = (flags: DevFlags) =>
     const { env, forget } = yield* Session
     const keys = yield* KeyOption.read(flags, env)
     yield* forget(["SHOAL_KEY"], flags.key !== undefined)
-    return { count, port, isPortRequired: flags.port !== undefined, logLevel, key: keys[0] }
+    return { count, port, isPortRequired: flags.port !== undefined, logLevel, key: keys[0], build }
   })
 
 const parseInteger = (flag: string, text: string, min: number, max: number): Effect.Effect<number, UsageError> => {
@@ -300,13 +324,18 @@ const status = (server: URL) =>
   AdminClient.call(server, "GET /system/status", { reads: Report.Status, timeout: "1 second" })
 
 /** Deploys through the first running node, retrying transient failures. */
-const makeDeployer = (nodes: ReadonlyArray<Node>) => (bundle: DeployBundle.Bundle) =>
+const makeDeployer = (nodes: ReadonlyArray<Node>, isDebugged: boolean) => (bundle: DeployBundle.Bundle) =>
   Effect.suspend(() => {
     const node = nodes.find(({ process }) => process.isRunning())
     if (node === undefined) return Effect.fail(new CommandError({ message: "all nodes have exited" }))
     return Effect.andThen(
-      DevSecrets.provide(server(node), Object.values(bundle.options.secrets ?? {})),
-      Deploy.send(server(node), { bundle, name: bundle.name, env: {}, limits: {}, omitOutput: true })
+      DevSecrets.provide(server(node), Object.values(bundle.options.secrets ?? {}), bundle.directory),
+      Deploy.send(server(node), {
+        name: bundle.name,
+        env: {},
+        omitOutput: true,
+        ...isDebugged ? DevDebugger.adapt(bundle) : { bundle, limits: {} }
+      })
     )
   }).pipe(
     Effect.map(({ deployed }) => deployed),

@@ -17,6 +17,7 @@ export interface Source {
   /** The path as given on the command line. */
   readonly path: string
   readonly bundle: DeployBundle.Bundle
+  readonly flags?: DeployBundle.Flags
 }
 
 export interface Dependencies {
@@ -66,7 +67,7 @@ const contentOf = ({ code, domains, options, assets, settings: { env, limits } }
 
 /** Watches and redeploys one function until interrupted. `isLive` says whether the initial deploy succeeded. */
 export const follow = Effect.fnUntraced(
-  function*(dependencies: Dependencies, { bundle: first, path }: Source, isLive: boolean) {
+  function*(dependencies: Dependencies, { bundle: first, flags, path }: Source, isLive: boolean) {
     const watch = yield* SourceWatch.make
     const { name } = first
     const last: { content: Uint8Array | undefined; isLive: boolean } = { content: contentOf(first), isLive }
@@ -80,7 +81,7 @@ export const follow = Effect.fnUntraced(
         yield* watch.changed
         isSaved = true
       }
-      const built = yield* Effect.result(DeployBundle.make(path))
+      const built = yield* Effect.result(DeployBundle.make(path, flags))
       if (Result.isFailure(built)) {
         const { failure } = built
         isSaved = true

@@ -1,16 +1,18 @@
 /** Supplies the values of secrets in `shoal dev`. */
 import * as Effect from "effect/Effect"
-import { existsSync } from "node:fs"
+import { join } from "node:path"
+import { isFile } from "../../platform/bundler/FileTree.ts"
 import * as Secret from "../commands/Secret.ts"
 import * as EnvFile from "../deploy/EnvFile.ts"
 import { Session } from "../Session.ts"
 
-/** Sets the named secrets from the environment or the current directory's `.env` file. Secrets with no value in either
- * place are skipped. */
-export const provide = Effect.fnUntraced(function*(server: URL, names: ReadonlyArray<string>) {
+/** Sets the named secrets from the environment, the current directory's `.env` file, or the `.env` or Wrangler's
+ * `.dev.vars` in the function's directory, in that order. Secrets with no value in any of them are skipped. */
+export const provide = Effect.fnUntraced(function*(server: URL, names: ReadonlyArray<string>, directory: string) {
   if (names.length === 0) return
-  const file = existsSync(".env") ? yield* EnvFile.read(".env") : {}
-  const values = new Map(Object.entries({ ...file, ...(yield* Session).env }))
+  const paths = [join(directory, ".dev.vars"), join(directory, ".env"), ".env"].filter((path) => isFile(path))
+  const files = yield* Effect.forEach(paths, EnvFile.read)
+  const values = new Map([...files, (yield* Session).env].flatMap((each) => Object.entries(each)))
   for (const name of names) {
     const value = values.get(name) ?? ""
     if (value !== "") yield* Secret.store(server, { name, value })

@@ -58,6 +58,8 @@ export interface Options {
   /** Files, directories and globs to leave out. */
   readonly excluded?: ReadonlyArray<string>
   readonly routing?: Routing | undefined
+  /** Makes a Node.js function open the inspector on this port, with source maps that name the local files. */
+  readonly inspectPort?: number | undefined
   /** Set by the bundler itself. */
   readonly generated?: Generated
 }
@@ -70,6 +72,10 @@ export interface Bundled {
   readonly name?: string
   readonly entry: string
   readonly plan?: Plan
+  /** Whether a module opens `inspectPort`. */
+  readonly isDebuggable?: boolean
+  /** Explains how to install the function's native packages for a platform that they do not support. */
+  readonly adviseFor?: (platform: string) => string | undefined
   /** The command that starts a process. Null if the function has only background processes. */
   readonly command?: string | null
   /** Whether only nodes that run start scripts can start the function. */

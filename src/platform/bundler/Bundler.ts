@@ -12,11 +12,13 @@ import * as AssetPack from "./AssetPack.ts"
 import type { Bundled, Options } from "./Bundled.ts"
 import { Compiler } from "./Compiler.ts"
 import * as Declarations from "./Declarations.ts"
-import { BundleError, fileError, type Problem, toBundleError } from "./Diagnostic.ts"
+import { BundleError, fileError, format, type Problem, toBundleError } from "./Diagnostic.ts"
 import * as Entry from "./Entry.ts"
 import * as FileTree from "./FileTree.ts"
 import * as Frameworks from "./Frameworks.ts"
+import * as HandlerGuess from "./HandlerGuess.ts"
 import * as Needs from "./Needs.ts"
+import * as Packages from "./Packages.ts"
 import * as Packer from "./Packer.ts"
 import * as Requirements from "./Requirements.ts"
 import * as Routing from "./Routing.ts"
@@ -51,9 +53,10 @@ const isValidScript = ({ file, line, message }: Problem): boolean => {
   }
 }
 
-const packFunction = async (entry: string, options: Options): Promise<Bundled> => {
+const packCode = async (entry: string, options: Options): Promise<Bundled> => {
   const setting = (options.tasks && hasTasks) ?? (options.volumes && "it has a volume") ??
-    (options.staticDirectory && "it has a static directory")
+    (options.staticDirectory && "it has a static directory") ??
+    (options.inspectPort === undefined ? undefined : "it is being debugged")
   const isRequested = options.runtime === "process" || (options.runtime === undefined && setting !== undefined)
   const bundle = await WorkerBundle.make(entry, options).catch((cause: unknown) => {
     const isProcess = isRequested ||
@@ -89,16 +92,22 @@ const packFunction = async (entry: string, options: Options): Promise<Bundled> =
   return {
     ...worker,
     assets: packed.assets,
+    adviseFor: packed.adviseFor,
     inputs: packed.inputs,
     needsAssets,
     notices: [...packed.notices, ...problems]
   }
 }
 
+const packFunction = async (entry: string, options: Options): Promise<Bundled> => {
+  const bundled = await packCode(entry, options)
+  return bundled.style === "server" ? bundled : { ...bundled, plan: { handler: HandlerGuess.describe(entry) } }
+}
+
 const packRouted = async (path: string, routing: Routing.Routing, options: Options): Promise<Bundled> => {
   const RouterEntry = await import("./RouterEntry.ts")
   const { entry, generated, inputs, notices, plan } = await RouterEntry.make(path, routing, options)
-  const { command: _, ...bundled } = await packFunction(entry, { ...options, generated })
+  const { command: _, ...bundled } = await packCode(entry, { ...options, generated })
   return {
     ...bundled,
     plan,
@@ -211,6 +220,15 @@ const realPath = (path: string): string =>
 const marked = (bundled: Bundled): Bundled =>
   bundled.assets === undefined ? { ...bundled, code: SourceMap.addComment(bundled.code, Launch.inferredMark) } : bundled
 
+/** A command that was skipped often explains why the project has nothing else to run. */
+const withNotice = ({ cwd, notice }: Start.Start) => (cause: unknown): never => {
+  const error = toBundleError(cwd, cause)
+  if (notice === undefined || error.message.includes(notice)) throw cause
+  throw new BundleError({
+    problems: [...error.problems, ...fileError(cwd, `was not started as declared: ${notice}`).problems]
+  })
+}
+
 const make = async (given: string, settings: Options): Promise<Bundled> => {
   const path = realPath(given)
   const inRealDirectory = (file: string): string => Path.join(realPath(Path.dirname(file)), Path.basename(file))
@@ -251,7 +269,10 @@ const make = async (given: string, settings: Options): Promise<Bundled> => {
   }
   if (start === undefined) return inferred()
   const bundled = await packDeclared(start, path, options).then(
-    (packed) => packed === undefined ? inferred() : { ...packed, overridesEntry: overridesEntry(start, path, packed) },
+    (packed) =>
+      packed === undefined
+        ? inferred().catch(withNotice(start))
+        : { ...packed, overridesEntry: overridesEntry(start, path, packed) },
     async (cause: unknown) => {
       if (!Schema.is(BundleError)(cause) || !cause.message.includes(Requirements.missingProgram)) throw cause
       return { ...await inferred().catch(() => Promise.reject(cause)), scriptProblem: cause.message }
@@ -260,13 +281,25 @@ const make = async (given: string, settings: Options): Promise<Bundled> => {
   return start.notice === undefined ? bundled : { ...bundled, notices: [start.notice, ...bundled.notices ?? []] }
 }
 
+/** Lists the files of other function platforms, as problems. */
+const platformProblems = (path: string, options: Options, bundled?: Bundled): ReadonlyArray<Problem> => {
+  if (Routing.isDeclared(options.routing) || !Fs.existsSync(path)) return []
+  const project = options.directory ?? (FileTree.isDirectory(path) ? path : Packages.projectOf(Path.dirname(path)))
+  return Declarations.ofPlatforms(Path.resolve(project), options, bundled)
+}
+
+const platformNotices = (path: string, options: Options, bundled: Bundled): ReadonlyArray<string> =>
+  platformProblems(path, options, bundled).map(format)
+
 const withDeclarations = (bundled: Bundled, path: string, options: Options): Bundled => {
   const project = options.directory ?? (FileTree.isDirectory(path) ? path : undefined)
   const unapplied = project === undefined
-    ? []
+    ? platformNotices(path, options, bundled)
     : [
+      ...platformNotices(path, options, bundled),
       ...Declarations.notices(Path.resolve(project), bundled, options),
-      ...Declarations.djangoNotices(project, bundled)
+      ...Declarations.djangoNotices(project, bundled),
+      ...Declarations.phpNotices(project, bundled)
     ]
   return {
     ...bundled,
@@ -281,7 +314,11 @@ export const bundle = Effect.fn("Bundler.bundle")((
   options: Options = {}
 ): Effect.Effect<Bundled, BundleError> =>
   Effect.tryPromise({
-    try: async () => withDeclarations(await make(path, options), path, options),
+    try: () =>
+      make(path, options).then((bundled) => withDeclarations(bundled, path, options), (cause: unknown) => {
+        const { problems } = toBundleError(path, cause)
+        throw new BundleError({ problems: [...problems, ...platformProblems(path, options)] })
+      }),
     catch: (cause) => toBundleError(path, cause)
   })
 )

@@ -64,7 +64,8 @@ const hintFor = (folder: string, source = ""): Hint => {
   if (source.endsWith(".py")) return forPython(folder, relativeTo(folder, source))
   if (!source.endsWith(".php")) return { command: "COMMAND" }
   const root = Path.dirname(relativeTo(folder, source))
-  return { setup: "install PHP on every node", command: `php -S $HOST:$PORT${root === "." ? "" : ` -t ${root}`}` }
+  const setup = "install PHP on every node (its built-in server ignores .htaccess)"
+  return { setup, command: `php -S $HOST:$PORT${root === "." ? "" : ` -t ${root}`}` }
 }
 
 /** Returns the steps that run an app, as a clause. `source` is its main file. */

@@ -5,9 +5,11 @@
 import * as Fs from "node:fs"
 import { isBuiltin } from "node:module"
 import * as Path from "node:path"
+import { pathToFileURL } from "node:url"
 import { ResolverFactory } from "rolldown/experimental"
 import { transformSync } from "rolldown/utils"
 import * as AssetLoader from "./AssetLoader.ts"
+import * as Debugger from "./Debugger.ts"
 import * as Decorators from "./Decorators.ts"
 import * as FileTree from "./FileTree.ts"
 import * as Packages from "./Packages.ts"
@@ -70,7 +72,17 @@ const isCommonJs = (program: Syntax.Node | undefined): boolean =>
   program !== undefined && !Syntax.isModule(program) &&
   Syntax.freeVariables(program, ["module", "exports", "require"]).length > 0
 
-const transform = (file: string, source: string): string | undefined => {
+/** A debugger needs the local path of the source, because the app runs from a copy. */
+const mapComment = (file: string, mappings: string, inspectPort: number | undefined): string => {
+  const isDebugged = inspectPort !== undefined
+  const source = isDebugged ? pathToFileURL(file).href : Path.basename(file)
+  const content = isDebugged && { sourcesContent: [FileTree.read(file).toString()] }
+  const json = JSON.stringify({ version: 3, sources: [source], names: [], mappings, ...content })
+  return `${isDebugged ? `\n${Debugger.opener(inspectPort)}` : ""}` +
+    `//# sourceMappingURL=data:application/json;base64,${Buffer.from(json).toString("base64")}\n`
+}
+
+const transform = (file: string, source: string, inspectPort: number | undefined): string | undefined => {
   const lowered = Decorators.compile(file, source)
   const { code, errors, map } = transformSync(file, lowered?.code ?? source, {
     sourcemap: true,
@@ -78,11 +90,10 @@ const transform = (file: string, source: string): string | undefined => {
     ...(lowered === undefined ? {} : { inputMap: JSON.parse(lowered.map) })
   })
   if (errors.length > 0) return undefined
-  const json = JSON.stringify({ version: 3, sources: [Path.basename(file)], names: [], mappings: map?.mappings ?? "" })
   // When the compiler removes the last type import, it leaves `export {}` behind. Remove that too, or Node.js would
   // treat a CommonJS file as an ES module.
   const body = /\bmodule\.exports\b/.test(code) ? code.replace(/^export \{\};$/m, "") : code
-  return `${body}//# sourceMappingURL=data:application/json;base64,${Buffer.from(json).toString("base64")}\n`
+  return body + mapComment(file, map?.mappings ?? "", inspectPort)
 }
 
 const packageTypeOf = (file: string): unknown =>
@@ -162,8 +173,10 @@ export class Compiler {
   readonly #folder: string
   /** A handler can rely on the CommonJS variables, as in a worker, even if it tests for them first. */
   readonly #isHandler: boolean
+  readonly #inspectPort: number | undefined
 
-  constructor(folder: string, { isHandler }: { readonly isHandler: boolean }) {
+  constructor(folder: string, { inspectPort, isHandler }: { isHandler: boolean; inspectPort?: number | undefined }) {
+    this.#inspectPort = inspectPort
     this.#folder = folder
     this.#isHandler = isHandler
   }
@@ -203,14 +216,16 @@ export class Compiler {
     isEntry: boolean
   ): Promise<{ readonly imports: ReadonlyArray<Syntax.Import>; readonly program: Syntax.Node } | undefined> {
     const plain = needsTransform(file) || Decorators.compile(file, source) !== undefined
-      ? transform(file, source)
-      : source
+      ? transform(file, source, this.#inspectPort)
+      : this.#prepareScript(file, source)
     let code = plain === undefined || !/\bwith\s*:?\s*\{/.test(plain)
       ? plain
       : AssetLoader.mark(plain, "module.js") ?? plain
     const program = code === undefined ? undefined : Syntax.parse(code, "module.js")
     if (code === undefined || program === undefined) return undefined
     const isModule = Syntax.isModule(program) || (isEntry && isMislabeledCommonJs(file)) || /\.m[jt]s$/.test(file) ||
+      (this.#inspectPort !== undefined && file.endsWith(".js") && packageTypeOf(file) === "module" &&
+        !isCommonJs(program)) ||
       (needsTransform(file) && !/\brequire\(|\bexports\b/.test(code))
     const imports = Syntax.imports(program).filter(({ source }) => !isBuiltin(source.value))
     for (const [specifier, uses] of Map.groupBy(imports, ({ source }) => source.value)) {
@@ -224,6 +239,18 @@ export class Compiler {
       this.modules.set(file, { code, format: isModule ? "module" : "commonjs" })
     }
     return { imports, program }
+  }
+
+  /** Plain JavaScript changes only for the debugger. */
+  #prepareScript(file: string, source: string): string {
+    if (this.#inspectPort === undefined || Packages.isInstalled(file)) return source
+    // A build's own source map names its sources relative to the original file.
+    const [, map] = /^\/\/# sourceMappingURL=(?!data:)(\S+)\s*$(?![^])/m.exec(source) ?? []
+    return map === undefined
+      ? source + mapComment(file, Debugger.sameLines(source), this.#inspectPort)
+      : `${source}\n${Debugger.opener(this.#inspectPort)}//# sourceMappingURL=${
+        new URL(map, pathToFileURL(file)).href
+      }\n`
   }
 
   /** Generates the module that stands in for an asset, a CommonJS module or a compiler helper. */

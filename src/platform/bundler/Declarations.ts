@@ -2,10 +2,12 @@
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as TextFile from "../../library/os/TextFile.ts"
+import * as Scripts from "../functions/Scripts.ts"
 import type { Bundled, Options } from "./Bundled.ts"
-import { displayPath } from "./Diagnostic.ts"
+import { displayPath, fileError, listPaths, type Problem } from "./Diagnostic.ts"
 import * as Entry from "./Entry.ts"
 import * as Packages from "./Packages.ts"
+import * as Platforms from "./Platforms.ts"
 import * as Syntax from "./Syntax.ts"
 
 /** The `app.json` fields of Heroku and Dokku, and the flags that replace them. */
@@ -73,6 +75,42 @@ export const notices = (project: string, { command }: Bundled, { excluded = [] }
     return settings === undefined ? [] : `${displayPath(file)} is not applied: ${settings}. ` +
       `To silence this warning, add "!${name}" to "files" in function.json`
   })
+}
+
+/** Names the files of other function platforms, unless the deploy excludes them. `bundled` is absent if it failed. */
+export const ofPlatforms = (project: string, { directory, excluded = [] }: Options, bundled?: Bundled) =>
+  Platforms.find(project, { isApp: bundled !== undefined }).flatMap(({ id, marker, name }): ReadonlyArray<Problem> => {
+    const file = Path.join(project, marker)
+    if (excluded.includes(file) || (id === "google" && bundled?.runtime === "process")) return []
+    const remedy = `run \`shoal init ${Scripts.quote(displayPath(project))}\`${
+      directory === undefined ? "" : " without function.json"
+    }`
+    const silence = id === "google" ? "" : ` To silence this, add "!${marker}" to "files" in function.json`
+    const subject = id === "google" ? "is set up for Google Cloud" : `is not applied`
+    return fileError(
+      file,
+      `${subject}. To carry over the routes, settings and schedules for ${name}, ${remedy}.${silence}`
+    ).problems
+  })
+
+/** PHP's built-in server ignores the files with which Apache denies access. */
+export const phpNotices = (project: string, { command }: Bundled): ReadonlyArray<string> => {
+  const [, rest] = /\bphp\b[^;&|]*? -S +\S+([^;&|]*)/.exec(command ?? "") ?? []
+  if (rest === undefined) return []
+  const root = Path.join(project, /-t +(\S+)/.exec(rest)?.[1] ?? ".")
+  const denied = Fs.globSync(["**/.htaccess", ".htaccess"], { cwd: root }).sort().map((name) => Path.join(root, name))
+    .filter((file) =>
+      /^\s*(?:deny from|require (?:all denied|valid-user)|RewriteRule .*\[.*\bF\b)/im.test(
+        TextFile.readSync(file) ?? ""
+      )
+    )
+  const outcome = /\.php\b/.test(rest) ? "only the router script protects" : "anyone can download the files in"
+  return denied.length === 0 ? [] : [
+    `\`php -S\` ignores .htaccess, so ${outcome} ${
+      listPaths([...new Set(denied.map((file) => Path.dirname(file)))], 20)
+    }. ` +
+    `Serve only a public directory with -t DIRECTORY, or check each request in a router script`
+  ]
 }
 
 /** Explains why a Django project's static files will be missing. Heroku collects them in its build, and only Django's

@@ -93,13 +93,18 @@ export const missingOf = (project: string): ReadonlyArray<string> => {
   return Object.keys({ ...dependencies, ...devDependencies }).filter((name) => locate(name, project) === undefined)
 }
 
-/** Finds platform-specific optional dependencies, which count as part of the package. */
-const platformPackages = (folder: string): ReadonlyArray<string> =>
-  Object.keys(manifestOf(folder).optionalDependencies ?? {}).flatMap((name) => {
+/** Finds the optional dependencies that are a package's builds for each platform, which count as part of it. A package
+ * that lists none for Linux, as chokidar lists only `fsevents`, runs without them. */
+const platformPackages = (folder: string): ReadonlyArray<string> => {
+  const names = Object.keys(manifestOf(folder).optionalDependencies ?? {})
+  return names.flatMap((name) => {
     const part = locate(name, folder)
     const { cpu, os } = part === undefined ? {} : manifestOf(part)
-    return part === undefined || (cpu === undefined && os === undefined) ? [] : [part]
+    const isExtra = os !== undefined && !JSON.stringify(os).includes("linux") &&
+      !names.some((each) => each.includes("linux"))
+    return part === undefined || (cpu === undefined && os === undefined) || isExtra ? [] : [part]
   })
+}
 
 const nativeMarkers = ["binding.gyp", "prebuilds", "build/Release", "build/Debug"]
 

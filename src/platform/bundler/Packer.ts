@@ -12,6 +12,7 @@ import * as Entry from "./Entry.ts"
 import * as FileTree from "./FileTree.ts"
 import * as Frameworks from "./Frameworks.ts"
 import * as IgnoredFiles from "./IgnoredFiles.ts"
+import * as NativePackages from "./NativePackages.ts"
 import * as Needs from "./Needs.ts"
 import * as Packages from "./Packages.ts"
 import * as ProcessApp from "./ProcessApp.ts"
@@ -178,7 +179,8 @@ export const packApp = async ({ server, start, ...app }: App, options: Options) 
     external,
     commands,
     listed,
-    volumes: options.volumes
+    volumes: options.volumes,
+    inspectPort: options.inspectPort
   })
   const { compiler, graph: { readsPort, required, writesFiles }, path } = selection
   const platforms = bundle === undefined ? platformsOf(required) : checkPlatforms(bundle, start.entry ?? cwd)
@@ -208,6 +210,8 @@ export const packApp = async ({ server, start, ...app }: App, options: Options) 
   return {
     ...described,
     runtime: "process" as const,
+    adviseFor: advisor(bundle, required),
+    isDebuggable: options.inspectPort !== undefined && compiler.modules.size > 0,
     options: served,
     databases: findDatabases(tree, cwd, listed),
     entry: start.entry ?? modules.at(-1) ?? Path.join(cwd, "package.json"),
@@ -218,6 +222,18 @@ export const packApp = async ({ server, start, ...app }: App, options: Options) 
     warnings: bundle?.warnings ?? []
   }
 }
+
+const advisor =
+  (bundle: WorkerBundle.WorkerBundle | undefined, required: Iterable<string> = []) => (target: string) => {
+    const folders = bundle?.unbundled.filter(({ isOptional }) => !isOptional)
+      .flatMap(({ from, name }) =>
+        Path.isAbsolute(name) ? Packages.rootOf(name) ?? [] : Packages.locate(name, from) ?? []
+      )
+    return NativePackages.advise(
+      [...folders ?? required].flatMap((folder) => NativePackages.describe(Fs.realpathSync(folder))),
+      target
+    )
+  }
 
 const checkPlatforms = (bundle: WorkerBundle.WorkerBundle, entry: string): ReadonlyArray<string> | undefined => {
   const platforms = WorkerBundle.platformsOf(bundle)
@@ -238,14 +254,15 @@ export const packCommand = (cwd: string, command: NonNullable<Launch["command"]>
   const dependencies = new Dependencies(tree)
   dependencies.addDeclared(cwd)
   dependencies.commit({ isComplete: true })
-  const start = { command, path: VirtualEnv.add(tree, cwd) }
+  const python = VirtualEnv.add(tree, cwd)
+  const start = { command, path: python.path }
   const served = addServed(tree, cwd, options.staticDirectory)
   const { notices, ...described } = describeTree(tree, ProcessApp.pack({ tree, cwd, start }))
   return {
     ...described,
     options: served,
     databases: findDatabases(tree, cwd, listed),
-    notices: [...notices, ...local],
+    notices: [...notices, ...local, ...python.notices],
     runtime: "process",
     reason: "it has a command",
     command: commandOf(start, cwd),
@@ -305,7 +322,12 @@ export const packWorkerFiles = async (entry: string, bundle: WorkerBundle.Worker
   const [main, platforms] = [FileTree.relativeTo(root, Path.join(folder, codeName)), checkPlatforms(bundle, entry)]
   const assets = AssetPack.pack({ source: entry, entry: main, files: tree.list(root), platforms })
   const { inputs, notices } = describeTree(tree, assets)
-  return { assets, inputs: [...inputs, ...bundle.inputs], notices: [...notices, ...selection.notices] }
+  return {
+    assets,
+    adviseFor: advisor(bundle),
+    inputs: [...inputs, ...bundle.inputs],
+    notices: [...notices, ...selection.notices]
+  }
 }
 
 /** Packs a module for the process runtime. A server belongs to its project, but a handler file stands alone. */

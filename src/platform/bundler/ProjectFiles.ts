@@ -32,6 +32,7 @@ export interface Options {
   readonly commands?: Requirements | undefined
   readonly bundle?: WorkerBundle | undefined
   readonly isHandler?: boolean
+  readonly inspectPort?: number | undefined
   readonly volumes?: ReadonlyArray<string> | undefined
   /** The files that the user listed. */
   readonly listed: ReadonlyArray<string>
@@ -136,7 +137,7 @@ const addBundled = async (graph: ModuleGraph, dependencies: Dependencies, { bund
 export const select = async (options: Options): Promise<Selection> => {
   const { commands, cwd, external, isHandler = false, isProject, listed, tree } = options
   const dependencies = new Dependencies(tree)
-  const compiler = new Compiler(cwd, { isHandler })
+  const compiler = new Compiler(cwd, { isHandler, inspectPort: options.inspectPort })
   const graph = new ModuleGraph({ tree, dependencies, compiler })
   const notices: Array<string> = []
   // An app in a workspace may use the files of the other members, such as a front end's build.
@@ -165,7 +166,8 @@ export const select = async (options: Options): Promise<Selection> => {
   const projects = isProject ? new Set([cwd, ...owners, ...commands?.projects ?? []]) : []
   const missing = [...projects].flatMap((project) => dependencies.addDeclared(project, { withDevelopment }))
   dependencies.commit({ isComplete: commands !== undefined || external.length > 0 })
-  const python = commands === undefined ? [] : VirtualEnv.add(tree, cwd)
+  const python = commands === undefined ? undefined : VirtualEnv.add(tree, cwd)
+  notices.push(...python?.notices ?? [])
   if (missing.length > 0) {
     notices.push(
       `these dependencies are not installed in node_modules and were not deployed: ${listPaths(missing)}. ` +
@@ -178,5 +180,5 @@ export const select = async (options: Options): Promise<Selection> => {
         `Move it to "dependencies" to deploy fewer files`
     )
   }
-  return { compiler, graph, notices, path: [...python, ...commands?.path ?? []] }
+  return { compiler, graph, notices, path: [...python?.path ?? [], ...commands?.path ?? []] }
 }

@@ -3,7 +3,7 @@ import * as Path from "node:path"
 import * as Scripts from "../functions/Scripts.ts"
 import { displayPath } from "./Diagnostic.ts"
 import * as Entry from "./Entry.ts"
-import { isFile } from "./FileTree.ts"
+import { isFile, read } from "./FileTree.ts"
 import * as Packages from "./Packages.ts"
 import * as Requirements from "./Requirements.ts"
 
@@ -48,6 +48,13 @@ const isDevelopmentTool = ({ script, words: [program = "", subcommand = ""] }: S
   developmentTools.has(program.replace(/^.*node_modules\/\.bin\//, "")) ||
   (script !== undefined && !/^node$|\//.test(program) && /^(?:dev|develop|preview)$/.test(subcommand))
 
+/** Google's framework is also its production server, and the only way to reach a handler that is not exported. */
+const registersWithGoogle = ({ words }: Scripts.Command, cwd: string): boolean => {
+  const entry = words[0]?.endsWith("functions-framework") === true ? Entry.findIn(cwd) : undefined
+  const source = entry === undefined ? "" : read(entry).toString()
+  return source.includes("@google-cloud/functions-framework") && !/\bexports?\b/.test(source)
+}
+
 /** Whether a command installs packages or builds the project, which happens before a deploy and not on the nodes. */
 const isBuildStep = ({ words }: Scripts.Command): boolean =>
   /^(?:(?:npm|pnpm|yarn) (?:install|i|ci)|tsc|tsc-alias|tsup|rimraf|(?:vite|nest|next|astro) build) /.test(
@@ -90,8 +97,7 @@ const skipped = (declared: Start, web: string | undefined): Start =>
       `Deploy a build, or set "command" in function.json to run it anyway`
   }
 
-/** Returns undefined if the project declares no command. */
-export const of = (cwd: string, web: string | undefined): Start | undefined => {
+const interpret = (cwd: string, web: string | undefined): Start | undefined => {
   const line = web ?? Entry.startScriptOf(cwd)
   if (line === undefined) return undefined
   const before = web === undefined ? Packages.manifestOf(cwd).scripts?.["prestart"] : undefined
@@ -102,6 +108,7 @@ export const of = (cwd: string, web: string | undefined): Start | undefined => {
   const main = Scripts.mainCommand(written)
   if (written.errors.length > 0) return start
   const isPlaceholder = written.commands.every(({ words }) => /^(?:echo|exit)$/.test(words[0] ?? ""))
+  if (main !== undefined && registersWithGoogle(main, cwd)) return start
   if (main === undefined || isPlaceholder || isDevelopmentTool(main)) return skipped(declared, web)
   const [program = "", subcommand] = main.words
   if (fileServers.test(program)) {
@@ -142,4 +149,17 @@ export const of = (cwd: string, web: string | undefined): Start | undefined => {
   const isServer = files.some((file) => !/\.(?:html|json)$|\.config\.\w+$/.test(file)) ||
     Requirements.isProductionProgram(program, Packages.projectOf(main.cwd))
   return isServer ? start : { ...start, yieldsTo: "site" }
+}
+
+/** Returns undefined if the project declares no command. */
+export const of = (cwd: string, web: string | undefined): Start | undefined => {
+  const start = interpret(cwd, web)
+  if (start?.script === undefined) return start
+  const { commands } = Requirements.expand(start.script, cwd, () => true)
+  const words = commands.flatMap(({ variables, words }) => [...words, variables["NODE_OPTIONS"] ?? ""])
+  return !words.some((word) => /(?:^|\s)--inspect(?:-brk|-wait)?(?:[=\s]|$)/.test(word)) ? start : {
+    ...start,
+    notice: `${start.source} passes --inspect, which lets every function on a node run code in this one. ` +
+      "Remove the flag, and debug with `shoal dev --inspect`"
+  }
 }

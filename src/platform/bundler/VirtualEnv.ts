@@ -4,6 +4,7 @@
  * uses relative paths instead, and links itself to a compatible interpreter when it first runs. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import * as NativeTarget from "../../library/os/NativeTarget.ts"
 import { warningPrefix } from "../functions/Lifecycle.ts"
 import * as FileTree from "./FileTree.ts"
 
@@ -18,7 +19,9 @@ const launcher = (version: string, home: string, suffix: string | undefined): st
     "print(os.path.realpath(sys.executable))"
   const problem = `${warningPrefix}the virtual environment was ignored, because it needs Python ${version}` +
     `${suffix === undefined ? "" : ` (${suffix.slice(1, -3)})`}, which is not in this node's PATH. ` +
-    "Install that Python on every node, or create the environment with the nodes' Python"
+    (suffix?.includes("darwin") === true
+      ? "Run the command that `shoal deploy` printed, to install its packages for Linux"
+      : "Install that Python on every node, or create the environment with the nodes' Python")
   return `#!/bin/sh
 bin=$(cd "$(dirname "$0")" && pwd)
 if [ ! -e "$bin/.python" ]; then
@@ -52,12 +55,48 @@ const addBytecode = (tree: FileTree.FileTree, source: string, as: string, versio
   tree.add(Path.join(as, "..", name), bytes)
 }
 
-/** Adds the virtual environment in `project`, if there is one, and returns its directory of programs. */
-export const add = (tree: FileTree.FileTree, project: string): ReadonlyArray<string> => {
+/** Whether a package works without one of its compiled extensions: the module also exists as Python source, or the
+ * package imports it in a `try` block. */
+const isOptional = (extension: string): boolean => {
+  const [folder, name] = [Path.dirname(extension), Path.basename(extension).replace(/\..*/, "")]
+  if (name.endsWith("__mypyc") || FileTree.isFile(Path.join(folder, `${name}.py`))) return true
+  const guarded = new RegExp(`\\btry:.*\\n(?:.*\\n){0,3}?\\s*(?:from|import) .*\\b${name.replace(/\W/g, "")}\\b`)
+  return [folder, Path.dirname(folder)].filter((each) => FileTree.isFile(Path.join(each, "__init__.py")))
+    .flatMap((each) => Fs.globSync("*.py", { cwd: each }).map((file) => Path.join(each, file)))
+    .some((file) => guarded.test(FileTree.read(file).toString()))
+}
+
+/** Explains how to replace the packages that were compiled for macOS. */
+const adviseLinux = (project: string, site: string, version: string, extensions: ReadonlyArray<string>) => {
+  const wheels = Fs.globSync("*.dist-info", { cwd: site }).sort().filter((info) => {
+    const record = Path.join(site, info, "RECORD")
+    const text = FileTree.isFile(record) ? FileTree.read(record).toString() : ""
+    return extensions.some((file) => text.includes(`${Path.relative(site, file)},`))
+  }).map((info) => info.replace(/-(?=[^-]+\.dist-info$)/, "==").replace(/\.dist-info$/, ""))
+  const [copy, platforms] = [`${project}-linux`, ["2014", "_2_28"].map((tag) => `--platform manylinux${tag}_x86_64`)]
+  return wheels.length === 0 ? [] : [
+    `${wheels.join(", ")} in the virtual environment ${
+      wheels.length === 1 ? "is" : "are"
+    } compiled for macOS. For Linux nodes, run ` +
+    `\`mkdir -p ${quote(copy)} && cp -RP ${quote(`${project}/.`)} ${
+      quote(copy)
+    } && python3 -m pip install --upgrade --no-deps --only-binary :all: ` +
+    `--python-version ${version} ${platforms.join(" ")} --target ${
+      quote(Path.join(copy, Path.relative(project, site)))
+    } ${wheels.join(" ")}\`, ` +
+    "with aarch64 in place of x86_64 for Arm, and deploy that copy with the same --name"
+  ]
+}
+
+/** Adds the virtual environment in `project`, if there is one. `path` holds its directory of programs. */
+export const add = (
+  tree: FileTree.FileTree,
+  project: string
+): { readonly path: ReadonlyArray<string>; readonly notices: ReadonlyArray<string> } => {
   const root = [".venv", "venv", ...Fs.readdirSync(project).sort()].map((name) => Path.join(project, name))
     .find((path) => isVirtualEnv(path) && !tree.isExcluded(path))
   const [packages] = root === undefined ? [] : Fs.globSync("lib/python3.*/site-packages", { cwd: root })
-  if (root === undefined || packages === undefined) return []
+  if (root === undefined || packages === undefined) return { path: [], notices: [] }
   const [bin, site, config] = [Path.join(root, "bin"), Path.join(root, packages), Path.join(root, "pyvenv.cfg")]
   const settings = FileTree.read(config).toString()
   tree.add(config, Buffer.from(settings.replace(/^(?:home|executable|command|base-\S+) *=.*\n?/gm, "")))
@@ -69,7 +108,9 @@ export const add = (tree: FileTree.FileTree, project: string): ReadonlyArray<str
   const [real, skip] = [Fs.realpathSync(root), (path: string) => Path.basename(path) === "__pycache__"]
   tree.addAll(Path.join(real, "lib"), { boundary: real, as: Path.join(root, "lib"), skip, skipsBadLinks: true })
   if (Fs.existsSync(Path.join(root, "lib64"))) tree.links.set(Path.join(root, "lib64"), Path.join(root, "lib"))
-  const suffix = tree.sources.values().map((file) => /\.cpython-[\w-]+\.so$/.exec(file)?.[0]).find(Boolean)
+  const extensions = tree.sources.filter((file) => file.endsWith(".so") && FileTree.isInside(real, file))
+  const needed = extensions.filter((file) => !(file.endsWith("-darwin.so") && isOptional(file)))
+  const suffix = needed.values().map((file) => /\.cpython-[\w-]+\.so$/.exec(file)?.[0]).find(Boolean)
   const home = /^home *= *(.*)/m.exec(settings)?.[1] ?? ""
   const version = /3\.\d+/.exec(packages)?.[0] ?? "3"
   for (const file of tree.sources.filter((file) => file.endsWith(".py") && FileTree.isInside(real, file))) {
@@ -84,5 +125,11 @@ export const add = (tree: FileTree.FileTree, project: string): ReadonlyArray<str
       tree.add(path, shebang.test(text) ? Buffer.from(text.replace(shebang, () => relativeShebang), "latin1") : path)
     }
   }
-  return [bin]
+  const isForMac = (file: string): boolean =>
+    NativeTarget.of(FileTree.read(file)).some((each) => each.startsWith("darwin"))
+  const foreign = needed.filter((file) => file.endsWith("-darwin.so") || (!file.includes("-linux-") && isForMac(file)))
+  return {
+    path: [bin],
+    notices: adviseLinux(project, site, version, foreign.map((file) => root + file.slice(real.length)))
+  }
 }

@@ -47,7 +47,7 @@ describe("shoal init", () => {
     Effect.gen(function*() {
       const directory = Fs.mkdtempSync(Path.join(root, "taken-"))
       Fs.writeFileSync(Path.join(directory, file), "mine")
-      assert.strictEqual((yield* Effect.flip(run(directory))).reason, "exists")
+      assert.propertyVal(yield* Effect.flip(run(directory)), "reason", "exists")
       assert.deepStrictEqual(Fs.readdirSync(directory), [file])
       assert.strictEqual(Fs.readFileSync(Path.join(directory, file), "utf8"), "mine")
     }))

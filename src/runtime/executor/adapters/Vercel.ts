@@ -2,7 +2,7 @@
 import type { IncomingMessage, ServerResponse } from "node:http"
 import * as QueryString from "node:querystring"
 import { buffer } from "node:stream/consumers"
-import * as HandlerSignature from "../guest/HandlerSignature.ts"
+import * as HandlerSignature from "../../../platform/functions/HandlerSignature.ts"
 
 type Listener = (request: IncomingMessage, response: ServerResponse) => unknown
 
@@ -22,8 +22,27 @@ const helpersOf = (response: ServerResponse): object => {
   }
 }
 
-const readBody = async (request: IncomingMessage): Promise<unknown> => {
-  const bytes = await buffer(request)
+/** Reads the whole body, and puts it back before the stream can end. */
+const peek = (request: IncomingMessage): Promise<Buffer> =>
+  new Promise((resolve, reject) => {
+    const chunks: Array<Buffer> = []
+    const read = (): void => {
+      while (request.readableLength > 0) chunks.push(request.read())
+      if (!request.complete) return
+      const bytes = Buffer.concat(chunks)
+      request.off("readable", read).off("error", reject).unshift(bytes)
+      // The stream can flow again only once it has noticed that the listener is gone.
+      process.nextTick(resolve, bytes)
+    }
+    request.on("readable", read).on("error", reject)
+  })
+
+/** Other code may stream an upload, so only the types of forms and APIs are read ahead of it. */
+const isSmall = ({ headers }: IncomingMessage): boolean =>
+  Number(headers["content-length"]) > 0 &&
+  /^(?:application\/(?:json|x-www-form-urlencoded)|text\/plain)\s*(?:;|$)/i.test(headers["content-type"] ?? "")
+
+const parse = (request: IncomingMessage, bytes: Buffer): unknown => {
   const type = request.headers["content-type"]?.toLowerCase() ?? ""
   if (bytes.length === 0) return undefined
   if (type.startsWith("application/json")) return JSON.parse(new TextDecoder().decode(bytes))
@@ -31,17 +50,21 @@ const readBody = async (request: IncomingMessage): Promise<unknown> => {
   return type.startsWith("text/") ? bytes.toString() : bytes
 }
 
-/** If `parsesBody` is true, the wrapper reads the request stream and parses it into `req.body`. */
-export const wrap = (listener: Listener, parsesBody: boolean): Listener => {
+/** Unless `needs` is `response`, the wrapper parses the request body into `req.body`. */
+export const wrap = (listener: Listener, needs: "response" | "body" | "both"): Listener => {
   const source = Function.prototype.toString.call(listener)
   const own = ["json", "status", "send", "redirect"].filter((name) => HandlerSignature.definesFallback(source, name))
   return async (request, response) => {
     const cookies = QueryString.parse((request.headers.cookie ?? "").replaceAll("+", "%2B"), "; ")
     Object.assign(request, { cookies, query: QueryString.parse(request.url?.replace(/^[^?]*\??/, "") ?? "") })
     try {
-      if (parsesBody) Object.assign(request, { body: await readBody(request) })
+      const bytes = needs === "body"
+        ? await buffer(request)
+        : needs === "both" && isSmall(request) && await peek(request)
+      if (bytes !== false) Object.assign(request, { body: parse(request, bytes) })
     } catch {
-      return response.writeHead(400).end("Invalid request body")
+      // The other code may have a parser of its own.
+      if (needs === "body") return response.writeHead(400).end("Invalid request body")
     }
     // The function's own helpers take precedence.
     const helpers = Object.entries(helpersOf(response)).filter(([name]) => !(name in response) && !own.includes(name))

@@ -1,10 +1,10 @@
 /** Detects a function's handler style from its exports. Fetch handlers are tried first, and other adapters load on
  * demand. */
 import { readFileSync } from "node:fs"
+import * as HandlerSignature from "../../../platform/functions/HandlerSignature.ts"
 import type * as Control from "../channel/Control.ts"
 import * as StackTraces from "../StackTraces.ts"
 import * as Handler from "./Handler.ts"
-import * as HandlerSignature from "./HandlerSignature.ts"
 import * as ListenInterceptor from "./ListenInterceptor.ts"
 import * as ScheduledHandler from "./ScheduledHandler.ts"
 
@@ -113,7 +113,7 @@ const detectServer = async (
 const withHelpers = async (app: unknown): Promise<unknown> => {
   if (!isFunction(app)) return app
   const helpers = HandlerSignature.helpersOf(Function.prototype.toString.call(app))
-  return helpers === "none" ? app : (await import("../adapters/Vercel.ts")).wrap(app, helpers === "body")
+  return helpers === "none" ? app : (await import("../adapters/Vercel.ts")).wrap(app, helpers)
 }
 
 const methods = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"]

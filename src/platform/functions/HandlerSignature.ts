@@ -61,14 +61,14 @@ export const definesFallback = (source: string, name: string): boolean => {
   return tested.test(source) && new RegExp(`${member}\\s*(?:\\|\\||\\?\\?)?=(?!=)`).test(source)
 }
 
-/** Returns which of Vercel's helpers a listener relies on. `body` means that the listener also needs a parsed request
- * body. This is the case if its source mentions `body`, and it neither reads the request stream nor passes the request
- * to other code. */
-export const helpersOf = (source: string): "none" | "response" | "body" => {
+/** Returns which of Vercel's helpers a listener relies on. With `body`, it needs a parsed request body. With `both`, it
+ * also passes the request to other code, which may read the stream. */
+export const helpersOf = (source: string): "none" | "response" | "body" | "both" => {
   const [head = "", request = "", response = ""] = parameters.exec(source) ?? []
   const uses = usesIn(source.slice(head.length))
   if (!uses(response, /\s*\.(?:status|json|send|redirect)\(/)) return "none"
-  return /\bbody\b/.test(source) && !uses(request, /\s*[,)[]|\s*\.(?:on|once|pipe|read|toArray)\(/)
-    ? "body"
-    : "response"
+  if (!/\bbody\b/.test(source) || uses(request, /\s*\.(?:on|once|pipe|read|toArray)\(/)) return "response"
+  if (!uses(request, /\s*[,)[]/)) return "body"
+  const destructured = new RegExp(`\\bbody\\b[^=;]*\\}\\s*=\\s*${request.replaceAll("$", "\\$")}\\b`)
+  return uses(request, /\s*\??\.body\b/) || destructured.test(source) ? "both" : "response"
 }

@@ -1,0 +1,85 @@
+/** Reads other platforms' configuration files, whose values may have any shape. */
+import * as Predicate from "effect/Predicate"
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import * as Toml from "smol-toml"
+import * as Yaml from "yaml"
+import * as JsonText from "../../library/os/JsonText.ts"
+import * as TextFile from "../../library/os/TextFile.ts"
+import { fileError } from "../../platform/bundler/Diagnostic.ts"
+import * as FileTree from "../../platform/bundler/FileTree.ts"
+
+export type Table = Readonly<Record<string, unknown>>
+
+const maxBytes = 2 ** 20
+
+export const table = (value: unknown): Table => Predicate.isObject(value) ? value : {}
+
+/** A single value counts as a list of one. */
+export const list = (value: unknown): ReadonlyArray<unknown> =>
+  value === undefined || value === null ? [] : [value].flat()
+
+export const text = (value: unknown): string | undefined =>
+  typeof value === "string" ? value : typeof value === "number" || typeof value === "boolean" ? `${value}` : undefined
+
+export const texts = (value: unknown): ReadonlyArray<string> => list(value).flatMap((each) => text(each) ?? [])
+
+export const at = (value: unknown, ...keys: ReadonlyArray<string>): unknown =>
+  keys.reduce((inner, key) => Object.hasOwn(table(inner), key) ? table(inner)[key] : undefined, value)
+
+export const entries = (value: unknown): ReadonlyArray<readonly [string, unknown]> => Object.entries(table(value))
+
+/** Whether a setting is present and is not turned off or empty. */
+export const isSet = (value: unknown): boolean =>
+  Boolean(value) && (typeof value !== "object" || Object.keys(value ?? {}).length > 0)
+
+/** Turns CloudFormation's short forms, such as `!Ref Name`, into their long forms. */
+const tags = "Ref Sub GetAtt Join If Equals Not And Or Select Split FindInMap ImportValue Base64 Cidr GetAZs Condition"
+  .split(" ").flatMap((name): Yaml.Tags => {
+    const [tag, key] = [`!${name}`, name === "Ref" || name === "Condition" ? name : `Fn::${name}`]
+    const wrap = (value: unknown): Yaml.YAMLMap => {
+      const map = new Yaml.YAMLMap()
+      map.set(key, value)
+      return map
+    }
+    return [
+      { tag, resolve: (value: string) => ({ [key]: value }) },
+      { tag, collection: "seq", resolve: wrap },
+      { tag, collection: "map", resolve: wrap }
+    ]
+  })
+
+const parseJson = (file: string, source: string): unknown => {
+  const parsed = JsonText.parse(source, { lenient: true })
+  if (!("cause" in parsed)) return parsed.value
+  throw fileError(file, `cannot be parsed at line ${parsed.line}, column ${parsed.column}: ${parsed.cause}`)
+}
+
+export const readText = (file: string): string => {
+  if (Fs.statSync(file).size > maxBytes) throw fileError(file, "is larger than 1 MiB")
+  const source = TextFile.decode(FileTree.read(file))
+  if (source === undefined || source.includes("\0")) throw fileError(file, "is not UTF-8 text: save it as UTF-8")
+  return source
+}
+
+/** Parses JSON with comments, TOML or YAML. Errors name the file and the line. */
+export const parse = (file: string): unknown => {
+  const source = readText(file)
+  if (/\.jsonc?$/.test(file)) return source.trim() === "" ? {} : parseJson(file, source)
+  const lines = source.replace(/\r\n?/g, "\n")
+  try {
+    return Path.extname(file) === ".toml"
+      ? Toml.parse(lines)
+      : Yaml.parse(lines, { customTags: tags, merge: true, logLevel: "error" })
+  } catch (cause) {
+    const [message = ""] = (cause instanceof Error ? cause.message : String(cause)).split("\n")
+    const place = cause instanceof Toml.TomlError ? ` at line ${cause.line}, column ${cause.column}` : ""
+    throw fileError(file, `cannot be parsed: ${message.replace(/:$/, "")}${place}`)
+  }
+}
+
+export const read = (file: string): Table => {
+  const value = parse(file) ?? {}
+  if (Predicate.isObject(value)) return value
+  throw fileError(file, "cannot be used: expected settings with names and values")
+}

@@ -1,0 +1,58 @@
+/** Translates a project for Google's Functions Framework. */
+import * as Code from "../../platform/bundler/Code.ts"
+import * as Entry from "../../platform/bundler/Entry.ts"
+import * as FileTree from "../../platform/bundler/FileTree.ts"
+import * as Packages from "../../platform/bundler/Packages.ts"
+import * as Config from "./Config.ts"
+import type { Draft } from "./Draft.ts"
+
+const framework = "@google-cloud/functions-framework"
+
+export const translate = (draft: Draft): void => {
+  const entry = Entry.findIn(draft.directory) ?? Entry.resolveSource(draft.path("function")) ??
+    Entry.findNested(draft.directory)
+  if (entry === undefined) return draft.note("package.json", `names no module in "main" that exists. Build it first`)
+  const file = FileTree.relativeTo(draft.directory, entry)
+  const { dependencies, devDependencies, scripts = {} } = Packages.manifestOf(draft.directory)
+  const others = draft.glob("{Procfile,Makefile,*.sh,cloudbuild.y*ml}").map((each) => Config.readText(draft.path(each)))
+  const commands = [...Object.values(scripts), ...others].join("\n")
+  const registered = Code.reachedFrom([entry]).filter(({ packages }) => packages.includes(framework))
+    .flatMap((
+      { text }
+    ) => [...text.matchAll(/^(?!\s*(?:\/\/|\*)).*?\b(http|cloudEvent)\)?(?:<.*>)?\(\s*["'`]([\w-]+)["'`]/gm)])
+  const module = Code.read(entry)
+  // An event function takes (event, context), and a helper may take anything. An app is not a function literal.
+  const targets = Array.from(commands.matchAll(/--(?:target|entry-point)[= ]+["']?([\w-]+)/g), ([, name]) => name)
+  const takesEvents = /--signature-type[= ]+(?:cloud)?event/.test(commands)
+  const isHttp = (name: string): boolean =>
+    /^_?(?:req\w*,_?res|,_?res)/i.test(module.parametersOf(name)?.join() ?? "") ||
+    (!takesEvents && (targets.includes(name) || (module.names.length === 1 && module.parametersOf(name) === undefined)))
+  const kinds = new Map([
+    ...module.names.filter((name) => name !== "*").map((name) => [name, isHttp(name)] as const),
+    ...registered.map(([, kind, name = ""]) => [name, kind === "http"] as const)
+  ])
+  const names = [...kinds.keys()].filter((name) => kinds.get(name))
+  const rest = [...kinds.keys()].filter((name) => !names.includes(name))
+  if (rest.length > 0) {
+    draft.note(file, `these do not look like HTTP functions, so they get no route: ${rest.join(", ")}`)
+  }
+  const blocked = /--no-allow-unauthenticated/.test(commands) && { blocked: "on Google Cloud, IAM checks its callers" }
+  for (const name of names) {
+    draft.route(file, {
+      path: names.length === 1 ? "/*" : `/${name}/*`,
+      file,
+      export: name,
+      type: "google",
+      ...blocked
+    })
+  }
+  if (!/--(?:no-)?allow-unauthenticated/.test(commands)) {
+    draft.note(file, "Google Cloud may have required callers to authenticate with IAM. Here, every route is public")
+  }
+  if (/--(?:(?:set|update)-(?:env-vars|secrets)|env-vars-file)/.test(commands)) {
+    draft.note("package.json", `the variables that gcloud sets are not applied. Add them to "env" or "secrets"`)
+  }
+  if (!(framework in { ...dependencies, ...devDependencies })) {
+    draft.note("package.json", `Google adds its framework to a function, so run \`npm install ${framework}\``)
+  }
+}

@@ -1,0 +1,106 @@
+/** Translates another platform's project into a `function.json`. Nothing of the project runs. */
+import * as Schema from "effect/Schema"
+import * as Fs from "node:fs"
+import { isBuiltin } from "node:module"
+import * as Path from "node:path"
+import * as Code from "../../platform/bundler/Code.ts"
+import * as FileTree from "../../platform/bundler/FileTree.ts"
+import * as Packages from "../../platform/bundler/Packages.ts"
+import type * as Platforms from "../../platform/bundler/Platforms.ts"
+import * as Manifest from "../../platform/functions/Manifest.ts"
+import { Draft } from "./Draft.ts"
+import * as Google from "./Google.ts"
+import * as Netlify from "./Netlify.ts"
+import * as OpenFaas from "./OpenFaas.ts"
+import * as Sam from "./Sam.ts"
+import * as Serverless from "./Serverless.ts"
+import * as Vercel from "./Vercel.ts"
+import * as Wrangler from "./Wrangler.ts"
+
+const translators: Record<Platforms.Id, (draft: Draft, marker: string) => void> = {
+  vercel: Vercel.translate,
+  netlify: Netlify.translate,
+  cloudflare: Wrangler.translate,
+  serverless: Serverless.translate,
+  sam: Sam.translate,
+  google: Google.translate,
+  openfaas: OpenFaas.translate
+}
+
+/** What a handler's code may expect from its platform, and what it gets instead. */
+const features: ReadonlyArray<readonly [use: RegExp, outcome: string]> = [
+  [/\b(?:req\w*\.cf|context\.geo)\b|\b(?:cf-ipcountry|x-vercel-ip-\w+)\b/i, "the client's location is not provided"],
+  [/\bclientContext\b/, "Netlify Identity is not provided, so no user is ever signed in"],
+  [/\brequestContext\??\.authorizer\b/, "no authorizer runs, so requestContext.authorizer is undefined"],
+  [/\bcf-access-\w+/i, "Cloudflare Access does not run, so clients can forge its headers"],
+  [/\bcaches\.(?:default|open)\b/, "the Cache API stores nothing"],
+  [/\b(?:HTMLRewriter|WebSocketPair|streamifyResponse|__STATIC_CONTENT\w*)\b/, "$& is not provided"],
+  [
+    /(?<=["'])(?:cloudflare:\w+|@netlify\/blobs|@vercel\/(?:kv|blob|postgres|edge-config))(?=["'])/,
+    "$& needs its platform's service"
+  ]
+]
+
+/** Lists what the handlers need that the project's settings do not show. */
+const inspectCode = (draft: Draft): void => {
+  const files = draft.routes.flatMap(({ blocked, file }) => file === undefined || blocked ? [] : draft.path(file))
+  const [variables, missing] = [new Set<string>(), new Map<string, Set<string>>()]
+  for (const { file, packages, text } of Code.reachedFrom(files)) {
+    for (const [use, outcome] of features) {
+      const [found] = use.exec(text) ?? []
+      if (found !== undefined) draft.note(FileTree.relativeTo(draft.directory, file), outcome.replace("$&", found))
+    }
+    for (
+      const [, name = "", listed = ""] of text.matchAll(
+        /\benv(?:\??\.|\[["']|\.get\(["'])([A-Z][A-Z\d_]+)\b|\{([^{}]{1,500})\}\s*=\s*process\.env\b/g
+      )
+    ) {
+      for (const each of `${name},${listed}`.match(/(?<=^|,)\s*\w+/g) ?? []) variables.add(each.trim())
+    }
+    const project = Packages.findUp(Path.dirname(file), "package.json") ?? draft.directory
+    const { dependencies, devDependencies } = Packages.manifestOf(project)
+    for (const name of packages.filter((each) => !isBuiltin(each)).map(Packages.nameOf)) {
+      const isDeclared = name in { ...dependencies, ...devDependencies }
+      // Lambda provides the AWS SDK, so projects do not declare it.
+      if (Packages.locate(name, Path.dirname(file)) !== undefined || (!isDeclared && !/^@?aws-sdk\b/.test(name))) {
+        continue
+      }
+      missing.set(project, (missing.get(project) ?? new Set()).add(isDeclared ? "" : ` ${name}`))
+    }
+  }
+  for (const [project, names] of missing) {
+    const manifest = FileTree.relativeTo(draft.directory, Path.join(project, "package.json"))
+    draft.note(manifest, `Shoal installs no packages, so run \`npm install${[...names].join("")}\` in its directory`)
+  }
+  const noted = draft.notes.map(({ message }) => message).join(" ")
+  const unset = [...variables].filter((name) =>
+    !draft.env.has(name) && !draft.secrets.has(name) && !/^(?:NODE_ENV|PORT|ASSETS)$/.test(name) &&
+    !noted.includes(`env.${name}`)
+  )
+  if (unset.length > 0) {
+    draft.note("the handlers", `they read ${unset.sort().join(", ")}. Add any that they need to "env" or "secrets"`)
+  }
+}
+
+/** Uses the first of the `found` platforms that has handlers, or else the first one. */
+export const make = (directory: string, found: readonly [Platforms.Found, ...Array<Platforms.Found>]) => {
+  const translate = (platform: Platforms.Found) => {
+    const draft = new Draft(Fs.realpathSync(directory))
+    translators[platform.id](draft, platform.marker)
+    return { platform, draft }
+  }
+  const first = translate(found[0])
+  const { draft, platform } = first.draft.routes.length > 0
+    ? first
+    : found.values().drop(1).map(translate).find((each) => each.draft.routes.length > 0) ?? first
+  for (const { id, marker } of found.filter((each) => each !== platform)) {
+    draft.note(marker, `is not applied. To translate it instead, delete function.json and pass --from ${id}`)
+  }
+  if (!Schema.is(Manifest.FunctionName)(draft.fields.name)) draft.fields.name = undefined
+  // Without routes, a deploy would warn that the file is not applied.
+  if (draft.routes.length === 0 && /\.(?:toml|jsonc?)$/.test(platform.marker) && platform.id !== "google") {
+    draft.excluded.push(platform.marker)
+  }
+  inspectCode(draft)
+  return { draft, platform }
+}

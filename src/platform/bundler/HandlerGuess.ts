@@ -1,0 +1,34 @@
+/** Predicts how the executor will call a handler whose type is not declared, so that a deploy can print it. */
+import { transformSync } from "rolldown/utils"
+import * as HandlerSignature from "../functions/HandlerSignature.ts"
+import * as Code from "./Code.ts"
+import * as FileTree from "./FileTree.ts"
+
+/** Only a function literal can be judged before the module runs. */
+const typeOf = (entry: string): string | undefined => {
+  const source = FileTree.read(entry).toString()
+  const module = Code.parse(transformSync(entry, source).code, "module.js")
+  const main = module.functionOf("default")
+  if (main === undefined) {
+    const named = module.names.includes("default") ? undefined : module.functionOf("handler")
+    if (named === undefined || module.names.includes("dispose")) return undefined
+    return HandlerSignature.isListener(named, () => source) ? undefined : "lambda (event, context)"
+  }
+  if (HandlerSignature.isLambda(main)) return "lambda (event, context)"
+  // The executor also consults the bundled packages, so the answer must not depend on them.
+  const [atMost, atLeast] = ["", "new Response"].map((text) => HandlerSignature.isListener(main, () => text))
+  if (atMost !== atLeast) return undefined
+  if (atMost !== true) {
+    return module.names.length === 1 || !module.names.includes("handler")
+      ? "fetch (request, env, context)"
+      : undefined
+  }
+  return HandlerSignature.helpersOf(main) === "none"
+    ? "node (req, res)"
+    : "node (req, res), with some of Vercel's helpers"
+}
+
+export const describe = (entry: string): string => {
+  const type = typeOf(entry)
+  return `${type === undefined ? "detected when it starts" : `${type}, judging by its code`}; --type overrides this`
+}

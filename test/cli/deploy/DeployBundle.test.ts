@@ -1,0 +1,169 @@
+import { afterAll, assert, describe, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import * as TestClock from "effect/testing/TestClock"
+import * as Path from "node:path"
+import { PassThrough } from "node:stream"
+import * as LiveSettings from "../../../src/cli/deploy/LiveSettings.ts"
+import { Session } from "../../../src/cli/Session.ts"
+import * as Launch from "../../../src/platform/functions/Launch.ts"
+import * as Project from "../../platform/bundler/Project.ts"
+import * as Sessions from "../fixtures/Sessions.ts"
+import * as Projects from "./Projects.ts"
+
+const projects = Projects.make()
+afterAll(projects.close)
+
+const handler = "export default () => new Response()"
+const bundle = (files: Projects.Files, flags = {}) => projects.bundle(projects.write(files), flags)
+
+describe("An environment", () => {
+  const files = {
+    "index.js": handler,
+    "function.json": {
+      name: "shop",
+      domains: ["shop.test"],
+      secrets: ["DATABASE"],
+      env: { MODE: "live" },
+      limits: { timeoutMs: 5000 },
+      environments: {
+        preview: {},
+        staging: { domains: ["staging.test"], secrets: ["DATABASE=@TEST_DATABASE"], limits: { memoryMb: 64 } }
+      }
+    }
+  }
+
+  it("has its own name, domains, variables and secrets, and inherits the rest", async () => {
+    const { domains, name, options, printed, settings } = await bundle(files, { environment: "staging" })
+    assert.deepStrictEqual(
+      [name, domains, options.secrets, settings.env, settings.limits],
+      ["shop-staging", ["staging.test"], { DATABASE: "TEST_DATABASE" }, {}, { timeoutMs: 5000, memoryMb: 64 }]
+    )
+    assert.include(printed, "does not inherit MODE.")
+    const preview = await bundle(files, { environment: "preview" })
+    assert.deepStrictEqual([preview.domains, preview.options.secrets], [[], undefined])
+  })
+
+  it("is named after the project if function.json has no name", async () => {
+    const unnamed = { ...files, "function.json": { environments: { staging: {} } } }
+    assert.strictEqual((await bundle(unnamed, { environment: "staging" })).name, "shop-staging")
+  })
+
+  it("must be declared, and is suggested in place of --name", async () => {
+    assert.include(await Projects.failure(bundle(files, { environment: "stagin" })), "expected preview or staging")
+    assert.include(
+      await Projects.failure(bundle({ "index.js": handler }, { environment: "a" })),
+      "has no function.json"
+    )
+    const misspelled = { ...files, "function.json": { environments: { a: { domain: [] } } } }
+    assert.include(await Projects.failure(bundle(misspelled)), `did you mean "domains"`)
+    assert.include((await bundle(files, { name: "copy" })).printed, "copy gets the domains and secrets")
+  })
+})
+
+describe("A deploy", () => {
+  it.each([
+    ["(request: Request, context: object) => Response.json(context)", "fetch (request, env, context), judging"],
+    ["(req, res) => res.end()", "node (req, res), judging"],
+    ["async (event) => ({ statusCode: 200 })", "lambda (event, context), judging"],
+    ["Object.assign(() => {})", "detected when it starts"]
+  ])("prints the type of %s", async (code, type) => {
+    assert.include((await bundle({ "index.ts": `export default ${code}` })).printed, `handler: ${type}`)
+  })
+
+  it("names another platform's files, also when it fails", async () => {
+    const advice = /wrangler\.json is not applied.*`shoal init /
+    assert.match((await bundle({ "src/index.js": handler, "wrangler.json": {} })).printed, advice)
+    assert.match(await Projects.failure(bundle({ "worker.js": handler, "wrangler.json": {} })), advice)
+    const { printed } = await bundle({
+      "index.js": handler,
+      "wrangler.json": {},
+      "function.json": { type: "cloudflare" }
+    })
+    assert.notInclude(printed, "warning")
+  })
+
+  it("runs Google's framework if the handler only registers with it", async () => {
+    const { command } = await bundle({
+      ...Project.installed("@google-cloud/functions-framework", "functions-framework"),
+      "package.json": {
+        scripts: { start: "functions-framework --target=hi" },
+        dependencies: { "@google-cloud/functions-framework": "5" }
+      },
+      "index.js": `require("@google-cloud/functions-framework").http("hi", () => {})`
+    })
+    assert.strictEqual(command, "functions-framework --target=hi")
+  })
+
+  it.each<[Projects.Files, RegExp]>([
+    [{ "Procfile": "web: node --inspect s.js", "s.js": "" }, /its Procfile passes --inspect/],
+    [
+      { "function.json": { command: "php -S $HOST:$PORT" }, "data/.htaccess": "Require all denied", "a/.htaccess": "" },
+      /ignores \.htaccess, so anyone can download the files in data\./
+    ],
+    [
+      { "index.html": "", "_redirects": "/:path* /index.html 200" },
+      /_redirects:1 is ignored: :path is not a placeholder/
+    ]
+  ])("warns about %j", async (files, warning) => assert.match((await bundle(files)).printed, warning))
+
+  it("records that a file had no start script, so that a project can replace it", async () => {
+    const { code } = await projects.bundle(Path.join(projects.write({ "soon.mjs": handler }), "soon.mjs"))
+    assert.include(Buffer.from(code).toString(), Launch.inferredMark)
+  })
+
+  it.effect("continues if nobody answers its question", () =>
+    Effect.gen(function*() {
+      const { printed, session } = Sessions.make()
+      const terminal = { ...session.terminal, interactive: true }
+      const input = () => Object.assign(new PassThrough(), { isTTY: true })
+      const asking = yield* LiveSettings.confirm("shop", ["X"], true).pipe(
+        Effect.provideService(Session, { ...session, terminal, input }),
+        Effect.forkChild
+      )
+      yield* TestClock.adjust("20 seconds")
+      assert.isFalse(yield* Fiber.join(asking))
+      assert.match(printed.stderr, /\[K\/r\/c\] no answer\nwarning: about to remove from shop: X/)
+    }))
+})
+
+describe("A deploy from a Mac", () => {
+  const binary = Buffer.concat([Buffer.from("cffaedfe0c000001", "hex"), Buffer.alloc(64)])
+  const withPackage = (optionalDependencies: object, part: string) => ({
+    "index.js": `import "tool"\n${handler}`,
+    "function.json": { runtime: "process" },
+    "node_modules/tool/package.json": { optionalDependencies },
+    "node_modules/tool/index.js": "",
+    [`node_modules/${part}/package.json`]: { os: ["darwin"] },
+    [`node_modules/${part}/addon.node`]: binary
+  })
+
+  it("ignores an optional package that exists only for macOS", async () => {
+    const { assets } = await bundle(withPackage({ fsevents: "2" }, "fsevents"))
+    assert.isUndefined(assets && Project.indexOf({ assets }).platforms)
+  })
+
+  it("names the builds that the nodes need", async () => {
+    const builds = { "tool-darwin-arm64": "1.0.0", "tool-linux-x64": "1.0.0", "tool-linuxmusl-x64": "1.0.0" }
+    const { adviseFor } = await bundle(withPackage(builds, "tool-darwin-arm64"))
+    assert.match(adviseFor?.("linux-x64-glibc") ?? "", /^tool must [^]*--no-save --force tool-linux-x64@1\.0\.0\)/)
+    assert.isUndefined(adviseFor?.("darwin-arm64"))
+  })
+
+  it.each([
+    ["try:\n    from ._fast import run\nexcept ImportError:\n    pass", false],
+    ["from ._fast import run", true]
+  ])("needs a Python extension that is imported by %j: %s", async (code, isNeeded) => {
+    const site = ".venv/lib/python3.11/site-packages"
+    const { assets, printed } = await bundle({
+      "function.json": { command: "python app.py" },
+      ".venv/pyvenv.cfg": "",
+      ".venv/bin/python": "",
+      [`${site}/tool/__init__.py`]: code,
+      [`${site}/tool/_fast.cpython-311-darwin.so`]: binary,
+      [`${site}/tool-1.2.dist-info/RECORD`]: "tool/_fast.cpython-311-darwin.so,,"
+    })
+    assert.strictEqual(String(assets && Project.filesOf({ assets })[".venv/bin/python"]).includes("darwin"), isNeeded)
+    assert.strictEqual(/pip install .* tool==1\.2`/.test(printed), isNeeded)
+  })
+})
