@@ -3,7 +3,8 @@
  * Whatever a translator adds is checked first, so the file is valid and each rejected entry is listed. */
 import * as Formatter from "effect/Formatter"
 import * as Result from "effect/Result"
-import * as Schema from "effect/Schema"
+// The build cannot tell a namespace named `Schema` from the YAML parser's class.
+import { is } from "effect/Schema"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as Entry from "../../platform/bundler/Entry.ts"
@@ -22,10 +23,10 @@ export interface Note {
   readonly message: string
 }
 
-const isEnvironment = Schema.is(Manifest.Environment)
+const isEnvironment = is(Manifest.Environment)
 const limits: Record<"timeoutMs" | "memoryMb", (value: number) => boolean> = {
-  timeoutMs: Schema.is(Manifest.Limits.fields.timeoutMs),
-  memoryMb: Schema.is(Manifest.Limits.fields.memoryMb)
+  timeoutMs: is(Manifest.Limits.fields.timeoutMs),
+  memoryMb: is(Manifest.Limits.fields.memoryMb)
 }
 
 export class Draft {

@@ -1,5 +1,5 @@
 /** Translates another platform's project into a `function.json`. Nothing of the project runs. */
-import * as Schema from "effect/Schema"
+import { is } from "effect/Schema"
 import * as Fs from "node:fs"
 import { isBuiltin } from "node:module"
 import * as Path from "node:path"
@@ -96,7 +96,7 @@ export const make = (directory: string, found: readonly [Platforms.Found, ...Arr
   for (const { id, marker } of found.filter((each) => each !== platform)) {
     draft.note(marker, `is not applied. To translate it instead, delete function.json and pass --from ${id}`)
   }
-  if (!Schema.is(Manifest.FunctionName)(draft.fields.name)) draft.fields.name = undefined
+  if (!is(Manifest.FunctionName)(draft.fields.name)) draft.fields.name = undefined
   // Without routes, a deploy would warn that the file is not applied.
   if (draft.routes.length === 0 && /\.(?:toml|jsonc?)$/.test(platform.marker) && platform.id !== "google") {
     draft.excluded.push(platform.marker)
