@@ -41,8 +41,12 @@ export const request = (
     }).on("error", failed).end(body)
   })
 
-/** Starts or restarts a node, and waits until it is ready. The others join node 0. */
-export const start = async (node: number, isolation = "required"): Promise<ChildProcess> => {
+/** Starts or restarts a node, and waits until it is ready. The others join `seed`. `entry` selects another release. */
+export const start = async (
+  node: number,
+  isolation = "required",
+  { entry = cli, seed = 0 }: { readonly entry?: string; readonly seed?: number } = {}
+): Promise<ChildProcess> => {
   const [keyFile, logFile, group] = [`${scratch}/key`, `${scratch}/n${node}.log`, `${cgroup}/n${node}`]
   if (!Fs.existsSync(keyFile)) Fs.writeFileSync(keyFile, randomBytes(32).toString("base64"), { mode: 0o600 })
   if (cgroup !== undefined) {
@@ -53,11 +57,11 @@ export const start = async (node: number, isolation = "required"): Promise<Child
     `up --name n${node} --bind 127.0.0.1:${7000 + node} --http 127.0.0.1:${9000 + node}`.split(" "),
     ["--data-dir", `${scratch}/n${node}`, "--key-file", keyFile, "--isolation", isolation],
     flags.match(/\S+/g) ?? [],
-    node === 0 ? [] : ["--join", "127.0.0.1:7000"]
+    node === seed ? [] : ["--join", `127.0.0.1:${7000 + seed}`]
   ].flat()
   const script = `${cgroup === undefined ? "" : `echo $$ >"$0/cgroup.procs"; `}exec "$@"`
   const log = Fs.openSync(logFile, "a")
-  const child = spawn("sh", ["-ec", script, group, process.execPath, cli, ...args], { stdio: ["ignore", log, log] })
+  const child = spawn("sh", ["-ec", script, group, process.execPath, entry, ...args], { stdio: ["ignore", log, log] })
   Fs.closeSync(log)
   const deadline = performance.now() + 90_000
   while ((await request(node, "/readyz")).status !== 200) {
