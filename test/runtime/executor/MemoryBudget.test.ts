@@ -32,3 +32,36 @@ it("sizes the copy of an unmeasured version by the instance that already runs", 
   await start("large", 500)
   await expect(start("large", 500)).rejects.toMatchObject({ reason: "capacity", missingMb: 200 })
 })
+
+it("waits for a new instance's real size instead of refusing by its estimate", async () => {
+  const { clock, start } = await setup()
+  await start("large", 745)
+  await start("small", 15)
+  const next = start("next", 15)
+  await clock.advance(600)
+  await expect(next).resolves.toBeUndefined()
+})
+
+it("lets waiting starts share a measurement, and admits the most wanted one first", async () => {
+  const clock = await SimulatedClock.make()
+  let reads = 0
+  const read = () => {
+    reads++
+    return { totalMb: 1000, availableMb: 200 }
+  }
+  const budget = new MemoryBudget(clock, read, () => 0)
+  const admitted: Array<number> = []
+  const first = Promise.withResolvers<void>()
+  for (const calls of Array(100).keys()) {
+    budget.admit({ ...Fakes.manifestOf(`f${calls}`, { memoryMb: 128 }), waiting: () => calls }, () => {
+      admitted.push(calls)
+      return calls === 0 ? first.promise : never
+    }).catch(() => {})
+  }
+  reads = 0
+  await clock.advance(1000)
+  first.resolve()
+  await clock.advance(50)
+  expect(admitted).toEqual([0, 99])
+  expect(reads).toBeLessThan(100)
+})

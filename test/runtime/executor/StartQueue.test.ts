@@ -9,7 +9,7 @@ const setup = async () => {
   const first = await queue.take({})
   const served: Array<string> = []
   const add = (name: string, request: Request = {}) =>
-    queue.take(request).then((slot) => {
+    queue.admit(request, () => queue.take(request)).then((slot) => {
       served.push(name)
       slot.release()
       return "served"

@@ -167,7 +167,7 @@ export class ExecutorPool implements Executor.Executor {
 
   start(spec: Executor.StartSpec): Promise<Executor.Instance> {
     const began = performance.now()
-    return this.memory.admit(spec, (track) => this.#startInTurn(spec, began, track))
+    return this.#queue.admit(spec, () => this.memory.admit(spec, (track) => this.#startInTurn(spec, began, track)))
       .finally(() => this.#spares.replenish())
   }
 

@@ -3,9 +3,10 @@
  * Free memory is measured, so the node itself and other programs are accounted for. An instance that is starting claims
  * the part of its size that it does not use yet. A version's size is the most that its latest instance used while
  * starting. Invariants: F2, M5 (the table of sizes and every wait are bounded). */
-import * as Clock from "../../../library/os/Clock.ts"
+import type * as Clock from "../../../library/os/Clock.ts"
 import type * as Memory from "../../../library/os/Memory.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import { demandOf, type Request } from "./StartQueue.ts"
 
 /** With less memory than this, the kernel drops running code from its cache and the whole node stalls. */
 const criticalMb = 24
@@ -47,6 +48,13 @@ interface Claim {
 
 const usedBy = ({ resident }: Claim): number => resident?.memoryMb ?? 0
 
+/** Returns the memory of an instance that is exiting, or what a new one has turned out not to need. */
+const aboutToFree = (claim: Claim, now: number): number => {
+  if (claim.resident?.reason !== undefined) return usedBy(claim)
+  const isNew = now >= claim.readyAt && now - claim.readyAt < measuredMs
+  return isNew && claim.isGuess ? Math.max(0, claim.expectedMb - usedBy(claim)) : 0
+}
+
 export class MemoryBudget implements Executor.Memory {
   listener: Executor.Memory["listener"]
   /** As of the latest measurement. */
@@ -58,6 +66,7 @@ export class MemoryBudget implements Executor.Memory {
   readonly #versions = new Map<string, { readonly mb: number; readonly isLowerBound: boolean }>()
   /** The size of each function's latest version, by name. */
   readonly #functions = new Map<string, number>()
+  readonly #waiters: Array<{ readonly request: Request; readonly wake: () => void }> = []
   #cancelWatch: Clock.Cancel | undefined
   #isEvicting = false
   readonly #countKills: () => number
@@ -105,11 +114,12 @@ export class MemoryBudget implements Executor.Memory {
 
   /** Calls `start` once the instance fits, or rejects with a `capacity` error that says how much memory is missing.
    * `start` must pass the instance to `track` as soon as it exists. */
-  async admit<A>(spec: Executor.Sized, start: (track: (resident: Resident) => void) => Promise<A>): Promise<A> {
+  async admit<A>(spec: Executor.Sized & Request, start: (track: (resident: Resident) => void) => Promise<A>): Promise<A> {
     const deadline = this.#clock.now() + waitMs
+    this.measure()
     let missingMb = this.#findMissing(spec)
     while (this.#shouldWait(spec, missingMb) && this.#clock.now() < deadline) {
-      await Clock.sleep(this.#clock, pollMs)
+      await this.#nextPoll(spec)
       missingMb = this.#findMissing(spec)
     }
     if (missingMb > 0) throw this.#refuse(spec, missingMb)
@@ -125,6 +135,7 @@ export class MemoryBudget implements Executor.Memory {
       // Each such failure raises the size by the margin, so retries end.
       const mb = Math.max(claim.expectedMb, claim.startupMb, usedBy(claim)) + marginOf(this.#read().totalMb)
       remember(this.#versions, spec.version, { mb, isLowerBound: true })
+      this.measure()
       throw this.#refuse(spec, Math.max(1, this.#findMissing(spec)))
     }
   }
@@ -132,6 +143,18 @@ export class MemoryBudget implements Executor.Memory {
   /** Watches a command, which starts whether or not it fits. */
   follow(spec: Executor.Sized, resident: Resident): void {
     this.#track(this.#add(spec, 0, this.#clock.now()), resident)
+  }
+
+  /** Resolves after the next measurement. All waiting starts share it, and the most wanted one sees it first. */
+  #nextPoll(request: Request): Promise<void> {
+    if (this.#waiters.length === 0) {
+      this.#clock.setTimer(pollMs, () => {
+        this.measure()
+        const waiters = this.#waiters.splice(0).map(({ request, wake }) => ({ demand: demandOf(request), wake }))
+        for (const { wake } of waiters.sort((a, b) => b.demand - a.demand)) wake()
+      })
+    }
+    return new Promise((wake) => this.#waiters.push({ request, wake }))
   }
 
   #add(spec: Executor.Sized, expectedMb: number, readyAt: number): Claim {
@@ -181,7 +204,7 @@ export class MemoryBudget implements Executor.Memory {
 
   /** A node that runs nothing else may use its margin, unless the version has already failed for lack of memory. */
   #findMissing(spec: Executor.Sized): number {
-    const missingMb = -this.measure().freeMb + this.sizeOf(spec)
+    const missingMb = this.sizeOf(spec) - this.freeMb
     if (this.#versions.get(spec.version)?.isLowerBound === true) return missingMb
     return Math.min(missingMb, this.#total((claim) => usedBy(claim) || claim.expectedMb))
   }
@@ -189,8 +212,8 @@ export class MemoryBudget implements Executor.Memory {
   /** Waits for memory that is about to be freed. Versions of unknown size also wait for each other, unless there is
    * room for the earlier ones to reach their limits. */
   #shouldWait(spec: Executor.Sized, missingMb: number): boolean {
-    if (missingMb > 0) return this.#total((claim) => claim.resident?.reason ? usedBy(claim) : 0) >= missingMb
     const now = this.#clock.now()
+    if (missingMb > 0) return this.#total((claim) => aboutToFree(claim, now)) >= missingMb
     const uncertainMb = this.#total(({ admittedAt, expectedMb, isGuess, readyAt, spec }) =>
       isGuess && readyAt === Infinity && now - admittedAt < waitMs ? spec.limits.memoryMb - expectedMb : 0
     )

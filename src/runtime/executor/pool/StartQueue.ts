@@ -37,11 +37,13 @@ interface Entry {
   readonly settle: (outcome: Slot | Executor.StartError) => void
 }
 
-const demandOf = ({ waiting }: Pick<Request, "waiting">): number => waiting?.() ?? 1
+export const demandOf = ({ waiting }: Pick<Request, "waiting">): number => waiting?.() ?? 1
 
 export class StartQueue {
   readonly #options: Options
   readonly #entries = new Set<Entry>()
+  /** The starts that are under way, including those that wait for memory before they take a slot. */
+  readonly #pending = new Set<{ readonly request: Request }>()
   #running = 0
   #isClosed = false
 
@@ -53,11 +55,22 @@ export class StartQueue {
     return this.#entries.size
   }
 
+  /** Calls `start`, or rejects at once with a `capacity` error if too many starts are under way. */
+  async admit<A>(request: Request, start: () => Promise<A>): Promise<A> {
+    if (this.#isFull(request)) throw startError("capacity", "too many instances are waiting to start")
+    const pending = { request }
+    this.#pending.add(pending)
+    try {
+      return await start()
+    } finally {
+      this.#pending.delete(pending)
+    }
+  }
+
   /** Waits for a slot, which the caller must release. Rejects with `StartError`. */
   async take(request: Request): Promise<Slot> {
     if (this.#isClosed) throw closedError()
     if (this.#running < this.#options.slots) return this.#occupy()
-    if (this.#isFull(request)) throw startError("capacity", "too many instances are waiting to start")
     const { promise, reject, resolve } = Promise.withResolvers<Slot>()
     const cancel = (): void => entry.settle(startError("stopped", "the instance's startup was canceled"))
     const entry: Entry = {
@@ -82,10 +95,10 @@ export class StartQueue {
 
   #isFull(request: Request): boolean {
     const { maxInstances, slots } = this.#options
-    if (this.length < MinLength) return false
-    if (this.length >= maxInstances()) return true
+    if (this.#pending.size < MinLength) return false
+    if (this.#pending.size >= maxInstances()) return true
     const demand = demandOf(request)
-    const ahead = [...this.#entries].filter((entry) => demandOf(entry.request) >= demand)
+    const ahead = [...this.#pending].filter((entry) => demandOf(entry.request) >= demand)
     return demand > 0 && ahead.length >= AwaitedPerSlot * slots
   }
 
