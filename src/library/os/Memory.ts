@@ -25,7 +25,8 @@ const hierarchies = [
     entry: /^\d+:[^:]*\bmemory\b[^:]*:(.*)$/m,
     mount: "/sys/fs/cgroup/memory",
     limits: ["memory.limit_in_bytes"],
-    used: /^total_(?:rss|shmem) (\d+)/gm
+    used: /^total_(?:rss|shmem) (\d+)/gm,
+    kernel: "memory.kmem.usage_in_bytes"
   },
   {
     entry: /^0::(.*)$/m,
@@ -35,12 +36,16 @@ const hierarchies = [
   }
 ]
 
+/** Version 1 reports the kernel's memory as one figure, which includes caches that it can drop. Page tables, stacks and
+ * mounts grow with the processes, and take about a ninth of a sandbox's memory, so only this share counts as used. */
+const maxKernelShare = 1 / 6
+
 /** Returns a function that measures the machine and every enclosing cgroup, and reports the tightest. */
 export const makeReader = (read = KernelFiles.read): () => Reading => {
   const membership = read("/proc/self/cgroup")
-  const groups = hierarchies.flatMap(({ entry, limits, mount, used }) =>
+  const groups = hierarchies.flatMap(({ entry, kernel, limits, mount, used }) =>
     KernelFiles.listCgroups(membership, { entry, mount })
-      .flatMap((directory) => limits.map((limit) => ({ directory, limit: Path.join(directory, limit), used })))
+      .flatMap((directory) => limits.map((limit) => ({ directory, kernel, limit: Path.join(directory, limit), used })))
       .filter(({ limit }) => read(limit) !== "")
   )
   return () => {
@@ -51,11 +56,13 @@ export const makeReader = (read = KernelFiles.read): () => Reading => {
       ? 1024 * sum(machine, /^(?:MemAvailable|SwapFree): +(\d+)/gm)
       : physical
     let total = physical
-    for (const { directory, limit, used } of groups) {
+    for (const { directory, kernel, limit, used } of groups) {
       const bytes = Number.parseInt(read(limit))
       if (!(bytes < physical)) continue
       total = Math.min(total, bytes)
-      available = Math.min(available, bytes - sum(read(Path.join(directory, "memory.stat")), used))
+      const usedBytes = sum(read(Path.join(directory, "memory.stat")), used)
+      const kernelBytes = kernel === undefined ? 0 : Number(read(Path.join(directory, kernel)))
+      available = Math.min(available, bytes - usedBytes - Math.min(kernelBytes, usedBytes * maxKernelShare))
     }
     return { totalMb: Math.floor(total / MiB), availableMb: Math.max(0, Math.floor(available / MiB)) }
   }

@@ -14,6 +14,8 @@ import * as Limits from "./host/Limits.ts"
 import * as MemoryWatch from "./host/MemoryWatch.ts"
 import * as WorkerSource from "./host/WorkerSource.ts"
 
+/** The memory sampling interval while all instances are idle. */
+const IdleWatchMs = 300
 /** How long to delay teardown after the node dies, so that teardown does not take CPU time from a failover on the same
  * machine. */
 const OrphanMs = 500
@@ -175,7 +177,7 @@ const watch = (): void => {
       // The worker is already terminating.
     })
   }
-  if (isWatching) setTimeout(watch, isBusy ? MemoryWatch.intervalMs : MemoryWatch.idleIntervalMs)
+  if (isWatching) setTimeout(watch, isBusy ? MemoryWatch.intervalMs : IdleWatchMs)
 }
 
 const receive = (message: Control.ToHost): void => {
@@ -185,7 +187,7 @@ const receive = (message: Control.ToHost): void => {
     case "Assign": {
       const entry = workers.get(message.id)
       if (entry !== undefined) entry.memory = MemoryWatch.make(message.memoryMb * MiB)
-      if (!isWatching) setTimeout(watch, MemoryWatch.idleIntervalMs)
+      if (!isWatching) setTimeout(watch, IdleWatchMs)
       isWatching = true
       return undefined
     }

@@ -34,6 +34,19 @@ describe("Memory", () => {
     assert.deepStrictEqual(reading, { totalMb: 512, availableMb: 312 })
   })
 
+  it.each([[60, 340], [300, 300]])(
+    "counts %d MiB of kernel memory (v1), unless it must be cache",
+    (kernelMb, availableMb) => {
+      const reading = read({
+        "/proc/self/cgroup": "4:memory:/\n",
+        "/sys/fs/cgroup/memory/memory.limit_in_bytes": `${1000 * MiB}\n`,
+        "/sys/fs/cgroup/memory/memory.kmem.usage_in_bytes": `${kernelMb * MiB}\n`,
+        "/sys/fs/cgroup/memory/memory.stat": `total_rss ${600 * MiB}\n`
+      })
+      assert.deepStrictEqual(reading, { totalMb: 1000, availableMb })
+    }
+  )
+
   it("reports the machine's memory if that is scarcer than the cgroup's", () => {
     const reading = read({
       "/proc/meminfo": meminfo(8192, 100),

@@ -16,7 +16,7 @@ const setup = async () => {
       track({ memoryMb, reason: undefined, exited: never, abort: () => void stopped.push(name) })
       return ready
     })
-  return { clock, start, stopped }
+  return { budget, clock, machine, start, stopped }
 }
 
 it("stops a starting instance before a larger one that has just become ready", async () => {
@@ -25,6 +25,25 @@ it("stops a starting instance before a larger one that has just become ready", a
   void start("starting", 390, never)
   await clock.until(() => stopped.length > 0)
   expect(stopped).toEqual(["starting"])
+})
+
+it("measures every instance again before it picks the one to stop", async () => {
+  const { budget, clock, machine, start, stopped } = await setup()
+  await start("other", 100)
+  await budget.admit(Fakes.manifestOf("quiet"), async (track) => {
+    const remeasure = () => resident.memoryMb = 790
+    const resident = {
+      memoryMb: 10,
+      reason: undefined,
+      exited: never,
+      abort: () => void stopped.push("quiet"),
+      remeasure
+    }
+    track(resident)
+  })
+  machine.availableMb = 10
+  await clock.until(() => stopped.length > 0)
+  expect(stopped).toEqual(["quiet"])
 })
 
 it("sizes the copy of an unmeasured version by the instance that already runs", async () => {

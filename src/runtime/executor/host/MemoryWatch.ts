@@ -9,9 +9,8 @@ const MiB = 1024 * 1024
 export const heapSlack = 32 * MiB
 /** V8 accumulates about this much buffer garbage before collecting it. */
 const bufferSlack = 96 * MiB
-/** How often instances are sampled while any of them is busy, and while all are idle. */
+/** How often a busy instance is sampled. */
 export const intervalMs = 100
-export const idleIntervalMs = 300
 const maxSamplesOver = 5
 /** The thread must be busy for this long before it is sampled again. Taking a sample makes the thread briefly busy, so
  * without this minimum, each sample would trigger another. */

@@ -155,6 +155,7 @@ export class ExecutorInstance implements Executor.Instance {
     const stream = this.#worker.mux.open(CallText.encode(head), head.hasBody === false)
     if (stream !== undefined) {
       this.#sent++
+      this.#worker.host.launcher.monitor?.wake()
       return stream
     }
     const { reason } = this.#worker

@@ -102,6 +102,11 @@ export class ExecutorWorker {
     return this.upstream?.calls.size ?? this.mux.inflight
   }
 
+  /** Updates `memoryMb`, unless the host does so often enough by itself. */
+  remeasure(): void {
+    this.host.launcher.monitor?.measure()
+  }
+
   /** Sends the worker's calls to the port on which its app listens. */
   async useServer({ host, port }: { readonly host: string; readonly port: number }): Promise<void> {
     const { Upstream } = await import("../adapters/Upstream.ts")

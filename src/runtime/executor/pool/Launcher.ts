@@ -25,6 +25,8 @@ export interface Launched {
 }
 
 export interface Launcher {
+  /** Set if the node measures the host's memory itself. See `MemoryMonitor`. */
+  readonly monitor?: { wake(): void; measure(): void } | undefined
   launch(program: Program, env: Environment, onMessage: (message: Control.ToAgent) => void): Launched
   /** Returns the path on which a new worker is to listen. */
   socketPath(): string

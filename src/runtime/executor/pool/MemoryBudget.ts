@@ -27,6 +27,8 @@ export interface Resident {
   /** Set once it is exiting. */
   readonly reason: Executor.ExitReason | undefined
   readonly exited: Promise<Executor.ExitReason>
+  /** Takes a new sample at once, if that is possible. */
+  remeasure?(): void
   /** Kills it without a grace period. */
   abort(reason: Executor.ExitReason): void
 }
@@ -114,7 +116,10 @@ export class MemoryBudget implements Executor.Memory {
 
   /** Calls `start` once the instance fits, or rejects with a `capacity` error that says how much memory is missing.
    * `start` must pass the instance to `track` as soon as it exists. */
-  async admit<A>(spec: Executor.Sized & Request, start: (track: (resident: Resident) => void) => Promise<A>): Promise<A> {
+  async admit<A>(
+    spec: Executor.Sized & Request,
+    start: (track: (resident: Resident) => void) => Promise<A>
+  ): Promise<A> {
     const deadline = this.#clock.now() + waitMs
     this.measure()
     let missingMb = this.#findMissing(spec)
@@ -245,6 +250,7 @@ export class MemoryBudget implements Executor.Memory {
       void this.listener.evict().finally(() => this.#isEvicting = false)
     }
     if (availableMb >= criticalMb || claims.some(({ resident }) => resident?.reason?.lacksRoom === true)) return
+    for (const { resident } of claims) resident?.remeasure?.()
     const growth = (claim: Claim): number => usedBy(claim) - (claim.readyMb || (claim.sampleMb ?? 0))
     const message = `the node ran out of memory (${totalMb} MiB), and stopped it`
     claims.sort((a, b) => growth(b) - growth(a))[0]?.resident?.abort({

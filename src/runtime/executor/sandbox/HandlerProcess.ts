@@ -63,6 +63,10 @@ export class HandlerProcess {
     this.#graceTimer = setTimeout(() => this.#kill(), message.graceMs).unref()
   }
 
+  get monitor(): MemoryMonitor | undefined {
+    return this.#monitor
+  }
+
   readonly drain = (): Promise<unknown> => Promise.race([this.#closed, sleep(DrainMs, undefined, { ref: false })])
 
   explainExit(): Verdict {

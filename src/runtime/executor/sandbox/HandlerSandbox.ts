@@ -87,6 +87,10 @@ export class HandlerSandbox implements Launcher.Launcher {
     sandbox.mounts.push("--ro-bind", files, mountPoint, "--bind", sockets, sockets)
   }
 
+  get monitor(): Launcher.Launcher["monitor"] {
+    return this.#process?.monitor
+  }
+
   socketPath(): string {
     return this.#socket
   }

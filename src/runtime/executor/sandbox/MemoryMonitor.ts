@@ -20,22 +20,29 @@ export interface Options {
   readonly onExceeded: (message: string) => void
 }
 
-const monitors = new Set<MemoryMonitor>()
-let timer: NodeJS.Timeout | undefined
+/** How often a process is checked that has had no call and has not changed its size. `MemoryBudget` has all of them
+ * measured sooner if the node runs low. */
+const restingIntervalMs = 1000
 
-/** One timer serves all monitors, because waking up costs more than checking a process. */
-const schedule = (ms: number, sweptAt: number): void => {
-  timer = monitors.size === 0 ? undefined : setTimeout(() => {
-    const now = performance.now()
-    const isSweep = now - sweptAt >= MemoryWatch.idleIntervalMs - MemoryWatch.intervalMs / 2
-    let isActive = false
-    for (const monitor of monitors) {
-      if (isSweep || monitor.isActive) monitor.check()
-      isActive ||= monitor.isActive
-    }
-    schedule(isActive || !isSweep ? MemoryWatch.intervalMs : MemoryWatch.idleIntervalMs, isSweep ? now : sweptAt)
-  }, ms).unref()
+/** Checks monitors at an interval. One timer serves them all, because waking up costs more than a check. */
+const makeGroup = (ms: number) => {
+  const members = new Set<MemoryMonitor>()
+  let timer: NodeJS.Timeout | undefined
+  const tick = (): void => {
+    for (const monitor of members) monitor.check()
+    if (members.size > 0) timer?.refresh()
+    else timer = undefined
+  }
+  return {
+    add: (monitor: MemoryMonitor): void => {
+      members.add(monitor)
+      timer ??= setTimeout(tick, ms).unref()
+    },
+    delete: (monitor: MemoryMonitor): void => void members.delete(monitor)
+  }
 }
+
+const [active, resting] = [makeGroup(MemoryWatch.intervalMs), makeGroup(restingIntervalMs)]
 
 const buffer = Buffer.alloc(128)
 
@@ -57,11 +64,10 @@ const readBytes = (pid: number): number =>
     .reduce((bytes, [, kb]) => bytes + 1024 * Number(kb), 0)
 
 export class MemoryMonitor {
-  /** Whether the process is changing or close to its limit, and so is checked more often. */
-  isActive = true
   readonly #options: Options
   readonly #watch: MemoryWatch.MemoryWatch
   readonly #path: string
+  #group: typeof active | undefined = active
   #fingerprint: string | undefined
   #bytes: number
   /** The handler's last answer, and the size of its process at that time. */
@@ -73,24 +79,32 @@ export class MemoryMonitor {
     this.#path = `/proc/${options.pid}/statm`
     this.#bytes = readBytes(options.pid)
     this.#answer = { heap: 0, buffers: 0, bytes: this.#bytes }
-    monitors.add(this)
-    if (timer === undefined) schedule(MemoryWatch.intervalMs, performance.now())
+    active.add(this)
+  }
+
+  /** Checks the process often until it stops changing. Call it when the handler gets a call. */
+  wake(): void {
+    this.#move(active)
+  }
+
+  /** Reports the size of the process, if it has changed. */
+  measure(): void {
+    this.#bytes = readBytes(this.#options.pid) || this.#bytes
+    const mb = MemoryWatch.noteSize(this.#watch, this.#bytes + SandboxMb * MiB)
+    if (mb !== undefined) this.#options.onSize(mb)
   }
 
   check(): void {
-    const [watch, { ask, onSize, pid }] = [this.#watch, this.#options]
-    const fingerprint = readFingerprint(this.#path)
-    this.isActive = fingerprint !== this.#fingerprint || watch.over > 0 || watch.isPending
+    const [watch, fingerprint] = [this.#watch, readFingerprint(this.#path)]
+    if (fingerprint === this.#fingerprint && watch.over === 0 && !watch.isPending) return this.#move(resting)
+    this.#move(active)
     this.#fingerprint = fingerprint
-    if (!this.isActive) return
-    this.#bytes = readBytes(pid) || this.#bytes
-    const mb = MemoryWatch.noteSize(watch, this.#bytes + SandboxMb * MiB)
-    if (mb !== undefined) onSize(mb)
+    this.measure()
     if (watch.isPending) {
       const { buffers, bytes, heap } = this.#answer
       // The heap may have been collected since, so it is judged only together with the buffers.
       this.#judge(0, heap + buffers + this.#bytes - bytes)
-    } else if (this.#bytes > watch.limit) ask()
+    } else if (this.#bytes > watch.limit) this.#options.ask()
     else return void (watch.over = 0)
     watch.isPending = true
   }
@@ -102,7 +116,15 @@ export class MemoryMonitor {
   }
 
   close(): void {
-    monitors.delete(this)
+    this.#group?.delete(this)
+    this.#group = undefined
+  }
+
+  #move(group: typeof active): void {
+    if (this.#group === group || this.#group === undefined) return
+    this.#group.delete(this)
+    group.add(this)
+    this.#group = group
   }
 
   #judge(heap: number, buffers: number): void {
