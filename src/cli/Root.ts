@@ -23,6 +23,7 @@ import { jobs } from "./definitions/Jobs.ts"
 import { key } from "./definitions/Keys.ts"
 import { machine } from "./definitions/Machine.ts"
 import { agent, dev, simulate, up } from "./definitions/Nodes.ts"
+import { offsite } from "./definitions/Offsite.ts"
 import { schedules } from "./definitions/Schedules.ts"
 import { secret } from "./definitions/Secrets.ts"
 import { service } from "./definitions/Service.ts"
@@ -68,6 +69,7 @@ const command = Command.make("shoal").pipe(
     release,
     remove,
     backup,
+    offsite,
     restore,
     invoke,
     jobs,

@@ -49,6 +49,8 @@ export type Services =
   | Scope.Scope
   | Secrets.Dependencies
 
+const loadOffsite = Effect.promise(() => import("./offsite/OffsiteRunner.ts"))
+
 export const make = Effect.fnUntraced(function*(
   { dataDir, https = {}, listeners = {}, requiresToken, ...options }: Options
 ): Effect.fn.Return<AdminHandler["Service"], never, Services> {
@@ -56,6 +58,7 @@ export const make = Effect.fnUntraced(function*(
   const secrets = Context.get(yield* Layer.build(Layer.fresh(Secrets.layer)), Secrets.Secrets)
   const tokens = yield* Effect.provide(Tokens.make, NodeCipher.layer)
   const certificates = yield* Certificates.make(https)
+  const context = yield* Effect.context<ClusterManager | Secrets.Dependencies>()
   const probes = Machine.probes(dataDir)
   const admin = Admin.layer({
     ...options,
@@ -72,6 +75,8 @@ export const make = Effect.fnUntraced(function*(
       SealedBackup.make([SealedBackup.secrets, ...CertificateBackup.sections]),
       NodeCipher.layer
     ),
+    offsite: (location, given) =>
+      Effect.flatMap(loadOffsite, ({ prepare }) => Effect.provideContext(prepare(location, given), context)),
     membership,
     gossip: membership,
     doctor:

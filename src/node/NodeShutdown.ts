@@ -73,7 +73,7 @@ const leave = Effect.fnUntraced(function*({ drain, flushLogs }: Gateway) {
     ),
     step("announce the departure", Effect.andThen(link.drain, member.leave)),
     step("drain calls", drain),
-    step("hand over late arrivals", Effect.all([handOver, jobs.handOver])),
+    step("hand over late arrivals", Effect.all([handOver, jobs.handOver, (yield* Volumes.Loader).handOver])),
     step("flush logs", flushLogs)
   ], { discard: true })
 })

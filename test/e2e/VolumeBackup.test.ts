@@ -54,11 +54,22 @@ it("restores the rows that were written just before the backup", async () => {
   expect(await restore()).toMatchObject({ ids: [1], integrity: "ok" })
 })
 
+it("restores a stopped app as stopped", async () => {
+  const stopped = Path.join(folder, "stopped.tar")
+  for (const args of [["stop", "ledger"], ["backup", stopped], ["start", "ledger"], ["remove", "ledger"]]) {
+    await run(args)
+  }
+  await run(["restore", stopped])
+  expect((await entry.call("/function/ledger")).status).toBe(503)
+  await run(["start", "ledger"])
+})
+
 it("fails if a snapshot does, or warns with --allow-missing, and records no success", async () => {
   const [time, previous] = [await lastBackup(), Fs.readFileSync(file)]
   expect(time).toBeDefined()
   await add(2)
-  await run(["run", "ledger", "--", "truncate -s 2100M data/large"])
+  await run(["volume", "set", "ledger", "--max-size=1M"])
+  await run(["run", "ledger", "--", "head -c 2M /dev/urandom > data/large"])
   const cause = expect.stringContaining("exceeds the snapshot limit")
   expect(await run(["backup", file], 1)).toMatchObject({ stderr: cause })
   expect(previous.equals(Fs.readFileSync(file))).toBe(true)

@@ -98,7 +98,7 @@ describe("an app without a volume", () => {
       }).listen(process.env.PORT)`
     })
     expect((await attempt(["deploy", project, "--dry-run"])).stderr).toContain("--volume db.json")
-    await expectRefusal(["deploy", project, "--volume=notes.bin"], "notes.bin must be a directory, or a file whose")
+    await expectRefusal(["deploy", project, "--volume=notes.bin"], "be declared as file:notes.bin")
     await run("deploy", project, "--volume=db.json")
     expect([(await call("counter")).body, (await call("counter")).body]).toEqual(["11", "12"])
     await expect.poll(() => run("run", "counter", "--", "cat db.json")).toBe("12")

@@ -38,9 +38,9 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "move-without-freeze",
-    file: "src/platform/volumes/Operations.ts",
-    original: "yield* parts.freeze(copy.name)\n    return { fits, last: yield*",
-    replacement: "return { fits, last: yield*",
+    file: "src/platform/volumes/Replacement.ts",
+    original: "if (!isStoppedEarly) yield* parts.freeze(name)",
+    replacement: "",
     violates: "safety",
     args: ["--only=volumes", "--seeds=20"]
   },

@@ -29,15 +29,25 @@ const diskOf = (files: Files): Volumes.Disk => {
   return {
     location: (copy) => `data/${copy}`,
     list: (copy) => Effect.map(list(copy), (paths) => paths.map((path) => path.split("/")[0] ?? "")),
-    fits: () => Effect.succeed(true),
     read: (copy) =>
-      Stream.flatMap(Stream.fromIterableEffect(list(copy)), (_) => Stream.fromIterableEffect(attempt(read(copy, _)))),
+      Effect.succeed({
+        measure: Effect.succeed({ bytes: 0, files: 0 }),
+        // The app never deletes a file, so listing all of them is a valid way to list the changes.
+        pass: () =>
+          Stream.flatMap(
+            Stream.fromIterableEffect(list(copy)),
+            (_) => Stream.fromIterableEffect(attempt(read(copy, _)))
+          ),
+        outcome: Effect.succeed({ isAtomic: true, omitted: { count: 0, examples: [] } })
+      }),
+    room: Effect.succeed(Infinity),
+    dropBallast: Effect.succeed(false),
     readProject: () => Effect.succeed(Stream.empty),
     write: Effect.fnUntraced(function*(copy, directories, items) {
       let path = ""
       for (const item of yield* Stream.runCollect(items)) {
         if (item instanceof Uint8Array) yield* attempt(files.replace(`data/${copy}/${path}`, item))
-        else path = item.path
+        else if (typeof item === "object") path = item.path
       }
       for (const name of directories) yield* attempt(files.replace(`data/${copy}/${name}${marker}`, new Uint8Array(1)))
     }),

@@ -124,7 +124,7 @@ export class VolumeOperator {
         return this.#restoreAfter(other, async () => {
           await replaceDisks(others, false)
           await replaceDisks([owner], false)
-        })
+        }, true)
       case "split":
         return this.#split(other)
     }
@@ -170,15 +170,16 @@ export class VolumeOperator {
     await Checks.membership(this.#client, cluster)
   }
 
-  /** Takes a snapshot, loses the volume, checks that nothing serves the app, and restores the snapshot. */
-  async #restoreAfter(contact: number, lose: () => Promise<void>): Promise<void> {
+  /** Takes a snapshot, loses the volume, checks that nothing serves the app, and restores the snapshot. A clean stop
+   * takes another snapshot, so it loses nothing. */
+  async #restoreAfter(contact: number, lose: () => Promise<void>, isClean = false): Promise<void> {
     const saved = await this.#snapshot(contact)
     await this.check()
     await lose()
     await Checks.membership(this.#client, this.#controls.cluster)
     await this.#write()
     await this.#client.send(contact, "POST", `${route}/restore`, {})
-    this.#rows = saved
+    if (!isClean) this.#rows = saved
     await this.check()
   }
 

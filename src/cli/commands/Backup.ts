@@ -5,7 +5,7 @@ import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import * as AdminRequest from "../../platform/admin/AdminRequest.ts"
 import * as Archive from "../../platform/admin/backup/Archive.ts"
-import { problemsOf } from "../../platform/admin/backup/BackupSchemas.ts"
+import { problemsOf, warningsOf } from "../../platform/admin/backup/BackupSchemas.ts"
 import * as Lifecycle from "../../platform/functions/Lifecycle.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as Client from "../client/Client.ts"
@@ -112,6 +112,7 @@ export const backup = Effect.fn("Backup.backup")(function*({ allowMissing, file,
   }
   const bytes = yield* output.commit
   for (const problem of problems) yield* printError(`shoal: the backup is incomplete: ${problem}\n`)
+  for (const warning of warningsOf(inventory.volumes)) yield* printError(`shoal: warning: ${warning}\n`)
   if (inventory.volumes.some(({ problem }) => problem === undefined)) yield* printError(oldNodeWarning)
   const { createdAt, functions: { size: functions }, secrets: { length: secrets }, tokens: { length: tokens } } =
     inventory

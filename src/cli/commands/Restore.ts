@@ -9,7 +9,13 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import type { Input, Route } from "../../platform/admin/AdminRequest.ts"
 import type * as Archive from "../../platform/admin/backup/Archive.ts"
-import { problemsOf, type Restore, Restored, type SavedFunction } from "../../platform/admin/backup/BackupSchemas.ts"
+import {
+  problemsOf,
+  type Restore,
+  Restored,
+  type SavedFunction,
+  warningsOf
+} from "../../platform/admin/backup/BackupSchemas.ts"
 import * as Snapshot from "../../platform/catalog/Snapshot.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
 import * as RolloutState from "../../platform/rollout/RolloutState.ts"
@@ -17,6 +23,7 @@ import * as TokenSchemas from "../../platform/tokens/TokenSchemas.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import { CommandError } from "../Failure.ts"
 import * as BackupFile from "../input/BackupFile.ts"
+import type * as BackupLocation from "../input/BackupLocation.ts"
 import * as BackupSecrets from "../input/BackupSecrets.ts"
 import * as Progress from "../output/Progress.ts"
 import * as Table from "../output/Table.ts"
@@ -25,9 +32,10 @@ import * as Backup from "./Backup.ts"
 import * as Inspect from "./Inspect.ts"
 import * as Volume from "./Volume.ts"
 
-export interface Flags extends Backup.Flags {
+export interface Flags extends Backup.Flags, BackupLocation.Flags {
   readonly names: ReadonlyArray<string>
   readonly overwrite: boolean
+  readonly overwriteVolumes?: boolean
   readonly dryRun: boolean
   readonly skipSecrets?: boolean
   readonly skipTokens?: boolean
@@ -212,7 +220,7 @@ const restoreTokens = Effect.fnUntraced(function*(server: URL, inventory: Backup
   return rows
 })
 
-/** Volumes come before their functions, which cannot start without them. An existing volume is never replaced. */
+/** Volumes come before their functions, which cannot start without them. An existing one is replaced only on request. */
 const restoreVolumes = Effect.fnUntraced(function*(
   { flags, inventory, selected, server }: Run,
   events: Stream.Stream<Archive.Event, CommandError>
@@ -220,23 +228,24 @@ const restoreVolumes = Effect.fnUntraced(function*(
   const saved = inventory.volumes.filter(({ name, snapshot }) => selected.has(name) && snapshot !== null)
   if (saved.length === 0) return []
   const existing = new Set((yield* Volume.readAll(server)).map(({ name }) => name))
-  const wanted = flags.dryRun ? [] : saved.filter(({ name }) => !existing.has(name))
+  const isKept = (name: string): boolean => existing.has(name) && flags.overwriteVolumes !== true
+  const wanted = flags.dryRun ? [] : saved.filter(({ name }) => !isKept(name))
   const blobs = events.pipe(
     Stream.filter((event) => event._tag === "VolumeBlob"),
     Stream.filter((blob) => wanted.some(({ name }) => name === blob.name)),
     Stream.mapEffect(({ bytes, digest }) => Volume.sendBlob(server, digest, bytes), { concurrency: 4 })
   )
-  yield* Progress.unless(flags.json, "uploading volumes", Stream.runDrain(blobs))
-  for (const { name, paths, snapshot } of wanted) {
+  if (wanted.length > 0) yield* Progress.unless(flags.json, "uploading volumes", Stream.runDrain(blobs))
+  for (const { name, paths, settings, snapshot } of wanted) {
     if (snapshot === null) continue
     yield* Volume.change(server, "POST /system/volumes/:name/import", {
       params: { name },
-      payload: { ...snapshot, paths }
+      payload: { ...snapshot, paths, ...settings && { settings } }
     })
   }
   const rows = saved.map(({ name, snapshot }) => ({
     name,
-    outcome: existing.has(name) ? "kept the existing volume" : "restored",
+    outcome: isKept(name) ? "kept the existing volume" : existing.has(name) ? "overwritten" : "restored",
     takenAt: DateTime.formatIso(DateTime.makeUnsafe(snapshot?.at ?? 0))
   }))
   const session = yield* Session
@@ -246,15 +255,15 @@ const restoreVolumes = Effect.fnUntraced(function*(
 })
 
 export const restore = Effect.fn("Restore.restore")(function*(flags: Flags) {
-  const { dryRun, file } = flags
   const server = yield* AdminClient.server(flags)
-  const events = yield* BackupFile.open(file)
+  const [{ dryRun }, { events, path: file }] = [flags, yield* BackupFile.open(server, flags)]
   const inventory = new BackupFile.Inventory()
   yield* Progress.unless(flags.json, () => `verifying: ${inventory.progress}`, Stream.runForEach(events, inventory.add))
   const selected = yield* select(inventory, flags)
   const missing = inventory.missing(selected)
   const warnings = missing.length === 0 ? [] : [`skipped incomplete versions: ${BackupFile.list(missing)}`]
-  warnings.push(...problemsOf(inventory.volumes.filter(({ name }) => selected.has(name))))
+  const saved = inventory.volumes.filter(({ name }) => selected.has(name))
+  warnings.push(...problemsOf(saved), ...dryRun ? warningsOf(saved) : [])
   const secrets = yield* restoreSecrets(server, inventory, flags)
   const tokens = yield* restoreTokens(server, inventory, flags)
   const run: Run = { server, flags, inventory, selected, rows: [], warnings }

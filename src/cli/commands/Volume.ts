@@ -10,16 +10,19 @@ import * as Stream from "effect/Stream"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as AdminRequest from "../../platform/admin/AdminRequest.ts"
 import * as VolumeSchemas from "../../platform/admin/VolumeSchemas.ts"
-import * as Snapshots from "../../platform/volumes/Snapshots.ts"
+import * as SnapshotWriter from "../../platform/volumes/SnapshotWriter.ts"
+import { failed } from "../../platform/volumes/VolumeRpc.ts"
+import * as VolumeSettings from "../../platform/volumes/VolumeSettings.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as Client from "../client/Client.ts"
 import * as OldNodes from "../client/OldNodes.ts"
 import * as ProgressStream from "../client/ProgressStream.ts"
 import * as DeployReport from "../deploy/DeployReport.ts"
 import * as LiveSettings from "../deploy/LiveSettings.ts"
-import { CommandError } from "../Failure.ts"
+import { CommandError, UsageError } from "../Failure.ts"
 import * as BackupFile from "../input/BackupFile.ts"
 import * as VolumeSource from "../input/VolumeSource.ts"
+import { decodeFlag, decodeMs } from "../options/DeployOption.ts"
 import * as Progress from "../output/Progress.ts"
 import * as Table from "../output/Table.ts"
 import { Session } from "../Session.ts"
@@ -32,7 +35,7 @@ interface Flags extends Inspect.Flags {
   readonly snapshot?: string | undefined
 }
 
-type Route = `POST /system/volumes/:name/${"snapshot" | "move" | "restore" | "import"}`
+type Route = `POST /system/volumes/:name/${"snapshot" | "move" | "restore" | "import" | "settings"}`
 
 const connect = (flags: Inspect.Flags) =>
   Effect.tap(AdminClient.server(flags), (server) => OldNodes.reject(server, "shoal volume", FeatureLevel.v3))
@@ -70,7 +73,8 @@ export const formatAge = (iso: string, now: number): string => {
 }
 
 export const list = Effect.fn("Volume.list")(function*(flags: Inspect.Flags & { readonly name?: string | undefined }) {
-  const [volumes, now] = [yield* readAll(yield* connect(flags)), yield* Clock.currentTimeMillis]
+  const server = yield* connect(flags)
+  const [volumes, now] = [yield* readAll(server), yield* Clock.currentTimeMillis]
   const style = Inspect.style(yield* Session)
   if (flags.name === undefined) {
     const rows = volumes.map(({ attached, isAvailable, name, node, paths, snapshots: [last] }) => [
@@ -83,12 +87,25 @@ export const list = Effect.fn("Volume.list")(function*(flags: Inspect.Flags & { 
     const table = Table.render(["FUNCTION", "NODE", "PATHS", "SIZE", "LAST SNAPSHOT"], rows, style)
     return yield* Inspect.report(flags, volumes, rows.length > 0 ? table : "no volumes; deploy with --volume DIRECTORY")
   }
-  const volume = volumes.find(({ name }) => name === flags.name)
-  if (volume === undefined) {
+  const listed = volumes.find(({ name }) => name === flags.name)
+  if (listed === undefined) {
     return yield* new CommandError({ reason: "no-volume", message: `${flags.name} has no volume` })
   }
-  const rows = volume.snapshots.map((_) => [_.id, formatAge(_.takenAt, now), DeployReport.size(_.bytes), _.reason])
-  const table = Table.render(["SNAPSHOT", "TAKEN", "SIZE", "REASON"], rows, style)
+  // A node of an earlier release has no settings, and cannot find the copies.
+  const volume = listed.settings === undefined
+    ? listed
+    : yield* AdminClient.call(server, "GET /system/volumes/:name", {
+      params: { name: listed.name },
+      reads: VolumeSchemas.Volume
+    })
+  const rows = volume.snapshots.map(({ bytes, copies, id, isAtomic, omitted, reason, takenAt }) => [
+    id,
+    formatAge(takenAt, now),
+    DeployReport.size(bytes),
+    reason + (isAtomic === false ? " (not atomic)" : "") + (omitted === undefined ? "" : ` (${omitted} unreadable)`),
+    copies?.join(", ") || "-"
+  ])
+  const table = Table.render(["SNAPSHOT", "TAKEN", "SIZE", "REASON", "COPIES"], rows, style)
   yield* Inspect.report(flags, volume, rows.length > 0 ? table : `the volume of ${volume.name} has no snapshots`)
 })
 
@@ -131,6 +148,44 @@ export const move = (flags: Flags) =>
     ({ name, node }) => `the volume of ${name} is on ${node}`
   )
 
+const parseSize = (text: string): number => {
+  const [, amount, unit = ""] = /^(\d+(?:\.\d+)?) ?([MGT])(?:i?B)?$/i.exec(text.trim()) ?? []
+  return Math.round(Number(amount) * 1024 ** (2 + "MGT".indexOf(unit.toUpperCase())))
+}
+
+export const set = Effect.fn("Volume.set")(function*(
+  flags: Flags & Readonly<Record<"interval" | "maxPause" | "maxSize" | "release", string | undefined>>
+) {
+  const [{ interval, maxPause, maxSize, release }, { fields }] = [flags, VolumeSettings.Settings]
+  if (maxSize !== undefined && Number.isNaN(parseSize(maxSize))) {
+    return yield* new UsageError({ message: `--max-size: "${maxSize}" is not a size; use a value such as 500M or 10G` })
+  }
+  const payload = {
+    ...interval !== undefined && { intervalMs: yield* decodeMs("interval", interval, fields.intervalMs.schema) },
+    ...maxPause !== undefined && { maxPauseMs: yield* decodeMs("max-pause", maxPause, fields.maxPauseMs.schema) },
+    ...maxSize !== undefined && { maxBytes: yield* decodeFlag("max-size", fields.maxBytes.schema, parseSize(maxSize)) },
+    ...release !== undefined &&
+      { stopsForRelease: (yield* decodeFlag("release", Schema.Literals(["stop", "share"]), release)) === "stop" }
+  }
+  yield* perform(
+    flags,
+    (server, params) =>
+      Effect.andThen(
+        OldNodes.reject(server, "shoal volume set", FeatureLevel.v4),
+        change(server, "POST /system/volumes/:name/settings", { params, payload })
+      ),
+    (volume) => {
+      const { intervalMs, maxBytes, maxPauseMs, stopsForRelease } = VolumeSettings.of(volume)
+      return [
+        `interval   ${Duration.format(Duration.millis(intervalMs))}`,
+        `max size   ${VolumeSettings.formatSize(maxBytes)}`,
+        `max pause  ${Duration.format(Duration.millis(maxPauseMs))}`,
+        `release    ${stopsForRelease ? "stop" : "share"}`
+      ].join("\n")
+    }
+  )
+})
+
 const importFrom = Effect.fnUntraced(
   function*(server: URL, { json, name, path, to }: Flags & { readonly path: string }) {
     const paths = (yield* LiveSettings.read(server, name))?.options?.volumes ??
@@ -145,7 +200,11 @@ const importFrom = Effect.fnUntraced(
     const written = yield* Progress.unless(
       json,
       () => `uploading: ${DeployReport.size(sent.bytes)}`,
-      Snapshots.write({ put }, VolumeSource.read(path, paths))
+      SnapshotWriter.write(
+        { put, has: () => false, read: () => Effect.fail(failed("an import has no earlier snapshot")) },
+        VolumeSource.read(path, paths),
+        { isCompact: false }
+      ).pipe(Effect.catchTag("VolumeError", ({ message }) => new CommandError({ message })))
     )
     return yield* change(server, "POST /system/volumes/:name/import", {
       params: { name },
@@ -161,12 +220,26 @@ export const upload = Effect.fn("Volume.upload")(function*(flags: Flags & { read
   yield* Inspect.report(flags, changed, `imported ${size} into the volume of ${changed.name} on ${changed.node}`)
 })
 
+const withoutSnapshot = "Exporting without a snapshot, which stops the app meanwhile if its files cannot be copied"
+
 export const save = Effect.fn("Volume.save")(function*({ file, ...flags }: Flags & { readonly file: string }) {
   const [params, server] = [yield* Versions.checkName(flags.name), yield* connect(flags)]
   const output = yield* BackupFile.create(file)
-  const snapshot = flags.snapshot ??
-    (yield* change(server, "POST /system/volumes/:name/snapshot", { params })).snapshot?.id
-  const request = AdminRequest.make("GET /system/volumes/:name/export", { params, query: { snapshot } })
+  const snapshot = flags.snapshot ?? (yield* change(server, "POST /system/volumes/:name/snapshot", { params }).pipe(
+    Effect.map((changed) => changed.snapshot?.id),
+    Effect.catchIf(
+      ({ answer }) => answer?.["reason"] === "too-large" || answer?.["reason"] === "volume-failed",
+      // An earlier release would send its last snapshot instead.
+      (error) =>
+        OldNodes.reject(server, "this export", FeatureLevel.v4).pipe(
+          Effect.mapError(() => error),
+          Effect.andThen(DeployReport.warn(`${error.message}. ${withoutSnapshot}`)),
+          Effect.as(undefined)
+        )
+    )
+  ))
+  const query = snapshot === undefined ? { current: true } : { snapshot }
+  const request = AdminRequest.make("GET /system/volumes/:name/export", { params, query })
   const response = yield* Client.open(server, request)
   if (response.statusCode !== 200) yield* Client.ensureSuccess(server, request, yield* Client.read(response))
   yield* Progress.unless(
@@ -178,7 +251,9 @@ export const save = Effect.fn("Volume.save")(function*({ file, ...flags }: Flags
   yield* Inspect.report(
     flags,
     { file, snapshot, bytes },
-    `wrote snapshot ${snapshot} to ${file} (${DeployReport.size(bytes)})`
+    `wrote ${snapshot === undefined ? "the current files" : `snapshot ${snapshot}`} to ${file} (${
+      DeployReport.size(bytes)
+    })`
   )
 }, Effect.scoped)
 

@@ -1,5 +1,6 @@
 /** Flags and help for the commands that inspect and manage a cluster. */
 import { Argument, Command, Flag, optionalArgument, text, texts, toggle } from "../parser/Cli.ts"
+import { bucket } from "./Offsite.ts"
 import { client, loadAndRun, onNode, runClient } from "./Shared.ts"
 
 export const members = Command.make(
@@ -78,8 +79,13 @@ export const backup = Command.make(
 
 export const restore = Command.make("restore", {
   ...archive,
+  file: Argument.String("file").pipe(
+    Argument.withDescription("A backup file, or the directory or s3://BUCKET/PREFIX of off-site backups")
+  ),
   names: Argument.String("name").pipe(Argument.variadic(), Argument.withDescription("Restore only these functions")),
   overwrite: toggle("overwrite", "Switch existing functions to the versions in the backup"),
+  overwriteVolumes: toggle("overwrite-volumes", "Replace existing volumes, after saving their data in a snapshot"),
+  ...bucket,
   skipTokens: toggle("skip-tokens", "Do not restore access tokens"),
   skipSecrets: toggle("skip-secrets", "Restore everything except secrets"),
   dryRun: toggle("dry-run", "Verify the backup and show what would change"),

@@ -57,10 +57,26 @@ const upload = Command.make("import", {
   Command.withExamples([{ command: "shoal volume import shop ." }])
 )
 
+const set = Command.make("set", {
+  name,
+  interval: text({ flag: "interval", metavar: "DURATION", description: "Time between snapshots; at first 1h" }),
+  maxSize: text({ flag: "max-size", metavar: "SIZE", description: "Largest volume that gets snapshots; at first 2G" }),
+  maxPause: text({ flag: "max-pause", metavar: "DURATION", description: "Longest pause for a snapshot; at first 2s" }),
+  release: text({
+    flag: "release",
+    metavar: "stop|share",
+    description: "Whether the app stops for its release command; at first share"
+  }),
+  ...client
+}, (flags) => runClient(flags, load, (_) => _.set(flags))).pipe(
+  Command.withDescription("Show or change a volume's settings"),
+  Command.withExamples([{ command: "shoal volume set shop --interval 5m --max-size 10G" }])
+)
+
 const remove = Command.make("remove", { name, ...client }, (flags) => runClient(flags, load, (_) => _.remove(flags)))
   .pipe(Command.withDescription("Delete a volume that is no longer in use, and its snapshots"))
 
 export const volume = Command.make("volume", client, (flags) => runClient(flags, load, (_) => _.list(flags))).pipe(
   Command.withDescription("List, snapshot, restore, move, export, import and remove volumes"),
-  Command.withSubcommands([list, snapshot, restore, move, save, upload, remove])
+  Command.withSubcommands([list, snapshot, restore, move, save, upload, set, remove])
 )

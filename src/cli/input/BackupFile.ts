@@ -1,17 +1,25 @@
 /** Reads, verifies and writes backup files on the local disk. */
 import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
 import { randomUUID } from "node:crypto"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import * as DataDirectory from "../../library/os/DataDirectory.ts"
 import * as SystemError from "../../library/os/SystemError.ts"
+import type { OffsiteError } from "../../node/offsite/Destination.ts"
+import * as Encryption from "../../node/offsite/Encryption.ts"
 import * as Archive from "../../platform/admin/backup/Archive.ts"
 import type { SavedVolume } from "../../platform/admin/backup/BackupSchemas.ts"
 import type * as SecretSchemas from "../../platform/secrets/SecretSchemas.ts"
 import type { TokenRecord } from "../../platform/tokens/TokenRecord.ts"
 import { CommandError } from "../Failure.ts"
+import { Session } from "../Session.ts"
+import * as BackupLocation from "./BackupLocation.ts"
+import * as BackupSecrets from "./BackupSecrets.ts"
+
+type Bytes = Stream.Stream<Uint8Array, CommandError | OffsiteError>
 
 export const count = (amount: number, noun: string): string => `${amount} ${noun}${amount === 1 ? "" : "s"}`
 
@@ -86,9 +94,9 @@ const remedies: Readonly<Record<Archive.ArchiveError["reason"], string>> = {
   corrupt: "Get a fresh copy of the backup, or use another backup."
 }
 
-/** Opens a backup. The returned stream can be run more than once. Every run uses the same file handle, so the contents
- * stay the same even if a newer backup replaces the file. */
-export const open = Effect.fnUntraced(function*(file: string) {
+/** Opens a file. Every run of the stream uses the same handle, so the contents stay the same even if a newer backup
+ * replaces the file. */
+const openFile = Effect.fnUntraced(function*(file: string) {
   const unreadable = (cause: unknown): CommandError =>
     new CommandError({ message: SystemError.explainRead(cause, "the backup", file) })
   const stats = yield* Effect.tryPromise({ try: () => Fs.stat(file), catch: unreadable })
@@ -106,12 +114,54 @@ export const open = Effect.fnUntraced(function*(file: string) {
       ({ buffer, bytesRead }) =>
         bytesRead === 0 ? undefined : [buffer.subarray(0, bytesRead), position + bytesRead] as const
     ))
-  return Stream.catchTag(
-    Archive.read(bytes),
-    "ArchiveError",
-    ({ message, reason }) =>
-      Stream.fail(new CommandError({ reason, message: `${file} ${message}`, remedy: remedies[reason] }))
+  return { path: file, bytes }
+})
+
+interface Flags extends BackupLocation.Flags {
+  readonly file: string
+  readonly passphraseFile?: string | undefined
+}
+
+const locate = Effect.fnUntraced(function*({ file, ...flags }: Flags) {
+  const isDirectory = yield* Effect.promise(() => Fs.stat(file).then((_) => _.isDirectory(), () => false))
+  if (!isDirectory && !file.startsWith("s3://")) return yield* openFile(file)
+  return yield* BackupLocation.pick(isDirectory ? Path.resolve(file) : file, flags)
+})
+
+/** Opens a backup file, or one in a bucket or a directory. Its `events` can be read more than once. */
+export const open = Effect.fnUntraced(function*(server: URL, flags: Flags) {
+  const found: { readonly path: string; readonly earlier?: string | undefined; readonly bytes: Bytes } = yield* locate(
+    flags
   )
+  const { earlier, path } = found
+  const bytes = Stream.catchTag(
+    found.bytes,
+    "OffsiteError",
+    ({ message }) => Stream.fail(new CommandError({ message }))
+  )
+  const session = yield* Session
+  let key: string | undefined
+  const keyFor = Effect.fnUntraced(function*(salt: string) {
+    if (flags.passphraseFile === undefined) {
+      return yield* new CommandError({
+        reason: "backup-locked",
+        message: `${path} is encrypted; pass --passphrase-file`
+      })
+    }
+    return key ??= (yield* BackupSecrets.deriveKey(server, flags.passphraseFile, salt)).key
+  }, Effect.provideService(Session, session))
+  const isEncrypted = Option.exists(yield* Stream.runHead(bytes), Encryption.isEncrypted)
+  // Anyone who can write to a bucket could put an unencrypted archive there, but not an encrypted one.
+  const isPlain = !isEncrypted && path === flags.file && !path.startsWith("s3://")
+  const events = Archive.read(isPlain ? bytes : Encryption.decrypt(bytes, keyFor)).pipe(
+    Stream.mapError((error) => {
+      if (error._tag === "OffsiteError") return new CommandError({ reason: "backup-locked", message: error.message })
+      if (error._tag !== "ArchiveError") return error
+      const remedy = earlier === undefined ? remedies[error.reason] : `Restore the one before it: ${earlier}`
+      return new CommandError({ reason: error.reason, message: `${path} ${error.message}`, remedy })
+    })
+  )
+  return { path, events }
 })
 
 /** Creates a temporary file that only its owner can read. `commit` renames it to `file`. If the scope closes before

@@ -8,7 +8,7 @@ import * as Path from "node:path"
 import { compose } from "node:stream"
 import { createGunzip } from "node:zlib"
 import * as SystemError from "../../library/os/SystemError.ts"
-import * as Bytes from "../../library/wire/Bytes.ts"
+import { regroup } from "../../node/offsite/Destination.ts"
 import * as Volume from "../../platform/functions/protocol/Volume.ts"
 import * as Scan from "../../runtime/executor/Scan.ts"
 import { CommandError } from "../Failure.ts"
@@ -23,14 +23,7 @@ const kinds: Partial<Record<Tar.EntryType, Volume.Header["kind"]>> = {
 
 /** Regroups a file's content into pieces of `Volume.chunkBytes`. */
 const rechunk = <E>(content: Stream.Stream<Uint8Array, E>): Stream.Stream<Uint8Array, E> =>
-  Stream.mapAccum(content, (): Uint8Array => new Uint8Array(0), (rest, data) => {
-    const [all, pieces] = [Bytes.concat([rest, data]), new Array<Uint8Array>()]
-    let at = 0
-    for (; at + Volume.chunkBytes <= all.length; at += Volume.chunkBytes) {
-      pieces.push(all.slice(at, at + Volume.chunkBytes))
-    }
-    return [all.subarray(at), pieces]
-  }, { onHalt: (rest) => rest.length === 0 ? [] : [rest] })
+  Stream.filter(regroup(content, () => Volume.chunkBytes), ({ length }) => length > 0)
 
 const unpack = (file: string, unreadable: (cause: unknown) => CommandError): Stream.Stream<Uint8Array, CommandError> =>
   Stream.unwrap(Effect.map(
@@ -66,7 +59,10 @@ const readDirectory = (
   Effect.acquireRelease(
     Effect.try({ try: () => Fs.mkdtempSync(Path.join(tmpdir(), "shoal-import-")), catch: unreadable }),
     (scratch) => Effect.sync(() => Fs.rmSync(scratch, { recursive: true, force: true }))
-  ).pipe(Effect.map((scratch) => Stream.fromAsyncIterable(Scan.walk(root, paths, scratch), unreadable)), Stream.unwrap)
+  ).pipe(
+    Effect.map((scratch) => Stream.fromAsyncIterable(Scan.walk(root, paths.map(Volume.placeOf), scratch), unreadable)),
+    Stream.unwrap
+  )
 
 /** Streams the files with the paths that a volume stores them under. It fails unless they match the volume's `paths`. */
 export const read = (source: string, paths: ReadonlyArray<string>): Items =>
@@ -84,8 +80,8 @@ export const read = (source: string, paths: ReadonlyArray<string>): Items =>
       if (item instanceof Uint8Array) return Stream.succeed(item)
       const path = Volume.toStored(paths, item.path)
       found.add(path?.split("/")[0])
-      if (path !== undefined) return Stream.succeed({ ...item, path })
-      const isParent = item.path === "." || paths.some((each) => each.startsWith(`${item.path}/`))
+      if (path !== undefined) return Stream.succeed(Volume.writable({ ...item, path }))
+      const isParent = item.path === "." || paths.some((each) => Volume.placeOf(each).startsWith(`${item.path}/`))
       return isParent && item.kind === "directory" ? Stream.empty : Stream.fail(mismatch(`has ${item.path}`))
     }
     const verify = Stream.suspend(() => {

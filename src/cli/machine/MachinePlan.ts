@@ -141,10 +141,24 @@ const resolve = ({ given, own }: Input, base: Values) => {
   )
 }
 
+/** Whether a gossip address may be the machine's own. An advertised address need not be on any of its interfaces. */
+const isAt = ({ addresses, isActive, settings }: Survey, address: string): boolean => {
+  const { host } = Result.getOrUndefined(Endpoint.parse(address)) ?? {}
+  return addresses.length === 0 || addresses.some((each) => each.address === host) ||
+    (isActive && settings["advertise"] !== undefined)
+}
+
 const findConflict = ({ destination, members, own }: Input, { address, config }: Omit<Plan, "isChanged">) => {
   const twin = members.find((each) => each.id === config.name && each.address !== address && each.status !== "left")
   if (twin !== undefined && own.keys.length === 0) {
     return usage(`--name: the member at ${twin.address} is already named ${twin.id}`)
+  }
+  if (twin?.status === "alive" && !isAt(own, twin.address)) {
+    return new CommandError({
+      reason: "name-taken",
+      message: `${destination} is a copy of ${twin.id}, which is running at ${twin.address}; nothing was changed`,
+      remedy: "Run `sudo shoal service uninstall` on the copy and move /var/lib/shoal away, then add it again."
+    })
   }
   const ours = own.entry === undefined ? [] : [":8080", ...Object.values(own.settings).map(portOf)]
   for (const wanted of [config.public, config.publicTls, config.http, config.bind, config.rpc, config.data]) {

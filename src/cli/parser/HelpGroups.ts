@@ -8,7 +8,7 @@ const commands: Groups = {
   "GETTING STARTED": "init dev deploy logs ui",
   APPS: "functions update env restart stop start run invoke versions rollout rollback remove jobs schedules domains "
     + "cert secret volume",
-  SERVERS: "machine status doctor upgrade backup restore service up",
+  SERVERS: "machine status doctor upgrade backup offsite restore service up",
   ACCESS: "login logout context token key",
   MEMBERSHIP: "members agent join leave forget handover tags event query simulate"
 }

@@ -15,6 +15,7 @@ import type { Tokens } from "../tokens/Tokens.ts"
 import type { Upgrades } from "../upgrade/Upgrades.ts"
 import { AdminHandler } from "./AdminHandler.ts"
 import * as AdminRouter from "./AdminRouter.ts"
+import * as OffsiteRoutes from "./backup/OffsiteRoutes.ts"
 import * as CertificateRoutes from "./CertificateRoutes.ts"
 import * as ClusterRoutes from "./ClusterRoutes.ts"
 import * as DomainRoutes from "./DomainRoutes.ts"
@@ -39,6 +40,7 @@ export interface Options extends FunctionRoutes.Options, Omit<MemberRoutes.Optio
   readonly jobs?: JobStore["Service"]
   readonly enqueue?: Jobs["Service"]["enqueue"]
   readonly sealed?: SealedBackup
+  readonly offsite?: OffsiteRoutes.Prepare
   readonly tokens?: Tokens["Service"]
   readonly certificates?: Certificates
   readonly doctor?: Effect.Effect<Schemas.Checkup>
@@ -71,6 +73,7 @@ export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalo
       ...(keys && KeyRoutes.make(keys)),
       ...(certificates && CertificateRoutes.make(certificates)),
       ...(jobs && JobRoutes.make(jobs)),
+      ...OffsiteRoutes.make(options.offsite),
       ...UpgradeRoutes.make(upgrades),
       ...VolumeRoutes.make(options.placer),
       "cluster.doctor": doctor && (() => doctor),

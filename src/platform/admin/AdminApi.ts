@@ -16,6 +16,7 @@ import * as CertificateSchemas from "../certificates/CertificateSchemas.ts"
 import * as SecretSchemas from "../secrets/SecretSchemas.ts"
 import * as TokenSchemas from "../tokens/TokenSchemas.ts"
 import * as BackupSchemas from "./backup/BackupSchemas.ts"
+import * as OffsiteSchemas from "./backup/OffsiteSchemas.ts"
 import * as DomainSchemas from "./DomainSchemas.ts"
 import { error, extensible, name, paged, query, refused, repeated, StartFailed, summary } from "./EndpointParts.ts"
 import type { Policy } from "./EndpointPolicy.ts"
@@ -444,8 +445,14 @@ const changed = { params: name, success: VolumeSchemas.Changed, error }
 export class VolumesGroup extends HttpApiGroup.make("volumes").add(
   HttpApiEndpoint.get("list", "/system/volumes", { success: Schema.Array(VolumeSchemas.Volume), error })
     .annotateMerge(summary("List the volumes and their snapshots", { access: ["read", "inHandler"] })),
+  HttpApiEndpoint.get("describe", "/system/volumes/:name", { params: name, success: VolumeSchemas.Volume, error })
+    .annotateMerge(
+      summary("Describe a volume, and find its snapshots' copies", { access: ["read", "functionInPath"] })
+    ),
   HttpApiEndpoint.post("snapshot", "/system/volumes/:name/snapshot", changed)
     .annotateMerge(summary("Take a snapshot of a volume", { access: ["deploy", "functionInPath"], idempotent: true })),
+  HttpApiEndpoint.post("configure", "/system/volumes/:name/settings", { ...changed, payload: VolumeSchemas.Settings })
+    .annotateMerge(summary("Change a volume's settings", { idempotent: true, example: `{ "intervalMs": 60000 }` })),
   HttpApiEndpoint.post("restore", "/system/volumes/:name/restore", { ...changed, payload: VolumeSchemas.Restore })
     .annotateMerge(summary("Return a volume to a snapshot", {
       access: ["deploy", "functionInPath"],
@@ -456,7 +463,7 @@ export class VolumesGroup extends HttpApiGroup.make("volumes").add(
     .annotateMerge(summary("Move a volume to another node", { example: `{ "node": "n2" }`, optionalBody: true })),
   HttpApiEndpoint.get("export", "/system/volumes/:name/export", {
     params: name,
-    query: { snapshot: Schema.optionalKey(Schema.String) },
+    query: { snapshot: Schema.optionalKey(Schema.String), current: Schema.optionalKey(Schema.Boolean) },
     success: HttpApiSchema.StreamUint8Array({ contentType: "application/x-tar" }),
     error
   }).annotateMerge(summary("Stream a snapshot of a volume as a tar file", { access: ["deploy", "functionInPath"] })),
@@ -470,6 +477,23 @@ export class VolumesGroup extends HttpApiGroup.make("volumes").add(
     .annotateMerge(summary("Replace a volume's data with an uploaded snapshot")),
   HttpApiEndpoint.delete("remove", "/system/volumes/:name", { params: name, success: Schemas.Removed, error })
     .annotateMerge(summary("Delete a volume that is not in use, and its snapshots"))
+) {}
+
+const offsite = { success: OffsiteSchemas.Status, error }
+
+/** Endpoints for scheduled off-site backups. They never return the credentials or the key. */
+export class OffsiteGroup extends HttpApiGroup.make("offsite").add(
+  HttpApiEndpoint.get("status", "/system/offsite", offsite)
+    .annotateMerge(
+      summary("Get the schedule of off-site backups, and the last good one", { access: ["read", "clusterWide"] })
+    ),
+  HttpApiEndpoint.put("enable", "/system/offsite", { ...offsite, payload: OffsiteSchemas.Enable })
+    .annotateMerge(summary("Check a destination, schedule backups to it, and start one", {
+      redactedError: "expected JSON with a valid url, schedule, keep and passphrase, and credentials for a bucket"
+    })),
+  HttpApiEndpoint.post("run", "/system/offsite/run", offsite)
+    .annotateMerge(summary("Start an off-site backup", { idempotent: true })),
+  HttpApiEndpoint.delete("disable", "/system/offsite", offsite).annotateMerge(summary("Stop taking off-site backups"))
 ) {}
 
 /** Endpoints that support the dashboard at `/ui`. */
@@ -489,7 +513,7 @@ export class PageGroup extends HttpApiGroup.make("page").add(
 export class Api
   extends HttpApi.make("shoal").add(ClusterGroup).add(FunctionsGroup).add(ReleaseGroup).add(KeysGroup).add(PageGroup)
     .add(GossipGroup).add(SecretsGroup).add(DomainsGroup).add(TokensGroup).add(JobsGroup).add(CertificatesGroup)
-    .add(SchedulesGroup).add(VolumesGroup)
+    .add(SchedulesGroup).add(VolumesGroup).add(OffsiteGroup)
     .annotateMerge(
       OpenApi.annotations({
         title: "Shoal",

@@ -3,7 +3,9 @@ import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import { Catalog } from "../catalog/Catalog.ts"
+import * as FeatureCheck from "../catalog/FeatureCheck.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as Options from "../functions/options/Options.ts"
 import * as Volume from "../functions/protocol/Volume.ts"
@@ -37,8 +39,11 @@ export const resolve = Effect.fnUntraced(function*<R extends Request>(request: R
   const volumes = [...new Set([...carried, ...declared])].filter((path) => !detachVolumes.includes(path)).sort()
   if (volumes.length === 0) return carried.length === 0 ? request : { ...request, options }
   const detach = `To stop using a path and keep its data, pass --detach-volume ${volumes[0]}`
-  if (Result.isFailure(Schema.decodeResult(Options.Volumes)(volumes))) {
-    return yield* badRequest(`the paths ${volumes.join(", ")} overlap. ${detach}`)
+  if (declared.some((path) => path !== Volume.placeOf(path))) {
+    yield* FeatureCheck.ensure(FeatureLevel.v4, `a path that starts with ${Volume.filePrefix}`)
+  }
+  if (Result.isFailure(Schema.decodeResult(Options.Volumes)(volumes.map(Volume.placeOf)))) {
+    return yield* badRequest(`the paths ${volumes.join(", ")} overlap or are invalid. ${detach}`)
   }
   if (options.runtime !== "process") return yield* badRequest(`a volume requires --runtime process. ${detach}`)
   if (record === undefined && previous?.options?.volumes !== undefined) {
@@ -91,17 +96,23 @@ export const prepare = Effect.fnUntraced(function*(
     yield* VolumePeers.find(name)
   ]
   const owner = yield* record === undefined ? chooseNode(placer, { node }) : requireOwner(name, record)
-  yield* send(owner, { _tag: "Prepare", manifest, holder: self })
+  const warnings = yield* send(owner, { _tag: "Prepare", manifest, holder: self })
   yield* ProgressStream.step(
     `${record === undefined ? "created a" : "using the"} volume for ${options.volumes.join(", ")} on ${owner}`
   )
-  if (record === undefined || options.release === undefined) return []
+  if (record === undefined || options.release === undefined) return warnings
   yield* ProgressStream.step(`taking a snapshot of the volume of ${name}`)
-  return yield* Effect.catchIf(
+  const flaws = yield* Effect.catchIf(
     send(owner, { _tag: "Snapshot", name, reason: "release" }),
     ({ reason }) => reason === "too-large",
     ({ message }) => Effect.succeed([message])
   )
+  if (Volume.isExclusive(manifest) && record.settings?.stopsForRelease === undefined) {
+    yield* ProgressStream.step(
+      `the app keeps running during its release command; if they cannot share the data, run \`shoal volume set ${name} --release stop\``
+    )
+  }
+  return [...warnings, ...flaws]
 })
 
 /** Rejects a rollback to a version that would run without the data of the live one. */

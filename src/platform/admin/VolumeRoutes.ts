@@ -1,8 +1,6 @@
 /** The admin routes that list, snapshot, move, restore, export, import and remove volumes. */
 import * as Digest from "effect/crypto/Digest"
-import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
-import * as Tar from "effect/encoding/Tar"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
@@ -12,17 +10,20 @@ import { Catalog } from "../catalog/Catalog.ts"
 import * as FeatureCheck from "../catalog/FeatureCheck.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as Grant from "../functions/protocol/Grant.ts"
-import * as Volume from "../functions/protocol/Volume.ts"
 import type { Placer } from "../placement/Placer.ts"
 import * as Snapshots from "../volumes/Snapshots.ts"
+import * as VolumeArchive from "../volumes/VolumeArchive.ts"
 import * as VolumePeers from "../volumes/VolumePeers.ts"
 import { kind, type Snapshot, type VolumeRecord } from "../volumes/VolumeRecord.ts"
+import { VolumeError } from "../volumes/VolumeRpc.ts"
 import * as Volumes from "../volumes/Volumes.ts"
+import * as VolumeSettings from "../volumes/VolumeSettings.ts"
 import * as AdminError from "./AdminError.ts"
 import * as AdminResponse from "./AdminResponse.ts"
 import type { Handlers, RouteRequest } from "./AdminRouter.ts"
 import * as ProgressStream from "./ProgressStream.ts"
 import { iso } from "./RolloutView.ts"
+import * as VolumeCopies from "./VolumeCopies.ts"
 import * as VolumeDeploy from "./VolumeDeploy.ts"
 import type * as VolumeSchemas from "./VolumeSchemas.ts"
 
@@ -30,14 +31,14 @@ type Service = Placer["Service"] | undefined
 
 const isName = Schema.is(Manifest.FunctionName)
 
-const toSnapshot = ({ at, bytes, index, reason }: Snapshot): typeof VolumeSchemas.Snapshot.Type => ({
+const toSnapshot = ({ at, index, isUncopied: _, ...fields }: Snapshot): typeof VolumeSchemas.Snapshot.Type => ({
   id: index.slice(0, 12),
   takenAt: iso(at),
-  bytes,
-  reason
+  ...fields
 })
 
-const describe = Effect.fnUntraced(function*(name: string, record: VolumeRecord) {
+const describe = Effect.fnUntraced(function*(name: string, record: VolumeRecord, withCopies = false) {
+  const copies = withCopies && (yield* VolumeCopies.locate(record.snapshots))
   const live = yield* Effect.orElseSucceed((yield* Catalog).resolve(name, undefined), () => undefined)
   const owner = VolumePeers.ownerOf(yield* (yield* ClusterManager).view, record)
   return {
@@ -46,7 +47,8 @@ const describe = Effect.fnUntraced(function*(name: string, record: VolumeRecord)
     isAvailable: owner !== undefined,
     paths: record.paths,
     attached: live?.options?.volumes ?? [],
-    snapshots: record.snapshots.map(toSnapshot)
+    snapshots: record.snapshots.map((_) => ({ ...toSnapshot(_), ...copies && { copies: copies.copiesOf(_) } })),
+    settings: VolumeSettings.of(record)
   } satisfies VolumeSchemas.Volume
 })
 
@@ -102,6 +104,7 @@ const replace = Effect.fnUntraced(function*(
     readonly node: string | undefined
     readonly snapshot: Snapshot
     readonly paths: ReadonlyArray<string>
+    readonly settings?: VolumeSettings.Settings
   }
 ) {
   const [view, record] = [yield* (yield* ClusterManager).view, yield* VolumePeers.find(name)]
@@ -109,17 +112,28 @@ const replace = Effect.fnUntraced(function*(
   const to = yield* VolumeDeploy.chooseNode(placer, { node: node ?? owner })
   yield* ProgressStream.step(`writing the volume of ${name} on ${to}`)
   const command = { _tag: "Replace", name, to, from: { ...from, holder: view.self } } as const
-  const warnings = yield* (yield* Volumes.get).send(owner ?? to, command)
+  const warnings = yield* Effect.mapError((yield* Volumes.get).send(owner ?? to, command), (error) =>
+    error.isFull
+      ? new VolumeError({ reason: error.reason, message: `${error.message}; choose another node with --to NODE` })
+      : error)
+  const { isAtomic, omitted } = from.snapshot
+  const flaws = [
+    ...isAtomic === false ? ["the snapshot is not atomic, so check the app's data"] : [],
+    ...omitted === undefined ? [] : [`the snapshot lacks ${omitted} of the paths, which could not be read`]
+  ]
   const absent = record === undefined || owner !== undefined ? [] : [
     `${record.node} is not running, so changes after the snapshot are missing. If it returns, its copy is set aside`
   ]
-  return yield* changed(name, [...warnings, ...absent], true)
+  return yield* changed(name, [...warnings, ...flaws, ...absent], true)
 })
 
 const restore = Effect.fnUntraced(function*(placer: Service, { params, payload }: RouteRequest<"volumes.restore">) {
   const { name, record } = yield* find(params.name)
-  const snapshot = yield* pickSnapshot(name, record, payload.snapshot)
-  return yield* replace(placer, name, { node: payload.node, snapshot, paths: [] })
+  const picked = yield* pickSnapshot(name, record, payload.snapshot)
+  const snapshot = payload.snapshot === undefined ? (yield* VolumeCopies.newestAvailable(record)) ?? picked : picked
+  const restored = yield* replace(placer, name, { node: payload.node, snapshot, paths: [] })
+  const skipped = `no running node has the newest snapshot, from ${iso(picked.at)}, so an older one was restored`
+  return snapshot === picked ? restored : { ...restored, warnings: [skipped, ...restored.warnings] }
 })
 
 const checkSupport = FeatureCheck.ensure(FeatureLevel.v3, "importing a volume")
@@ -134,37 +148,39 @@ const receive = Effect.fnUntraced(function*({ params: { digest }, payload }: Rou
 
 const load = Effect.fnUntraced(
   function*(placer: Service, { params: { name }, payload }: RouteRequest<"volumes.import">) {
-    const { node, paths, ...snapshot } = payload
+    const { node, paths, settings, ...snapshot } = payload
     if (!isName(name)) return yield* AdminError.badRequest("the name is not a valid function name")
     yield* Effect.andThen((yield* Catalog).refresh, checkSupport)
-    return yield* replace(placer, name, { node, paths, snapshot: { ...snapshot, reason: "import" } })
+    if (settings !== undefined || (yield* Snapshots.needsV4((yield* Volumes.get).blobs.read, snapshot.index))) {
+      yield* FeatureCheck.ensure(FeatureLevel.v4, "importing this snapshot")
+    }
+    return yield* replace(placer, name, {
+      node,
+      paths,
+      ...settings && { settings },
+      snapshot: { ...snapshot, reason: "import" }
+    })
   }
 )
 
-const archive = Effect.fnUntraced(function*({ params, query }: RouteRequest<"volumes.export">) {
+const configure = Effect.fnUntraced(function*({ params, payload: settings }: RouteRequest<"volumes.configure">) {
   const { name, record } = yield* find(params.name)
-  const { index } = yield* pickSnapshot(name, record, query.get("snapshot") ?? undefined)
-  const { read } = (yield* Volumes.get).blobs
-  yield* read(index)
-  const toEntries = (entry: Snapshots.Entry) => {
-    const [path, options] = [Volume.toProject(entry.path), {
-      mode: entry.mode,
-      mtime: DateTime.toDateUtc(DateTime.makeUnsafe(Math.max(0, entry.mtimeMs)))
-    }]
-    if (path === undefined) return []
-    if (entry.kind === "file") return [Tar.fileStream(path, entry.size, Snapshots.contentOf(read, entry), options)]
-    return [entry.kind === "link" ? Tar.symlink(path, entry.target ?? "", options) : Tar.directory(path, options)]
+  yield* FeatureCheck.ensure(FeatureLevel.v4, "changing a volume's settings")
+  const owner = yield* VolumeDeploy.requireOwner(name, record)
+  return yield* changed(name, yield* (yield* Volumes.get).send(owner, { _tag: "Configure", name, settings }), false)
+})
+
+const archive = Effect.fnUntraced(function*({ params, query }: RouteRequest<"volumes.export">) {
+  const [{ name, record }, volumes] = [yield* find(params.name), yield* Volumes.get]
+  const respond = (body: Stream.Stream<Uint8Array, VolumeError>) =>
+    AdminResponse.bytes("application/x-tar", Stream.orDie(Stream.map(body, (bytes) => new Uint8Array(bytes))))
+  if (query.get("current") === "true") {
+    yield* FeatureCheck.ensure(FeatureLevel.v4, "exporting a volume without a snapshot")
+    return respond(volumes.export(yield* VolumeDeploy.requireOwner(name, record), name))
   }
-  const entries = Stream.flatMap(Snapshots.entries(read, index), (entry) => Stream.fromIterable(toEntries(entry)))
-  return AdminResponse.bytes(
-    "application/x-tar",
-    entries.pipe(
-      Stream.pipeThroughChannel(Tar.encode<Stream.Error<typeof entries>, unknown, Stream.Success<typeof entries>>()),
-      Stream.map((bytes) => new Uint8Array(bytes)),
-      Stream.provide(Digest.layerWebCrypto),
-      Stream.orDie
-    )
-  )
+  const { index } = yield* pickSnapshot(name, record, query.get("snapshot") ?? undefined)
+  yield* volumes.blobs.read(index)
+  return respond(VolumeArchive.ofSnapshot(volumes.blobs.read, index))
 })
 
 const remove = Effect.fnUntraced(function*({ params }: RouteRequest<"volumes.remove">) {
@@ -190,7 +206,9 @@ export const make = (placer: Service) =>
       const own = (yield* VolumePeers.all).filter(([name]) => Grant.covers(grant, "functions", name))
       return yield* Effect.forEach(own.sort(([a], [b]) => a < b ? -1 : 1), ([name, record]) => describe(name, record))
     }),
+    "volumes.describe": ({ params }) => Effect.flatMap(find(params.name), (_) => describe(_.name, _.record, true)),
     "volumes.snapshot": snapshot,
+    "volumes.configure": configure,
     "volumes.move": (request) => move(placer, request),
     "volumes.restore": (request) => restore(placer, request),
     "volumes.export": archive,

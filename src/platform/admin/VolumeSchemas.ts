@@ -2,13 +2,22 @@
 import * as Schema from "effect/Schema"
 import * as Manifest from "../functions/Manifest.ts"
 import { Volumes } from "../functions/options/Options.ts"
+import { Settings } from "../volumes/VolumeSettings.ts"
+
+export { Settings }
 
 export const Snapshot = Schema.Struct({
   id: Schema.String,
   takenAt: Schema.String,
   bytes: Schema.Finite,
   /** `hourly`, `release`, `manual`, `move`, `import`, or `replaced` for the data that a restore replaced. */
-  reason: Schema.String
+  reason: Schema.String,
+  /** Whether the files show one moment. Absent if that is unknown. */
+  isAtomic: Schema.optionalKey(Schema.Boolean),
+  /** The number of paths that could not be read, if there were any. */
+  omitted: Schema.optionalKey(Schema.Int),
+  /** The running nodes that have the whole snapshot. Only `describe` lists them, and only nodes of 0.6.0 or later. */
+  copies: Schema.optionalKey(Schema.Array(Schema.String))
 })
 
 export const Volume = Schema.Struct({
@@ -21,7 +30,8 @@ export const Volume = Schema.Struct({
   /** The paths that the live version uses. */
   attached: Schema.Array(Schema.String),
   /** Newest first. */
-  snapshots: Schema.Array(Snapshot)
+  snapshots: Schema.Array(Snapshot),
+  settings: Schema.optionalKey(Settings)
 })
 export type Volume = typeof Volume.Type
 
@@ -36,7 +46,7 @@ export type Changed = typeof Changed.Type
 /** By default, a move picks the node with the most room, and a restore keeps the volume's node if that is running. */
 export const Target = Schema.Struct({ node: Schema.optionalKey(Schema.String) })
 
-/** `snapshot` defaults to the newest. */
+/** `snapshot` defaults to the newest that a running node has. */
 export const Restore = Schema.Struct({ ...Target.fields, snapshot: Schema.optionalKey(Schema.String) })
 
 /** Describes a snapshot whose blobs have been uploaded. */
@@ -46,6 +56,9 @@ export const Import = Schema.Struct({
   paths: Schema.Array(Volumes.value).check(Schema.isMaxLength(32)),
   /** When the data was read, in milliseconds since the Unix epoch. */
   at: Schema.Finite.check(Schema.isBetween({ minimum: 0, maximum: 8e15 })),
-  bytes: Schema.Finite
+  bytes: Schema.Finite,
+  isAtomic: Schema.optionalKey(Schema.Boolean),
+  /** The settings for a volume that has none. */
+  settings: Schema.optionalKey(Settings)
 })
 export type Import = typeof Import.Type

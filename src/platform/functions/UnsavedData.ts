@@ -12,15 +12,15 @@ const withoutSlash = (path: string): string => path.replace(/\/$/, "")
 
 /** Whether the data is at one of the volume's own paths, because the app has removed the link there. */
 export const isUnlinked = ({ paths, volumes }: UnsavedData): boolean =>
-  paths.some((path) => volumes.includes(withoutSlash(path)))
+  paths.some((path) => volumes.map(Volume.placeOf).includes(withoutSlash(path)))
 
 /** With the name of a `live` function, the advice is to update it instead of deploying it. */
 export const advise = (data: UnsavedData, live?: string): string => {
   if (isUnlinked(data)) {
     return "The app replaced its volume's link. Make it write inside the directory, or keep its parent."
   }
-  const flags = data.paths.filter((path) => path.endsWith("/") || Volume.isFile(path))
-    .map((path) => `--volume ${Scripts.quote(withoutSlash(path))}`).join(" ")
-  if (flags === "") return "Make the app keep its data in a directory, and deploy it with `--volume DIRECTORY`."
+  const toFlag = (path: string): string =>
+    path.endsWith("/") || Volume.isFile(path) ? withoutSlash(path) : Volume.filePrefix + path
+  const flags = data.paths.map((path) => `--volume ${Scripts.quote(toFlag(path))}`).join(" ")
   return `To keep such data, ${live === undefined ? "deploy with `" : `run \`shoal update ${live} `}${flags}\`.`
 }

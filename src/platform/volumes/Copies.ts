@@ -20,6 +20,8 @@ const Copy = Schema.Struct({
   revision: Schema.Int,
   /** Set until the first app uses the copy, which has no data of its own until then. */
   isUnused: Schema.optionalKey(Schema.Literal(true)),
+  /** When an unfinished copy was last written to. */
+  draftAt: Schema.optionalKey(Schema.Finite),
   /** The record that takes this copy's place. Once it is set, the copy is never used again. */
   successor: Schema.optionalKey(VolumeRecord),
   /** Whether a snapshot or the successor has all of the copy's data. */

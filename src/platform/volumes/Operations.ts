@@ -1,10 +1,6 @@
-/** Creates, snapshots, moves and restores volumes. The caller must hold the volume's lock.
- *
- * A move stops the app, copies its files to the new node, seals the old copy on disk, and only then changes the record.
- * A failure before the seal leaves the volume where it was. After the seal, `settle` completes the move, even after a
- * crash. Invariants: V1, V2. */
+/** Creates volumes, takes their snapshots and changes their records. The caller must hold the volume's lock.
+ * Invariants: V1, V2. */
 import * as Clock from "effect/Clock"
-import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import * as Option from "effect/Option"
@@ -13,15 +9,17 @@ import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import * as Problems from "../../library/cluster/Problems.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import { CatalogNode } from "../catalog/CatalogNode.ts"
 import type * as Manifest from "../functions/Manifest.ts"
 import * as Volume from "../functions/protocol/Volume.ts"
+import * as Capture from "./Capture.ts"
 import * as Copies from "./Copies.ts"
-import * as Snapshots from "./Snapshots.ts"
+import * as HiddenFiles from "./HiddenFiles.ts"
 import type { SnapshotStore } from "./SnapshotStore.ts"
 import * as VolumePeers from "./VolumePeers.ts"
-import { kind, type Reason, retain, type Snapshot, type VolumeRecord } from "./VolumeRecord.ts"
+import { kind, type Reason, retain, type VolumeRecord } from "./VolumeRecord.ts"
 import { type Command, failed, VolumeError } from "./VolumeRpc.ts"
 import type { Disk, Volumes } from "./Volumes.ts"
 
@@ -36,9 +34,11 @@ export interface Parts {
 }
 
 type Name = Manifest.FunctionName
-type Input<Tag> = Extract<Command, { readonly _tag: Tag }>
+export type Input<Tag> = Extract<Command, { readonly _tag: Tag }>
 
 const maxPaths = 32
+/** A node that is stopping does not wait long for a master, because the whole cluster may be stopping. */
+const lastCommitMs = 3000
 
 export const lastSnapshot = Metric.gauge("shoal_volume_last_snapshot_timestamp_seconds", {
   description: "When this node last took a snapshot of a volume, by function"
@@ -48,16 +48,16 @@ export const size = Metric.gauge("shoal_volume_bytes", {
   description: "The size of a volume at its last snapshot on this node, by function"
 })
 
-const makeId = Effect.map(
+export const makeId = Effect.map(
   Effect.replicateEffect(Random.nextIntBetween(0, 0xffff), 4),
   (words) => words.map((word) => word.toString(16).padStart(4, "0")).join("")
 )
 
-const readLatest = (name: Name) =>
+export const readLatest = (name: Name) =>
   Catalog.use(({ refresh, value }) => Effect.map(Effect.andThen(refresh, value(kind, name)), Option.getOrUndefined))
 
 /** Writes `next` if the record still has the ID and generation of `before`, and waits for the gateways. */
-const commit = Effect.fnUntraced(function*(
+export const commit = Effect.fnUntraced(function*(
   name: Name,
   before: Pick<VolumeRecord, "generation" | "id"> | undefined,
   next: VolumeRecord
@@ -117,151 +117,93 @@ export const prepare = Effect.fnUntraced(function*(parts: Parts, { holder, manif
     yield* disk.readProject(entry, added),
     (item) => item instanceof Uint8Array ? item : { ...item, path: Volume.toStored(added, item.path) ?? item.path }
   )
-  if (added.length === 0) return []
+  const warnings = yield* HiddenFiles.find(disk, manifest, { entry, kept: record.paths })
+  if (added.length === 0) return warnings
   yield* copies.save(copy)
   yield* disk.write(Copies.nameOf(copy), added.map(Volume.directoryOf), seed)
   const next = { ...record, paths: [...record.paths, ...added].sort() }
   yield* existing === undefined ? commit(name, before, next) : amend(parts, name, existing, next)
   yield* Effect.annotateLogs(Effect.logInfo("created a volume"), { function: name, paths: added.join(", ") })
-  return []
+  return warnings
 })
 
-interface Capture {
-  readonly base: Snapshot | undefined
-  /** Whether this operation has already verified the blobs of `base`. */
-  readonly isVerified?: boolean
-  readonly isInUse: boolean
-  readonly reason: Reason
-}
+export const noVolume = (name: string): VolumeError =>
+  new VolumeError({ reason: "no-volume", message: `${name} has no volume` })
 
-/** Stores a copy's content on this node. */
-const capture = Effect.fnUntraced(function*(
-  { disk, snapshots: { blobs } }: Parts,
-  copy: Copies.Copy,
-  { base, isInUse, isVerified = false, reason }: Capture
-): Effect.fn.Return<Snapshot, VolumeError, Digest.Digest> {
-  const [at, previous] = [yield* Clock.currentTimeMillis, new Map<string, Snapshots.Entry["chunks"]>()]
-  // Without its base, a snapshot is only larger.
-  yield* Snapshots.entries(blobs.read, base?.index ?? "").pipe(
-    Stream.runForEach(({ chunks, path }) => Effect.sync(() => previous.set(path, chunks))),
-    Effect.when(Effect.succeed(base !== undefined)),
-    Effect.ignore
-  )
-  const tree = disk.read(Copies.nameOf(copy), { isInUse })
-  const has = isVerified ? () => Effect.succeed(true) : blobs.has
-  return { ...yield* Snapshots.write(blobs, tree, { ...blobs, has, chunks: previous }), at, reason }
-})
-
-const noVolume = (name: string) => new VolumeError({ reason: "no-volume", message: `${name} has no volume` })
-
-export const snapshot = Effect.fnUntraced(function*(parts: Parts, { name, reason }: Omit<Input<"Snapshot">, "_tag">) {
+/** Returns the volume's record, and its copy on this node. */
+export const locate = Effect.fnUntraced(function*({ copies }: Parts, name: Name) {
   const record = yield* readLatest(name)
   if (record === undefined || record.isRemoved === true) return yield* noVolume(name)
-  const copy = yield* parts.copies.verify(name, record)
-  if (!(yield* parts.disk.fits(Copies.nameOf(copy)))) {
-    const message = `the volume of ${name} exceeds the snapshot limit of ${Volume.maxBytes / 2 ** 30} GiB or ` +
-      `${Volume.maxFiles} files, so it is unprotected`
-    return yield* new VolumeError({ reason: "too-large", message })
+  return { record, copy: yield* copies.verify(name, record) }
+})
+
+export const configure = Effect.fnUntraced(function*(parts: Parts, { name, settings }: Input<"Configure">) {
+  const { record } = yield* locate(parts, name)
+  yield* amend(parts, name, record, { ...record, settings: { ...record.settings, ...settings } })
+  return yield* Effect.as((yield* Catalog).follow(name), [])
+})
+
+/** Reports the ways in which a snapshot falls short, and returns them as warnings. */
+const reportFlaws = Effect.fnUntraced(function*(name: Name, { isAtomic, omitted }: Volume.Outcome) {
+  const flaws = [{
+    key: `torn ${name}`,
+    isPresent: !isAtomic,
+    message: `the snapshot of ${name} is not atomic: the app changed more than could be copied in one pause, so ` +
+      "files other than SQLite databases may be inconsistent",
+    remedy: `Allow a longer pause with \`shoal volume set ${name} --max-pause 5s\`. ` +
+      "For a large SQLite database, enable write-ahead logging, without which the copy also blocks writes."
+  }, {
+    key: `omitted ${name}`,
+    isPresent: omitted.count > 0,
+    message: `the snapshot of ${name} lacks ${Capture.describeOmitted(omitted)}`,
+    remedy: "Make those files readable by their owner, or delete them."
+  }]
+  for (const { isPresent, key, ...problem } of flaws) {
+    yield* isPresent ? Problems.report(key, { check: "volumes", ...problem, isWarning: true }) : Problems.resolve(key)
   }
-  const taken = yield* capture(parts, copy, { base: record.snapshots[0], isInUse: true, reason })
-  const keepers = VolumePeers.keepersOf(VolumePeers.nodesOf(yield* (yield* ClusterManager).view), name, record)
-  const failures = yield* parts.snapshots.copyTo(keepers, [taken.index])
-  yield* amend(parts, name, record, { ...record, snapshots: retain(record.snapshots, taken) })
+  return flaws.filter(({ isPresent }) => isPresent).map(({ message, remedy }) => `${message}. ${remedy}`)
+})
+
+/** Withdraws what this node has reported about a volume that it no longer has. */
+export const forget = Effect.fnUntraced(function*(name: Name) {
+  for (const key of ["snapshot", "torn", "omitted"]) yield* Problems.resolve(`${key} ${name}`)
+  const registry = yield* Metric.MetricRegistry
+  for (const [key, { attributes, id }] of registry) {
+    if ((id === lastSnapshot.id || id === size.id) && attributes?.["function"] === name) registry.delete(key)
+  }
+})
+
+export interface SnapshotRequest {
+  readonly name: Name
+  readonly reason: Reason
+  /** Set if the node is stopping. It then takes a snapshot only if the volume has changed. */
+  readonly isLast?: boolean
+}
+
+export const snapshot = Effect.fnUntraced(function*(parts: Parts, { isLast = false, name, reason }: SnapshotRequest) {
+  const record = isLast ? yield* VolumePeers.find(name) : (yield* locate(parts, name)).record
+  if (record === undefined) return yield* noVolume(name)
+  const capture = yield* Capture.open(parts, { record, copy: yield* parts.copies.verify(name, record) })
+  const captured = yield* Effect.andThen(capture.checkSize, capture.inUse)
+  if (isLast && captured.index === record.snapshots[0]?.index) return []
+  const nodes = VolumePeers.nodesOf(yield* (yield* ClusterManager).view)
+  const peers = VolumePeers.keepersOf(nodes, name, record).filter((id) => id !== parts.self)
+  const failures = yield* parts.snapshots.copyTo(peers, [captured.index])
+  const taken = {
+    ...Capture.toSnapshot(captured, reason),
+    ...failures.length === peers.length && { isUncopied: true as const }
+  }
+  yield* capture.session.record(
+    Effect.timeoutOrElse(amend(parts, name, record, { ...record, snapshots: retain(record.snapshots, taken) }), {
+      duration: isLast ? lastCommitMs : Infinity,
+      orElse: () => Effect.fail(failed("no master recorded it in time"))
+    })
+  )
   yield* Metric.update(Metric.withAttributes(lastSnapshot, { function: name }), taken.at / 1000)
   yield* Metric.update(Metric.withAttributes(size, { function: name }), taken.bytes)
-  return keepers.length === 1
-    ? [`the snapshot is stored only on ${parts.self}, because no other machine is running`]
-    : failures.map((cause) => `a copy of the snapshot is missing: ${cause}`)
-})
-
-export const install = Effect.fnUntraced(function*({ copies, disk, snapshots }: Parts, command: Input<"Install">) {
-  const { generation, holder, id, index, name, paths } = command
-  const copy: Copies.Copy = { name, id, generation, revision: 0, isUnused: true }
-  const items = Stream.provideService(Snapshots.items(snapshots.blobs.read, index), Digest.Digest, yield* Digest.Digest)
-  yield* snapshots.keep([index], holder)
-  yield* copies.save(copy)
-  yield* Effect.onError(
-    disk.write(Copies.nameOf(copy), paths.map(Volume.directoryOf), items),
-    () => Effect.ignore(copies.remove(copy), { log: "Warn" })
-  )
-  return []
-})
-
-/** Completes the replacement of a sealed copy. The copy is deleted only if its data is known to be elsewhere. */
-export const settle = Effect.fnUntraced(function*({ copies }: Parts, copy: Copies.Copy) {
-  const { name, successor } = copy
-  if (successor === undefined) return
-  if ((yield* readLatest(name))?.id !== successor.id) yield* commit(name, copy, successor)
-  if (copy.isSaved === true) yield* copies.remove(copy)
-})
-
-/** Stops the app, and stores its final state. */
-const quiesce = Effect.fnUntraced(
-  function*(parts: Parts, copy: Copies.Copy, record: VolumeRecord, to: string | undefined) {
-    const fits = yield* parts.disk.fits(Copies.nameOf(copy))
-    let [base] = record.snapshots
-    if (to === undefined) {
-      // A restore must also work on a volume that cannot be saved, which is then set aside.
-      yield* parts.freeze(copy.name)
-      const saving = capture(parts, copy, { base, isInUse: false, reason: "replaced" })
-      return { fits, last: fits ? Option.getOrUndefined(yield* Effect.option(saving)) : undefined }
-    }
-    // Most of the data is sent while the app is still running.
-    const early = yield* Effect.option(capture(parts, copy, { base, isInUse: true, reason: "move" }))
-    const isVerified = Option.isSome(early)
-    if (isVerified) {
-      base = early.value
-      yield* parts.send(to, { _tag: "Keep", indexes: [base.index], holder: parts.self })
-    }
-    yield* parts.freeze(copy.name)
-    return { fits, last: yield* capture(parts, copy, { base, isVerified, isInUse: false, reason: "move" }) }
-  }
-)
-
-export const replace = Effect.fnUntraced(function*(parts: Parts, { from, name, to }: Input<"Replace">) {
-  const { copies, disk, self, send } = parts
-  const before = yield* readLatest(name)
-  const record = before?.isRemoved === true ? undefined : before
-  const nodes = VolumePeers.nodesOf(yield* (yield* ClusterManager).view)
-  if (nodes.some(({ id }) => id !== self && Volume.machineOf(id) === Volume.machineOf(self))) {
-    return yield* new VolumeError({ reason: "unavailable", message: `${self} is being upgraded; try again afterward` })
-  }
-  const own = record === undefined ? Result.fail(noVolume(name)) : yield* Effect.result(copies.verify(name, record))
-  if (from !== undefined) yield* send(to, { _tag: "Keep", indexes: [from.snapshot.index], holder: from.holder })
-  else if (Result.isFailure(own)) return yield* own.failure
-  const { fits = false, last } = record === undefined || Result.isFailure(own)
-    ? {}
-    : yield* quiesce(parts, own.success, record, from === undefined ? to : undefined)
-  const content = from?.snapshot ?? last
-  if (content === undefined) return yield* noVolume(name)
-  const kept = retain(record?.snapshots ?? [], fits ? last : undefined)
-  const next: VolumeRecord = {
-    node: to,
-    id: yield* makeId,
-    generation: (before?.generation ?? 0) + 1,
-    revision: 0,
-    createdAt: record?.createdAt ?? (yield* Clock.currentTimeMillis),
-    paths: [...new Set([...record?.paths ?? [], ...from?.paths ?? []])].sort(),
-    // The restored snapshot comes first, because the newest snapshot is what a later restore falls back to.
-    snapshots: from === undefined ? kept : retain(kept.filter(({ at }) => at !== content.at), content)
-  }
-  const { generation, id, paths } = next
-  yield* send(to, { _tag: "Install", name, id, generation, paths, index: content.index, holder: from?.holder ?? self })
-  const sealed = Result.map(own, (copy) => ({ ...copy, successor: next, isSaved: last !== undefined }))
-  yield* Effect.uninterruptible(
-    Result.isFailure(sealed)
-      ? commit(name, before, next)
-      : Effect.andThen(copies.save(sealed.success), settle(parts, sealed.success))
-  )
-  yield* Effect.annotateLogs(Effect.logInfo(from ? "restored a volume" : "moved a volume"), {
-    function: name,
-    node: to
-  })
-  return Result.isSuccess(own) && last === undefined
-    ? [
-      `the replaced data could not be saved in a snapshot, and is in ${
-        disk.location(Copies.nameOf(own.success))
-      } on ${self}`
-    ]
-    : []
+  return [
+    ...yield* reportFlaws(name, captured),
+    ...peers.length === 0 ? [`the snapshot is stored only on ${parts.self}, because no other machine is running`] : [],
+    ...failures.map((cause) => `a copy of the snapshot is missing: ${cause}`)
+  ]
 }, Effect.scoped)

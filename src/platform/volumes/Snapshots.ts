@@ -1,49 +1,60 @@
-/** Stores a tree of files as blobs, so that a snapshot costs about as much as the changes since the previous one.
+/** The format of a snapshot, which is a tree of files stored as blobs, and the functions that read it.
  *
- * The index lists pages, and a page lists entries. A file is a list of chunks. A chunk that differs from the previous
- * snapshot's in only a few blocks, as a database's do, is stored as a patch. */
+ * The index lists pages, and a page lists entries. A file is a list of chunks, or a part of a pack of small files. A
+ * chunk that differs from the previous snapshot's in only a few blocks, as a database's do, is stored as a patch. */
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
-import * as Result from "effect/Result"
+import * as Pull from "effect/Pull"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import { hash } from "../../library/swim/TextHash.ts"
 import * as Bytes from "../../library/wire/Bytes.ts"
 import * as Manifest from "../functions/Manifest.ts"
-import type * as Volume from "../functions/protocol/Volume.ts"
+import * as Volume from "../functions/protocol/Volume.ts"
 import { failed, type VolumeError } from "./VolumeRpc.ts"
 import type { Blobs } from "./Volumes.ts"
 
 const blockBytes = 4096
-const maxPatches = 32
 const readAhead = 8
-/** A page ends after one path in this many, chosen by its hash, so that adding a file changes only one page. */
-const pageEntries = 128
-const maxPageChunks = 16_384
 
 /** The digest of the content, followed by the digests of its base and patches unless it is stored whole. */
 const Chunk = Schema.NonEmptyArray(Manifest.Digest)
-type Chunk = typeof Chunk.Type
+export type Chunk = typeof Chunk.Type
+
+const Path = Schema.String.check(
+  Schema.makeFilter((path: string) => path.split("/").every((name) => /^(?!\.\.?$)[^\0]+$/.test(name)))
+)
 
 const Entry = Schema.Struct({
-  path: Schema.String.check(
-    Schema.makeFilter((path: string) => path.split("/").every((name) => /^(?!\.\.?$)[^\0]+$/.test(name)))
-  ),
+  path: Path,
   kind: Schema.Literals(["file", "directory", "link"]),
   mode: Schema.Int,
   mtimeMs: Schema.Finite,
   target: Schema.optionalKey(Schema.String),
+  sameAs: Schema.optionalKey(Path),
+  isSparse: Schema.optionalKey(Schema.Literal(true)),
+  stamp: Schema.optionalKey(Schema.String),
   size: Schema.Int,
-  chunks: Schema.Array(Chunk)
+  chunks: Schema.Array(Chunk),
+  /** The digest of the pack that has the content, the offset in it, and the pack's size. */
+  pack: Schema.optionalKey(Schema.Tuple([Manifest.Digest, Schema.Int, Schema.Int])),
+  /** Set if the next page starts with more chunks of this file. */
+  continues: Schema.optionalKey(Schema.Literal(true))
 })
 export type Entry = typeof Entry.Type
 
-const Page = Schema.fromJsonString(Schema.Array(Entry))
-const Index = Schema.fromJsonString(Schema.Struct({ pages: Schema.Array(Manifest.Digest) }))
+export const Page = Schema.fromJsonString(Schema.Array(Entry))
+
+const Digests = Schema.Array(Manifest.Digest)
+
+/** A snapshot with packs or continued entries needs feature level 4. It lists its pages under `parts`, so that 0.5.0
+ * rejects it instead of restoring empty files. */
+export const Index = Schema.fromJsonString(
+  Schema.Union([Schema.Struct({ pages: Digests }), Schema.Struct({ parts: Digests })])
+)
 
 type Read = Blobs["read"]
 
-const digestOf = (bytes: Uint8Array): Effect.Effect<string, never, Digest.Digest> =>
+export const digestOf = (bytes: Uint8Array): Effect.Effect<string, never, Digest.Digest> =>
   Digest.Digest.use(({ digestHex }) => digestHex(Digest.sha256, bytes))
 
 const readJson = <A>(read: Read, schema: Schema.Codec<A, string>, digest: string): Effect.Effect<A, VolumeError> =>
@@ -53,30 +64,55 @@ const readJson = <A>(read: Read, schema: Schema.Codec<A, string>, digest: string
       () => failed("the snapshot's index is malformed")
     ))
 
-const layersOf = (chunk: Chunk): ReadonlyArray<string> => chunk.length === 1 ? chunk : chunk.slice(1)
+export const needsV4 = (read: Read, index: string): Effect.Effect<boolean, VolumeError> =>
+  Effect.map(readJson(read, Index, index), (found) => "parts" in found)
+
+const pagesOf = (read: Read, index: string): Stream.Stream<string, VolumeError> =>
+  Stream.fromIterableEffect(Effect.map(readJson(read, Index, index), (_) => "parts" in _ ? _.parts : _.pages))
+
+export const layersOf = (chunk: Chunk): ReadonlyArray<string> => chunk.length === 1 ? chunk : chunk.slice(1)
+
+/** Lists the blobs that hold a file's content. */
+export const storageOf = ({ chunks, pack }: Entry): ReadonlyArray<string> =>
+  pack === undefined ? chunks.flatMap(layersOf) : [pack[0]]
 
 export const entries = (read: Read, index: string): Stream.Stream<Entry, VolumeError> =>
-  Stream.fromIterableEffect(Effect.map(readJson(read, Index, index), ({ pages }) => pages)).pipe(
-    Stream.flatMap((page) => Stream.fromIterableEffect(readJson(read, Page, page)))
+  pagesOf(read, index).pipe(
+    Stream.flatMap((page) => Stream.fromIterableEffect(readJson(read, Page, page))),
+    Stream.mapAccum((): Entry["chunks"] => [], (earlier, entry) => {
+      if (entry.continues === true) return [earlier.concat(entry.chunks), []]
+      return [[], [earlier.length === 0 ? entry : { ...entry, chunks: earlier.concat(entry.chunks) }]]
+    })
   )
+
+/** Returns a function that takes the next entry if it passes a test. */
+export const cursor = Effect.fnUntraced(function*(read: Read, index: string | undefined) {
+  const pull = yield* Stream.toPull(index === undefined ? Stream.empty : entries(read, index))
+  let [batch, at, isDone]: [ReadonlyArray<Entry>, number, boolean] = [[], 0, false]
+  const refill = Effect.map(
+    Pull.catchDone(pull, () => Effect.succeed([])),
+    (next) => void ([batch, at, isDone] = [next, 0, next.length === 0])
+  )
+  const takeIf = (test: (entry: Entry) => boolean): Effect.Effect<Entry | undefined, VolumeError> =>
+    Effect.suspend(() => {
+      const entry = batch[at]
+      if (entry === undefined && !isDone) return Effect.andThen(refill, takeIf(test))
+      return Effect.succeed(entry !== undefined && test(entry) ? batch[at++] : undefined)
+    })
+  return takeIf
+})
 
 /** Lists a snapshot's blobs, and adds them to `seen`. It skips those that are in there already. */
 export const blobsOf = (read: Read, index: string, seen: Set<string>): Stream.Stream<string, VolumeError> => {
   const unseen = (digests: ReadonlyArray<string>) => digests.filter((digest) => !seen.has(digest) && seen.add(digest))
   const expand = (digest: string, below: Stream.Stream<string, VolumeError>) =>
     Stream.suspend(() => unseen([digest]).length === 0 ? Stream.empty : Stream.concat(Stream.succeed(digest), below))
-  const chunksIn = (page: string) =>
-    Effect.map(readJson(read, Page, page), (all) => unseen(all.flatMap(({ chunks }) => chunks.flatMap(layersOf))))
-  return expand(
-    index,
-    Stream.fromIterableEffect(Effect.map(readJson(read, Index, index), ({ pages }) => pages)).pipe(
-      Stream.flatMap((page) => expand(page, Stream.fromIterableEffect(chunksIn(page))))
-    )
-  )
+  const contentIn = (page: string) => Effect.map(readJson(read, Page, page), (all) => unseen(all.flatMap(storageOf)))
+  return expand(index, Stream.flatMap(pagesOf(read, index), (_) => expand(_, Stream.fromIterableEffect(contentIn(_)))))
 }
 
 /** A patch is a series of blocks, each after one byte that holds its position. */
-const diff = (before: Uint8Array, after: Uint8Array): Uint8Array => {
+export const diff = (before: Uint8Array, after: Uint8Array): Uint8Array => {
   const parts: Array<Uint8Array> = []
   for (let at = 0; at < after.length; at += blockBytes) {
     const block = after.subarray(at, at + blockBytes)
@@ -85,7 +121,7 @@ const diff = (before: Uint8Array, after: Uint8Array): Uint8Array => {
   return Bytes.concat(parts)
 }
 
-const patch = ([base = new Uint8Array(0), ...patches]: ReadonlyArray<Uint8Array>): Uint8Array => {
+export const patch = ([base = new Uint8Array(0), ...patches]: ReadonlyArray<Uint8Array>): Uint8Array => {
   const content = patches.length === 0 ? base : new Uint8Array(base)
   for (const blocks of patches) {
     for (let at = 0; at < blocks.length; at += 1 + blockBytes) {
@@ -96,81 +132,69 @@ const patch = ([base = new Uint8Array(0), ...patches]: ReadonlyArray<Uint8Array>
   return content
 }
 
-/** Streams a file's content, and verifies it. */
-export const contentOf = (read: Read, { chunks, path }: Entry): Stream.Stream<Uint8Array, VolumeError, Digest.Digest> =>
-  Stream.mapEffect(
-    Stream.fromIterable(chunks),
-    Effect.fnUntraced(function*(chunk) {
-      const content = patch(yield* Effect.forEach(layersOf(chunk), read))
-      if (chunk.length === 1 || chunk[0] === (yield* digestOf(content))) return content
-      return yield* failed(`the snapshot of ${path} does not match its checksum`)
-    }),
-    { concurrency: readAhead }
-  )
-
-export const items = (read: Read, index: string): Stream.Stream<Volume.Item, VolumeError, Digest.Digest> =>
-  Stream.flatMap(entries(read, index), (entry) => Stream.concat(Stream.succeed(entry), contentOf(read, entry)))
-
-/** The chunks of an earlier snapshot by path, and the place where they are stored. */
-interface Base<E> extends Omit<Blobs<E>, "put"> {
-  readonly chunks: ReadonlyMap<string, Entry["chunks"]>
+/** Reads the content of files, and verifies it. It keeps the latest packs, which neighboring files share. */
+export const makeReader = (read: Read) => {
+  const packs = new Map<string, Uint8Array>()
+  const readPacked = Effect.fnUntraced(function*({ path, size }: Entry, [digest, offset]: NonNullable<Entry["pack"]>) {
+    const pack = packs.get(digest) ?? (yield* read(digest))
+    if (packs.set(digest, pack).size > readAhead) packs.delete(packs.keys().next().value ?? digest)
+    if (offset >= 0 && offset + size <= pack.length) return pack.subarray(offset, offset + size)
+    return yield* failed(`the snapshot of ${path} is incomplete`)
+  })
+  const readChunk = Effect.fnUntraced(function*({ path }: Entry, chunk: Chunk) {
+    const content = patch(yield* Effect.forEach(layersOf(chunk), read))
+    if (chunk.length === 1 || chunk[0] === (yield* digestOf(content))) return content
+    return yield* failed(`the snapshot of ${path} does not match its checksum`)
+  })
+  /** With `before`, it skips the chunks that both versions have. */
+  const changes = (
+    entry: Entry,
+    before?: Entry
+  ): Stream.Stream<Uint8Array | "same" | "zeros", VolumeError, Digest.Digest> =>
+    entry.pack !== undefined ? Stream.fromEffect(readPacked(entry, entry.pack)) : Stream.mapEffect(
+      Stream.fromIterable(entry.chunks),
+      (chunk, at): Effect.Effect<Uint8Array | "same" | "zeros", VolumeError, Digest.Digest> =>
+        chunk[0] === before?.chunks[at]?.[0]
+          ? Effect.succeed("same")
+          : chunk[0] === Volume.zerosDigest
+          ? Effect.succeed("zeros")
+          : readChunk(entry, chunk),
+      { concurrency: readAhead }
+    )
+  const content = (entry: Entry): Stream.Stream<Uint8Array, VolumeError, Digest.Digest> =>
+    Stream.map(changes(entry), (piece) => piece instanceof Uint8Array ? piece : new Uint8Array(Volume.chunkBytes))
+  return { changes, content, readPacked }
 }
 
-const storeChunk = Effect.fnUntraced(function*<E>(
-  blobs: Pick<Blobs<E>, "put">,
-  content: Uint8Array,
-  { base, before }: { readonly base: Base<E> | undefined; readonly before: Chunk | undefined }
-) {
-  const digest = yield* digestOf(content)
-  const layers = before === undefined ? [] : layersOf(before)
-  if (base !== undefined && before !== undefined && (yield* Effect.forEach(layers, base.has)).every(Boolean)) {
-    if (before[0] === digest) return before
-    const stored = layers.length > maxPatches ? [] : yield* Effect.forEach(layers, base.read)
-    const blocks = stored[0]?.length === content.length ? diff(patch(stored), content) : content
-    if (stored.slice(1).reduce((sum, { length }) => sum + length, blocks.length) <= content.length / 2) {
-      const added = yield* digestOf(blocks)
-      yield* blobs.put(added, blocks)
-      return [digest, ...layers, added] satisfies Chunk
-    }
-  }
-  yield* blobs.put(digest, content)
-  return [digest] satisfies Chunk
-})
+const isPlainFile = ({ kind, sameAs }: Entry): boolean => kind === "file" && sameAs === undefined
 
-/** Stores a tree, and returns its index and its size. */
-export const write = Effect.fnUntraced(function*<E, E2, R>(
-  blobs: Pick<Blobs<E>, "put">,
-  tree: Stream.Stream<Volume.Item, E2, R>,
-  base?: Base<E>
-) {
-  const putJson = Effect.fnUntraced(function*<A>(schema: Schema.Codec<A, string>, value: A) {
-    const bytes = new TextEncoder().encode(Result.getOrThrow(Schema.encodeResult(schema)(value)))
-    const digest = yield* digestOf(bytes)
-    return yield* Effect.as(blobs.put(digest, bytes), digest)
-  })
-  const pages: Array<string> = []
-  const page: Array<Volume.Header & { size: number; readonly chunks: Array<Chunk> }> = []
-  let [bytes, chunks] = [0, 0]
-  const endPage = Effect.suspend(() => Effect.map(putJson(Page, page.splice(0)), (digest) => pages.push(digest)))
-  yield* Stream.runForEach(
-    tree,
-    Effect.fnUntraced(function*(item) {
-      const last = page.at(-1)
-      if (!(item instanceof Uint8Array)) {
-        if (last !== undefined && (hash(last.path) % pageEntries === 0 || chunks > maxPageChunks)) {
-          chunks = 0
-          yield* endPage
-        }
-        page.push({ ...item, size: 0, chunks: [] })
-      } else if (last !== undefined) {
-        const before = base?.chunks.get(last.path)?.[last.chunks.length]
-        last.chunks.push(yield* storeChunk(blobs, item, { base, before }))
-        last.size += item.length
-        bytes += item.length
-        chunks++
+/** Lists the changes that turn the tree of the snapshot `base`, or an empty one, into that of `index`. Directories and
+ * links are always listed, because a tree gets its links and the modes of its directories only when it is complete. */
+export const changes = (
+  read: Read,
+  { base, index }: { readonly base?: string | undefined; readonly index: string }
+): Stream.Stream<Volume.Change, VolumeError, Digest.Digest> =>
+  Stream.unwrap(Effect.map(cursor(read, base), (takeIf) => {
+    const reader = makeReader(read)
+    const removeUntil = Effect.fnUntraced(function*(path?: string) {
+      const removed: Array<Volume.Change> = []
+      for (;;) {
+        const gone = yield* takeIf((_) => path === undefined || Volume.precedes(_.path, path))
+        if (gone === undefined) return removed
+        removed.push({ path: gone.path, kind: "removed" })
       }
     })
-  )
-  yield* endPage
-  return { index: yield* putJson(Index, { pages }), bytes }
-})
+    const compare = Effect.fnUntraced(function*(entry: Entry) {
+      const found = yield* removeUntil(entry.path)
+      const before = yield* takeIf(({ path }) => path === entry.path)
+      const isKept = before?.kind === entry.kind && isPlainFile(before) === isPlainFile(entry)
+      if (before !== undefined && !isKept) found.push({ path: entry.path, kind: "removed" })
+      if (!isPlainFile(entry)) return Stream.fromIterable([...found, entry])
+      if (isKept && entry.stamp !== undefined && entry.stamp === before.stamp) return Stream.fromIterable(found)
+      return Stream.concat(Stream.fromIterable([...found, entry]), reader.changes(entry, isKept ? before : undefined))
+    })
+    return Stream.concat(
+      Stream.flatMap(entries(read, index), (entry) => Stream.unwrap(compare(entry))),
+      Stream.fromIterableEffect(removeUntil())
+    )
+  }))

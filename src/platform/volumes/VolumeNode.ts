@@ -1,12 +1,13 @@
-/** Runs the volumes of one node: it serializes their operations, takes hourly snapshots, completes interrupted moves,
+/** Runs the volumes of one node: it serializes their operations, takes scheduled snapshots, completes interrupted moves,
  * and reports the copies that the cluster no longer uses. Invariants: V1, V2. */
 import * as Clock from "effect/Clock"
+import * as Context from "effect/Context"
 import type * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
-import type * as Scope from "effect/Scope"
+import * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
@@ -21,27 +22,33 @@ import * as Volume from "../functions/protocol/Volume.ts"
 import { LocalGateway } from "../placement/LocalGateway.ts"
 import * as Copies from "./Copies.ts"
 import * as Operations from "./Operations.ts"
+import * as Replacement from "./Replacement.ts"
+import * as Snapshots from "./Snapshots.ts"
 import * as SnapshotStore from "./SnapshotStore.ts"
+import * as VolumeArchive from "./VolumeArchive.ts"
 import * as VolumePeers from "./VolumePeers.ts"
 import { hourMs, kind, type VolumeRecord } from "./VolumeRecord.ts"
 import { type Command, failed, VolumeError } from "./VolumeRpc.ts"
 import type { Disk, Volumes } from "./Volumes.ts"
+import * as VolumeSettings from "./VolumeSettings.ts"
 
 const checkMs = 30_000
 const retryMs = 10 * 60_000
+/** A draft that is this old belongs to a move that has failed. */
+const abandonedMs = 24 * hourMs
 
 interface Parts extends Operations.Parts {
   readonly lock: (name: string) => <A, E, R>(effect: Effect.Effect<A, E, R>) => Effect.Effect<A, E, R>
-  /** When each volume's last hourly snapshot was attempted. */
+  /** When each volume's last scheduled snapshot was attempted. */
   readonly attempts: Map<string, number>
 }
 
-const takeSnapshot = (parts: Parts, command: Parameters<typeof Operations.snapshot>[1]) =>
+const takeSnapshot = (parts: Parts, command: Operations.SnapshotRequest) =>
   Problems.track<VolumeError>(`snapshot ${command.name}`, ({ message, reason }) => ({
     check: "volumes",
     message: reason === "too-large" ? message : `cannot take a snapshot of the volume of ${command.name}: ${message}`,
     remedy: reason === "too-large"
-      ? "Back it up with another tool, or move large files to object storage."
+      ? "Raise the limit, or move large files to object storage."
       : `Fix the cause, and run \`shoal volume snapshot ${command.name}\`.`,
     isWarning: reason === "too-large"
   }))(Operations.snapshot(parts, command))
@@ -50,8 +57,9 @@ const takeSnapshot = (parts: Parts, command: Parameters<typeof Operations.snapsh
 const retire = Effect.fnUntraced(
   function*({ copies, disk }: Parts, copy: Copies.Copy, record: VolumeRecord | undefined) {
     const [key, { name }] = [`aside ${Copies.nameOf(copy)}`, copy]
+    const isAbandoned = (yield* Clock.currentTimeMillis) - (copy.draftAt ?? Infinity) > abandonedMs
     // The record that names this copy may still be on its way.
-    if (copy.isUnused === true && (record?.generation ?? 0) < copy.generation) return
+    if (copy.isUnused === true && !isAbandoned && (record?.generation ?? 0) < copy.generation) return
     const isSpent = record?.id === copy.id || copy.isUnused === true ||
       (copy.isSaved === true && record?.id === copy.successor?.id)
     if (isSpent || (yield* disk.list(Copies.nameOf(copy))).length === 0) {
@@ -72,16 +80,18 @@ const tend = Effect.fnUntraced(function*(parts: Parts, name: Manifest.FunctionNa
   for (const copy of (yield* parts.copies.list).filter((each) => each.name === name)) {
     const record = yield* read
     if (record?.id !== copy.id || record.isRemoved === true) yield* retire(parts, copy, record)
-    else yield* Operations.settle(parts, copy)
+    else yield* Replacement.settle(parts, copy)
   }
   const record = yield* VolumePeers.find(name)
   if (record === undefined || VolumePeers.ownerOf(yield* (yield* ClusterManager).view, record) !== parts.self) {
     parts.attempts.delete(name)
-    return yield* Problems.resolve(`snapshot ${name}`)
+    return yield* Operations.forget(name)
   }
   yield* parts.copies.verify(name, record)
   const [ageMs, now] = [(yield* Clock.currentTimeMillis) - (record.snapshots[0]?.at ?? 0), yield* monotonicTime]
-  if (Math.abs(ageMs) < hourMs || now - (parts.attempts.get(name) ?? -Infinity) < retryMs) return
+  const { intervalMs } = VolumeSettings.of(record)
+  const sinceAttemptMs = now - (parts.attempts.get(name) ?? -Infinity)
+  if (Math.abs(ageMs) < intervalMs || sinceAttemptMs < Math.min(intervalMs, retryMs)) return
   parts.attempts.set(name, now)
   yield* Effect.ignore(takeSnapshot(parts, { name, reason: "hourly" })) // It reports its own failure.
 })
@@ -101,6 +111,28 @@ const tendAll = Effect.fnUntraced(function*(parts: Parts) {
         message,
         remedy: `Repair the disk or the network. If the data is gone, run \`shoal volume restore ${name}\`.`
       }))(parts.lock(name)(tend(parts, name)))
+    )
+  }
+})
+
+/** Returns the time until the next check, which is sooner if a snapshot is due. */
+const untilNextCheck = Effect.gen(function*() {
+  const now = yield* Clock.currentTimeMillis
+  const dueInMs = (yield* VolumePeers.all)
+    .map(([, record]) => (record.snapshots[0]?.at ?? 0) + VolumeSettings.of(record).intervalMs - now)
+  return Math.min(checkMs, ...dueInMs.filter((ms) => ms > 0))
+})
+
+/** Saves the volumes of a node that is stopping, unless its replacement shares the disk. */
+const saveAll = Effect.fnUntraced(function*(parts: Parts) {
+  const isHere = (node: string): boolean => Volume.machineOf(node) === Volume.machineOf(parts.self)
+  const nodes = VolumePeers.nodesOf(yield* (yield* ClusterManager).view)
+  if (nodes.length === 0 || nodes.some(({ id }) => id !== parts.self && isHere(id))) return
+  for (const [name] of (yield* VolumePeers.all).filter(([, { node }]) => isHere(node))) {
+    yield* Effect.catch(
+      parts.lock(name)(Operations.snapshot(parts, { name, reason: "hourly", isLast: true })),
+      ({ message: cause }) =>
+        Effect.annotateLogs(Effect.logWarning("could not take a snapshot before stopping"), { function: name, cause })
     )
   }
 })
@@ -147,19 +179,51 @@ const open = Effect.fnUntraced(function*({ copies, disk, lock, self }: Parts, na
 
 type Services = Catalog | CatalogNode | ClusterManager | Digest.Digest
 
+const run = (parts: Parts, command: Command): Effect.Effect<ReadonlyArray<string>, VolumeError, Services> => {
+  const { lock, snapshots } = parts
+  switch (command._tag) {
+    case "Prepare":
+      return lock(command.manifest.name)(Operations.prepare(parts, command))
+    case "Snapshot":
+      return lock(command.name)(takeSnapshot(parts, command))
+    case "Configure":
+      return lock(command.name)(Operations.configure(parts, command))
+    case "Replace":
+      return lock(command.name)(
+        command.from === undefined
+          ? Replacement.move(parts, command)
+          : Replacement.restore(parts, command, command.from)
+      )
+    case "Install":
+      return Replacement.install(parts, command)
+    case "Discard":
+      return Replacement.discard(parts, command)
+    case "Keep":
+      return Effect.as(snapshots.keep(command.indexes, command.holder), [])
+    case "Put":
+      return Effect.as(
+        Effect.flatMap(Snapshots.digestOf(command.bytes), (_) => snapshots.blobs.put(_, command.bytes)),
+        []
+      )
+    case "Holds":
+      return Effect.andThen(snapshots.audit, Effect.filter(command.indexes, snapshots.holds))
+  }
+}
+
 /** `store` holds the snapshots and the markers of the copies on `disk`. */
 export const make = Effect.fnUntraced(function*(store: Store["Service"], disk: Disk) {
-  const provide = Effect.provideContext(yield* Effect.context<Services>())
+  const provide = Effect.provideContext(Context.omit(Scope.Scope)(yield* Effect.context<Services>()))
   const [{ self }, { tasks }] = [yield* (yield* ClusterManager).view, yield* LocalGateway]
   const peers = yield* VolumePeers.make
-  const snapshots = yield* SnapshotStore.make(store, peers)
+  const snapshots = yield* SnapshotStore.make(store, disk, peers)
   const frozen = new Map<string, Latch.Latch>()
   const locks = new Map<string, Semaphore.Semaphore>()
-  const lock: Parts["lock"] = (name) => {
+  const lockOf = (name: string): Semaphore.Semaphore => {
     const semaphore = locks.get(name) ?? Semaphore.makeUnsafe(1)
     locks.set(name, semaphore)
-    return semaphore.withPermits(1)
+    return semaphore
   }
+  const lock: Parts["lock"] = (name) => lockOf(name).withPermits(1)
   const freeze = Effect.fnUntraced(function*(name: string): Effect.fn.Return<void, VolumeError, Scope.Scope> {
     const thawed = Latch.makeUnsafe()
     yield* Effect.acquireRelease(
@@ -169,21 +233,7 @@ export const make = Effect.fnUntraced(function*(store: Store["Service"], disk: D
     const { code, message } = yield* tasks.run({ _tag: "Release", name }, () => Effect.void)
     if (code !== 0) return yield* new VolumeError({ reason: "unavailable", message: `stopping ${name} ${message}` })
   })
-  const run = (command: Command): Effect.Effect<ReadonlyArray<string>, VolumeError, Services> => {
-    switch (command._tag) {
-      case "Prepare":
-        return lock(command.manifest.name)(Operations.prepare(parts, command))
-      case "Snapshot":
-        return lock(command.name)(takeSnapshot(parts, command))
-      case "Replace":
-        return lock(command.name)(Operations.replace(parts, command))
-      case "Install":
-        return Operations.install(parts, command)
-      case "Keep":
-        return Effect.as(snapshots.keep(command.indexes, command.holder), [])
-    }
-  }
-  const handle: Volumes["handle"] = (command) => provide(run(command))
+  const handle: Volumes["handle"] = (command) => provide(run(parts, command))
   const send: Volumes["send"] = (node, command) => node === self ? handle(command) : peers.send(node, command)
   const copies = Copies.make(store, disk, self)
   const parts: Parts = { self, disk, copies, snapshots, send, freeze, lock, attempts: new Map() }
@@ -192,8 +242,14 @@ export const make = Effect.fnUntraced(function*(store: Store["Service"], disk: D
     message,
     remedy: "Check the permissions and the free space of the data directory."
   }))
-  yield* watch(Effect.as(Effect.ignore(reportDisk(tendAll(parts))), checkMs))
+  yield* watch(Effect.andThen(Effect.ignore(reportDisk(tendAll(parts))), untilNextCheck))
   yield* watch(Effect.map(snapshots.maintain, (isDone) => isDone ? 2 * retryMs : checkMs))
+  const exportOwn = (name: Manifest.FunctionName) =>
+    Effect.acquireRelease(lockOf(name).take(1), () => lockOf(name).release(1), { interruptible: true }).pipe(
+      Effect.andThen(VolumeArchive.ofCurrent(parts, name)),
+      provide,
+      Stream.unwrap
+    )
   return {
     open: (name) =>
       provide(Effect.andThen(Effect.suspend(() => frozen.get(name)?.await ?? Effect.void), open(parts, name))),
@@ -201,6 +257,7 @@ export const make = Effect.fnUntraced(function*(store: Store["Service"], disk: D
     handle,
     blobs: snapshots.blobs,
     serve: snapshots.serve,
-    handOver: provide(snapshots.handOver)
+    export: (node, name) => node === undefined || node === self ? exportOwn(name) : peers.exportFrom(node, name),
+    handOver: provide(Effect.andThen(saveAll(parts), snapshots.handOver))
   } satisfies Volumes
 })

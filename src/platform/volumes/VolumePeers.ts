@@ -7,9 +7,14 @@ import * as PeerClient from "../../library/cluster/PeerClient.ts"
 import type { ClusterView, MemberView } from "../../library/cluster/state/ClusterView.ts"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as Rendezvous from "../../library/cluster/state/Rendezvous.ts"
+import { maxFileBytes } from "../../library/cluster/Store.ts"
 import { isActive } from "../../library/swim/Member.ts"
 import { Catalog } from "../catalog/Catalog.ts"
+import * as CatalogPeers from "../catalog/CatalogPeers.ts"
 import { copies } from "../catalog/Durability.ts"
+import * as FeatureCheck from "../catalog/FeatureCheck.ts"
+import { Progress } from "../catalog/Progress.ts"
+import type * as Manifest from "../functions/Manifest.ts"
 import * as Volume from "../functions/protocol/Volume.ts"
 import { kind, type VolumeRecord } from "./VolumeRecord.ts"
 import { type Command, VolumeError, VolumeRpc } from "./VolumeRpc.ts"
@@ -43,16 +48,19 @@ export const all = Catalog.use(({ values }) =>
   Effect.map(values(kind), (records) => records.filter(([, { isRemoved }]) => isRemoved !== true))
 )
 
+/** Whether the cluster may use the commands and the snapshot format of feature level 4. */
+export const hasV4 = Effect.isSuccess(FeatureCheck.ensure(FeatureLevel.v4, "this"))
+
 export const make = Effect.gen(function*() {
   const { views } = yield* ClusterManager
-  const { call } = yield* PeerClient.make(VolumeRpc, ({ status }) => status !== "dead")
+  const { call, connect } = yield* PeerClient.make(VolumeRpc, ({ status }) => status !== "dead")
   const unavailable = (id: string, why: string) =>
     new VolumeError({ reason: "unavailable", message: `${id} did not complete the request: ${why}` })
   /** A command takes as long as its data needs, so it has no timeout. It ends if its node fails. */
   const send = (id: string, command: Command): Effect.Effect<ReadonlyArray<string>, VolumeError> =>
     Effect.raceFirst(
       Effect.catchTag(
-        call({ id }, (client) => client.VolumeCommand({ command })),
+        call({ id, ...command._tag === "Put" && { lane: "files-0" } }, (client) => client.VolumeCommand({ command })),
         "Unreachable",
         (error) => Effect.fail(unavailable(id, PeerClient.summarize(error)))
       ),
@@ -61,12 +69,16 @@ export const make = Effect.gen(function*() {
         Effect.fail(unavailable(id, "it failed"))
       )
     )
-  const download = (id: string, digest: string) =>
-    call(
-      { id, lane: "files", within: "2 minutes" },
-      (client) => Stream.mkUint8Array(client.VolumeBlob({ digest }))
+  const download = CatalogPeers.makeDownload(
+    new Progress(),
+    ({ digest, ...target }, collect) => call(target, (client) => collect(client.VolumeBlob({ digest }))),
+    maxFileBytes
+  )
+  const exportFrom = (id: string, name: Manifest.FunctionName): Stream.Stream<Uint8Array, VolumeError> =>
+    Stream.unwrap(Effect.map(connect({ id, lane: "export" }), (client) => client.VolumeExport({ name }))).pipe(
+      Stream.mapError((error) => error._tag === "VolumeError" ? error : unavailable(id, "the connection was closed"))
     )
-  return { send, download }
+  return { send, download, exportFrom }
 })
 
 export type VolumePeers = Effect.Success<typeof make>

@@ -6,6 +6,7 @@ import * as Schema from "effect/Schema"
 import * as Kind from "../catalog/Kind.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import type * as Volume from "../functions/protocol/Volume.ts"
+import { Settings } from "./VolumeSettings.ts"
 
 export const Reason = Schema.Literals(["hourly", "release", "manual", "move", "replaced", "import"])
 export type Reason = typeof Reason.Type
@@ -15,7 +16,13 @@ export const Snapshot = Schema.Struct({
   index: Manifest.Digest,
   at: Schema.Finite,
   bytes: Schema.Finite,
-  reason: Reason
+  reason: Reason,
+  /** Whether the files show one moment. Absent if that is unknown, as it is before 0.6.0. */
+  isAtomic: Schema.optionalKey(Schema.Boolean),
+  /** The number of paths that could not be read. */
+  omitted: Schema.optionalKey(Schema.Int),
+  /** Set if no other machine stored the snapshot when it was taken. */
+  isUncopied: Schema.optionalKey(Schema.Literal(true))
 })
 export type Snapshot = typeof Snapshot.Type
 
@@ -32,6 +39,7 @@ export const VolumeRecord = Schema.Struct({
   paths: Schema.Array(Schema.String),
   /** Newest first. */
   snapshots: Schema.Array(Snapshot),
+  settings: Schema.optionalKey(Settings),
   isRemoved: Schema.optionalKey(Schema.Literal(true))
 })
 export type VolumeRecord = typeof VolumeRecord.Type
@@ -50,15 +58,20 @@ export const kind = Kind.make({
   schema: VolumeRecord,
   merge: Order.max(order),
   isOver: ({ isRemoved }) => isRemoved === true,
-  toGateway: ({ id, isRemoved, node }): Volume.Location | undefined => isRemoved === true ? undefined : { id, node }
+  toGateway: ({ id, isRemoved, node, settings }): Volume.Location | undefined =>
+    isRemoved === true ? undefined : { id, node, ...settings?.stopsForRelease && { stopsForRelease: true } }
 })
+
+export const indexesOf = ({ snapshots }: VolumeRecord): ReadonlyArray<string> => [
+  ...new Set(snapshots.map(({ index }) => index))
+]
 
 export const hourMs = 3_600_000
 
 /** Adds a snapshot, and keeps the first of each of the last 24 hours and the last of each of the last 7 days that have
  * one, so a later snapshot never takes an hour's place. It also keeps the last 3 hourly ones, which include those for
  * backups, and the last 10 others. Counting periods instead of measuring age means that an outage or a wrong clock
- * expires nothing. */
+ * expires nothing. A flawed snapshot never takes the place of the last one without that flaw. */
 export const retain = (snapshots: ReadonlyArray<Snapshot>, added: Snapshot | undefined): ReadonlyArray<Snapshot> => {
   if (added === undefined) return snapshots
   const all = [added, ...snapshots]
@@ -71,6 +84,9 @@ export const retain = (snapshots: ReadonlyArray<Snapshot>, added: Snapshot | und
     ...hours.map((hour) => hour.reduce((first, each) => each.at <= first.at ? each : first)),
     ...periods(all, 24 * hourMs, 7).map(([last]) => last),
     ...hourly.slice(0, 3),
+    all.find(({ isUncopied }) => isUncopied !== true),
+    all.find(({ isAtomic, omitted }) => isAtomic !== false && omitted === undefined),
+    all.find(({ isAtomic, isUncopied, omitted }) => isAtomic !== false && (omitted ?? isUncopied) === undefined),
     ...all.filter(({ reason }) => reason !== "hourly").slice(0, 10)
   ])
   return all.filter((snapshot) => kept.has(snapshot))

@@ -1,4 +1,4 @@
-/** The RPCs for volumes and their snapshots. They require feature level 3. */
+/** The RPCs for volumes and their snapshots. They require feature level 3, or 4 where it says so. */
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as RpcSchema from "effect/rpc/RpcSchema"
@@ -6,15 +6,22 @@ import * as Schema from "effect/Schema"
 import { NoCopy } from "../catalog/CatalogRpc.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import { Reason, Snapshot } from "./VolumeRecord.ts"
+import { Settings } from "./VolumeSettings.ts"
 
 /** A volume operation failed, and no data was deleted or replaced. After `unavailable`, a retry may succeed. */
 export class VolumeError extends Schema.TaggedError<VolumeError>()("VolumeError", {
   reason: Schema.Literals(["bad-request", "no-volume", "too-large", "unavailable", "volume-failed"]),
-  message: Schema.String
+  message: Schema.String,
+  /** Set if a disk lacks the space. */
+  isFull: Schema.optionalKey(Schema.Literal(true))
 }) {}
 
 export const failed = (message: string): VolumeError => new VolumeError({ reason: "volume-failed", message })
 
+export const full = (message: string): VolumeError =>
+  new VolumeError({ reason: "volume-failed", message, isFull: true })
+
+const id = Schema.String.check(Schema.isPattern(/^[0-9a-f]{16}$/))
 const name = Manifest.FunctionName
 const paths = Schema.Array(Schema.String)
 
@@ -28,17 +35,31 @@ export const Command = Schema.Union([
   Schema.TaggedStruct("Replace", {
     name,
     to: Schema.String,
-    from: Schema.optionalKey(Schema.Struct({ snapshot: Snapshot, paths, holder: Schema.String }))
+    from: Schema.optionalKey(
+      Schema.Struct({ snapshot: Snapshot, paths, holder: Schema.String, settings: Schema.optionalKey(Settings) })
+    )
   }),
   /** Writes a snapshot to a new copy, which is not used until the volume's record names it. */
   Schema.TaggedStruct("Install", {
     name,
-    id: Schema.String.check(Schema.isPattern(/^[0-9a-f]{16}$/)),
+    id,
     generation: Schema.Int,
     paths,
     index: Manifest.Digest,
-    holder: Schema.String
+    holder: Schema.String,
+    /** Level 4: leaves the copy unfinished, so that another `Install` can update it. */
+    isDraft: Schema.optionalKey(Schema.Boolean),
+    /** Level 4: the snapshot that the draft has. */
+    base: Schema.optionalKey(Manifest.Digest)
   }),
+  /** Level 4: deletes a draft. */
+  Schema.TaggedStruct("Discard", { name, id }),
+  /** Level 4: changes some of a volume's settings. */
+  Schema.TaggedStruct("Configure", { name, settings: Settings }),
+  /** Level 4: stores a blob for a node whose disk is full. */
+  Schema.TaggedStruct("Put", { bytes: Schema.Uint8Array }),
+  /** Level 4: returns the indexes of the snapshots that the receiver has completely, instead of warnings. */
+  Schema.TaggedStruct("Holds", { indexes: Schema.Array(Manifest.Digest) }),
   /** Stores snapshots. */
   Schema.TaggedStruct("Keep", { indexes: Schema.Array(Manifest.Digest), holder: Schema.String })
 ])
@@ -51,5 +72,10 @@ export class VolumeRpc extends RpcGroup.make(
     success: Schema.Array(Schema.String),
     error: VolumeError
   }),
-  Rpc.make("VolumeBlob", { payload: { digest: Manifest.Digest }, success: RpcSchema.Stream(Schema.Uint8Array, NoCopy) })
+  Rpc.make("VolumeBlob", {
+    payload: { digest: Manifest.Digest },
+    success: RpcSchema.Stream(Schema.Uint8Array, NoCopy)
+  }),
+  /** Level 4: streams a volume's current files as a tar archive, without keeping a snapshot. */
+  Rpc.make("VolumeExport", { payload: { name }, success: RpcSchema.Stream(Schema.Uint8Array, VolumeError) })
 ) {}

@@ -11,6 +11,7 @@ import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { CatalogNode } from "../catalog/CatalogNode.ts"
 import type { NoCopy } from "../catalog/CatalogRpc.ts"
+import type * as Manifest from "../functions/Manifest.ts"
 import type * as Volume from "../functions/protocol/Volume.ts"
 import { kind } from "./VolumeRecord.ts"
 import { type Command, failed, type VolumeError, VolumeRpc } from "./VolumeRpc.ts"
@@ -19,8 +20,8 @@ import { type Command, failed, type VolumeError, VolumeRpc } from "./VolumeRpc.t
 export interface Blobs<E = VolumeError> {
   readonly put: (digest: string, bytes: Uint8Array) => Effect.Effect<void, E>
   readonly read: (digest: string) => Effect.Effect<Uint8Array, E>
-  /** Whether an intact copy is stored locally. */
-  readonly has: (digest: string) => Effect.Effect<boolean>
+  /** Whether the blob is stored locally, and has not been found to be corrupt. */
+  readonly has: (digest: string) => boolean
 }
 
 export interface Volumes {
@@ -32,8 +33,20 @@ export interface Volumes {
   /** Reads from any node. Blobs that are put here are kept for a few hours without a snapshot that uses them. */
   readonly blobs: Blobs
   readonly serve: (digest: string) => Stream.Stream<Uint8Array, NoCopy>
-  /** Copies this node's snapshots to the nodes that remain. */
+  /** Streams the current files of a volume that is on `node`, or else on this one, as a tar archive, whatever its size. */
+  readonly export: (node: string | undefined, name: Manifest.FunctionName) => Stream.Stream<Uint8Array, VolumeError>
+  /** Takes a snapshot of this node's volumes that have changed, and copies its snapshots to the nodes that remain. */
   readonly handOver: Effect.Effect<void>
+}
+
+/** Reads one copy repeatedly. */
+export interface Reader {
+  /** Counts the files and their bytes. Holes count for little. */
+  readonly measure: Effect.Effect<{ readonly bytes: number; readonly files: number }, VolumeError>
+  /** Streams the changes since the previous pass. The stream must be read to its end before the next pass. */
+  readonly pass: (pass: Volume.Pass) => Stream.Stream<Volume.Change, VolumeError>
+  /** The outcome of the last pass. */
+  readonly outcome: Effect.Effect<Volume.Outcome>
 }
 
 /** The files of this node's volumes. A `copy` is the name of one volume's directory. */
@@ -41,19 +54,27 @@ export interface Disk {
   readonly location: (copy: string) => string
   /** Lists the directories at the top of a copy. */
   readonly list: (copy: string) => Effect.Effect<ReadonlyArray<string>, VolumeError>
-  /** Whether a copy is within the limits of a snapshot. */
-  readonly fits: (copy: string) => Effect.Effect<boolean, VolumeError>
-  readonly read: (copy: string, options: { readonly isInUse: boolean }) => Stream.Stream<Volume.Item, VolumeError>
+  /** Opens a copy for reading. The first pass finds the changes since `known`. */
+  readonly read: (
+    copy: string,
+    known: Stream.Stream<Volume.Known, VolumeError>
+  ) => Effect.Effect<Reader, VolumeError, Scope.Scope>
+  /** The bytes that snapshots may still use. The rest of the free space is reserved for apps and the node. */
+  readonly room: Effect.Effect<number>
+  /** If the disk is completely full, frees the little space that is needed to move a volume away, and returns true. */
+  readonly dropBallast: Effect.Effect<boolean>
   /** Reads paths of the project whose entry file is given. Fails for a single module, which cannot use a volume. */
   readonly readProject: (
     entry: string,
     paths: ReadonlyArray<string>
   ) => Effect.Effect<Stream.Stream<Volume.Item, VolumeError>, VolumeError>
-  /** Durably adds `directories`, and any others that `items` has, to a copy. It never replaces a directory. */
+  /** Durably adds `directories`, and any others that `changes` has, to a copy. It never replaces a directory. A draft
+   * is not added yet, and `isUpdate` applies the changes to it. */
   readonly write: (
     copy: string,
     directories: ReadonlyArray<string>,
-    items: Stream.Stream<Volume.Item, VolumeError>
+    changes: Stream.Stream<Volume.Change, VolumeError>,
+    options?: { readonly isDraft?: boolean | undefined; readonly isUpdate?: boolean }
   ) => Effect.Effect<void, VolumeError>
   readonly remove: (copy: string) => Effect.Effect<void, VolumeError>
   /** Says whether the cluster has any volume. A release that would run apps without theirs must then refuse to start. */
@@ -96,5 +117,6 @@ export const layer = <R>(
 export const layerRpc = VolumeRpc.toLayer(Effect.map(Effect.service(Loader), ({ get }) =>
   VolumeRpc.of({
     VolumeCommand: ({ command }) => Effect.flatMap(get, ({ handle }) => handle(command)),
-    VolumeBlob: ({ digest }) => Stream.unwrap(Effect.map(Effect.orDie(get), ({ serve }) => serve(digest)))
+    VolumeBlob: ({ digest }) => Stream.unwrap(Effect.map(Effect.orDie(get), ({ serve }) => serve(digest))),
+    VolumeExport: ({ name }) => Stream.unwrap(Effect.map(get, (volumes) => volumes.export(undefined, name)))
   })))

@@ -60,7 +60,7 @@ const copyBytes = (descriptor: number, target: string): void => {
 }
 
 /** Applies or rolls back the copy's journal, so that the database is a single file. */
-const recover = async (target: string): Promise<void> => {
+export const recover = async (target: string): Promise<void> => {
   const database = new (await import("node:sqlite")).DatabaseSync(target)
   try {
     database.exec("pragma schema_version")
@@ -103,12 +103,16 @@ const attempt = (source: Source, target: string): Promise<boolean> => {
   return log === undefined ? copyWithJournal(source, target, before) : copyWithLog(source, target, log)
 }
 
-/** Starts a read transaction, or returns the reason why SQLite cannot. */
-const lock = async ({ descriptor, file }: Source): Promise<DatabaseSync | string> => {
+export const usesLog = (descriptor: number): boolean => {
   const version = Buffer.alloc(1)
   Fs.readSync(descriptor, version, 0, 1, walVersion.offset)
+  return version[0] === walVersion.value
+}
+
+/** Starts a read transaction, or returns the reason why SQLite cannot. */
+export const lock = async ({ descriptor, file }: Source): Promise<DatabaseSync | string> => {
   // Even a read-only connection would create an empty log for a closed database.
-  if (version[0] === walVersion.value && !Fs.existsSync(`${file}-shm`)) return "its write-ahead log is not shared"
+  if (usesLog(descriptor) && !Fs.existsSync(`${file}-shm`)) return "its write-ahead log is not shared"
   const url = new URL("?mode=ro&readonly_shm=1", Url.pathToFileURL(file))
   const database = new (await import("node:sqlite")).DatabaseSync(url, { readOnly: true, timeout: lockTimeoutMs })
   try {

@@ -1,83 +1,119 @@
-/** Reads a tree of files without following links, and copies SQLite databases consistently while they are in use. */
+/** Lists and reads a tree of files without following links. Sockets, pipes and devices are left out. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as SystemError from "../../library/os/SystemError.ts"
 import * as Volume from "../../platform/functions/protocol/Volume.ts"
 import * as DatabaseCopy from "./DatabaseCopy.ts"
+import { toPath, toText } from "./ScanNames.ts"
 
 const { O_NOFOLLOW, O_NONBLOCK, O_RDONLY } = Fs.constants
-const { sidecars, sqliteSignature: signature } = Volume
+const { chunkBytes, sidecars, sqliteSignature: signature } = Volume
 
-/** Returns undefined if the file has been deleted in the meantime. */
-const ifPresent = <A>(reading: Promise<A>): Promise<A | undefined> =>
-  reading.catch((cause) => SystemError.codeOf(cause) === "ENOENT" ? undefined : Promise.reject(cause))
+export interface Found {
+  readonly path: string
+  /** The absolute path. */
+  readonly file: string
+  readonly stats: Fs.Stats
+  /** The suffixes of the files beside this one that are named like SQLite's. */
+  readonly sidecars: ReadonlyArray<string>
+}
 
-/** Lists `paths` and everything below them, parents first and in a stable order. */
-export async function* list(
-  root: string,
-  paths: ReadonlyArray<string>
-): AsyncGenerator<readonly [path: string, stats: Fs.Stats]> {
-  const pending = paths.toSorted().reverse()
-  for (let path = pending.pop(); path !== undefined; path = pending.pop()) {
-    const stats = await ifPresent(Fs.promises.lstat(Path.join(root, path)))
+/** Receives the paths that cannot be read. It may throw to end the walk. */
+export type OnError = (path: string, cause: unknown) => void
+
+/** Whether the error means that the app has deleted or replaced the file in the meantime. */
+export const isGone = (cause: unknown): boolean =>
+  /^(?:ENOENT|ENOTDIR|ELOOP|EINVAL)$/.test(SystemError.codeOf(cause) ?? "")
+
+export const open = (file: string): number => Fs.openSync(toPath(file), O_RDONLY | O_NOFOLLOW | O_NONBLOCK)
+
+export const namesIn = (directory: string): ReadonlyArray<string> => {
+  const names = Fs.readdirSync(toPath(directory))
+  return names.some((name) => name.includes("\ufffd"))
+    ? Fs.readdirSync(toPath(directory), { encoding: "buffer" }).map(toText)
+    : names
+}
+
+/** Lists `paths` and everything below them, in the order of `Volume.precedes`. */
+export function* list(root: string, paths: ReadonlyArray<string>, onError: OnError, parent = ""): Generator<Found> {
+  const journals = new Set(paths.filter((name) => sidecars.some((suffix) => name.endsWith(suffix))))
+  for (const name of paths.toSorted()) {
+    const [path, file] = [parent + name, `${root}/${parent}${name}`]
+    let [stats, names]: [Fs.Stats | undefined, ReadonlyArray<string>] = [undefined, []]
+    try {
+      stats = Fs.lstatSync(toPath(file))
+      // The second look reveals any change to the directory up to the end of its listing.
+      if (stats.isDirectory()) [names, stats] = [namesIn(file), Fs.lstatSync(toPath(file))]
+    } catch (cause) {
+      onError(path, cause)
+    }
     if (stats === undefined || !(stats.isFile() || stats.isDirectory() || stats.isSymbolicLink())) continue
-    yield [path, stats]
-    if (!stats.isDirectory()) continue
-    const names = await ifPresent(Fs.promises.readdir(Path.join(root, path), { encoding: "buffer" })) ?? []
-    for (const name of names.sort((a, b) => b.compare(a))) {
-      if (!name.equals(Buffer.from(String(name)))) throw new Error(`the name of ${path}/${String(name)} is not UTF-8`)
-      pending.push(`${path}/${String(name)}`)
-    }
+    yield { path, file, stats, sidecars: journals.size === 0 ? [] : sidecars.filter((_) => journals.has(name + _)) }
+    if (names.length > 0) yield* list(root, names, onError, `${path}/`)
   }
 }
 
-async function* read(handle: Fs.promises.FileHandle): AsyncGenerator<Uint8Array> {
-  for (let position = 0;; position += Volume.chunkBytes) {
-    const { buffer, bytesRead } = await handle.read({ buffer: Buffer.allocUnsafe(Volume.chunkBytes), position })
-    if (bytesRead > 0) yield buffer.subarray(0, bytesRead)
-    if (bytesRead < Volume.chunkBytes) return
+export const isSparse = ({ blocks, size }: Fs.Stats): boolean => size > 4096 && blocks * 512 < size
+
+export const headerOf = ({ file, path, stats }: Found): Volume.Header => {
+  const common = { path, mode: stats.mode & 0o7777, mtimeMs: Math.floor(stats.mtimeMs) }
+  if (stats.isDirectory()) return { ...common, kind: "directory" }
+  if (stats.isFile()) return { ...common, kind: "file", size: stats.size, ...isSparse(stats) && { isSparse: true } }
+  return { ...common, kind: "link", target: toText(Fs.readlinkSync(toPath(file), { encoding: "buffer" })) }
+}
+
+export const isDatabase = (descriptor: number): boolean => {
+  const start = Buffer.alloc(signature.length)
+  Fs.readSync(descriptor, start, 0, start.length, 0)
+  return start.toString() === signature
+}
+
+/** Reads a file up to the length that it has now. Each chunk is valid only until the next one is read. */
+export function* chunksOf(descriptor: number): Generator<Buffer> {
+  const { size } = Fs.fstatSync(descriptor)
+  const buffer = Buffer.allocUnsafe(Math.min(size, chunkBytes))
+  for (let position = 0; position < size; position += chunkBytes) {
+    const length = Fs.readSync(descriptor, buffer, 0, Math.min(chunkBytes, size - position), position)
+    if (length > 0) yield buffer.subarray(0, length)
+    if (length < chunkBytes) return
   }
 }
 
-/** Yields a file, and returns whether it was copied as a database. */
-async function* readFile(file: string, header: Volume.Header, scratch?: string): AsyncGenerator<Volume.Item, boolean> {
-  let handle = await ifPresent(Fs.promises.open(file, O_RDONLY | O_NOFOLLOW | O_NONBLOCK))
-  if (handle === undefined) return false
-  try {
-    const { buffer } = await handle.read({ buffer: Buffer.alloc(signature.length), position: 0 })
-    const copy = scratch !== undefined && String(buffer) === signature ? Path.join(scratch, "database") : undefined
-    if (copy !== undefined) {
-      await DatabaseCopy.write({ file, descriptor: handle.fd }, copy).catch((cause: Error) => {
-        throw new Error(`cannot copy the database ${header.path}: ${cause.message}`, { cause })
-      })
-      await handle.close()
-      handle = await Fs.promises.open(copy)
-      Fs.rmSync(copy)
-    }
-    yield header
-    yield* read(handle)
-    return copy !== undefined
-  } finally {
-    await handle.close()
-  }
+/** Copies a database that may be in use to `scratch`, and returns a descriptor for the copy. */
+export const copyDatabase = async ({ file, path }: Found, descriptor: number, scratch: string): Promise<number> => {
+  const copy = Path.join(scratch, "database")
+  await DatabaseCopy.write({ file, descriptor }, copy).catch((cause: Error) => {
+    const error = new Error(`cannot copy the database ${path}: ${cause.message}`, { cause })
+    throw Object.assign(error, SystemError.codeOf(cause) === "ENOSPC" && { code: "ENOSPC" })
+  })
+  const opened = open(copy)
+  Fs.rmSync(copy)
+  return opened
 }
 
-/** Reads `paths` and everything below them. With a `scratch` directory, databases are copied through it, and their
- * journals are left out. Without one, nothing may be writing. */
+/** Reads `paths` and everything below them, and fails if one cannot be read. With a `scratch` directory, databases are
+ * copied through it, and their journals are left out. Without one, nothing may be writing. */
 export async function* walk(root: string, paths: ReadonlyArray<string>, scratch?: string): AsyncGenerator<Volume.Item> {
   const skipped = new Set<string>()
-  for await (const [path, stats] of list(root, paths)) {
-    const [file, header] = [Path.join(root, path), {
-      path,
-      mode: stats.mode & 0o777,
-      mtimeMs: Math.floor(stats.mtimeMs)
-    }]
-    if (stats.isDirectory()) yield { ...header, kind: "directory" }
-    else if (stats.isSymbolicLink()) {
-      const target = await ifPresent(Fs.promises.readlink(file))
-      if (target !== undefined) yield { ...header, kind: "link", target }
-    } else if (!skipped.has(path) && (yield* readFile(file, { ...header, kind: "file" }, scratch))) {
-      for (const suffix of sidecars) skipped.add(path + suffix)
+  const onError: OnError = (_, cause) => {
+    if (!isGone(cause)) throw cause
+  }
+  for (const found of list(root, paths, onError)) {
+    if (skipped.has(found.path)) continue
+    const descriptors: Array<number> = []
+    try {
+      if (found.stats.isFile()) descriptors.push(open(found.file))
+      const [original] = descriptors
+      if (scratch !== undefined && original !== undefined && isDatabase(original)) {
+        descriptors.push(await copyDatabase(found, original, scratch))
+        for (const suffix of sidecars) skipped.add(found.path + suffix)
+      }
+      yield headerOf(found)
+      for (const descriptor of descriptors.slice(-1)) for (const chunk of chunksOf(descriptor)) yield Buffer.from(chunk)
+    } catch (cause) {
+      onError(found.path, cause)
+    } finally {
+      for (const descriptor of descriptors) Fs.closeSync(descriptor)
     }
   }
 }

@@ -1,27 +1,61 @@
-/** The entry point of the process that reads a volume for a snapshot: `ScanMain ROOT [SCRATCH]`.
+/** The entry point of the process that reads a volume: `ScanMain ROOT SCRATCH`.
  *
- * An app controls the files, so with isolation this process runs in a sandbox that holds only the volume. Each item goes
- * to stdout after a 32-bit length, which is negative for a header. With `SCRATCH`, the volume may be in use. */
-import * as Fs from "node:fs"
+ * An app controls the files, so with isolation this process runs in a sandbox that holds only the volume, read-only. It
+ * reads one `Input` from each line of stdin. Each `Output` goes to stdout after a 32-bit length, which is negative for
+ * JSON. */
 import process from "node:process"
-import { pipeline } from "node:stream/promises"
-import * as Priority from "./host/Priority.ts"
-import * as Scan from "./Scan.ts"
+import { createInterface } from "node:readline"
+import * as SystemError from "../../library/os/SystemError.ts"
+import type * as Volume from "../../platform/functions/protocol/Volume.ts"
+import type { Input, Output } from "./ScanMessages.ts"
+import { Scanner } from "./Scanner.ts"
 
-const [root = "", scratch] = process.argv.slice(2)
+const [root = "", scratch = ""] = process.argv.slice(2)
+const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]()
+const buffer = Buffer.allocUnsafe(1024 * 1024)
+let used = 0
 
-async function* frames(): AsyncGenerator<Uint8Array> {
-  for await (const item of Scan.walk(root, Fs.readdirSync(root), scratch)) {
-    const bytes = item instanceof Uint8Array ? item : Buffer.from(JSON.stringify(item))
-    const length = Buffer.alloc(4)
-    length.writeInt32BE(bytes === item ? bytes.length : -bytes.length)
-    yield Buffer.concat([length, bytes])
-  }
+/** Waits while the node is busy, so that memory use does not depend on its speed. */
+const flush = (): Promise<void> =>
+  new Promise((resolve) => process.stdout.write(buffer.subarray(0, used), () => resolve(void (used = 0))))
+
+const send = async (output: Output): Promise<void> => {
+  const bytes = output instanceof Uint8Array ? output : Buffer.from(JSON.stringify(output))
+  if (used + 4 + bytes.length > buffer.length) await flush()
+  buffer.writeInt32BE(bytes === output ? bytes.length : -bytes.length, used)
+  buffer.set(bytes, used + 4)
+  used += 4 + bytes.length
 }
 
-// If the app is stopped, its calls are waiting for this process.
-if (scratch !== undefined) Priority.lower(10, process.pid)
-await pipeline(frames, process.stdout).catch((error: Error) => {
-  process.stderr.write(error.message)
-  process.exitCode = 1
-})
+const reply = (output: Output): Promise<void> => send(output).then(flush)
+
+const receive = async (): Promise<Input> => {
+  const { done, value } = await lines.next()
+  return done === true ? process.exit(0) : JSON.parse(value)
+}
+
+const pause = async () => {
+  await reply({ _tag: "Pause" })
+  const input = await receive()
+  return input._tag === "Paused" ? input : { leftMs: 0, mapped: [] }
+}
+
+const known: Array<Volume.Known> = []
+const scanner = new Scanner({ root, scratch, known }, send)
+try {
+  for (;;) {
+    const input = await receive()
+    if (input._tag === "Known") { for (const each of input.known) known.push(each) }
+    if (input._tag === "Measure") await reply({ _tag: "Measured", ...scanner.measure() })
+    if (input._tag !== "Pass") continue
+    await reply({ _tag: "Done", ...await scanner.run(input, { pause, resume: () => reply({ _tag: "Resume" }) }) })
+  }
+} catch (cause) {
+  const isFull = /^(?:ENOSPC|EDQUOT)$/.test(SystemError.codeOf(cause) ?? "")
+  await reply({
+    _tag: "Failed",
+    message: (cause instanceof Error ? cause.message : String(cause)).slice(0, 500),
+    isFull
+  })
+  process.exit(1)
+}

@@ -49,6 +49,16 @@ describe("a machine's settings", () => {
     expect(plan({ members: [{ ...web, address: "10.0.0.1:7946", status: "dead" }] }).config.name).toBe("web")
   })
 
+  it("reject a copy of a running member, but not a new port for that member", () => {
+    const own = facts(running({ name: "web", bind: web.address }))
+    expect(make({ own, members: [web] }, { bind: "10.0.0.1:7946" })).toMatchObject({
+      failure: { reason: "name-taken" }
+    })
+    expect(plan({ own, members: [{ ...web, address: "10.0.0.1:7000" }] }, { bind: "10.0.0.1:7946" }).config.name).toBe(
+      "web"
+    )
+  })
+
   it("need a restart for a changed flag, but not for new seeds", () => {
     const own = facts(running(plan({}, { acmeEmail: "ops@example.com", tag: ["a=b"] }).values))
     expect(plan({ own, members: [{ ...web, id: "other" }] }, { tag: ["a=b"] }).isChanged).toBe(false)

@@ -25,3 +25,11 @@ it("keeps manual snapshots and a bounded history through a backup every minute",
   expect(kept.filter(({ at }) => at % hourMs === 0)).toHaveLength(24)
   expect(kept).toHaveLength(3 + 24 + 6 + manual.length)
 })
+
+it.each([{ isUncopied: true }, { isAtomic: false }, { omitted: 1 }] as const)(
+  "keeps the last sound snapshot through weeks of flawed ones (%j)",
+  (flaw) => {
+    const flawed = Array.from({ length: 400 }, (_, hour) => ({ ...take(60 * (hour + 1), "hourly"), ...flaw }))
+    expect(keep([take(1, "hourly"), ...flawed])).toContainEqual(take(1, "hourly"))
+  }
+)

@@ -14,7 +14,9 @@ import * as CatalogMetrics from "../../catalog/CatalogMetrics.ts"
 import * as CatalogState from "../../catalog/CatalogState.ts"
 import * as Snapshot from "../../catalog/Snapshot.ts"
 import * as Domains from "../../domains/Domains.ts"
+import * as Lifecycle from "../../functions/Lifecycle.ts"
 import type * as Manifest from "../../functions/Manifest.ts"
+import * as Maintenance from "../../placement/Maintenance.ts"
 import { RolloutRefused } from "../../rollout/RolloutController.ts"
 import * as RolloutRecord from "../../rollout/RolloutRecord.ts"
 import * as RolloutState from "../../rollout/RolloutState.ts"
@@ -25,27 +27,36 @@ import { unavailable } from "../AdminError.ts"
 import * as AdminResponse from "../AdminResponse.ts"
 import type { RouteRequest } from "../AdminRouter.ts"
 import * as DomainRoutes from "../DomainRoutes.ts"
+import * as TaskRoutes from "../TaskRoutes.ts"
 import * as Archive from "./Archive.ts"
-import { problemsOf, type Restore, type Restored, type SavedFunction } from "./BackupSchemas.ts"
+import { problemsOf, type Restore, type Restored, type SavedFunction, warningsOf } from "./BackupSchemas.ts"
 import * as VolumeBackup from "./VolumeBackup.ts"
 
 type Query = RouteRequest<"functions.backup">["query"]
 
-/** Streams the archive. Unless the query has `allowMissing=true`, the request fails if a volume's snapshot does, and
- * the response is aborted if a blob cannot be found on any node. */
-export const backup = Effect.fnUntraced(function*(query: Query, sealed?: SealedBackup, passphrase?: PassphraseKey) {
+interface Options {
+  readonly allowMissing: boolean
+  /** How long the snapshots of the volumes may take. */
+  readonly withinMs: number
+  readonly sealed?: SealedBackup | undefined
+  readonly passphrase?: PassphraseKey | undefined
+}
+
+/** Prepares the archive. Without `allowMissing`, it fails if a volume's snapshot does, and the stream fails if a blob
+ * cannot be found on any node. `problems` is complete once the stream has ended. */
+export const prepare = Effect.fnUntraced(function*({ allowMissing, passphrase, sealed, withinMs }: Options) {
   const catalog = yield* Catalog
-  const allowMissing = query.get("allowMissing") === "true"
   const { hasJoined } = yield* catalog.backup.catchUp
   if (!hasJoined && (yield* catalog.count) === 0) {
     return yield* unavailable("this node has not joined its cluster yet, so the backup would be empty")
   }
-  const volumes = yield* VolumeBackup.saveAll
-  const problems = problemsOf(volumes.map(([saved]) => saved))
+  const volumes = yield* VolumeBackup.saveAll(withinMs)
+  const problems = [...problemsOf(volumes.map(([saved]) => saved))]
   if (problems.length > 0 && !allowMissing) {
     return yield* unavailable(`${problems.join("; ")}. Add ?allowMissing=true to use older snapshots`)
   }
   const rollouts = new Map(yield* catalog.values(RolloutRecord.kind))
+  const maintenance = new Map(yield* catalog.values(Maintenance.kind))
   const owned = yield* Domains.byFunction
   // Skip functions whose aliases all point to erased versions, because such functions cannot be restored.
   const records = (yield* catalog.list).filter((record) => Object.keys(CatalogState.targets(record)).length > 0)
@@ -53,22 +64,19 @@ export const backup = Effect.fnUntraced(function*(query: Query, sealed?: SealedB
     Effect.sync((): SavedFunction => {
       const rollout = rollouts.get(record.name)
       const domains = owned.get(record.name)
+      const stopped = maintenance.get(record.name)?.message
       return {
+        ...(typeof stopped === "string" && { stopped }),
         function: Snapshot.fromRecord(record),
         ...(domains && { domains }),
         ...(rollout === undefined ? {} : { rollout })
       }
     }))
   const secrets = sealed && (yield* sealed.save(passphrase))
-  let isComplete = problems.length === 0
-  const recordSuccess = Effect.flatMap(
-    Clock.currentTimeMillis,
-    (now) => isComplete ? Metric.update(CatalogMetrics.lastBackup, now / 1000) : Effect.void
-  )
   const load = Effect.fnUntraced(function*(digest: string) {
     const bytes = yield* catalog.backup.read(digest)
     if (Option.isSome(bytes)) return bytes
-    isComplete = false
+    problems.push(`no reachable node has the bundle or asset ${digest.slice(0, 12)}`)
     yield* Effect.annotateLogs(
       Effect.logWarning("backup is incomplete: a bundle or asset is missing from all reachable nodes"),
       { digest }
@@ -83,14 +91,29 @@ export const backup = Effect.fnUntraced(function*(query: Query, sealed?: SealedB
     volumes,
     tokens: yield* Tokens.records,
     load
-  }).pipe(
-    // Convert to a plain Uint8Array, whose `slice` makes a copy. `Buffer.slice` returns a view, and posting a view to
-    // the gateway thread would clone the whole blob.
-    Stream.map((bytes) => new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length)),
-    Stream.onEnd(recordSuccess),
-    Stream.orDie
+  })
+  return { body, problems, warnings: warningsOf(volumes.map(([saved]) => saved)) }
+})
+
+export const recordSuccess = Effect.flatMap(
+  Clock.currentTimeMillis,
+  (now) => Metric.update(CatalogMetrics.lastBackup, now / 1000)
+)
+
+export const backup = Effect.fnUntraced(function*(query: Query, sealed?: SealedBackup, passphrase?: PassphraseKey) {
+  // The margin leaves time to respond before the request times out.
+  const [allowMissing, withinMs] = [query.get("allowMissing") === "true", Lifecycle.maxRequestMs - 60_000]
+  const { body, problems } = yield* prepare({ allowMissing, withinMs, sealed, passphrase })
+  return AdminResponse.bytes(
+    "application/x-tar",
+    body.pipe(
+      // Convert to a plain Uint8Array, whose `slice` makes a copy. `Buffer.slice` returns a view, and posting a view to
+      // the gateway thread would clone the whole blob.
+      Stream.map((bytes) => new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length)),
+      Stream.onEnd(Effect.suspend(() => problems.length === 0 ? recordSuccess : Effect.void)),
+      Stream.orDie
+    )
   )
-  return AdminResponse.bytes("application/x-tar", body)
 })
 
 const noCalls = { calls: 0, errors: 0 }
@@ -107,7 +130,7 @@ const restoreRollout = Effect.fnUntraced(function*(name: Manifest.FunctionName, 
 
 export const restore = Effect.fnUntraced(function*(request: Restore) {
   const catalog = yield* Catalog
-  const { domains = [], dryRun = false, function: snapshot, overwrite = false, rollout } = request
+  const { domains = [], dryRun = false, function: snapshot, overwrite = false, rollout, stopped } = request
   const { name } = snapshot
   const { missing, outcome: expected } = yield* catalog.backup.preview({ snapshot, overwrite })
   const existing = yield* catalog.value(RolloutRecord.kind, name)
@@ -120,6 +143,8 @@ export const restore = Effect.fnUntraced(function*(request: Restore) {
     return warnings.length === 0 ? restored : { ...restored, warnings }
   })
   if (dryRun) return yield* finish({ name, outcome: expected, missing })
+  // This comes first, so that the app is never online. A function that exists keeps its own state.
+  if (stopped !== undefined && expected === "restored") yield* TaskRoutes.setStopped(name, stopped)
   const outcome = yield* catalog.backup.restore({ snapshot, overwrite })
   if (outcome !== "conflict" && rollout !== undefined && Option.isNone(existing)) yield* restoreRollout(name, rollout)
   yield* catalog.follow(name)

@@ -3,12 +3,15 @@ import * as Schema from "effect/Schema"
 import * as Snapshot from "../../catalog/Snapshot.ts"
 import * as Manifest from "../../functions/Manifest.ts"
 import * as RolloutState from "../../rollout/RolloutState.ts"
+import { Settings } from "../../volumes/VolumeSettings.ts"
 
 /** A function with its domains and most recent rollout, as stored in a backup. */
 export const SavedFunction = Schema.Struct({
   function: Snapshot.Snapshot,
   domains: Schema.optionalKey(Schema.Array(Schema.String)),
-  rollout: Schema.optionalKey(RolloutState.RolloutState)
+  rollout: Schema.optionalKey(RolloutState.RolloutState),
+  /** The message for visitors, if `shoal stop` has taken the function offline. */
+  stopped: Schema.optionalKey(Schema.String.check(Schema.isMaxLength(10_000)))
 })
 export type SavedFunction = typeof SavedFunction.Type
 
@@ -16,7 +19,13 @@ export type SavedFunction = typeof SavedFunction.Type
 export const SavedVolume = Schema.Struct({
   name: Manifest.FunctionName,
   paths: Schema.Array(Schema.String),
-  snapshot: Schema.NullOr(Schema.Struct({ index: Manifest.Digest, at: Schema.Finite, bytes: Schema.Finite })),
+  snapshot: Schema.NullOr(Schema.Struct({
+    index: Manifest.Digest,
+    at: Schema.Finite,
+    bytes: Schema.Finite,
+    isAtomic: Schema.optionalKey(Schema.Boolean)
+  })),
+  settings: Schema.optionalKey(Settings),
   /** Why the backup lacks the volume's current data, or null if it has it. Absent before 0.6.0. */
   problem: Schema.optionalKey(Schema.NullOr(Schema.String))
 })
@@ -27,6 +36,11 @@ export const problemsOf = (volumes: ReadonlyArray<SavedVolume>): ReadonlyArray<s
   volumes.flatMap(({ name, problem }) =>
     typeof problem === "string" ? `the current data in the volume of ${name} could not be backed up: ${problem}` : []
   )
+
+/** Names each volume whose snapshot may not show one moment. */
+export const warningsOf = (volumes: ReadonlyArray<SavedVolume>): ReadonlyArray<string> =>
+  volumes.filter(({ snapshot }) => snapshot?.isAtomic === false)
+    .map(({ name }) => `the snapshot of the volume of ${name} is not atomic; see \`shoal doctor\``)
 
 export const Restore = Schema.Struct({
   ...SavedFunction.fields,

@@ -4,18 +4,21 @@ import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
 import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
-import * as Lifecycle from "../../functions/Lifecycle.ts"
 import type * as Manifest from "../../functions/Manifest.ts"
 import * as Snapshots from "../../volumes/Snapshots.ts"
 import * as VolumePeers from "../../volumes/VolumePeers.ts"
 import type { VolumeRecord } from "../../volumes/VolumeRecord.ts"
 import { failed } from "../../volumes/VolumeRpc.ts"
 import * as Volumes from "../../volumes/Volumes.ts"
+import * as VolumeCopies from "../VolumeCopies.ts"
 
 /** Each snapshot starts a process on the volume's node. */
 const concurrency = 2
-/** Leaves time to respond before the request times out. */
-const timeoutMs = Lifecycle.maxRequestMs - 60_000
+
+interface Pace {
+  readonly turns: Semaphore.Semaphore
+  readonly withinMs: number
+}
 
 const takeSnapshot = Effect.fnUntraced(function*(name: Manifest.FunctionName, record: VolumeRecord) {
   const owner = VolumePeers.ownerOf(yield* (yield* ClusterManager).view, record)
@@ -29,33 +32,41 @@ const takeSnapshot = Effect.fnUntraced(function*(name: Manifest.FunctionName, re
 })
 
 const save = Effect.fnUntraced(
-  function*(turns: Semaphore.Semaphore, name: Manifest.FunctionName, record: VolumeRecord) {
-    const [{ paths }, { read }] = [record, (yield* Volumes.get).blobs]
+  function*({ turns, withinMs }: Pace, name: Manifest.FunctionName, record: VolumeRecord) {
+    const [{ paths, settings }, { read }] = [record, (yield* Volumes.get).blobs]
+    const saved = { name, paths, ...settings && { settings } }
     const { problem, snapshot } = yield* turns.withPermits(1)(takeSnapshot(name, record)).pipe(
       Effect.tap(({ index }) => read(index)),
-      Effect.timeoutOrElse({ duration: timeoutMs, orElse: () => Effect.fail(failed("its snapshot timed out")) }),
+      Effect.timeoutOrElse({ duration: withinMs, orElse: () => Effect.fail(failed("its snapshot timed out")) }),
       Effect.tapError(({ message: cause }) =>
         Effect.annotateLogs(Effect.logWarning("backup lacks a volume's current data"), { function: name, cause })
       ),
-      Effect.match({
-        onSuccess: (snapshot) => ({ snapshot, problem: null }),
-        onFailure: ({ message }) => ({ snapshot: record.snapshots[0], problem: message })
+      Effect.matchEffect({
+        onSuccess: (snapshot) =>
+          Effect.succeed({
+            snapshot,
+            problem: snapshot.omitted === undefined ? null : `${snapshot.omitted} of its paths cannot be read`
+          }),
+        onFailure: ({ message: problem }) =>
+          Effect.map(VolumeCopies.newestAvailable(record), (snapshot) => ({ snapshot, problem }))
       })
     )
     if (snapshot === undefined || (problem !== null && !(yield* Effect.isSuccess(read(snapshot.index))))) {
-      return [{ name, paths, snapshot: null, problem }, Stream.empty] as const
+      return [{ ...saved, snapshot: null, problem }, Stream.empty] as const
     }
     const blobs = Stream.mapEffect(
       Stream.suspend(() => Snapshots.blobsOf(read, snapshot.index, new Set())),
       (digest) => Effect.map(read(digest), (bytes) => ({ digest, bytes })),
       { concurrency: 4 }
     )
-    return [{ name, paths, snapshot, problem }, Stream.orDie(blobs)] as const
+    return [{ ...saved, snapshot, problem }, Stream.orDie(blobs)] as const
   }
 )
 
 /** Lists each volume with the blobs of its snapshot. All volumes start together, so that they share one deadline. */
-export const saveAll = Effect.gen(function*() {
+export const saveAll = Effect.fnUntraced(function*(withinMs: number) {
   const [turns, volumes] = [yield* Semaphore.make(concurrency), yield* VolumePeers.all]
-  return yield* Effect.forEach(volumes, ([name, record]) => save(turns, name, record), { concurrency: "unbounded" })
+  return yield* Effect.forEach(volumes, ([name, record]) => save({ turns, withinMs }, name, record), {
+    concurrency: "unbounded"
+  })
 })

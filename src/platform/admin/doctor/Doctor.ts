@@ -7,6 +7,7 @@ import type { Keys } from "../../../library/cluster/keys/Keys.ts"
 import * as Problems from "../../../library/cluster/Problems.ts"
 import * as ClusterView from "../../../library/cluster/state/ClusterView.ts"
 import type { Membership } from "../../../library/membership/Membership.ts"
+import { formatAddress } from "../../../library/membership/Transport.ts"
 import { isActive } from "../../../library/swim/Member.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
 import type { Certificates } from "../../certificates/Certificates.ts"
@@ -14,6 +15,7 @@ import type { JobStore } from "../../jobs/store/JobStore.ts"
 import type { Secrets } from "../../secrets/Secrets.ts"
 import type { Tokens } from "../../tokens/Tokens.ts"
 import type { Upgrades } from "../../upgrade/Upgrades.ts"
+import * as OffsiteRoutes from "../backup/OffsiteRoutes.ts"
 import * as Machines from "../Machines.ts"
 import type * as Schemas from "../Schemas.ts"
 import * as CertificateCheck from "./CertificateCheck.ts"
@@ -69,7 +71,8 @@ export const make = Effect.fnUntraced(
         Effect.option(keys.list),
         Effect.timeoutOption(membership.ready, "2 seconds")
       ], { concurrency: "unbounded" })
-      const machines = (yield* Machines.list).filter(({ removed }) => removed !== true).map(({ name }) => name)
+      const added = (yield* Machines.list).filter(({ removed }) => removed !== true)
+      const machines = added.map(({ name }) => name)
       const members = view.members.filter(({ meta }) => meta !== undefined)
         .map(({ id, meta, status }) => ({ id, status, release: meta?.release }))
       const findings = Findings.of({
@@ -98,6 +101,7 @@ export const make = Effect.fnUntraced(
         findings: ProblemCheck.merge([
           ...findings,
           ...MachineCheck.running(machines, members),
+          ...MachineCheck.addresses(added, active.map(({ address, id }) => ({ id, address: formatAddress(address) }))),
           ...MachineCheck.settings(nodes, machines),
           ...upgrades ? UpgradeCheck.examine(yield* upgrades.status, now) : [],
           yield* Effect.flatMap(catalog.list, ConflictCheck.examine),
@@ -107,7 +111,8 @@ export const make = Effect.fnUntraced(
           ...IsolationCheck.examine(nodes, listed),
           ...jobs ? yield* JobCheck.examine(jobs) : [],
           ...yield* DomainCheck.examine,
-          ...yield* VolumeCheck.examine
+          ...yield* VolumeCheck.examine,
+          ...yield* OffsiteRoutes.examine
         ], nodes)
       } satisfies Schemas.Checkup
     })

@@ -5,6 +5,9 @@ import { formatList } from "./Findings.ts"
 
 export const check = "machines"
 
+const hostOf = (address: string): string => address.replace(/:\d+$/, "")
+const isNumeric = (address: string): boolean => /^(?!0\.)[\d.]+$/.test(hostOf(address))
+
 /** Describes a machine that is out of service. */
 export const down = (name: string, state: string, destination = "USER@HOST"): Schemas.Finding => ({
   check,
@@ -33,6 +36,24 @@ export const running = (names: ReadonlyArray<string>, members: Facts["members"])
     ? findings
     : [{ check, isWell: true, text: `${formatList(names)} ${names.length === 1 ? "is" : "are"} running`, remedy: null }]
 }
+
+/** Reports each running member that is not at the address at which its machine was added. */
+export const addresses = (
+  machines: ReadonlyArray<{ readonly name: string; readonly address: string }>,
+  members: ReadonlyArray<{ readonly id: string; readonly address: string }>
+): ReadonlyArray<Schemas.Finding> =>
+  machines.flatMap(({ address, name }) =>
+    // A replacement process may have another port, and a host name is known only by the address that it resolved to.
+    members.filter((each) => each.id === name && isNumeric(address) && hostOf(each.address) !== hostOf(address)).map((
+      member
+    ) => ({
+      check,
+      isWell: false,
+      text: `${name} is running at ${member.address}, but its machine was added at ${address}`,
+      remedy: "If that is a copy of the machine, switch it off, because its volumes are out of date. If the machine " +
+        "has moved, run `shoal machine add USER@HOST` again."
+    }))
+  )
 
 /** If one of these differs, the outcome of a request, job or upgrade depends on the node that handles it. Only their
  * values are shown, because other settings may be private. */

@@ -13,6 +13,8 @@ interface Settings {
 export interface Location {
   readonly node: string
   readonly id: string
+  /** Whether everything else stops using the volume while a release command runs. */
+  readonly stopsForRelease?: boolean
 }
 
 export interface Mount {
@@ -22,25 +24,71 @@ export interface Mount {
   readonly paths: ReadonlyArray<string>
 }
 
+/** What a pass over a volume found. */
+export interface Outcome {
+  /** Whether the changes bring the tree to a state that the volume had at one moment. */
+  readonly isAtomic: boolean
+  /** The number of paths that could not be read, and the first few with their causes. */
+  readonly omitted: { readonly count: number; readonly examples: ReadonlyArray<string> }
+}
+
+/** How a pass treats the files that an app is changing.
+ *
+ * `settled` leaves them for a later pass. `paused` copies them while the app is paused. `running` reads them as they are,
+ * except that it copies each SQLite database consistently. `raw` reads them as they are, and `stopped` is the same for a
+ * volume that nothing uses. */
+export type Pass =
+  | { readonly _tag: "settled" | "running" | "raw" | "stopped" }
+  | { readonly _tag: "paused"; readonly maxMs: number }
+
 export interface Header {
-  /** A slash-separated relative path. */
+  /** A slash-separated relative path. A byte that is not valid UTF-8 becomes the lone surrogate U+DC00 plus the byte. */
   readonly path: string
   readonly kind: "file" | "directory" | "link"
   readonly mode: number
   readonly mtimeMs: number
+  /** A file's length when it was listed. Its content decides the length that is stored. */
+  readonly size?: number
   /** The target of a link. */
   readonly target?: string
+  /** An earlier file that this one is a hard link to. */
+  readonly sameAs?: string
+  readonly isSparse?: true
+  /** Identifies this state of the file on its disk. It is absent if the file could change without getting a new one. */
+  readonly stamp?: string
 }
 
 /** A tree of files is a sequence of headers. A file's header is followed by its content. */
 export type Item = Header | Uint8Array
 
+/** The changes to a tree are a sequence of the headers that differ. */
+export type Change =
+  | Item
+  /** The next chunk is the one that the file already has at that position. */
+  | "same"
+  /** The next chunk is `chunkBytes` zeros. */
+  | "zeros"
+  | { readonly path: string; readonly kind: "removed" }
+
+/** What a snapshot already has of one path. `chunks` lists the SHA-256 digests of a file's content. */
+export interface Known {
+  readonly path: string
+  readonly stamp?: string | undefined
+  readonly chunks?: ReadonlyArray<string> | undefined
+}
+
 /** Every piece of a file but the last has this size. */
 export const chunkBytes = 256 * 1024
 
-/** A volume that exceeds either limit still works, but gets no snapshots. */
-export const maxBytes = 2 * 1024 ** 3
-export const maxFiles = 100_000
+/** The SHA-256 digest of a chunk of zeros. */
+export const zerosDigest = "8a39d2abd3999ab73c34db2476849cddf303ce389b35826850f9a700589b4a90"
+
+/** Whether `a` comes first when a tree is walked, parents first and by name. */
+export const precedes = (a: string, b: string): boolean => a.replaceAll("/", "\0") < b.replaceAll("/", "\0")
+
+/** Lets the app write to a file that comes from a project, even if it is read-only there. */
+export const writable = (item: Item): Item =>
+  item instanceof Uint8Array ? item : { ...item, mode: item.mode | (item.kind === "directory" ? 0o700 : 0o600) }
 
 /** Duplicates a value in `Manifest.defaults`, which the gateway's thread does not load. */
 export const defaultInstances = 4
@@ -65,8 +113,18 @@ export const findOwner = <N extends { readonly id: string; readonly startedAt?: 
 /** The extensions of the files that a volume can keep without their directory. */
 export const fileExtensions = ["db", "db3", "sqlite", "sqlite3", "json", "jsonl", "yaml", "yml", "csv", "txt"]
 
+/** Marks a path as a file, whatever its extension. */
+export const filePrefix = "file:"
+
+/** Returns the place of a volume's path in the project. */
+export const placeOf = (path: string): string => path.startsWith(filePrefix) ? path.slice(filePrefix.length) : path
+
 /** Whether a path names a file instead of a directory. The name decides, because the file may not exist yet. */
-export const isFile = (path: string): boolean => fileExtensions.some((extension) => path.endsWith(`.${extension}`))
+export const isFile = (path: string): boolean =>
+  path.startsWith(filePrefix) || fileExtensions.some((extension) => path.endsWith(`.${extension}`))
+
+/** The suffix under which a volume keeps the old content of a single file that the app has renamed. */
+export const renamedSuffix = ".previous"
 
 export const sqliteSignature = "SQLite format 3\0"
 
@@ -77,13 +135,15 @@ export const sidecars = ["-wal", "-journal", "-shm"]
 export const directoryOf = (path: string): string => path.replace(/[%/]/g, encodeURIComponent)
 
 const contains = (path: string, inner: string): boolean =>
-  `${inner}/`.startsWith(`${path}/`) || (isFile(path) && sidecars.some((suffix) => inner === path + suffix))
+  `${inner}/`.startsWith(`${placeOf(path)}/`) ||
+  (isFile(path) && [...sidecars, renamedSuffix].some((suffix) => inner === placeOf(path) + suffix))
 
 /** Converts a path in the project to its place in the volume. Returns undefined if none of `paths` holds it. */
 export const toStored = (paths: ReadonlyArray<string>, inner: string): string | undefined => {
   const [path] = paths.filter((each) => contains(each, inner)).sort((a, b) => b.length - a.length)
   if (path === undefined) return undefined
-  return directoryOf(path) + (isFile(path) ? `/${inner.slice(path.lastIndexOf("/") + 1)}` : inner.slice(path.length))
+  const rest = isFile(path) ? `/${inner.slice(placeOf(path).lastIndexOf("/") + 1)}` : inner.slice(path.length)
+  return directoryOf(path) + rest
 }
 
 /** The inverse of `toStored`. Returns undefined for the directory of a file, which the project does not have. */
@@ -91,5 +151,5 @@ export const toProject = (stored: string): string | undefined => {
   const [directory = "", ...rest] = stored.split("/")
   const path = directory.replace(/%2[5F]/g, decodeURIComponent)
   if (!isFile(path)) return [path, ...rest].join("/")
-  return rest.length === 0 ? undefined : [...path.split("/").slice(0, -1), ...rest].join("/")
+  return rest.length === 0 ? undefined : [...placeOf(path).split("/").slice(0, -1), ...rest].join("/")
 }

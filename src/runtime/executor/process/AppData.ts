@@ -1,17 +1,26 @@
 /** Links a volume into an app's private copy of its files, and finds the data that would be lost with that copy. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
+import * as SystemError from "../../../library/os/SystemError.ts"
 import * as Volume from "../../../platform/functions/protocol/Volume.ts"
 import * as AppDirectory from "./AppDirectory.ts"
+import * as CommandLine from "./CommandLine.ts"
 import * as LaunchFile from "./LaunchFile.ts"
 import { VolumeFile } from "./VolumeFile.ts"
+import * as VolumeUsers from "./VolumeUsers.ts"
 
 const disposable =
   /^(?:node_modules|site-packages|__pycache__|te?mp|caches?|logs?|\.(?!data$).*)$|\.(?:log|pid|lock|te?mp)\b|~$/
 const database = /\.(?:db|sqlite3?|duckdb|rdb|ldb|nedb)$|(?:^|\/)(?:db|database|data)\.json$/
 const uploads = /^(?:.*?\/)??(?:uploads?|media|storage|\.?data|attachments)(?=\/)/
-const code = "**/*.{js,mjs,cjs,ts,py,php,rb,html}"
+const code = "**/*.{js,mjs,cjs,ts,py,php,rb,html,sql}"
+/** The hidden entries of a home directory that tools fill by themselves. */
+const homeCaches =
+  /^\.(?:cache|npm|yarn|pnpm.*|bun|deno|cargo|rustup|gradle|m2|gunicorn|node-gyp|pki|wget-hsts|.*_history|X11.*|s\..*)$/
+/** Programs keep their data in directories of their own under these. */
+const homeParents = /^~(?:\/\.config|\/\.local(?:\/(?:share|state))?)?$/
 const maxEntries = 20_000
 const maxFound = 5
 const [minPauseMs, maxPauseMs] = [500, 30_000]
@@ -23,14 +32,27 @@ export interface Options {
   readonly source: string
   readonly volume?: Volume.Mount | undefined
   readonly warn: (text: string) => void
+  readonly sandbox?: {
+    /** The directory on the host that the app sees as `/tmp` and as its home. */
+    readonly temporary: string | undefined
+    readonly link: (target: string, path: string) => void
+  } | undefined
 }
 
+type Environment = Readonly<Record<string, string | undefined>>
+
+/** In a sandbox, the home directory is also `/tmp`, so only its hidden entries count as data. */
+const isDisposable = (directory: string, name: string): boolean =>
+  directory === "~" ? !name.startsWith(".") || homeCaches.test(name) : name === "~" || disposable.test(name)
+
 export class AppData {
-  /** The volume's directories, which a sandbox must share. */
+  /** What a sandbox must share. It is one directory, so that files can be renamed from one path to another. */
   readonly shared: Array<string> = []
   readonly #cwd: string
   readonly #deployed: string
   readonly #volumes: ReadonlyArray<string>
+  readonly #options: Options
+  readonly #untrack: Array<() => void> = []
   readonly #files = new Map<string, VolumeFile>()
   readonly #closing = new AbortController()
   readonly #startedAt = Date.now()
@@ -38,23 +60,70 @@ export class AppData {
   #readyAt = Infinity
 
   /** The caller must `close` the result. */
-  constructor({ root, source, volume: { paths, root: stored } = { root: "", paths: [] }, warn }: Options) {
+  constructor(options: Options) {
+    const { root, source, volume: { paths, root: stored } = { root: "", paths: [] }, warn } = this.#options = options
     const { cwd = "" } = LaunchFile.read(root)
     this.#cwd = Path.join(root, cwd)
     this.#deployed = Path.join(source, cwd)
-    this.#volumes = paths
+    this.#volumes = paths.map(Volume.placeOf)
     const links = paths.map((path) => {
-      const [link, directory] = [Path.join(this.#cwd, path), Path.join(stored, Volume.directoryOf(path))]
+      const [link, directory] = [
+        Path.join(this.#cwd, Volume.placeOf(path)),
+        Path.join(stored, Volume.directoryOf(path))
+      ]
       if (!Fs.existsSync(directory)) throw new Error(`the volume has no directory for ${path}`)
-      const target = Volume.isFile(path) ? Path.join(directory, Path.basename(path)) : directory
+      const target = Volume.isFile(path) ? Path.join(directory, Path.basename(link)) : directory
       Fs.mkdirSync(Path.dirname(link), { recursive: true })
       Fs.rmSync(link, { recursive: true, force: true })
       Fs.symlinkSync(target, link)
-      this.shared.push(directory)
       return { path, link: Path.join(Fs.realpathSync(Path.dirname(link)), Path.basename(link)), target }
     })
     for (const each of links.filter(({ path }) => Volume.isFile(path))) {
-      this.#files.set(each.path, new VolumeFile({ ...each, root: stored, warn }))
+      const path = Volume.placeOf(each.path)
+      this.#files.set(path, new VolumeFile({ ...each, path, root: stored, warn }))
+    }
+    if (paths.length === 0) return
+    this.shared.push(stored)
+    this.#linkPackages(Path.join(Path.dirname(stored), "node_modules"))
+  }
+
+  /** Node.js looks for packages above a file's real path, so code in a volume needs a link to the app's. */
+  #linkPackages(link: string): void {
+    const { sandbox, warn } = this.#options
+    if (!Fs.existsSync(Path.join(this.#deployed, "node_modules"))) return
+    if (sandbox !== undefined) return sandbox.link(Path.join(this.#cwd, "node_modules"), link)
+    try {
+      // All volumes share this link, and it leads each app to its own packages.
+      if (process.platform === "linux") Fs.symlinkSync("/proc/self/cwd/node_modules", link)
+    } catch (cause) {
+      if (SystemError.codeOf(cause) !== "EEXIST") warn(`code in the volume cannot import packages: ${String(cause)}`)
+    }
+  }
+
+  /** Adds the variables that the volume needs. If it has a path under `~`, that directory becomes the app's home. */
+  environment(env: Environment): Environment {
+    if (this.#volumes.length === 0) return env
+    const { root, sandbox, warn } = this.#options
+    const modules = [env["NODE_PATH"], ...new Set([this.#cwd, root].map((each) => Path.join(each, "node_modules")))]
+    const extended = { ...env, NODE_PATH: modules.filter(Boolean).join(":") }
+    const [own, kept] = [CommandLine.homeOr(root), this.#volumes.filter((path) => /^~(?:\/|$)/.test(path))]
+    if (kept.length === 0 || (env["HOME"] ?? own) !== own) return extended
+    // Before 0.6.0, an app without a sandbox kept such data in the home directory of the node's user.
+    const old = sandbox || own === root
+      ? undefined
+      : kept.find((path) => path !== "~" && Fs.existsSync(own + path.slice(1)))
+    if (old === undefined) return { ...extended, HOME: Path.join(this.#cwd, "~") }
+    warn(`the volume does not keep ${old}, because the app uses ${own + old.slice(1)}. Import that, and then rename it`)
+    return extended
+  }
+
+  /** Lets snapshots pause a process group that uses the volume. */
+  track(leader: number): void {
+    const { volume, warn } = this.#options
+    try {
+      if (volume !== undefined) this.#untrack.push(VolumeUsers.add(volume.root, leader))
+    } catch (cause) {
+      warn(`snapshots cannot pause this process: ${String(cause)}`)
     }
   }
 
@@ -74,21 +143,29 @@ export class AppData {
   async close(): Promise<ReadonlyArray<string>> {
     this.#closing.abort()
     await Promise.all(this.#files.values().map((file) => file.close()))
+    for (const untrack of this.#untrack.splice(0)) untrack()
     return this.#findUnsaved()
   }
 
+  /** Returns the place on the host of a directory of the app, or of its home if the path starts with `~`. */
+  #locate(path: string): string {
+    const { temporary } = this.#options.sandbox ?? {}
+    const isHome = temporary !== undefined && !this.#volumes.some((each) => /^~(?:\/|$)/.test(each))
+    return isHome && /^~(?:\/|$)/.test(path) ? Path.join(temporary, path.slice(1)) : Path.join(this.#cwd, path)
+  }
+
   async #findUnsaved(): Promise<ReadonlyArray<string>> {
-    const [found, directories] = [new Set<string>(), [""]]
+    const [found, directories] = [new Set<string>(), ["", "~"]]
     let entries = 0
     const isDone = () => entries > maxEntries || found.size >= maxFound
     for (const directory of directories) {
-      await AppDirectory.pin(Path.join(this.#cwd, directory), async (pinned) => {
+      await AppDirectory.pin(this.#locate(directory), async (pinned) => {
         // The app may remove its files at any time.
         for (const entry of await Fs.promises.readdir(pinned, { withFileTypes: true }).catch(() => [])) {
           const path = Path.join(directory, entry.name)
           if (isDone()) return
           entries++
-          if (disposable.test(entry.name) || this.#files.get(path)?.isUnsaved === false) continue
+          if (isDisposable(directory, entry.name) || this.#files.get(path)?.isUnsaved === false) continue
           if (entry.isDirectory()) directories.push(path)
           if (!entry.isFile() || found.values().some((each) => each.endsWith("/") && path.startsWith(each))) continue
           const stats = await Fs.promises.lstat(Path.join(pinned, entry.name)).catch(() => undefined)
@@ -107,10 +184,18 @@ export class AppData {
     // The app has replaced a volume's link with a file or directory.
     const replaced = this.#volumes.find((each) => `${file}/`.startsWith(`${each}/`))
     if (replaced !== undefined) return Volume.isFile(replaced) ? replaced : `${replaced}/`
+    if (file.startsWith("~/")) {
+      let keeper = file
+      while (!homeParents.test(Path.dirname(keeper))) keeper = Path.dirname(keeper)
+      return keeper === file ? file : `${keeper}/`
+    }
     const directory = uploads.exec(file)?.[0] ?? Path.dirname(file)
     if (directory === "." || this.#volumes.some((each) => each.startsWith(`${directory}/`))) return file
-    // Deploys never change a volume, so it must not take in the app's code.
-    for await (const _ of Fs.promises.glob(code, { cwd: Path.join(this.#deployed, directory) })) return file
+    // Deploys never change a volume, so it must not take in deployed files, except for the initial data.
+    const [pattern, cwd] = [uploads.test(file) ? code : "**/*", Path.join(this.#deployed, directory)]
+    for await (const entry of Fs.promises.glob(pattern, { cwd, withFileTypes: true })) {
+      if (!entry.isDirectory() && !database.test(entry.name.replace(/-(?:wal|shm|journal)$/, ""))) return file
+    }
     return `${directory}/`
   }
 }

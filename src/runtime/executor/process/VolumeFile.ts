@@ -34,6 +34,7 @@ export class VolumeFile {
   #checks = Promise.resolve()
   #isQueued = false
   #isClosed = false
+  #hasWarned = false
   /** Identifies the app's file at the last save, and the volume's file after it. */
   #saved: { readonly print: string; readonly ino: number } | undefined
 
@@ -70,9 +71,23 @@ export class VolumeFile {
     })
   }
 
+  /** Whether the app still has the volume's file under another name, as it does after rotating a log. */
+  async #isRenamed(directory: string, stored: Fs.Stats): Promise<boolean> {
+    for (const entry of await Fs.promises.readdir(directory, { withFileTypes: true })) {
+      const path = Path.join(directory, entry.name)
+      if (entry.isSymbolicLink() && await Fs.promises.readlink(path).catch(() => "") === this.#options.target) {
+        return true
+      }
+      if (entry.isFile() && stored.nlink > 1 && (await statsOf(path))?.ino === stored.ino) return true
+    }
+    return false
+  }
+
   async #save(file: string): Promise<void> {
     const { path, root, target, warn } = this.#options
     const [own, stored] = [await statsOf(file), await statsOf(target)]
+    const isMissing = own === undefined && stored !== undefined && this.#isClosed
+    if (isMissing) warn(`the app deleted ${path}, but the volume still has it. To delete files, keep their directory`)
     // An empty file is about to be written, and may become a database.
     if (own?.isFile() !== true || (own.size === 0 && !this.#isClosed)) return
     const print = `${own.ino} ${own.size} ${own.mtimeMs}`
@@ -81,16 +96,37 @@ export class VolumeFile {
     try {
       await duplicate(file, temporary)
       const { ino } = await Fs.promises.lstat(temporary)
-      await Fs.promises.rename(temporary, target)
+      const isRenamed = stored !== undefined && await this.#isRenamed(Path.dirname(file), stored)
+      // The app can replace the volume's directories with links.
+      const isSaved = await AppDirectory.pin(Path.dirname(target), async (directory) => {
+        const place = Path.join(directory, Path.basename(target))
+        if (isRenamed) await keepPrevious(place)
+        await Fs.promises.rename(temporary, place)
+        return DataDirectory.sync(directory).then(() => true)
+      })
+      if (isSaved === undefined) throw new Error("its directory in the volume is missing")
+      if (isRenamed && !this.#hasWarned) {
+        this.#hasWarned = true
+        warn(
+          `the app renamed ${path}, and the volume keeps only the latest such copy, as ${
+            path + Volume.renamedSuffix
+          }. ` +
+            "To keep them all, put the file in a directory"
+        )
+      }
       if (this.#saved !== undefined && this.#saved.ino !== stored?.ino) {
         warn(`overwrote ${path}, which another process had replaced. To share the file, keep it in a directory`)
       }
       this.#saved = { print, ino }
-      await DataDirectory.sync(Path.dirname(target))
     } finally {
       await Fs.promises.rm(temporary, { force: true })
     }
   }
+}
+
+const keepPrevious = async (file: string): Promise<void> => {
+  await Fs.promises.rm(file + Volume.renamedSuffix, { force: true })
+  await Fs.promises.link(file, file + Volume.renamedSuffix)
 }
 
 /** Prefers a hard link, through which the volume also receives later writes to the same file. */

@@ -64,7 +64,7 @@ export class VolumeGate {
   /** Calls `start` with the version's volume, if it has one. Rejects with `no-volume` if this node may not use it. */
   async use<A extends User>(
     manifest: Link.Version,
-    kind: "instance" | "task",
+    kind: "instance" | "task" | "release",
     start: (volume: Volume.Mount | undefined) => Promise<A>
   ): Promise<A> {
     const { limits: { timeoutMs }, name, options: { volumes: paths } = {} } = manifest
@@ -76,7 +76,9 @@ export class VolumeGate {
     if (state.releases !== releases) return this.use(manifest, kind, start)
     const refuse = (message: string) => new Executor.StartError({ reason: "no-volume", message })
     if (typeof root !== "string") throw refuse(root?.error ?? "the node is shutting down")
-    return this.#inTurn(state, async () => {
+    const isAlone = kind === "release" && this.locations.get(name)?.stopsForRelease === true
+    const started = this.#inTurn(state, async () => {
+      if (isAlone) await this.#stop(name, () => true)
       if (kind === "instance" && Volume.isExclusive(manifest)) {
         if (this.isDisplaced(manifest)) throw refuse(`another version of ${name} is using the volume`)
         for (const pool of this.#poolsOf(name)) if (pool.manifest.version !== manifest.version) pool.heldUntil = 0
@@ -89,6 +91,9 @@ export class VolumeGate {
       void user.exited.then(() => this.#options.setTimer(timeoutMs + Lifecycle.maxGraceMs, forget, { ref: false }))
       return user
     })
+    // Everything else waits for its turn until the release command has ended.
+    if (isAlone) this.#inTurn(state, () => started.then<unknown>((user) => user.exited)).catch(() => {}) // The caller has the error.
+    return started
   }
 
   /** Resolves once everything that has been allowed to use the volume has exited. */

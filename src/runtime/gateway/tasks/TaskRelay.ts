@@ -69,16 +69,22 @@ export class TaskRelay {
     }
     const start = (secrets: Environment): Promise<Executor.Task> => {
       masks = { stdout: new OutputMask(Object.values(secrets)), stderr: new OutputMask(Object.values(secrets)) }
-      return local.volumes.use(manifest, "task", (volume) =>
-        local.executor.run({
-          ...manifest,
-          ...request,
-          bundlePath,
-          volume,
-          env: { ...local.env, ...manifest.env, ...secrets },
-          onStarted: () => reply.write({ _tag: "Started" }),
-          onOutput: isStreamed ? ({ data, stream }) => forward({ stream, data: masks[stream].write(data) }) : undefined
-        }))
+      return local.volumes.use(
+        manifest,
+        request.label === "release" ? "release" : "task",
+        (volume) =>
+          local.executor.run({
+            ...manifest,
+            ...request,
+            bundlePath,
+            volume,
+            env: { ...local.env, ...manifest.env, ...secrets },
+            onStarted: () => reply.write({ _tag: "Started" }),
+            onOutput: isStreamed
+              ? ({ data, stream }) => forward({ stream, data: masks[stream].write(data) })
+              : undefined
+          })
+      )
     }
     // A background process is stopped when a secret changes, and is then started again with the new value.
     const onChange = isStreamed ? undefined : stop

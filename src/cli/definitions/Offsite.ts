@@ -1,0 +1,59 @@
+/** Flags and help for `shoal offsite` and its subcommands. */
+import { Argument, Command, text } from "../parser/Cli.ts"
+import { client, runClient } from "./Shared.ts"
+
+const load = () => import("../commands/Offsite.ts")
+
+export const bucket = {
+  endpoint: text({
+    flag: "endpoint",
+    metavar: "URL",
+    description: "Address of the S3-compatible service",
+    default: "Amazon S3",
+    env: "AWS_ENDPOINT_URL"
+  }),
+  region: text({
+    flag: "region",
+    metavar: "NAME",
+    description: "The bucket's region",
+    default: "us-east-1",
+    env: "AWS_REGION"
+  })
+}
+
+const enable = Command.make("enable", {
+  destination: Argument.String("destination").pipe(
+    Argument.withDescription("s3://BUCKET/PREFIX, or the absolute path of a directory on the node")
+  ),
+  passphraseFile: text({
+    flag: "passphrase-file",
+    metavar: "FILE",
+    description: "Passphrase that encrypts the backups"
+  }),
+  schedule: text({
+    flag: "schedule",
+    metavar: "CRON",
+    description: "When to take a backup, in UTC",
+    default: "0 3 * * *"
+  }),
+  keep: text({ flag: "keep", metavar: "COUNT", description: "Number of backups to keep", default: "14" }),
+  ...bucket,
+  ...client
+}, (flags) => runClient(flags, load, (_) => _.enable(flags))).pipe(
+  Command.withDescription("Schedule backups and take the first one; reads AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"),
+  Command.withExamples([{ command: "shoal offsite enable s3://backups/shop --passphrase-file passphrase.txt" }])
+)
+
+const status = Command.make("status", client, (flags) => runClient(flags, load, (_) => _.status(flags)))
+  .pipe(Command.withDescription("Show the schedule and the last good backup (the default)"))
+
+const run = Command.make("run", client, (flags) => runClient(flags, load, (_) => _.run(flags)))
+  .pipe(Command.withDescription("Take a backup now, and wait until it has been verified"))
+
+const disable = Command.make("disable", client, (flags) => runClient(flags, load, (_) => _.disable(flags)))
+  .pipe(Command.withDescription("Stop taking backups, and forget the credentials; the stored backups remain"))
+
+export const offsite = Command.make("offsite", client, (flags) => runClient(flags, load, (_) => _.status(flags))).pipe(
+  Command.withDescription("Send encrypted backups to a bucket or a directory on a schedule"),
+  Command.withSubcommands([enable, status, run, disable])
+)

@@ -1,0 +1,94 @@
+/** A place outside the cluster that stores backups, and the names of the objects there.
+ *
+ * A backup is named after its time and its cluster. An empty object beside it marks it as verified, so an upload that
+ * was cut off or damaged never counts as a copy. */
+import * as DateTime from "effect/DateTime"
+import type * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+
+/** A destination or a backup in it cannot be used. No good backup was deleted. */
+export class OffsiteError extends Schema.TaggedError<OffsiteError>()("OffsiteError", {
+  message: Schema.String,
+  isTransient: Schema.optionalKey(Schema.Boolean)
+}) {}
+
+export interface Destination {
+  /** Stores an object, or leaves nothing if it fails. */
+  readonly put: <E>(name: string, content: Stream.Stream<Uint8Array, E>) => Effect.Effect<void, E | OffsiteError>
+  readonly read: (name: string) => Stream.Stream<Uint8Array, OffsiteError>
+  /** Lists at least the names that start with `prefix`. */
+  readonly list: Effect.Effect<ReadonlyArray<string>, OffsiteError>
+  readonly remove: (name: string) => Effect.Effect<void, OffsiteError>
+}
+
+export const prefix = "shoal-"
+
+/** A backup is `incomplete` if it lacks some code or some volume's current data. */
+export type Mark = "verified" | "incomplete"
+
+export interface Stored {
+  readonly name: string
+  readonly clusterId: string
+  readonly at: number
+  readonly mark: Mark | undefined
+}
+
+const pattern = /^shoal-(\d{4}-\d\d-\d\d)T(\d\d)(\d\d)(\d\d)(\d{3})Z-([0-9a-f]{12})-[0-9a-f]{8}\.backup$/
+
+/** `unique` has 8 hex digits. It keeps two masters from writing the same object. */
+export const nameOf = (at: number, { clusterId, unique }: Record<"clusterId" | "unique", string>): string =>
+  `${prefix}${DateTime.formatIso(DateTime.makeUnsafe(at)).replace(/[:.]/g, "")}-${clusterId}-${unique}.backup`
+
+export const markOf = (name: string, mark: Mark): string => `${name}.${mark}`
+
+/** Finds the backups among `names`, newest first. */
+export const backupsIn = (names: ReadonlyArray<string>): ReadonlyArray<Stored> => {
+  const all = new Set(names)
+  return names.toSorted().reverse().flatMap((name) => {
+    const [, day, hour, minute, second, ms, clusterId] = pattern.exec(name) ?? []
+    const mark = (["verified", "incomplete"] as const).find((each) => all.has(markOf(name, each)))
+    return clusterId === undefined
+      ? []
+      : { name, clusterId, mark, at: Date.parse(`${day}T${hour}:${minute}:${second}.${ms}Z`) }
+  })
+}
+
+/** An object without a mark may be another master's upload, until it is this old. */
+const abandonedMs = 24 * 3_600_000
+
+/** Picks what to delete after `added` has been stored. Only a verified backup takes a verified one's place, and only
+ * that of an older one, so two masters cannot delete each other's. */
+export const expired = (all: ReadonlyArray<Stored>, added: Stored, keep: number): ReadonlyArray<Stored> => {
+  const others = all.filter(({ clusterId, name }) => clusterId === added.clusterId && name < added.name)
+  const verified = others.filter(({ mark }) => mark === "verified")
+  const isVerified = added.mark === "verified"
+  const oldest = Math.min(added.at, ...verified.slice(0, keep - 1).map(({ at }) => at))
+  return [
+    ...isVerified ? verified.slice(keep - 1) : [],
+    ...others.filter(({ mark }) => mark === "incomplete").filter(({ at }, rank) =>
+      isVerified ? at < oldest : rank >= keep - 1
+    ),
+    ...others.filter(({ at, mark }) => mark === undefined && added.at - at > abandonedMs)
+  ]
+}
+
+/** Regroups bytes into pieces of `sizeOf(position)`. The last piece is shorter than that, and may be empty. */
+export const regroup = <E>(bytes: Stream.Stream<Uint8Array, E>, sizeOf: (position: number) => number) =>
+  Stream.suspend(() => {
+    let [piece, used, position] = [Buffer.allocUnsafe(sizeOf(0)), 0, 0]
+    function* add(data: Uint8Array): Generator<Buffer> {
+      for (let at = 0; at < data.length;) {
+        const part = data.subarray(at, at + piece.length - used)
+        piece.set(part, used)
+        at += part.length
+        if ((used += part.length) < piece.length) return
+        yield piece
+        ;[piece, used] = [Buffer.allocUnsafe(sizeOf(++position)), 0]
+      }
+    }
+    return Stream.concat(
+      Stream.flatMap(bytes, (data) => Stream.fromIterable([...add(data)])),
+      Stream.sync((): Buffer => piece.subarray(0, used))
+    )
+  })

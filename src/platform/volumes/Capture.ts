@@ -1,0 +1,99 @@
+/** Reads a copy of a volume into snapshots. Each pass reads and stores only what has changed since the one before. */
+import * as Arr from "effect/Array"
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Stream from "effect/Stream"
+import * as Volume from "../functions/protocol/Volume.ts"
+import * as Copies from "./Copies.ts"
+import * as Snapshots from "./Snapshots.ts"
+import type { SnapshotStore } from "./SnapshotStore.ts"
+import * as SnapshotWriter from "./SnapshotWriter.ts"
+import * as VolumePeers from "./VolumePeers.ts"
+import type { Reason, Snapshot, VolumeRecord } from "./VolumeRecord.ts"
+import { failed, VolumeError } from "./VolumeRpc.ts"
+import type { Blobs, Disk } from "./Volumes.ts"
+import * as VolumeSettings from "./VolumeSettings.ts"
+
+const maxPauses = 2
+/** Lets the app catch up, and lets the files that it was writing settle. */
+const betweenPauses = "2 seconds"
+
+export interface Captured extends SnapshotWriter.Written, Volume.Outcome {
+  readonly at: number
+}
+
+export const toSnapshot = ({ at, bytes, index, isAtomic, omitted }: Captured, reason: Reason): Snapshot => ({
+  index,
+  at,
+  bytes,
+  reason,
+  isAtomic,
+  ...omitted.count > 0 && { omitted: omitted.count }
+})
+
+export const describeOmitted = ({ count, examples }: Volume.Outcome["omitted"]): string =>
+  examples.join(", ") + (count > examples.length ? ` and ${count - examples.length} more` : "")
+
+/** A file whose blobs are missing counts as unknown, so it is read again. */
+const knownOf = (read: Blobs["read"], has: Blobs["has"], index: string) =>
+  Stream.suspend(() => {
+    let previous = ""
+    const isOrdered = ({ path }: Snapshots.Entry): boolean => Volume.precedes(previous, previous = path)
+    const toKnown = (entry: Snapshots.Entry): Volume.Known => {
+      const { chunks, path, size, stamp } = entry
+      if (!Snapshots.storageOf(entry).every(has)) return { path }
+      return { path, stamp, chunks: size < Volume.chunkBytes ? undefined : chunks.map(([digest]) => digest) }
+    }
+    return Stream.mapArrayEffect(Snapshots.entries(read, index), (entries) =>
+      entries.every(isOrdered) ? Effect.succeed(Arr.map(entries, toKnown)) : Effect.fail(failed("it is out of order")))
+  })
+
+/** `overflow` names the node that takes the blobs for which this one has no room. */
+export const open = Effect.fnUntraced(function*(
+  { disk, snapshots }: { readonly disk: Disk; readonly snapshots: SnapshotStore },
+  { copy, overflow, record }: {
+    readonly copy: Copies.Copy
+    readonly record: VolumeRecord
+    readonly overflow?: string | undefined
+  }
+) {
+  const [isCompact, { maxBytes, maxPauseMs }] = [yield* VolumePeers.hasV4, VolumeSettings.of(record)]
+  const session = yield* snapshots.session(isCompact ? overflow : undefined)
+  let base: SnapshotWriter.Written | undefined = record.snapshots[0]
+  yield* snapshots.audit
+  // Without its base, which may be an imported archive in any order, a snapshot only takes longer.
+  const fromScratch = () =>
+    Effect.andThen(Effect.sync(() => base = undefined), disk.read(Copies.nameOf(copy), Stream.empty))
+  const reader = yield* base === undefined
+    ? fromScratch()
+    : Effect.catch(disk.read(Copies.nameOf(copy), knownOf(snapshots.readLocal, session.has, base.index)), fromScratch)
+
+  const pass = Effect.fnUntraced(function*(kind: Volume.Pass) {
+    const at = yield* Clock.currentTimeMillis
+    const { bytes, index } = base = yield* SnapshotWriter.write(session, reader.pass(kind), { base, isCompact })
+    return { at, bytes, index, ...yield* reader.outcome } satisfies Captured
+  })
+
+  /** Captures one moment of a volume that is in use, or else the best that is possible without a longer pause. */
+  const inUse = Effect.gen(function*() {
+    for (let pauses = 0; pauses < maxPauses && maxPauseMs > 0; pauses++) {
+      if (pauses > 0) yield* Effect.sleep(betweenPauses)
+      for (const kind of [{ _tag: "settled" }, { _tag: "paused", maxMs: maxPauseMs }] as const) {
+        const captured = yield* pass(kind)
+        if (captured.isAtomic) return captured
+      }
+    }
+    return yield* pass({ _tag: "running" })
+  })
+
+  const checkSize = Effect.flatMap(reader.measure, ({ bytes, files }) => {
+    const { formatSize, maxFiles } = VolumeSettings
+    const message = `the volume of ${copy.name} has ${formatSize(bytes)} in ${files} files and exceeds the snapshot ` +
+      `limit of ${formatSize(maxBytes)} or ${maxFiles(maxBytes)} files, so it is unprotected; raise the limit with ` +
+      `\`shoal volume set ${copy.name} --max-size SIZE\``
+    return bytes > maxBytes || files > maxFiles(maxBytes)
+      ? new VolumeError({ reason: "too-large", message })
+      : Effect.void
+  })
+  return { checkSize, inUse, isCompact, pass, session }
+})
