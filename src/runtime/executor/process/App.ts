@@ -131,7 +131,13 @@ export class App {
     }
     const { command, script } = launch
     const cwd = Path.join(root, launch.cwd ?? "")
-    this.#data = new AppData({ root, source, volume: this.#options.volume, warn: this.#warn })
+    this.#data = new AppData({
+      root,
+      source,
+      volume: this.#options.volume,
+      sandbox: this.#options.sandbox,
+      warn: this.#warn
+    })
     this.#options.sandbox?.share(this.#data.shared)
     this.#kind = script !== undefined ? "script" : command !== undefined ? "command" : "entry"
     if (script !== undefined) return this.#startScript(script, root, cwd)
@@ -213,7 +219,7 @@ export class App {
     const group = this.#group = new Supervised({
       args,
       cwd,
-      env: { PATH: process.env["PATH"], ...env },
+      env: { PATH: process.env["PATH"], ...this.#data?.environment(env) ?? env },
       memoryMb,
       nice,
       sandbox: this.#options.sandbox,
@@ -224,6 +230,7 @@ export class App {
     void group.ended.then((ending) => this.#onEnded(ending))
     if (group.pid === undefined) return
     send({ _tag: "Group", id, pid: group.pid })
+    this.#data?.track(group.pid)
     this.#output.follow(group.child)
     const messages = group.child.stdio[Control.messageDescriptor]
     if (messages instanceof Readable) Output.readMessages(messages, (message) => this.#receive(message))

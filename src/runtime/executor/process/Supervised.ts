@@ -13,7 +13,7 @@ import type { Sandbox } from "../sandbox/Sandbox.ts"
 import * as Command from "./Command.ts"
 import * as ProcessGroup from "./ProcessGroup.ts"
 
-export type Confinement = Pick<Sandbox, "spawn" | "share" | "kill" | "isOutOfMemory">
+export type Confinement = Pick<Sandbox, "spawn" | "share" | "link" | "temporary" | "kill" | "isOutOfMemory">
 
 export interface Options {
   /** The program and its arguments. */

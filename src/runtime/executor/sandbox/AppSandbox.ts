@@ -50,6 +50,14 @@ export class AppSandbox {
     this.#sandbox?.share(directories)
   }
 
+  link(target: string, path: string): void {
+    this.#sandbox?.link(target, path)
+  }
+
+  get temporary(): string | undefined {
+    return this.#sandbox?.temporary
+  }
+
   prepare(source: string, name: string): void {
     if (this.#isCopy) this.#copies.prepare(source, name)
   }

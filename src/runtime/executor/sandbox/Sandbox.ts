@@ -86,6 +86,16 @@ export class Sandbox {
     for (const directory of directories) this.mounts.push("--bind", directory, directory)
   }
 
+  /** Creates a symbolic link that exists only in the sandbox. */
+  link(target: string, path: string): void {
+    this.mounts.push("--symlink", target, path)
+  }
+
+  /** The directory on the host that the sandbox sees as `/tmp`. */
+  get temporary(): string | undefined {
+    return Path.join(this.directory, "tmp")
+  }
+
   makeDirectory(name: string): string {
     const path = Path.join(this.directory, name)
     Fs.mkdirSync(path)

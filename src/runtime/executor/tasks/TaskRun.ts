@@ -78,7 +78,7 @@ export class TaskRun {
     try {
       const { isStreamed, source, volume } = this.#spec
       const warn = (text: string): void => this.#output.writer.line("warn", text)
-      const data = new AppData({ root, source, volume, warn })
+      const data = new AppData({ root, source, volume, sandbox, warn })
       sandbox?.share(data.shared)
       const explain = (paths: ReadonlyArray<string>): string =>
         `the command wrote to ${
@@ -87,7 +87,7 @@ export class TaskRun {
         UnsavedData.advise({ paths, volumes: volume?.paths ?? [] })
       // A background process may run for months.
       if (!isStreamed) void data.awaitUnsaved().then((paths) => paths.length > 0 && warn(explain(paths)))
-      const exit = this.#reason ?? await this.#supervise(root, sandbox).catch(toFailure)
+      const exit = this.#reason ?? await this.#supervise(root, sandbox, data).catch(toFailure)
       await sandbox?.kill()
       const paths = await data.close()
       if (paths.length === 0) return exit
@@ -99,13 +99,15 @@ export class TaskRun {
     }
   }
 
-  async #supervise(root: string, sandbox: Confinement | undefined): Promise<TaskLink.Exit> {
+  async #supervise(root: string, sandbox: Confinement | undefined, data: AppData): Promise<TaskLink.Exit> {
     const { env, id, memoryMb, nice, timeoutMs } = this.#spec
     const { command: own, entry, script } = LaunchFile.read(root)
     const command = this.#spec.command ?? script ?? own ?? (entry && ["node", Path.join(root, entry)])
     if (!command) return TaskLink.failed("could not start: the app has no start command")
+    const prepared = CommandLine.prepare({ root, command, env, memoryMb })
     const group = this.#group = new Supervised({
-      ...CommandLine.prepare({ root, command, env, memoryMb }),
+      ...prepared,
+      env: data.environment(prepared.env),
       memoryMb,
       nice,
       sandbox,
@@ -113,6 +115,7 @@ export class TaskRun {
       onMemory: (mb) => this.#send({ _tag: "Memory", id, mb })
     })
     if (group.pid !== undefined) this.#send({ _tag: "Group", id, pid: group.pid })
+    if (group.pid !== undefined) data.track(group.pid)
     const timer = timeoutMs === undefined ? undefined : setTimeout(
       () => this.stop({ kind: "timeout", code: 124, message: `did not finish within ${timeoutMs / 1000} s` }),
       timeoutMs

@@ -29,7 +29,8 @@ const start = (volume?: Volume.Mount, deployed: Record<string, string> = {}) => 
   const [root, source, warnings] = [makeFolder(), makeFolder(), new Array<string>()]
   Project.write(root, { [Launch.fileName]: "{}" })
   Project.write(source, deployed)
-  const data = new AppData({ root, source, volume, warn: (text) => warnings.push(text) })
+  const sandbox = { temporary: Path.join(root, "tmp"), link: () => {} }
+  const data = new AppData({ root, source, volume, sandbox, warn: (text) => warnings.push(text) })
   const at = (path: string): string => Path.join(root, path)
   /** Sets the time, because a file system's clock lags by a few milliseconds. */
   const write = (path: string, text = "data"): void => {
@@ -92,6 +93,29 @@ it("keeps SQLite's log in the volume, and reports a database that replaces the l
   await reader.data.close()
 })
 
+it("keeps the old content of a file that is rotated, and says that a deleted one remains", async () => {
+  const volume = makeVolume(["file:events"])
+  const [app, next] = [start(volume), start(volume)]
+  app.write("events", "old")
+  Fs.renameSync(app.at("events"), app.at("events.1"))
+  app.write("events", "new")
+  await app.data.close()
+  const stored = Path.join(volume.root, "file:events/events")
+  expect([next.read("events"), Fs.readFileSync(`${stored}.previous`, "utf8")]).toEqual(["new", "old"])
+  Fs.rmSync(next.at("events"))
+  await next.data.close()
+  expect([...app.warnings, ...next.warnings].join()).toMatch(/renamed events.*deleted events/)
+})
+
+it("does not save a file through a link that the app has put in its volume", async () => {
+  const [volume, outside] = [makeVolume(["db.json"]), makeFolder()]
+  const app = start(volume)
+  Fs.rmdirSync(Path.join(volume.root, "db.json"))
+  Fs.symlinkSync(outside, Path.join(volume.root, "db.json"))
+  app.replace("db.json", "saved")
+  expect([await app.data.close(), Fs.readdirSync(outside)]).toEqual([["db.json"], []])
+})
+
 describe("data outside a volume", () => {
   it.each([
     ["db.json", "db.json"],
@@ -100,9 +124,16 @@ describe("data outside a volume", () => {
     ["_notes/abc", "_notes/"],
     ["var/db/todos.db", "var/db/"],
     ["public/uploads/2026/a.png", "public/uploads/"],
-    ["src/db.json", "src/db.json"]
+    ["src/db.json", "src/db.json"],
+    ["db/app.db", "db/app.db"],
+    ["tmp/.notes/notes.db", "~/.notes/"],
+    ["tmp/.local/share/notes/a", "~/.local/share/notes/"]
   ])("is found while the app runs: %s", async (file, path) => {
-    const { data, write } = start(undefined, { "src/routes/index.js": "", "public/app.js": "" })
+    const { data, write } = start(undefined, {
+      "src/routes/index.js": "",
+      "public/app.js": "",
+      "db/migrations/1.up": ""
+    })
     const unsaved = data.awaitUnsaved()
     write(file)
     expect([await unsaved, await data.close()]).toEqual([[path], [path]])
@@ -114,7 +145,9 @@ describe("data outside a volume", () => {
     Project.write(at("dist"), { "manifest.json": "{}" })
     await sleep(20)
     const unsaved = data.awaitUnsaved()
-    for (const file of ["error.log", "app.log.1", "server.pid", ".next/a.html", "tmp/a.db"]) write(file)
+    for (const file of ["error.log", "app.log.1", "server.pid", ".next/a.html", "tmp/a.db", "tmp/.cache/a.db"]) {
+      write(file)
+    }
     expect([await data.close(), await unsaved]).toEqual([[], []])
   })
 
