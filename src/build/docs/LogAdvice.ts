@@ -154,6 +154,11 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "Keep this node's disk until `shoal volume snapshot NAME` succeeds without a warning."
     ],
     [
+      "could not take a snapshot before stopping",
+      "The data is still on this node's disk. Keep the disk until the node has returned, or the volume has been moved."
+    ],
+    ["an off-site backup failed", "Fix the logged cause, and run `shoal offsite run`. No good backup was deleted."],
+    [
       "a function failed",
       "could not start an instance",
       "instance exited unexpectedly",
