@@ -50,6 +50,7 @@ jobs:
     timeout-minutes: 180
     steps:
       - uses: actions/checkout@v5
+      - uses: mamba-org/setup-micromamba@v2
       - uses: ./.github/actions/ci
         with:
           arguments: --extended
