@@ -19,4 +19,5 @@ runs:
       # Overlay mounts cannot be nested, so /tmp is a volume.
       run: |
         docker run --rm --init --privileged --env CI --env ARGUMENTS --volume "$PWD:/source:ro" --volume /tmp \
+          ${MAMBA_EXE:+--volume "$MAMBA_EXE:/usr/local/bin/micromamba:ro"} \
           node:24-bookworm bash -ec 'cp -r /source /shoal; /shoal/.ci/run $ARGUMENTS'
