@@ -35,6 +35,7 @@ export const start = (data: Control.SandboxData): Promise<void> => {
   }
   new Socket({ fd: Control.messageDescriptor, writable: false }).on("data", obey).on("error", () => {}).unref()
   WorkerDisguise.install()
+  process.title = "shoal executor host"
   process.on("exit", (code) => post({ _tag: "Exiting", code: Number(code) }))
   return HandlerRuntime.start({
     ...data,
