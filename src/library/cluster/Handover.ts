@@ -69,13 +69,15 @@ const retryInterval = "100 millis"
  * restarted may not have been found yet. */
 const appearanceTime = 3000
 
-/** Lists the members that may succeed this one, in rank order. With `prefersNew`, members that have since started on
- * another release come first, because the others are likely to stop next. */
-const candidatesOf = ({ active, nodes }: Topology, self: MemberId, prefersNew: boolean): ReadonlyArray<Node> => {
-  const own = nodes.get(self)
-  const isNew = ({ meta, startedAt }: Node) =>
-    Number(prefersNew && own !== undefined && meta?.release !== own.meta?.release && startedAt > own.startedAt)
-  return active.filter((node) => node.eligible && node.id !== self).sort((a, b) => isNew(b) - isNew(a))
+/** Lists the members that may succeed this one, in rank order. If this member holds state, those that have loaded it come
+ * first, and then those that have since started on another release, because the others are likely to stop next. */
+const candidatesOf = (actor: Actor, { active, nodes }: Topology, holdsState: boolean): ReadonlyArray<Node> => {
+  const candidates = active.filter((node) => node.eligible && node.id !== actor.self.id)
+  const own = nodes.get(actor.self.id)
+  if (!holdsState || own === undefined) return candidates
+  const loaded = (node: Node) => [...actor.parts.values()].filter(({ state }) => state?.isPrepared(node)).length
+  const isNew = ({ meta, startedAt }: Node) => Number(meta?.release !== own.meta?.release && startedAt > own.startedAt)
+  return candidates.sort((a, b) => loaded(b) - loaded(a) || isNew(b) - isNew(a))
 }
 
 /** Tries each successor once. A master that holds an application's state, which would be lost with it, keeps trying until
@@ -95,7 +97,7 @@ const retire = (actor: Actor): Effect.Effect<void> =>
       }))
       // A handover to this member that is already under way can still make it master.
       if (role !== "master" && !isSuccessor) return
-      const candidates = role === "master" ? candidatesOf(topology, actor.self.id, holdsState) : []
+      const candidates = role === "master" ? candidatesOf(actor, topology, holdsState) : []
       const open = candidates.filter(({ bootId }) => !leavers.has(bootId))
       for (const { bootId, id, member } of open) {
         if (member.status !== "alive") continue

@@ -7,6 +7,7 @@ import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import type { Run } from "../swim/Member.ts"
 import type { PartUnavailable } from "./ClusterError.ts"
+import { maxMarks } from "./state/HandoverMessage.ts"
 import type { Reign } from "./state/Reign.ts"
 import type * as StateRpc from "./StateRpc.ts"
 
@@ -50,18 +51,57 @@ export interface Part {
     readonly run: (left: Effect.Effect<void>) => Effect.Effect<void>
     /** Whether this member is a master that has not left, and holds anything other than the initial value. */
     readonly needsSuccessor: () => boolean
+    /** Runs at shutdown, before any handover. A master waits here until a successor has loaded a copy. */
+    readonly prepare: Effect.Effect<void>
+    /** Whether `prepare` found that a member holds a copy and uses the state. */
+    readonly isPrepared: (member: Run) => boolean
     /** Runs at shutdown, after any handover. */
     readonly retire: Effect.Effect<void>
   }
+  /** Set for the part that `adopter` returns. */
+  readonly adopt?: (name: string) => Effect.Effect<void>
 }
 
 type Parts = ReadonlyMap<string, Part>
 
-export const marks = (parts: Parts): Effect.Effect<Readonly<Record<string, string>>> =>
+const adopterName = "\0adopter"
+
+/** Lets a member hold the states that only other members use. `adopt` registers a state, unless there are too many. */
+export const adopter = (adopt: (name: string) => Effect.Effect<void>): Part => ({
+  name: adopterName,
+  mark: Effect.succeed(""),
+  heard: () => Effect.void,
+  calm: Effect.void,
+  close: Effect.succeed(""),
+  load: () => Effect.void,
+  adopt
+})
+
+/** Finds an application's state, and starts to hold it if it is new to this member. */
+export const stateOf = (parts: Parts, name: string): Effect.Effect<Part["state"]> =>
+  Effect.suspend(() => {
+    const adopt = parts.has(name) ? undefined : parts.get(adopterName)?.adopt
+    return Effect.map(adopt?.(name) ?? Effect.void, () => parts.get(name)?.state)
+  })
+
+/** Leaves out the states that were never written, which a successor need not know, and those that do not fit in a
+ * handover message, which it recovers before it serves. */
+const collect = (parts: Parts, markOf: (part: Part) => Effect.Effect<string>) =>
   Effect.map(
-    Effect.forEach(parts.values(), ({ mark, name }) => Effect.map(mark, (text) => [name, text] as const)),
-    Object.fromEntries
+    Effect.forEach(parts.values(), (part) => Effect.map(markOf(part), (mark) => ({ ...part, mark })), {
+      concurrency: "unbounded"
+    }),
+    (all): Readonly<Record<string, string>> =>
+      Object.fromEntries(
+        [
+          ...all.filter(({ adopt, state }) => adopt === undefined && state === undefined),
+          ...all.filter(({ mark, state }) => state !== undefined && mark !== "")
+        ].slice(0, maxMarks).map(({ mark, name }) => [name, mark])
+      )
   )
+
+export const marks = (parts: Parts): Effect.Effect<Readonly<Record<string, string>>> =>
+  collect(parts, ({ mark }) => mark)
 
 /** Passes a member's response to every part. `answer` is undefined if the member was unreachable. */
 export const heard = (
@@ -90,32 +130,34 @@ export const awaitIdle = (parts: Parts): Effect.Effect<void> =>
   ))
 
 export const close = (parts: Parts): Effect.Effect<Readonly<Record<string, string>>> =>
-  Effect.map(
-    Effect.forEach(parts.values(), ({ close, name }) => Effect.map(close, (mark) => [name, mark] as const), {
-      concurrency: "unbounded"
-    }),
-    Object.fromEntries
-  )
+  collect(parts, ({ close }) => close)
 
-/** Runs `handOver` at shutdown, and then lets each state finish. */
-export const retire = (parts: Parts, handOver: Effect.Effect<void>): Effect.Effect<void> =>
-  Effect.andThen(
-    handOver,
-    Effect.forEach(parts.values(), ({ state }) => state?.retire ?? Effect.void, {
-      concurrency: "unbounded",
-      discard: true
-    })
-  )
+/** Runs `handOver` at shutdown, between the two steps in which each state makes sure that it is not lost. */
+export const retire = (parts: Parts, handOver: Effect.Effect<void>): Effect.Effect<void> => {
+  const each = (step: "prepare" | "retire") =>
+    Effect.suspend(() =>
+      Effect.forEach(parts.values(), ({ state }) => state?.[step] ?? Effect.void, {
+        concurrency: "unbounded",
+        discard: true
+      })
+    )
+  return Effect.all([each("prepare"), handOver, each("retire")], { discard: true })
+}
+
+/** Matches the marks of an application's state. */
+const stateMark = /^([\w.]+:\d+)?$/
 
 /** Loads all parts. Returns an error message, or undefined on success. */
-export const load = (
+export const load = Effect.fnUntraced(function*(
   parts: Parts,
   options: { readonly from: Run; readonly sealed: boolean; readonly marks: Readonly<Record<string, string>> }
-): Effect.Effect<string | undefined> => {
+): Effect.fn.Return<string | undefined> {
   const { from, marks, sealed } = options
-  const unknown = Object.keys(marks).find((name) => !parts.has(name))
-  if (unknown !== undefined) return Effect.succeed(`the node does not support the state type "${unknown.slice(0, 50)}"`)
-  return Effect.forEach(
+  for (const [name, mark] of Object.entries(marks)) {
+    if (stateMark.test(mark)) yield* stateOf(parts, name)
+    if (!parts.has(name)) return `the node does not support the state type "${name.slice(0, 50)}"`
+  }
+  return yield* Effect.forEach(
     parts.values(),
     ({ load, name }) => load({ from, mark: sealed && Object.hasOwn(marks, name) ? marks[name] : undefined }),
     { concurrency: "unbounded", discard: true }
@@ -126,4 +168,4 @@ export const load = (
       Effect.succeed(Cause.pretty(cause).split("\n", 1)[0]?.slice(0, 200) ?? "loading failed")
     )
   )
-}
+})

@@ -1,19 +1,27 @@
-/** The RPCs that replicate an application's state. Releases before 0.5.0 do not know them, and use `ClusterPart`. */
+/** The RPCs that replicate an application's state. Members on 0.5.0 ignore the optional fields and do not know
+ * `StateWrite`. Earlier releases know none of these, and use `ClusterPart`. */
 import type * as Effect from "effect/Effect"
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcSchema from "effect/rpc/RpcSchema"
 import * as Schema from "effect/Schema"
 import type * as Stream from "effect/Stream"
+import type { Run } from "../swim/Member.ts"
 import { NotMaster, PartUnavailable } from "./ClusterError.ts"
 import { Version } from "./state/Version.ts"
 
 /** The JSON of a value, or null for a key that has none. */
 const Text = Schema.NullOr(Schema.String)
 const Entries = Schema.Array(Schema.Tuple([Schema.String, Text]))
+/** An entry's remaining lifetime in milliseconds. It is relative, so that clock skew cannot expire an entry. */
+const ttl = Schema.optional(Schema.Finite)
 
-/** For each write in a batch, why it was rejected, or null if it was applied. */
-const Rejections = Schema.Array(Text)
-export type Rejections = typeof Rejections.Type
+/** How the application uses a state. A member that only holds the state learns this from the others. */
+const Usage = Schema.Struct({
+  /** The time since a member last provided the state to its application, in milliseconds. */
+  idle: Schema.Finite,
+  minMembers: Schema.optional(Schema.Finite)
+})
+export type Usage = typeof Usage.Type
 
 export const Status = Schema.Struct({
   /** Null if the member holds no copy. */
@@ -22,7 +30,18 @@ export const Status = Schema.Struct({
   /** Whether it is a master that has finished its recovery. */
   isServing: Schema.Boolean,
   /** Why the member's latest value cannot be copied. */
-  problem: Text
+  problem: Text,
+  detail: Schema.optionalKey(Schema.Struct({
+    usage: Usage,
+    isLeaving: Schema.Boolean,
+    /** Grows while the member loads a copy. */
+    progress: Schema.Finite,
+    /** The reign that the member follows. */
+    reign: Schema.NullOr(Schema.Struct({ epoch: Schema.Finite, bootId: Schema.Finite })),
+    /** The member's clock, in Unix milliseconds, and its monotonic clock. */
+    time: Schema.Finite,
+    sentAt: Schema.Finite
+  }))
 })
 export type Status = typeof Status.Type
 
@@ -32,41 +51,96 @@ export const Frame = Schema.Struct({
   /** Whether the batch replaces every entry. */
   isSnapshot: Schema.Boolean,
   entries: Entries,
-  isLast: Schema.Boolean
+  isLast: Schema.Boolean,
+  detail: Schema.optionalKey(Schema.Struct({
+    /** The time from the request to this frame, in milliseconds. */
+    elapsed: Schema.Finite,
+    /** The time since `version` was known to be the master's latest, in milliseconds. Null if it never was. */
+    age: Schema.NullOr(Schema.Finite),
+    /** Each entry's writer, sequence number and lifetime. See `Frames`. */
+    writers: Schema.Array(Schema.String),
+    stamps: Schema.Uint8Array
+  }))
 })
 export type Frame = typeof Frame.Type
 
-/** A `replica` offers its copy to the master and follows it. A `recovery` copies from any member. A `cache` receives
- * changes, but no snapshots. */
-const Purpose = Schema.Literals(["replica", "recovery", "cache"])
-export type Purpose = typeof Purpose.Type
+const Follow = Schema.Struct({
+  name: Schema.String,
+  /** A `replica` offers its copy to the master and follows it. A `recovery` copies from any member. A `cache` receives
+   * changes, but no snapshots. */
+  purpose: Schema.Literals(["replica", "recovery", "cache"]),
+  version: Schema.NullOr(Version),
+  /** Asks for an empty batch after this many milliseconds without a change, and for each frame's `detail`. */
+  heartbeat: Schema.optionalKey(Schema.Finite),
+  /** Asks for every change since the two copies diverged, as one batch. */
+  isMerge: Schema.optionalKey(Schema.Boolean)
+})
+export type Follow = typeof Follow.Type
 
+const Write = Schema.Struct({
+  key: Schema.String,
+  text: Text,
+  ttl,
+  /** Makes the write conditional on the key's current text. Without `ttl`, such a write keeps the entry's lifetime. */
+  expected: Schema.optionalKey(Text),
+  /** Repeats a write that a former master acknowledged, unless the key has a later one. */
+  restores: Schema.optional(Schema.Struct({ writer: Schema.String, sequence: Schema.Finite }))
+})
+export type Write = typeof Write.Type
+
+const Sender = Schema.Struct({
+  usage: Usage,
+  /** On the sender's monotonic clock. */
+  sentAt: Schema.Finite,
+  /** The highest sequence number among its acknowledged writes. Its next ones are stamped later, whatever the clocks. */
+  after: Schema.Finite
+})
+export type Sender = typeof Sender.Type
+
+const Outcome = Schema.Union([
+  Schema.TaggedStruct("Written", { writer: Schema.String, sequence: Schema.Finite, ttl }),
+  /** A conditional write was not applied. */
+  Schema.TaggedStruct("Changed", { text: Text }),
+  Schema.TaggedStruct("Rejected", { detail: Schema.String })
+])
+export type Outcome = typeof Outcome.Type
+
+const Ask = Schema.Struct({
+  name: Schema.String,
+  usage: Schema.optionalKey(Usage),
+  /** Set by a member that is stopping, to ask the receiver to load its copy. */
+  offers: Schema.optionalKey(Version)
+})
+export type Ask = typeof Ask.Type
+
+const Found = Schema.Struct({ mark: Schema.String, text: Text, ttl })
 const name = Schema.String
+const writeError = Schema.Union([NotMaster, PartUnavailable])
 
 export const rpcs = [
-  /** Describes the receiver's copy. Returns null if it does not provide the state. */
-  Rpc.make("StateStatus", { payload: { name }, success: Schema.NullOr(Status) }),
+  /** Describes the receiver's copy. Returns null if it cannot hold the state. */
+  Rpc.make("StateStatus", { payload: Ask, success: Schema.NullOr(Status) }),
   /** Streams the changes since `version`, or a snapshot if the receiver no longer has them, and then each batch. */
-  Rpc.make("StateFollow", {
-    payload: { name, purpose: Purpose, version: Schema.NullOr(Version) },
-    success: RpcSchema.Stream(Frame, PartUnavailable)
+  Rpc.make("StateFollow", { payload: Follow, success: RpcSchema.Stream(Frame, PartUnavailable) }),
+  Rpc.make("StateGet", { payload: { name, key: Schema.String }, success: Found, error: PartUnavailable }),
+  /** Applies writes in one step, so that a handover cannot make their sender repeat some of them. */
+  Rpc.make("StateWrite", {
+    payload: { name, sender: Sender, writes: Schema.Array(Write) },
+    success: Schema.Array(Outcome),
+    error: writeError
   }),
-  Rpc.make("StateGet", {
-    payload: { name, key: Schema.String },
-    success: Schema.Struct({ mark: Schema.String, text: Text }),
-    error: PartUnavailable
-  }),
-  Rpc.make("StateSet", {
-    payload: { name, entries: Entries },
-    success: Rejections,
-    error: Schema.Union([NotMaster, PartUnavailable])
-  })
+  /** The writes of 0.5.0. Returns why each was rejected, or null if it was applied. */
+  Rpc.make("StateSet", { payload: { name, entries: Entries }, success: Schema.Array(Text), error: writeError })
 ] as const
 
-/** Serves the RPCs for one state. */
+/** Serves the RPCs for one state. `from` is the caller. */
 export interface Handlers {
-  readonly status: Effect.Effect<Status>
-  readonly follow: (purpose: Purpose, version: Version | null) => Stream.Stream<Frame, PartUnavailable>
-  readonly get: (key: string) => Effect.Effect<{ readonly mark: string; readonly text: string | null }, PartUnavailable>
-  readonly set: (entries: typeof Entries.Type) => Effect.Effect<Rejections, NotMaster | PartUnavailable>
+  readonly status: (from: Run, request: Ask) => Effect.Effect<Status>
+  readonly follow: (from: Run, request: Follow) => Stream.Stream<Frame, PartUnavailable>
+  readonly get: (key: string) => Effect.Effect<typeof Found.Type, PartUnavailable>
+  readonly write: (
+    from: Run,
+    writes: ReadonlyArray<Write>,
+    sender?: Sender
+  ) => Effect.Effect<ReadonlyArray<Outcome>, NotMaster | PartUnavailable>
 }

@@ -1,184 +1,160 @@
-/** The side of a state that receives it: a replica follows the master, and a worker reads from a replica. */
+/** The side of a state that receives it: it keeps a full copy or a cache current, from whichever source works. */
 import * as Effect from "effect/Effect"
-import * as Schedule from "effect/Schedule"
 import type { PartUnavailable } from "../cluster/ClusterError.ts"
-import * as HandoverDriver from "../cluster/state/HandoverDriver.ts"
-import * as Rendezvous from "../cluster/state/Rendezvous.ts"
 import * as Version from "../cluster/state/Version.ts"
 import type { Run } from "../swim/Member.ts"
-import type { Holder } from "./Holder.ts"
-import type { Master } from "./Master.ts"
-import type { Entry } from "./Table.ts"
+import * as Feed from "./Feed.ts"
+import { defaults, type Holder } from "./Holder.ts"
+import * as Inquiry from "./Inquiry.ts"
+import type { Answered } from "./Survey.ts"
+import * as WholeValue from "./WholeValue.ts"
 
-/** A member that has become a worker keeps its copy current for this long, while the new replicas load theirs. */
-const lingerTime = "15 seconds"
 const loadTimeout = "10 seconds"
-const getTimeout = "1 second"
-/** How many replicas a worker tries, starting with its own. */
-const maxReplicas = 3
+/** How often a member that uses a second-choice source tries the first again. */
+const probeInterval = "5 seconds"
+/** Durations are in milliseconds. */
+const retryDelay = { min: 100, max: 1000 }
 
-export class Follower<A> {
-  /** Whether the current master has accepted this member's copy and sent its own. */
-  isCurrent = false
-  /** Set while this member cannot decode the changes. */
-  failure: PartUnavailable | undefined
-  /** Whether the application has read the state. A worker subscribes to its replica only then. */
-  isReading = false
-  /** Counts the handovers to this member that had to restart its subscription. */
-  invitations = 0
-  private readonly holder: Holder<A>
-  private readonly master: Master<A>
+export class Follower {
+  /** The replica that keeps the cache current. */
+  cacheSource: Run | undefined
+  /** Why the first-choice source last failed. */
+  failure: string | undefined
+  private readonly holder: Holder
 
-  constructor(holder: Holder<A>, master: Master<A>) {
+  constructor(holder: Holder) {
     this.holder = holder
-    this.master = master
   }
 
-  get isSuccessor(): boolean {
-    return this.holder.actor.peek(({ succession }) => HandoverDriver.isFollowing(succession))
+  /** Whether the table has gone unconfirmed for so long that another source is worth a try. */
+  private get isLagging(): boolean {
+    const { holder } = this
+    return holder.now() - holder.table.confirmedAt > Math.min(holder.settings.maxStaleness, defaults.maxStaleness)
   }
 
-  /** The replicas that this member reads from, in order of preference. */
-  get replicas(): ReadonlyArray<Run> {
-    return this.holder.actor.peek(({ self, topology }) =>
-      Rendezvous.order(self.id, topology.assignment.replicas.filter(({ id }) => id !== self.id), maxReplicas)
+  /** Keeps a full copy. Until the copy has loaded, a cache serves the reads. */
+  readonly follow: Effect.Effect<never> = Effect.suspend(() => {
+    const { holder } = this
+    const sources = () => holder.state.duty._tag === "Following" ? holder.state.duty.sources : []
+    const meanwhile = Effect.raceFirst(
+      Effect.andThen(holder.until(() => holder.state.isReading), this.cache),
+      holder.until(() => holder.table.entries !== undefined)
     )
-  }
-
-  private readonly succeeded: Effect.Effect<void> = Effect.suspend(() => {
-    this.master.discardDraft()
-    this.isCurrent = true
-    this.failure = undefined
-    return this.holder.track(undefined)
+    return Effect.raceFirst(this.repeat(sources, false), Effect.andThen(meanwhile, Effect.never))
   })
 
-  /** Repeats a subscription. An unreachable master is a matter for the election, so it is not reported here. */
-  private repeat(subscribe: Effect.Effect<void, PartUnavailable>): Effect.Effect<never> {
-    return Effect.forever(Effect.catch(subscribe, (error) => {
-      this.isCurrent = false
-      if (error.isTransient) return Effect.sleep("100 millis")
-      this.failure = error
-      this.holder.notify()
-      return Effect.andThen(this.holder.track(error), Effect.sleep("1 second"))
+  readonly cache: Effect.Effect<never> = Effect.suspend(() => this.repeat(() => this.holder.state.view.replicas, true))
+
+  /** Tries the sources in order, and starts over whenever the first one changes. */
+  private repeat(sources: () => ReadonlyArray<Run>, isCache: boolean): Effect.Effect<never> {
+    const { holder } = this
+    let delay = retryDelay.min
+    return Effect.forever(Effect.gen({ self: this }, function*() {
+      yield* holder.until(() => sources().length > 0)
+      const [first] = sources()
+      // Switching would waste the part of a snapshot that has arrived.
+      const isBusy = () => !isCache && holder.transfers.loading > 0
+      const isOutdated = holder.until(() => sources()[0]?.bootId !== first?.bootId && !isBusy())
+      const round = Effect.forEach(sources(), (source) => {
+        const attempt = Effect.catch(this.subscribe(source, isCache), ({ detail }) =>
+          Effect.sync(() => {
+            if (source === first) this.failure = detail
+          }))
+        return source === first || first === undefined ? attempt : Effect.raceFirst(attempt, this.probe(first, isBusy))
+      }, { discard: true })
+      const pause = Effect.suspend(() => {
+        delay = this.isLagging ? Math.min(retryDelay.max, 1.2 * delay) : retryDelay.min
+        return Effect.sleep(delay)
+      })
+      yield* Effect.raceFirst(Effect.andThen(round, pause), isOutdated)
     }))
   }
 
-  /** Keeps a full copy of the master's state. A master that runs 0.4.0 must be polled. */
-  follow(master: Run, epoch: number): Effect.Effect<never> {
-    const { holder } = this
-    const poll = holder.copyLegacy(master, epoch).pipe(
-      Effect.andThen(this.succeeded),
-      Effect.andThen(Effect.sleep(holder.options.interval)),
-      Effect.forever
-    )
-    return Effect.andThen(
-      this.master.flush,
-      this.repeat(Effect.flatMap(holder.ask(master), (answer) =>
-        answer === null
-          ? Effect.sleep("1 second")
-          : answer.isLegacy
-          ? poll
-          : holder.receive(master, "replica", this.succeeded)))
-    )
+  /** Completes once `source` responds. */
+  private probe(source: Run, isBusy: () => boolean): Effect.Effect<void> {
+    return Effect.asVoid(Effect.repeat(Effect.delay(Inquiry.ask(this.holder, source), probeInterval), {
+      until: (reply) => reply._tag === "Answer" && reply.version !== null && !isBusy()
+    }))
   }
 
-  /** Gives up the full copy once the master has it, unless this member is about to become master. */
-  readonly linger: Effect.Effect<void> = Effect.suspend(() =>
-    Effect.repeat(Effect.sleep(lingerTime), { until: () => this.isCurrent && !this.isSuccessor }).pipe(
-      Effect.map(() => {
-        this.holder.table.release()
-        this.holder.notify()
-      })
-    )
-  )
-
-  /** Keeps the cache current. */
-  subscribe(replicas: ReadonlyArray<Run>): Effect.Effect<never> {
+  private subscribe(source: Run, isCache: boolean): Effect.Effect<void, PartUnavailable> {
     const { holder } = this
-    return this.repeat(
-      Effect.firstSuccessOf(
-        replicas.map((replica) =>
-          Effect.flatMap(holder.ask(replica), (answer) =>
-            answer === null || answer.isLegacy
-              ? Effect.fail(holder.fail(`cannot be read from ${replica.id}`, true))
-              : holder.receive(replica, "cache", this.succeeded))
-        )
-      )
-    )
+    return Effect.flatMap(Inquiry.ask(holder, source), (reply) => {
+      if (reply._tag === "Answer") return isCache ? this.fillCache(reply) : this.fillCopy(reply)
+      const problem = reply._tag === "Without" ? "is not provided by the release on" : "cannot be reached on"
+      return Effect.fail(holder.fail(`${problem} ${source.id}`, true))
+    })
+  }
+
+  private fillCopy({ member, protocol, version }: Answered): Effect.Effect<void, PartUnavailable> {
+    const { holder } = this
+    const { reign } = holder.state.view
+    const isMaster = reign?.bootId === member.bootId
+    if (protocol === "0.4.0" && isMaster) {
+      const poll = Effect.suspend(() => WholeValue.copy(holder, member, holder.state.view.reign?.epoch ?? 0))
+      return Effect.forever(Effect.andThen(poll, Effect.sleep(holder.settings.interval)))
+    }
+    // Only the master can take in writes that it lacks. Any other source must already have them.
+    const includesOwn = (other: Version.Version) => Version.contains(other, holder.table.held ?? Version.initial)
+    const behind = () => holder.fail(`is further behind on ${member.id}`, true)
+    if (!isMaster && (protocol === "0.4.0" || version === null || !includesOwn(version))) return Effect.fail(behind())
+    const request = {
+      from: member,
+      purpose: isMaster ? "replica" : "recovery",
+      isLegacy: protocol !== "current"
+    } as const
+    return Feed.receive(holder, request, (batch) =>
+      Effect.suspend(() => {
+        if (holder.state.duty._tag !== "Following" || !includesOwn(batch.version)) return Effect.fail(behind())
+        Feed.install(holder, batch, false)
+        // A batch that brought something new is worth staying for, however late it is.
+        return Effect.succeed(isMaster || !this.isLagging || batch._tag === "Snapshot" || batch.entries.length > 0)
+      }))
+  }
+
+  private fillCache({ isMaster, member, protocol, version }: Answered): Effect.Effect<void, PartUnavailable> {
+    const { holder } = this
+    const { table } = holder
+    const isBehind = version === null ||
+      (!Version.contains(version, table.version ?? Version.initial) && !this.isLagging)
+    if (isBehind || isMaster || protocol === "0.4.0") {
+      return Effect.fail(holder.fail(`cannot be read from ${member.id}`, true))
+    }
+    return Feed.receive(
+      holder,
+      { from: member, purpose: "cache", isLegacy: protocol !== "current" },
+      (batch) =>
+        Effect.sync(() => {
+          if (table.entries !== undefined) return false
+          this.cacheSource = member
+          Feed.install(holder, batch, true)
+          return !this.isLagging || (batch._tag === "Changes" && batch.entries.length > 0)
+        })
+    ).pipe(Effect.ensuring(Effect.sync(() => this.cacheSource = undefined)))
   }
 
   /** Loads the master's state for a handover. If `mark` is set, the master has paused writes at that mark. */
   load(from: Run, mark: string | undefined): Effect.Effect<void, PartUnavailable> {
-    const { holder, master } = this
-    const has = (version: Version.Version) => holder.table.isFull && Version.contains(holder.table.held, version)
-    return Effect.gen({ self: this }, function*() {
-      const reign = holder.actor.peek(({ election }) => election.reign)
-      const final = mark === undefined ? undefined : Version.fromMark(mark, undefined)
-      if (mark === undefined && !this.isCurrent) {
-        this.failure = undefined
-        this.invitations++
-        holder.notify()
-      }
-      if (final === undefined || !has(final)) {
-        const answer = yield* holder.ask(from)
-        if (answer?.problem) return yield* holder.fail(answer.problem)
-        if (answer?.isLegacy) yield* holder.copyLegacy(from, reign?.epoch ?? 0)
-        const needed = final ?? answer?.version
-        // A master without a usable copy has nothing to pass on. Its successor asks the other members instead.
-        if (!needed || !Version.isWritten(needed)) return
-        yield* holder.until(() => has(needed) || this.failure !== undefined)
-        if (this.failure !== undefined && !has(needed)) return yield* this.failure
-      }
-      if (Version.isWritten(final)) master.inherited = reign
-    }).pipe(Effect.timeoutOrElse({ duration: loadTimeout, orElse: () => holder.fail("did not load in time", true) }))
-  }
-
-  /** Returns the entry from this member's copy or cache, or undefined if another member must be asked. */
-  peek(key: string): Entry<A> | undefined {
-    const { holder: { table }, master } = this
-    if (master.reign === undefined ? this.failure !== undefined : !master.isServing) return undefined
-    if (master.draft !== undefined) return { key, text: "", value: master.draft.value }
-    return master.pending.get(key) ?? table.entries.get(key) ??
-      (table.isFull ? { key, text: null, value: undefined } : undefined)
-  }
-
-  startReading(): void {
-    if (this.isReading) return
-    this.isReading = true
-    this.holder.notify()
-  }
-
-  /** Reads an entry locally or from a replica, and retries for five seconds. */
-  read(key: string): Effect.Effect<Entry<A>, PartUnavailable> {
-    const { holder, master } = this
-    const attempt = Effect.suspend(() => {
-      this.startReading()
-      const entry = this.peek(key)
-      if (entry !== undefined) return Effect.succeed(entry)
-      const replicas = master.reign === undefined ? this.replicas : []
-      const failure = master.reign === undefined ? this.failure : master.blocked
-      if (failure !== undefined || replicas.length === 0) {
-        return Effect.fail(failure ?? holder.fail("has no reachable copy yet", true))
-      }
-      return Effect.flatMap(
-        Effect.firstSuccessOf(replicas.map((replica) => this.get(replica, key))),
-        ({ mark, text }) =>
-          Effect.tap(holder.decode(key, text), (entry) => Effect.sync(() => holder.table.cache(entry, mark)))
-      )
-    })
-    return Effect.catch(
-      attempt,
-      () =>
-        Effect.retry(attempt, { schedule: Schedule.spaced("50 millis").pipe(Schedule.upTo({ duration: "5 seconds" })) })
-    )
-  }
-
-  private get(replica: Run, key: string) {
     const { holder } = this
-    return holder.call(replica, getTimeout, (client) =>
-      Effect.catchDefect(
-        client.StateGet({ name: holder.options.name, key }),
-        () => Effect.fail(holder.fail(`cannot be read from ${replica.id}, which may run an older release`, true))
-      ))
+    const has = (version: Version.Version) => Version.contains(holder.table.held, version)
+    return Effect.gen(function*() {
+      // A recruit finishes loading even if the handover times out, so that the next attempt succeeds.
+      holder.dispatch({ _tag: "Recruited", by: from })
+      const { reign } = holder.state.view
+      const final = mark === undefined ? undefined : Version.fromMark(mark, undefined)
+      if (final === undefined || !has(final)) {
+        const reply = yield* Inquiry.ask(holder, from)
+        if (reply._tag === "Without") return
+        if (reply._tag !== "Answer") return yield* holder.fail(`is unavailable on ${from.id}`, true)
+        if (reply.problem !== null) return yield* holder.fail(reply.problem)
+        if (reply.protocol === "0.4.0") yield* WholeValue.copy(holder, from, reign?.epoch ?? 0)
+        const needed = final ?? reply.version ?? undefined
+        // A master without a copy has nothing to pass on. Its successor asks the other members instead.
+        if (!Version.isWritten(needed)) return
+        yield* holder.until(() => has(needed))
+      }
+      yield* holder.draft?.verify ?? Effect.void
+      if (Version.isWritten(final)) holder.dispatch({ _tag: "Inherited", reign })
+    }).pipe(Effect.timeoutOrElse({ duration: loadTimeout, orElse: () => holder.fail("did not load in time", true) }))
   }
 }

@@ -1,117 +1,255 @@
-/** Holds one state on one member, and transfers its entries to and from other members. `Master` and `Follower` decide
- * when. */
+/** Holds one state on one member: its table, its `Duty`, and the means to call other members and report trouble. */
+import type * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
+import * as Metric from "effect/Metric"
 import * as PubSub from "effect/PubSub"
+import * as Queue from "effect/Queue"
 import * as Schema from "effect/Schema"
-import * as Stream from "effect/Stream"
 import type { ClusterActor } from "../cluster/ClusterActor.ts"
 import { PartUnavailable } from "../cluster/ClusterError.ts"
 import * as PeerCalls from "../cluster/PeerCalls.ts"
 import * as Problems from "../cluster/Problems.ts"
-import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
+import * as HybridClock from "../cluster/state/HybridClock.ts"
 import * as Version from "../cluster/state/Version.ts"
-import type { Frame, Purpose, Status } from "../cluster/StateRpc.ts"
-import * as Peers from "../peers/Peers.ts"
+import type { Usage } from "../cluster/StateRpc.ts"
+import { monotonicMillis } from "../membership/Alarm.ts"
 import type { Run } from "../swim/Member.ts"
-import * as Table from "./Table.ts"
+import * as Duty from "./Duty.ts"
+import type { Entries } from "./Entries.ts"
+import * as Metrics from "./Metrics.ts"
+import * as Outlook from "./Outlook.ts"
+import { type Position, Table } from "./Table.ts"
 
 /** Reports that acknowledged updates were lost, or may have been. */
 export interface Loss {
   /** `failover`: the master failed, and its last updates may not have been copied. `reset`: no reachable member had a
-   * copy, so the state restarted from its initial value. `conflict`: two masters accepted updates, and those of one
-   * were discarded. `invalid`: the value cannot be encoded, so updates are not being copied. `shutdown`: this member
-   * stopped without a successor. */
+   * copy, so the state restarted from its initial value. `conflict`: two masters accepted updates to the same key or
+   * value, and those of one were discarded. `invalid`: the value cannot be encoded, so updates are not being copied.
+   * `shutdown`: this member stopped without a successor. */
   readonly reason: "failover" | "reset" | "conflict" | "invalid" | "shutdown"
   readonly message: string
+  /** For a conflict in a map, the first 1,000 keys that conflicted. */
+  readonly keys?: ReadonlyArray<string>
+  /** For a conflict in a map, the number of keys that conflicted. */
+  readonly count?: number
 }
 
-export interface Options<A> {
-  /** The name that members exchange. */
-  readonly name: string
-  /** The name in messages. */
-  readonly label: string
-  readonly json: Schema.Codec<A, string>
-  /** Whether the state is a single value, which is stored under `wholeKey`. */
-  readonly isWhole: boolean
-  /** The minimum time between batches, in milliseconds. */
+/** Durations are in milliseconds. */
+export interface Settings {
+  /** The minimum time between batches. */
   readonly interval: number
+  /** How long a copy stays readable, beyond `interval`, after it was last known to be current. */
+  readonly maxStaleness: number
+  readonly minMembers: number | undefined
+  readonly onLoss?: ((loss: Loss) => Effect.Effect<void>) | undefined
 }
 
-/** A member's `Status`. A member that runs 0.4.0 is `isLegacy`. */
-export interface Answer extends Status {
-  readonly isLegacy: boolean
+/** The master's latest value of a `layerState`, which is encoded only once per batch. */
+export interface Draft {
+  readonly isPending: () => boolean
+  /** Why the value cannot be encoded. */
+  readonly problem: () => string | null
+  /** Encodes the value and writes it. */
+  readonly flush: Effect.Effect<void>
+  /** Forgets the value, because another member's copy replaces it. */
+  readonly discard: () => void
+  /** Fails if this member cannot decode its copy. */
+  readonly verify: Effect.Effect<void, PartUnavailable>
 }
 
+export interface Resources {
+  readonly actor: ClusterActor["Service"]
+  readonly clock: Clock.Clock
+  readonly losses: PubSub.PubSub<Loss>
+  /** The latest duty that has yet to start. */
+  readonly duties: Queue.Queue<Duty.Duty>
+}
+
+/** A `layerState` is stored under this key. */
 export const wholeKey = ""
-const statusTimeout = "1 second"
-const legacyTimeout = "10 seconds"
-const decoder = new TextDecoder()
+/** Ends the name of a map on the wire. */
+export const mapSuffix = "[]"
+export const defaults: Settings = { interval: 100, maxStaleness: 5000, minMembers: undefined }
+/** A state that no member has provided for this long is no longer passed on. */
+const maxIdle = 24 * 60 * 60_000
+/** A master that has had the role for this long has finished replacing its predecessor. */
+const settleTime = 10_000
 
 export const summary = (message: string): string => message.replaceAll(/\s+/g, " ").slice(0, 150)
 
-export class Holder<A> {
-  readonly table = new Table.Table<A>()
+export class Holder {
+  readonly table = new Table()
   readonly actor: ClusterActor["Service"]
-  readonly options: Options<A>
-  readonly losses: PubSub.PubSub<Loss>
+  readonly resources: Resources
+  readonly name: string
+  readonly isMap: boolean
+  /** The name in messages. */
+  readonly label: string
+  /** Undefined unless this member provides the state to its application. */
+  private own: Settings | undefined
+  private draftOf: Draft | undefined
+  private heard: { readonly usedAt: number; readonly minMembers: number | undefined }
+  private machine: Duty.State
+  /** A version that reads may have seen, and that the table has since fallen behind. */
+  private floor: { readonly version: Version.Version; readonly since: number } | undefined
+  private clockOffset = -Infinity
   private changed = Deferred.makeUnsafe<void>()
+  /** Counts the frames of the snapshots that this member sends and receives. */
+  readonly transfers = { sent: 0, received: 0, loading: 0 }
 
-  constructor(actor: ClusterActor["Service"], options: Options<A>, losses: PubSub.PubSub<Loss>) {
-    this.actor = actor
-    this.options = options
-    this.losses = losses
+  constructor(name: string, resources: Resources, isAdopted: boolean) {
+    this.actor = resources.actor
+    this.resources = resources
+    this.name = name
+    this.isMap = name.endsWith(mapSuffix)
+    this.label = this.isMap ? name.slice(0, -mapSuffix.length) : name
+    const now = this.now()
+    this.heard = { usedAt: -Infinity, minMembers: undefined }
+    const isSettled = isAdopted && now - this.actor.peek(({ election }) => election.reignSince) > settleTime
+    this.machine = Duty.make(this.actor.peek(Outlook.viewOf), now, isSettled)
+    Queue.offerUnsafe(resources.duties, this.machine.duty)
   }
 
-  /** Makes every `until` check its condition again. */
+  get state(): Duty.State {
+    return this.machine
+  }
+
+  get draft(): Draft | undefined {
+    return this.draftOf
+  }
+
+  get settings(): Settings {
+    return this.own ?? { ...defaults, minMembers: this.heard.minMembers }
+  }
+
+  get isProvided(): boolean {
+    return this.own !== undefined
+  }
+
+  /** Whether the state has been dropped from the application for good. */
+  get isAbandoned(): boolean {
+    return this.usage.idle >= maxIdle
+  }
+
+  get usage(): Usage {
+    const idle = this.isProvided ? 0 : Math.min(maxIdle, Math.max(1, this.now() - this.heard.usedAt))
+    return { idle, minMembers: this.settings.minMembers }
+  }
+
+  provide(settings: Settings, draft?: Draft): void {
+    this.own = settings
+    this.draftOf = draft
+    this.notify()
+  }
+
+  /** Learns how another member uses the state. A member on 0.5.0 does not say, but always provides it. */
+  hear({ idle, minMembers }: Usage = { idle: 0 }): void {
+    const usedAt = this.now() - idle
+    if (usedAt >= this.heard.usedAt) this.heard = { usedAt, minMembers }
+  }
+
+  now(): number {
+    return monotonicMillis(this.resources.clock)
+  }
+
+  /** Notes a version that has just arrived, so that this member's clock keeps up with its master's from then on. */
+  synchronize(version: Version.Version): void {
+    this.clockOffset = Math.max(this.clockOffset, Version.latest(version) - HybridClock.tick * Math.ceil(this.now()))
+  }
+
+  /** The sequence number for the present: by the wall clock, or by a former master's if that one was ahead. */
+  sequenceNow(): number {
+    const own = HybridClock.sequenceAt(this.resources.clock.currentTimeMillisUnsafe())
+    return Math.max(own, this.clockOffset + HybridClock.tick * Math.floor(this.now()))
+  }
+
+  /** Runs the state machine on the cluster as it is now, and then on `event`. */
+  dispatch(event?: Duty.Event): void {
+    const hasCopy = this.table.entries !== undefined
+    const observed: Duty.Event = { _tag: "Observed", view: this.actor.peek(Outlook.viewOf), hasCopy }
+    for (const input of event === undefined ? [observed] : [observed, event]) {
+      const [next, outputs] = Duty.step(this.machine, input, this.now())
+      this.machine = next
+      if (outputs.includes("Release")) {
+        const { confirmedAt, version } = this.table
+        this.table.reset(next.isReading && version !== undefined ? { confirmedAt, version } : undefined, undefined)
+      }
+      if (outputs.includes("Start")) Queue.offerUnsafe(this.resources.duties, next.duty)
+    }
+    this.notify()
+  }
+
+  /** Replaces the table's contents. If that takes it back in time, reads wait for it to catch up. */
+  replace(position: Position, entries: Entries | undefined): void {
+    const { version } = this.table
+    if (version !== undefined && !Version.contains(position.version, version)) {
+      this.floor ??= { version, since: this.now() }
+    }
+    this.table.reset(position, entries)
+    this.dispatch()
+  }
+
+  /** Since when the table has been behind a version that reads may have seen. */
+  get behindSince(): number | undefined {
+    if (this.floor !== undefined && Version.contains(this.table.version, this.floor.version)) this.floor = undefined
+    return this.floor?.since
+  }
+
+  /** Gives up on the updates that the table is behind by. */
+  writeOff(): void {
+    this.floor = undefined
+    this.notify()
+  }
+
+  /** Makes every `until` check its condition again. It also runs at least once per second. */
   notify(): void {
     const { changed } = this
     this.changed = Deferred.makeUnsafe()
     Deferred.doneUnsafe(changed, Exit.void)
   }
 
+  /** A `Deferred` resumes its waiters at once, in the middle of the step that called `notify`, so a waiter yields first. */
   until(condition: () => boolean): Effect.Effect<void> {
-    return Effect.suspend(() =>
-      condition() ? Effect.void : Effect.flatMap(Deferred.await(this.changed), () => this.until(condition))
-    )
+    const check: Effect.Effect<void> = Effect.suspend(() => condition() ? Effect.void : wait())
+    const wait = (): Effect.Effect<void> =>
+      Effect.flatMap(Deferred.await(this.changed), () => condition() ? Effect.andThen(Effect.yieldNow, check) : wait())
+    return check
   }
 
   describe(problem: string): string {
-    return `the state "${this.options.label}" ${problem}`
+    return `the state "${this.label}" ${problem}`
   }
 
   fail(problem: string, isTransient = false): PartUnavailable {
     return new PartUnavailable({ detail: this.describe(problem), isTransient })
   }
 
-  lose(reason: Loss["reason"], problem: string): Effect.Effect<void> {
-    const message = this.describe(problem)
+  lose(reason: Loss["reason"], problem: string, conflict?: Pick<Loss, "count" | "keys">): Effect.Effect<void> {
+    const loss: Loss = { reason, message: this.describe(problem), ...conflict }
     const log = reason === "failover" ? Effect.logWarning : Effect.logError
-    return Effect.andThen(
-      Effect.annotateLogs(log("state updates may be lost"), { reason, cause: message }),
-      Effect.asVoid(PubSub.publish(this.losses, { reason, message }))
-    )
+    return Effect.all([
+      // Keys may be secrets, such as session IDs, so they stay out of the log.
+      Effect.annotateLogs(log("state updates may be lost"), { reason, cause: loss.message }),
+      Metric.update(Metric.withAttributes(Metrics.losses, { state: this.label, reason }), 1),
+      PubSub.publish(this.resources.losses, loss),
+      Effect.suspend(() => this.own?.onLoss?.(loss) ?? Effect.void)
+    ], { discard: true })
   }
 
-  /** Reports that this member cannot decode another member's copy, or that it can again. */
-  track(error: PartUnavailable | undefined): Effect.Effect<void> {
-    const key = `state/${this.options.name}/${this.actor.self.bootId}`
-    return error === undefined ? Problems.resolve(key) : Problems.report(key, {
+  /** Reports an ongoing problem of the given kind, or that it is over. */
+  track(
+    kind: "unavailable" | "undecodable" | "stale",
+    report?: { readonly problem: string; readonly remedy: string }
+  ): Effect.Effect<void> {
+    const key = `state/${this.name}/${this.actor.self.bootId}/${kind}`
+    return report === undefined ? Problems.resolve(key) : Problems.report(key, {
       check: "handover",
-      message: error.message,
-      remedy: "Deploy a release whose schema accepts the state. Until then, this member cannot serve it."
+      message: this.describe(report.problem),
+      remedy: report.remedy,
+      isWarning: kind === "stale"
     })
-  }
-
-  decode(key: string, text: string | null): Effect.Effect<Table.Entry<A>, PartUnavailable> {
-    return text === null ? Effect.succeed({ key, text, value: undefined }) : Effect.mapBoth(
-      Schema.decodeEffect(this.options.json)(text),
-      {
-        onSuccess: (value) => ({ key, text, value }),
-        onFailure: ({ message }) => this.fail(`does not match the schema on ${this.actor.self.id}: ${summary(message)}`)
-      }
-    )
   }
 
   /** Calls a member, with a timeout unless `within` is undefined. */
@@ -126,103 +264,5 @@ export class Holder<A> {
       Schema.is(PeerCalls.Unavailable),
       ({ reason }) => Effect.fail(this.fail(`is unavailable on ${to.id} (${reason})`, true))
     )
-  }
-
-  /** Asks a member about its copy. Returns null if it does not provide the state. */
-  ask(member: Run): Effect.Effect<Answer | null, PartUnavailable> {
-    const status = this.call<Status | null | undefined, never>(member, statusTimeout, (client) =>
-      Effect.catchCauseIf(
-        client.StateStatus({ name: this.options.name }),
-        (cause) => Peers.unknownProcedure(cause) !== undefined,
-        () => Effect.undefined
-      ))
-    return Effect.flatMap(status, (status) => {
-      if (status !== undefined) return Effect.succeed(status && { ...status, isLegacy: false })
-      return Effect.map(this.fetchLegacy(member, ""), (copy): Answer => {
-        const version = copy && Version.fromMark(copy.mark, this.table.held)
-        return { version, isMaster: false, isServing: false, problem: null, isLegacy: true }
-      })
-    })
-  }
-
-  private fetchLegacy(from: Run, mark: string) {
-    const meta = this.actor.peek(({ topology }) => topology.nodes.get(from.id)?.meta)
-    return FeatureLevel.supports(meta, FeatureLevel.v2)
-      ? this.call(from, legacyTimeout, (client) => client.ClusterPart({ name: this.options.name, mark }))
-      : Effect.succeed(null)
-  }
-
-  /** Copies the value from a 0.4.0 member, unless this member's copy is newer. */
-  copyLegacy(from: Run, epoch: number): Effect.Effect<void, PartUnavailable> {
-    return Effect.gen({ self: this }, function*() {
-      const { table } = this
-      const copy = yield* this.fetchLegacy(from, Version.mark(table.held ?? Version.initial))
-      const entry = copy && (yield* this.decode(wholeKey, decoder.decode(copy.bytes)))
-      const version = Version.fromMark(copy?.mark ?? "", table.held, epoch)
-      if (table.isFull && Version.contains(table.held, version)) return
-      const entries = new Map(entry === null ? [] : [[wholeKey, entry]])
-      table.reset(Version.merge(version, table.held ?? Version.initial), entries, true)
-      this.notify()
-    })
-  }
-
-  /** Applies a member's batches, and runs `onBatch` after each. A `recovery` ends after the first. */
-  receive(from: Run, purpose: Purpose, onBatch: Effect.Effect<void>): Effect.Effect<void, PartUnavailable> {
-    return this.call(from, undefined, (client) => {
-      const { table } = this
-      const version = (purpose === "cache" ? table.version : table.held) ?? null
-      let staged = new Map<string, Table.Entry<A>>()
-      const take = Effect.fnUntraced({ self: this }, function*({ entries, isLast, isSnapshot, version }: Frame) {
-        for (const [key, text] of entries) staged.set(key, yield* this.decode(key, text))
-        if (!isLast) return
-        if (isSnapshot) table.reset(version, staged, purpose !== "cache")
-        else table.apply(version, [...staged.values()])
-        staged = new Map()
-        yield* onBatch
-        this.notify()
-      })
-      return client.StateFollow({ name: this.options.name, purpose, version }).pipe(
-        Stream.takeUntil(({ isLast }) => isLast && purpose === "recovery"),
-        Stream.runForEach(take)
-      )
-    })
-  }
-
-  /** Emits the changes after `mark`, and then each batch. It emits undefined if the changes are no longer known. A slow
-   * reader receives the batches that it missed as one. */
-  batches<B>(
-    mark: string | undefined,
-    read: (changes: ReadonlyArray<Table.Entry<A>> | undefined) => B
-  ): Stream.Stream<B> {
-    return Stream.suspend(() => {
-      const { table } = this
-      let isFirst = true
-      let cursor = mark
-      const isDue = () => table.version !== undefined && (isFirst || table.mark !== cursor)
-      return Stream.fromEffectRepeat(Effect.map(this.until(isDue), () => {
-        const changes = table.since(cursor)
-        isFirst = false
-        cursor = table.mark
-        return read(changes)
-      }))
-    })
-  }
-
-  /** Streams this member's copy to a member that has `since`, for as long as `isSource` holds. */
-  send(
-    since: Version.Version | null,
-    purpose: Purpose,
-    isSource: () => boolean
-  ): Stream.Stream<Frame, PartUnavailable> {
-    const { table } = this
-    const refusal = () => Stream.fail(this.fail(`has no current copy on ${this.actor.self.id}`, true))
-    if (!table.isFull || !isSource()) return refusal()
-    return Stream.flatten(this.batches(since === null ? undefined : Version.mark(since), (changes) => {
-      const { held: version } = table
-      if (version === undefined || !isSource()) return refusal()
-      const frames = Table.split(changes ?? (purpose === "cache" ? [] : [...table.entries.values()]))
-      const isSnapshot = changes === undefined
-      return Stream.map(Stream.fromIterable(frames, { chunkSize: 1 }), (frame) => ({ ...frame, version, isSnapshot }))
-    }))
   }
 }

@@ -1,316 +1,291 @@
-/** The master's side of a state: it finds the newest copy before it serves, accepts writes and batches them.
- *
- * Invariants: H1 (a write is checked and applied in one synchronous step, so none can follow the final mark), S1, S2. */
-import * as Clock from "effect/Clock"
+/** The master's side of a state, once it has recovered: it accepts writes, expires entries and merges the copies that
+ * other members offer. Invariants: H1, S1, S3. */
 import * as Effect from "effect/Effect"
-import * as Result from "effect/Result"
-import * as Schema from "effect/Schema"
-import * as Semaphore from "effect/Semaphore"
-import * as Grace from "../actor/Grace.ts"
 import { NotMaster, type PartUnavailable } from "../cluster/ClusterError.ts"
-import * as ElectionState from "../cluster/state/ElectionState.ts"
 import * as HandoverDriver from "../cluster/state/HandoverDriver.ts"
-import * as Reign from "../cluster/state/Reign.ts"
-import type * as Topology from "../cluster/state/Topology.ts"
 import * as Version from "../cluster/state/Version.ts"
-import { monotonicTime } from "../membership/Alarm.ts"
+import type { Outcome, Sender, Write } from "../cluster/StateRpc.ts"
 import type { BootId, Run } from "../swim/Member.ts"
-import { type Answer, type Holder, summary, wholeKey } from "./Holder.ts"
-import * as Table from "./Table.ts"
+import { Delays } from "./Delays.ts"
+import * as Duty from "./Duty.ts"
+import * as Entries from "./Entries.ts"
+import type { Holder } from "./Holder.ts"
+import * as Inquiry from "./Inquiry.ts"
+import * as Merge from "./Merge.ts"
+import * as Outlook from "./Outlook.ts"
+import { type Recovery, reportConflicts } from "./Recovery.ts"
+import * as Survey from "./Survey.ts"
+import { Turns } from "./Turns.ts"
+import { maxMapSize, type Writer } from "./Writer.ts"
 
-/** A member that has just started may be a seed that has found only part of its cluster, or none of it. Unless a master
- * hands it the state, it serves only once it has run this long, in milliseconds. */
-const discoveryTime = 3000
-/** How long a new master waits for a rival to step down, or for silent members if no other member has a copy. */
-const patience = 4000
-const pollInterval = "100 millis"
-/** Leaves room for the rest of the RPC frame. */
-const maxWholeBytes = 15 * 1024 * 1024
-const encoder = new TextEncoder()
+/** With `minMembers`, a master accepts writes for this many milliseconds after it last asked enough members. */
+const leaseTime = 1500
+const renewInterval = "300 millis"
+/** How long a write waits for a master whose recovery is blocked, in milliseconds. */
+const maxBlocked = 4000
+/** How many entries one tick checks for expiry. */
+const sweepSize = 5000
 
-/** An answer is undefined if the member did not respond. */
-type Answers = ReadonlyArray<{ readonly member: Topology.Node; readonly answer: Answer | null | undefined }>
+export class Master {
+  /** The members whose copies have writes that this one lacks. */
+  private readonly offers = new Map<BootId, Run>()
+  private readonly turns = new Turns()
+  private readonly delays = new Delays()
+  private lease = { since: -Infinity, members: 1 }
+  private readonly holder: Holder
+  private readonly writer: Writer
+  private readonly recovery: Recovery
 
-export class Master<A> {
-  /** The entries written since the last batch, and a bound on their size. */
-  readonly pending = new Map<string, Table.Entry<A>>()
-  growth = 0
-  /** A whole value that has not been encoded yet. */
-  draft: { readonly value: A } | undefined
-  /** Why `draft` cannot be encoded. */
-  problem: string | null = null
-  /** Set while this master cannot decode the newest copy. */
-  blocked: PartUnavailable | undefined
-  /** The reign whose final value this member loaded in a handover. */
-  inherited: Reign.Reign | undefined
-  /** Set from the start of a handover's last phase until the next write. */
-  isSealed = false
-  /** Counts the offers of a better copy, each of which restarts the recovery. */
-  offers = 0
-  /** Whether this member still had the role when it left or stopped. */
-  retiredAsMaster = false
-  private served: { readonly reign: Reign.Reign; readonly tenure: number; readonly offers: number } | undefined
-  private recoveries = 0
-  private led: Reign.Reign | undefined
-  /** Another master, whose updates the recovery has yet to account for. */
-  private replaced: BootId | undefined
-  private isRetired = false
-  private isDirty = false
-  private readonly encoding = Semaphore.makeUnsafe(1)
-  private readonly holder: Holder<A>
-  private readonly startedAt: number
-
-  constructor(holder: Holder<A>, startedAt: number) {
+  constructor(holder: Holder, writer: Writer, recovery: Recovery) {
     this.holder = holder
-    this.startedAt = startedAt
+    this.writer = writer
+    this.recovery = recovery
   }
 
-  /** The reign, if this member is its master and has not left. */
-  get reign(): Reign.Reign | undefined {
-    const { election } = this.holder.actor.peek((state) => state)
-    return !this.isRetired && ElectionState.isMaster(election) ? election.reign : undefined
-  }
-
-  /** Rejects all further writes. */
-  retire(): void {
-    this.retiredAsMaster ||= this.reign !== undefined
-    this.isRetired = true
-    this.holder.notify()
+  /** Whether this member is master and has not left. It reads the election itself, which the duty may not have seen yet. */
+  get hasRole(): boolean {
+    const { actor, state } = this.holder
+    return state.retired === undefined && actor.peek(({ role }) => role === "master")
   }
 
   get isServing(): boolean {
-    return this.served !== undefined && this.served.reign === this.reign && this.served.offers === this.offers
+    const { holder } = this
+    const { duty } = holder.state
+    return duty._tag === "Serving" && duty.reign === holder.actor.peek(({ election }) => election.reign) &&
+      Duty.isServing(holder.state, holder.now())
+  }
+
+  private get hasLease(): boolean {
+    return (this.holder.settings.minMembers ?? 1) <= 1 || this.holder.now() - this.lease.since < leaseTime
+  }
+
+  private get isOpen(): boolean {
+    return this.holder.actor.peek(({ succession }) => HandoverDriver.isOpen(succession))
+  }
+
+  /** Why this master cannot accept writes, other than a pause that will end by itself. */
+  get obstacle(): string | undefined {
+    if (!this.isServing) return this.holder.state.duty._tag === "Recovering" ? this.recovery.obstacle : undefined
+    if (this.hasLease) return undefined
+    const { actor, settings } = this.holder
+    return `needs ${settings.minMembers} members, and its master ${actor.self.id} can reach ${this.lease.members}`
   }
 
   /** Waits for a recovery in progress. */
   readonly settled: Effect.Effect<void> = Effect.suspend(() =>
-    this.holder.until(() => this.reign === undefined || this.blocked !== undefined || this.isServing)
+    this.holder.until(() => !this.hasRole || this.isServing || this.obstacle !== undefined)
   )
 
   /** Calls `run` in the same synchronous step that finds writes allowed. */
-  whenOpen<B, E>(run: () => Effect.Effect<B, E>): Effect.Effect<B, E | NotMaster> {
-    const { actor } = this.holder
-    return Effect.suspend((): Effect.Effect<B, E | NotMaster> => {
-      if (this.isServing) {
-        if (actor.peek(({ succession }) => HandoverDriver.isOpen(succession))) return run()
-        const resumed = Effect.catch(actor.ask({ _tag: "WriteAsked" }), () => Effect.sleep("10 millis"))
+  whenOpen<B, E>(run: () => Effect.Effect<B, E>, since?: number): Effect.Effect<B, E | NotMaster | PartUnavailable> {
+    const { holder } = this
+    return Effect.suspend((): Effect.Effect<B, E | NotMaster | PartUnavailable> => {
+      const isReady = () => this.isServing && this.hasLease
+      if (isReady()) {
+        if (this.isOpen) return run()
+        const resumed = Effect.catch(holder.actor.ask({ _tag: "WriteAsked" }), () => Effect.sleep("10 millis"))
         return Effect.andThen(resumed, this.whenOpen(run))
       }
-      return this.reign === undefined || this.blocked !== undefined
-        ? Effect.fail(new NotMaster({ reign: actor.peek(({ election }) => election.reign) }))
-        : Effect.andThen(this.settled, this.whenOpen(run))
+      if (!this.hasRole) return Effect.fail(this.notMaster())
+      const began = since ?? holder.now()
+      const obstacle = () =>
+        holder.now() - began > (this.isServing ? leaseTime : maxBlocked) ? this.obstacle : undefined
+      const problem = obstacle()
+      if (problem !== undefined) return Effect.fail(holder.fail(problem, true))
+      const changed = holder.until(() => isReady() || !this.hasRole || obstacle() !== undefined)
+      return Effect.andThen(changed, this.whenOpen(run, began))
     })
   }
 
-  /** Records a write. Call it only from `whenOpen`. */
-  write(change: Table.Entry<A> | { readonly value: A }): void {
-    if ("key" in change) {
-      this.pending.set(change.key, change)
-      this.growth += Table.sizeOf(change)
-    } else this.draft = change
-    this.isSealed = false
-    if (this.isDirty) return
-    this.isDirty = true
-    this.holder.notify()
+  notMaster(): NotMaster {
+    return new NotMaster({ reign: this.holder.actor.peek(({ election }) => election.reign) })
   }
 
-  /** Turns the writes into batches, at most one per interval. */
-  readonly publish: Effect.Effect<never> = Effect.suspend(() =>
-    this.holder.until(() => this.isDirty).pipe(
-      Effect.andThen(this.flush),
-      Effect.andThen(Effect.sleep(this.holder.options.interval)),
-      Effect.forever
-    )
-  )
-
-  /** Makes every write so far available to other members. */
-  readonly flush: Effect.Effect<void> = this.encoding.withPermit(
-    Effect.gen({ self: this }, function*() {
-      const { draft, holder } = this
-      if (!this.isDirty) return
-      this.isDirty = false
-      if (draft === undefined) return yield* this.commit()
-      const text = yield* Schema.encodeEffect(holder.options.json)(draft.value).pipe(
-        Effect.mapError(({ message }) => `does not match the master's schema: ${summary(message)}`),
-        Effect.catchDefect((defect) => Effect.fail(`could not be encoded: ${summary(String(defect))}`)),
-        Effect.filterOrFail((text) => encoder.encode(text).length <= maxWholeBytes, () => "is larger than 15 MiB"),
-        Effect.result
-      )
-      const isReported = this.problem !== null
-      this.problem = Result.isFailure(text) ? text.failure : null
-      if (Result.isFailure(text)) {
-        return isReported
-          ? undefined
-          : yield* holder.lose("invalid", `${text.failure}; replicas keep the last valid value`)
-      }
-      if (this.draft === draft) this.draft = undefined
-      this.pending.set(wholeKey, { key: wholeKey, text: text.success, value: draft.value })
-      yield* this.commit()
-    }).pipe(Effect.uninterruptible)
-  )
-
-  /** Publishes the pending entries under a new version, which supersedes `loser`. */
-  private commit(loser = Version.initial, epoch = this.served?.reign.epoch ?? 0): Effect.Effect<void> {
-    return Effect.map(Clock.currentTimeMillis, (now) => {
-      const { actor, table } = this.holder
-      const writer = `${actor.self.bootId}.${this.recoveries}`
-      const version = Version.next(table.held ?? Version.initial, { writer, epoch, now })
-      table.apply(Version.merge(version, loser), [...this.pending.values()])
-      this.pending.clear()
-      this.growth = 0
-      this.holder.notify()
+  /** Applies another member's writes. If they were held up, their sender may have given up and written the same keys
+   * through another master since. So it must first confirm its master, which also gives its interrupt time to arrive. */
+  receive(from: Run, writes: ReadonlyArray<Write>, sender: Sender | undefined): ReturnType<Master["writeAll"]> {
+    const { holder } = this
+    const apply = this.writeAll(from, () => writes, sender?.after ?? 0)
+    if (sender === undefined || !this.hasRole || !this.delays.isLate(from.bootId, sender.sentAt, holder.now())) {
+      return apply
+    }
+    return Effect.flatMap(Inquiry.ask(holder, from), (reply) => {
+      if (reply._tag === "Answer") this.delays.calibrate(from.bootId, reply.sentAt, holder.now())
+      return Survey.supportersOf([reply], holder.actor.self).length > 0
+        ? apply
+        : Effect.fail(holder.fail(`got a write from ${from.id}, which did not confirm its master`, true))
     })
   }
 
-  /** Forgets a value that could not be encoded, because another member's copy replaces it. */
-  discardDraft(): void {
-    this.draft = undefined
-    this.problem = null
+  /** Applies a member's writes in one step, and stamps them later than `after`. */
+  writeAll(
+    from: Run,
+    writes: () => ReadonlyArray<Write>,
+    after: number
+  ): Effect.Effect<ReadonlyArray<Outcome>, NotMaster | PartUnavailable> {
+    return this.whenOpen(() => {
+      const conflicts: Array<string> = []
+      this.writer.observe(after)
+      const outcomes = writes().map((write) => this.write(from, write, conflicts))
+      return Effect.as(reportConflicts(this.holder, conflicts, conflicts.length), outcomes)
+    })
   }
 
-  /** Compares a follower's copy with this master's. Returns whether the follower may replace its copy. */
-  offer(version: Version.Version): Effect.Effect<boolean> {
+  /** Call it only from `whenOpen`. */
+  write(from: Run, { expected, key, restores, text, ttl }: Write, conflicts: Array<string> = []): Outcome {
+    const { holder, writer } = this
+    const [now, current] = [holder.now(), writer.get(key)]
+    const known = Entries.textAt(current, now)
+    if (expected !== undefined && !this.turns.take(key, from.bootId, expected === known, now)) {
+      return { _tag: "Changed", text: known }
+    }
+    if (expected === text && ttl === undefined) {
+      // Nothing changes, so this is a read. Its sender waits for the current position before it trusts its own copy again.
+      return { _tag: "Written", ...writer.position, ttl: current && Entries.ttlAt(current, now) }
+    }
+    const added = text === null ? 0 : Entries.sizeOf({ key, text }) - Entries.liveSizeOf(current)
+    if (added > 0 && writer.size + added > maxMapSize) {
+      return { _tag: "Rejected", detail: holder.describe("would be larger than 256 MiB; remove some keys") }
+    }
+    const expiresAt = ttl !== undefined
+      ? now + ttl
+      : expected !== undefined && known !== null
+      ? current?.expiresAt
+      : undefined
+    if (restores === undefined) {
+      const entry = writer.write(key, text, expiresAt)
+      return { _tag: "Written", writer: entry.writer, sequence: entry.sequence, ttl: Entries.ttlAt(entry, now) }
+    }
+    const { held = Version.initial } = holder.table
+    const isLost = !Version.covers(held, restores) && (current === undefined || Merge.isLater(restores, current))
+    if (!isLost) return { _tag: "Written", ...writer.stamp() }
+    const isConcurrent = current !== undefined && current.writer !== restores.writer &&
+      current.sequence > Version.sequenceOf(held, restores.writer)
+    if (isConcurrent && known !== text) conflicts.push(key)
+    return { _tag: "Written", ...writer.put(Entries.make(key, text, restores, expiresAt)) }
+  }
+
+  /** Takes in a follower's copy. Returns whether the follower may then replace it with this master's. */
+  offer(from: Run, version: Version.Version): Effect.Effect<boolean> {
+    const { holder } = this
     return Effect.gen({ self: this }, function*() {
-      const { holder } = this
+      const isKnown = () => Version.contains(holder.table.held, version)
       yield* this.settled
-      if (!Version.contains(holder.table.held, version)) yield* this.flush
-      const { reign } = this
-      if (reign === undefined || !this.isServing) return false
-      if (!Version.yieldsTo(holder.table.held, version, true)) {
-        return yield* Effect.as(this.supersede(version, reign), true)
-      }
-      this.offers++
-      holder.notify()
-      return false
+      if (!isKnown()) yield* this.writer.flush
+      if (!this.isServing || isKnown()) return this.isServing
+      if (holder.isMap) {
+        this.offers.set(from.bootId, from)
+        holder.notify()
+        yield* holder.until(() => !this.offers.has(from.bootId) || isKnown() || !this.isServing)
+      } else if (Version.yieldsTo(holder.table.held, version, true)) holder.dispatch({ _tag: "BetterCopyOffered" })
+      else yield* this.recovery.supersede(version)
+      return this.isServing && isKnown()
     })
   }
 
-  /** Discards the writes that only `loser` has. */
-  private supersede(loser: Version.Version, { epoch }: Reign.Reign): Effect.Effect<void> {
-    if (Version.contains(this.holder.table.held, loser)) return Effect.void
-    // A mark from 0.4.0 has no epoch and no history, so an outdated copy looks like one that has diverged.
-    return loser.epoch === 0 ? this.commit(loser, epoch) : Effect.andThen(
-      this.commit(loser, epoch),
-      this.holder.lose("conflict", `had two masters; the updates that only epoch ${loser.epoch} had were discarded`)
-    )
-  }
-
-  /** Takes the newest copy, and then starts to serve. */
-  lead(reign: Reign.Reign): Effect.Effect<void> {
-    return Effect.gen({ self: this }, function*() {
-      const { holder, offers } = this
-      const tenure = holder.actor.peek(({ election }) => election.masterSince)
-      this.blocked = undefined
-      this.noteReplaced(reign)
-      yield* this.flush
-      this.recoveries++
-      const isInherited = reign.kind === "granted" && Reign.isSuccessor(reign, this.inherited)
-      this.inherited = undefined
-      const hasServed = this.served?.tenure === tenure
-      if (!isInherited) yield* this.recover(reign, hasServed)
-      if (!holder.table.isFull) holder.table.reset(Version.initial, new Map(), true)
-      this.served = { reign, tenure, offers }
-      this.blocked = undefined
-      this.replaced = undefined
-      this.isSealed = false
-      holder.notify()
-      yield* holder.track(undefined)
-    }).pipe(Effect.annotateLogs({ epoch: reign.epoch }))
-  }
-
-  /** Asks every member for its copy. A master that has left may still be running. */
-  askAll(): Effect.Effect<Answers> {
-    const { holder } = this
-    const members = holder.actor.peek(({ self, topology: { nodes, trusted } }) =>
-      [...nodes.values()].filter((node) =>
-        node.id !== self.id &&
-        (node.member.status === "left" ? node.bootId === this.replaced : trusted.includes(node))
-      )
-    )
-    return Effect.forEach(
-      members,
-      (member) =>
-        Effect.map(Effect.orElseSucceed(holder.ask(member), () => undefined), (answer) => ({ member, answer })),
-      { concurrency: 64 }
-    )
-  }
-
-  /** Notes the master that this one has replaced without a handover: its predecessor, or else a rival. */
-  private noteReplaced(reign: Reign.Reign): void {
-    if (reign === this.led) return
-    this.led = reign
-    const { kind, predecessor } = reign
-    const { rival, self } = this.holder.actor.peek(({ election }) => election)
-    if (predecessor?.bootId !== self.bootId) this.replaced = kind === "granted" ? undefined : predecessor?.bootId
-    else if (rival !== undefined && rival.epoch >= predecessor.epoch) this.replaced = rival.bootId
-  }
-
-  /** Copies from the other members until none has a better copy. */
-  private recover(reign: Reign.Reign, hasServed: boolean): Effect.Effect<void> {
-    return Effect.gen({ self: this }, function*() {
-      const { holder } = this
-      const began = yield* monotonicTime
-      let mayBeFound = this.served === undefined && (yield* Grace.MayHaveRestarted)
-      let answers = yield* this.askAll()
-      // A master that takes its role back during a handover has replaced a successor that failed.
-      const isInDoubt = (hasServed && this.isSealed) || (this.replaced !== undefined &&
-        !answers.some(({ answer, member }) => member.bootId === this.replaced && answer !== undefined))
-      if (isInDoubt) yield* holder.lose("failover", "lost its master, whose last updates may not have been copied")
-      while (true) {
-        const copies = answers.flatMap(({ answer, member }) =>
-          answer?.version ? [{ member, version: answer.version, isLegacy: answer.isLegacy }] : []
-        ).sort((a, b) => Version.compare(a.version, b.version))
-        const now = yield* monotonicTime
-        const isEmpty = copies.length === 0 && !holder.table.isFull
-        const isUnsure = answers.some(({ answer, member }) =>
-          answer === undefined ? isEmpty && member.member.status !== "left" : answer?.isMaster === true
-        )
-        const isEarly = mayBeFound && now < this.startedAt + discoveryTime
-        // Copy even if it is too early to serve, because the members that hold the state may be stopping.
-        const hasBest = !(isUnsure && now < began + patience) && (yield* this.takeBest(copies, reign, hasServed))
-        if (hasBest && !isEarly) {
-          if (isEmpty && isInDoubt) yield* holder.lose("reset", "starts empty, because no reachable member has a copy")
-          return
-        }
-        if (!(yield* Grace.sleep(this.blocked === undefined ? pollInterval : "1 second"))) mayBeFound = false
-        answers = yield* this.askAll()
-      }
+  /** The work of a master that is serving. */
+  readonly serve: Effect.Effect<void> = Effect.suspend(() =>
+    Effect.all([this.tick(), this.mergeOffers(), this.renewLease(), this.introduce()], {
+      concurrency: "unbounded",
+      discard: true
     })
+  )
+
+  private confirm(): void {
+    const { holder } = this
+    const confirmedAt = (holder.settings.minMembers ?? 1) <= 1 ? holder.now() : this.lease.since
+    const { version } = holder.table
+    if (this.isServing && version !== undefined) holder.table.apply({ version, confirmedAt, entries: [] })
+    holder.notify()
   }
 
-  /** Returns false if the best copy could not be loaded. */
-  private takeBest(
-    copies: ReadonlyArray<{ readonly member: Run; readonly version: Version.Version; readonly isLegacy: boolean }>,
-    reign: Reign.Reign,
-    hasServed: boolean
-  ): Effect.Effect<boolean> {
-    const { holder } = this
-    return Effect.gen({ self: this }, function*() {
-      for (const { isLegacy, member, version } of copies) {
-        const own = holder.table.held
-        if (!Version.yieldsTo(own, version, hasServed)) {
-          yield* this.supersede(version, reign)
-          continue
+  /** Shows that the process has not been paused, and removes expired entries. Reads ignore them in the meantime. */
+  private tick(): Effect.Effect<never> {
+    const { holder, writer } = this
+    let scan: Iterator<Entries.Entry, void> | undefined
+    const sweep = (entries: Entries.Entries, now: number) => {
+      for (let left = sweepSize; left > 0; left--) {
+        const { done, value } = (scan ??= entries.live()).next()
+        if (done) scan = undefined
+        if (done) return
+        if (Entries.textAt(value, now) === null && writer.get(value.key) === value) {
+          writer.put(Entries.absent(value.key))
         }
-        yield* isLegacy ? holder.copyLegacy(member, 0) : holder.receive(member, "recovery", Effect.void)
-        this.discardDraft()
-        this.recoveries++
-        if (own !== undefined) yield* this.supersede(own, reign)
       }
-      return true
-    }).pipe(Effect.catch((error) => {
-      if (error.isTransient) return Effect.succeed(false)
-      // Serving an older copy would overwrite the good ones, so pass the role to a member that holds one.
-      this.blocked = error
-      holder.notify()
-      const best = copies.filter(({ version }) => copies.every((other) => Version.compare(version, other.version) <= 0))
-      return holder.track(error).pipe(
-        Effect.andThen(Effect.forEach(
-          best,
-          ({ member }) => Effect.ignore(holder.actor.ask({ _tag: "HandoverAsked", to: member.id }))
-        )),
-        Effect.as(false)
+    }
+    return Effect.forever(Effect.suspend(() => {
+      holder.dispatch({ _tag: "Tick", isFresh: true, isLoading: false })
+      this.confirm()
+      const { entries } = holder.table
+      if (entries?.expiring && this.isServing && this.hasLease && this.isOpen) sweep(entries, holder.now())
+      return Effect.sleep(Duty.tickInterval)
+    }))
+  }
+
+  private mergeOffers(): Effect.Effect<never> {
+    const { holder, offers } = this
+    return Effect.forever(Effect.gen({ self: this }, function*() {
+      yield* holder.until(() => offers.size > 0)
+      for (const [bootId, member] of offers) {
+        for (const copy of Survey.copiesOf([yield* Inquiry.ask(holder, member)])) {
+          // The member offers its copy again for as long as the master lacks it, and reports that it is out of date.
+          yield* Effect.ignore(this.recovery.take(copy, true), { log: "Debug" })
+        }
+        offers.delete(bootId)
+        holder.notify()
+      }
+    }))
+  }
+
+  /** Asks the members that last responded, and everyone if those are too few. */
+  private renewLease(): Effect.Effect<never> {
+    const { holder } = this
+    let supporters: ReadonlyArray<Run> = []
+    this.lease = { since: -Infinity, members: 1 }
+    return Effect.forever(Effect.gen({ self: this }, function*() {
+      yield* holder.until(() => (holder.settings.minMembers ?? 1) > 1)
+      const [since, needed] = [holder.now(), (holder.settings.minMembers ?? 1) - 1]
+      const asked = supporters.length >= needed
+        ? supporters
+        : holder.actor.peek((cluster) => Outlook.others(cluster, new Set()))
+      const found: Array<Run> = []
+      const poll = (member: Run) =>
+        Effect.map(Inquiry.ask(holder, member), (reply) => {
+          found.push(...Survey.supportersOf([reply], holder.actor.self))
+          if (found.length === needed) this.lease = { since, members: needed + 1 }
+          if (found.length === needed) this.confirm()
+        })
+      yield* Effect.raceFirst(
+        Effect.forEach(asked, poll, { concurrency: 64, discard: true }),
+        holder.until(() => found.length >= needed)
       )
+      const isWorthRetrying = found.length < needed && asked === supporters
+      supporters = found.slice(0, needed)
+      if (isWorthRetrying) return
+      this.lease = { ...this.lease, members: found.length + 1 }
+      yield* Effect.sleep(renewInterval)
+    }))
+  }
+
+  /** Asks each member about the state once, so that it holds the state even if its release does not use it. */
+  private introduce(): Effect.Effect<never> {
+    const { holder } = this
+    let known = new Set<BootId>()
+    let revision = -1
+    const topology = () => holder.actor.peek(({ topology }) => topology)
+    return Effect.forever(Effect.gen(function*() {
+      yield* holder.until(() => topology().revision !== revision)
+      revision = topology().revision
+      const members = holder.actor.peek((cluster) => Outlook.others(cluster, new Set()))
+      const [met, strangers] = [true, false].map((is) => members.filter(({ bootId }) => known.has(bootId) === is))
+      // Only the other members know whether a state that this one does not use is still wanted.
+      if (holder.isAbandoned) yield* Inquiry.askAll(holder, met ?? [])
+      if (holder.isAbandoned && known.size > 0) return
+      const replies = yield* Inquiry.askAll(holder, strangers ?? [])
+      known = new Set(
+        [...met ?? [], ...replies.filter(Survey.hasResponded).map(({ member }) => member)].map(({ bootId }) => bootId)
+      )
+      if (known.size < members.length) yield* Effect.map(Effect.sleep("5 seconds"), () => revision = -1)
     }))
   }
 }

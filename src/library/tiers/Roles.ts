@@ -24,6 +24,8 @@ import { Membership } from "../membership/Membership.ts"
 import type { Transport, TransportError } from "../membership/Transport.ts"
 import * as PeerMeta from "../peers/PeerMeta.ts"
 import * as PeerNetwork from "../peers/PeerNetwork.ts"
+import * as StateHost from "./StateHost.ts"
+import * as StatePart from "./StatePart.ts"
 
 export { type ClusterRoles, Roles } from "../cluster/Roles.ts"
 
@@ -86,6 +88,7 @@ const start = Effect.fnUntraced(function*({ eligible = true, group, ...listener 
     )
   ))
   const { retire } = Context.get(context, ClusterManager.ClusterManager)
+  yield* Effect.provideContext(StateHost.install(Effect.succeed(StatePart.adopt)), context)
   const announce = (eligible: boolean | undefined) =>
     updateMetadata((meta) => {
       const rolesGroup = group === undefined || eligible === undefined ? undefined : { name: group, eligible }

@@ -2,102 +2,110 @@
  *
  * A table is either a full copy or a cache, which holds only the keys that the member has read. */
 import * as Version from "../cluster/state/Version.ts"
+import { type Entries, type Entry, sizeOf } from "./Entries.ts"
 
-/** A key and its value, both encoded and decoded. `text` is null if the key has no value. */
-export interface Entry<A> {
-  readonly key: string
-  readonly text: string | null
-  readonly value: A | undefined
+/** A point in a state's history. */
+export interface Position {
+  readonly version: Version.Version
+  /** When the version was last known to be the master's latest, on this member's monotonic clock. */
+  readonly confirmedAt: number
+}
+
+/** The changes that lead to a position. */
+export interface Batch extends Position {
+  readonly entries: ReadonlyArray<Entry>
 }
 
 /** A reader that falls further behind than the log needs a snapshot. */
-const maxLog = { batches: 512, size: 16 * 1024 * 1024 }
+const maxLog = { batches: 1024, entries: 200_000, size: 16 * 1024 * 1024 }
 const maxCached = 10_000
-/** Decoding a frame of this size blocks the event loop for only a few milliseconds. */
-const maxFrame = { entries: 2000, size: 512 * 1024 }
+/** Handling this many entries blocks the event loop for only a few milliseconds. */
+export const maxStep = 2000
 
-export const sizeOf = (entry: Entry<unknown> | undefined): number =>
-  entry === undefined || entry.text === null ? 0 : entry.key.length + entry.text.length
-
-export class Table<A> {
-  entries = new Map<string, Entry<A>>()
+export class Table {
   version: Version.Version | undefined
-  isFull = false
-  /** The combined length of the keys and values in a full copy. */
-  size = 0
-  private log: Array<{ readonly after: string; readonly entries: ReadonlyArray<Entry<A>>; readonly size: number }> = []
-  private logSize = 0
-
-  get mark(): string | undefined {
-    return this.version && Version.mark(this.version)
-  }
+  mark: string | undefined
+  confirmedAt = -Infinity
+  /** Undefined unless this is a full copy. */
+  entries: Entries | undefined
+  private readonly cached = new Map<string, Entry>()
+  private log: Array<Batch & { readonly before: Version.Version; readonly mark: string; readonly size: number }> = []
+  private logged = { entries: 0, size: 0 }
 
   /** The version of the full copy, if this is one. */
   get held(): Version.Version | undefined {
-    return this.isFull ? this.version : undefined
+    return this.entries && this.version
   }
 
-  /** Replaces every entry. The table takes ownership of `entries`. */
-  reset(version: Version.Version, entries: Map<string, Entry<A>>, isFull: boolean): void {
-    Object.assign(this, { version, entries, isFull, size: 0, log: [], logSize: 0 })
-    for (const entry of entries.values()) this.size += sizeOf(entry)
+  get(key: string): Entry | undefined {
+    return (this.entries ?? this.cached).get(key)
   }
 
-  apply(version: Version.Version, entries: ReadonlyArray<Entry<A>>): void {
-    const after = this.mark ?? ""
-    this.version = version
-    if (after === this.mark) return
+  /** Replaces every entry. Without `entries`, the table becomes an empty cache. */
+  reset(position: Position | undefined, entries: Entries | undefined): void {
+    this.version = position?.version
+    this.mark = position && Version.mark(position.version)
+    this.confirmedAt = position?.confirmedAt ?? -Infinity
+    this.entries = entries
+    this.cached.clear()
+    this.log = []
+    this.logged = { entries: 0, size: 0 }
+  }
+
+  apply(batch: Batch): void {
+    const { mark = "", version: before = Version.initial } = this
+    this.version = batch.version
+    this.mark = Version.mark(batch.version)
+    this.confirmedAt = Math.max(this.confirmedAt, batch.confirmedAt)
+    if (mark === this.mark) return
     let size = 0
-    for (const entry of entries) {
-      const former = this.entries.get(entry.key)
-      size += entry.key.length + (entry.text?.length ?? 0)
-      this.size += sizeOf(entry) - sizeOf(former)
-      if (entry.text === null) this.entries.delete(entry.key)
-      else if (this.isFull || former !== undefined) this.entries.set(entry.key, entry)
+    for (const entry of batch.entries) {
+      size += sizeOf(entry)
+      if (this.entries !== undefined) this.entries.put(entry)
+      else if (this.cached.has(entry.key)) this.cached.set(entry.key, entry)
     }
-    this.log.push({ after, entries, size })
-    this.logSize += size
-    while (this.log.length > maxLog.batches || this.logSize > maxLog.size) this.logSize -= this.log.shift()?.size ?? 0
+    const { log, logged } = this
+    log.push({ ...batch, before, mark, size })
+    logged.size += size
+    logged.entries += batch.entries.length
+    while (log.length > maxLog.batches || logged.entries > maxLog.entries || logged.size > maxLog.size) {
+      const oldest = log.shift()
+      logged.size -= oldest?.size ?? 0
+      logged.entries -= oldest?.entries.length ?? 0
+    }
   }
 
   /** Caches an entry that was read at `mark`. At any other mark, a change to the entry could be missed. */
-  cache(entry: Entry<A>, mark: string): void {
-    if (this.isFull || mark !== this.mark) return
-    this.entries.set(entry.key, entry)
-    if (this.entries.size > maxCached) this.entries.delete(this.entries.keys().next().value ?? entry.key)
+  cache(entry: Entry, mark: string): void {
+    if (this.entries !== undefined || mark !== this.mark) return
+    this.cached.set(entry.key, entry)
+    if (this.cached.size > maxCached) this.cached.delete(this.cached.keys().next().value ?? entry.key)
   }
 
-  /** Turns a full copy into an empty cache. */
-  release(): void {
-    this.entries = new Map()
-    this.isFull = false
-  }
-
-  /** Returns the changes after `mark`, or undefined if the log does not reach back that far. */
-  since(mark: string | undefined): ReadonlyArray<Entry<A>> | undefined {
-    if (mark === this.mark) return []
-    const start = this.log.findLastIndex(({ after }) => after === mark)
-    if (start < 0) return undefined
-    return [
-      ...new Map(this.log.slice(start).flatMap(({ entries }) => entries.map((e) => [e.key, e] as const))).values()
-    ]
-  }
-}
-
-/** Lazily splits entries into frames. There is always at least one. */
-export function* split(
-  entries: ReadonlyArray<Entry<unknown>>
-): Generator<{ readonly entries: ReadonlyArray<readonly [string, string | null]>; readonly isLast: boolean }> {
-  let frame: Array<readonly [string, string | null]> = []
-  let size = 0
-  for (const { key, text } of entries) {
-    if (frame.length >= maxFrame.entries || size >= maxFrame.size) {
-      yield { entries: frame, isLast: false }
-      frame = []
-      size = 0
+  /** Returns the next changes after `mark`, combining batches up to about `maxStep` entries. Returns undefined if the log
+   * does not reach back that far. */
+  since(mark: string | undefined): Batch | undefined {
+    const { confirmedAt, log, version } = this
+    if (version !== undefined && mark === this.mark) return { version, confirmedAt, entries: [] }
+    let at = log.findLastIndex((batch) => batch.mark === mark)
+    const changes = new Map<string, Entry>()
+    for (let [batch, count] = [log[at], 0]; batch !== undefined; batch = log[at]) {
+      for (const entry of batch.entries) changes.set(entry.key, entry)
+      count += batch.entries.length
+      const next = log[++at]
+      if (next !== undefined && count + next.entries.length <= maxStep) continue
+      return {
+        version: batch.version,
+        confirmedAt: next ? batch.confirmedAt : confirmedAt,
+        entries: [...changes.values()]
+      }
     }
-    frame.push([key, text])
-    size += key.length + (text?.length ?? 0)
+    return undefined
   }
-  yield { entries: frame, isLast: true }
+
+  /** The latest mark in the log that `other` includes. */
+  sharedMark(other: Version.Version): string | undefined {
+    if (this.version !== undefined && Version.contains(other, this.version)) return this.mark
+    return this.log.findLast(({ before }) => Version.contains(other, before))?.mark
+  }
 }

@@ -6,8 +6,8 @@ import * as Latch from "effect/Latch"
 import * as Request from "effect/Request"
 import * as RequestResolver from "effect/RequestResolver"
 import { type NoMaster, PartUnavailable } from "../cluster/ClusterError.ts"
-import type { Rejections } from "../cluster/StateRpc.ts"
-import type * as Table from "./Table.ts"
+import type { Write } from "../cluster/StateRpc.ts"
+import { sizeOf } from "./Entries.ts"
 
 /** How long a batch waits for the calls in flight. */
 const maxDelay = "50 millis"
@@ -17,38 +17,42 @@ const maxSharedSize = 4096
 
 type Failure = NoMaster | PartUnavailable
 
-class Write<A> extends Request.Class<{ readonly entry: Table.Entry<A> }, void, Failure> {
+class Queued<A> extends Request.Class<{ readonly write: Write }, A, Failure> {
   isAwaited = true
 }
 
 /** Sends a batch. It calls `take` for each attempt, and returns the master's response to the last one. */
-export type Send<A> = (take: () => ReadonlyArray<Table.Entry<A>>) => Effect.Effect<Rejections, Failure>
+export type Send<A> = (take: () => ReadonlyArray<Write>) => Effect.Effect<ReadonlyArray<A>, Failure>
 
-export const make = <A>(send: Send<A>): (entry: Table.Entry<A>) => Effect.Effect<void, Failure> => {
+export const make = <A>(send: Send<A>): (write: Write) => Effect.Effect<A, Failure> => {
   const idle = Latch.makeUnsafe(true)
   let inFlight = 0
-  const runAll = Effect.fnUntraced(function*(writes: ReadonlyArray<Request.Entry<Write<A>>>) {
+  const runAll = Effect.fnUntraced(function*(queued: ReadonlyArray<Request.Entry<Queued<A>>>) {
     inFlight++
     idle.closeUnsafe()
-    const rejections = yield* send(() => {
+    const outcomes = yield* send(() => {
       // Retrying an interrupted write could overwrite its caller's next one.
-      writes = writes.filter(({ request }) => request.isAwaited)
-      return writes.map(({ request }) => request.entry)
+      queued = queued.filter(({ request }) => request.isAwaited)
+      return queued.map(({ request }) => request.write)
     }).pipe(Effect.ensuring(Effect.sync(() => --inFlight === 0 && idle.openUnsafe())))
-    for (const [at, write] of writes.entries()) {
-      const detail = rejections[at] === undefined ? "the master did not acknowledge the write" : rejections[at]
-      write.completeUnsafe(detail === null ? Exit.void : Exit.fail(new PartUnavailable({ detail, isTransient: false })))
+    for (const [at, entry] of queued.entries()) {
+      const outcome = outcomes[at]
+      entry.completeUnsafe(
+        outcome !== undefined ? Exit.succeed(outcome) : Exit.fail(
+          new PartUnavailable({ detail: "the master did not acknowledge the write", isTransient: false })
+        )
+      )
     }
   })
-  const resolver = RequestResolver.makeWith<Write<A>>({
-    batchKey: ({ request: { entry } }) => entry.key.length + (entry.text?.length ?? 0) > maxSharedSize ? entry : null,
+  const resolver = RequestResolver.makeWith<Queued<A>>({
+    batchKey: ({ request: { write } }) => sizeOf(write) > maxSharedSize ? write : null,
     delay: Effect.suspend(() => inFlight === 0 ? Effect.yieldNow : Effect.ignore(Effect.timeout(idle.await, maxDelay))),
     collectWhile: ({ size }) => size < maxWrites,
     runAll
   })
-  return (entry) =>
+  return (write) =>
     Effect.suspend(() => {
-      const write = new Write({ entry })
-      return Effect.onInterrupt(Effect.request(write, resolver), () => Effect.sync(() => write.isAwaited = false))
+      const queued = new Queued<A>({ write })
+      return Effect.onInterrupt(Effect.request(queued, resolver), () => Effect.sync(() => queued.isAwaited = false))
     })
 }

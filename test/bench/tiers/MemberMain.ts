@@ -6,13 +6,14 @@ import { Handover, Member, Membership, NodeMember, Roles } from "../../../src/in
 import { ClusterActor } from "../../../src/library/cluster/ClusterActor.ts"
 
 /** Each value is the time of its write. */
-class Times extends Context.Service<Times, Handover.ReplicatedMap<number>>()("Times") {}
+class Times extends Context.Service<Times, Handover.SharedMap<number>>()("Times") {}
 
 const [name = "", ...join] = process.argv.slice(2)
+const { BIND: bind = "127.0.0.1:0", RELEASE: release } = process.env
 const runtime = ManagedRuntime.make(
   Layer.merge(Handover.layerMap(Times, { schema: Schema.Finite }), Handover.layer).pipe(
     Layer.provideMerge(Roles.layer),
-    Layer.provideMerge(NodeMember.layer({ name, bind: "127.0.0.1:0", join })),
+    Layer.provideMerge(NodeMember.layer({ name, bind, join, release })),
     Layer.provideMerge(Logger.layer([]))
   )
 )
@@ -43,17 +44,33 @@ const watchLoop = () => {
   return () => (clearInterval(timer), { cpuMs: most, wallMs: wall.max / 1e6 })
 }
 
+let stopWatching: ReturnType<typeof watchLoop> | undefined
+const keyOf = (key: number, length: number) => `key-${key}`.padEnd(length, ".")
+
 const commands = {
+  ready: () => Times.use(({ ready }) => ready),
+  watch: () => Effect.sync(() => void (stopWatching = watchLoop())),
+  longestBlock: () => Effect.sync(() => stopWatching?.().cpuMs ?? 0),
+  /** Counts the entries through a stream, which works on any member. */
+  count: () =>
+    Times.use(({ entries }) =>
+      entries.pipe(
+        Stream.takeUntil(({ _tag }) => _tag === "Synced"),
+        Stream.runFold(() => 0, (count, { _tag }) => _tag === "Reset" ? 0 : count + Number(_tag === "Set"))
+      )
+    ),
   address: () =>
-    Membership.Membership.use(({ self }) => Effect.map(self, ({ address }) => `127.0.0.1:${address.port}`)),
+    Membership.Membership.use(({ self }) => Effect.map(self, ({ address }) => `${address.host}:${address.port}`)),
   role: () => role,
-  fill: (keys: number) =>
+  /** Closes the layers, and returns the longest block. It runs outside the runtime. */
+  stop: (): Effect.Effect<number> => Effect.never,
+  fill: ({ keys, length = 0 }: { keys: number; length?: number }) =>
     Times.use(({ modify }) =>
       Effect.forEach(
         Array(keys).keys(),
         (key) =>
           Effect.andThen(
-            modify(`key-${key}`, () => [undefined, Option.some(0)]),
+            modify(keyOf(key, length), () => [undefined, Option.some(0)]),
             key % 500 === 0 ? Effect.sleep(10) : Effect.void
           ),
         { discard: true }
@@ -96,7 +113,9 @@ export type Commands = typeof commands
 
 process.on("disconnect", () => process.exit(0))
 process.on("message", ({ argument, command, id }: { id: number; command: keyof Commands; argument: never }) => {
-  runtime.runPromise<unknown, Error>(commands[command](argument)).then(
+  const stop = () => runtime.dispose().then(() => stopWatching?.().cpuMs)
+  const running = command === "stop" ? stop() : runtime.runPromise<unknown, Error>(commands[command](argument))
+  running.then(
     (result) => process.send?.({ id, result }),
     (error) => process.send?.({ id, error: String(error) })
   )

@@ -1,33 +1,11 @@
 /** Measures a replicated map of 100,000 keys on ten processes. Five workers write 1,000 keys per second between them, and
  * read as many. Halfway through, the master hands its role to the sixth worker, which must first load the whole map. */
-import type * as Effect from "effect/Effect"
-import { type ChildProcess, fork } from "node:child_process"
-import * as Path from "node:path"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 import { machine, row } from "../Row.ts"
-import type { Commands } from "./MemberMain.ts"
+import { killAll, start } from "./Members.ts"
 
 const [keys, seconds, writers, rate] = [100_000, 20, 5, 1000]
-const children: Array<ChildProcess> = []
-
-const start = async (name: string, join: ReadonlyArray<string>) => {
-  const child = fork(Path.join(import.meta.dirname, "MemberMain.ts"), [name, ...join], { serialization: "advanced" })
-  children.push(child)
-  const waiting: Array<PromiseWithResolvers<unknown>> = [Promise.withResolvers()]
-  child.on(
-    "message",
-    ({ error, id, result }: { id: number; result: unknown; error?: string }) =>
-      error === undefined ? waiting[id]?.resolve(result) : waiting[id]?.reject(new Error(`${name}: ${error}`))
-  )
-  child.on("exit", () => waiting.forEach(({ reject }) => reject(new Error(`${name} exited`))))
-  await waiting[0]?.promise
-  return <C extends keyof Commands>(command: C, ...[argument]: Parameters<Commands[C]>) => {
-    const answer = Promise.withResolvers<unknown>()
-    child.send({ id: waiting.push(answer) - 1, command, argument })
-    return answer.promise as Promise<Effect.Success<ReturnType<Commands[C]>>>
-  }
-}
 
 try {
   const master = await start("m0", [])
@@ -37,7 +15,7 @@ try {
     members.push(await start(`m${members.length}`, join))
     await members.at(-1)?.("address")
   }
-  await master("fill", keys)
+  await master("fill", { keys })
   for (const replica of members.slice(1, 4)) while (await replica("size") < keys) await sleep(200)
   await sleep(2000)
   const roles = await Promise.all(members.map((member) => member("role")))
@@ -76,5 +54,5 @@ try {
   const passed = closedMs !== undefined && totals["lost updates"] === 0 && totals["reads served by a master"] === 0
   if (!passed) process.exitCode = 1
 } finally {
-  for (const child of children) child.kill("SIGKILL")
+  killAll()
 }

@@ -1,4 +1,4 @@
-/** Checks the contract over 2,000 seeds, and proves that it detects each known bug. */
+/** Runs each checker over 2,000 seeds, and proves that it detects each known bug. */
 import { assert, describe, it } from "@effect/vitest"
 import { execFile } from "node:child_process"
 import * as Path from "node:path"
@@ -35,5 +35,32 @@ describe.concurrent("the contract of replicated state", () => {
   for (const [step, violates] of [["rolling", "graceful"], ["blue-green", "graceful"], ["picky", "kept"]]) {
     it(`fails on 0.4.0 in ${step}`, async () =>
       assert.include(await sweep(`--seeds 20 --first --release old --only ${step}`), `[${violates}]`))
+  }
+})
+
+describe.concurrent("the histories of a replicated map", () => {
+  it("hold through a deploy from 0.5.0, and back", () => holds("--maps --seeds 100 --release upgrade"))
+
+  for (let from = 1; from < 2000; from += 100) {
+    it(`hold for 100 seeds from ${from}`, () => holds(`--maps --seeds 100 --from ${from}`))
+  }
+
+  for (const [name, { violates }] of Object.entries(Mutants.ofMaps)) {
+    it(`detect the mutant ${name}`, async () =>
+      assert.include(await sweep(`--maps --seeds 300 --first --mutant ${name}`), `[${violates}]`))
+  }
+
+  const faults = [
+    ["freeze", "kept"],
+    ["partition", "kept"],
+    ["rollback", "readable"],
+    ["blue-frozen", "kept"],
+    ["link", "stale"],
+    ["stranded", "absent"],
+    ["rolling", "own-write"]
+  ]
+  for (const [step, violates] of faults) {
+    it(`fail on 0.5.0 in ${step}`, async () =>
+      assert.include(await sweep(`--maps --seeds 20 --release old --only ${step}`), `[${violates}]`))
   }
 })

@@ -1,7 +1,8 @@
-/** A short sweep of the contract, alone and beside 0.4.0. `Contract.extended.test.ts` has the full sweep. */
+/** A short sweep of both checkers, alone and beside older releases. `Contract.extended.test.ts` has the full sweep. */
 import { assert, describe, it } from "@effect/vitest"
 import { Effect } from "effect"
 import * as Contract from "./Contract.ts"
+import * as Schedules from "./history/Schedules.ts"
 import * as Previous from "./Previous.ts"
 import * as Trial from "./Trial.ts"
 
@@ -21,8 +22,25 @@ describe("the contract of replicated state", () => {
 
   it.live("holds through a rolling deploy from 0.4.0, and back", () =>
     Effect.gen(function*() {
-      const old = yield* Effect.promise(Previous.load)
+      const old = yield* Effect.promise(() => Previous.load("0.4.0"))
       yield* holds([1, 2, 3], { library: old, upgrade: Trial.current })
       yield* holds([4, 5], { upgrade: old, only: [] })
     }))
+})
+
+describe("the history of a replicated map", () => {
+  const holds = (options: Schedules.Options) =>
+    Effect.map(Schedules.run(options), (found) => assert.deepStrictEqual(found, []))
+
+  for (const [index, step] of (Object.keys(Schedules.steps) as Array<Schedules.Name>).entries()) {
+    it.live(`holds through ${step}`, () => holds({ seed: index + 1, only: [step] }))
+  }
+
+  it.live("ignores a write that arrives after its sender has moved to another master", () => holds({ seed: 35 }))
+
+  it.live("holds through a rolling deploy from 0.5.0, and back", () =>
+    Effect.flatMap(
+      Effect.promise(() => Previous.load("0.5.0")),
+      (library) => holds({ seed: 3, library, releases: [Trial.current, library] })
+    ))
 })

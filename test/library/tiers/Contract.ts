@@ -130,10 +130,10 @@ export const steps = {
     yield* startAll(trial, [master, ...replicas].sort())
     return kept
   }),
-  /** The next master in line cannot decode the state. */
+  /** The next master in line cannot decode the value. In a map, that would affect only the reads of a key. */
   picky: Effect.fnUntraced(function*(trial, master) {
     const [picky = "", ...rest] = others(trial, master)
-    if (rest.length === 0) return
+    if (rest.length === 0 || trial.isMap) return
     yield* restart(trial, [picky], { isPicky: true })
     for (const name of rest) yield* restart(trial, [name])
     yield* trial.settle

@@ -1,125 +1,188 @@
-/** Known bugs, each of which the contract must detect. A mutant is applied as its source file loads. */
+/** Known bugs, each of which a checker must detect. A mutant is applied as its source file loads. */
 import * as Module from "node:module"
-import type { Name } from "./Contract.ts"
-import type { Property } from "./Trial.ts"
+import type * as Contract from "./Contract.ts"
+import type * as History from "./history/History.ts"
+import type * as Schedules from "./history/Schedules.ts"
+import type * as Trial from "./Trial.ts"
 
-export interface Mutant {
+export interface Mutant<Step = string, Property = string> {
   readonly file: string
   /** Must occur exactly once in the file. */
   readonly original: string
   readonly replacement: string
-  readonly step: Name
+  readonly step: Step
   readonly violates: Property
 }
 
-const mutant = (step: Name, violates: Property, file: string, original: string, replacement: string): Mutant => ({
+const mutant = <const Step, const Property>(
+  step: Step,
+  violates: Property,
+  file: string,
+  original: string,
+  replacement: string
+): Mutant<Step, Property> => ({
   step,
   violates,
-  file,
+  file: `library/${file}.ts`,
   original,
   replacement
 })
 
-export const all: Readonly<Record<string, Mutant>> = {
+export const all: Readonly<Record<string, Mutant<Contract.Name, Trial.Property>>> = {
   "seed-serves-at-once": mutant(
     "seeds",
     "graceful",
-    "library/tiers/Master.ts",
+    "tiers/Recovery",
     "const discoveryTime = 3000",
     "const discoveryTime = 0"
   ),
   "seed-trusts-first-copy": mutant(
     "half-found-seed",
     "graceful",
-    "library/tiers/Master.ts",
-    "hasBest && !isEarly",
-    "hasBest && !(isEarly && isEmpty)"
+    "tiers/Recovery",
+    "if (!isEarly && (isLoaded ||",
+    "if (isLoaded || !isEarly && ("
   ),
   "empty-side-wins": mutant(
     "lone-seed",
     "kept",
-    "library/cluster/state/Version.ts",
+    "cluster/state/Version",
     "hasServed ? other.origin < own.origin",
     "hasServed ? other.origin > own.origin"
   ),
+  "empty-map-wins": mutant("lone-seed", "kept", "tiers/Merge", "other.origin < own.origin", "isLater(theirs, ours)"),
   "three-successors": mutant(
     "blue-green",
-    "graceful",
-    "library/cluster/Handover.ts",
+    "reported",
+    "cluster/Handover",
     "refusals.set(bootId, reason)",
     "if (refusals.set(bootId, reason).size === 3) return"
-  ),
-  "one-round": mutant(
-    "slow-successor",
-    "graceful",
-    "library/cluster/Handover.ts",
-    "open.length > 0 || mayAppear",
-    "mayAppear"
   ),
   "no-wait-for-successor": mutant(
     "rolling",
     "graceful",
-    "library/cluster/Handover.ts",
+    "cluster/Handover",
     "open.length > 0 || mayAppear",
     "open.length > 0"
   ),
   "successor-leaves": mutant(
     "transfer",
     "reported",
-    "library/cluster/Handover.ts",
+    "cluster/Handover",
     `role !== "master" && !isSuccessor`,
     `role !== "master"`
   ),
   "no-recovery": mutant(
     "leave",
     "graceful",
-    "library/tiers/Master.ts",
-    "if (!isInherited) yield*",
-    "if (false) yield*"
+    "tiers/Survey",
+    `return { _tag: "Load", copies }`,
+    `return { _tag: "Load", copies: [] }`
   ),
-  "undecodable-copy-ignored": mutant(
+  "undecodable-value-stays": mutant(
     "picky",
-    "kept",
-    "library/tiers/Master.ts",
-    "if (error.isTransient) return Effect.succeed(false)",
-    "return Effect.succeed(!error.isTransient)"
+    "converges",
+    "tiers/SharedValue",
+    "yield* Effect.forkScoped(value.stepAside)",
+    ""
   ),
   "replica-loads-late": mutant(
     "new-replicas",
     "kept",
-    "library/tiers/Follower.ts",
-    "      this.master.flush,",
-    "      Effect.delay(this.master.flush, 1000),"
+    "tiers/StatePart",
+    "return follower.follow",
+    "return Effect.delay(follower.follow, 1000)"
   ),
   "writes-after-leave": mutant(
     "leave",
     "departed",
-    "library/tiers/StatePart.ts",
-    "Effect.map(left, () => master.retire())",
-    "Effect.void"
+    "tiers/StatePart",
+    `holder.dispatch({ _tag: "Retired" })`,
+    "undefined"
   ),
-  "leaver-exits-early": mutant(
-    "leave",
-    "reported",
-    "library/tiers/StatePart.ts",
-    "(isCopied && isReplaced)",
-    "isCopied"
+  "leaver-exits-early": mutant("leave", "reported", "tiers/Departure", "if (leftAsMaster) yield*", "if (false) yield*"),
+  "writes-after-stop": mutant("ineligible", "departed", "tiers/Departure", `holder.dispatch({ _tag: "Retired" })`, ""),
+  "silent-failover": mutant("crash", "reported", "tiers/Recovery", "if (isInDoubt) yield*", "if (false) yield*"),
+  "silent-conflict": mutant("lone-seed", "reported", "tiers/Recovery", "return loser.epoch === 0", "return true"),
+  "stale-cache": mutant("transfer", "converges", "tiers/Table", "this.cached.has(entry.key)", "false")
+}
+
+export const ofMaps: Readonly<Record<string, Mutant<Schedules.Name, History.Property>>> = {
+  "merge-takes-nothing": mutant(
+    "partition",
+    "kept",
+    "tiers/Recovery",
+    "if (change !== undefined) writer.put(change)",
+    ""
   ),
-  "writes-after-stop": mutant("ineligible", "departed", "library/tiers/StatePart.ts", "  master.retire()\n", ""),
-  "silent-failover": mutant(
-    "crash",
-    "reported",
-    "library/tiers/Master.ts",
-    "if (isInDoubt) yield*",
-    "if (false) yield*"
+  "merge-skips-removals": mutant(
+    "partition",
+    "removed",
+    "tiers/Recovery",
+    "if (change !== undefined)",
+    "if (change?.text)"
   ),
-  "silent-conflict": mutant("lone-seed", "reported", "library/tiers/Master.ts", "loser.epoch === 0 ?", "true ?"),
-  "stale-cache": mutant(
-    "transfer",
-    "converges",
-    "library/tiers/Table.ts",
-    "this.isFull || former !== undefined",
-    "this.isFull"
+  "earlier-write-wins": mutant(
+    "partition",
+    "conflict",
+    "tiers/Merge",
+    "? isLater(theirs, ours) :",
+    "? isLater(ours, theirs) :"
+  ),
+  "no-lease": mutant("partition", "minority", "tiers/Master", "const leaseTime = 1500", "const leaseTime = 15_000"),
+  "empty-beside-keepers": mutant("partition", "absent", "tiers/Survey", "missing.length > 0", "false"),
+  "empty-without-seeds": mutant(
+    "stranded",
+    "absent",
+    "tiers/Survey",
+    "minMembers === undefined && isStranded",
+    "false"
+  ),
+  "no-staleness-limit": mutant("link", "stale", "tiers/Frames", "age === null ? -Infinity : sentAt - age", "Infinity"),
+  "own-writes-forgotten": mutant(
+    "rolling",
+    "own-write",
+    "tiers/Reader",
+    "if (own === undefined) return local",
+    "if (true) return local"
+  ),
+  "own-writes-not-restored": mutant("crash", "converges", "tiers/Forwarder", "!Reign.equals(by, reign)", "false"),
+  "late-write-applied": mutant(
+    "link",
+    "kept",
+    "tiers/Delays",
+    "Math.abs(now - sentAt - offset) > maxDelay",
+    "false"
+  ),
+  "replicas-leave-at-once": mutant(
+    "blue-frozen",
+    "kept",
+    "tiers/Departure",
+    "if (!Version.isWritten(held)) return",
+    "if (!wasMaster) return"
+  ),
+  "no-standby": mutant(
+    "blue-green",
+    "ready",
+    "tiers/Outlook",
+    "isStandby: isStandby(topology, self)",
+    "isStandby: false"
+  ),
+  "unknown-fields-dropped": mutant("rollback", "readable", "tiers/Codec", "? grafted : next", "? next : next"),
+  "update-ignores-changes": mutant("rolling", "atomic", "tiers/Master", "expected === known", `expected !== ""`),
+  "lifetimes-not-copied": mutant(
+    "rolling",
+    "expiry",
+    "tiers/Frames",
+    "ttl >= 0 ? sentAt + ttl : undefined",
+    "undefined"
+  ),
+  "stream-skips-removals": mutant(
+    "rolling",
+    "stream",
+    "tiers/SharedMap",
+    "for (const entry of entries) {",
+    "for (const entry of entries.filter(({ text }) => text)) {"
   )
 }
 

@@ -1,4 +1,4 @@
-/** Loads the recorded 0.4.0 package, with this checkout's copy of Effect. */
+/** Loads a recorded package, with this checkout's copy of Effect. */
 import { execFileSync } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
@@ -7,10 +7,10 @@ import type { Library } from "./Trial.ts"
 
 const root = Path.resolve(import.meta.dirname, "../../..")
 
-export const load = async (): Promise<Library> => {
-  const folder = Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-0.4.0-"))
+export const load = async (release: "0.4.0" | "0.5.0"): Promise<Library> => {
+  const folder = Fs.mkdtempSync(Path.join(Os.tmpdir(), `shoal-${release}-`))
   try {
-    execFileSync("tar", ["-xzf", Path.join(root, "test/compat/0.4.0/recorded/shoal-0.4.0.tgz"), "-C", folder])
+    execFileSync("tar", ["-xzf", Path.join(root, `test/compat/${release}/recorded/shoal-${release}.tgz`), "-C", folder])
     Fs.symlinkSync(Path.join(root, "node_modules"), Path.join(folder, "node_modules"))
     const dist = Path.join(folder, "package/dist")
     return { ...await import(`${dist}/index.js`), ...await import(`${dist}/testing/index.js`) }

@@ -108,7 +108,7 @@ describe("reads", () => {
       }
     }).pipe(quiet))
 
-  it.effect("a change to a large map decodes one value on each replica, and a worker can take the map over", () => {
+  it.effect("a change to a large map is decoded nowhere, and a worker can take the map over", () => {
     let decoded = 0
     const counting = Schema.String.check(Schema.makeFilter(() => ++decoded > 0))
     return Effect.gen(function*() {
@@ -118,7 +118,7 @@ describe("reads", () => {
       decoded = 0
       yield* on("a").run(set("key 7", "changed"))
       yield* TestClock.adjust(500)
-      assert.strictEqual(decoded, 3) // one encoding, and two replicas
+      assert.strictEqual(decoded, 1) // the encoding
       yield* on("a").run(transfer("d"))
       const copy = Option.getOrThrow(yield* on("d").run(Stock.use(({ copy }) => copy)))
       assert.deepStrictEqual([copy.size, copy.get("key 7"), copy.get("key 4499")], [4500, "changed", "full"])
@@ -141,10 +141,8 @@ describe("reads", () => {
 describe("concurrent writes", () => {
   it.effect("each gets its own result, whatever its size", () =>
     Effect.gen(function*() {
-      const { on } = yield* start("ab", ({ name }) =>
-        Layer.provideMerge(states(name === "b" ? Schema.String : undefined), Roles.layer))
-      const values = Array.from({ length: 600 }, (_, i) =>
-        i % 7 === 0 ? "" : "x".repeat(i < 24 ? 900_000 : i))
+      const { on } = yield* start("ab", layer)
+      const values = Array.from({ length: 600 }, (_, i) => i % 7 === 0 ? "" : "x".repeat(i < 24 ? 900_000 : i))
       const accepted = yield* on("b").run(
         Effect.forEach(values, (value, i) => Effect.isSuccess(set(`${i}`, value)), { concurrency: "unbounded" })
       )
@@ -166,10 +164,9 @@ describe("concurrent writes", () => {
 describe("bad input", () => {
   it.effect("a map rejects an invalid or oversized value, and keeps the last good one", () =>
     Effect.gen(function*() {
-      const { on } = yield* start("ab", ({ name }) =>
-        Layer.provideMerge(states(name === "b" ? Schema.String : undefined), Roles.layer))
+      const { on } = yield* start("ab", layer)
       yield* on("a").run(set("apples", "3"))
-      const cases = [["a", "", `cannot store the key "apples"`], ["b", "", "does not match the schema on a"], [
+      const cases = [["a", "", `cannot store the key "apples"`], ["b", "", `cannot store the key "apples"`], [
         "b",
         "x".repeat(2 ** 20),
         "limited to 1 MiB"

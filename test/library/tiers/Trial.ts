@@ -168,6 +168,7 @@ export const make = Effect.fnUntraced(function*({ host, isMap, library, seed, ve
   })
 
   return {
+    isMap,
     below,
     record,
     cluster,

@@ -5,16 +5,15 @@ import * as WriteBatcher from "../../../src/library/tiers/WriteBatcher.ts"
 it.effect("a write in a batch succeeds only if the master acknowledges it", () =>
   Effect.gen(function*() {
     const batches: Array<Array<string>> = []
-    const write = WriteBatcher.make<number>((take) =>
+    const write = WriteBatcher.make<string>((take) =>
       Effect.sync(() => {
         batches.push(take().map(({ key }) => key))
-        return [null, "too large"]
+        return ["ok", "too large"]
       })
     )
     const results = yield* Effect.forEach(
       ["a", "b", "c"],
-      (key) =>
-        Effect.match(write({ key, text: "1", value: 1 }), { onSuccess: () => "ok", onFailure: (_) => _.message }),
+      (key) => Effect.match(write({ key, text: "1" }), { onSuccess: (_) => _, onFailure: (_) => _.message }),
       { concurrency: "unbounded" }
     )
     assert.deepStrictEqual(batches, [["a", "b", "c"]])

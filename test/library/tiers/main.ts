@@ -1,16 +1,17 @@
-/** Checks the contract of replicated state over many seeds.
+/** Checks replicated state over many seeds: its contract, or with `--maps`, the histories of a map's clients.
  *
- * Usage: main.ts [--seeds 2000] [--from 1] [--only STEP,...] [--mutant NAME] [--release old|upgrade|rollback]
- * [--first] [--verbose]. `--release old` runs 0.4.0 alone, and `--first` stops at the first violation. */
+ * Usage: main.ts [--maps] [--seeds 2000] [--from 1] [--only STEP,...] [--mutant NAME] [--release old|upgrade|rollback]
+ * [--first] [--verbose]. The old release is 0.4.0, or 0.5.0 with `--maps`, where `upgrade` also rolls back. `--first`
+ * stops at the first violation. */
 import * as Effect from "effect/Effect"
 import process from "node:process"
 import { parseArgs } from "node:util"
-import type { Name } from "./Contract.ts"
 import * as Mutants from "./Mutants.ts"
 import * as Previous from "./Previous.ts"
 
 const { values } = parseArgs({
   options: {
+    maps: { type: "boolean" },
     seeds: { type: "string", default: "2000" },
     from: { type: "string", default: "1" },
     only: { type: "string" },
@@ -20,33 +21,39 @@ const { values } = parseArgs({
     verbose: { type: "boolean" }
   }
 })
-const mutant = Mutants.all[values.mutant ?? ""]
+const mutants: Readonly<Record<string, Mutants.Mutant>> = values.maps ? Mutants.ofMaps : Mutants.all
+const mutant = mutants[values.mutant ?? ""]
 if (values.mutant !== undefined && mutant === undefined) {
-  throw new Error(`choose from ${Object.keys(Mutants.all).join(", ")}`)
+  throw new Error(`choose from ${Object.keys(mutants).join(", ")}`)
 }
 if (mutant !== undefined) Mutants.apply(mutant)
 
-// Most writes fail with `NotMaster`, and their stack traces are costly.
+// Many calls fail, and their stack traces are costly.
 if (!values.verbose) Error.stackTraceLimit = 0
 
 const Contract = await import("./Contract.ts")
+const Schedules = await import("./history/Schedules.ts")
 const { current } = await import("./Trial.ts")
-const old = values.release === undefined ? current : await Previous.load()
-const releases = {
-  old: { library: old },
-  upgrade: { library: old, upgrade: current },
-  rollback: { upgrade: old, only: [] }
+const old = values.release === undefined ? current : await Previous.load(values.maps ? "0.5.0" : "0.4.0")
+const release = values.release as "old" | "upgrade" | "rollback"
+const options = { only: (values.only ?? mutant?.step)?.split(",") as Array<never> | undefined, verbose: values.verbose }
+
+const ofContract = (seed: number) => {
+  const releases = {
+    old: { library: old },
+    upgrade: { library: old, upgrade: current },
+    rollback: { upgrade: old, only: [] }
+  }
+  return Effect.map(Contract.run({ ...options, ...releases[release], seed }), (found) => found ? [found] : [])
 }
-const options = {
-  only: (values.only ?? mutant?.step)?.split(",") as Array<Name> | undefined,
-  verbose: values.verbose,
-  ...releases[values.release as keyof typeof releases]
-}
+const ofMaps = (seed: number) =>
+  Schedules.run({ ...options, seed, library: old, releases: release === "upgrade" ? [current, old] : undefined })
+
 let [count, violations] = [0, 0]
 while (count < Number(values.seeds) && !(values.first && violations > 0)) {
-  const violation = await Effect.runPromise(Contract.run({ ...options, seed: Number(values.from) + count++ }))
-  if (violation !== undefined) violations++
-  if (violation !== undefined) console.log(violation)
+  const found = await Effect.runPromise((values.maps ? ofMaps : ofContract)(Number(values.from) + count++))
+  if (found.some((line) => mutant === undefined || line.includes(`[${mutant.violates}]`))) violations++
+  for (const line of found) console.log(line)
   if (count % 100 === 0) console.log(`${count} seeds`)
 }
 console.log(`${violations} violations in ${count} seeds, ${(process.cpuUsage().user / 1e6).toFixed(1)} s of CPU`)

@@ -47,5 +47,5 @@ export const isFromLeaver = (message: Message): boolean =>
   message._tag === "Abort" && (message.isLeaving ?? message.reason === leavingReason)
 
 const maxReason = 300
-const maxMarks = 16
+export const maxMarks = 16
 const maxMark = 256

@@ -5,16 +5,25 @@
 import * as Schema from "effect/Schema"
 
 export const Version = Schema.Struct({
-  /** When the state was first written after starting from its initial value, in Unix milliseconds. */
+  /** When a map started empty, or a value was first written, in Unix milliseconds. */
   origin: Schema.Finite,
   /** The epoch of the latest write. */
   epoch: Schema.Finite,
-  /** The masters whose batches the copy includes or supersedes, latest first, each with its number of batches. */
-  writers: Schema.Array(Schema.Tuple([Schema.String, Schema.Finite]))
+  /** The masters whose batches the copy includes or supersedes, latest first, each with the sequence number of its
+   * last write. Releases before 0.6.0 count batches instead. */
+  writers: Schema.Array(Schema.Tuple([Schema.String, Schema.Finite])),
+  /** The highest sequence number among the masters that no longer fit in `writers`. */
+  forgotten: Schema.optionalKey(Schema.Finite)
 })
 export type Version = typeof Version.Type
 
-const maxWriters = 16
+/** Identifies a write by its master and its `HybridClock` sequence number. */
+export interface Dot {
+  readonly writer: string
+  readonly sequence: number
+}
+
+export const maxWriters = 64
 
 /** The version of the initial value. */
 export const initial: Version = { origin: Number.MAX_SAFE_INTEGER, epoch: 0, writers: [] }
@@ -24,7 +33,7 @@ export const isWritten = (self: Version | undefined): self is Version => self !=
 /** Names the latest batch. The initial value has the empty mark. */
 export const mark = ({ writers }: Version): string => writers[0]?.join(":") ?? ""
 
-/** Reads a mark from a 0.4.0 member, which sends nothing else. State that such a member wrote counts as the oldest. A
+/** Reads a mark, which is all that a 0.4.0 member sends. State that such a member wrote counts as the oldest. A
  * mark that it only passes on is assumed to share the origin of `own`. */
 export const fromMark = (text: string, own: Version | undefined, epoch = 0): Version => {
   const [writer = "", count] = text.split(":")
@@ -32,11 +41,20 @@ export const fromMark = (text: string, own: Version | undefined, epoch = 0): Ver
   return { origin: writer.includes(".") && isWritten(own) ? own.origin : 0, epoch, writers: [[writer, Number(count)]] }
 }
 
-const countOf = ({ writers }: Version, writer: string): number => writers.find(([id]) => id === writer)?.[1] ?? 0
+export const sequenceOf = ({ writers }: Version, writer: string): number =>
+  writers.find(([id]) => id === writer)?.[1] ?? 0
+
+/** The highest sequence number in the copy's history. */
+export const latest = ({ forgotten = 0, writers }: Version): number =>
+  Math.max(forgotten, ...writers.map(([, sequence]) => sequence))
+
+/** Whether `self` includes or supersedes a write. */
+export const covers = (self: Version | undefined, { sequence, writer }: Dot): boolean =>
+  self !== undefined && sequenceOf(self, writer) >= sequence
 
 /** Whether `self` includes or supersedes every write of `other`. */
-export const contains = (self: Version | undefined, { writers: [latest] }: Version): boolean =>
-  latest === undefined || (self !== undefined && countOf(self, latest[0]) >= latest[1])
+export const contains = (self: Version | undefined, { writers: [head] }: Version): boolean =>
+  head === undefined || covers(self, { writer: head[0], sequence: head[1] })
 
 /** Records that `self` supersedes `other`. */
 export const merge = (self: Version, other: Version): Version => {
@@ -44,22 +62,28 @@ export const merge = (self: Version, other: Version): Version => {
   for (const [id, count] of [...other.writers.slice(0, 1), ...self.writers, ...other.writers]) {
     writers.set(id, Math.max(count, writers.get(id) ?? 0))
   }
-  return { ...self, writers: [...writers].slice(0, maxWriters) }
+  const all = [...writers]
+  const forgotten = Math.max(self.forgotten ?? 0, latest({ ...other, writers: all.slice(maxWriters) }))
+  return { ...self, writers: all.slice(0, maxWriters), ...(forgotten > 0 && { forgotten }) }
 }
 
-/** Returns the version after one more batch by `writer`. */
+/** Returns the version after a batch that ends with the given write. */
 export const next = (
   self: Version,
-  { epoch, now, writer }: { readonly writer: string; readonly epoch: number; readonly now: number }
+  { epoch, now, sequence, writer }: Dot & { readonly epoch: number; readonly now: number }
 ): Version =>
-  merge({ origin: isWritten(self) ? self.origin : now, epoch, writers: [[writer, countOf(self, writer) + 1]] }, self)
+  merge({
+    origin: self.writers.length > 0 ? self.origin : Math.min(self.origin, now),
+    epoch,
+    writers: [[writer, sequence]]
+  }, self)
 
 /** Sorts the preferred copy first: a state that existed wins over one that started empty beside it, and then the later
  * write wins. */
 export const compare = (a: Version, b: Version): number =>
   a.origin - b.origin || b.epoch - a.epoch || Number(contains(b, a)) - Number(contains(a, b))
 
-/** Whether a master should replace its copy with `other`. Once it has served a state, it does not switch to the other
+/** Whether a master should replace its copy of a value with `other`. Once it has served the value, it does not switch to the other
  * side of a partition. */
 export const yieldsTo = (own: Version | undefined, other: Version, hasServed: boolean): boolean => {
   if (own === undefined) return true

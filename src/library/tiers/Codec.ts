@@ -1,0 +1,79 @@
+/** Converts between an application's values and the JSON that members store. */
+import * as Effect from "effect/Effect"
+import * as Predicate from "effect/Predicate"
+import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import type { Entry } from "./Entries.ts"
+import { summary } from "./Holder.ts"
+
+const isStruct = (json: unknown): json is Readonly<Record<string, unknown>> =>
+  Predicate.isObject(json) && !Array.isArray(json)
+
+/** Copies into `next` the fields that `stored` has and `known` lacks. An array's elements are matched by their known
+ * contents, or else by position if the array has kept its length. */
+const graft = (stored: unknown, known: unknown, next: unknown): unknown => {
+  if (Array.isArray(stored) && Array.isArray(known) && Array.isArray(next)) {
+    const unmatched = Map.groupBy(known.keys(), (at) => JSON.stringify(known[at]))
+    const matches = next.map((element) => unmatched.get(JSON.stringify(element))?.shift())
+    const moved = new Set(matches)
+    return next.map((element: unknown, at) => {
+      const from = matches[at] ?? (next.length === known.length && !moved.has(at) ? at : undefined)
+      return from === undefined ? element : graft(stored[from], known[from], element)
+    })
+  }
+  if (!isStruct(stored) || !isStruct(known) || !isStruct(next) || known["_tag"] !== next["_tag"]) return next
+  return Object.fromEntries([
+    ...Object.entries(next).map(([field, value]) =>
+      [field, Object.hasOwn(known, field) ? graft(stored[field], known[field], value) : value] as const
+    ),
+    ...Object.entries(stored).filter(([field]) => !Object.hasOwn(known, field) && !Object.hasOwn(next, field))
+  ])
+}
+
+/** A schema that is asynchronous throws here, and so cannot keep unknown fields. */
+const attempt = (run: () => Result.Result<string, unknown>): string | undefined =>
+  Result.getOrUndefined(Result.flatMap(Result.try(run), (result) => result))
+
+export class Codec<A> {
+  readonly encode: (value: A) => Effect.Effect<string, string>
+  readonly encodeNow: (value: A) => Result.Result<string, string>
+  private readonly parse: (text: string) => Effect.Effect<A, Schema.SchemaError>
+  private readonly parseNow: (text: string) => Result.Result<A, unknown>
+
+  constructor(schema: Schema.Codec<A, unknown>) {
+    const json = Schema.fromJsonString(Schema.toCodecJson(schema))
+    const [encode, encodeNow] = [Schema.encodeEffect(json), Schema.encodeResult(json)]
+    this.encode = (value) => Effect.mapError(encode(value), ({ message }) => summary(message))
+    this.encodeNow = (value) => Result.mapError(encodeNow(value), ({ message }) => summary(message))
+    this.parse = Schema.decodeEffect(json)
+    this.parseNow = Schema.decodeResult(json)
+  }
+
+  /** Fails with the reason. */
+  decodeText(text: string): Effect.Effect<A, string> {
+    return Effect.catchDefect(
+      Effect.mapError(Effect.suspend(() => this.parse(text)), ({ message }) => summary(message)),
+      (defect) => Effect.fail(summary(String(defect)))
+    )
+  }
+
+  /** Decodes an entry that has a value, once. */
+  decode(entry: Entry): Effect.Effect<A, string> {
+    if (entry.decoded !== undefined) return Effect.succeed(entry.decoded.value as A)
+    return Effect.map(this.decodeText(entry.text ?? ""), (value) => (entry.decoded ??= { value }).value as A)
+  }
+
+  /** Returns the function that carries the fields that this schema does not know, which another release wrote, from
+   * `stored` over to the text that replaces it. `value` is the decoded `stored`. Returns undefined if there are none. */
+  unknownFields(stored: string, value: A): ((next: string) => string) | undefined {
+    const known = attempt(() => this.encodeNow(value))
+    if (known === undefined || known === stored) return undefined
+    const meaningOf = (text: string) => attempt(() => Result.flatMap(this.parseNow(text), this.encodeNow))
+    return (next) => {
+      const grafted = JSON.stringify(graft(JSON.parse(stored), JSON.parse(known), JSON.parse(next)))
+      // The extra fields must not change what this schema reads, as they could by selecting another member of a union.
+      const meaning = meaningOf(grafted)
+      return meaning !== undefined && meaning === meaningOf(next) ? grafted : next
+    }
+  }
+}

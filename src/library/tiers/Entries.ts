@@ -1,0 +1,121 @@
+/** The records of a full copy: live entries, and tombstones for the latest removals. Values stay encoded, so a member can
+ * store and pass on a value that it cannot decode. PURE. */
+import type { Dot } from "../cluster/state/Version.ts"
+import * as TextHash from "../swim/TextHash.ts"
+
+/** A key's latest write. */
+export interface Entry extends Dot {
+  readonly key: string
+  /** The value's JSON, or null if the key was removed. */
+  readonly text: string | null
+  /** On this member's monotonic clock. */
+  readonly expiresAt: number | undefined
+  /** Set by the first read. */
+  decoded: { readonly value: unknown } | undefined
+}
+
+export const make = (key: string, text: string | null, { sequence, writer }: Dot, expiresAt?: number): Entry => ({
+  key,
+  text,
+  writer,
+  sequence,
+  expiresAt,
+  decoded: undefined
+})
+
+/** An absent key. As a change, it deletes the key without leaving a tombstone, so it never wins a conflict. */
+export const absent = (key: string): Entry => make(key, null, { writer: "", sequence: 0 })
+
+/** A map stores its keys as JSON. */
+export const plainKey = (key: string): string => JSON.parse(key) as string
+
+export const isAbsent = ({ sequence, text }: Entry): boolean => text === null && sequence === 0
+
+/** The entry's text, unless it has expired. */
+export const textAt = (entry: Entry | undefined, now: number): string | null =>
+  entry === undefined || (entry.expiresAt !== undefined && entry.expiresAt <= now) ? null : entry.text
+
+export const ttlAt = ({ expiresAt }: Entry, now: number): number | undefined =>
+  expiresAt === undefined ? undefined : Math.max(0, expiresAt - now)
+
+export const sizeOf = ({ key, text }: Pick<Entry, "key" | "text">): number => key.length + (text?.length ?? 0)
+
+/** What an entry counts toward the size limit. */
+export const liveSizeOf = (entry: Entry | undefined): number =>
+  entry === undefined || entry.text === null ? 0 : sizeOf(entry)
+
+const maxTombstones = { count: 100_000, size: 16 * 1024 * 1024 }
+/** A `Map` grows by rehashing all its keys in one step, so the keys beyond this number are spread over shards. */
+const maxFirst = 60_000
+const shardCount = 64
+
+export class Entries {
+  count = 0
+  /** The combined length of the live keys and values. */
+  size = 0
+  /** The number of entries that have a lifetime. */
+  expiring = 0
+  private readonly first = new Map<string, Entry>()
+  private shards: ReadonlyArray<Map<string, Entry>> = []
+  /** Oldest first. */
+  private readonly tombstones = new Map<string, Entry>()
+  private tombstoneSize = 0
+
+  get(key: string): Entry | undefined {
+    return this.first.get(key) ?? this.shardOf(key)?.get(key) ?? this.tombstones.get(key)
+  }
+
+  put(entry: Entry): void {
+    const { key } = entry
+    const shard = this.first.has(key) ? undefined : this.shardOf(key)
+    const former = (shard ?? this.first).get(key)
+    if (former !== undefined) this.tally(former, -1)
+    else if (this.tombstones.delete(key)) this.tombstoneSize -= key.length
+    if (entry.text === null) {
+      ;(shard ?? this.first).delete(key)
+      if (!isAbsent(entry)) this.bury(entry)
+      return
+    }
+    this.tally(entry, 1)
+    ;(shard ?? this.first).set(key, entry)
+    if (this.first.size >= maxFirst && this.shards.length === 0) {
+      this.shards = Array.from({ length: shardCount }, () => new Map())
+    }
+  }
+
+  /** Visits the live entries. The entries may change in the meantime, and those that do may be missed. */
+  *live(): Generator<Entry, void> {
+    yield* this.first.values()
+    for (const shard of this.shards) yield* shard.values()
+  }
+
+  *all(): Generator<Entry, void> {
+    yield* this.live()
+    yield* this.tombstones.values()
+  }
+
+  private shardOf(key: string): Map<string, Entry> | undefined {
+    return this.shards.length === 0 ? undefined : this.shards[TextHash.hash(key) & (shardCount - 1)]
+  }
+
+  private tally(entry: Entry, sign: 1 | -1): void {
+    this.count += sign
+    this.size += sign * sizeOf(entry)
+    if (entry.expiresAt !== undefined) this.expiring += sign
+  }
+
+  /** Forgets old tombstones in bulk, because finding the first key of a `Map` is slow after many deletions. */
+  private bury(tombstone: Entry): void {
+    const { tombstones } = this
+    const isOver = (share: number) =>
+      tombstones.size > share * maxTombstones.count || this.tombstoneSize > share * maxTombstones.size
+    tombstones.set(tombstone.key, tombstone)
+    this.tombstoneSize += tombstone.key.length
+    if (!isOver(1.05)) return
+    for (const key of tombstones.keys()) {
+      if (!isOver(1)) return
+      tombstones.delete(key)
+      this.tombstoneSize -= key.length
+    }
+  }
+}

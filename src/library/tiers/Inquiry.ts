@@ -1,0 +1,81 @@
+/** Asks other members about their copies. */
+import * as Effect from "effect/Effect"
+import * as PeerCalls from "../cluster/PeerCalls.ts"
+import * as Version from "../cluster/state/Version.ts"
+import type { Status } from "../cluster/StateRpc.ts"
+import * as Peers from "../peers/Peers.ts"
+import type { Run } from "../swim/Member.ts"
+import type { Holder } from "./Holder.ts"
+import type { Answer, Reply } from "./Survey.ts"
+import * as WholeValue from "./WholeValue.ts"
+
+const timeout = "1 second"
+/** Clocks that differ by more than this many milliseconds are worth a warning. */
+const maxSkew = 60_000
+const unknown = {
+  isMaster: false,
+  isServing: false,
+  problem: null,
+  isLeaving: false,
+  progress: 0,
+  sentAt: 0,
+  reign: undefined
+}
+
+/** The members whose clocks have been reported, by the cluster manager's record of them. */
+const skewed = new WeakSet<object>()
+
+const checkClock = ({ actor, resources }: Holder, { id }: Run, time: number): Effect.Effect<void> => {
+  const skew = time - resources.clock.currentTimeMillisUnsafe()
+  const node = actor.peek(({ topology }) => topology.nodes.get(id))
+  if (Math.abs(skew) <= maxSkew || node === undefined || skewed.has(node)) return Effect.void
+  skewed.add(node)
+  return Effect.annotateLogs(
+    Effect.logWarning("another member's clock differs, so conflicts may keep the earlier write"),
+    {
+      member: id,
+      aheadSeconds: Math.round(skew / 1000)
+    }
+  )
+}
+
+const toAnswer = ({ detail, ...status }: Status): Answer => ({
+  _tag: "Answer",
+  ...unknown,
+  ...status,
+  ...(detail && { isLeaving: detail.isLeaving, progress: detail.progress, reign: detail.reign, sentAt: detail.sentAt }),
+  protocol: detail === undefined ? "0.5.0" : "current"
+})
+
+/** With `offers`, it also asks the member to load this one's copy. */
+export const ask = Effect.fnUntraced(
+  function*(holder: Holder, member: Run, offers?: Version.Version) {
+    const [began, request] = [holder.now(), { name: holder.name, usage: holder.usage, ...(offers && { offers }) }]
+    const status = yield* PeerCalls.runDetached(
+      holder.actor.calls.call(member, timeout, (client) =>
+        Effect.catchCauseIf(
+          client.StateStatus(request),
+          (cause) => Peers.unknownProcedure(cause) !== undefined,
+          () => Effect.undefined
+        ))
+    )
+    if (status === null) return { _tag: "Without", member } satisfies Reply
+    if (status === undefined) {
+      const copy = yield* WholeValue.fetch(holder, member, "")
+      const version = copy && Version.fromMark(copy.mark, holder.table.held)
+      return { _tag: "Answer", ...unknown, member, version, protocol: "0.4.0" } satisfies Reply
+    }
+    holder.hear(status.detail?.usage)
+    // An answer that waited while this process was paused says nothing about clocks.
+    if (status.detail && holder.now() - began < maxSkew / 2) yield* checkClock(holder, member, status.detail.time)
+    return { ...toAnswer(status), member } satisfies Reply
+  },
+  (reply, _holder, member, _offers?: Version.Version): Effect.Effect<Reply> =>
+    Effect.catch(reply, (error) => {
+      const hasExited = error._tag === "Unavailable" && (error.reason === "Refused" || error.reason === "OtherMember")
+      return Effect.succeed<Reply>({ _tag: hasExited ? "Exited" : "Silent", member })
+    })
+)
+
+export const askAll = (holder: Holder, members: ReadonlyArray<Run>): Effect.Effect<ReadonlyArray<Reply>> =>
+  Effect.forEach(members, (member) => ask(holder, member), { concurrency: 64 })

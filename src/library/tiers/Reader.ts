@@ -1,0 +1,169 @@
+/** Reads a state on any member. A read includes this member's own writes, never goes back, and is at most `maxStaleness`
+ * old. Otherwise it fails. Invariants: S5. */
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import * as PriorityLane from "../actor/PriorityLane.ts"
+import type { PartUnavailable } from "../cluster/ClusterError.ts"
+import * as Version from "../cluster/state/Version.ts"
+import type { Run } from "../swim/Member.ts"
+import { type Chunk, Cursor } from "./Cursor.ts"
+import * as Entries from "./Entries.ts"
+import { OwnWrites } from "./OwnWrites.ts"
+import type { StatePart } from "./StatePart.ts"
+
+/** A read has no trustworthy answer. Nothing changed. */
+export class NoCopy extends Schema.TaggedError<NoCopy>()("NoCopy", {
+  detail: Schema.String,
+  /** `unavailable`: this member got no current copy within five seconds, and it is safe to retry. `undecodable`: the
+   * value does not match this member's schema, and reads fail until it is replaced. */
+  reason: Schema.optionalKey(Schema.Literals(["unavailable", "undecodable"]))
+}) {
+  override get message(): string {
+    return this.detail
+  }
+}
+
+/** In milliseconds. */
+const readTimeout = 5000
+const getTimeout = "1 second"
+/** Decoding this many characters blocks the event loop for only a few milliseconds. */
+const chunkSize = 32 * 1024
+
+export class Reader {
+  readonly own = new OwnWrites()
+  private readonly part: StatePart
+
+  constructor(part: StatePart) {
+    this.part = part
+  }
+
+  /** Subscribes a worker to its replica. */
+  start(): void {
+    const { holder } = this.part
+    if (!holder.state.isReading) holder.dispatch({ _tag: "ReadStarted" })
+  }
+
+  private isReadable(now: number): boolean {
+    const { holder, master } = this.part
+    const { settings: { interval, maxStaleness }, table: { confirmedAt, version } } = holder
+    if (master.hasRole && !master.isServing) return false
+    return version !== undefined && now - confirmedAt <= maxStaleness && holder.behindSince === undefined &&
+      confirmedAt >= this.own.overflowedAt + interval
+  }
+
+  /** Whether this member can serve reads, and has loaded its copy if it is meant to hold one. */
+  get isReady(): boolean {
+    const { holder } = this.part
+    this.start()
+    return this.isReadable(holder.now()) && (holder.table.entries !== undefined || holder.state.duty._tag === "Caching")
+  }
+
+  /** Returns the key's entry if this member can answer by itself. */
+  peek(key: string): Entries.Entry | undefined {
+    const { holder, writer } = this.part
+    const { settings, table } = holder
+    const now = holder.now()
+    if (!this.isReadable(now)) return undefined
+    const [own, local] = [this.own.get(key, table.version), writer.get(key)]
+    if (own === undefined) return local ?? (table.entries && Entries.absent(key))
+    if (table.entries !== undefined && local !== undefined && local.sequence > own.entry.sequence) return local
+    return now - own.at > settings.maxStaleness + settings.interval ? undefined : own.entry
+  }
+
+  read(key: string): Effect.Effect<Entries.Entry, NoCopy> {
+    const { follower, holder } = this.part
+    const isMiss = () => this.isReadable(holder.now()) && this.own.get(key, holder.table.version) === undefined
+    const attempt: Effect.Effect<Entries.Entry> = Effect.suspend(() => {
+      const [entry, source] = [this.peek(key), follower.cacheSource]
+      if (entry !== undefined) return Effect.succeed(entry)
+      if (source !== undefined && isMiss()) {
+        return Effect.catch(this.fetch(source, key), () => Effect.delay(attempt, 50))
+      }
+      const canAnswer = () => this.peek(key) !== undefined || (follower.cacheSource !== undefined && isMiss())
+      return Effect.andThen(holder.until(canAnswer), attempt)
+    })
+    return Effect.suspend(() => {
+      this.start()
+      const entry = this.peek(key)
+      return entry !== undefined
+        ? Effect.succeed(entry)
+        : Effect.timeoutOrElse(attempt, { duration: readTimeout, orElse: () => this.unavailable() })
+    })
+  }
+
+  /** Reads from the replica, and waits for the cache to reach the same version, so that no later read can go back. */
+  private fetch(source: Run, key: string): Effect.Effect<Entries.Entry, PartUnavailable> {
+    const { holder } = this.part
+    return Effect.gen(function*() {
+      const began = holder.now()
+      const { mark, text, ttl } = yield* holder.call(
+        source,
+        getTimeout,
+        (client) => client.StateGet({ name: holder.name, key })
+      )
+      const version = Version.fromMark(mark, undefined)
+      const isCaughtUp = () => Version.contains(holder.table.version, version)
+      yield* holder.until(() => isCaughtUp() || holder.now() - began > 1000)
+      if (!isCaughtUp()) return yield* holder.fail(`is ahead on ${source.id}`, true)
+      const entry = Entries.make(key, text, Entries.absent(key), ttl === undefined ? undefined : began + ttl)
+      holder.table.cache(entry, mark)
+      return entry
+    })
+  }
+
+  private unavailable(): NoCopy {
+    const { follower, holder, master } = this.part
+    const seconds = Math.round((holder.now() - holder.table.confirmedAt) / 1000)
+    const problem = holder.transfers.loading > 0
+      ? "is still loading on this member"
+      : seconds === Infinity
+      ? "has no reachable copy yet"
+      : `was last known to be current ${seconds} s ago`
+    const obstacle = master.hasRole ? master.obstacle : undefined
+    const cause = master.hasRole || follower.failure === undefined ? "" : `; ${follower.failure}`
+    return new NoCopy({ detail: holder.describe(obstacle ?? problem) + cause, reason: "unavailable" })
+  }
+
+  /** Emits the batches after `mark`, or every entry first if `mark` is unknown to the log. It starts over with a snapshot
+   * if its consumer falls too far behind. */
+  chunks(mark: string | undefined, mode: "copy" | "cache"): Stream.Stream<Chunk> {
+    const { holder } = this.part
+    const { table } = holder
+    let cursor = new Cursor(table, mark, mode)
+    const next: Effect.Effect<Chunk> = Effect.flatMap(
+      holder.until(() => cursor.isDue && (mode === "copy" ? table.held : table.version) !== undefined),
+      () => {
+        const chunk = cursor.next(chunkSize)
+        if (chunk !== undefined) return Effect.as(PriorityLane.yieldToEventLoop, chunk)
+        cursor = new Cursor(table, undefined, mode)
+        return next
+      }
+    )
+    return Stream.fromEffectRepeat(next)
+  }
+
+  /** Like `chunks`, from a full copy that this member holds for as long as the stream runs. It fails like a read, but
+   * waits for a copy that is loading. */
+  readonly everything: Stream.Stream<Chunk, NoCopy> = Stream.unwrap(Effect.gen({ self: this }, function*() {
+    const { holder, writer } = this.part
+    const { table } = holder
+    const watch = (change: 1 | -1) => Effect.sync(() => holder.dispatch({ _tag: "Watched", change }))
+    yield* Effect.acquireRelease(watch(1), () => watch(-1))
+    const own = this.own.all()
+    const isCurrent = () => table.entries !== undefined && this.isReadable(holder.now())
+    let workedAt = holder.now()
+    const failure = Effect.flatMap(
+      holder.until(() => {
+        if (isCurrent() || holder.transfers.loading > 0) workedAt = holder.now()
+        return holder.now() - workedAt > readTimeout
+      }),
+      () => Effect.fail(this.unavailable())
+    )
+    const hasOwn = () => own.every(({ entry: { key } }) => (this.own.get(key, table.version)?.at ?? Infinity) > began)
+    const began = holder.now()
+    yield* Effect.raceFirst(holder.until(() => isCurrent() && hasOwn()), failure)
+    yield* writer.flush
+    return Stream.interruptWhen(this.chunks(undefined, "copy"), failure)
+  }))
+}

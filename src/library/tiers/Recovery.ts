@@ -1,0 +1,200 @@
+/** Brings other members' copies into the master's: before it serves, and whenever a member turns up with writes that it
+ * lacks. Invariants: S1, S4. */
+import * as Effect from "effect/Effect"
+import * as Grace from "../actor/Grace.ts"
+import * as PriorityLane from "../actor/PriorityLane.ts"
+import type { PartUnavailable } from "../cluster/ClusterError.ts"
+import * as Version from "../cluster/state/Version.ts"
+import type { Run } from "../swim/Member.ts"
+import type * as Duty from "./Duty.ts"
+import * as Entries from "./Entries.ts"
+import * as Feed from "./Feed.ts"
+import type { Holder } from "./Holder.ts"
+import * as Inquiry from "./Inquiry.ts"
+import * as Merge from "./Merge.ts"
+import * as Outlook from "./Outlook.ts"
+import * as Survey from "./Survey.ts"
+import { maxStep } from "./Table.ts"
+import * as WholeValue from "./WholeValue.ts"
+import { maxMapSize, type Writer } from "./Writer.ts"
+
+/** A member that has just started may be a seed that has found only part of its cluster, or none of it. Unless a master
+ * hands it the state, it serves only once it has run this long, in milliseconds. */
+const discoveryTime = 3000
+const maxReportedKeys = 1000
+
+export const reportConflicts = (holder: Holder, keys: ReadonlyArray<string>, count: number): Effect.Effect<void> =>
+  count === 0 ? Effect.void : holder.lose(
+    "conflict",
+    `had two masters that both changed ${count} of its keys; one side's update to each was discarded`,
+    { keys: keys.map(Entries.plainKey), count }
+  )
+
+export class Recovery {
+  private keepers: ReadonlyArray<Run> = []
+  private readonly holder: Holder
+  private readonly writer: Writer
+  private readonly isStranded: () => boolean
+  private readonly startedAt: number
+
+  constructor(holder: Holder, writer: Writer, isStranded: () => boolean) {
+    this.holder = holder
+    this.writer = writer
+    this.isStranded = isStranded
+    this.startedAt = holder.actor.peek(({ election }) => election.masterSince)
+  }
+
+  /** Notes which members may hold a copy. Call it whenever the roles change. */
+  observe(): void {
+    this.keepers = this.holder.actor.peek((cluster) => Outlook.keepers(cluster, this.keepers))
+  }
+
+  private readonly askAll: Effect.Effect<ReadonlyArray<Survey.Reply>> = Effect.suspend(() => {
+    const { holder } = this
+    const { actor, state: { replaced }, table } = holder
+    // A master that has left may still be running.
+    const hasLeft = actor.peek(({ topology }) =>
+      [...topology.nodes.values()].some(({ bootId, member }) => bootId === replaced && member.status === "left")
+    )
+    const also = [...(hasLeft ? [replaced] : []), ...(table.entries ? [] : this.keepers.map(({ bootId }) => bootId))]
+    return Inquiry.askAll(holder, actor.peek((cluster) => Outlook.others(cluster, new Set(also))))
+  })
+
+  /** Copies from the other members until none has anything that this one lacks, and then starts to serve. */
+  run(duty: Duty.Recovering): Effect.Effect<void> {
+    const { holder } = this
+    return Effect.gen({ self: this }, function*() {
+      const [began, { replaced, served }] = [holder.now(), holder.state]
+      let mayBeFound = served === undefined && (yield* Grace.MayHaveRestarted)
+      let replies = yield* this.askAll
+      const isInDoubt = duty.isReclaimed ||
+        (replaced !== undefined &&
+          !replies.some((reply) => reply.member.bootId === replaced && Survey.hasResponded(reply)))
+      if (isInDoubt) yield* holder.lose("failover", "lost its master, whose last updates may not have been copied")
+      while (true) {
+        const verdict = Survey.recover(replies, {
+          epoch: duty.reign.epoch,
+          waited: holder.now() - began,
+          hasCopy: holder.table.entries !== undefined,
+          keepers: new Set(this.keepers.map(({ bootId }) => bootId)),
+          isStranded: this.isStranded(),
+          minMembers: holder.settings.minMembers
+        })
+        const isEarly = mayBeFound && holder.now() < this.startedAt + discoveryTime
+        yield* holder.track("unavailable", verdict._tag === "Blocked" && !isEarly ? verdict : undefined)
+        this.obstacle = verdict._tag === "Blocked" ? verdict.problem : undefined
+        // Copy even if it is too early to serve, because the members that hold the state may be stopping.
+        const isLoaded = verdict._tag === "Load" &&
+          (yield* Effect.isSuccess(Effect.forEach(verdict.copies, (copy) => this.take(copy, duty.hasServed))))
+        if (!isEarly && (isLoaded || verdict._tag === "StartEmpty")) break
+        if (!(yield* Grace.sleep(verdict._tag === "Blocked" && !isEarly ? 500 : 100))) mayBeFound = false
+        replies = yield* this.askAll
+      }
+      yield* this.finish(duty, isInDoubt)
+    }).pipe(Effect.ensuring(holder.track("unavailable")), Effect.annotateLogs({ epoch: duty.reign.epoch }))
+  }
+
+  /** Why the last recovery could not go on. */
+  obstacle: string | undefined
+
+  private finish(duty: Duty.Recovering, isInDoubt: boolean): Effect.Effect<void> {
+    const { holder } = this
+    const isEmpty = holder.table.entries === undefined
+    if (isEmpty) {
+      const origin = holder.isMap ? holder.resources.clock.currentTimeMillisUnsafe() : Version.initial.origin
+      holder.replace({ version: { ...Version.initial, origin }, confirmedAt: -Infinity }, new Entries.Entries())
+    }
+    const isBehind = holder.behindSince !== undefined
+    holder.writeOff()
+    const loss = isEmpty && (isInDoubt || isBehind)
+      ? holder.lose("reset", "starts empty, because no reachable member has a copy")
+      : isBehind && !isInDoubt
+      ? holder.lose("failover", "lacks updates that this member has read")
+      : Effect.void
+    return Effect.map(loss, () => holder.dispatch({ _tag: "Recovered", from: duty }))
+  }
+
+  /** Leaves this member's copy with a version that includes or supersedes the other member's. */
+  take(copy: Survey.Copy, hasServed: boolean): Effect.Effect<void, PartUnavailable> {
+    const { holder } = this
+    return Effect.suspend(() => {
+      const own = holder.table.held
+      if (own !== undefined && Version.contains(own, copy.version)) return Effect.void
+      const isOutdated = own === undefined || Version.contains(copy.version, own)
+      if (holder.isMap) return isOutdated && holder.state.duty._tag !== "Serving" ? this.load(copy) : this.merge(copy)
+      if (!Version.yieldsTo(own, copy.version, hasServed)) return this.supersede(copy.version)
+      return Effect.andThen(
+        this.load(copy),
+        own === undefined ? Effect.void : Effect.suspend(() => this.supersede(own))
+      )
+    })
+  }
+
+  /** Discards the updates to a value that only `loser` has. */
+  supersede(loser: Version.Version): Effect.Effect<void> {
+    if (Version.contains(this.holder.table.held, loser)) return Effect.void
+    this.writer.commit(loser)
+    // A mark from 0.4.0 has no epoch and no history, so an outdated copy looks like one that has diverged.
+    return loser.epoch === 0
+      ? Effect.void
+      : this.holder.lose("conflict", `had two masters; the updates that only epoch ${loser.epoch} had were discarded`)
+  }
+
+  private load({ member, protocol, version }: Survey.Copy): Effect.Effect<void, PartUnavailable> {
+    const { holder } = this
+    if (protocol === "0.4.0") return WholeValue.copy(holder, member, 0)
+    const request = { from: member, purpose: "recovery", isLegacy: protocol !== "current" } as const
+    return Feed.receive(holder, request, (batch) =>
+      Effect.suspend(() => {
+        const { held } = holder.table
+        // The other copy may have changed course since the member described it.
+        if (holder.isMap && held !== undefined && !Version.contains(batch.version, held)) return Feed.refusal(holder)
+        Feed.install(holder, batch, false)
+        return Effect.succeed(!Version.contains(batch.version, version))
+      }))
+  }
+
+  private merge({ member, protocol }: Survey.Copy): Effect.Effect<void, PartUnavailable> {
+    const { holder, writer } = this
+    const request = { from: member, purpose: "recovery", isMerge: true, isLegacy: protocol !== "current" } as const
+    let received: Feed.Received | undefined
+    return Effect.gen({ self: this }, function*() {
+      yield* Feed.receive(holder, request, (batch) => Effect.sync(() => (received = batch, false)))
+      if (received === undefined) return yield* Feed.refusal(holder)
+      yield* this.mergeBatch(received)
+      if (writer.size <= maxMapSize) return
+      yield* Effect.annotateLogs(Effect.logWarning("a merge left a map over its size limit"), {
+        cause: holder.describe("kept every key, and rejects writes that add to it until it is below 256 MiB")
+      })
+    })
+  }
+
+  /** Merges in small steps. The master keeps serving in between, and its new writes conflict like any other. */
+  private mergeBatch(batch: Feed.Received): Effect.Effect<void> {
+    const { holder, writer } = this
+    const conflicts = { keys: [] as Array<string>, count: 0 }
+    function* changes(): Generator<Entries.Entry | undefined> {
+      if (batch._tag === "Changes") return yield* batch.entries
+      yield* batch.entries.all()
+      for (const { key } of holder.table.entries?.live() ?? []) {
+        yield batch.entries.get(key) === undefined ? Entries.absent(key) : undefined
+      }
+    }
+    return Effect.gen(function*() {
+      writer.commit()
+      const resolve = Merge.make(holder.table.held ?? Version.initial, batch.version)
+      let steps = 0
+      for (const theirs of changes()) {
+        if (theirs !== undefined) {
+          const { change, isConflict } = resolve(writer.get(theirs.key) ?? Entries.absent(theirs.key), theirs)
+          if (change !== undefined) writer.put(change)
+          if (isConflict && conflicts.count++ < maxReportedKeys) conflicts.keys.push(theirs.key)
+        }
+        if (++steps % maxStep > 0) continue
+        holder.transfers.received++
+        yield* PriorityLane.yieldToEventLoop
+      }
+      writer.commit(batch.version)
+    }).pipe(Effect.ensuring(Effect.suspend(() => reportConflicts(holder, conflicts.keys, conflicts.count))))
+  }
+}

@@ -1,0 +1,126 @@
+/** Draws conclusions from the other members' replies: whether a new master may serve, and whether a stopping member may
+ * go. PURE.
+ *
+ * Invariants: S1, S2. */
+import * as Version from "../cluster/state/Version.ts"
+import type { BootId, Run } from "../swim/Member.ts"
+
+/** What a member says about its copy. */
+export interface Answer {
+  readonly _tag: "Answer"
+  readonly version: Version.Version | null
+  readonly isMaster: boolean
+  readonly isServing: boolean
+  readonly problem: string | null
+  /** The oldest release whose protocol the member speaks. */
+  readonly protocol: "0.4.0" | "0.5.0" | "current"
+  readonly isLeaving: boolean
+  readonly progress: number
+  /** On its monotonic clock. */
+  readonly sentAt: number
+  /** The reign that it follows, if it says. */
+  readonly reign: { readonly epoch: number; readonly bootId: BootId } | null | undefined
+}
+
+/** `Without` means that the member cannot hold the state, and `Exited` that its process is known to have ended. */
+export type Reply = { readonly member: Run } & (Answer | { readonly _tag: "Without" | "Exited" | "Silent" })
+
+export type Answered = Extract<Reply, Answer>
+export type Copy = Answered & { readonly version: Version.Version }
+
+const answersOf = (replies: ReadonlyArray<Reply>): ReadonlyArray<Answered> =>
+  replies.filter((reply) => reply._tag === "Answer")
+
+export const hasResponded = ({ _tag }: Reply): boolean => _tag === "Answer" || _tag === "Without"
+
+/** The preferred copy comes first. */
+export const copiesOf = (replies: ReadonlyArray<Reply>): ReadonlyArray<Copy> =>
+  answersOf(replies).filter((answer): answer is Copy => answer.version !== null)
+    .sort((a, b) => Version.compare(a.version, b.version))
+
+/** The members that count toward `minMembers` for a master. */
+export const supportersOf = (replies: ReadonlyArray<Reply>, master: Run): ReadonlyArray<Run> =>
+  answersOf(replies).filter(({ isMaster, reign }) => reign === undefined ? !isMaster : reign?.bootId === master.bootId)
+    .map(({ member }) => member)
+
+/** How long a new master waits for a rival to step down, or for silent members if no other member has a copy. All
+ * durations are in milliseconds. */
+const patience = 4000
+
+export interface Recovery {
+  readonly epoch: number
+  readonly waited: number
+  readonly hasCopy: boolean
+  /** The members that may hold a copy, including those that gossip reports as dead. */
+  readonly keepers: ReadonlySet<BootId>
+  /** Whether this member has yet to reach its seeds, and is not one of them. */
+  readonly isStranded: boolean
+  readonly minMembers: number | undefined
+}
+
+export type Verdict =
+  | { readonly _tag: "Wait" }
+  /** Serve once these copies are loaded. */
+  | { readonly _tag: "Load"; readonly copies: ReadonlyArray<Copy> }
+  | { readonly _tag: "StartEmpty" }
+  /** The state may exist out of reach, so an empty one would report its keys as absent. */
+  | { readonly _tag: "Blocked"; readonly problem: string; readonly remedy: string }
+
+export const recover = (replies: ReadonlyArray<Reply>, recovery: Recovery): Verdict => {
+  const { epoch, hasCopy, isStranded, keepers, minMembers, waited } = recovery
+  const copies = copiesOf(replies)
+  const isEmpty = copies.length === 0 && !hasCopy
+  const silent = replies.filter(({ _tag }) => _tag === "Silent").map(({ member }) => member)
+  const hasRival = answersOf(replies).some(({ isMaster, reign }) => isMaster || (reign?.epoch ?? 0) > epoch)
+  if (waited < patience && (hasRival || (isEmpty && silent.length > 0))) return { _tag: "Wait" }
+  if (!isEmpty) return { _tag: "Load", copies }
+  const missing = silent.filter(({ bootId }) => keepers.has(bootId)).map(({ id }) => id)
+  if (missing.length > 0) {
+    return {
+      _tag: "Blocked",
+      problem: `may be held by members that cannot be reached (${missing.join(", ")})`,
+      remedy: "Restore the network. If those members are gone for good, forget them or restart this one to start empty."
+    }
+  }
+  if (minMembers === undefined && isStranded) {
+    return {
+      _tag: "Blocked",
+      problem: "may be held by a cluster that this member has not joined, because none of its seeds has responded",
+      remedy: "Start a seed, or list this member among its own seeds. To let it start alone, set `minMembers: 1`."
+    }
+  }
+  const count = 1 + replies.filter(hasResponded).length
+  return count >= (minMembers ?? 1) ? { _tag: "StartEmpty" } : {
+    _tag: "Blocked",
+    problem: `needs ${minMembers} members to start, and has ${count}`,
+    remedy: "Start more members, or lower `minMembers`."
+  }
+}
+
+export type Departure =
+  /** These members are staying, and have everything that this one holds. */
+  | { readonly _tag: "Copied"; readonly by: ReadonlyArray<Run> }
+  | { readonly _tag: "Recruit"; readonly member: Run }
+  /** Every member is stopping, and the master has the copy. It may still find a successor. */
+  | { readonly _tag: "LeftToMaster" }
+  /** No member can be asked to load the copy, but one may yet do so. */
+  | { readonly _tag: "Wait" }
+  | { readonly _tag: "Alone" }
+
+/** `replies` are in order of preference. Members that stop together choose the same recruit, and so share one transfer. */
+export const depart = (
+  replies: ReadonlyArray<Reply>,
+  held: Version.Version,
+  failed: ReadonlySet<BootId>
+): Departure => {
+  const answers = answersOf(replies)
+  const hasCopy = ({ version }: Answer) => Version.contains(version ?? undefined, held)
+  const staying = answers.filter(({ isLeaving }) => !isLeaving)
+  const by = staying.filter(hasCopy).map(({ member }) => member)
+  if (by.length > 0) return { _tag: "Copied", by }
+  const able = staying.filter(({ member, protocol }) => protocol === "current" && !failed.has(member.bootId))
+  const recruit = able.find(({ isMaster }) => isMaster) ?? able[0]
+  if (recruit !== undefined) return { _tag: "Recruit", member: recruit.member }
+  if (answers.some((answer) => answer.isMaster && hasCopy(answer))) return { _tag: "LeftToMaster" }
+  return { _tag: replies.every(({ _tag }) => _tag === "Without") ? "Alone" : "Wait" }
+}

@@ -1,0 +1,140 @@
+/** Stamps a master's writes and publishes them in batches.
+ *
+ * Invariants: H1 (a write is checked and applied in one synchronous step, so none can follow the final mark). */
+import * as Effect from "effect/Effect"
+import * as Semaphore from "effect/Semaphore"
+import * as HybridClock from "../cluster/state/HybridClock.ts"
+import * as Version from "../cluster/state/Version.ts"
+import * as Entries from "./Entries.ts"
+import type { Holder } from "./Holder.ts"
+import { maxStep } from "./Table.ts"
+
+export const maxMapSize = 256 * 1024 * 1024
+/** A batch is published early once it is this long, so that it fits in the log. */
+const maxBatchSize = 4 * 1024 * 1024
+
+export class Writer {
+  /** The entries written since the last batch. */
+  private readonly pending = new Map<string, Entries.Entry>()
+  private tally = { written: 0, growth: 0 }
+  /** The last write, and the sequence number at which the last batch ended. */
+  private last: Version.Dot = { writer: "", sequence: 0 }
+  private published = 0
+  /** The highest sequence number that any master is known to have issued. */
+  private observed = 0
+  private writers = 0
+  private epoch = 0
+  private isDirty = false
+  private readonly flushing = Semaphore.makeUnsafe(1)
+  private readonly holder: Holder
+
+  constructor(holder: Holder) {
+    this.holder = holder
+  }
+
+  /** The key's entry, including writes that have not been published. */
+  get(key: string): Entries.Entry | undefined {
+    return this.pending.get(key) ?? this.holder.table.get(key)
+  }
+
+  /** The combined length of the keys and values. */
+  get size(): number {
+    return (this.holder.table.entries?.size ?? 0) + this.tally.growth
+  }
+
+  get hasUnpublished(): boolean {
+    return this.last.sequence > this.published || this.holder.draft?.isPending() === true
+  }
+
+  /** A version that covers this has every write so far. */
+  get position(): Version.Dot {
+    const [writer, sequence] = this.holder.table.held?.writers[0] ?? ["", 0]
+    return this.last.sequence > this.published ? this.last : { writer, sequence }
+  }
+
+  observe(sequence: number): void {
+    this.observed = Math.max(this.observed, sequence)
+  }
+
+  /** Returns a stamp that the next batch will cover. It is later than every write in this copy, and than `after`. */
+  stamp(after = 0): Version.Dot {
+    const { actor, state: { duty }, table: { held = Version.initial } } = this.holder
+    let { sequence, writer } = this.last
+    if (sequence === this.published) {
+      // A writer's name stands for one line of history. If another copy has replaced that, a new line begins.
+      if (writer === "" || Version.sequenceOf(held, writer) !== sequence) {
+        writer = `${actor.self.bootId}.${++this.writers}`
+      }
+      sequence = HybridClock.advance({ latest: Version.latest(held), now: 0 })
+    }
+    if ("reign" in duty) this.epoch = duty.reign.epoch
+    this.last = { writer, sequence: Math.max(sequence, after + 1, this.observed + 1, this.holder.sequenceNow()) }
+    this.touch()
+    return this.last
+  }
+
+  write(key: string, text: string | null, expiresAt?: number): Entries.Entry {
+    const entry = Entries.make(key, text, this.stamp(this.get(key)?.sequence), text === null ? undefined : expiresAt)
+    this.add(entry)
+    return entry
+  }
+
+  /** Stores an entry that keeps its own stamp. */
+  put(entry: Entries.Entry): Version.Dot {
+    const dot = this.stamp()
+    this.add(entry)
+    return dot
+  }
+
+  private add(entry: Entries.Entry): void {
+    const { pending, tally } = this
+    tally.growth += Entries.liveSizeOf(entry) - Entries.liveSizeOf(this.get(entry.key))
+    tally.written += Entries.sizeOf(entry)
+    pending.set(entry.key, entry)
+    if (pending.size >= maxStep || tally.written >= maxBatchSize) this.commit()
+  }
+
+  /** Schedules a batch. */
+  touch(): void {
+    const { holder } = this
+    const { duty } = holder.state
+    if (duty._tag === "Serving" && duty.isSealed) holder.dispatch({ _tag: "Sealed", isSealed: false })
+    if (this.isDirty) return
+    this.isDirty = true
+    holder.notify()
+  }
+
+  /** Publishes the pending entries under a new version, which also includes or supersedes `other`. */
+  commit(other = Version.initial): void {
+    const { holder, pending } = this
+    const { resources, table } = holder
+    const last = this.last.sequence > this.published ? this.last : this.stamp()
+    const now = resources.clock.currentTimeMillisUnsafe()
+    const next = Version.merge(Version.next(table.held ?? Version.initial, { ...last, epoch: this.epoch, now }), other)
+    const version = holder.isMap ? { ...next, origin: Math.min(next.origin, other.origin) } : next
+    table.apply({ version, confirmedAt: table.confirmedAt, entries: [...pending.values()] })
+    pending.clear()
+    this.tally = { written: 0, growth: 0 }
+    this.published = last.sequence
+    holder.notify()
+  }
+
+  /** Makes every write so far available to other members. */
+  readonly flush: Effect.Effect<void> = this.flushing.withPermit(Effect.uninterruptible(Effect.suspend(() => {
+    if (!this.isDirty) return Effect.void
+    this.isDirty = false
+    return Effect.map(this.holder.draft?.flush ?? Effect.void, () => {
+      if (this.last.sequence > this.published) this.commit()
+    })
+  })))
+
+  /** Turns the writes into batches, at most one per interval. */
+  readonly publish: Effect.Effect<never> = Effect.forever(
+    Effect.suspend(() =>
+      this.holder.until(() => this.isDirty).pipe(
+        Effect.andThen(this.flush),
+        Effect.flatMap(() => Effect.sleep(this.holder.settings.interval))
+      )
+    )
+  )
+}
