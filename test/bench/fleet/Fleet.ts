@@ -85,8 +85,10 @@ export const deploy = (node: number, service: string, code: string): Promise<Rep
 
 export const hello = (text: string | number): string => `export default () => new Response("${text}")`
 
-export const metric = async (node: number, name: string): Promise<number> => {
-  const lines = (await admin(node, "/metrics")).body.split("\n").filter((line) => line.startsWith(name))
+export const metric = async (node: number, name: string | RegExp): Promise<number> => {
+  const lines = (await admin(node, "/metrics")).body.split("\n").filter((line) =>
+    typeof name === "string" ? line.startsWith(name) : name.test(line)
+  )
   return sum(lines.map((line) => Number(line.split(" ").at(-1))))
 }
 

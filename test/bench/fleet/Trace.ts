@@ -46,13 +46,14 @@ const spread = (values: ReadonlyArray<number>): string =>
 const describe = ({ body, status }: Result): string =>
   `${status} ${body.replace(/"callId":"[^"]*",|\d+/g, "").slice(0, 170)}`
 
-const report = (results: ReadonlyArray<Result>, fits: boolean): boolean => {
+const isBusy = ({ calls }: Workload.Target): boolean => calls.every((count) => count >= 10)
+
+const report = (results: ReadonlyArray<Result>, fits: boolean, busyStarts: number): boolean => {
   const isServed = ({ body, status, target }: Result): boolean => status === 200 && body === target.name
   const [served, failed] = [results.filter(isServed), results.filter((result) => !isServed(result))]
   const cold = served.filter(({ headers }) => headers["x-shoal-start"] !== "warm")
   const waited = served.filter(({ headers }) => headers["x-shoal-start-wait"] !== undefined)
-  const busy = new Set(results.map(({ target }) => target).filter(({ calls }) => calls.every((count) => count >= 10)))
-  const busyCold = new Set([...cold, ...waited].filter(({ target }) => busy.has(target)))
+  const busy = served.filter(({ target }) => isBusy(target))
   const waits = [...Map.groupBy(served, ({ target }) => target).values()].map(waitOf)
   console.log(
     `added delay in ms, p50 / p90 / p99 / max: calls ${spread(delays(served))};`,
@@ -60,16 +61,17 @@ const report = (results: ReadonlyArray<Result>, fits: boolean): boolean => {
   )
   console.log(`hops ${tally(served.map(({ headers }) => headers["x-shoal-hops"]))}`)
   console.log(
-    `${waited.length} calls waited for a start, ${busyCold.size} of them to the ${busy.size} functions that are called`,
-    `at least ten times in every minute; the delay of those functions' calls is`,
-    busy.size === 0 ? "unknown" : spread(delays(served.filter(({ target }) => busy.has(target))))
+    `${waited.length} calls waited for a start; ${busyStarts} cold starts of the ${
+      new Set(busy.map(({ target }) => target)).size
+    }`,
+    `functions that are called at least ten times in every minute, whose calls' delay is ${spread(delays(busy))}`
   )
   if (failed.length > 0) console.log(tally(failed.map(describe)))
   console.log(
     `${failed.length} of ${results.length} calls failed; ${cold.length} cold;`,
     `the 90th percentile function waits ${quantile(waits, 0.9).toFixed(0)} ms`
   )
-  return failed.length === 0 && busyCold.size === 0 && (!fits || quantile(waits, 0.9) <= 100)
+  return failed.length === 0 && busyStarts === 0 && (!fits || quantile(waits, 0.9) <= 100)
 }
 
 export const run = async (options: typeof defaults): Promise<boolean> => {
@@ -87,6 +89,13 @@ export const run = async (options: typeof defaults): Promise<boolean> => {
   const deploys = await Fleet.inTurn(targets, (target) => Fleet.deploy(0, target.name, handler(target)))
   console.log(`deploys ${summarize(deploys)}; instances ${await instances()}; replaying ${minutes} min`)
 
+  const busy = targets.filter(isBusy).map(({ name }) => name)
+  const countBusyStarts = async () =>
+    sum(
+      await Fleet.inTurn(nodes, (node) =>
+        Fleet.metric(node, new RegExp(`^shoal_function_cold_starts_total.function="(?:${busy.join("|")})"`)))
+    )
+  const startsBefore = sleep(warmup * 60_000 - 500).then(countBusyStarts)
   const cpuBefore = total(ProcessTree.timeOf)
   const results = await replay(Workload.schedule(targets, from + 1, timers === "aligned"), nodes.length)
   console.log(
@@ -94,5 +103,9 @@ export const run = async (options: typeof defaults): Promise<boolean> => {
     `CPU ${((total(ProcessTree.timeOf) - cpuBefore) / 1000).toFixed(0)} s;`,
     `kernel kills ${sum(nodes.map(Fleet.kernelKills))}`
   )
-  return report(results.filter(({ at }) => at >= warmup * 60_000), options.fits === 1)
+  return report(
+    results.filter(({ at }) => at >= warmup * 60_000),
+    options.fits === 1,
+    await countBusyStarts() - await startsBefore
+  )
 }

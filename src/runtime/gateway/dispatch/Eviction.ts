@@ -58,7 +58,7 @@ export class Eviction {
   readonly #cluster: Cluster
   readonly #histories = new Map<string, KeepWarm.Usage>()
   /** The starts that are waiting for room, with the functions that give them their turn. */
-  readonly #waiting = new Map<RoomRequest, () => void>()
+  readonly #waiting = new Map<RoomRequest, (hasTurn: boolean) => void>()
   readonly #thrashing = new Thrashing()
   readonly #logThrottle = new LogThrottle()
   #isPolling = false
@@ -105,22 +105,26 @@ export class Eviction {
 
   /** Stops an instance for a start that did not fit. Resolves to true if the start should try again. */
   async makeRoom(request: RoomRequest, missingMb = 0): Promise<boolean> {
-    try {
-      while (true) {
-        const need = request.need()
-        const idle = this.#listIdle().filter((candidate) => this.#mayTake(candidate, need, missingMb))
-        const victim = totalMb(idle) < missingMb ? undefined : idle[0]
-        if (need === "first" && this.#shouldWait(request, victim, missingMb)) {
-          if (!await this.#awaitTurn(request)) return false
-          if (this.#fitsNow(request.manifest)) return true
-          continue
-        }
-        this.#waiting.delete(request)
-        if (victim === undefined) return need === "first" && await this.#reclaim()
-        if (await this.#evict(victim)) return true
+    // Join the queue at its end, unless the function is busy.
+    let mustQueue = this.#waiting.size > 0 && !KeepWarm.isBusy(this.usageOf(request.manifest.name), this.#options.now())
+    while (true) {
+      const need = request.need()
+      const idle = mustQueue && need === "first"
+        ? undefined
+        : this.#listIdle().filter((candidate) => this.#mayTake(candidate, need, missingMb))
+      const victim = idle === undefined || totalMb(idle) < missingMb ? undefined : idle[0]
+      mustQueue = false
+      if (idle === undefined || (need === "first" && this.#shouldWait(request, victim, missingMb))) {
+        if (!await this.#awaitTurn(request)) return false
+        if (this.#fitsNow(request.manifest)) return true
+      } else if (victim === undefined) {
+        const isReclaimed = need === "first" && await this.#reclaim()
+        if (!isReclaimed) this.#wakeNext()
+        return isReclaimed
+      } else if (await this.#evict(victim)) {
+        this.#wakeNext()
+        return true
       }
-    } finally {
-      this.#waiting.delete(request)
     }
   }
 
@@ -210,25 +214,37 @@ export class Eviction {
   }
 
   /** Resolves to false if the start has waited for too long, or too many are waiting. */
-  async #awaitTurn(request: RoomRequest): Promise<boolean> {
-    const { now } = this.#options
+  #awaitTurn(request: RoomRequest): Promise<boolean> {
     const instances = this.#cluster.pools.values().reduce((sum, { slots }) => sum + slots.length, 0)
-    const isCrowded = !this.#waiting.has(request) && this.#waiting.size >= waitersPerInstance * Math.max(16, instances)
-    if (isCrowded || now() - request.since >= Math.min(maxWaitMs, request.patienceMs())) return false
-    await new Promise<void>((resume) => {
+    if (this.#waiting.size >= waitersPerInstance * Math.max(16, instances)) return Promise.resolve(false)
+    return new Promise((resume) => {
       this.#waiting.set(request, resume)
       if (!this.#isPolling) void this.#poll()
     })
-    return true
   }
 
-  /** Gives every waiting start a turn, beginning with those that have the most calls. */
   async #poll(): Promise<void> {
     this.#isPolling = true
-    await Clock.sleep(this.#options, pollMs)
+    while (this.#waiting.size > 0) {
+      await Clock.sleep(this.#options, pollMs)
+      const now = this.#options.now()
+      for (const request of this.#waiting.keys()) {
+        if (now - request.since >= Math.min(maxWaitMs, request.patienceMs())) this.#wake(request, false)
+      }
+      this.#wakeNext()
+    }
     this.#isPolling = false
-    const turns = [...this.#waiting].sort(([a], [b]) => b.waiting() - a.waiting() || a.since - b.since)
-    for (const [, resume] of turns) resume()
+  }
+
+  /** Only one start looks for room at a time: the one with the most calls, and then the oldest. */
+  #wakeNext(): void {
+    const [next] = [...this.#waiting.keys()].sort((a, b) => b.waiting() - a.waiting() || a.since - b.since)
+    if (next !== undefined) this.#wake(next, true)
+  }
+
+  #wake(request: RoomRequest, hasTurn: boolean): void {
+    this.#waiting.get(request)?.(hasTurn)
+    this.#waiting.delete(request)
   }
 
   /** Resolves to false if the instance turns out to be working. */

@@ -2,18 +2,16 @@
  *
  * `InstancePool` extends this class instead of holding an instance of it, so that the call path reads one object. */
 import { availableParallelism } from "node:os"
-import * as Clock from "../../../library/os/Clock.ts"
 import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as Volume from "../../../platform/functions/protocol/Volume.ts"
 import * as InstanceStart from "./InstanceStart.ts"
 import * as KeepWarm from "./KeepWarm.ts"
+import type { LeaseRenewal } from "./LeaseRenewal.ts"
 import * as Replacement from "./Replacement.ts"
 import { Slot } from "./Slot.ts"
 
-/** How often the start lease is renewed while an instance is starting. */
-const renewMs = 100
 const minBackoffMs = 200
 /** Timeout for an instance's idle check. */
 const idleWithinMs = 100
@@ -29,6 +27,7 @@ export interface Owner extends InstanceStart.Resources {
   /** True if the executor used to work but currently cannot start any function. */
   readonly isExecutorDown: boolean
   readonly link: Pick<ControlLink, "notify">
+  readonly leases: LeaseRenewal
   readonly eviction: InstanceStart.Resources["eviction"] & {
     readonly allowsLingering: boolean
     fits(manifest: Link.Version): boolean
@@ -220,7 +219,6 @@ export abstract class InstanceSet {
     hooks: InstanceStart.Hooks | undefined,
     evicts: boolean
   ): Promise<Executor.Instance | Executor.StartError> {
-    const { version } = this.manifest
     const since = this.#owner.now()
     const room: InstanceStart.RoomRequest = {
       manifest: this.manifest,
@@ -230,7 +228,7 @@ export abstract class InstanceSet {
       // Leave the oldest call half of its time to run, here or on another node.
       patienceMs: () => ((this.queue.values().next().value?.deadline ?? since + deployPatienceMs) - since) / 2
     }
-    const stopRenewing = Clock.repeat(this.#owner, renewMs, () => this.#owner.link.notify("leaseRenew", version))
+    const stopRenewing = this.#owner.leases.add(room)
     try {
       const instance = await InstanceStart.run(this.#owner, this.manifest, { hooks, room, domains: this.domains })
       this.#onStarted(instance)

@@ -9,7 +9,7 @@ const burstMs = 1000
 /** The assumed time until the second use of a function. */
 const firstGapMs = 600_000
 /** A function is busy if it is used this often, on average. */
-const busyGapMs = 15_000
+const busyGapMs = 20_000
 const busyUses = 4
 /** A busy function that has been silent for this long is no longer busy. */
 const busySilenceMs = 60_000

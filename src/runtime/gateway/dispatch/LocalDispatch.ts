@@ -14,6 +14,7 @@ import type { CallLifecycle } from "./CallLifecycle.ts"
 import * as DispatchState from "./DispatchState.ts"
 import type { Eviction } from "./Eviction.ts"
 import type { Owner } from "./InstancePool.ts"
+import { LeaseRenewal } from "./LeaseRenewal.ts"
 import * as SessionTag from "./SessionTag.ts"
 import type { Slot } from "./Slot.ts"
 import { VolumeGate } from "./VolumeGate.ts"
@@ -41,6 +42,7 @@ export class LocalDispatch implements Owner<Call> {
   routes: Owner<Call>["routes"]
   readonly volumes: VolumeGate
   readonly eviction: Eviction
+  readonly leases: LeaseRenewal
   catchUpUntil = 0
   readonly #options: Options
   readonly #lifecycle: CallLifecycle
@@ -52,6 +54,7 @@ export class LocalDispatch implements Owner<Call> {
     this.#lifecycle = lifecycle
     this.executor = options.executor
     this.eviction = eviction
+    this.leases = new LeaseRenewal(options, options.link)
     this.now = options.now
     this.setTimer = options.setTimer
     this.log = options.log
