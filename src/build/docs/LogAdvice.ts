@@ -265,7 +265,16 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "`dropped` counts the lost messages, and `interrupted` is 1 if a handler was running. Raise `drainTimeout`."
     ],
     ["mailbox request is still waiting for its reply", "Make the consumer always call `reply`, and set `askTimeout`."],
-    ["mailbox stopped waiting for a slow reply", "Run the effect in your handler, and pass its `Exit` to `reply`."],
+    ["mailbox stopped waiting for a slow reply", "Set `replies: \"concurrent\"`, or pass `reply` a finished result."],
+    [
+      "mailbox delayed a message for a slow reply",
+      "Set `replies` to `concurrent`, or to `sequential` if this is intended."
+    ],
+    ["a stream is still open on its key's former owner", "Set the router's `onKeyMoved` to `fail` or `continue`."],
+    ["another member's clock differs, so conflicts may keep the earlier write", "Synchronize the members' clocks."],
+    ["a merge left a map over its size limit", "Remove keys. Until then, writes that add to the map fail."],
+    ["skipped a value that cannot be decoded", "Deploy a schema that accepts the value, or replace the value."],
+    ["the onLoss callback failed", "Fix the callback. The loss itself was logged just before."],
     ["setMetadata removed this member's tags", "Pass a JSON object to `setMetadata`, or use tags for the data."],
     [
       "the bundler reported a warning",
