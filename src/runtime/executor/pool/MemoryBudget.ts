@@ -234,7 +234,10 @@ export class MemoryBudget implements Executor.Memory {
 
   #watchIn(ms: number): void {
     this.#cancelWatch?.()
-    this.#cancelWatch = this.#clock.setTimer(Math.max(20, Math.min(1000, ms)), () => this.#watch(), { ref: false })
+    // An instance's size is learned from the measurements before it settles.
+    const isSettling = this.#claims.values().some(({ readyAt }) => this.#clock.now() - readyAt < settledMs)
+    const delayMs = Math.max(20, Math.min(isSettling ? 1000 : 10_000, ms))
+    this.#cancelWatch = this.#clock.setTimer(delayMs, () => this.#watch(), { ref: false })
   }
 
   /** Evicts idle instances once half of the margin is gone. As a last resort, kills the one that has grown the most. */
