@@ -39,7 +39,9 @@ export const countSync = (): number | undefined => {
 /** Counts open descriptors without blocking the event loop, since listing thousands takes milliseconds. */
 export const count = async (): Promise<number | undefined> => {
   try {
-    return (await readdir(descriptorDirectory)).length - 1
+    // Since Linux 6.2, the size of the directory is the count.
+    const size = process.platform === "linux" ? Fs.statSync(descriptorDirectory).size : 0
+    return size || (await readdir(descriptorDirectory)).length - 1
   } catch {
     return undefined
   }

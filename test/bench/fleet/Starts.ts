@@ -16,8 +16,8 @@ import { quantile, sum, summarize } from "./Figures.ts"
 import * as Fleet from "./Fleet.ts"
 
 /** `file` is a handler to deploy instead of a trivial one. Instances are idle for `settle` seconds before `idle` more
- * are measured. */
-export const defaults = { functions: 40, isolation: "required", file: "", settle: 12, idle: 10 }
+ * are measured, because a node shrinks its heap once, about 30 seconds after it starts. */
+export const defaults = { functions: 40, isolation: "required", file: "", settle: 40, idle: 10 }
 
 /** Each round calls this many cold functions in turn, which is one more than a node has spares. */
 const [rounds, perRound] = [5, 3]
