@@ -136,10 +136,10 @@ export const make = Effect.fnUntraced(function*(config: NodeConfig, homeDir: str
   const onRefused = ({ reason, remote }: Tcp.Refused) => {
     runFork(Metric.update(Metric.withAttributes(PeerServer.rejected, { reason: `tls ${reason}` }), 1))
     if (!throttle.due(remote, monotonicMillis(clock))) return
-    runFork(Effect.annotateLogs(Effect.logWarning("rejected a connection that did not use a valid cluster key"), {
-      reason,
-      from: remote
-    }))
+    const warning = reason === "handshake-timeout"
+      ? Effect.logWarning("closed a connection whose TLS handshake timed out")
+      : Effect.logWarning("rejected a connection that did not use a valid cluster key")
+    runFork(Effect.annotateLogs(warning, { reason, from: remote }))
   }
   const onAccepted = (key: string) =>
     runFork(

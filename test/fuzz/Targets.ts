@@ -16,7 +16,6 @@ import * as Keyring from "../../src/library/membership/Keyring.ts"
 import * as Sealing from "../../src/library/membership/Sealing.ts"
 import * as FrameParser from "../../src/library/peers/FrameParser.ts"
 import * as Hello from "../../src/library/peers/Hello.ts"
-import * as LookupFrames from "../../src/library/peers/LookupFrames.ts"
 import * as Member from "../../src/library/swim/Member.ts"
 import type * as Message from "../../src/library/swim/Message.ts"
 import * as Params from "../../src/library/swim/Params.ts"
@@ -32,6 +31,7 @@ import * as DomainPattern from "../../src/platform/domains/DomainPattern.ts"
 import * as Frame from "../../src/platform/functions/protocol/Frame.ts"
 import * as Mux from "../../src/platform/functions/protocol/Mux.ts"
 import * as Hop from "../../src/runtime/gateway/forward/Hop.ts"
+import * as CompactLookup from "../library/peers/CompactLookup.ts"
 import * as Messages from "../library/wire/Messages.ts"
 import * as Mutation from "./Mutation.ts"
 
@@ -245,11 +245,8 @@ const calls: Target = {
     const binary = Effect.runSync(Effect.provide(RpcSerialization.RpcSerialization, FrameParser.layer))
     const one = (): Uint8Array => {
       const id = Prng.below(random, 100)
-      const node = { id: Member.id(`n${id}`), bootId: 1 + Prng.below(random, 2 ** 31) }
-      const short = [
-        LookupFrames.encodeLookup(id, { version: "a".repeat(id), live: id }),
-        LookupFrames.encodeKnown(id, { _tag: "Known", nodes: [node] })
-      ][Prng.below(random, 3)]
+      const isShort = Prng.below(random, 2) === 0
+      const short = isShort ? CompactLookup.encode(id, { version: "a".repeat(id), live: id }) : undefined
       const message = { _tag: "Request", id, tag: "Other", payload: new Uint8Array(id), headers: [] }
       return short ?? Uint8Array.from(Buffer.from(binary.makeUnsafe().encode(message) ?? ""))
     }

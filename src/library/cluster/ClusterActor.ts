@@ -21,9 +21,8 @@ import { Membership } from "../membership/Membership.ts"
 import type * as Peers from "../peers/Peers.ts"
 import type { Run } from "../swim/Member.ts"
 import type { Busy } from "./ClusterError.ts"
-import { ClusterMailbox, type LocalEvent, type Notification, type Request } from "./ClusterMailbox.ts"
-import type { Found } from "./ClusterRpc.ts"
-import * as Deadline from "./Deadline.ts"
+import * as ClusterMailbox from "./ClusterMailbox.ts"
+import type { LocalEvent, Notification, Request } from "./ClusterMailbox.ts"
 import * as HandoverParts from "./HandoverParts.ts"
 import * as Metrics from "./Metrics.ts"
 import * as PeerAddress from "./PeerAddress.ts"
@@ -54,10 +53,8 @@ export class ClusterActor extends Context.Service<ClusterActor, {
   readonly view: Effect.Effect<ClusterView>
   readonly views: Stream.Stream<ClusterView>
   readonly calls: PeerCalls.PeerCalls
-  /** The timeouts for route lookups. `replicaAnswer` applies to a replica, and `homeAnswer` to a version's home node
-   * (see `Leases`). If a lookup times out, the caller may start the function locally. */
-  readonly replicaAnswer: Deadline.Deadline<Found>
-  readonly homeAnswer: Deadline.Deadline<Found>
+  /** The round trip that timeouts should allow for. See `LookupTimes`. */
+  readonly roundTripMs: () => number
   readonly replication: Replication.Replication
   /** Returns a fingerprint of each part registered with `registerPart`. */
   readonly marks: Effect.Effect<Readonly<Record<string, string>>>
@@ -93,7 +90,8 @@ export const itemKey = "reign"
 
 const nodeTiers: Tiers = { itemKey, readMeta: NodeMeta.decode, retireMs: 2000 }
 
-const granted: Found = { _tag: "Granted", home: undefined }
+const unpacedMembers = 32
+const msPerMember = 0.5
 const headStart = "15 millis"
 
 type Post = (input: LocalEvent) => Effect.Effect<void>
@@ -105,7 +103,7 @@ interface Shell {
   readonly clock: Clock.Clock
   readonly scope: Scope.Scope
   readonly membership: Membership["Service"]
-  readonly mailbox: ClusterMailbox
+  readonly mailbox: ClusterMailbox.ClusterMailbox
   readonly store: ReignStore.ReignStore
   readonly viewHub: PubSub.PubSub<ClusterView>
   readonly parts: Map<string, HandoverParts.Part>
@@ -115,6 +113,8 @@ interface Shell {
    * lazily and published once per batch. */
   stale: boolean
   unpublished: boolean
+  /** The last published view. `isWaiting` is set while a timer will publish the next. */
+  published: { readonly view: ClusterView; readonly at: number; isWaiting: boolean } | undefined
   restarts: number
   masterlessSince: number | undefined
 }
@@ -152,6 +152,7 @@ const makeShell = Effect.fnUntraced(function*(options: Options) {
     view: ClusterState.view(state),
     stale: false,
     unpublished: false,
+    published: undefined,
     restarts: 0,
     masterlessSince: undefined
   }
@@ -166,7 +167,7 @@ export const make = Effect.fnUntraced(function*(options: Options) {
     self,
     peerOf: (run) => peerOf(shell, run),
     post,
-    repeated: (beat) => mailbox.repeated({ ...beat, at: Alarm.monotonicMillis(clock) }),
+    repeated: (beat) => mailbox.repeated(beat, Alarm.monotonicMillis(clock)),
     heard: (from, reign, answer) => HandoverParts.heard(shell.parts, from, reign, answer)
   }
   const calls = yield* PeerCalls.make(directory)
@@ -175,13 +176,11 @@ export const make = Effect.fnUntraced(function*(options: Options) {
   const perform = (output: Output) => execute({ shell, alarm, calls, replication, post }, output)
   const feed = yield* FiberHandle.make()
   const follow = FiberHandle.run(feed, feedMembership(shell, post))
+  const consumer = makeConsumer(shell, perform, yield* Effect.context<never>())
   // The message that failed may have been a membership change, so resubscribe to get a fresh snapshot.
-  yield* mailbox.inbox.supervise(
-    loop(shell, perform),
-    (cause) => Effect.asVoid(Effect.andThen(rebuild(shell, cause), follow))
-  )
+  const recover = rebuild(shell).pipe(Effect.flatMap(consumer.handle), Effect.andThen(follow), Effect.asVoid)
   yield* follow
-  yield* Effect.addFinalizer(() => mailbox.inbox.close)
+  yield* mailbox.serve({ ...consumer, recover })
   return ClusterActor.of({
     self,
     post,
@@ -192,8 +191,7 @@ export const make = Effect.fnUntraced(function*(options: Options) {
     view: Effect.sync(() => currentView(shell)),
     views: views(shell),
     calls,
-    replicaAnswer: yield* Deadline.make<Found>(() => LookupTimes.replicaMs(roundTripOf(shell)), granted),
-    homeAnswer: yield* Deadline.make<Found>(() => LookupTimes.homeMs(roundTripOf(shell)), granted),
+    roundTripMs: () => roundTripOf(shell),
     replication,
     marks: Effect.suspend(() => HandoverParts.marks(shell.parts)),
     parts: shell.parts,
@@ -222,30 +220,25 @@ const peerOf = (shell: Shell, run: Run): Peers.Peer | undefined => {
   return peer
 }
 
-const loop = Effect.fnUntraced(function*(
+const makeConsumer = (
   shell: Shell,
-  perform: (output: Output) => Effect.Effect<void>
-): Effect.fn.Return<void> {
-  const { mailbox } = shell
-  const out: Array<Output> = []
-  const context = yield* Effect.context<never>()
-  while (yield* mailbox.inbox.wait) {
-    for (let mail = mailbox.next(); mail !== undefined; mail = mailbox.next()) {
-      if (mail._tag === "Read") {
-        mail.read(shell.state)
-        continue
-      }
-      const now = Alarm.monotonicMillis(shell.clock)
-      shell.state.leaseMs = LookupTimes.leaseMs(roundTripOf(shell))
-      ClusterState.step(shell.state, { ...mail, now } as Input, out)
-      inputCounter(mail._tag).updateUnsafe(1, context)
-      for (const output of out) if (isUrgent(output)) yield* perform(output)
-      for (const output of out) if (!isUrgent(output)) yield* perform(output)
-      out.length = 0
-    }
-    if (shell.unpublished) yield* publishView(shell)
-    Metrics.mailbox.updateUnsafe(mailbox.inbox.sizeUnsafe(), context)
+  perform: (output: Output) => Effect.Effect<void>,
+  context: Context.Context<never>
+): Omit<ClusterMailbox.Consumer, "recover"> => ({
+  handle: Effect.fnUntraced(function*(mail) {
+    if (mail._tag === "Read") return mail.read(shell.state)
+    const out: Array<Output> = []
+    const now = Alarm.monotonicMillis(shell.clock)
+    shell.state.leaseMs = LookupTimes.leaseMs(roundTripOf(shell))
+    ClusterState.step(shell.state, { ...mail, now } as Input, out)
+    inputCounter(mail._tag).updateUnsafe(1, context)
+    for (const output of out) if (isUrgent(output)) yield* perform(output)
+    for (const output of out) if (!isUrgent(output)) yield* perform(output)
+  }),
+  settle: (queued) => {
+    Metrics.mailbox.updateUnsafe(queued, context)
     observe(shell, context)
+    return shell.unpublished ? publishWhenDue(shell) : Effect.void
   }
 })
 
@@ -269,7 +262,7 @@ const observe = (shell: Shell, context: Context.Context<never>): void => {
   const since = ElectionState.masterlessSince(election, topology, now)
   const before = shell.masterlessSince
   shell.masterlessSince = since === undefined ? undefined : before ?? since
-  Metrics.replicaLag.updateUnsafe(Replica.lag(replica, now), context)
+  Metrics.replicaLag.updateUnsafe(Replica.lag(replica, now, election.watch?.lastBeat), context)
   Metrics.hasMaster.updateUnsafe(election.reign !== undefined && since === undefined ? 1 : 0, context)
   if (before !== undefined && since === undefined) Metrics.withoutMaster.updateUnsafe(now - before, context)
 }
@@ -284,12 +277,12 @@ const inputCounter = (kind: string): ReturnType<typeof makeInputCounter> => {
   return made
 }
 
-/** Replaces the state after a defect. */
-const rebuild = Effect.fnUntraced(function*(shell: Shell, cause: Cause.Cause<never>): Effect.fn.Return<void> {
+/** Replaces the state after a defect, which the mailbox has logged. Returns the message that restores the members. */
+const rebuild = Effect.fnUntraced(function*(shell: Shell): Effect.fn.Return<LocalEvent> {
   shell.restarts++
   yield* Metric.update(Metrics.restarts, 1)
   yield* Effect.logError("cluster manager is restarting after an internal error").pipe(
-    Effect.annotateLogs({ restarts: shell.restarts, cause: Cause.pretty(cause) })
+    Effect.annotateLogs({ restarts: shell.restarts })
   )
   const { election, registrations, succession, topology } = shell.state
   shell.state = ClusterState.make({
@@ -305,8 +298,7 @@ const rebuild = Effect.fnUntraced(function*(shell: Shell, cause: Cause.Cause<nev
     succession,
     rebuilt: true
   })
-  // Restore the member list before processing the remaining messages.
-  shell.mailbox.resume({ _tag: "Members", members: Array.from(topology.nodes.values(), ({ member }) => member) })
+  return { _tag: "Members", members: Array.from(topology.nodes.values(), ({ member }) => member) }
 })
 
 const receiveItem = (value: Uint8Array, post: Post): Effect.Effect<void> => {
@@ -490,10 +482,27 @@ const currentView = (shell: Shell): ClusterView => {
   return shell.view
 }
 
+/** Each subscriber does work for every member of a view, so a large cluster publishes fewer of them. A new reign or role
+ * is published at once. */
+const publishWhenDue = (shell: Shell): Effect.Effect<void> => {
+  const { published, state: { election, role, topology } } = shell
+  if (published === undefined || published.view.reign !== election.reign || published.view.role !== role) {
+    return publishView(shell)
+  }
+  const waitMs = published.at + (topology.nodes.size - unpacedMembers) * msPerMember -
+    Alarm.monotonicMillis(shell.clock)
+  if (waitMs <= 0) return publishView(shell)
+  if (published.isWaiting) return Effect.void
+  published.isWaiting = true
+  const publish = Effect.suspend(() => shell.published === published ? publishView(shell) : Effect.void)
+  return inBackground(shell, Effect.delay(publish, waitMs))
+}
+
 const publishView = (shell: Shell): Effect.Effect<void> =>
   Effect.suspend(() => {
     shell.unpublished = false
     const view = currentView(shell)
+    shell.published = { view, at: Alarm.monotonicMillis(shell.clock), isWaiting: false }
     return PubSub.publish(shell.viewHub, view).pipe(
       Effect.andThen(Metric.update(Metrics.role, roleNumber[view.role])),
       Effect.andThen(Metric.update(Metrics.routes, RouteLookup.routes(shell.state)))

@@ -2,9 +2,13 @@
  *
  * When the mailbox is full, requests fail with `Busy`. Local events wait for space instead, because nothing would
  * resend them if they were dropped. Timer events are never lost. */
+import * as Context from "effect/Context"
+import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Layer from "effect/Layer"
 import * as Metric from "effect/Metric"
-import type * as Scope from "effect/Scope"
+import * as Scope from "effect/Scope"
 import * as Mailbox from "../actor/Mailbox.ts"
 import { Busy } from "./ClusterError.ts"
 import * as Metrics from "./Metrics.ts"
@@ -75,7 +79,20 @@ type Mail = Unstamped | Read | {
   readonly reply: Mailbox.Reply<Answer>
 }
 
+export interface Consumer {
+  readonly handle: (message: Unstamped | Read) => Effect.Effect<void>
+  /** Runs once the queued messages have been handled, for work that need not be done after each of them. */
+  readonly settle: (queued: number) => Effect.Effect<void>
+  /** Runs after a defect, before the next message. */
+  readonly recover: Effect.Effect<void>
+}
+
+class Messages extends Context.Service<Messages, Mailbox.Mailbox<Mail>>()("shoal/cluster/Messages") {}
+
 export const capacity = 8192
+/** A consumer that never catches up settles after this many messages. */
+const maxUnsettled = 256
+const maxArrivals = 128
 
 const timer: Unstamped = { _tag: "TimerFired" }
 const full = Metric.withAttributes(Metrics.rejected, { reason: "mailbox full" })
@@ -86,80 +103,69 @@ const orBusy = <A>(sending: Effect.Effect<A, Mailbox.MailboxError>): Effect.Effe
     ({ reason }) => Effect.andThen(reason === "full" ? Metric.update(full, 1) : Effect.void, Effect.fail(new Busy()))
   )
 
-export class ClusterMailbox {
-  readonly inbox: Mailbox.Inbox<Mail>
-  /** The requests that the state machine has received but not answered, by ticket. */
-  private readonly replies = new Map<number, Mailbox.Reply<Answer>>()
-  private lastTicket = 0
-  /** Set if the timer fired while the mailbox was full. */
-  private timerPending = false
-  /** The latest heartbeat that only repeated the previous one. Such a heartbeat does not wake the actor. It is
-   * processed at the start of the next batch. */
-  private beat: Beat | undefined
-  /** The message that restores the state after a defect. */
-  private first: LocalEvent | undefined
-
-  private constructor(inbox: Mailbox.Inbox<Mail>) {
-    this.inbox = inbox
-  }
-
-  static readonly make: Effect.Effect<ClusterMailbox, never, Scope.Scope> = Effect.map(
-    Mailbox.Inbox.make<Mail>({ capacity, overflow: "reject" }),
-    (inbox) => new ClusterMailbox(inbox)
-  )
-
+export interface ClusterMailbox {
   /** Events that arrive after shutdown have no consumer, so they are dropped. */
-  post(input: LocalEvent): Effect.Effect<void> {
-    return Effect.ignore(this.inbox.tell(input, "wait"))
-  }
-
-  tell(input: Notification): Effect.Effect<void, Busy> {
-    return orBusy(this.inbox.tell(input))
-  }
-
-  ask(request: Request): Effect.Effect<Answer, Busy> {
-    return orBusy(this.inbox.ask<Answer>((reply) => ({ _tag: "Ask", request, reply })))
-  }
-
-  read<A>(f: (state: ClusterState) => A): Effect.Effect<A, Busy> {
-    return orBusy(this.inbox.ask<A>((reply) => ({ _tag: "Read", read: (state) => reply(Effect.succeed(f(state))) })))
-  }
-
-  repeated(beat: Beat): void {
-    this.beat = beat
-  }
-
-  ring(): void {
-    if (!this.inbox.tellUnsafe(timer)) this.timerPending = true
-  }
-
-  /** Takes the next message in the batch. */
-  next(): Unstamped | Read | undefined {
-    const pending = this.first ?? this.beat
-    if (pending === this.first) this.first = undefined
-    else this.beat = undefined
-    if (pending !== undefined) return pending
-    const mail = this.inbox.next()
-    if (mail === Mailbox.empty) {
-      if (!this.timerPending) return undefined
-      this.timerPending = false
-      return timer
-    }
-    if (mail._tag !== "Ask") return mail
-    this.replies.set(++this.lastTicket, mail.reply)
-    return { ...mail.request, ask: this.lastTicket } as Unstamped
-  }
-
-  answer(ticket: number, answer: Answer): void {
-    const reply = this.replies.get(ticket)
-    this.replies.delete(ticket)
-    reply?.(Effect.succeed(answer))
-  }
-
-  /** Recovers from a defect by delivering `first` before the queued messages. */
-  resume(first: LocalEvent): void {
-    this.first = first
-    this.replies.clear()
-    this.ring()
-  }
+  readonly post: (input: LocalEvent) => Effect.Effect<void>
+  readonly tell: (input: Notification) => Effect.Effect<void, Busy>
+  readonly ask: (request: Request) => Effect.Effect<Answer, Busy>
+  readonly read: <A>(f: (state: ClusterState) => A) => Effect.Effect<A, Busy>
+  /** Records a heartbeat that only repeats the previous one. It does not wake the consumer, which receives it before
+   * the next message. */
+  readonly repeated: (beat: Beat, at: number) => void
+  readonly ring: () => void
+  readonly answer: (ticket: number, answer: Answer) => void
+  /** Delivers messages to `consumer` until the scope closes. */
+  readonly serve: (consumer: Consumer) => Effect.Effect<void, never, Scope.Scope>
 }
+
+export const make = Effect.gen(function*() {
+  /** The requests that the state machine has received but not answered, by ticket. */
+  const replies = new Map<number, Mailbox.Reply<Answer>>()
+  const served = yield* Deferred.make<Consumer>()
+  let [lastTicket, unsettled, starts] = [0, 0, 0]
+  let beat: Beat & { readonly arrivals: Array<number> } | undefined
+  const open = (mail: Mail): Unstamped | Read => {
+    if (mail._tag !== "Ask") return mail
+    replies.set(++lastTicket, mail.reply)
+    return { ...mail.request, ask: lastTicket } as Unstamped
+  }
+  const start = Effect.gen(function*() {
+    const { handle, recover, settle } = yield* Deferred.await(served)
+    replies.clear()
+    if (starts++ > 0) yield* recover
+    return Effect.fnUntraced(function*(mail: Mail) {
+      const heard = beat
+      beat = undefined
+      if (heard !== undefined) yield* handle(heard)
+      yield* handle(open(mail))
+      const queued = yield* messages.size
+      if (queued > 0 && ++unsettled < maxUnsettled) return
+      unsettled = 0
+      yield* settle(queued)
+    })
+  })
+  const scope = yield* Scope.fork(yield* Effect.scope)
+  const layer = Mailbox.layer(Messages, start, { capacity, overflow: "reject" })
+  const messages: Mailbox.Mailbox<Mail> = Context.get(yield* Layer.buildWithScope(layer, scope), Messages)
+  const post = (mail: Mail) => Effect.ignore(messages.tell(mail, "wait"))
+  const fork = Effect.runForkWith(yield* Effect.context<never>())
+  const mailbox: ClusterMailbox = {
+    post,
+    tell: (input) => orBusy(messages.tell(input)),
+    ask: (request) => orBusy(messages.ask<Answer>((reply) => ({ _tag: "Ask", request, reply }))),
+    read: (f) => orBusy(messages.ask((reply) => ({ _tag: "Read", read: (state) => reply(Exit.succeed(f(state))) }))),
+    repeated: (latest, at) => {
+      const arrivals = beat?.arrivals ?? []
+      if (arrivals.push(at) > maxArrivals) arrivals.shift()
+      beat = { ...latest, arrivals }
+    },
+    ring: () => void fork(post(timer)),
+    answer: (ticket, answer) => {
+      replies.get(ticket)?.(Exit.succeed(answer))
+      replies.delete(ticket)
+    },
+    serve: (consumer) =>
+      Effect.andThen(Deferred.succeed(served, consumer), Effect.addFinalizer(() => Scope.close(scope, Exit.void)))
+  }
+  return mailbox
+})

@@ -16,10 +16,8 @@ import * as ClusterActor from "./ClusterActor.ts"
 import { type HandoverRefused, LowerReign, Malformed, NoMaster, NotMaster } from "./ClusterError.ts"
 import type { Found } from "./ClusterRpc.ts"
 import * as ClusterServer from "./ClusterServer.ts"
-import type * as Deadline from "./Deadline.ts"
 import * as Handover from "./Handover.ts"
 import * as HandoverParts from "./HandoverParts.ts"
-import type * as Lookups from "./Lookups.ts"
 import * as PeerCalls from "./PeerCalls.ts"
 import * as Roles from "./Roles.ts"
 import type { Where } from "./state/ClusterMessage.ts"
@@ -27,6 +25,7 @@ import type * as ClusterState from "./state/ClusterState.ts"
 import * as ClusterView from "./state/ClusterView.ts"
 import * as ElectionState from "./state/ElectionState.ts"
 import * as HandoverDriver from "./state/HandoverDriver.ts"
+import * as LookupTimes from "./state/LookupTimes.ts"
 import * as Reign from "./state/Reign.ts"
 import * as RouteLookup from "./state/RouteLookup.ts"
 import type * as Store from "./Store.ts"
@@ -240,32 +239,13 @@ const locate = (actor: Actor, version: string): Effect.Effect<Found> =>
 
 const followReferral = (actor: Actor, version: string, where: Where): Effect.Effect<Found> => {
   if (where._tag !== "AskReplica") return ClusterServer.resolve(actor, version, actor.self, where)
-  return actor.replicaAnswer.bound(askReplicas(actor, where.to, { version, live: where.live }))
+  const ask = (to: Run) => actor.calls.reach(to, (client) => client.ClusterQuery({ version, live: where.live }))
+  const withinMs = LookupTimes.replicaMs(actor.roundTripMs())
+  const inTurn = (to: ReadonlyArray<Run>) => PeerCalls.runDetached(ClusterServer.firstOf(to, ask, () => grantedHere))
+  // A replica behind a broken link neither answers nor fails, so ask the others too once half of the time is up.
+  const others = where.to.length > 1 ? Effect.delay(inTurn(where.to.slice(1)), withinMs / 2) : Effect.never
+  return ClusterServer.orGranted(Effect.raceFirst(inTurn(where.to), others), withinMs)
 }
-
-/** Queries the replicas in order. If the first replica is already connected, the request is sent without forking a
- * fiber. */
-const askReplicas =
-  (actor: Actor, to: ReadonlyArray<Run>, payload: Lookups.Payload): Deadline.CancelableCall<Found> => (done) => {
-    const { calls, replicaAnswer } = actor
-    const oneOf = (to: ReadonlyArray<Run>): Effect.Effect<Found> =>
-      ClusterServer.firstOf(
-        to,
-        (to) => calls.reach(to, (client) => client.ClusterQuery(payload)),
-        () => grantedHere
-      )
-    const [first, ...rest] = to
-    const client = first === undefined ? undefined : calls.cachedClient(first)
-    if (first === undefined || client === undefined) return replicaAnswer.forked(oneOf(to))(done)
-    let cancelRest: (() => void) | undefined
-    const cancel = client.lookUp(payload, (answer) => {
-      if (answer._tag === "Success") return done(answer.value)
-      cancelRest = replicaAnswer.forked(Effect.catch(PeerCalls.mapFailure(first, answer.cause), () => oneOf(rest)))(
-        done
-      )
-    })
-    return () => (cancelRest ?? cancel)()
-  }
 
 /** Renews or releases a lease on the node that granted it, if any. */
 const updateLease = (

@@ -1,24 +1,26 @@
 /** Serves `ClusterRpc` by validating requests and passing them to the actor. */
-import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Metric from "effect/Metric"
 import * as Option from "effect/Option"
 import * as PubSub from "effect/PubSub"
 import * as RpcServer from "effect/rpc/RpcServer"
+import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
+import { RequestFrame } from "../peers/LookupFrames.ts"
 import { Caller } from "../peers/PeerServer.ts"
 import * as Member from "../swim/Member.ts"
 import { ClusterActor } from "./ClusterActor.ts"
 import { type Busy, Malformed, NotMaster } from "./ClusterError.ts"
-import { ClusterRpc, type Feed, type Found } from "./ClusterRpc.ts"
+import { ClusterRpc, type Feed, type Found, Query } from "./ClusterRpc.ts"
 import * as Handover from "./Handover.ts"
 import * as Heartbeats from "./Heartbeats.ts"
-import * as Lookups from "./Lookups.ts"
 import * as Metrics from "./Metrics.ts"
+import * as PeerCalls from "./PeerCalls.ts"
 import * as Replication from "./Replication.ts"
 import type { Answer, Where } from "./state/ClusterMessage.ts"
 import * as Columns from "./state/Columns.ts"
+import * as LookupTimes from "./state/LookupTimes.ts"
 import * as Reign from "./state/Reign.ts"
 import * as RouteLookup from "./state/RouteLookup.ts"
 import * as StateRpcServer from "./StateRpcServer.ts"
@@ -69,6 +71,8 @@ export const layer = ClusterRpc.toLayer(Effect.gen(function*() {
     ClusterQuery: Effect.fnUntraced(function*({ live, version }) {
       const from = yield* identifyCaller(actor)
       if (from === undefined || version.length > maxVersionLength) return granted(undefined)
+      const known = actor.peek((state) => RouteLookup.tryLookup(state, version, { run: from, live }))
+      if (known !== undefined) return toFound(known, actor.self)
       const answer = yield* actor.ask({ _tag: "Query", from, version, live })
       return answer._tag === "Located" ? yield* resolve(actor, version, from, answer.where) : granted(undefined)
     }),
@@ -181,31 +185,30 @@ const subscription = Effect.fnUntraced(function*(actor: Actor, reign: Reign.Reig
   return Stream.concat(snapshot, changes)
 })
 
-/** The server protocol, with fast paths for lookups and heartbeats. */
+/** Converts the compact lookups of releases before 0.6.0 to ordinary requests. */
+const withCompactLookups = (protocol: RpcServer.Protocol["Service"]): RpcServer.Protocol["Service"] => {
+  const encode = Schema.encodeEffect(protocol.codecFor(Query.payloadSchema))
+  return {
+    ...protocol,
+    run: (serve) =>
+      protocol.run((client, request) =>
+        request._tag === "Request" && request.payload instanceof RequestFrame
+          ? Effect.flatMap(
+            Effect.orDie(encode(request.payload.payload)),
+            (payload) => serve(client, { ...request, payload })
+          )
+          : serve(client, request)
+      )
+  }
+}
+
 export const layerProtocol = Layer.effect(
   RpcServer.Protocol,
-  Effect.gen(function*() {
-    const actor = yield* ClusterActor
-    return Lookups.withFastPath(
-      Heartbeats.withBriefHeartbeats(yield* RpcServer.makeProtocolSocketServer),
-      (payload, context) => tryLookup(actor, payload, context)
-    )
-  })
+  Effect.map(
+    RpcServer.makeProtocolSocketServer,
+    (protocol) => withCompactLookups(Heartbeats.withBriefHeartbeats(protocol))
+  )
 )
-
-/** Resolves a lookup without going through the mailbox, if possible. The first request on a connection always takes
- * the slow path, which records the caller's epoch. */
-const tryLookup = (
-  actor: Actor,
-  { live, version }: Lookups.Payload,
-  context: Context.Context<never>
-): Found | undefined => {
-  const asker = Context.getOrUndefined(context, Caller)
-  if (asker === undefined || !knownCallers.has(asker) || version.length > maxVersionLength) return undefined
-  const from = { run: { id: Member.id(asker.id), bootId: asker.bootId }, live }
-  const where = actor.peek((state) => RouteLookup.tryLookup(state, version, from))
-  return where === undefined ? undefined : toFound(where, actor.self)
-}
 
 const granted = (home: Member.Run | undefined): Found => ({ _tag: "Granted", home })
 
@@ -237,13 +240,13 @@ export const resolve = (
       actor.ask({ _tag: "LeaseAsked", from: asker, version }),
       (last) => last._tag === "Located" ? toFound(last.where, actor.self) : granted(undefined)
     )
-  const { bound, forked } = actor.homeAnswer
-  return bound(forked(firstOf(
-    where.to,
-    (to) => actor.calls.reach(to, (client) => client.ClusterLease({ version, asker })),
-    own
-  )))
+  const ask = (to: Member.Run) => actor.calls.reach(to, (client) => client.ClusterLease({ version, asker }))
+  return orGranted(firstOf(where.to, ask, own), LookupTimes.homeMs(actor.roundTripMs()))
 }
+
+/** Lets the caller start the version itself if a lookup fails or times out. */
+export const orGranted = <E>(lookup: Effect.Effect<Found, E>, withinMs: number): Effect.Effect<Found> =>
+  PeerCalls.runDetached(lookup).pipe(Effect.timeout(withinMs), Effect.orElseSucceed(() => granted(undefined)))
 
 /** Tries each target in order, and falls back to `otherwise` if all fail. */
 export const firstOf = <E, E2>(

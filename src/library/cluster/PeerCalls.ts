@@ -16,7 +16,6 @@ import type { NotMaster } from "./ClusterError.ts"
 import type { Beat, LocalEvent } from "./ClusterMailbox.ts"
 import { ClusterRpc } from "./ClusterRpc.ts"
 import type * as HandoverParts from "./HandoverParts.ts"
-import * as Lookups from "./Lookups.ts"
 import type { Output, Support } from "./state/ClusterMessage.ts"
 import * as Columns from "./state/Columns.ts"
 import { limit, type Reign } from "./state/Reign.ts"
@@ -28,11 +27,7 @@ export class Unavailable extends Schema.TaggedError<Unavailable>()("Unavailable"
   reason: Schema.String
 }) {}
 
-/** The RPC client, with the lookup fast path in both effect and callback form. */
-export type Client = Omit<Peers.Client<RpcGroup.Rpcs<typeof ClusterRpc>>, "ClusterQuery"> & {
-  readonly ClusterQuery: ReturnType<typeof Lookups.toEffect>
-  readonly lookUp: Lookups.LookupClient
-}
+export type Client = Peers.Client<RpcGroup.Rpcs<typeof ClusterRpc>>
 
 /** The actor's callbacks for resolving peers and receiving results. */
 export interface Directory {
@@ -62,8 +57,6 @@ export interface PeerCalls {
     to: Run,
     use: Use<A, E>
   ) => Effect.Effect<A, E | Unavailable>
-  /** Returns the cached client if the peer is already connected. */
-  readonly cachedClient: (to: Run) => Client | undefined
   readonly execute: (output: Message) => Effect.Effect<void>
   readonly clientOf: (peer: Peers.Peer) => ReturnType<Effect.Success<ReturnType<typeof makeClients>>>
   /** Waits for the connection to close, and returns whether the peer's process has exited. */
@@ -72,23 +65,8 @@ export interface PeerCalls {
   readonly listen: (peer: Peers.Peer, hear: () => void) => Effect.Effect<void, Peers.PeerUnavailable, Scope.Scope>
 }
 
-const makeClients = Effect.fnUntraced(function*(directory: Directory) {
-  const peers = yield* Peers.Peers
-  const clientOf = yield* Peers.clientsOf(
-    ClusterRpc,
-    ({ epoch }) => directory.post({ _tag: "EpochSeen", epoch, written: false })
-  )
-  const clients = new WeakMap<object, Client>()
-  return Effect.fnUntraced(function*(peer: Peers.Peer): Effect.fn.Return<Client, Peers.PeerUnavailable, Scope.Scope> {
-    const client = yield* clientOf(peer)
-    const known = clients.get(client)
-    if (known !== undefined) return known
-    const lookUp = yield* Lookups.makeClient(yield* peers.connect(peer))
-    const made: Client = { ...client, ClusterQuery: Lookups.toEffect(lookUp), lookUp }
-    clients.set(client, made)
-    return made
-  })
-})
+const makeClients = (directory: Directory) =>
+  Peers.clientsOf(ClusterRpc, ({ epoch }) => directory.post({ _tag: "EpochSeen", epoch, written: false }))
 
 /** The outputs that are messages to peers. */
 export type Message = Extract<
@@ -140,10 +118,6 @@ export const make = Effect.fnUntraced(function*(directory: Directory) {
         (cause) => mapFailure(to, cause)
       )
     })
-  const cachedClient: PeerCalls["cachedClient"] = (to) => {
-    const peer = directory.peerOf(to)
-    return peer === undefined ? undefined : held.find(peer)?.client
-  }
   const call: PeerCalls["call"] = (to, within, use) =>
     Effect.timeoutOrElse(reach(to, use), {
       duration: within,
@@ -201,12 +175,12 @@ export const make = Effect.fnUntraced(function*(directory: Directory) {
       listeners.add(hear)
       return Effect.addFinalizer(() => Effect.sync(() => listeners.delete(hear)))
     })
-  const calls: PeerCalls = { call, reach, cachedClient, execute, clientOf, ended, listen }
+  const calls: PeerCalls = { call, reach, execute, clientOf, ended, listen }
   return calls
 })
 
 /** Maps transport failures and defects to `Unavailable`. */
-export const mapFailure = <E>(
+const mapFailure = <E>(
   to: Run,
   cause: Cause.Cause<E | Peers.PeerUnavailable | RpcClientError.RpcClientError>
 ): Effect.Effect<never, E | Unavailable> => {

@@ -115,6 +115,12 @@ export class Actor {
     return true
   }
 
+  /** Whether the core waits for `drained` before it acts on a timeout or resumes after a pause. */
+  awaitsDrain(): boolean {
+    const { judging, pause, verdicts } = this.swim
+    return pause !== undefined || verdicts.length + judging.length > 0
+  }
+
   /** Tells the core that everything received so far has been processed. */
   drained(now: number): void {
     this.step({ _tag: "Drained", now })

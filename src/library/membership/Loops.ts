@@ -158,7 +158,7 @@ const runActor = Effect.fnUntraced(function*(loop: Loop): Effect.fn.Return<void>
     }
     const { gaps } = actor.swim
     actor.take(mails, now)
-    if (actor.fire(now)) {
+    if (actor.fire(now) && actor.awaitsDrain()) {
       yield* perform(loop, reports)
       yield* drain(loop, now)
     }

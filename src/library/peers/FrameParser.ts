@@ -1,42 +1,24 @@
-/** Extends Effect's binary RPC serialization with the compact frames in `LookupFrames`. All other frames pass
- * through to Effect's parser, unchanged and in order. */
+/** Extends Effect's binary RPC serialization to decode the compact frames in `LookupFrames`. All other frames
+ * pass through to Effect's parser, unchanged and in order. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import type * as RpcMessage from "effect/rpc/RpcMessage"
 import * as RpcSerialization from "effect/rpc/RpcSerialization"
 import * as Bytes from "../wire/Bytes.ts"
 import * as LookupFrames from "./LookupFrames.ts"
-
-/** A pre-encoded frame. If a message has a `Framed` payload, these bytes are sent instead of encoding the message. */
-export class Framed {
-  readonly bytes: Uint8Array
-
-  constructor(bytes: Uint8Array) {
-    this.bytes = bytes
-  }
-}
 
 export interface Parser extends RpcSerialization.Parser {
   /** Returns true if the parser is at a message boundary. Not all parsers provide this. */
   readonly isBetween?: () => boolean
 }
 
-type Message = RpcMessage.FromClientEncoded | RpcMessage.FromServerEncoded
-
-const framed = (message: Message): Uint8Array | undefined => {
-  const payload: unknown = message._tag === "Request"
-    ? message.payload
-    : message._tag === "Exit"
-    ? message.exit
-    : undefined
-  return payload instanceof Framed ? payload.bytes : undefined
-}
-
 /** Converts a lookup frame to an Effect RPC message. */
-const toMessage = (frame: LookupFrames.RequestFrame | LookupFrames.ResponseFrame): unknown =>
-  frame instanceof LookupFrames.RequestFrame
-    ? { _tag: "Request", id: frame.request, tag: LookupFrames.tag, payload: frame, headers: [] }
-    : { _tag: "Exit", requestId: frame.request, exit: frame }
+const toMessage = (frame: LookupFrames.RequestFrame): unknown => ({
+  _tag: "Request",
+  id: frame.request,
+  tag: LookupFrames.tag,
+  payload: frame,
+  headers: []
+})
 
 const empty = new Uint8Array(0)
 
@@ -53,7 +35,7 @@ const frameAt = (bytes: Uint8Array, from: number): { readonly end: number; reado
     if (byte > 0x7f) continue
     const kind = bytes[from + i + 1]
     if (kind === undefined) return undefined
-    return { end: from + i + 1 + length, short: i === 1 && LookupFrames.isKind(kind) }
+    return { end: from + i + 1 + length, short: i === 1 && kind === LookupFrames.kind }
   }
   return { end: Infinity, short: false } // Effect's parser will reject this length
 }
@@ -95,7 +77,7 @@ export const make = (library: RpcSerialization.Parser): Parser => {
   return {
     isBetween: () => held.length === 0 && missing === 0,
     decode: (data) => typeof data === "string" ? library.decode(data) : decode(data),
-    encode: (message) => framed(message as Message) ?? library.encode(message)
+    encode: (message) => library.encode(message)
   }
 }
 

@@ -65,10 +65,10 @@ export interface Connection {
   readonly isClosed: () => boolean
   readonly scope: Scope.Scope
   readonly nextRequestId: () => RpcMessage.RequestId
-  /** Whether the peer supports `LookupFrames`. */
-  readonly hasShortFrames: boolean
   /** Callbacks to run for each `Pong` from the peer. */
   readonly listeners: Set<() => void>
+  /** Checks the peer's liveness until the scope closes. */
+  readonly use: Effect.Effect<void, never, Scope.Scope>
 }
 
 /** The identity that this node sends in every handshake. */
@@ -92,7 +92,6 @@ export interface Serialization {
   /** The names to offer in the handshake, in order of preference. */
   readonly names: ReadonlyArray<string>
   readonly layer: Layer.Layer<RpcSerialization.RpcSerialization>
-  readonly hasShortFrames: boolean
 }
 
 /** The name and layout digest of the binary serialization in release 0.1.0. */
@@ -103,10 +102,9 @@ const first = { name: "binary+look-ups/effect-4.1.0", layout: "92eecfecdc835a31"
 export const serializationsOf = (layout: string): ReadonlyArray<Serialization> => [
   {
     names: [`binary+look-ups/${layout}`, ...(layout === first.layout ? [first.name] : [])],
-    layer: FrameLimit.layer(FrameParser.layer),
-    hasShortFrames: true
+    layer: FrameLimit.layer(FrameParser.layer)
   },
-  { names: ["ndjson"], layer: FrameLimit.layer(RpcSerialization.layerNdjson), hasShortFrames: false }
+  { names: ["ndjson"], layer: FrameLimit.layer(RpcSerialization.layerNdjson) }
 ]
 
 let own: ReadonlyArray<Serialization> | undefined
@@ -204,7 +202,7 @@ const monitorLiveness = (checks: Set<LivenessCheck>, { pongs, reading, writer }:
     const { ping } = pongs
     const status = pongs.check()
     if (status === "lost") return Scope.close(reading, Exit.void)
-    return status === "heard" || ping === undefined ? Effect.void : Effect.ignore(writer.write(ping))
+    return status !== "silent" || ping === undefined ? Effect.void : Effect.ignore(writer.write(ping))
   })
   return Effect.asVoid(Effect.acquireRelease(
     Effect.sync(() => checks.add(check)),
@@ -289,8 +287,8 @@ const open = Effect.fnUntraced(function*(self: Self, key: string, checks: Set<Li
     isClosed: () => gone,
     scope,
     nextRequestId: () => RpcMessage.RequestId(++requests),
-    hasShortFrames: chosen.hasShortFrames,
-    listeners: pongs.listeners
+    listeners: pongs.listeners,
+    use: Effect.asVoid(Effect.acquireRelease(Effect.sync(() => pongs.use()), Effect.sync))
   }
 })
 
@@ -341,7 +339,7 @@ export const layer = (self: Self): Layer.Layer<Peers, never, Transport> =>
             return stays ? Effect.void : RcMap.invalidate(connections, key)
           }
         )
-      const connect = Effect.fnUntraced(function*(peer: Peer) {
+      const acquire = Effect.fnUntraced(function*(peer: Peer) {
         const key = toKey(peer, identity())
         if (peer.unshared === true) return yield* Effect.provideService(open(self, key, checks), Transport, transport)
         if (!(yield* RcMap.has(connections, key)) && [...(yield* RcMap.keys(connections))].length >= capacity) {
@@ -352,6 +350,7 @@ export const layer = (self: Self): Layer.Layer<Peers, never, Transport> =>
         yield* RcMap.invalidate(connections, key)
         return yield* get(key)
       })
+      const connect = (peer: Peer) => Effect.tap(acquire(peer), ({ use }) => use)
       const isGone = (peer: Peer) =>
         Effect.scoped(Effect.flatMap(dial(peer.rpc), ({ reader }) => reader)).pipe(
           Effect.match({ onFailure: isRefusal, onSuccess: () => false })

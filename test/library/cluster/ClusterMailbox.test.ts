@@ -1,10 +1,11 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
+import * as Latch from "effect/Latch"
 import * as Metric from "effect/Metric"
 import * as TestClock from "effect/testing/TestClock"
 import { Busy } from "../../../src/library/cluster/ClusterError.ts"
-import { capacity, ClusterMailbox } from "../../../src/library/cluster/ClusterMailbox.ts"
+import * as ClusterMailbox from "../../../src/library/cluster/ClusterMailbox.ts"
 import * as Metrics from "../../../src/library/cluster/Metrics.ts"
 import * as Member from "../../../src/library/swim/Member.ts"
 
@@ -15,92 +16,88 @@ const refused = Effect.map(
   ({ count }) => count
 )
 
-/** Drains one batch and returns its message tags. */
-const turn = Effect.fnUntraced(function*(mailbox: ClusterMailbox) {
-  yield* mailbox.inbox.wait
-  const tags: Array<string> = []
-  for (let mail = mailbox.next(); mail !== undefined; mail = mailbox.next()) {
-    tags.push(mail._tag)
-  }
-  return tags
+const pause = TestClock.adjust(1)
+
+/** Creates a mailbox whose consumer waits for `gate`, and records what it is given. */
+const make = Effect.fnUntraced(function*(options: { readonly failsOn?: number } = {}) {
+  const mailbox = yield* ClusterMailbox.make
+  const gate = Latch.makeUnsafe(true)
+  const seen: Array<{ readonly _tag: string }> = []
+  yield* mailbox.serve({
+    handle: (mail) =>
+      gate.whenOpen(Effect.suspend(() => {
+        if (seen.push(mail) === options.failsOn) return Effect.die("a defect")
+        if ("ask" in mail) mailbox.answer(mail.ask, { _tag: "NotMaster", reign: undefined })
+        return Effect.void
+      })),
+    settle: () => Effect.sync(() => void seen.push({ _tag: "settled" })),
+    recover: Effect.sync(() => void seen.push({ _tag: "recovered" }))
+  })
+  yield* Effect.addFinalizer(() => gate.open)
+  return { mailbox, gate, seen, tags: () => seen.map(({ _tag }) => _tag) }
 })
 
 const filled = Effect.gen(function*() {
-  const mailbox = yield* ClusterMailbox.make
-  for (let i = 0; i < capacity; i++) yield* mailbox.post(own(`v${i}`))
-  return mailbox
+  const made = yield* make()
+  yield* made.gate.close
+  yield* made.mailbox.post(own("in progress"))
+  yield* pause
+  for (let i = 0; i < ClusterMailbox.capacity; i++) yield* made.mailbox.post(own(`v${i}`))
+  return { ...made, drain: Effect.andThen(made.gate.open, Effect.repeat(pause, { times: 200 })) }
 })
 
 describe("an unchanged heartbeat", () => {
-  it.effect("does not wake the actor and comes first in the next batch", () =>
+  it.effect("does not wake the actor, and comes before the next message with all its arrival times", () =>
     Effect.gen(function*() {
-      const mailbox = yield* ClusterMailbox.make
+      const { mailbox, seen, tags } = yield* make()
       const reign = { ...from, epoch: 1, startedAt: 1, predecessor: undefined, kind: "plain", witnesses: 0 } as const
-      for (const at of [1, 2]) mailbox.repeated({ _tag: "BeatReceived", from, reign, witnesses: [], at })
-      assert.strictEqual(mailbox.inbox.sizeUnsafe(), 0)
+      for (const at of [1, 2]) mailbox.repeated({ _tag: "BeatReceived", from, reign, witnesses: [] }, at)
+      yield* pause
+      assert.isEmpty(seen)
       mailbox.ring()
-      assert.deepStrictEqual(yield* turn(mailbox), ["BeatReceived", "TimerFired"])
+      yield* pause
+      assert.deepStrictEqual(tags(), ["BeatReceived", "TimerFired", "settled"])
+      assert.deepPropertyVal(seen[0], "arrivals", [1, 2])
     }))
 })
 
 describe("a full mailbox", () => {
   it.effect("rejects and counts requests", () =>
     Effect.gen(function*() {
-      const mailbox = yield* filled
+      const { drain, mailbox, tags } = yield* filled
       const before = yield* refused
       const busy = new Busy()
       assert.deepStrictEqual(yield* Effect.flip(mailbox.ask({ _tag: "Locate", version: "v" })), busy)
       assert.deepStrictEqual(yield* Effect.flip(mailbox.tell({ _tag: "LeaseEnded", from, version: "v" })), busy)
       assert.deepStrictEqual(yield* Effect.flip(mailbox.read(() => 1)), busy)
       assert.strictEqual((yield* refused) - before, 3)
-      assert.strictEqual((yield* turn(mailbox)).length, capacity)
-      yield* mailbox.tell({ _tag: "LeaseEnded", from, version: "v" })
-      assert.deepStrictEqual(yield* turn(mailbox), ["LeaseEnded"])
+      yield* drain
+      assert.sameMembers([...new Set(tags())], ["OwnChanged", "settled"])
+      assert.strictEqual((yield* mailbox.ask({ _tag: "WriteAsked" }))._tag, "NotMaster")
     }))
 
-  it.effect("makes local events wait", () =>
+  it.effect("makes local events and timers wait, and settles before it is empty", () =>
     Effect.gen(function*() {
-      const mailbox = yield* filled
+      const { drain, mailbox, tags } = yield* filled
       const posting = yield* Effect.forkChild(mailbox.post({ _tag: "Retiring" }), { startImmediately: true })
+      mailbox.ring()
       assert.isUndefined(posting.pollUnsafe())
-      yield* turn(mailbox)
-      yield* Fiber.join(posting)
-      assert.deepStrictEqual(yield* turn(mailbox), ["Retiring"])
-    }))
-
-  it.effect("does not lose timer events", () =>
-    Effect.gen(function*() {
-      const mailbox = yield* filled
-      mailbox.ring()
-      mailbox.ring()
-      assert.deepStrictEqual((yield* turn(mailbox)).slice(-2), ["OwnChanged", "TimerFired"])
-      mailbox.ring()
-      assert.deepStrictEqual(yield* turn(mailbox), ["TimerFired"])
+      yield* drain
+      assert.deepStrictEqual(tags().slice(-3), ["Retiring", "TimerFired", "settled"])
+      assert.isBelow(tags().indexOf("settled"), 1000)
     }))
 })
 
-describe("a batch interrupted by a defect", () => {
-  it.effect("fails the request in progress, restores the members and then continues", () =>
+describe("a defect", () => {
+  it.effect("fails the request in progress, recovers and then continues", () =>
     Effect.gen(function*() {
-      const mailbox = yield* ClusterMailbox.make
-      const first = yield* Effect.forkChild(Effect.flip(mailbox.ask({ _tag: "WriteAsked" })), {
-        startImmediately: true
-      })
-      const second = yield* Effect.forkChild(mailbox.ask({ _tag: "WriteAsked" }), { startImmediately: true })
+      const { mailbox, tags } = yield* make({ failsOn: 1 })
+      const ask = Effect.forkChild(Effect.result(mailbox.ask({ _tag: "WriteAsked" })), { startImmediately: true })
+      const [first, second] = [yield* ask, yield* ask]
       yield* mailbox.post(own("behind"))
-      const handled: Array<string> = []
-      const consume = Effect.gen(function*() {
-        while (yield* mailbox.inbox.wait) {
-          for (let mail = mailbox.next(); mail !== undefined; mail = mailbox.next()) {
-            if (handled.push(mail._tag) === 1) return yield* Effect.die("a defect")
-            if ("ask" in mail) mailbox.answer(mail.ask, { _tag: "NotMaster", reign: undefined })
-          }
-        }
-      })
-      yield* mailbox.inbox.supervise(consume, () => Effect.sync(() => mailbox.resume({ _tag: "Members", members: [] })))
-      assert.deepStrictEqual(yield* Fiber.join(first), new Busy())
+      assert.strictEqual((yield* Fiber.join(first))._tag, "Failure")
       yield* TestClock.adjust("10 millis")
-      assert.deepStrictEqual(handled.slice(1, 4), ["Members", "WriteAsked", "OwnChanged"])
-      assert.strictEqual((yield* Fiber.join(second))._tag, "NotMaster")
+      assert.strictEqual((yield* Fiber.join(second))._tag, "Success")
+      assert.deepStrictEqual(tags(), ["WriteAsked", "recovered", "WriteAsked", "OwnChanged", "settled"])
     }))
 })

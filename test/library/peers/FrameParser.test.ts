@@ -3,41 +3,21 @@ import * as Effect from "effect/Effect"
 import * as RpcSerialization from "effect/rpc/RpcSerialization"
 import * as FrameParser from "../../../src/library/peers/FrameParser.ts"
 import * as LookupFrames from "../../../src/library/peers/LookupFrames.ts"
-import * as Member from "../../../src/library/swim/Member.ts"
 import * as Prng from "../../../src/library/swim/Prng.ts"
 import * as Mutation from "../../fuzz/Mutation.ts"
+import * as CompactLookup from "./CompactLookup.ts"
 
 const parser = Effect.map(RpcSerialization.RpcSerialization, (serialization) => serialization.makeUnsafe()).pipe(
   Effect.provide(FrameParser.layer)
 )
-
-const present = <A>(value: A | undefined): A => {
-  if (value === undefined) throw new Error("it does not fit a short frame")
-  return value
-}
-
-const known: LookupFrames.Known = {
-  _tag: "Known",
-  nodes: [{ id: Member.id("b"), bootId: Member.maxBootId }, { id: Member.id("node-7"), bootId: 1 }]
-}
 
 /** A message to encode and its expected decoded form. */
 type Pair = readonly [out: unknown, read: unknown]
 
 const lookUp = (id: number): Pair => {
   const asked = { version: String(id).padStart(64, "0"), live: id * 7919 }
-  const request = { _tag: "Request", id, tag: "ClusterQuery", headers: [] }
-  const payload = new FrameParser.Framed(present(LookupFrames.encodeLookup(id, asked)))
-  return [{ ...request, payload }, { ...request, payload: new LookupFrames.RequestFrame(id, asked) }]
-}
-
-const answer = (requestId: number): Pair => {
-  const exit = new FrameParser.Framed(present(LookupFrames.encodeKnown(requestId, known)))
-  return [{ _tag: "Exit", requestId, exit }, {
-    _tag: "Exit",
-    requestId,
-    exit: new LookupFrames.ResponseFrame(requestId, known)
-  }]
+  const payload = new LookupFrames.RequestFrame(id, asked)
+  return [CompactLookup.encode(id, asked), { _tag: "Request", id, tag: "ClusterQuery", payload, headers: [] }]
 }
 
 /** A regular Effect RPC message. `size` controls whether its length prefix fits in one byte. */
@@ -53,11 +33,11 @@ describe("FrameParser", () => {
       for (let round = 0; round < 300; round++) {
         const pairs = Array.from({ length: 1 + Prng.below(random, 8) }, (_, i) => {
           const kind = Prng.below(random, 4)
-          return kind === 0 ? lookUp(i) : kind === 1 ? answer(i) : other(i, kind === 2 ? 3 : Prng.below(random, 1000))
+          return kind < 2 ? lookUp(i) : other(i, kind === 2 ? 3 : Prng.below(random, 1000))
         })
         const writer = yield* parser
         const stream = Buffer.concat(pairs.map(([out]) => {
-          const bytes = writer.encode(out)
+          const bytes = out instanceof Uint8Array ? out : writer.encode(out)
           assert.instanceOf(bytes, Uint8Array)
           return Buffer.from(bytes)
         }))
@@ -69,31 +49,14 @@ describe("FrameParser", () => {
 
   it.effect("passes malformed frames to Effect's parser, which rejects them", () =>
     Effect.gen(function*() {
-      for (
-        const frame of [LookupFrames.encodeLookup(1, { version: "", live: 0 }), LookupFrames.encodeKnown(1, known)]
-      ) {
-        const bytes = present(frame).slice(0, -1)
-        bytes[0] = (bytes[0] ?? 0) - 1
-        const reader = yield* parser
-        assert.throws(() => reader.decode(bytes))
-      }
+      const bytes = CompactLookup.encode(1, { version: "", live: 0 }).slice(0, -1)
+      bytes[0] = (bytes[0] ?? 0) - 1
+      const truncated = yield* parser
+      assert.throws(() => truncated.decode(bytes))
       // Lookup frames always have a two-byte length, so a one-byte length is invalid.
       for (const junk of [new Uint8Array(20).fill(0xff), Uint8Array.of(7, 2, 0, 0, 0, 0, 0, 0)]) {
         const reader = yield* parser
         assert.throws(() => reader.decode(junk))
       }
     }))
-})
-
-describe("LookupFrames", () => {
-  it("does not encode values that would not round-trip", () => {
-    assert.isUndefined(LookupFrames.encodeLookup(1, { version: "fünf", live: 0 }))
-    assert.isUndefined(LookupFrames.encodeLookup(1, { version: "f", live: 2 ** 32 }))
-    assert.isUndefined(LookupFrames.encodeLookup("1", { version: "f", live: 0 }))
-    assert.isUndefined(LookupFrames.encodeLookup(2 ** 32, { version: "f", live: 0 }))
-    assert.isUndefined(LookupFrames.encodeLookup(1, { version: "f".repeat(LookupFrames.maxBytes), live: 0 }))
-    assert.isUndefined(LookupFrames.encodeKnown(1, { _tag: "Known", nodes: [{ id: Member.id("é"), bootId: 1 }] }))
-    const many = Array.from({ length: 3000 }, (_, i) => ({ id: Member.id(`n${i}`), bootId: i }))
-    assert.isUndefined(LookupFrames.encodeKnown(1, { _tag: "Known", nodes: many }))
-  })
 })

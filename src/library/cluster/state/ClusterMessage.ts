@@ -91,8 +91,8 @@ export type Input =
   | {
     readonly _tag: "BeatReceived"
     readonly now: number
-    /** The arrival time, if earlier than `now`. */
-    readonly at?: number
+    /** When this heartbeat and any identical ones before it arrived, oldest first. Default: `now`. */
+    readonly arrivals?: ReadonlyArray<number>
     readonly from: Run
     readonly reign: Reign
     readonly witnesses: ReadonlyArray<MemberId>

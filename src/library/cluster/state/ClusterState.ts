@@ -260,7 +260,7 @@ const applyRegistration = (
       return void Registrations.change(self.registrations, input.version, input.live, now)
     case "Reregister":
       if (admit(self, input.reign, input.from, now, out)) {
-        Registrations.renew(self.registrations, now + jitter(self, Registrations.renewWithin), now)
+        Registrations.renew(self.registrations, now + renewalDelay(self), now)
       }
       return
     case "RegisterAnswered":
@@ -348,7 +348,8 @@ const applyReplication = (
   }
 }
 
-const jitter = (self: ClusterState, within: number): number => Math.floor(ElectionState.draw(self.election) * within)
+const renewalDelay = ({ election, topology }: ClusterState): number =>
+  Math.floor(ElectionState.draw(election) * Registrations.renewWithin(topology.active.length))
 
 const settleRole = (self: ClusterState, now: number, out: Array<Output>): void => {
   const { election, topology } = self
@@ -384,7 +385,7 @@ const settleRole = (self: ClusterState, now: number, out: Array<Output>): void =
     self.changed = true
     // After a handover, the new master already has every acknowledged entry.
     if (handed) return Registrations.redirect(self.registrations, now)
-    const delay = role === "master" ? 0 : jitter(self, Registrations.renewWithin)
+    const delay = role === "master" ? 0 : renewalDelay(self)
     Registrations.renew(self.registrations, now + delay, now)
   }
 }

@@ -10,6 +10,7 @@ import * as Claim from "./Claim.ts"
 import type { Answer, Output, Support, Vote } from "./ClusterMessage.ts"
 import type { ElectionState } from "./ElectionState.ts"
 import * as State from "./ElectionState.ts"
+import * as Patience from "./Patience.ts"
 import * as Reign from "./Reign.ts"
 import * as Role from "./Role.ts"
 import * as Topology from "./Topology.ts"
@@ -36,6 +37,10 @@ export const hear = (
 ): void => {
   if (!Reign.isValid(reign)) return void out.push({ _tag: "Rejected", reason: "malformed reign" })
   observeEpoch(self, reign.epoch)
+  if (from !== undefined && from.bootId === self.deposed) {
+    self.deposed = undefined
+    Patience.backOff(self.patience, State.baseTimeout(self.minTimeout, topology.active.length), now)
+  }
   if (!Reign.isLower(self.reign, reign)) return
   if (Reign.isHeldBy(reign, self.self)) return obey(self, topology, reign, "this node is already the master", now, out)
   const known = self.reign
@@ -75,6 +80,9 @@ const obey = (
 ): void => {
   const former = self.reign
   const wasMaster = State.isMaster(self)
+  const { witnesses } = self
+  const replaced = reign.kind === "witnessed" && Reign.isSuccessor(reign, former) ? former?.bootId : undefined
+  self.deposed = replaced === reign.bootId ? undefined : replaced
   self.reign = reign
   self.reignSince = now
   if (!wasMaster) self.masterSince = now
@@ -114,7 +122,11 @@ const obey = (
       }
     }
   )
-  if (State.isMaster(self) || wasMaster) out.push({ _tag: "Announce", to: State.others(self, topology), reign })
+  if (!State.isMaster(self) && !wasMaster) return
+  // A master that its witnesses replaced has no followers of its own to inform. It only shows them that it is running.
+  const to = State.others(self, topology)
+  const isDeposed = self.deposed === self.self.bootId
+  out.push({ _tag: "Announce", to: isDeposed ? to.filter(({ id }) => witnesses.includes(id)) : to, reign })
 }
 
 /** Accepts the reign created by a handover. Called on both the old and the new master. */
@@ -142,7 +154,7 @@ export const beat = (
     readonly from: Run
     readonly reign: Reign.Reign
     readonly witnesses: ReadonlyArray<MemberId>
-    readonly at?: number
+    readonly arrivals?: ReadonlyArray<number>
   },
   now: number,
   out: Array<Output>
@@ -157,8 +169,13 @@ export const beat = (
   self.announced = true
   const { watch } = self
   if (watch === undefined || !State.sameRun(watch.target, message.from)) return
-  watch.lastBeat = Math.max(watch.lastBeat, message.at ?? now)
-  watch.heard = true
+  for (const at of message.arrivals ?? [now]) {
+    if (watch.heard) {
+      Patience.observe(self.patience, at - watch.lastBeat - State.beatInterval(topology.active.length), at)
+    }
+    watch.lastBeat = Math.max(watch.lastBeat, at)
+    watch.heard = true
+  }
   watch.refused = false
   if (watch.lost) {
     watch.lost = false
@@ -310,6 +327,7 @@ const decide = (
 /** Discards any evidence that the master failed if this process was paused. A paused process cannot receive heartbeats,
  * so their absence proves nothing. */
 const checkLateness = (self: ElectionState, now: number, out: Array<Output>): void => {
+  if (now - self.expected > self.patience.delay) Patience.observe(self.patience, now - self.expected, now)
   if (now - self.expected <= State.lateness) return
   out.push({ _tag: "Rejected", reason: "own evidence after a late wake-up" })
   if (self.watch !== undefined) {
@@ -339,8 +357,9 @@ const followWitnesses = (self: ElectionState, topology: Topology.Topology, now: 
     (self.witnesses.includes(self.self.id) || computed.includes(self.self.id))
   if (self.watch === undefined && watches) {
     const target = { id: reign.id, bootId: reign.bootId }
-    const { minTimeout } = self
-    self.watch = { target, minTimeout, lastBeat: now, heard: false, refused: false, lost: false, lostAt: -Infinity }
+    const { minTimeout, patience } = self
+    const evidence = { lastBeat: now, heard: false, refused: false, lost: false, lostAt: -Infinity }
+    self.watch = { target, minTimeout, patience, ...evidence }
     out.push({ _tag: "Watch", target, reign })
   } else if (self.watch !== undefined && !watches) {
     self.watch = undefined
@@ -363,7 +382,11 @@ const computeWitnesses = (
 const judgeWatch = (self: ElectionState, topology: Topology.Topology, now: number, out: Array<Output>): void => {
   const { watch } = self
   if (watch === undefined || watch.lost) return
-  if (!watch.refused && now - watch.lastBeat <= State.lostAfter(watch, topology.active.length)) return
+  // Once a majority has lost the master, further patience would only make this node miss its turn as the successor.
+  const isOutvoted = self.witnesses.filter((id) => self.verdicts.has(id)).length >= Role.majority(self.witnesses.length)
+  const { length } = topology.active
+  const timeoutMs = isOutvoted ? State.baseTimeout(self.minTimeout, length) : State.lostAfter(watch, length)
+  if (!watch.refused && now - watch.lastBeat <= timeoutMs) return
   watch.lost = true
   watch.lostAt = now
   sendVerdict(self, topology, true, out)
@@ -375,6 +398,7 @@ const judgeWatch = (self: ElectionState, topology: Topology.Topology, now: numbe
       master: watch.target.id,
       evidence: watch.refused ? "connection refused" : "silence",
       silentMs: Math.round(now - watch.lastBeat),
+      timeoutMs,
       witnesses: self.witnesses.length
     }
   })
@@ -405,7 +429,7 @@ const emitBeat = (self: ElectionState, topology: Topology.Topology, now: number,
   out.push({ _tag: "Beat", reign: self.reign, witnesses: self.witnesses })
 }
 
-/** Keeps connections open between witnesses and other nodes, so that a failover does not wait for handshakes. */
+/** Keeps the connections open that a failover uses, so that it does not wait for handshakes. */
 const greet = (self: ElectionState, topology: Topology.Topology, now: number, out: Array<Output>): void => {
   const { greeted, reign } = self
   if (!greets(self, topology, reign)) return
@@ -419,13 +443,21 @@ const greet = (self: ElectionState, topology: Topology.Topology, now: number, ou
     greeted.until = now + State.greetInterval
   }
   self.greetAt = greeted.until
-  const isWitness = self.witnesses.includes(self.self.id)
-  const to = State.others(self, topology)
-    .filter((run) => run.id !== reign.id && (isWitness || self.witnesses.includes(run.id)))
-    .slice(0, State.maxGreeted)
-    .filter((run) => !greeted.runs.has(run.bootId))
+  const to = greetedRuns(self, topology, reign).filter((run) => !greeted.runs.has(run.bootId))
   for (const { bootId } of to) greeted.runs.add(bootId)
   if (to.length > 0) out.push({ _tag: "Greet", to, reign })
+}
+
+/** Witnesses stay connected to each other, and the likely successor to the oldest nodes. */
+const greetedRuns = (self: ElectionState, topology: Topology.Topology, reign: Reign.Reign): ReadonlyArray<Run> => {
+  const oldest = topology.active.filter(({ id }) => id !== reign.id).slice(0, State.maxGreeted)
+  const heir = Claim.successors(self, topology)[0]?.id
+  const own = self.self.id
+  if (!oldest.some(({ id }) => id === own)) return []
+  const isWitness = (id: MemberId) => self.witnesses.includes(id)
+  return oldest
+    .filter(({ id }) => id !== own && (id === heir || own === heir || (isWitness(own) && isWitness(id))))
+    .map(({ bootId, id }) => ({ id, bootId }))
 }
 
 const greets = (

@@ -1,6 +1,7 @@
 /** The state and timing constants shared by `Election` and `Claim`. All durations are in milliseconds. PURE. */
 import type { BootId, MemberId, Run } from "../../swim/Member.ts"
 import type { Support } from "./ClusterMessage.ts"
+import * as Patience from "./Patience.ts"
 import * as Reign from "./Reign.ts"
 import * as Topology from "./Topology.ts"
 
@@ -16,7 +17,7 @@ export const supportTimeout = 300
 export const retryDelay = 150
 /** The keepalive interval for connections to and from witnesses. An idle connection closes after 60 s. */
 export const greetInterval = 30_000
-/** The maximum number of connections that a witness keeps warm. */
+/** The maximum number of nodes that stay connected to the master's likely successor. */
 export const maxGreeted = 64
 /** Delays background work at the start of a reign, so that pending writes go first. */
 export const settleTime = 1000
@@ -31,9 +32,13 @@ export const settleAfterContact = 200
 const joinTimeout = 3000
 const joinJitter = 1000
 
-/** The heartbeat timeout for a given cluster size. */
-export const lostAfter = ({ minTimeout }: Watch, active: number): number =>
+/** The heartbeat timeout of a calm cluster. */
+export const baseTimeout = (minTimeout: number, active: number): number =>
   Math.max(minTimeout, active < 10 ? 900 : active < 32 ? 500 : 300)
+
+/** The heartbeat timeout, given the cluster's size and recent delays. */
+export const lostAfter = ({ minTimeout, patience }: Watch, active: number): number =>
+  Patience.timeout(patience, baseTimeout(minTimeout, active), beatInterval(active))
 
 /** Returns when a witness should next check for a heartbeat. The check comes early enough to distinguish an
  * unresponsive master from a pause in this process. */
@@ -45,6 +50,7 @@ export const nextWatchCheck = (watch: Watch, active: number, now: number): numbe
 export interface Watch {
   readonly target: Run
   readonly minTimeout: number
+  readonly patience: Patience.Patience
   lastBeat: number
   heard: boolean
   refused: boolean
@@ -113,6 +119,9 @@ export interface ElectionState {
   settleUntil: number
   /** The lower bound of the heartbeat timeout. */
   readonly minTimeout: number
+  readonly patience: Patience.Patience
+  /** The master that witnesses replaced with the current one, until it turns out to be running. */
+  deposed: BootId | undefined
   nextBeat: number
   greetAt: number
   /** The processes contacted during the current keepalive interval. */
@@ -165,6 +174,8 @@ export const make = (options: {
     contacted: !options.joining,
     settleUntil: options.now,
     minTimeout: options.masterTimeoutMs ?? 0,
+    patience: Patience.make(options.now),
+    deposed: undefined,
     nextBeat: options.now,
     greetAt: options.now,
     greeted: { runs: new Set(), until: Number.NEGATIVE_INFINITY, revision: -1 },

@@ -9,8 +9,8 @@ import type { Entry } from "./RoutingTable.ts"
 export const maxBatch = 1000
 /** The maximum number of withdrawn entries kept for resending to a new master. */
 export const maxWithdrawn = 1024
-/** The jitter window for registering with a new master, in milliseconds. */
-export const renewWithin = 500
+/** The jitter window for registering with a new master, in milliseconds. It limits the rate to 100 nodes per second. */
+export const renewWithin = (nodes: number): number => Math.max(500, 10 * nodes)
 /** How long to wait for a response before resending entries. This is longer than the RPC timeout. */
 const responseTimeout = 3000
 const firstRetry = 100

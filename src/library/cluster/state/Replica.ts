@@ -15,7 +15,9 @@ import type * as Topology from "./Topology.ts"
 export const batchInterval = 100
 /** A short delay that lets concurrent changes share a batch. */
 const gather = 2
+/** The time from a batch to the next digest. It grows to `idleDigestInterval` while the table does not change. */
 const digestInterval = 1000
+const idleDigestInterval = 5000
 /** For this long after a reign begins, a replica keeps routes that are missing from the new master's table. */
 export const mergeWindow = 2000
 /** How long to keep the entries of a process that is no longer in the member list. */
@@ -40,6 +42,8 @@ export interface Replica {
   collectAt: number
   flushAt: number
   lastFlush: number
+  /** When a batch last had any changes. */
+  changedAt: number
   digestAt: number
   readonly absentSince: Map<string, number>
   follow: Run | undefined
@@ -58,6 +62,7 @@ export const make = (): Replica => ({
   role: "worker",
   reign: undefined,
   reignSince: Number.NEGATIVE_INFINITY,
+  changedAt: Number.NEGATIVE_INFINITY,
   sequence: 0,
   buffer: new Set(),
   erased: [],
@@ -194,8 +199,11 @@ const flush = (self: Replica, reign: Reign.Reign, now: number, out: Array<Output
   self.collected = []
   self.sequence++
   self.lastFlush = now
+  if (entries.length + erased.length > 0) self.changedAt = now
+  const quietMs = now - Math.max(self.changedAt, self.reignSince)
   self.flushAt = self.buffer.size > 0 ? now + gather : never
-  self.digestAt = now + digestInterval
+  const wait = Math.min(idleDigestInterval, quietMs / 4, self.collectAt - now)
+  self.digestAt = now + Math.max(digestInterval, wait)
   // The table already includes buffered changes that replicas have not seen, so send a digest only if none remain.
   const { hash, size } = self.buffer.size > 0 ? unknownDigest : RoutingTable.digest(self.table)
   out.push({ _tag: "Publish", delta: { reign, sequence: self.sequence, entries, erased, collected, size, hash } })
@@ -285,9 +293,12 @@ export const settle = (self: Replica, topology: Topology.Topology, now: number, 
   } else if (now >= self.flushAt) flush(self, self.reign, now, out)
 }
 
-/** Milliseconds since this replica was last in sync, or 0 on other nodes. */
-export const lag = (self: Replica, now: number): number =>
-  self.role === "replica" && self.follow !== undefined ? Math.max(0, now - self.inStepAt) : 0
+/** Milliseconds since this replica was last in sync, or 0 on other nodes. Heartbeats share the updates' connection, so
+ * the last one, at `heardAt`, shows that a subscribed replica had missed nothing. */
+export const lag = (self: Replica, now: number, heardAt = Number.NEGATIVE_INFINITY): number => {
+  if (self.role !== "replica" || self.follow === undefined) return 0
+  return Math.max(0, now - (self.applied === undefined ? self.inStepAt : Math.max(self.inStepAt, heardAt)))
+}
 
 export const nextWake = (self: Replica): number =>
   self.role === "worker" ? never : self.role === "master" ? Math.min(self.flushAt, self.digestAt) : self.followAt

@@ -8,12 +8,16 @@ import * as Role from "./Role.ts"
 export interface Node extends Role.Ranked {
   readonly member: Member
   readonly meta: NodeMeta.NodeMeta | undefined
+  /** Set once the member has changed or been forgotten. */
+  isObsolete: boolean
 }
 
 export interface Topology {
   /** Returns undefined for a membership-only node. */
   readonly readMeta: typeof NodeMeta.decode
   readonly nodes: Map<MemberId, Node>
+  /** The nodes that were stored since the last `refresh`. */
+  readonly added: Array<Node>
   /** Alive and suspect nodes with valid metadata, in rank order. */
   active: ReadonlyArray<Node>
   /** The active nodes, excluding a former master that witnesses found unreachable. */
@@ -35,6 +39,7 @@ const shunFor = 30_000
 export const make = (readMeta: Topology["readMeta"] = NodeMeta.decode): Topology => ({
   readMeta,
   nodes: new Map(),
+  added: [],
   active: [],
   trusted: [],
   size: Role.initialSize,
@@ -56,29 +61,36 @@ const toNode = ({ readMeta }: Topology, member: Member, known: Node | undefined)
     startedAt: member.startedAt,
     eligible: meta !== undefined && meta.eligible && new TextEncoder().encode(member.id).length <= Reign.maxIdBytes,
     member,
-    meta
+    meta,
+    isObsolete: false
   }
 }
 
 /** Updates one member. Call `refresh` afterward. */
 export const update = (self: Topology, member: Member): void => {
-  self.nodes.set(member.id, toNode(self, member, self.nodes.get(member.id)))
+  const known = self.nodes.get(member.id)
+  const node = toNode(self, member, known)
+  if (known !== undefined) known.isObsolete = true
+  self.nodes.set(member.id, node)
+  self.added.push(node)
   self.stale = true
 }
 
 /** Removes a process that is no longer in the member list. */
 export const forget = (self: Topology, run: Run): void => {
-  if (self.nodes.get(run.id)?.bootId !== run.bootId) return
+  const node = self.nodes.get(run.id)
+  if (node?.bootId !== run.bootId) return
+  node.isObsolete = true
   self.nodes.delete(run.id)
   self.stale = true
 }
 
 /** Replaces all members with a snapshot. */
 export const replace = (self: Topology, members: ReadonlyArray<Member>): void => {
-  const known = new Map(self.nodes)
-  self.nodes.clear()
+  const ids = new Set(members.map(({ id }) => id))
+  for (const node of self.nodes.values()) if (!ids.has(node.id)) forget(self, node)
+  for (const member of members) update(self, member)
   self.stale = true
-  for (const member of members) self.nodes.set(member.id, toNode(self, member, known.get(member.id)))
 }
 
 /** Recomputes ranks and roles if needed. Returns whether the roles or the result of `lost` changed. */
@@ -93,8 +105,9 @@ export const refresh = (self: Topology, reign: Reign.Reign | undefined, now: num
   self.stale = false
   self.reign = reign
   self.revision++
-  const active: Array<Node> = []
-  for (const node of self.nodes.values()) if (isUp(node) && node.meta !== undefined) active.push(node)
+  // Starting from the previous order makes the sort take linear time.
+  const candidates = self.active.concat(self.added.splice(0))
+  const active = candidates.filter((node) => !node.isObsolete && isUp(node) && node.meta !== undefined)
   self.active = active.sort(Role.compareRank)
   self.size = Role.resize(self.size, active.length, now)
   const before = self.assignment
@@ -149,14 +162,16 @@ export const keepers = (self: Topology): ReadonlyArray<Node> =>
     ? self.assignment.replicas
     : [self.assignment.master, ...self.assignment.replicas]
 
-export const memberViews = (self: Topology): Array<MemberView> =>
-  Array.from(self.nodes.values(), (node): MemberView => ({
+export const memberViews = (self: Topology): Array<MemberView> => {
+  const roles = new Map(keepers(self).map(({ id }) => [id, Role.roleOf(self.assignment, id)]))
+  return Array.from(self.nodes.values(), (node): MemberView => ({
     id: node.id,
     bootId: node.bootId,
     startedAt: node.startedAt,
     status: node.member.status,
-    role: isUp(node) && node.meta !== undefined ? Role.roleOf(self.assignment, node.id) : undefined,
+    role: isUp(node) && node.meta !== undefined ? roles.get(node.id) ?? "worker" : undefined,
     incarnation: node.member.incarnation,
     address: node.member.address,
     meta: node.meta
   })).sort((a, b) => a.id < b.id ? -1 : 1)
+}

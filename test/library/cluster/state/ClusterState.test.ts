@@ -288,7 +288,7 @@ describe("succession", () => {
     assert.strictEqual(sim.commonReign()?.kind, "plain")
   })
 
-  it("keeps connections open between witnesses and other nodes", () => {
+  it("keeps connections open among the witnesses, and between the likely successor and other nodes", () => {
     const sim = new ControlSim({ seed: 14 })
     startAll(sim, 9)
     const master = sim.master()?.id ?? ""
@@ -300,7 +300,7 @@ describe("succession", () => {
       const isWitness = witnesses.some((witness) => witness === id)
       assert.sameMembers(
         [...greeted(sim, id)],
-        isWitness ? to : to.filter((other) => witnesses.some((one) => one === other))
+        to.filter((other) => id === "n2" || other === "n2" || (isWitness && witnesses.some((one) => one === other)))
       )
     }
   })
