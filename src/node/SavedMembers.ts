@@ -1,7 +1,9 @@
 /** Persists the member list across restarts. If the file is unreadable, the node rejoins through its seeds. */
 import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
+import * as Stream from "effect/Stream"
 import * as Store from "../library/cluster/Store.ts"
 import { Trust } from "../library/cluster/Trust.ts"
 import type { Membership } from "../library/membership/Membership.ts"
@@ -10,6 +12,8 @@ import * as Saved from "../library/wire/Saved.ts"
 
 const path = "membership/members"
 const saveInterval = "30 seconds"
+/** An unchanged list is saved again after this long, in case the last attempt failed. */
+const refreshInterval = "10 minutes"
 
 export interface Loaded {
   readonly bytes: Uint8Array
@@ -59,5 +63,10 @@ export const save = (membership: Membership["Service"]): Effect.Effect<void, nev
     )
   )
 
-export const savePeriodically = (membership: Membership["Service"]): Effect.Effect<never, never, Store.Store> =>
-  Effect.forever(Effect.andThen(Effect.sleep(saveInterval), save(membership)))
+/** Saves the member list some time after each change. */
+export const savePeriodically = Effect.fnUntraced(function*(membership: Membership["Service"]) {
+  const changed = Latch.makeUnsafe()
+  yield* Effect.forkChild(Effect.ignoreCause(Stream.runForEach(membership.changes, () => changed.open)))
+  const due = Effect.timeoutOption(changed.await, refreshInterval)
+  return yield* Effect.forever(Effect.all([due, Effect.sleep(saveInterval), changed.close, save(membership)]))
+})

@@ -1,34 +1,32 @@
 /** Keeps the catalog records of all nodes in sync.
  *
- * Changes are pushed immediately. Nodes also compare digests with a random peer every few seconds and pull any
- * differences. Records can be merged in any order, so a failed exchange is harmless. Pulling works without a master.
+ * Changes are pushed immediately (see `Delivery`). Nodes also compare digests and pull any differences (see
+ * `SyncRounds`). Records can be merged in any order, so a failed exchange is harmless. Pulling works without a master.
  * Invariants: R4. */
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Metric from "effect/Metric"
 import * as Random from "effect/Random"
-import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
 import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import type { AnnounceOutcome } from "../../library/cluster/HandoverParts.ts"
 import type { Unreachable } from "../../library/cluster/PeerClient.ts"
-import * as Problems from "../../library/cluster/Problems.ts"
 import * as Reign from "../../library/cluster/state/Reign.ts"
+import * as Uplinks from "../../library/cluster/state/Uplinks.ts"
 import type { Run } from "../../library/swim/Member.ts"
 import type * as Aliases from "./Aliases.ts"
 import type { Bundles } from "./Bundles.ts"
 import * as CatalogMetrics from "./CatalogMetrics.ts"
 import * as CatalogPeers from "./CatalogPeers.ts"
-import { maxPushed } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
+import * as Delivery from "./Delivery.ts"
 import { copies } from "./Durability.ts"
 import * as MasterCatchUp from "./MasterCatchUp.ts"
 import type { RecordStore } from "./RecordStore.ts"
+import { intervalMs, jittered, SyncRounds } from "./SyncRounds.ts"
 
-/** Maximum time between sync rounds. Jitter shortens it by up to half. */
-const intervalMs = 2000
 const callTimeout = "1 second"
 /** The timeout for pulling one bucket of records. Syncing a whole catalog may take longer. */
 const bucketTimeout = "5 seconds"
@@ -36,9 +34,6 @@ const arrivalPoll = "1 millis"
 const initialSyncRetry = "50 millis"
 /** How long a joining node waits for a peer before it reports ready anyway. */
 const initialSyncTimeout = "10 seconds"
-const maxConcurrency = 16
-/** The number of consecutive failed sync rounds that is reported as a problem. This takes up to a minute. */
-const maxFailedRounds = 20
 
 export interface AntiEntropy {
   /** Pulls missing records from a member. Returns the number of uncommitted changes that the member has prepared. */
@@ -65,7 +60,7 @@ export interface AntiEntropy {
   readonly run: Effect.Effect<never>
 }
 
-interface Dependencies {
+interface Services {
   readonly cluster: ClusterManager["Service"]
   readonly peers: CatalogPeers.CatalogPeers["Service"]
   readonly recordStore: RecordStore
@@ -81,25 +76,34 @@ interface Dependencies {
   readonly scope: Scope.Scope
 }
 
-const pullBucket = Effect.fnUntraced(function*({ recordStore, peers }: Dependencies, id: string, bucket: number) {
-  yield* peers.call(
-    { id, within: bucketTimeout },
-    (client) =>
-      client.CatalogRecords({
-        buckets: [bucket],
-        known: CatalogState.digestsIn(recordStore.state, bucket),
-        values: true
-      })
-        .pipe(
-          Stream.runForEachArray((records) =>
-            Effect.flatMap(
-              Effect.filter(records, (record) => recordStore.learn(record)),
-              (news) => Metric.update(CatalogMetrics.pulled, news.length)
+interface Dependencies extends Services {
+  readonly rounds: SyncRounds
+}
+
+const pullBucket = Effect.fnUntraced(
+  function*({ recordStore, peers, rounds }: Dependencies, id: string, bucket: number) {
+    yield* peers.call(
+      { id, within: bucketTimeout },
+      (client) =>
+        client.CatalogRecords({
+          buckets: [bucket],
+          known: CatalogState.digestsIn(recordStore.state, bucket),
+          values: true
+        })
+          .pipe(
+            Stream.runForEachArray((records) =>
+              Effect.flatMap(
+                Effect.filter(records, (record) => recordStore.learn(record)),
+                (news) => {
+                  if (news.length > 0) rounds.learned()
+                  return Metric.update(CatalogMetrics.pulled, news.length)
+                }
+              )
             )
           )
-        )
-  )
-})
+    )
+  }
+)
 
 /** Pulls missing records from a member. Returns the number of uncommitted changes that the member has prepared. */
 const pull = Effect.fnUntraced(function*(parts: Dependencies, id: string) {
@@ -158,27 +162,6 @@ const pullAll = Effect.fnUntraced(function*(parts: Dependencies, id: string) {
   )
 })
 
-const spread = Effect.fnUntraced(function*(parts: Dependencies, records: ReadonlyArray<CatalogState.CatalogRecord>) {
-  const view = yield* parts.peers.view
-  const { reign } = view
-  if (reign === undefined) return
-  const batchesOf = (some: ReadonlyArray<CatalogState.CatalogRecord>) =>
-    Array.from(
-      { length: Math.ceil(some.length / maxPushed) },
-      (_, i) => some.slice(i * maxPushed, (i + 1) * maxPushed)
-    )
-  const functions = records.filter(({ kind }) => kind === undefined)
-  const push = (id: string) =>
-    Effect.forEach(
-      batchesOf(CatalogPeers.hasValues(view, id) ? records : functions),
-      (batch) =>
-        parts.peers.call({ id, within: callTimeout }, (client) => client.CatalogPush({ reign, records: batch }))
-    ).pipe(Effect.ignore)
-  // A master that was reported lost may still be alive, so push the records to it as well.
-  if (view.lost !== undefined && view.lost !== view.self) yield* Effect.forkIn(push(view.lost), parts.scope)
-  yield* Effect.forEach(CatalogPeers.others(view), push, { concurrency: maxConcurrency, discard: true })
-})
-
 /** Forwards changes that were prepared under an earlier master to the current master. The current master commits each
  * change unless it was aborted. */
 const forwardPrepared = Effect.fnUntraced(function*(parts: Dependencies) {
@@ -204,42 +187,36 @@ const collect = Effect.fnUntraced(function*({ bundles, recordStore, repair }: De
   yield* bundles.sweep((digest) => needed.has(digest) || prepared.has(digest))
 })
 
-const syncProblem = ({ detail, id }: Unreachable): Problems.Problem => ({
-  check: "streams",
-  message: `cannot sync the catalog with its peers, so it may miss changes such as revocations (${id}: ${detail})`,
-  remedy: "Allow connections from this node to the --rpc port of the other nodes."
-})
+/** Opens `isDue` when the records or the members change, and starts a sync round after a change of master or uplink. */
+const watch = ({ cluster, recordStore, rounds }: Dependencies, isDue: Latch.Latch): Effect.Effect<void> =>
+  Effect.acquireUseRelease(
+    Effect.sync(() => recordStore.feed.onChanged(() => isDue.openUnsafe())),
+    () =>
+      cluster.views.pipe(
+        Stream.tap(() => isDue.open),
+        Stream.map((view) => `${view.reign?.epoch} ${Uplinks.own(view, 1).join()}`),
+        Stream.changes,
+        Stream.runForEach(() => Effect.sync(() => rounds.wake()))
+      ),
+    Effect.sync
+  )
 
-const makeSyncRound = (parts: Dependencies) => {
-  const { recordStore, peers } = parts
-  let other: string | undefined
-  /** Set when the last round found nothing new. The next round is then skipped unless a peer reports a difference. */
-  let canSkipRound = false
-  let failures = 0
-  const compare = Effect.gen(function*() {
-    const others = CatalogPeers.others(yield* peers.view)
-    const [asked, rests] = [other, canSkipRound]
-    other = undefined
-    canSkipRound = false
-    if (others.length > 0 && (asked !== undefined || !rests)) {
-      const before = CatalogState.digest(recordStore.state)
-      const index = yield* Random.nextIntBetween(0, others.length, { halfOpen: true })
-      const result = yield* Effect.result(pull(parts, asked ?? others[index] ?? ""))
-      canSkipRound = Result.isSuccess(result) && before === CatalogState.digest(recordStore.state)
-      if (Result.isSuccess(result)) failures = 0
-      else if (++failures >= maxFailedRounds) yield* Problems.report("catalog/sync", syncProblem(result.failure))
-    }
-    if (others.length === 0) failures = 0
-    if (failures === 0) yield* Problems.resolve("catalog/sync")
-    yield* forwardPrepared(parts)
-  })
-  const differs = (id: string): void => {
-    other = id
-  }
-  return { compare, differs }
-}
+const supervise = <A>(name: string, loop: Effect.Effect<A>): Effect.Effect<never> =>
+  loop.pipe(
+    Effect.tapCause((cause) =>
+      Effect.logError("catalog background task failed", cause).pipe(Effect.annotateLogs({ name }))
+    ),
+    Effect.ignoreCause,
+    Effect.andThen(Effect.sleep(intervalMs)),
+    Effect.forever
+  )
 
-export const make = (parts: Dependencies): AntiEntropy => {
+export const make = (services: Services): AntiEntropy => {
+  /** Triggers repair and garbage collection, so they need no timer of their own. */
+  const isDue = Latch.makeUnsafe(false)
+  const afterRound = Effect.suspend(() => Effect.andThen(isDue.open, forwardPrepared(parts)))
+  const rounds: SyncRounds = new SyncRounds({ ...services, pull: (id) => pull(parts, id), afterRound })
+  const parts: Dependencies = { ...services, rounds }
   const { cluster, recordStore, peers } = parts
   /** The outgoing master whose final state this node has loaded. */
   let loadedFrom: Run | undefined
@@ -248,7 +225,7 @@ export const make = (parts: Dependencies): AntiEntropy => {
   const offer = (change: CatalogState.CatalogRecord) =>
     Effect.flatMap(promote(parts, change), (taken) => {
       const record = recordStore.get(CatalogState.idOf(change))
-      return taken && record !== undefined ? spread(parts, [record]) : Effect.void
+      return taken && record !== undefined ? Delivery.push(parts, [record]) : Effect.void
     })
   const offering = Semaphore.makeUnsafe(1)
   const take = (changes: ReadonlyArray<CatalogState.CatalogRecord>) =>
@@ -275,24 +252,24 @@ export const make = (parts: Dependencies): AntiEntropy => {
     else if (!isHere()) yield* Effect.raceFirst(arrives, pull(parts, from.id))
     if (mark !== undefined) loadedFrom = from
   })
-  const { compare, differs } = makeSyncRound(parts)
-  /** Triggers repair and garbage collection on each sync round, so they need no timer of their own. */
-  const isDue = Latch.makeUnsafe(false)
-  const pause = Effect.flatMap(Random.nextIntBetween(intervalMs / 2, intervalMs), Effect.sleep)
+  const pause = jittered(intervalMs)
   let met = false
-  /** On startup and whenever the reign changes, the master pulls records from all members, and each member pulls
-   * from the master. If this node is probably up to date already, it delays the pull so that queued writes run
-   * first. */
+  /** On startup and whenever the reign changes, the master pulls records from all members. Other members pull from
+   * the master on startup, and later rely on sync rounds. After a handover, the master is probably up to date already,
+   * so it delays the pull to let queued writes run first. */
   const followReigns = cluster.views.pipe(
     Stream.changesWith((a, b) => Reign.equals(a.reign, b.reign) && a.role === b.role),
-    Stream.switchMap(({ reign, role }) => {
+    Stream.switchMap((view) => {
+      const { reign, role } = view
       if (reign === undefined) return Stream.empty
-      const isMaster = role === "master"
-      const all = isMaster ? complete(reign) : Effect.ignore(pull(parts, reign.id))
-      const now = isMaster ? reign.kind !== "granted" : !met
+      const isFirst = !met
       met = true
-      const later = Effect.flatMap(Random.nextIntBetween(intervalMs / 4, intervalMs / 2), Effect.sleep)
-      return Stream.fromEffect(now ? all : Effect.andThen(later, all))
+      if (role === "master") {
+        const delay = reign.kind === "granted" ? jittered(intervalMs / 2) : Effect.void
+        return Stream.fromEffect(Effect.andThen(delay, complete(reign)))
+      }
+      // A joining node is already pulling, in its initial sync.
+      return isFirst && !parts.joining ? Stream.fromEffect(Effect.ignore(pull(parts, reign.id))) : Stream.empty
     }),
     Stream.runDrain
   )
@@ -305,6 +282,9 @@ export const make = (parts: Dependencies): AntiEntropy => {
       const [first] = CatalogPeers.others(view)
       if (view.reign !== undefined && first !== undefined) {
         if (view.role === "master") yield* complete(view.reign)
+        // Copy the bulk from the uplink, so that many nodes can join at once. The master then adds what is missing.
+        const [uplink = first] = Uplinks.own(view, 1)
+        if (uplink !== first && parts.repair.isNew) yield* Effect.ignore(pull(parts, uplink))
         compared = yield* Effect.isSuccess(pull(parts, first))
       }
       if (!compared) yield* Effect.sleep(initialSyncRetry)
@@ -325,32 +305,24 @@ export const make = (parts: Dependencies): AntiEntropy => {
     yield* Effect.logWarning("no other member responded; serving functions from the local catalog")
     recordStore.feed.complete()
   })
-  const supervise = <A>(name: string, loop: Effect.Effect<A>): Effect.Effect<never> =>
-    loop.pipe(
-      Effect.tapCause((cause) =>
-        Effect.logError("catalog background task failed", cause).pipe(Effect.annotateLogs({ name }))
-      ),
-      Effect.ignoreCause,
-      Effect.andThen(Effect.sleep(intervalMs)),
-      Effect.forever
-    )
-  const collecting = Effect.all([isDue.await, isDue.close, recordStore.flush, collect(parts)], { discard: true })
+  const collecting = Effect.all([isDue.await, pause, isDue.close, recordStore.flush, collect(parts)], { discard: true })
   return {
     pull: (id) => pull(parts, id),
     ready,
     complete: (reign) => isHanded(reign) ? Effect.void : complete(reign),
     load,
     heard: catchUp.heard,
-    spread: (records) => spread(parts, records),
+    spread: (records) => Delivery.push(parts, records),
     promote: offer,
-    differs,
+    differs: (id) => rounds.differs(id),
     isCompared: () => compared,
     compared: hasCompared.await,
     run: Effect.andThen(
       Effect.all([
         initialSync,
         readyOnTimeout,
-        supervise("compare", Effect.forever(Effect.andThen(pause, Effect.andThen(isDue.open, compare)))),
+        supervise("compare", rounds.run),
+        supervise("watch", watch(parts, isDue)),
         // Runs separately so that fetching many bundles after a join does not delay sync rounds.
         supervise("collect", Effect.andThen(parts.bundles.examine, Effect.forever(collecting))),
         supervise("follow", followReigns),

@@ -63,8 +63,9 @@ const fetchFrom = Effect.fnUntraced(function*(id: string, digest: string) {
 const fetch = Effect.fnUntraced(function*(digest: string, holder: string | undefined) {
   const peers = yield* CatalogPeers.CatalogPeers
   const view = yield* peers.view
-  const [first, ...rest] = CatalogPeers.others(view)
-  const others = [...(first === undefined ? [] : [first]), ...(yield* Random.shuffle(rest))]
+  // A worker node's uplink may not have a new bundle yet, so the master comes second.
+  const [nearest, [first, ...rest]] = [CatalogPeers.nearestFirst(view, 1).slice(0, 1), CatalogPeers.others(view)]
+  const others = [...nearest, ...(first === undefined ? [] : [first]), ...(yield* Random.shuffle(rest))]
   const candidates = [...new Set(holder === undefined || holder === view.self ? others : [holder, ...others])]
     .slice(0, maxPeers)
   const silent: Array<string> = []

@@ -11,12 +11,13 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import type * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
+import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { NoMaster } from "../../library/cluster/ClusterError.ts"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import type { ClusterView } from "../../library/cluster/state/ClusterView.ts"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
-import * as Member from "../../library/swim/Member.ts"
+import * as Uplinks from "../../library/cluster/state/Uplinks.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as Options from "../functions/options/Options.ts"
 import type * as Link from "../functions/protocol/Link.ts"
@@ -30,9 +31,11 @@ import { CatalogNode } from "./CatalogNode.ts"
 import * as CatalogPeers from "./CatalogPeers.ts"
 import { Invalid, type NoCopy, NotDurable, type NotErased, NotFound, type Put, type Warm } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
+import * as Delivery from "./Delivery.ts"
 import * as Durability from "./Durability.ts"
 import * as Erasure from "./Erasure.ts"
 import { check as checkFeature, type FeatureUnavailable, isOpen } from "./FeatureGate.ts"
+import * as IdleWait from "./IdleWait.ts"
 import type * as Kind from "./Kind.ts"
 import type { Redundancy } from "./Redundancy.ts"
 import * as StartCommand from "./StartCommand.ts"
@@ -97,6 +100,9 @@ export class Catalog extends Context.Service<Catalog, {
   readonly values: <A>(
     kind: Kind.Kind<A>
   ) => Effect.Effect<ReadonlyArray<readonly [name: Manifest.FunctionName, value: A]>>
+  /** Creates the pause for a loop that reconciles values of a kind. See `IdleWait`.
+   * @internal */
+  readonly idleWait: <A>(kind: Kind.Kind<A>, minMs: number) => Effect.Effect<() => Effect.Effect<void>, never, Scope.Scope>
   /** Updates a value with a durable compare-and-swap on the master. `change` is called again after a conflict.
    * @internal */
   readonly update: <A, E>(
@@ -159,9 +165,6 @@ const masterTimeout = "10 seconds"
 const largeDeployTimeout = "45 seconds"
 const warmTimeout = "500 millis"
 const lookupTimeout = "1 second"
-/** How long a node has to confirm a change. */
-const followTimeout = "2 seconds"
-const pollInterval = "50 millis"
 /** The number of nodes to ask about an unknown function: the master and two others. */
 const lookupFanout = 3
 /** How long a failed lookup is cached. */
@@ -200,7 +203,7 @@ const queryRoutingTable = Effect.fnUntraced(function*<A, E>(
   own: Effect.Effect<A>
 ) {
   const view = yield* node.peers.view
-  const tables = view.role === "worker" ? CatalogPeers.others(view).slice(0, 1 + Math.min(1, view.replicas.length)) : []
+  const tables = view.role === "worker" ? Uplinks.own(view, 2) : []
   for (const id of tables) {
     const answer = yield* Effect.option(node.peers.call({ id, within: warmTimeout }, ask))
     if (Option.isSome(answer)) return answer.value
@@ -288,59 +291,6 @@ const refresh = (node: CatalogNode["Service"], cluster: ClusterManager["Service"
     reign === undefined || reign.id === self
       ? Effect.void
       : Effect.ignore(cluster.masterCall(({ id }) => id === self ? Effect.void : node.sync.pull(id))))
-
-/** Returns the function record and all values with this name. */
-const recordsOf = (
-  recordStore: CatalogNode["Service"]["recordStore"],
-  name: string
-): ReadonlyArray<CatalogState.CatalogRecord> =>
-  [name, ...Array.from(recordStore.state.kinds.keys(), (kind) => `${kind}/${name}`)].flatMap((id) =>
-    recordStore.get(id) ?? []
-  )
-
-/** Waits for a node to apply a record. Nodes on 0.1.0 do not support `CatalogFollow`, so their catalog is polled
- * instead. */
-const awaitApplied = (
-  { recordStore, peers }: CatalogNode["Service"],
-  { hasFollow, id, name }: {
-    readonly id: string
-    readonly name: string
-    readonly hasFollow: boolean
-  }
-): Effect.Effect<boolean> => {
-  const record = recordStore.get(name)
-  if (hasFollow) {
-    const records = recordsOf(recordStore, name)
-    return Effect.isSuccess(peers.call({ id, within: followTimeout }, (client) => client.CatalogFollow({ records })))
-  }
-  if (record === undefined) return Effect.succeed(false)
-  const hasIt = Effect.map(
-    peers.call({ id, within: lookupTimeout }, (client) => client.CatalogLookup({ name: record.name })),
-    ({ record: theirs }) => theirs !== undefined && CatalogState.isCovered(record, theirs)
-  )
-  const asking: Effect.Effect<boolean> = Effect.flatMap(
-    Effect.orElseSucceed(hasIt, () => false),
-    (has) => has ? Effect.succeed(true) : Effect.andThen(Effect.sleep(pollInterval), Effect.suspend(() => asking))
-  )
-  return Effect.map(Effect.timeoutOption(asking, followTimeout), Option.isSome)
-}
-
-const follow = Effect.fnUntraced(function*(node: CatalogNode["Service"], name: string) {
-  if (recordsOf(node.recordStore, name).length === 0) return []
-  const { members, self } = yield* node.peers.view
-  const asked = members.filter(({ id, meta, status }) => Member.isActive(status) && meta !== undefined && id !== self)
-  const here = Effect.map(Effect.timeoutOption(node.recordStore.feed.awaitApplied(name), followTimeout), Option.isSome)
-  const answers = yield* Effect.all([
-    Effect.map(here, (follows) => ({ id: self, follows })),
-    ...asked.map(({ id, meta }) =>
-      Effect.map(
-        awaitApplied(node, { id, name, hasFollow: meta?.files === true }),
-        (follows) => ({ id, follows })
-      )
-    )
-  ], { concurrency: "unbounded" })
-  return answers.filter(({ follows }) => !follows).map(({ id }): string => id).sort()
-})
 
 const valueIn = <A>(kind: Kind.Kind<A>, record: CatalogState.CatalogRecord | undefined): Option.Option<A> =>
   record?.value === undefined ? Option.none() : kind.decode(record.value.text)
@@ -536,7 +486,7 @@ const make = Effect.gen(function*() {
         Effect.zip(node.peers.view, authorField),
         ([{ self }, author]) => publish(node, cluster, { draft, alias, holder: self, ...only, ...author })
       ),
-    follow: (name) => follow(node, name),
+    follow: (name) => Delivery.follow(node, name),
     refresh: refresh(node, manager),
     value: (kind, name) => Effect.sync(() => valueIn(kind, recordStore.get(`${kind.name}/${name}`))),
     values: (kind) =>
@@ -546,6 +496,7 @@ const make = Effect.gen(function*() {
           return Option.isSome(value) ? [[record.name, value.value] as const] : []
         })
       ),
+    idleWait: (kind, minMs) => IdleWait.make(recordStore, cluster, { kind: kind.name, minMs }),
     update: (kind, name, change) => update(node, cluster, { kind, name, change }),
     remove: (name) =>
       Effect.withSpan(remove(node, cluster, name), "Catalog.remove", { attributes: { function: name } }),

@@ -11,12 +11,14 @@ import type * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Stream from "effect/Stream"
 import { type LowerReign, Malformed, NotMaster } from "../../library/cluster/ClusterError.ts"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import * as Relay from "../../library/cluster/Relay.ts"
 import * as Reign from "../../library/cluster/state/Reign.ts"
 import { Caller } from "../../library/peers/PeerServer.ts"
 import * as CatalogBackup from "./CatalogBackup.ts"
 import { CatalogNode } from "./CatalogNode.ts"
 import { CatalogRpc, NoCopy, staleChange, type Warm } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
+import * as Delivery from "./Delivery.ts"
 import * as Erasure from "./Erasure.ts"
 
 /** Rejects requests from an invalid or outdated reign. */
@@ -57,6 +59,36 @@ const prepare = Effect.fnUntraced(function*(
   )
   if (!kept) return yield* new NoCopy({ detail: staleChange })
   yield* Effect.tapError(admit(reign), () => recordStore.discard(change))
+})
+
+type Records = ReadonlyArray<CatalogState.CatalogRecord>
+
+const receivePush = Effect.fnUntraced(function*(reign: Reign.Reign, records: Records) {
+  const { recordStore } = yield* CatalogNode
+  yield* admit(reign)
+  for (const record of records) yield* recordStore.learn(record)
+})
+
+/** Merges records, and waits until the gateway has applied them. */
+const apply = Effect.fnUntraced(function*(records: Records) {
+  const { recordStore } = yield* CatalogNode
+  for (const record of records) yield* recordStore.learn(record)
+  for (const name of new Set(records.map(({ name }) => name))) yield* recordStore.feed.awaitApplied(name)
+})
+
+const relay = Effect.fnUntraced(function*(
+  { records, reign, to }: {
+    readonly reign?: Reign.Reign
+    readonly records: Records
+    readonly to: ReadonlyArray<string>
+  }
+) {
+  const node = yield* CatalogNode
+  const view = yield* node.peers.view
+  const own = reign === undefined ? apply(records) : receivePush(reign, records)
+  const here = Effect.provideContext(Effect.isSuccess(own), yield* Effect.context<CatalogNode | ClusterManager>())
+  const send = reign === undefined ? Delivery.followOn(node, records) : Delivery.pushTo(node, view, reign, records)
+  return yield* Relay.each(to, (id) => id === view.self ? here : send(id))
 })
 
 const summarize = Effect.fnUntraced(function*({ audit }: { readonly audit: boolean }) {
@@ -151,10 +183,7 @@ const layerOf = Effect.gen(function*() {
     CatalogShortfall: () => Effect.sync(writer.shortfall),
     CatalogProgress: () => node.peers.progress.idleMs,
     CatalogPrepare: (message) => provide(prepare(message)),
-    CatalogPush: ({ records, reign }) =>
-      provide(
-        Effect.andThen(admit(reign), Effect.forEach(records, (record) => recordStore.learn(record), { discard: true }))
-      ),
+    CatalogPush: ({ records, reign }) => provide(receivePush(reign, records)),
     CatalogPromote: ({ change }) => writer.promote(change),
     CatalogCompare: ({ whole }) =>
       Effect.map(Effect.serviceOption(Caller), (caller) => {
@@ -170,13 +199,8 @@ const layerOf = Effect.gen(function*() {
         const record = recordStore.get(name)
         return record === undefined ? {} : { record }
       }),
-    CatalogFollow: ({ records }) =>
-      Effect.andThen(
-        Effect.forEach(records, (record) => recordStore.learn(record)),
-        Effect.forEach(new Set(records.map(({ name }) => name)), (name) => recordStore.feed.awaitApplied(name), {
-          discard: true
-        })
-      ),
+    CatalogFollow: ({ records }) => provide(apply(records)),
+    CatalogRelay: (request) => provide(relay(request)),
     CatalogWarm: () => Stream.unwrap(Effect.map(listLocalWarm(cluster), (all) => Stream.fromIterable(all))),
     CatalogRoutes: () => cluster.routes,
     CatalogKeep: ({ digests, holder }) => assets.keep(digests, holder),

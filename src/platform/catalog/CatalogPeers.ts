@@ -9,6 +9,7 @@ import * as Stream from "effect/Stream"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as PeerClient from "../../library/cluster/PeerClient.ts"
 import type * as ClusterView from "../../library/cluster/state/ClusterView.ts"
+import * as Uplinks from "../../library/cluster/state/Uplinks.ts"
 import type * as Peers from "../../library/peers/Peers.ts"
 import * as Member from "../../library/swim/Member.ts"
 import { maxBundleBytes } from "../functions/Manifest.ts"
@@ -42,6 +43,11 @@ export const others = (view: ClusterView.ClusterView): ReadonlyArray<Member.Memb
     Member.isActive(member.status) && member.meta !== undefined && member.id !== view.self && member.id !== view.lost
   return view.members.filter(counts).sort((a, b) => place(a) - place(b)).map((member) => member.id)
 }
+
+/** Like `others`, but a worker node lists its `count` uplinks first. They have every bundle too, and asking them spreads
+ * the load. */
+export const nearestFirst = (view: ClusterView.ClusterView, count: number): ReadonlyArray<Member.MemberId> =>
+  view.role === "worker" ? [...new Set([...Uplinks.own(view, count), ...others(view)])] : others(view)
 
 /** Whether a member supports catalog values. Nodes on 0.1.0 store only functions. */
 export const hasValues = ({ members }: ClusterView.ClusterView, id: string): boolean =>

@@ -195,6 +195,16 @@ export class CatalogRpc extends RpcGroup.make(
   Rpc.make("CatalogFollow", {
     payload: { records: Schema.Array(CatalogRecord).check(Schema.isMaxLength(maxPushed)) }
   }),
+  /** Passes records on to the nodes in `to`, as `CatalogPush` if `reign` is set and as `CatalogFollow` otherwise.
+   * Returns the nodes that did not confirm. Since 0.6.0. */
+  Rpc.make("CatalogRelay", {
+    payload: {
+      reign: Schema.optionalKey(Reign.Wire),
+      records: Schema.Array(CatalogRecord).check(Schema.isMaxLength(maxPushed)),
+      to: Schema.Array(Schema.String)
+    },
+    success: Schema.Array(Schema.String)
+  }),
   /** Streams the routing table. Used by worker nodes, which know only their own instances. */
   Rpc.make("CatalogWarm", { success: RpcSchema.Stream(Warm, Schema.Never) }),
   /** Returns the number of entries in the routing table. */

@@ -1,8 +1,8 @@
 /** Counts the copies of bundles by asking other nodes what is on their disks.
  *
- * The master and replicas are asked first, and the census stops once it has found enough copies of every bundle. In a
- * healthy cluster of any size, this takes three small requests. Nodes never delete a bundle while a retained version
- * needs it, so it is safe to act on an outdated census. */
+ * The master and replicas are asked first, starting with a worker node's uplinks, and the census stops once it has found
+ * enough copies of every bundle. In a healthy cluster of any size, this takes three small requests. Nodes never delete a
+ * bundle while a retained version needs it, so it is safe to act on an outdated census. */
 import * as Arr from "effect/Array"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
@@ -14,7 +14,7 @@ import { copies } from "./Durability.ts"
 import type { RecordStore } from "./RecordStore.ts"
 
 const requestTimeout = "2 seconds"
-/** The number of nodes to query concurrently if the first three nodes do not have enough copies. */
+/** The number of nodes to query concurrently if the first six nodes do not have enough copies. */
 const maxConcurrency = 16
 
 export interface Peer {
@@ -78,10 +78,11 @@ export const take = Effect.fnUntraced(function*(
   { audit }: { readonly audit: boolean }
 ): Effect.fn.Return<Census> {
   const whole = CatalogState.digest(parts.recordStore.state)
-  const others = CatalogPeers.others(yield* parts.peers.view)
+  const others = CatalogPeers.nearestFirst(yield* parts.peers.view, copies)
   const census: Array<Peer> = []
   let digests = wanted
-  for (const ids of [others.slice(0, copies), ...Arr.chunksOf(others.slice(copies), maxConcurrency)]) {
+  const [likely, rest] = Arr.splitAt(others, 2 * copies)
+  for (const ids of [...Arr.chunksOf(likely, copies), ...Arr.chunksOf(rest, maxConcurrency)]) {
     const responses = yield* Effect.forEach(
       ids,
       (id) => Effect.result(queryPeer(parts, id, { digests, whole, audit })),

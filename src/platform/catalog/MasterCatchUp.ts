@@ -16,8 +16,8 @@ import type { Run } from "../../library/swim/Member.ts"
  * guarantee that it has every acknowledged write. */
 const stragglerTimeout = "100 millis"
 const maxConcurrency = 16
-/** The retry interval when too few peers respond. Each retry queries all peers, because any of them may have
- * received the missing writes since. */
+/** The retry interval when too few peers respond. Each retry also queries the oldest peers again, because they
+ * may have received the missing writes since. */
 const retryInterval = "1 second"
 
 export interface MasterCatchUp {
@@ -113,7 +113,7 @@ const gather = Effect.fnUntraced(function*<E>(options: Options<E>, round: Round)
   return { asked: ids.length, heard }
 })
 
-/** Keeps pulling from all peers until enough have responded or the reign ends. */
+/** Keeps pulling from peers until enough have responded or the reign ends. */
 const catchUp = Effect.fnUntraced(function*<E>(options: Options<E>, reign: Reign.Reign, heard: Set<string>) {
   const { copies, others, pull } = options
   while (Reign.equals(yield* options.reign, reign)) {
@@ -121,7 +121,8 @@ const catchUp = Effect.fnUntraced(function*<E>(options: Options<E>, reign: Reign
     if (ids.filter((id) => !heard.has(id)).length <= maxSkippable(reign, copies)) return
     yield* Effect.sleep(retryInterval)
     const ask = (id: string) => Effect.ignore(Effect.tap(pull(id), () => Effect.sync(() => heard.add(id))))
-    yield* Effect.forEach(ids, ask, { concurrency: maxConcurrency, discard: true })
+    const wanted = ids.filter((id, rank) => rank < maxConcurrency || !heard.has(id))
+    yield* Effect.forEach(wanted, ask, { concurrency: maxConcurrency, discard: true })
   }
 })
 

@@ -21,6 +21,8 @@ import * as Redundancy from "./Redundancy.ts"
 
 /** The interval between repair rounds while membership is stable and no copies are missing. */
 const idleMs = 60_000
+/** The same for a worker node, if the master and replicas could lose a copy and still have enough. */
+const spareIdleMs = 300_000
 /** Backoff between rounds while copies are missing. */
 const minBackoffMs = 1000
 const maxBackoffMs = 15_000
@@ -42,8 +44,14 @@ interface Round {
   readonly failure: NoCopy | undefined
 }
 
-const membersOf = (view: ClusterView): string =>
-  `${view.role} ${view.members.map(({ bootId, status }) => `${bootId}:${status}`).join()}`
+/** Summarizes the members that could change a census. If `relied` is set, those nodes had enough copies of everything,
+ * so other worker nodes do not matter. */
+const membersOf = (view: ClusterView, relied: ReadonlySet<string> | undefined): string => {
+  const parts = view.members.flatMap(({ bootId, id, role, status }) =>
+    relied?.has(id) ?? true ? `${bootId}:${status}` : role === "master" || role === "replica" ? `${bootId}` : []
+  )
+  return `${view.role} ${parts.join()}`
+}
 
 export class Repair {
   /** The result of the latest census. */
@@ -55,6 +63,7 @@ export class Repair {
   private readonly parts: Parts
   private readonly lock = Semaphore.makeUnsafe(1)
   private members = ""
+  private relied: ReadonlySet<string> | undefined
   private failed: ReadonlySet<string> = new Set()
   private dueAt = 0
   private backoffMs = minBackoffMs
@@ -142,7 +151,7 @@ export class Repair {
 
   private readonly round: Effect.Effect<Round> = Effect.gen({ self: this }, function*() {
     const { bundles, recordStore, peers } = this.parts
-    const members = membersOf(yield* peers.view)
+    const before = yield* peers.view
     const { census, digests, report, view } = yield* this.survey(false)
     const share = digests.filter((digest) =>
       !bundles.holds(digest) && (this.isOwed(view, digest) || Census.count(census, digest) < copies)
@@ -163,10 +172,13 @@ export class Repair {
       yield* this.survey(false)
     }
     const isHealthy = missing.length + report.underReplicated + report.unavailable === 0
-    const isStuck = !isHealthy && copied === 0 && members === this.members
+    const isStuck = !isHealthy && copied === 0 && membersOf(before, this.relied) === this.members
     this.backoffMs = isStuck ? Math.min(this.backoffMs * 2, maxBackoffMs) : minBackoffMs
-    this.dueAt = (yield* monotonicTime) + (isHealthy ? idleMs : this.backoffMs)
-    this.members = members
+    const restMs = view.role === "worker" && view.replicas.length >= copies ? spareIdleMs : idleMs
+    this.dueAt = (yield* monotonicTime) + (isHealthy ? restMs : this.backoffMs)
+    const isCovered = isHealthy && digests.every((digest) => Census.count(census, digest) >= copies)
+    this.relied = isCovered && census.length > 0 ? new Set(census.map(({ id }) => id)) : undefined
+    this.members = membersOf(before, this.relied)
     this.failed = new Set(missing)
     return round
   })
@@ -178,7 +190,7 @@ export class Repair {
     const isDue = (yield* monotonicTime) >= this.dueAt
     if (isDue) yield* this.parts.bundles.audit
     if (
-      isDue || membersOf(view) !== this.members ||
+      isDue || membersOf(view, this.relied) !== this.members ||
       this.absent().some((digest) => this.isOwed(view, digest) && !this.failed.has(digest))
     ) yield* this.round
   }).pipe(this.lock.withPermitsIfAvailable(1), Effect.asVoid)
@@ -197,7 +209,7 @@ export class Repair {
       if (copied > 0) progressAt = now
       if (failure === undefined) {
         // If membership changed during the round, this node may now have to store more bundles.
-        if (membersOf(yield* peers.view) === this.members || copied === 0) break
+        if (membersOf(yield* peers.view, this.relied) === this.members || copied === 0) break
         continue
       }
       const isOnOffer = failure.disk === true ||

@@ -42,6 +42,12 @@ export const sizeOf = (nodes: ReadonlyArray<Node>, manifest: Version): number =>
   Math.max(0, ...nodes.map(({ sizes }) => sizes?.find(([name]) => name === manifest.name)?.[1] ?? 0)) ||
   (nodes.some(({ sizes }) => sizes !== undefined) ? guessMemoryMb(manifest) : manifest.limits.memoryMb)
 
+/** Whether any of the nodes has the free memory for another instance of a version. */
+export const hasRoom = (nodes: ReadonlyArray<Node>, manifest: Version): boolean => {
+  const sizeMb = sizeOf(nodes, manifest)
+  return nodes.some((node) => !node.isFull && node.freeMb >= sizeMb && node.instances < node.maxInstances)
+}
+
 const cost = (node: Node, sizeMb: number, added = 0): number =>
   (node.instances + added + 1) / Math.max(0.01, Math.min(node.spareCores, node.freeMb / mbPerCore)) *
   (node.freeMb < sizeMb ? 1000 : 1)

@@ -1,15 +1,15 @@
 /** Carries out `Placement` decisions. It starts newly deployed versions on the best node and pre-warms replacement
  * instances. On the master, it also maintains `minInstances`.
  *
- * Load is fetched for each decision and never cached. A node is skipped if it is slow to respond or runs a release
- * older than 0.3.0. Invariants: M5 (every request has a timeout). */
+ * Invariants: M5 (every request has a timeout). */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
+import * as Random from "effect/Random"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as PeerClient from "../../library/cluster/PeerClient.ts"
-import * as Problems from "../../library/cluster/Problems.ts"
+import * as Relay from "../../library/cluster/Relay.ts"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import type * as Peers from "../../library/peers/Peers.ts"
 import * as Member from "../../library/swim/Member.ts"
@@ -22,8 +22,10 @@ import type * as Link from "../functions/protocol/Link.ts"
 import type { Starter } from "../functions/StartupCheck.ts"
 import { Connection, LocalGateway } from "./LocalGateway.ts"
 import type { LocalTasks } from "./LocalTasks.ts"
+import * as Minimums from "./Minimums.ts"
 import * as Placement from "./Placement.ts"
 import { PlacementRpc } from "./PlacementRpc.ts"
+import * as Survey from "./Survey.ts"
 import type { TaskPeers } from "./TaskPeers.ts"
 import * as TaskRunner from "./TaskRunner.ts"
 
@@ -55,11 +57,11 @@ const statusMs = 1000
 const restartMs = 2 * Manifest.longestCallMs
 /** The maximum time by which pre-warming may delay a deploy or a node's departure. */
 const prewarmMs = 7000
-const reconcileMs = 2000
 /** Pausing between relocations limits how often a node polls its peers for load statistics. */
 export const relocatePauseMs = 1000
 export const fullClusterPauseMs = 10_000
-const remedy = "add nodes or memory, raise --instances, or lower --min-instances"
+/** How many nodes a full node asks for room at a time. It asks different ones after the pause. */
+const maxRelocationSample = 32
 
 const attempt = <A, E>(request: Effect.Effect<A, E>, withinMs: number): Effect.Effect<A | undefined> =>
   Effect.matchCause(Effect.timeout(request, withinMs), { onSuccess: (value) => value, onFailure: () => undefined })
@@ -75,27 +77,7 @@ const connect = Effect.gen(function*() {
     Effect.orElseSucceed(remote.call({ id, within }, request), () => undefined)
   const load = (id: string): Effect.Effect<Link.NodeLoad | null | undefined> =>
     id === self ? attempt(gateway.load, loadMs) : call(id, loadMs, (client) => client.PlacementLoad())
-  const survey: Effect.Effect<ReadonlyArray<Placement.Node>> = Effect.gen(function*() {
-    const view = yield* cluster.view
-    const { lost, members } = view
-    const volumes = Map.groupBy(gateway.volumes.keys(), (name) => gateway.holderOf(view, name))
-    // Members are sorted by ID, so ties are broken as in `StickyRouting`.
-    const [oldest] = members.filter(({ meta, status }) =>
-      Member.isActive(status) && FeatureLevel.supports(meta, FeatureLevel.v1)
-    ).sort((a, b) => a.startedAt - b.startedAt)
-    const reports = yield* Effect.forEach(
-      members.filter(({ id, meta, status }) =>
-        status === "alive" && id !== lost && FeatureLevel.supports(meta, FeatureLevel.v1)
-      ),
-      ({ id }) =>
-        Effect.map(
-          load(id),
-          (report) => report ? [{ ...report, id, isOldest: id === oldest?.id, volumes: volumes.get(id) ?? [] }] : []
-        ),
-      { concurrency: "unbounded" }
-    )
-    return reports.flat()
-  })
+  const survey = Survey.make({ cluster, gateway, load })
   const peers: TaskPeers = {
     others: (name) =>
       Effect.flatMap(cluster.view, ({ members }) =>
@@ -104,7 +86,7 @@ const connect = Effect.gen(function*() {
             id !== self && Member.isActive(status) && FeatureLevel.supports(meta, FeatureLevel.v2)
           ),
           ({ id }) => Effect.map(call(id, statusMs, (_) => _.PlacementTasks({ name })), (status) => ({ id, status })),
-          { concurrency: "unbounded" }
+          { concurrency: Relay.maxConcurrency }
         )),
     restart: (id, name) =>
       id === self ? gateway.tasks.restart(name) : call(id, restartMs, (client) => client.PlacementRestart({ name }))
@@ -147,10 +129,16 @@ const planDeploy = Effect.fnUntraced(function*(parts: Parts, manifest: Link.Vers
   const record = Option.getOrUndefined(yield* catalog.describe(manifest.name))
   const live = record && CatalogState.current(record, Manifest.live)?.version
   const releases = new Map((yield* cluster.view).members.map(({ id, meta }) => [String(id), meta?.release]))
-  const nodes = (yield* parts.survey).filter((node) => !node.isFull)
   // Consider only nodes on the same release as this node, so that a deploy during an upgrade does not shift traffic
   // between releases.
-  const peers = nodes.filter(({ id }) => releases.get(id) === releases.get(self))
+  const isPeer = ({ id }: Placement.Node): boolean => releases.get(id) === releases.get(self)
+  const sample = yield* parts.survey.sample({
+    key: manifest.name,
+    include: [options.node, ...yield* parts.survey.hostsOf(manifest, live)],
+    isEnough: (nodes) => Placement.hasRoom(nodes.filter(isPeer), manifest)
+  })
+  const nodes = sample.filter((node) => !node.isFull)
+  const peers = nodes.filter(isPeer)
   const sizeMb = Placement.sizeOf(nodes, manifest)
   const withRoom = peers.filter(({ freeMb }) => freeMb >= sizeMb)
   const eligible = withRoom.length > 0 ? withRoom : peers
@@ -159,7 +147,7 @@ const planDeploy = Effect.fnUntraced(function*(parts: Parts, manifest: Link.Vers
   const bundle = record?.versions.find((each) => each.manifest.version === live)?.manifest.bundle
   const preferred = warm.length > 0 || bundle === undefined || manifest.options === undefined
     ? warm
-    : yield* Effect.filter(eligible, ({ id }) => parts.hasFiles(id, bundle), { concurrency: "unbounded" })
+    : yield* Effect.filter(eligible, ({ id }) => parts.hasFiles(id, bundle), { concurrency: Relay.maxConcurrency })
   const best = nodes.find(({ id }) => id === options.node) ?? nodes.find((node) =>
     Placement.isPinnedTo(manifest, node)
   ) ??
@@ -172,7 +160,7 @@ const planDeploy = Effect.fnUntraced(function*(parts: Parts, manifest: Link.Vers
       const pool = Placement.poolOf(node, live)
       const isNeeded = pool?.isActive === true && (node.id !== id || pool.instances > 1)
       return isNeeded ? Effect.asVoid(start(node.id, manifest, pool.instances, { domains })) : Effect.void
-    }, { concurrency: "unbounded" })
+    }, { concurrency: Relay.maxConcurrency })
   return { id, prewarm }
 })
 
@@ -201,7 +189,10 @@ const handOver = Effect.fnUntraced(function*(parts: Parts) {
   gateway.link = undefined
   // During an upgrade, the gateway pre-warms its functions on the upgraded nodes instead.
   if (active.length === 0 || gateway.isUpgrading) return
-  const nodes = yield* survey
+  // Ask about one node for each instance, so that the instances can be spread out.
+  const needed = active.reduce((sum, { instances }) => sum + instances, 0)
+  const isEnough = (nodes: Survey.Nodes): boolean => nodes.filter(({ isFull }) => !isFull).length >= needed
+  const nodes = yield* survey.sample({ key: self, isEnough })
   const pending = new Map<string, number>()
   const move = Effect.fnUntraced(function*({ instances, name, version }: Link.PoolLoad) {
     const manifest = yield* findManifest(parts, name, version)
@@ -216,73 +207,28 @@ const handOver = Effect.fnUntraced(function*(parts: Parts) {
  * keep evicting functions and causing cold starts while other nodes sat idle. */
 const relocateEvicted = Effect.fnUntraced(function*(parts: Parts) {
   const { gateway, self, start, survey } = parts
+  let key: string = self
   while (true) {
     yield* gateway.hasEvicted.await
-    const nodes = yield* survey
     const evicted = gateway.isUpgrading || gateway.link === undefined ? [] : [...gateway.evicted]
     gateway.evicted.clear()
     gateway.hasEvicted.closeUnsafe()
+    const found = yield* Effect.forEach(evicted, ([version, name]) => findManifest(parts, name, version))
+    const manifests = found.filter((manifest) => manifest !== undefined)
+    const hosts = yield* Effect.forEach(manifests, (each) => survey.hostsOf(each, each.version), { concurrency: 8 })
+    const isEnough = (nodes: Survey.Nodes): boolean =>
+      manifests.every((manifest) => Placement.hasRoom(nodes.filter(({ id }) => id !== self), manifest))
+    const nodes = yield* survey.sample({ key, include: hosts.flat(), isEnough, limit: maxRelocationSample })
+    // Keep a sample for as long as it has room, because its connections are open.
+    if (!isEnough(nodes)) key = `${self} ${yield* Random.nextInt}`
     const others = nodes.filter(({ id }) => id !== self)
     const pending = new Map<string, number>()
-    yield* Effect.forEach(
-      evicted,
-      ([version, name]) =>
-        Effect.flatMap(findManifest(parts, name, version), (manifest) => {
-          const id = manifest && Placement.relocate(nodes, manifest, pending, self)
-          return manifest === undefined || id === undefined ? Effect.void : start(id, manifest, 1)
-        }),
-      { concurrency: 8, discard: true }
-    )
+    yield* Effect.forEach(manifests, (manifest) => {
+      const id = Placement.relocate(nodes, manifest, pending, self)
+      return id === undefined ? Effect.void : start(id, manifest, 1)
+    }, { concurrency: 8, discard: true })
     yield* Effect.sleep(others.every(({ isFull }) => isFull) ? fullClusterPauseMs : relocatePauseMs)
   }
-})
-
-/** Keeps the reservations for `minInstances` up to date while this node is master. Nodes report their own
- * reservations, so a new master needs no state from its predecessor. */
-const maintainMinimums = Effect.fnUntraced(function*({ cluster, gateway, reserve, survey }: Parts) {
-  let reported: ReadonlyMap<string, number> = new Map()
-  while (true) {
-    if (reported.size === 0) yield* gateway.hasMinimums.await
-    let unmet: typeof reported = new Map()
-    if ((yield* cluster.view).role === "master") {
-      const nodes = yield* survey
-      const plan = Placement.reserve(nodes, [...gateway.minimums.values()])
-      yield* Effect.forEach(nodes, ({ id, pools, reserved }) => {
-        const counts = plan.nodes.get(id) ?? new Map<string, number>()
-        // Repeat a reservation that has no instance yet, because the node may have discarded the function's idle pool.
-        const isSame = counts.size === reserved.length &&
-          reserved.every(([name, count]) => counts.get(name) === count && pools.some((pool) => pool.name === name))
-        return isSame ? Effect.void : reserve(id, [...counts])
-      }, { concurrency: "unbounded" })
-      for (const [name, missing] of plan.missing) {
-        yield* Problems.report(`minimum ${name}`, {
-          check: "functions",
-          message: `the cluster has no room for ${missing} of the minimum instances of ${name}`,
-          remedy: `To run them, ${remedy}.`,
-          isWarning: true,
-          logAs: ["not enough capacity to run a function's minimum number of instances"]
-        })
-      }
-      unmet = plan.missing
-    }
-    for (const name of reported.keys()) if (!unmet.has(name)) yield* Problems.resolve(`minimum ${name}`)
-    reported = unmet
-    yield* Effect.sleep(reconcileMs)
-  }
-})
-
-const warnings = Effect.fnUntraced(function*({ gateway, survey }: Parts, manifest: Link.Version) {
-  const { limits: { minInstances }, name } = manifest
-  if (minInstances === undefined) return []
-  if (Placement.minimumOf(manifest) < minInstances) {
-    const cause = manifest.options?.singleInstance === true ? "singleInstance" : "a volume without --instances"
-    return [`minInstances is ${minInstances}, but ${cause} allows only one instance`]
-  }
-  const all = new Map(gateway.minimums).set(name, manifest)
-  const missing = Placement.reserve(yield* survey, [...all.values()]).missing.get(name)
-  return missing === undefined
-    ? []
-    : [`minInstances is ${minInstances}, but the cluster has room for only ${minInstances - missing}: ${remedy}`]
 })
 
 export const layer: Layer.Layer<Placer | LocalGateway, never, Catalog | CatalogNode | ClusterManager | Peers.Peers> =
@@ -290,7 +236,7 @@ export const layer: Layer.Layer<Placer | LocalGateway, never, Catalog | CatalogN
     Placer,
     Effect.gen(function*() {
       const parts = yield* connect
-      yield* Effect.forkScoped(maintainMinimums(parts))
+      yield* Effect.forkScoped(Minimums.maintain(parts))
       yield* Effect.forkScoped(relocateEvicted(parts))
       const { gateway, gateway: { tasks }, peers } = parts
       yield* gateway.processesChanged.await.pipe(
@@ -302,9 +248,9 @@ export const layer: Layer.Layer<Placer | LocalGateway, never, Catalog | CatalogN
         tasks,
         peers,
         runner: yield* TaskRunner.make,
-        survey: parts.survey,
+        survey: parts.survey.all,
         spread: (starter, options) => spread(parts, starter, options),
-        warnings: (manifest) => warnings(parts, manifest),
+        warnings: (manifest) => Minimums.warnings(parts, manifest),
         handOver: Effect.andThen(attempt(handOver(parts), prewarmMs), () => tasks.background?.stop ?? Effect.void)
       })
     })

@@ -57,7 +57,7 @@ export class RolloutController extends Context.Service<RolloutController, {
 
 type WriteError = Effect.Error<ReturnType<Catalog["Service"]["point"]>>
 
-const reconcileInterval = "1 second"
+const reconcileMs = 1000
 const maxConcurrency = 8
 
 const isName = Schema.is(Manifest.FunctionName)
@@ -164,7 +164,7 @@ const make = Effect.gen(function*() {
   })
 
   const reconcileAll = Effect.gen(function*() {
-    if ((yield* cluster.view).role !== "master") return
+    if ((yield* cluster.view).role !== "master") return false
     const running = (yield* catalog.values(RolloutRecord.kind)).filter(([, release]) => !RolloutState.isOver(release))
     yield* Effect.forEach(
       running,
@@ -175,8 +175,12 @@ const make = Effect.gen(function*() {
           )),
       { concurrency: maxConcurrency, discard: true }
     )
-  }).pipe(Effect.catchCause((cause) => Effect.logError("failed to reconcile active rollouts", cause)))
-  yield* Effect.forkScoped(Effect.forever(Effect.andThen(Effect.sleep(reconcileInterval), reconcileAll)))
+    return running.length > 0
+  }).pipe(Effect.catchCause((cause) => Effect.as(Effect.logError("failed to reconcile active rollouts", cause), true)))
+  const idle = yield* catalog.idleWait(RolloutRecord.kind, reconcileMs)
+  yield* Effect.forkScoped(Effect.gen(function*() {
+    for (let isBusy = true;; isBusy = yield* reconcileAll) yield* isBusy ? Effect.sleep(reconcileMs) : idle()
+  }))
 
   return RolloutController.of({
     check,

@@ -1,10 +1,11 @@
-/** Polls the release source and executes the actions that `Planner` chooses. The loops run on every node, but do
- * nothing unless the node is the master. */
+/** Polls the release source and executes the actions that `Planner` chooses. The loops run on every node, but
+ * wait until the node is the master. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Random from "effect/Random"
 import * as Result from "effect/Result"
+import * as Stream from "effect/Stream"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as Member from "../../library/swim/Member.ts"
 import * as CanaryAnalysis from "../rollout/CanaryAnalysis.ts"
@@ -24,8 +25,8 @@ export interface Settings {
   readonly plan: RolloutState.Plan
 }
 
-/** How often the loop runs while an upgrade is in progress, and while none is. */
-const [busyEvery, idleEvery] = ["200 millis", "1 second"] as const
+/** How often the loop runs while an upgrade is in progress. */
+const busyEvery = "200 millis"
 /** The number of launch IDs to generate for each planner step, which limits how many nodes one step can launch. */
 const maxIds = 8
 
@@ -33,6 +34,9 @@ const id = Effect.map(
   Effect.all([Random.nextIntBetween(0, 0xffffffff), Random.nextIntBetween(0, 0xffffffff)]),
   (halves) => halves.map((half) => half.toString(16).padStart(8, "0")).join("")
 )
+
+const untilMaster = ({ views }: ClusterManager["Service"]): Effect.Effect<unknown> =>
+  Stream.runHead(Stream.filter(views, ({ role }) => role === "master"))
 
 /** Runs the master's reconcile loop until interrupted. */
 export const run = Effect.fnUntraced(function*(store: UpgradeStore) {
@@ -93,9 +97,11 @@ export const run = Effect.fnUntraced(function*(store: UpgradeStore) {
     ),
     Effect.catchCause((cause) => Effect.logError("failed to reconcile the upgrade", cause))
   )
+  const idle = yield* store.idleWait
   return yield* Effect.forever(Effect.gen(function*() {
+    yield* untilMaster(cluster)
     yield* reconcile
-    yield* Effect.sleep(Commands.isRunning(yield* store.read) ? busyEvery : idleEvery)
+    yield* Commands.isRunning(yield* store.read) ? Effect.sleep(busyEvery) : idle()
   }))
 })
 
@@ -149,11 +155,10 @@ export const pollSource = Effect.fnUntraced(function*(store: UpgradeStore, setti
   })
 
   return yield* Effect.forever(Effect.gen(function*() {
-    const { role } = yield* cluster.view
-    if (role === "master") yield* poll
-    else before = undefined
-    const draw = yield* Random.next
-    yield* Effect.sleep(role === "master" ? source.pauseMs({ failures, waitMs, draw }) : idleEvery)
+    if ((yield* cluster.view).role !== "master") before = undefined
+    yield* untilMaster(cluster)
+    yield* poll
+    yield* Effect.sleep(source.pauseMs({ failures, waitMs, draw: yield* Random.next }))
   }))
 })
 

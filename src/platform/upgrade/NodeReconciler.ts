@@ -15,7 +15,7 @@ import type * as Upgrade from "./Upgrade.ts"
 import type { UpgradeStore } from "./UpgradeStore.ts"
 import * as Upkeep from "./Upkeep.ts"
 
-const [busyEvery, idleEvery] = ["200 millis", "1 second"] as const
+const busyEvery = "200 millis"
 const pollInterval = "1 second"
 /** Exponential backoff that also honors the source's `Retry-After`, up to one minute. */
 const fetchBackoff = Schedule.exponential("1 second").pipe(
@@ -182,5 +182,6 @@ export const run = Effect.fnUntraced(function*(store: UpgradeStore) {
   )
   yield* Effect.ignore(store.refresh)
   yield* Upkeep.reportCrashLoop(store)
-  return yield* Effect.forever(Effect.flatMap(reconcile, (isBusy) => Effect.sleep(isBusy ? busyEvery : idleEvery)))
+  const idle = yield* store.idleWait
+  return yield* Effect.forever(Effect.flatMap(reconcile, (isBusy) => isBusy ? Effect.sleep(busyEvery) : idle()))
 })

@@ -61,6 +61,8 @@ export const make = Effect.gen(function*() {
       Option.getOrElse(() => UpgradeRecord.empty)
     ),
     refresh: catalog.refresh,
+    /** Creates the pause for a loop while no upgrade is in progress. */
+    idleWait: catalog.idleWait(UpgradeRecord.kind, 1000),
     /** `change` is called again if a concurrent write modified the record. */
     update: Effect.fnUntraced(function*<E>(
       change: (record: UpgradeRecord.UpgradeRecord) => Result.Result<UpgradeRecord.UpgradeRecord, E>

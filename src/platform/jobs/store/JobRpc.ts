@@ -17,7 +17,7 @@ const JobRecord = Schema.Struct({
   element: Schema.optional(Schema.String)
 })
 
-const Node = Schema.Struct({ id: Schema.String, bootId: Schema.Finite })
+export const Node = Schema.Struct({ id: Schema.String, bootId: Schema.Finite })
 
 const status = {
   leaving: Schema.Boolean,

@@ -11,6 +11,7 @@ import * as Option from "effect/Option"
 import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
 import type { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
+import * as Relay from "../../../library/cluster/Relay.ts"
 import type * as ClusterView from "../../../library/cluster/state/ClusterView.ts"
 import * as Event from "./Event.ts"
 import * as Line from "./Line.ts"
@@ -118,7 +119,7 @@ const watchAll = Effect.fnUntraced(function*(
         Effect.orElseSucceed(() => Option.none<Batch>()),
         Effect.map(Option.map(({ next }) => cursors.set(source.key, next)))
       ),
-    { concurrency: "unbounded", discard: true }
+    { concurrency: Relay.maxConcurrency, discard: true }
   )
 
   /** Streams a member's log until the member fails or leaves. Reconnects as needed and reports each outage once. */
