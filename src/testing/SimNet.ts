@@ -65,6 +65,9 @@ export class SimNet {
   readonly world: World
   readonly conditions: Conditions
   readonly counters: Counters = { sent: 0, delivered: 0, lost: 0, cut: 0, tooLarge: 0, segments: 0, bytes: 0 }
+  /** Observes each datagram and stream segment that a host sends.
+   * @internal */
+  onSend: ((from: string, to: string, bytes: Uint8Array, kind: "datagram" | "segment") => void) | undefined = undefined
   private readonly hosts = new Map<string, Host>()
   private readonly cuts = new Set<string>()
 
@@ -179,6 +182,7 @@ export class SimNet {
   send(from: Host, port: number, payload: Uint8Array, to: Address): void {
     const { conditions, counters, world } = this
     if (from.state === "down") return
+    this.onSend?.(from.ip, to.host, payload, "datagram")
     counters.sent++
     counters.bytes += payload.length
     if (payload.length > conditions.mtu) {

@@ -15,6 +15,7 @@ interface Network {
   readonly world: World
   readonly conditions: { readonly loss: number; readonly bandwidth?: number }
   readonly counters: { segments: number; bytes: number }
+  readonly onSend?: ((from: string, to: string, bytes: Uint8Array, kind: "segment") => void) | undefined
   latency(): number
   isCut(from: string, to: string): boolean
   at(host: Host, run: () => void): void
@@ -58,6 +59,7 @@ export class Pipe {
 
   send(bytes: Uint8Array): void {
     this.unread += bytes.length
+    if (this.peer !== undefined) this.net.onSend?.(this.host.ip, this.peer.host.ip, bytes, "segment")
     this.net.counters.segments++
     this.net.counters.bytes += bytes.length
     const { conditions: { bandwidth = Infinity }, world } = this.net

@@ -25,6 +25,9 @@ export interface Response {
 export interface Image {
   readonly version: string
   readonly key: string
+  /** Makes a simulated node report its load, and place and check the versions that it deploys. It has room for an
+   * instance unless `isFull` returns true. */
+  readonly placement?: { readonly isFull: () => boolean }
 }
 
 export type DiskCondition = "healthy" | "nearly-full" | "full" | "read-only"

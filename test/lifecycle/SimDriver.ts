@@ -12,7 +12,7 @@ import { hasFaults, type Scenario } from "./Scenario.ts"
 import * as SimJobs from "./SimJobs.ts"
 import { addressesOf, type Environment, SimMachine } from "./SimMachine.ts"
 
-const sourceOf = (versions: ReadonlyArray<string>): ReleaseSource["Service"] => {
+export const sourceOf = (versions: ReadonlyArray<string>): ReleaseSource["Service"] => {
   const lookUp = (find: () => string | undefined) =>
     Effect.sync(() => Option.map(Option.fromUndefinedOr(find()), releaseOf))
   return ReleaseSource.of({
@@ -64,6 +64,7 @@ export const make = (scenario: Scenario): Driver => {
   const brokenVersions = new Set<string>()
   const now = (): number => world.epoch + world.now + environment.clockOffset
   const authority = hasFaults(scenario) ? new Authority("https://ca.example.org", now) : undefined
+  const log: Array<string> = []
   const environment: Environment = {
     authority,
     net,
@@ -73,7 +74,7 @@ export const make = (scenario: Scenario): Driver => {
     connect: queue && SimJobs.makeDatabase(world),
     servers: new Map(),
     clockOffset: 0,
-    log: [],
+    log,
     runs: []
   }
   const machines = new Map<number, SimMachine>()
@@ -107,7 +108,7 @@ export const make = (scenario: Scenario): Driver => {
     hasBundle: async (machine, digest) => machines.get(machine)?.hasBundle(digest) === true,
     now: () => world.now,
     sleep: async (millis) => world.runFor(millis),
-    logs: () => environment.log.join("\n"),
+    logs: () => log.join("\n"),
     close: async () => machines.forEach((machine) => machine.crash())
   }
 }

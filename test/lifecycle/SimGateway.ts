@@ -14,17 +14,18 @@ import * as Channel from "../../src/library/os/Channel.ts"
 import { AdminHandler } from "../../src/platform/admin/AdminHandler.ts"
 import { Catalog } from "../../src/platform/catalog/Catalog.ts"
 import type { Route } from "../../src/platform/domains/DomainRecord.ts"
-import type { ControlApi, GatewayApi, GatewayLink } from "../../src/platform/functions/LinkApi.ts"
+import type { ControlApi, ControlLink, GatewayApi, GatewayLink } from "../../src/platform/functions/LinkApi.ts"
 import * as JobLink from "../../src/platform/functions/protocol/JobLink.ts"
 import type * as Link from "../../src/platform/functions/protocol/Link.ts"
 import { JobStore } from "../../src/platform/jobs/store/JobStore.ts"
+import * as LocalGateway from "../../src/platform/placement/LocalGateway.ts"
 import * as RolloutRecord from "../../src/platform/rollout/RolloutRecord.ts"
 import { Sealing } from "../../src/platform/secrets/Sealing.ts"
 import { StatsStore } from "../../src/platform/telemetry/stats/StatsRpc.ts"
 import type { Credential } from "../../src/platform/tokens/TokenRecord.ts"
 import * as TokenText from "../../src/platform/tokens/TokenText.ts"
 import { ValueFeed } from "../../src/runtime/gateway/ValueFeed.ts"
-import type { Request, Response } from "./Driver.ts"
+import type { Image, Request, Response } from "./Driver.ts"
 import * as SimVolumes from "./SimVolumes.ts"
 
 const unconfirmed: Response = { status: 503, body: JSON.stringify({ reason: "unavailable", retryable: true }) }
@@ -42,6 +43,11 @@ export class SimGateway {
   readonly #splits = new Map<string, Link.Split | undefined>()
   readonly #values = new ValueFeed()
   readonly #app: ReturnType<typeof SimVolumes.makeApp>
+  readonly #link: ControlLink
+  /** The versions that have an instance here, with their functions' names. */
+  readonly #warm = new Map<string, string>()
+  readonly #placement: Image["placement"]
+  #reserved: Link.NodeLoad["reserved"] = []
   #hasCatalog = false
   #hasView = false
   #isDraining = false
@@ -51,11 +57,21 @@ export class SimGateway {
   /** The control plane's end of the link. */
   readonly port: GatewayLink
 
-  constructor(volumes: Store["Service"], fork: (effect: Effect.Effect<unknown>) => unknown) {
+  constructor(volumes: Store["Service"], fork: (effect: Effect.Effect<unknown>) => unknown, { placement }: Image) {
     const [control, gateway] = Channel.pair<GatewayApi, ControlApi>()
     this.#app = SimVolumes.makeApp(volumes, gateway)
     this.port = control
+    this.#link = gateway
+    this.#placement = placement
     gateway.handle({
+      ...placement && {
+        measure: (_, { end }) => end(this.#measure(placement.isFull())),
+        reserve: (reserved) => this.#reserved = reserved,
+        startupCheck: ({ manifest }, { write }) => {
+          this.#start(manifest)
+          write({ _tag: "Started", tookMs: 1 })
+        }
+      },
       view: () => this.#hasView = true,
       draining: () => this.#isDraining = true,
       catalog: (change) => this.#update(change),
@@ -66,6 +82,19 @@ export class SimGateway {
 
   get isReady(): boolean {
     return this.#hasCatalog && this.#hasView && !this.#isDraining && this.#rejection === undefined
+  }
+
+  #start({ name, version }: { readonly name: string; readonly version: string }): void {
+    if (!this.#warm.has(version)) this.#link.notify("started", version)
+    this.#warm.set(version, name)
+  }
+
+  #measure(isFull: boolean): Link.NodeLoad {
+    const idle = { instances: 1, inflight: 0, queued: 0, utilization: 0, queueMs: 0, isActive: false }
+    const held = this.#reserved.map(([name]) => ({ ...idle, name, version: "" }))
+    const pools = [...Array.from(this.#warm, ([version, name]) => ({ ...idle, name, version })), ...held]
+    const memory = { freeMb: isFull ? 0 : 4000, totalMb: 4096, isFull }
+    return { ...memory, spareCores: 2, instances: pools.length, maxInstances: 64, reserved: this.#reserved, pools }
   }
 
   #update({ functions, rejection, removed, values, whole }: Link.Functions): void {
@@ -82,11 +111,15 @@ export class SimGateway {
     const { host, path } = request
     if (path.startsWith("/async-function/")) return enqueue(path.slice("/async-function/".length), request)
     if (path.startsWith("/volume/")) return this.#app.call(path.slice("/volume/".length), request.body ?? "")
+    if (path === "/reserved") return Effect.succeed({ status: 200, body: this.#reserved.join() })
+    if (path.startsWith("/evict/")) return this.#evict(path.slice("/evict/".length))
+    if (path === "/function-count") return Effect.succeed({ status: 200, body: `${this.#splits.size}` })
     if (path === "/readyz") return Effect.succeed({ status: this.isReady ? 200 : 503, body: "" })
     if (host !== undefined) {
       const route = this.#values.view<Route>("domain").values().find(({ domain }) => domain === host)
       return route === undefined ? Effect.succeed({ status: 404, body: "" }) : this.#call(route.function, "")
     }
+    if (path.startsWith("/dispatch/")) return this.#dispatch(path.slice("/dispatch/".length))
     const [, name, reference = ""] = /^\/function\/(\w+)(.*)$/.exec(path) ?? []
     if (name !== undefined) return reference === "/env" ? this.#readSecret(name) : this.#call(name, reference)
     return Effect.flatMap(Keyring, ({ ring }) => this.#admin(request, ring))
@@ -100,10 +133,42 @@ export class SimGateway {
       return Effect.succeed({ status: 403, body: "" })
     }
     const request = { method, path, grant, query: "", callId: "", body: body === undefined ? body : Buffer.from(body) }
-    return Effect.map(Effect.flatMap(AdminHandler, ({ handle }) => handle(request)), (reply) => ({
+    const handled = Effect.gen({ self: this }, function*() {
+      const starter = this.#placement && (yield* LocalGateway.current).link?.checks.starter(Effect.never)
+      return yield* (yield* AdminHandler).handle(request, starter)
+    })
+    return Effect.map(handled, (reply) => ({
       status: reply.status,
       body: reply.body instanceof Uint8Array ? new TextDecoder().decode(reply.body) : ""
     }))
+  }
+
+  /** Looks up a function's route, and starts it here if it runs nowhere. Responds with the node that would serve the
+   * call, or `here`. */
+  #dispatch(name: string): Effect.Effect<Response, never, Catalog> {
+    return Effect.gen({ self: this }, function*() {
+      const catalog = yield* Catalog
+      const { bundle, version } = yield* catalog.resolve(name, undefined)
+      const peer = this.#warm.has(version) ?
+        undefined :
+        yield* Effect.callback<string | undefined>((resume) =>
+          void this.#link.request("locate", version, {}, (found) => resume(Effect.succeed(found?.nodes[0]?.id)))
+        )
+      if (peer !== undefined) return { status: 200, body: peer }
+      yield* catalog.bundlePath(bundle)
+      this.#start({ name, version })
+      return { status: 200, body: "here" }
+    }).pipe(Effect.catch(({ _tag }) => Effect.succeed({ status: 502, body: _tag })))
+  }
+
+  #evict(evicted: string): Effect.Effect<Response> {
+    for (const [version, name] of this.#warm) {
+      if (name !== evicted) continue
+      this.#warm.delete(version)
+      this.#link.notify("stopped", version)
+      this.#link.notify("evicted", { name, version })
+    }
+    return Effect.succeed({ status: 200, body: "" })
   }
 
   #readSecret(name: string): Effect.Effect<Response, never, Catalog | Sealing> {

@@ -40,7 +40,7 @@ export interface Environment {
   readonly servers: Map<string, SimTls.Server>
   /** How far all wall clocks have been advanced. */
   clockOffset: number
-  readonly log: Array<string>
+  readonly log: { push(line: string): void }
   readonly runs: Array<Run>
 }
 
@@ -63,7 +63,10 @@ interface Slot {
 
 const startupMs = 300
 
-export const addressesOf = (machine: number): readonly [string, string] => [`10.0.0.${machine}`, `10.0.1.${machine}`]
+export const addressesOf = (machine: number): readonly [string, string] => [
+  `10.${machine >> 8}.0.${machine & 255}`,
+  `10.${machine >> 8}.1.${machine & 255}`
+]
 
 const probesOf = (storage: SimStorage): Probes => ({
   accepts: () => Effect.succeed(true),
@@ -135,6 +138,14 @@ export class SimMachine {
       slot.storage.disk.powerLoss()
     }
     this.volumes.disk.powerLoss()
+  }
+
+  /** Suspends the node's process, as a machine without a free CPU does. */
+  setPaused(isPaused: boolean): void {
+    for (const { ip, process } of this.#slots) {
+      process?.runtime[isPaused ? "pause" : "resume"]()
+      this.#environment.net[isPaused ? "pause" : "resume"](ip)
+    }
   }
 
   hasBundle(digest: string): boolean {

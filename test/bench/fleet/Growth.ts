@@ -1,12 +1,27 @@
 /** Grows a cluster and measures what each node costs, idle and per operation. The cost per node should stay flat. */
 import * as Fs from "node:fs"
+import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
+import * as Builds from "../Builds.ts"
 import * as ProcessTree from "../functions/ProcessTree.ts"
 import { median } from "../Row.ts"
 import { sum, summarize } from "./Figures.ts"
 import * as Fleet from "./Fleet.ts"
 
-export const defaults = { sizes: "6,24,60", idle: 30, settle: 15, functions: 0, jobs: 0 }
+export const defaults = {
+  sizes: "6,24,60",
+  idle: 30,
+  settle: 15,
+  functions: 0,
+  jobs: 0,
+  beside: 1,
+  mixed: 0,
+  failover: 1
+}
+
+const baseline = "0.5.0"
+
+type Nodes = ReadonlyMap<number, number>
 
 const costs = ["cpu", "kb", "connections"] as const
 type Cost = Record<typeof costs[number], number>
@@ -34,46 +49,136 @@ const measure = async <A>(pids: ReadonlyArray<number>, work: () => Promise<A>): 
 const report = (what: string, { cpuMs, kb, result, seconds }: Measured<ReadonlyArray<Fleet.Reply>>): void =>
   console.log(`  ${what}: ${seconds.toFixed(1)} s, ${sum(cpuMs)} ms of CPU, ${kb.toFixed(0)} kB, ${summarize(result)}`)
 
-const measureIdle = async (pids: ReadonlyArray<number>, ms: number): Promise<Cost> => {
+/** Prints and returns the cost per node. `nodes` maps each node's index to its process ID. */
+const measureIdle = async (nodes: Nodes, ms: number): Promise<Cost> => {
+  const pids = [...nodes.values()]
   const { cpuMs, kb, seconds } = await measure(pids, () => sleep(ms))
   const size = pids.length
   const cost = { cpu: median(cpuMs) / seconds, kb: kb / seconds / size, connections: countConnections() / size }
   const [busiest, mb] = [Math.max(...cpuMs) / seconds, median(pids.map(ProcessTree.memoryOf))]
   console.log(
     `  idle, per node: ${cost.cpu.toFixed(1)} ms of CPU per second (busiest ${busiest.toFixed(1)}),`,
-    `${cost.kb.toFixed(1)} kB/s, ${cost.connections.toFixed(1)} connections, ${mb.toFixed(0)} MB;`,
-    `epoch ${await Fleet.metric(size - 1, "shoal_cluster_epoch")}`
+    `${cost.kb.toFixed(1)} kB/s, ${cost.connections.toFixed(1)} connections, ${mb.toFixed(0)} MB`
   )
   return cost
 }
 
-export const run = async ({ functions, idle, jobs, settle, sizes }: typeof defaults): Promise<boolean> => {
-  const pids: Array<number> = []
-  const rows: Array<Cost> = []
-  const repeat = (count: number, send: (index: number) => Promise<Fleet.Reply>) =>
-    measure(pids, () => Fleet.inTurn(Array(count).keys(), send))
-  for (const size of sizes.split(",").map(Number).sort((a, b) => a - b)) {
-    const [joined, name, last] = [size - pids.length, `hello${size}`, size - 1]
+const isOk = ({ status }: Fleet.Reply): boolean => status === 200 || status === 202
+
+class Cluster {
+  readonly nodes = new Map<number, number>()
+  /** Whether every request has succeeded, and the master changed only when it was killed. */
+  isSound = true
+  readonly #first: number
+  readonly #entryOf: (node: number) => string | undefined
+  #epoch = 1
+
+  /** Node indexes start at `first`. */
+  constructor(first: number, entryOf: (node: number) => string | undefined) {
+    this.#first = first
+    this.#entryOf = entryOf
+  }
+
+  get last(): number {
+    return Math.max(...this.nodes.keys())
+  }
+
+  async growTo(size: number): Promise<void> {
+    const joined = size - this.nodes.size
     const { kb, seconds } = await measure([], async () => {
-      while (pids.length < size) pids.push(Number((await Fleet.start(pids.length)).pid))
+      for (let node = this.#first + this.nodes.size; this.nodes.size < size; node++) {
+        const entry = this.#entryOf(node)
+        const { pid } = await Fleet.start(node, "required", { seed: this.#first, ...entry && { entry } })
+        this.nodes.set(node, Number(pid))
+      }
     })
     console.log(
       `${size} nodes: each join ${(1000 * seconds / joined).toFixed(0)} ms and ${(kb / joined).toFixed(0)} kB`
     )
-    if (rows.length === 0 && functions > 0) {
-      report("idle functions", await repeat(functions, (index) => Fleet.deploy(0, `idle${index}`, Fleet.hello(index))))
-    }
-    await sleep(settle * 1000)
-    report("three deploys", await repeat(3, (version) => Fleet.deploy(last, name, Fleet.hello(version))))
-    const calls = await repeat(size, (node) => Fleet.request(node, `/function/${name}`))
-    const servers = new Set(calls.result.map(({ headers }) => headers["x-shoal-node"]))
-    report(`a call through each node, served by ${servers.size}`, calls)
-    if (jobs > 0) report("five jobs", await repeat(5, () => Fleet.request(last, `/async-function/${name}`, "x")))
-    await sleep(settle * 1000)
-    rows.push(await measureIdle(pids, idle * 1000))
   }
+
+  async send<A>(what: string, items: Iterable<A>, request: (item: A) => Promise<Fleet.Reply>) {
+    const measured = await measure([...this.nodes.values()], () => Fleet.inTurn(items, request))
+    report(what, measured)
+    for (const { body, status } of measured.result.filter((reply) => !isOk(reply)).slice(0, 3)) {
+      console.log(`    ${status} ${body.slice(0, 300)}`)
+      this.isSound = false
+    }
+    return measured.result
+  }
+
+  async exercise(name: string): Promise<void> {
+    await this.send("three deploys", [0, 1, 2], (version) => Fleet.deploy(this.last, name, Fleet.hello(version)))
+    const path = `/function/${name}`
+    const calls = await this.send("a call through each node", this.nodes.keys(), (node) => Fleet.request(node, path))
+    const stale = calls.filter((reply) => isOk(reply) && reply.body !== "2").length
+    const servers = new Set(calls.map(({ headers }) => headers["x-shoal-node"]))
+    console.log(`  served by ${servers.size}, of which ${stale} calls by an earlier version`)
+  }
+
+  async checkEpoch(): Promise<void> {
+    const epoch = await Fleet.metric(this.last, "shoal_cluster_epoch")
+    console.log(`  epoch ${epoch}, expected ${this.#epoch}`)
+    this.isSound &&= epoch === this.#epoch
+    this.#epoch = epoch
+  }
+
+  kill(node: number): void {
+    for (const pid of ProcessTree.pids(Number(this.nodes.get(node)))) process.kill(pid, "SIGKILL")
+    this.nodes.delete(node)
+  }
+
+  /** Kills the first node, which is the master unless it was needlessly replaced. */
+  async failOver(): Promise<void> {
+    console.log("after killing the master:")
+    this.kill(this.#first)
+    this.#epoch++
+    await this.exercise("survivor")
+    await this.checkEpoch()
+  }
+}
+
+type Options = typeof defaults
+
+const runSize = async (cluster: Cluster, size: number, { functions, idle, jobs, settle }: Options): Promise<Cost> => {
+  const [isFirst, name] = [cluster.nodes.size === 0, `hello${size}`]
+  await cluster.growTo(size)
+  if (isFirst && functions > 0) {
+    const deploy = (index: number) => Fleet.deploy(cluster.last, `idle${index}`, Fleet.hello(index))
+    await cluster.send("idle functions", Array(functions).keys(), deploy)
+  }
+  await sleep(settle * 1000)
+  await cluster.exercise(name)
+  const enqueue = () => Fleet.request(cluster.last, `/async-function/${name}`, "x")
+  if (jobs > 0) await cluster.send("five jobs", Array(5).keys(), enqueue)
+  await sleep(settle * 1000)
+  const cost = await measureIdle(cluster.nodes, idle * 1000)
+  await cluster.checkEpoch()
+  return cost
+}
+
+/** Measures the idle CPU time of the recorded release. */
+const runBaseline = async (size: number, options: Options): Promise<number> => {
+  console.log(`${baseline}:`)
+  const entry = Builds.recorded(baseline)
+  const cluster = new Cluster(900, () => entry)
+  const { cpu } = await runSize(cluster, size, options)
+  for (const node of cluster.nodes.keys()) cluster.kill(node)
+  return cpu
+}
+
+export const run = async (options: Options): Promise<boolean> => {
+  const sizes = options.sizes.split(",").map(Number).sort((a, b) => a - b)
+  const baselineCpu = options.beside > 0 ? await runBaseline(sizes[0] ?? 1, options) : undefined
+  const older = options.mixed > 0 ? Builds.recorded(baseline) : undefined
+  const cluster = new Cluster(0, (node) => node % 2 === 1 ? older : undefined)
+  const rows = await Fleet.inTurn(sizes, (size) => runSize(cluster, size, options))
+  if (options.failover > 0 && cluster.nodes.size > 1) await cluster.failOver()
   const growth = (key: keyof Cost): number => Number(rows.at(-1)?.[key]) / Number(rows[0]?.[key])
   const ratios = costs.map((key) => `${key} ${growth(key).toFixed(1)}`)
   console.log(`idle cost per node, largest cluster to smallest: ${ratios.join(", ")}`)
-  return costs.every((key) => growth(key) <= 2)
+  const shares = baselineCpu === undefined ? [] : rows.map(({ cpu }) => cpu / baselineCpu)
+  if (shares.length > 0) console.log(`idle CPU relative to ${baseline}: ${shares.map((_) => _.toFixed(2)).join(", ")}`)
+  const isFlat = older !== undefined || costs.every((key) => growth(key) <= 2) && shares.every((share) => share <= 0.35)
+  return cluster.isSound && isFlat
 }

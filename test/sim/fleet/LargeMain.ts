@@ -1,0 +1,50 @@
+/** Usage: `LargeMain.ts NODES FUNCTIONS`. Throws unless the cluster converges after a deploy, a failover and a
+ * partition. */
+import process from "node:process"
+import { Fleet } from "./Fleet.ts"
+import { awaitServed, deployEverywhere } from "./Trouble.ts"
+
+const [size = 0, functions = 0] = process.argv.slice(2).map(Number)
+const fleet = new Fleet()
+
+const step = (name: string, run: () => unknown): void => {
+  const began = fleet.world.now
+  run()
+  const [cpu, mb] = [process.cpuUsage().user / 1e6, process.memoryUsage.rss() / 1e6].map(Math.round)
+  console.log(`${name}: ${((fleet.world.now - began) / 1000).toFixed(1)} s (so far ${cpu} s of CPU, ${mb} MB)`)
+}
+
+/** Waits until every node knows `count` functions. */
+const awaitCount = (count: number): void =>
+  void fleet.everywhere("list every function", (machine) => fleet.functionCount(machine) === count)
+
+step("deploy the functions", () => {
+  fleet.growTo(3)
+  // Sharing one bundle leaves the memory for the records, which every node stores.
+  for (let i = 0; i < functions; i++) fleet.deploy(1, `f${i}`, "same")
+})
+step("join", () => {
+  fleet.growTo(size)
+  awaitCount(functions)
+})
+step("deploy", () => deployEverywhere(fleet, size, "first"))
+step("failover", () => {
+  fleet.crash(fleet.withRole("master"))
+  deployEverywhere(fleet, size, "second")
+  fleet.until("agree on a master", () => fleet.hasOneMaster)
+})
+const [master = 0] = fleet.withRole("master")
+const minority = fleet.running.filter((machine) => machine % 20 === 0)
+step("partition", () => {
+  fleet.separate(minority, fleet.running.filter((machine) => !minority.includes(machine)))
+  fleet.until("accept a deploy", () => fleet.tryDeploy(master, "majority", "majority").status === 200)
+  fleet.until("elect a second master", () => fleet.withRole("master").length > 1, 600_000)
+  fleet.until("accept a deploy", () => fleet.tryDeploy(20, "minority", "minority").status === 200, 600_000)
+})
+step("heal", () => {
+  fleet.net.heal()
+  awaitCount(functions + 3)
+  fleet.until("agree on a master", () => fleet.hasOneMaster)
+  for (const name of ["majority", "minority"]) awaitServed(fleet, name, name)
+  deployEverywhere(fleet, size, "third")
+})
