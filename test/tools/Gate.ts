@@ -12,6 +12,7 @@ export const long: ReadonlyArray<string> = [
   "platform/jobs/store/EmbeddedStore",
   "platform/rollout/RolloutController",
   "platform/upgrade/Releases",
+  "sim/fleet/Costs",
   "sim/Scenarios",
   "testing/simulator/Invariants",
   "testing/simulator/Scene"

@@ -12,6 +12,10 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "Check that member's process, CPU load and network."
     ],
     [
+      "closed a connection whose TLS handshake timed out",
+      "This machine or the peer's is overloaded, or the network is dropping packets. The cluster key is not the cause."
+    ],
+    [
       "cannot reach a seed",
       "Check the seed's address and cluster key, and make sure that the seed is running. If the error is a codec "
       + "mismatch, use the same codec on every member."
