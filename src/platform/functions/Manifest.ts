@@ -50,7 +50,8 @@ export const longestCallMs = 3_600_000
 
 /** A function's resource limits. All but `minInstances` apply per node. */
 export const Limits = Schema.Struct({
-  /** Maximum time from a call's arrival to the end of its response, in milliseconds. */
+  /** Maximum time from a call's arrival to the end of its response, in milliseconds. If this is left at its default and
+   * `maxTimeoutMs` is unset, an app's response or an event stream that has begun may continue. */
   timeoutMs: Schema.Finite.check(between(10, longestCallMs, "milliseconds")),
   /** Heap limit per instance, in MiB. */
   memoryMb: Schema.Finite.check(between(16, 16_384, "MiB")),
@@ -72,7 +73,9 @@ export const Limits = Schema.Struct({
   /** Like `maxInstances`, for `concurrency`. Added in 0.5.0. */
   maxConcurrency: Schema.optionalKey(Schema.Finite.check(between(1, 10_000, "calls"))),
   /** Like `maxInstances`, for `idleMs`. Added in 0.6.0. */
-  maxIdleMs: Schema.optionalKey(Schema.Finite.check(between(1_000, 86_400_000, "milliseconds")))
+  maxIdleMs: Schema.optionalKey(Schema.Finite.check(between(1_000, 86_400_000, "milliseconds"))),
+  /** Like `maxInstances`, for `timeoutMs`. Added in 0.6.0. */
+  maxTimeoutMs: Schema.optionalKey(Schema.Finite.check(between(10, longestCallMs, "milliseconds")))
 })
 export type Limits = typeof Limits.Type
 
@@ -153,6 +156,22 @@ export const canonical = (draft: Draft): string =>
     sorted(draft.env),
     ...(draft.options === undefined ? [] : [Options.canonical(draft.options)])
   ])
+
+/** The fields that record a limit as explicitly set to its default value, and the limit that each belongs to. */
+const markers = [
+  ["maxInstances", "instances"],
+  ["maxConcurrency", "concurrency"],
+  ["maxIdleMs", "idleMs"],
+  ["maxTimeoutMs", "timeoutMs"]
+] as const
+
+/** Lists the limits that a client may have received, starting with the ones that it sent back. An older client drops
+ * the markers that it does not know. */
+export const withLostMarkers = (limits: Limits): ReadonlyArray<Limits> =>
+  markers.filter(([marker, name]) => limits[marker] === undefined && limits[name] === defaults[name]).reduce(
+    (found, [marker, name]) => [...found, ...found.map((each) => ({ ...each, [marker]: limits[name] }))],
+    [limits]
+  )
 
 /** Fills in missing limits from `defaults`. */
 export const withDefaults = (limits: PartialLimits | undefined): Limits => ({ ...defaults, ...limits })

@@ -33,6 +33,8 @@ export class FakeInstance implements Executor.Instance {
   readonly version: string
   readonly start = "prewarmed"
   readonly initMs = 2
+  /** Undefined for a server that is called on its port. */
+  readonly backlog: number | undefined
   readonly exited: Promise<Executor.ExitReason>
   stopped: string | undefined
   #exit: (reason: Executor.ExitReason) => void = () => {}
@@ -45,6 +47,7 @@ export class FakeInstance implements Executor.Instance {
   constructor(spec: Executor.StartSpec, id: string, handler: Handler) {
     this.id = id
     this.version = spec.version
+    this.backlog = spec.env["EVENT_LOOP"] === undefined ? undefined : 0
     this.exited = new Promise((done) => {
       this.#exit = done
     })

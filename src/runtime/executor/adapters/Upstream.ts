@@ -4,6 +4,7 @@
  *
  * Invariants: F1, M5 (there are never more idle connections than there were concurrent calls). */
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
 import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import { StreamTable } from "../../../platform/functions/protocol/StreamTable.ts"
 import { AppSocket } from "./AppSocket.ts"
@@ -19,8 +20,10 @@ export interface Options {
 /** How long to keep an idle connection. This is shorter than the keep-alive timeout of common servers, so that a server
  * does not close a connection just as it is being reused. */
 const IdleMs = 1000
-/** A server is unresponsive once this many calls in a row have timed out or been refused. */
+/** How many connections a server may refuse, or how many calls may time out, without a single byte from the server. */
 const MaxFailures = 3
+/** How long a silent server has to answer a probe, unless its calls have less. */
+const ProbeMs = 5000
 
 const readBuffer = Buffer.allocUnsafeSlow(256 * 1024)
 
@@ -31,7 +34,9 @@ export class Upstream implements Pool {
   /** Oldest first. Using them in turn gives each the most time to reveal stray bytes or a close. */
   readonly #idle: Array<Connection> = []
   #timer: NodeJS.Timeout | undefined
-  #failures = 0
+  reads = 0
+  #refusals = 0
+  #timeouts = 0
 
   constructor(options: Options) {
     this.#options = options
@@ -72,7 +77,7 @@ export class Upstream implements Pool {
     const connection: Connection = { socket, call: undefined, idleSince: 0 }
     socket.on("drain", () => connection.call?.onWritable?.()).on("close", () => connection.call?.closed())
     socket.on("error", (error: NodeJS.ErrnoException) => {
-      if (error.code === "ECONNREFUSED") this.noteFailure()
+      if (error.code === "ECONNREFUSED") this.#noteRefusal()
     })
     return connection
   }
@@ -91,13 +96,35 @@ export class Upstream implements Pool {
     this.#timer = oldest && setTimeout(() => this.#expire(performance.now()), oldest.idleSince + IdleMs - now).unref()
   }
 
-  noteResponse(): void {
-    this.#failures = 0
+  noteRead(): void {
+    this.reads++
+    this.#refusals = this.#timeouts = 0
   }
 
-  noteFailure(): void {
-    if (++this.#failures !== MaxFailures) return
-    // The caller may be in the middle of failing a call.
-    queueMicrotask(() => this.#options.onUnresponsive?.(`the app did not respond to ${MaxFailures} consecutive calls`))
+  #noteRefusal(): void {
+    if (++this.#refusals === MaxFailures) this.#options.onUnresponsive?.(`the app refused ${MaxFailures} connections`)
+  }
+
+  noteSilence(head: Executor.CallHead): void {
+    if (++this.#timeouts === MaxFailures && this.#options.onUnresponsive !== undefined) this.#probe(head)
+  }
+
+  /** Slow calls do not prove that the server has hung, since nothing else may have been asked of it. Any response to
+   * this request, even an error, proves that it has not. */
+  #probe({ callId, origin, timeoutMs }: Executor.CallHead): void {
+    const { reads } = this
+    const headers = HeaderBlock.line("user-agent", "shoal-health-check")
+    const head = { callId, origin, headers, method: "OPTIONS", url: "/", timeoutMs: Infinity, depth: 0, hasBody: false }
+    const probe = new UpstreamCall(this, head)
+    const timer = setTimeout(() => {
+      probe.cancel()
+      if (this.reads !== reads) return
+      this.#options.onUnresponsive?.(`the app stopped responding: ${MaxFailures} calls and a probe got no answer`)
+    }, Math.min(ProbeMs, Math.max(1000, timeoutMs))).unref()
+    probe.onHead = probe.onError = () => {
+      clearTimeout(timer)
+      probe.cancel()
+      this.#timeouts = 0
+    }
   }
 }

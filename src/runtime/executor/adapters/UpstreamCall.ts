@@ -25,8 +25,11 @@ export interface Pool {
   takeIdle(now: number): Connection | undefined
   connect(): Connection
   release(connection: Connection, now: number): void
-  noteResponse(): void
-  noteFailure(): void
+  /** Counts the reads from the server, on all connections. */
+  readonly reads: number
+  noteRead(): void
+  /** Called when a call has timed out, and the server has sent nothing at all since it began. */
+  noteSilence(head: Executor.CallHead): void
 }
 
 /** The gateway's timer starts slightly before this one, so a cancellation this close to the deadline is a timeout. */
@@ -66,6 +69,7 @@ export class UpstreamCall implements Mux.MuxStream {
   readonly #pool: Pool
   readonly #head: Executor.CallHead
   readonly #startedAt = performance.now()
+  readonly #readsBefore: number
   readonly #parser: ResponseParser
   #connection: Connection | undefined
   /** How the request body is sent. It is `unknown` until a body of undeclared length starts or turns out to be empty,
@@ -89,6 +93,7 @@ export class UpstreamCall implements Mux.MuxStream {
     const length = HttpText.headerOf(head, "content-length")
     this.#pool = pool
     this.#head = head
+    this.#readsBefore = pool.reads
     this.#unsent = Number(length ?? 0)
     this.#mode = !HttpText.hasBody(head) || head.hasBody === false
       ? "ended"
@@ -175,7 +180,7 @@ export class UpstreamCall implements Mux.MuxStream {
     // Each response arrives in its own read, so its write to the client would otherwise go out alone.
     SocketBatch.open()
     this.#hasHeard = true
-    this.#pool.noteResponse()
+    this.#pool.noteRead()
     const problem = this.#parser.push(bytes)
     const reply = this.#reply
     const body = join(this.#pieces)
@@ -255,7 +260,7 @@ export class UpstreamCall implements Mux.MuxStream {
     const isStarved = this.#mode !== "ended" && (this.#connection?.socket.writableLength ?? 0) === 0
     this.#finish()
     const hasTimedOut = performance.now() >= this.#startedAt + this.#head.timeoutMs - timeoutSlackMs
-    if (hasTimedOut && !this.#hasHeard && !isStarved) this.#pool.noteFailure()
+    if (hasTimedOut && !isStarved && this.#pool.reads === this.#readsBefore) this.#pool.noteSilence(this.#head)
   }
 
   #finish(): void {

@@ -18,7 +18,7 @@ export interface Source {
 }
 
 export class Body {
-  /** Set once the sender has been waited for. */
+  /** How the sender kept up before the call started, if the body was held back. */
   pace: Pace | undefined
   readonly #source: Source
   readonly #limit: number

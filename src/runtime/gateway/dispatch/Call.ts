@@ -9,7 +9,7 @@ import type * as CallError from "./CallError.ts"
 import type { Canaries } from "./Canaries.ts"
 import * as DispatchState from "./DispatchState.ts"
 import type { InstancePool } from "./InstancePool.ts"
-import type { Pace } from "./Pace.ts"
+import * as Lifetime from "./Lifetime.ts"
 import type * as ScalingPolicy from "./ScalingPolicy.ts"
 import type * as SessionTag from "./SessionTag.ts"
 import type { Slot } from "./Slot.ts"
@@ -40,6 +40,8 @@ export interface CallInfo {
   readonly upgrade?: boolean | undefined
   /** The alias or version that the client asked for. Set only on the entry node. */
   readonly ref?: string | undefined
+  /** True if the gateway made the call itself, so that it counts in no statistics. */
+  readonly isProbe?: boolean | undefined
   /** See `Hop.Request`. */
   readonly starts?: boolean | undefined
   /** The canary nodes at the time the call arrived. `wantsCanary` is true if the call was assigned to them. */
@@ -57,21 +59,17 @@ export const clearCallbacks = (stream: Mux.MuxStream): void => {
   stream.onWritable = undefined
 }
 
-export abstract class Call {
+export abstract class Call implements Lifetime.View {
   readonly info: CallInfo
   readonly dispatchState: DispatchState.DispatchState
   readonly arrivedAt: number
-  /** The time spent waiting for the client, which does not count toward the timeout. */
-  clientMs = 0
-  downloadPace: Pace | undefined
+  readonly lifetime: Lifetime.Lifetime
   /** Changes only for a call that is waiting for a volume, when its version is replaced. */
   pool: Pool
   body: Body.Body | undefined
   /** Position in `InFlightCalls`. */
   index = 0
   done = false
-  /** True once the response head has arrived. The call can no longer be retried. */
-  replied = false
   start: Hop.Start = "warm"
   initMs = 0
   /** How long the call waited for an instance to start, whether or not it caused the start. */
@@ -81,6 +79,8 @@ export abstract class Call {
   startedAt = 0
   upstream: Mux.MuxStream | undefined
   slot: Slot | undefined
+  /** True if the slot counts the call among its `connections` instead of `inflight`. */
+  hasYielded = false
   /** True if the body is withheld until the peer accepts the call. */
   offered = false
   /** The peer that the call was forwarded to. */
@@ -94,7 +94,6 @@ export abstract class Call {
   /** Set if the function uses session affinity. */
   session: SessionTag.Session | undefined
   findSlot: (() => Slot | undefined) | undefined
-  readonly #deadline: number
   #owed = 0
 
   constructor(
@@ -105,15 +104,31 @@ export abstract class Call {
     this.info = info
     this.pool = pool
     this.arrivedAt = times.arrivedAt
-    this.#deadline = times.deadline
+    this.lifetime = Lifetime.make(times.arrivedAt, times.deadline)
     this.dispatchState = DispatchState.make(info)
   }
 
   get deadline(): number {
-    return this.#deadline + this.clientMs
+    return Lifetime.deadlineOf(this.lifetime)
   }
 
-  /** The transfer for which the call is waiting on its client, if any. */
+  /** True once the response head has arrived. The call can no longer be retried. */
+  get replied(): boolean {
+    return this.lifetime.phase !== "waiting"
+  }
+
+  get isEntry(): boolean {
+    return this.info.entry
+  }
+
+  get content(): Lifetime.Content {
+    return this.status === 101 ? "websocket" : "other"
+  }
+
+  get uploadProgress(): number {
+    return this.body?.received ?? 0
+  }
+
   get awaited(): "upload" | "download" | undefined {
     if (this.#owed > 0 || this.isFlushing) return "download"
     const { body } = this
@@ -125,7 +140,6 @@ export abstract class Call {
     return false
   }
 
-  /** The size of the response body that has been passed on to the client. */
   get sentBytes(): number {
     return this.deliveredBytes
   }
@@ -137,6 +151,14 @@ export abstract class Call {
 
   /** Called when the client turns out to read more slowly than the function writes. */
   bufferResponse(): void {}
+
+  /** Stops counting the call toward its instance's concurrency limit. It still keeps the instance running. */
+  yieldSlot(now: number): void {
+    if (this.slot === undefined || this.hasYielded) return
+    this.hasYielded = true
+    this.slot.connections++
+    this.pool.release(this.slot, now)
+  }
 
   /** Frees the call's buffers once it has ended. */
   close(): void {

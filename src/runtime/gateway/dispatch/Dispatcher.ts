@@ -12,7 +12,6 @@ import { Uploads } from "../http/Uploads.ts"
 import type { Call, Pool } from "./Call.ts"
 import type * as CallError from "./CallError.ts"
 import type { CallLifecycle } from "./CallLifecycle.ts"
-import * as ClientWaits from "./ClientWaits.ts"
 import * as DispatchState from "./DispatchState.ts"
 import { Eviction } from "./Eviction.ts"
 import { Forwarder, type Options as ForwardOptions } from "./Forwarder.ts"
@@ -20,12 +19,13 @@ import * as FunctionIndex from "./FunctionIndex.ts"
 import { InFlightCalls } from "./InFlightCalls.ts"
 import { InstancePool } from "./InstancePool.ts"
 import * as KeepWarm from "./KeepWarm.ts"
+import * as Lifetime from "./Lifetime.ts"
 import { LocalDispatch, type Options as LocalOptions } from "./LocalDispatch.ts"
-import * as LongStreams from "./LongStreams.ts"
 import { limitOf, OpenConnections } from "./OpenConnections.ts"
 import * as Pace from "./Pace.ts"
-import { RejectionLog } from "./RejectionLog.ts"
+import { RejectionLog, type Timeout } from "./RejectionLog.ts"
 import { type Options as LookupOptions, RouteLookup } from "./RouteLookup.ts"
+import * as ScalingPolicy from "./ScalingPolicy.ts"
 import { StickyRouting } from "./StickyRouting.ts"
 
 export interface Options extends LocalOptions, LookupOptions, ForwardOptions {
@@ -40,7 +40,7 @@ export interface Options extends LocalOptions, LookupOptions, ForwardOptions {
 const lateMs = 120
 /** A queued call moves to a peer only if that peer can start it within roughly this time. */
 const shortQueueMs = 40
-/** How often resting pools are swept. */
+/** How often resting pools and open connections are swept. */
 const restingSweepMs = 500
 
 export class Dispatcher implements CallLifecycle {
@@ -134,7 +134,7 @@ export class Dispatcher implements CallLifecycle {
   }
 
   replied(call: Call): void {
-    call.replied = true
+    Lifetime.respond(call.lifetime)
     if (call.connection === "reserved" && call.status === 101) this.#keepOpen(call, this.now())
   }
 
@@ -145,6 +145,7 @@ export class Dispatcher implements CallLifecycle {
     this.#options.tracing?.ended(call, "ok")
     this.#record(call, "ok", now)
     this.#options.metrics.connectionsOpened++
+    Lifetime.stream(call.lifetime)
     this.connections.open(call, now)
   }
 
@@ -154,10 +155,10 @@ export class Dispatcher implements CallLifecycle {
     call.done = true
     call.close()
     const now = this.now()
-    if (call.connection !== undefined) this.connections.remove(call, now)
+    if (call.connection !== undefined) this.connections.remove(call)
     if (call.connection === "open") {
       this.#options.metrics.closeConnection(outcome)
-      return call.detach()
+      return this.release(call, now)
     }
     this.calls.remove(call)
     this.#options.tracing?.ended(call, outcome)
@@ -166,8 +167,9 @@ export class Dispatcher implements CallLifecycle {
   }
 
   #record(call: Call, outcome: string, now: number): void {
+    if (call.info.isProbe === true) return
     const { metrics } = this.#options
-    const ms = now - call.arrivedAt - call.clientMs
+    const ms = now - call.arrivedAt - call.lifetime.clientMs
     metrics.call(outcome, call.start, ms / 1000)
     const { canaries, counted, entry } = call.info
     if (call.startWaitMs > 0) this.eviction.onStartWait(call.pool.manifest.name)
@@ -207,12 +209,12 @@ export class Dispatcher implements CallLifecycle {
     const elapsedMs = now - this.#sweptAt
     const late = elapsedMs > lateMs
     this.#sweptAt = now
-    this.calls.forEach((call) => this.#sweepCall(call, now, Math.min(elapsedMs, now - call.arrivedAt)))
+    this.calls.forEach((call) => this.#sweepCall(call, now))
     this.uploads.sweep(Math.min(elapsedMs, lateMs))
-    this.connections.sweep(now)
     const sweepsAll = now - this.#sweptAllAt >= restingSweepMs
     if (sweepsAll) {
       this.#sweptAllAt = now
+      this.connections.forEach((call) => this.#sweepCall(call, now))
       if (this.eviction.allowsLingering) this.eviction.restoreHeadroom()
     }
     for (const pool of this.pools.values()) {
@@ -229,17 +231,48 @@ export class Dispatcher implements CallLifecycle {
     }
   }
 
-  #sweepCall(call: Call, now: number, elapsedMs: number): void {
-    if (!ClientWaits.record(call, elapsedMs, this.connections.isDraining)) {
-      return this.fail(call, "request-timeout", { message: Pace.tooSlow, begun: true })
+  #sweepCall(call: Call, now: number): void {
+    const { lifetime, pool, slot } = call
+    const tick = { now, pressure: this.#pressureOn(call), rules: pool.rules }
+    const action = Lifetime.step(lifetime, call, tick)
+    switch (action) {
+      case "continue":
+        return
+      case "yield":
+        // A limit that the user chose is always enforced, and only an event loop is known to wait at no cost.
+        if (slot?.hasEventLoop === true && ScalingPolicy.hasDefaultConcurrency(pool.manifest.limits)) call.yieldSlot(now)
+        return
+      case "buffer":
+        return call.bufferResponse()
+      case "stream":
+        if (call.connection === undefined && this.connections.reserve(call)) {
+          // The function may be silent because it is stuck in a loop.
+          if (slot !== undefined && now - lifetime.activeAt >= pool.rules.timeoutMs / 2 && now >= lifetime.timeoutAt) {
+            pool.check(slot)
+          }
+          return this.#keepOpen(call, now)
+        }
+        if (call.awaited === "download") call.bufferResponse()
+        return Lifetime.isOverdue(lifetime, call, tick) ? this.#timeOut(call, "too-long") : undefined
+      case "slow-client":
+        return this.fail(call, "request-timeout", { message: Pace.tooSlow, begun: true })
+      case "drained":
+        return this.fail(call, "draining", { begun: true })
+      default:
+        return this.#timeOut(call, action)
     }
-    if (call.done || call.isFlushing) return
-    if (LongStreams.includes(call, now) && call.connection === undefined && this.connections.reserve(call)) {
-      return this.#keepOpen(call, now)
-    }
-    if (call.deadline > now || ClientWaits.isCrossingLink(call, now)) return
-    if (call.replied) this.local.logStreamTimeout(call)
-    if (call.slot !== undefined) call.pool.check(call.slot)
+  }
+
+  #pressureOn({ info, isFlushing, pool, slot }: Call): Lifetime.Pressure {
+    if (this.draining || pool.isStopped) return "closing"
+    const isReplaced = slot?.outdated === true ||
+      (info.entry && !isFlushing && !FunctionIndex.selects(this.directory, pool.manifest, info.ref))
+    return isReplaced ? "replaced" : "none"
+  }
+
+  #timeOut(call: Call, cause: Timeout): void {
+    this.rejections.timedOut(call, cause)
+    if (call.slot !== undefined && cause !== "idle") call.pool.check(call.slot)
     this.fail(call, "timeout")
   }
 
@@ -331,7 +364,10 @@ export class Dispatcher implements CallLifecycle {
     if (pool.queue.size > 0) pool.queue.delete(call)
     if (slot === undefined) return
     call.slot = undefined
-    pool.release(slot, now)
+    if (!call.hasYielded) return pool.release(slot, now)
+    call.hasYielded = false
+    slot.connections--
+    pool.usedAt = slot.idleSince = now ?? this.now()
   }
 
   #refuse(call: Call, refusal: DispatchState.Refusal): void {
@@ -354,7 +390,7 @@ export class Dispatcher implements CallLifecycle {
     if (!call.isFlushing) return this.settle(call, "ok")
     // The call settles itself once its client has read the rest, but no longer needs its instance.
     this.#options.tracing?.ran(call, "ok")
-    if (call.connection === "open") call.detach()
-    else this.release(call)
+    Lifetime.flush(call.lifetime)
+    this.release(call)
   }
 }

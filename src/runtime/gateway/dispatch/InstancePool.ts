@@ -12,6 +12,7 @@ import { Balancer, type Options as BalancerOptions } from "./Balancer.ts"
 import type * as DispatchState from "./DispatchState.ts"
 import { InstanceSet, maxBackoffMs, type Owner as SetOwner, workMs } from "./InstanceSet.ts"
 import * as KeepWarm from "./KeepWarm.ts"
+import * as Lifetime from "./Lifetime.ts"
 import { Locality } from "./Locality.ts"
 import * as ScalingPolicy from "./ScalingPolicy.ts"
 import type { Slot } from "./Slot.ts"
@@ -55,6 +56,7 @@ export interface Owner<Call> extends SetOwner {
 export class InstancePool<Call extends QueuedCall> extends InstanceSet {
   readonly routing: DispatchState.RoutingView
   readonly policy: ScalingPolicy.ScalingPolicy
+  readonly rules: Lifetime.Rules
   readonly balancer: Balancer
   readonly locality = new Locality()
   /** True if `StickyRouting` routes the version's calls. */
@@ -94,6 +96,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
     this.isSticky = this.isPinned || manifest.options?.affinity !== undefined
     this.#concurrency = ScalingPolicy.concurrencyLimit(manifest.limits, 0)
     this.policy = ScalingPolicy.make(owner.now())
+    this.rules = Lifetime.rulesOf(manifest, this.isSingle)
     this.balancer = new Balancer(this, peers)
     this.routing = {
       local: () => this.local(),
@@ -290,7 +293,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
   /** A server whose queue is not visible may handle one call at a time, so it gets more copies for as long as they fit. */
   #updateConcurrency(): void {
     const { limits } = this.manifest
-    const prefersCopies = this.slots.some(({ instance }) => instance.backlog === undefined) &&
+    const prefersCopies = this.slots.some(({ hasEventLoop }) => !hasEventLoop) &&
       (this.#owner.executor.memory?.fits(this.manifest) !== false || this.#owner.eviction.fits(this.manifest))
     this.#concurrency = prefersCopies ? limits.concurrency : ScalingPolicy.concurrencyLimit(limits, this.#busy)
   }

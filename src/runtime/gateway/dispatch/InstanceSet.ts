@@ -2,6 +2,7 @@
  *
  * `InstancePool` extends this class instead of holding an instance of it, so that the call path reads one object. */
 import { availableParallelism } from "node:os"
+import * as Clock from "../../../library/os/Clock.ts"
 import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
@@ -21,6 +22,7 @@ export const workMs = 1000
 export const maxBackoffMs = 5000
 /** Stands in for the deadline of a start that no call is waiting for. */
 const deployPatienceMs = 10_000
+const restartPatienceMs = 60_000
 const cores = availableParallelism()
 
 export interface Owner extends InstanceStart.Resources {
@@ -130,7 +132,10 @@ export abstract class InstanceSet {
     if (Executor.isStartError(started)) return started
     slot.outdated = true
     this.#remove(slot)
-    await Replacement.drain(this.#owner, slot, this.manifest.limits.timeoutMs)
+    const { timeoutMs } = this.manifest.limits
+    // A slow transfer may keep the old instance running for much longer than a restart should take.
+    const patience = Clock.sleep(this.#owner, timeoutMs + restartPatienceMs, { ref: false })
+    await Promise.race([Replacement.drain(this.#owner, slot, timeoutMs), patience])
     return undefined
   }
 

@@ -6,6 +6,7 @@ import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as Hop from "../forward/Hop.ts"
+import * as ServerProbe from "../http/ServerProbe.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import type { Tracing } from "../metrics/Telemetry.ts"
 import type { Call } from "./Call.ts"
@@ -81,7 +82,7 @@ export class LocalDispatch implements Owner<Call> {
     this.#options.tracing?.runs(call)
     const { base, callId, client, depth, headers, method, origin, url } = call.info
     const timeoutMs = Math.max(1, Math.ceil(call.deadline - now))
-    const stream = slot.instance.call({
+    const stream = ServerProbe.asksRuntime(call.info) ? ServerProbe.answerFor(slot) : slot.instance.call({
       callId,
       method,
       url,
@@ -147,13 +148,6 @@ export class LocalDispatch implements Owner<Call> {
     const tag = { node: SessionTag.ofNode(this.#options.self), instance: slot.tag }
     const headers = SessionTag.add(pool.manifest, head.headers, { session, tag })
     return new TextEncoder().encode(JSON.stringify({ ...head, headers }))
-  }
-
-  /** Logs that a call timed out after its response had started, which cuts the response short. */
-  logStreamTimeout({ info: { callId }, pool: { manifest: { limits, name, version } } }: Call): void {
-    const cause = `the call timed out after ${limits.timeoutMs} ms while its response was still streaming; ` +
-      "raise --timeout, or deploy with --long-streams to keep active streams open"
-    this.log("error", Executor.logged.failure, { function: name, version, callId, cause })
   }
 
   #onError(call: Call, slot: Slot, error: { readonly code: string; readonly message: string }): void {

@@ -1,35 +1,19 @@
-/** Tracks WebSockets and long-lived streams. Once open, they stop counting as calls: they have their own limit, and an
- * idle timeout replaces their deadline.
+/** Counts WebSockets and long-lived streams. Once open, they have their own limit instead of the concurrency limit.
  *
- * Invariants: M5 (connections are limited per version and per node, and each has an idle timeout). */
+ * Invariants: M5 (connections are limited per version and per node). */
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import type { Call, Pool } from "./Call.ts"
 import type { CallLifecycle } from "./CallLifecycle.ts"
-import * as FunctionIndex from "./FunctionIndex.ts"
 
-const defaults = { max: 10_000, idleMs: 600_000, drainMs: 30_000 }
+const defaultMax = 10_000
 const maxPerNode = 20_000
-const sweepMs = 500
 
-export const limitOf = ({ options }: Link.Version): number => options?.connections?.max ?? defaults.max
-
-/** Returns the drain timeout. It defaults to 0 for a single instance, so that clients are never split across
- * versions. */
-const drainMsOf = ({ isSingle, manifest }: Pool): number =>
-  manifest.options?.connections?.drainMs ?? (isSingle ? 0 : defaults.drainMs)
-
-interface Activity {
-  bytes: number
-  activeAt: number
-  /** When draining ends, or Infinity if the connection is not draining. */
-  closeAt: number
-}
+export const limitOf = ({ options }: Link.Version): number => options?.connections?.max ?? defaultMax
 
 export class OpenConnections {
   readonly #lifecycle: CallLifecycle
-  readonly #open = new Map<Call, Activity>()
+  readonly #open = new Set<Call>()
   #reserved = 0
-  #sweptAt = 0
 
   constructor(lifecycle: CallLifecycle) {
     this.#lifecycle = lifecycle
@@ -49,53 +33,31 @@ export class OpenConnections {
     return true
   }
 
-  /** Turns a reserved call into an open connection, which no longer counts toward the instance's concurrency limit. */
+  /** Turns a reserved call into an open connection. */
   open(call: Call, now: number): void {
     call.connection = "open"
-    this.#open.set(call, { bytes: 0, activeAt: now, closeAt: Infinity })
+    this.#open.add(call)
     call.body?.commit()
     if (call.report !== undefined) call.report.inflight--
     call.report = undefined
-    if (call.slot === undefined) return
-    call.slot.connections++
-    call.pool.release(call.slot, now)
+    call.yieldSlot(now)
   }
 
-  remove(call: Call, now: number): void {
+  remove(call: Call): void {
     this.#reserved--
     call.pool.connections--
-    if (!this.#open.delete(call) || call.slot === undefined) return
-    call.slot.connections--
-    call.pool.usedAt = call.slot.idleSince = now
-    call.slot = undefined
+    this.#open.delete(call)
+  }
+
+  /** Visits each open connection; the visitor may remove the one it is given. */
+  forEach(visit: (call: Call) => void): void {
+    for (const call of this.#open) visit(call)
   }
 
   /** Closes the connections to a version's local instances. */
   closeLocal(pool: Pool): void {
-    for (const call of this.#open.keys()) {
+    for (const call of this.#open) {
       if (call.pool === pool && call.slot !== undefined) this.#lifecycle.fail(call, "draining")
-    }
-  }
-
-  /** Whether a call is holding up a node, a version or an instance that is being replaced. */
-  readonly isDraining = ({ info, isFlushing, pool, slot }: Call): boolean =>
-    this.#lifecycle.draining || pool.isStopped || slot?.outdated === true ||
-    (info.entry && !isFlushing && !FunctionIndex.selects(this.#lifecycle.directory, pool.manifest, info.ref))
-
-  /** Closes connections that are idle or have finished draining. */
-  sweep(now: number): void {
-    if (now - this.#sweptAt < sweepMs) return
-    this.#sweptAt = now
-    for (const [call, activity] of this.#open) {
-      const { manifest } = call.pool
-      const bytes = call.sentBytes + (call.body?.received ?? 0)
-      if (bytes !== activity.bytes) activity.activeAt = now
-      activity.bytes = bytes
-      activity.closeAt = this.isDraining(call) ? Math.min(activity.closeAt, now + drainMsOf(call.pool)) : Infinity
-      if (now >= activity.closeAt) this.#lifecycle.fail(call, "draining")
-      else if (now - activity.activeAt >= (manifest.options?.connections?.idleMs ?? defaults.idleMs)) {
-        this.#lifecycle.fail(call, "timeout")
-      }
     }
   }
 }

@@ -3,11 +3,40 @@ import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import type { Call } from "./Call.ts"
 import type * as CallError from "./CallError.ts"
+import type * as Lifetime from "./Lifetime.ts"
 import type { Options } from "./LocalDispatch.ts"
 
 /** Clients can cause these lines at no cost to themselves, so their rate is limited. Metrics count every call. */
 const maxLines = 50
 const windowMs = 10_000
+
+export type Timeout = Exclude<Lifetime.Cause, "slow-client" | "drained">
+
+/** Names the setting that would have let the call continue. Returns undefined if there is nothing to log. */
+const explain = ({ content, info, node, pool: { manifest, rules }, slot }: Call, timeout: Timeout): string | undefined => {
+  const { timeoutMs } = manifest.limits
+  switch (timeout) {
+    case "no-response": {
+      if (!info.entry || info.isProbe === true) return undefined
+      const status = "responded with 504"
+      if (slot === undefined && node === undefined) {
+        return `${status}: no instance was ready within ${timeoutMs} ms; raise --timeout`
+      }
+      // A handler reports what it was waiting for.
+      if (manifest.options?.runtime !== "process") return undefined
+      return `${status}: the app sent no response within ${timeoutMs} ms; raise --timeout` +
+        (rules.streams === "all" ? ", and add --long-streams so that it still does not cut off long responses" : "")
+    }
+    case "too-long":
+      return `the call timed out after ${timeoutMs} ms while its response was still streaming; ` +
+        (rules.streams === "all" || rules.streams === "at-once" || (rules.streams === "events" && content === "events")
+          ? "it could not stay open because there are too many connections, so raise --max-connections"
+          : "deploy with --long-streams, so that --timeout limits only the wait for the response to begin")
+    case "idle":
+      if (content === "websocket") return undefined
+      return `closed a response that sent nothing for ${rules.idleMs} ms; raise --connection-idle, or send heartbeats`
+  }
+}
 
 export class RejectionLog {
   readonly #options: Pick<Options, "log" | "now">
@@ -28,20 +57,21 @@ export class RejectionLog {
     this.#write(manifest, callId, `the app responded without reading the rest of a chunked request body; ${remedy}`)
   }
 
-  failed({ info, node, pool: { manifest }, replied, slot }: Call, reason: CallError.Reason): void {
-    if (!info.entry || replied) return
-    if (reason === "body-too-large") return this.tooLarge(manifest, info.callId)
-    // An instance reports the other timeouts.
-    if (reason !== "timeout" || slot !== undefined || node !== undefined) return
-    const cause = `no instance was ready within ${manifest.limits.timeoutMs} ms`
-    this.#write(manifest, info.callId, `responded with 504: ${cause}; raise --timeout`)
+  failed({ info, pool: { manifest }, replied }: Call, reason: CallError.Reason): void {
+    if (info.entry && !replied && reason === "body-too-large") this.tooLarge(manifest, info.callId)
   }
 
-  #write({ name, version }: Link.Version, callId: string, cause: string): void {
+  timedOut(call: Call, timeout: Timeout): void {
+    const cause = explain(call, timeout)
+    if (cause === undefined) return
+    this.#write(call.pool.manifest, call.info.callId, cause, timeout === "too-long" ? "error" : "warn")
+  }
+
+  #write({ name, version }: Link.Version, callId: string, cause: string, level: "warn" | "error" = "warn"): void {
     const now = this.#options.now()
     if (now >= this.#windowEndsAt) [this.#windowEndsAt, this.#lines] = [now + windowMs, 0]
     if (++this.#lines > maxLines) return
     const more = this.#lines === maxLines ? " (further rejections are not logged for a few seconds)" : ""
-    this.#options.log("warn", Executor.logged.failure, { function: name, version, callId, cause: cause + more })
+    this.#options.log(level, Executor.logged.failure, { function: name, version, callId, cause: cause + more })
   }
 }

@@ -101,10 +101,14 @@ const clamp = (value: number, min: number, max: number): number => Math.max(min,
 /** The longest that a call should wait under sustained load. */
 export const queueTargetMs = (costMs: number): number => Math.max(500, 10 * costMs)
 
+/** Whether the deploy left it to the node to decide how many calls an instance takes. */
+export const hasDefaultConcurrency = ({ concurrency, maxConcurrency }: Limits): boolean =>
+  concurrency === defaultConcurrency && maxConcurrency === undefined
+
 /** Returns how many calls an instance may have in flight. More copies of an app that mostly waits for I/O would only
  * use more memory, so its default limit is raised. `busy` is the instances' recent event loop utilization. */
-export const concurrencyLimit = ({ concurrency, maxConcurrency }: Limits, busy: number): number =>
-  maxConcurrency ?? (concurrency === defaultConcurrency && busy < highUtilization ? waitingConcurrency : concurrency)
+export const concurrencyLimit = (limits: Limits, busy: number): number =>
+  hasDefaultConcurrency(limits) && busy < highUtilization ? waitingConcurrency : limits.concurrency
 
 /** Returns how many calls may be waiting inside an instance. A small backlog keeps the instance busy, and leaves the
  * remaining calls free to run elsewhere. */

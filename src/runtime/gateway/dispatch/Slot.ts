@@ -20,7 +20,7 @@ export class Slot {
   readonly tag = Math.floor(Math.random() * 2 ** 48).toString(36)
   readonly startedAt: number
   inflight = 0
-  /** Open WebSockets and long-lived streams, which `inflight` excludes. */
+  /** Open WebSockets, long-lived streams and slow uploads, which `inflight` excludes. */
   connections = 0
   idleSince: number
   /** The value of `idleSince` when the instance was last found to have no work of its own. */
@@ -54,6 +54,11 @@ export class Slot {
   /** Whether the instance has outlived its idle timeout, and stays only while nothing needs its room. */
   get isLingering(): boolean {
     return this.dormantSince === this.idleSince && this.inflight + this.connections === 0
+  }
+
+  /** Whether the instance is a handler or a Node.js app, as opposed to a server that is called on its port. */
+  get hasEventLoop(): boolean {
+    return this.instance.backlog !== undefined
   }
 
   /** Whether the instance is responsive enough to receive calls. */

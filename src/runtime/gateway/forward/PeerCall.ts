@@ -5,15 +5,17 @@ import { Body } from "../dispatch/Body.ts"
 import { clearCallbacks, type Pool } from "../dispatch/Call.ts"
 import type * as CallError from "../dispatch/CallError.ts"
 import type * as DispatchState from "../dispatch/DispatchState.ts"
+import type * as Lifetime from "../dispatch/Lifetime.ts"
 import { BufferedCall, type Driver } from "../http/BufferedCall.ts"
+import * as ResponseHeadCache from "../http/ResponseHeadCache.ts"
 import * as Hop from "./Hop.ts"
 
 export class PeerCall extends BufferedCall {
   readonly #stream: Mux.MuxStream
   readonly #large: boolean
   readonly #driver: Driver
-  /** The response head, until `bufferResponse` has inspected it. */
-  #head: Uint8Array | undefined
+  /** The response head. It is parsed only if the call turns out to be slow. */
+  #head: Uint8Array | ResponseHeadCache.Head | undefined
   #status: number | undefined
 
   constructor(options: {
@@ -24,7 +26,7 @@ export class PeerCall extends BufferedCall {
     readonly driver: Driver
   }) {
     const { driver, now, pool, request, stream } = options
-    const left = Math.min(request.timeoutMs, pool.manifest.limits.timeoutMs)
+    const left = Math.min(request.timeoutMs, pool.rules.timeoutMs)
     super({ ...request, entry: false }, pool, { arrivedAt: now, deadline: now + left })
     this.#stream = stream
     this.#driver = driver
@@ -50,13 +52,21 @@ export class PeerCall extends BufferedCall {
     return this.#status
   }
 
+  get #parsedHead(): ResponseHeadCache.Head | undefined {
+    return this.#head = this.#head instanceof Uint8Array ? this.pool.heads.read(this.#head) : this.#head
+  }
+
+  override get content(): Lifetime.Content {
+    const head = this.#parsedHead
+    return head === undefined ? super.content : ResponseHeadCache.contentOf(head)
+  }
+
   override accept(): void {
     if (this.#large) this.#stream.head(Hop.accepted)
   }
 
   override bufferResponse(): void {
-    if (this.#head !== undefined) this.buffer(this.pool.heads.read(this.#head), this.#driver)
-    this.#head = undefined
+    this.buffer(this.#parsedHead, this.#driver)
   }
 
   localHead(raw: Uint8Array, execution: Hop.ExecutionInfo): boolean {

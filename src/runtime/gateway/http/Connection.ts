@@ -152,7 +152,11 @@ export class Connection implements ClientConnection {
     // Writing an error now would corrupt any response in progress, so let that finish first.
     if (last === undefined || (last.writableFinished && last.req.complete)) this.refuse(refusal)
     else if (last.writableEnded || last.req.complete) this.#after(last, () => this.#linger())
-    else last.exchange?.abort(refusal.reason, refusal.message)
+    else {
+      const visit = last.exchange?.visit
+      if (visit !== undefined) visit.hasLeft = error.code === "HPE_INVALID_EOF_STATE" && !last.headersSent
+      last.exchange?.abort(refusal.reason, refusal.message)
+    }
   }
 
   #after(answer: ResponseSink, then: () => void): void {

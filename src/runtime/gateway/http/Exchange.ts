@@ -94,6 +94,8 @@ export interface Visit {
   /** Set if the platform refused the request or cut the response short. */
   reason: CallError.Reason | undefined
   head: ReadonlyArray<string> | undefined
+  /** Set if the client left in the middle of its request. The error response is sent in case it is still reading. */
+  hasLeft?: boolean
 }
 
 export interface State {

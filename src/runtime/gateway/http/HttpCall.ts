@@ -8,6 +8,7 @@ import * as SocketWrite from "../../../library/os/SocketWrite.ts"
 import { inMemory } from "../dispatch/Body.ts"
 import type * as Call from "../dispatch/Call.ts"
 import type * as CallError from "../dispatch/CallError.ts"
+import type * as Lifetime from "../dispatch/Lifetime.ts"
 import type { RejectionLog } from "../dispatch/RejectionLog.ts"
 import * as Hop from "../forward/Hop.ts"
 import type { Admission } from "./Admission.ts"
@@ -79,7 +80,7 @@ export class HttpCall extends BufferedCall.BufferedCall {
 
   constructor(options: Options) {
     const { arrivedAt, info, driver, exchange, pool } = options
-    super(info, pool, { arrivedAt, deadline: arrivedAt + pool.manifest.limits.timeoutMs })
+    super(info, pool, { arrivedAt, deadline: arrivedAt + pool.rules.timeoutMs })
     this.#exchange = exchange
     this.#driver = driver
     this.#self = options.self
@@ -87,10 +88,15 @@ export class HttpCall extends BufferedCall.BufferedCall {
     exchange.response.call = this
     const whole = exchange.request.body
     this.body = exchange.body ?? (whole === undefined || whole.length === 0 ? undefined : inMemory(whole))
+    this.lifetime.upload = this.body?.pace
   }
 
   override get status(): number | undefined {
     return this.#head?.status
+  }
+
+  override get content(): Lifetime.Content {
+    return this.#head === undefined ? super.content : ResponseHeadCache.contentOf(this.#head)
   }
 
   override get downloadProgress(): number {
@@ -243,7 +249,6 @@ export class HttpCall extends BufferedCall.BufferedCall {
       response.writeHead(head.status, flat)
     } catch {
       // A header name or value is invalid. Nothing has been written yet.
-      this.replied = false
       this.#driver.fail(this, "bad-reply")
       return false
     }

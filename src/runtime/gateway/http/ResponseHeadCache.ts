@@ -1,8 +1,10 @@
 /** Caches parsed response heads, since most of a function's responses have the same status and headers. PURE.
  *
  * Invariants: M5 (at most `maxKnown` heads of `maxBytes` each). */
+import type * as Lifetime from "../dispatch/Lifetime.ts"
 import * as Hop from "../forward/Hop.ts"
 import * as Headers from "./Headers.ts"
+import type * as UploadPolicy from "./UploadPolicy.ts"
 
 export const maxKnown = 4
 export const maxBytes = 1024
@@ -26,6 +28,13 @@ export const headerOf = ({ fields }: Head, name: string): string | undefined => 
   return undefined
 }
 
+export const contentOf = (head: Head): Lifetime.Content =>
+  /^text\/event-stream/i.test(headerOf(head, "content-type") ?? "")
+    ? "events"
+    : head.length === undefined
+    ? "other"
+    : "sized"
+
 export const of = ({ headers, status }: Hop.ReplyHead): Head => {
   const fields: Array<string> = []
   const { length } = Headers.reply(headers, fields)
@@ -34,6 +43,8 @@ export const of = ({ headers, status }: Hop.ReplyHead): Head => {
     ? { status, fields, length }
     : { status, fields, length, wideScope: scope[1] }
 }
+
+const resumeHeaders = ["tus-resumable", "upload-offset", "x-goog-upload-status"]
 
 interface Known {
   readonly bytes: Uint8Array
@@ -47,19 +58,20 @@ const isSame = (a: Uint8Array, b: Uint8Array): boolean => {
   return true
 }
 
-export class ResponseHeadCache {
+export class ResponseHeadCache implements UploadPolicy.Server {
   readonly #known: Array<Known> = []
   #next = 0
   #learned: Head | undefined
-  /** Whether the server is one of Python's that ignore a request body without a `Content-Length`. Undefined until
-   * `learn` is called. */
+  hasEventLoop: boolean | undefined
   needsLength: boolean | undefined
+  resumes = false
 
   /** Identifies the server from a response, which may come from any node. */
   learn(head: Head): void {
     if (head === this.#learned) return
     this.#learned = head
     this.needsLength ||= /gunicorn|wsgi|basehttp|cheroot|werkzeug/i.test(headerOf(head, "server") ?? "")
+    if (this.needsLength) this.resumes ||= head.status === 308 || resumeHeaders.some((name) => headerOf(head, name))
   }
 
   /** Parses an instance's response head. Returns undefined if it is invalid. */

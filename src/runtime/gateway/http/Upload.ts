@@ -9,6 +9,7 @@ import type * as Exchange from "./Exchange.ts"
 import * as LargeReads from "./LargeReads.ts"
 import { maxBodyBytes, type Spool } from "./Spool.ts"
 import { SpoolPipe } from "./SpoolPipe.ts"
+import type * as UploadPolicy from "./UploadPolicy.ts"
 
 export interface Options {
   readonly exchange: Exchange.Exchange<Exchange.ResponseSink>
@@ -24,7 +25,7 @@ export interface Owner {
   fail(upload: Upload, reason: "body-too-large" | "unavailable"): void
 }
 
-export class Upload {
+export class Upload implements UploadPolicy.Upload {
   readonly options: Options
   readonly pace = new Pace()
   readonly body: Body
@@ -64,6 +65,18 @@ export class Upload {
       owner.onEnd(this)
     })
     response.once("close", () => owner.onClose(this))
+  }
+
+  get headers(): Exchange.Request["headers"] {
+    return this.options.exchange.request.headers
+  }
+
+  get length(): number | undefined {
+    return this.options.exchange.bodyLength
+  }
+
+  get isFull(): boolean {
+    return this.isPaused && !this.pipe.isSpilling
   }
 
   get isHeld(): boolean {

@@ -64,9 +64,9 @@ export class RequestLog {
   readonly #onEnd = (exchange: AnyExchange, visit: Exchange.Visit): void => {
     const { clock, logsAllRequests, metrics } = this.#options
     const { headersSent, statusCode, writableFinished } = exchange.response
-    const status = headersSent && statusCode !== undefined ? statusCode : clientLeft
+    const status = headersSent && statusCode !== undefined && visit.hasLeft !== true ? statusCode : clientLeft
     metrics.response(visit.name ?? "", status)
-    const reason = visit.reason ?? (writableFinished || status === 101 ? undefined : "aborted")
+    const reason = visit.hasLeft === true ? "aborted" : visit.reason ?? (writableFinished || status === 101 ? undefined : "aborted")
     const isCutShort = status < 400 && status !== 101 && visit.reason !== undefined
     const level = status >= 500 || isCutShort ? "error" : status >= 400 ? "warn" : "info"
     if (level === "info" && logsAllRequests !== true) return

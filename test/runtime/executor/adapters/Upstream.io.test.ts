@@ -192,20 +192,38 @@ describe("Upstream", () => {
     assert.deepInclude(await reply, { body: "hi echo", error: undefined })
   })
 
-  it("reports three timeouts in a row, and fails its calls when it is closed", async () => {
-    const { call, causes, open, upstream } = await raw((socket, text) => text.includes("/ok") && socket.write(ok("")))
-    const timeOut = () => open("/", { timeoutMs: 0 }).cancel()
-    timeOut()
-    timeOut()
+  it("does not blame a server for slow calls if it has answered anything since they began", async () => {
+    const requests: Array<string> = []
+    const { call, causes, open } = await raw((socket, text) => {
+      requests.push(text)
+      if (text.includes("/ok")) socket.write(ok(""))
+    })
+    const slow = [1, 2, 3].map(() => open("/", { timeoutMs: 0 }))
     await call("/ok")
-    timeOut()
-    timeOut()
-    open("/").cancel()
-    await nextTurn()
+    for (const stream of slow) stream.cancel()
+    await call("/ok")
+    assert.notInclude(requests.join(), "OPTIONS")
     assert.isEmpty(causes)
-    timeOut()
-    await nextTurn()
-    assert.lengthOf(causes, 1)
+  })
+
+  it("does not blame a server for slow calls if it answers a probe", async () => {
+    let probes = 0
+    const { causes, open, upstream } = await raw((socket, text) =>
+      text.startsWith("OPTIONS / ") && ++probes && socket.write("HTTP/1.1 405 No\r\ncontent-length: 0\r\n\r\n")
+    )
+    for (const round of [1, 2]) {
+      for (const _ of [1, 2, 3]) open("/", { timeoutMs: 0 }).cancel()
+      await waitUntil("the probe has been answered", () => probes === round && upstream.calls.size === 0)
+    }
+    assert.isEmpty(causes)
+  })
+
+  it("reports a server that answers nothing, and fails its calls when it is closed", async () => {
+    const { call, causes, open, upstream } = await raw(() => {})
+    for (const timeoutMs of [0, 0, 30_000]) open("/", { timeoutMs }).cancel()
+    assert.strictEqual(upstream.calls.size, 0)
+    open("/", { timeoutMs: 0 }).cancel()
+    await waitUntil("the server has been reported", () => causes.length === 1)
     const pending = call("/")
     upstream.close("crashed", "it exited")
     assert.deepStrictEqual((await pending).error, { code: "crashed", message: "it exited" })
