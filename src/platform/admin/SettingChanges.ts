@@ -12,7 +12,12 @@ export const defaultsOf = ({ options }: Settings): Manifest.Limits =>
 /** Returns the limits that differ from their defaults, in the form that a deploy would set them. */
 export const explicitLimits = (version: Settings): Tree => {
   const { maxConcurrency, maxIdleMs, maxInstances, maxTimeoutMs, ...limits } = version.limits
-  const fixed: Tree = { concurrency: maxConcurrency, idleMs: maxIdleMs, instances: maxInstances, timeoutMs: maxTimeoutMs }
+  const fixed: Tree = {
+    concurrency: maxConcurrency,
+    idleMs: maxIdleMs,
+    instances: maxInstances,
+    timeoutMs: maxTimeoutMs
+  }
   const defaults: Tree = defaultsOf(version)
   return Object.fromEntries(
     Object.entries(limits).filter(([name, value]) => value !== defaults[name] || fixed[name] !== undefined)

@@ -15,6 +15,9 @@ export const localAddress: Parser<Endpoint.Endpoint> = (text, { addressOn, from 
   const [, bracketed, plain, port = ""] = /^(?:\[([^[\]]+)\]|([^[\]:]+)):(\d{1,5})$/.exec(text) ?? []
   const place = bracketed ?? plain ?? ""
   const isSubnet = place.includes("/") && Endpoint.isNetwork(place)
+  if (isSubnet && /(?:^|[.:])0\d+\.|\.0\d/.test(place)) {
+    return Result.fail(`write the subnet ${place} without leading zeros`)
+  }
   const host = isSubnet || plain !== undefined && !Endpoint.isIPv4(plain) ? addressOn?.(place) : undefined
   if (isSubnet && host === undefined) return Result.fail(`no local address is in the subnet ${place}`)
   return Result.mapError(

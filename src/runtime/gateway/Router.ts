@@ -106,7 +106,7 @@ export class Router {
       clock: options.dispatcher,
       clientOf: (exchange) => this.#identifyCaller(exchange).caller?.client
     })
-    this.#trust = TrustedProxies.trust(options.trustProxy)
+    this.#trust = TrustedProxies.trust(options.trustProxy, options.log)
     this.values.subscribe<Route>("domain", (record, route) => this.routes.update(record, route))
     const { bootId, fastHttp = true, keepAliveMs, metrics, dispatcher, read } = options
     const accept = (exchange: Exchange.Exchange) => this.#accept(exchange)
@@ -117,6 +117,7 @@ export class Router {
       state: dispatcher,
       keepAliveMs,
       accept,
+      onTooLarge: (request) => this.requests.tooLarge(request),
       read,
       isCall: ({ headers, url }) =>
         !url.startsWith(adminPrefix) && this.routes.resolve(headers["host"] ?? "", url) !== undefined,

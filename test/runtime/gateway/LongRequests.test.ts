@@ -132,15 +132,18 @@ describe.each(["local", "forwarded"])("a %s call", (route) => {
     expect(site.calls).toHaveLength(6)
   })
 
-  it.each<Kind>(["Node.js app", "Go app", "WSGI app"])("delivers the start of a resumable upload to a %s", async (kind) => {
-    await using site = await start(kind)
-    await site.call("/tus")
-    const { request } = await site.post({ "content-length": 5000, "upload-offset": 0, "tus-resumable": "1.0.0" })
-    await site.sleep(5)
-    request.destroy()
-    await once(request, "close").catch(() => {})
-    expect(site.calls).toMatchObject([{ method: "POST", received: 1000 }])
-  })
+  it.each<Kind>(["Node.js app", "Go app", "WSGI app"])(
+    "delivers the start of a resumable upload to a %s",
+    async (kind) => {
+      await using site = await start(kind)
+      await site.call("/tus")
+      const { request } = await site.post({ "content-length": 5000, "upload-offset": 0, "tus-resumable": "1.0.0" })
+      await site.sleep(5)
+      request.destroy()
+      await once(request, "close").catch(() => {})
+      expect(site.calls).toMatchObject([{ method: "POST", received: 1000 }])
+    }
+  )
 
   it.each<[Kind, Http.OutgoingHttpHeaders]>([["Go app", {}], ["WSGI app", { "upload-offset": 0 }]])(
     "does not occupy a %s while its body with %j arrives",

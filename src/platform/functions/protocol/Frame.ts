@@ -27,6 +27,8 @@ export const Pong = 8
 export const Whole = 9
 /** A worker's load report to its gateway. It belongs to no stream. */
 export const Load = 10
+/** An interim response head, which may precede the final one. A peer gets it only from `FeatureLevel.v4` on. */
+export const Hint = 11
 
 export type Type =
   | typeof Head
@@ -39,6 +41,7 @@ export type Type =
   | typeof Pong
   | typeof Whole
   | typeof Load
+  | typeof Hint
 
 /** Receives a frame. The receiver owns `payload`. */
 export type OnFrame = (type: Type, stream: number, payload: Uint8Array, release?: Release) => void
@@ -192,4 +195,4 @@ export class Decoder {
   }
 }
 
-const isType = (type: number): type is Type => type >= Head && type <= Load
+const isType = (type: number): type is Type => type >= Head && type <= Hint

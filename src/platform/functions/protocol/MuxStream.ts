@@ -14,6 +14,9 @@ export const WholeChars = 4096
 /** Smaller response chunks are copied. While a slow client waits, a view would keep a much larger buffer alive. */
 const ViewBytes = 1024
 const MaxErrorText = 4096
+/** Hints are not subject to flow control. */
+const MaxHints = 8
+const MaxHintBytes = 16 * 1024
 /** Received bytes are acknowledged in batches of this size, so small bodies need no `Credit` frames. */
 const CreditStep = Window / 4
 
@@ -41,6 +44,8 @@ export interface MuxStream {
   readonly id: number
   /** Sends the response head. Only the server calls this, once, before any data. */
   head(bytes: Uint8Array): void
+  /** Sends an interim head. Only the server calls this. Hints beyond the first few are dropped. */
+  hint?(bytes: Uint8Array): void
   /** Sends or queues data. Returns false if no more can be sent for now, in which case wait for `onWritable`.
    * `release` may be called once the chunk has been sent. */
   write(chunk: Uint8Array, release?: Release): boolean
@@ -58,7 +63,7 @@ export interface MuxStream {
   readonly headSent?: boolean
   /** True if the peer's message arrived in one frame. In that case, `onData` and `onEnd` fire right after the head. */
   readonly isWhole: boolean
-  onHead: ((head: Uint8Array) => void) | undefined
+  onHead: ((head: Uint8Array, isHint?: boolean) => void) | undefined
   /** The receiver owns the chunk. See `BufferPool` for when to call `release`. */
   onData: ((chunk: Uint8Array, release?: Release) => void) | undefined
   onEnd: ((trailer: Uint8Array) => void) | undefined
@@ -96,7 +101,7 @@ export class Stream implements MuxStream {
   readonly #mux: Connection
   readonly #role: Role
   nextInBucket: Stream | undefined = undefined
-  onHead: ((head: Uint8Array) => void) | undefined = undefined
+  onHead: MuxStream["onHead"] = undefined
   onData: MuxStream["onData"] = undefined
   onEnd: ((trailer: Uint8Array) => void) | undefined = undefined
   onError: ((code: string, message: string) => void) | undefined = undefined
@@ -117,6 +122,7 @@ export class Stream implements MuxStream {
   #window = Window
   #allowance = Window
   #owed = 0
+  #hints = 0
 
   constructor(mux: Connection, id: number, role: Role) {
     this.#mux = mux
@@ -146,6 +152,14 @@ export class Stream implements MuxStream {
     }
     this.#headSent = true
     this.#mux.send(Frame.Head, this.id, bytes)
+  }
+
+  hint(bytes: Uint8Array): void {
+    if (!this.#finished && this.#admitsHint(bytes)) this.#mux.send(Frame.Hint, this.id, bytes)
+  }
+
+  #admitsHint({ length }: Uint8Array): boolean {
+    return length <= MaxHintBytes && ++this.#hints <= MaxHints
   }
 
   write(chunk: Uint8Array, release?: Release): boolean {
@@ -221,6 +235,10 @@ export class Stream implements MuxStream {
         if (this.#headReceived) return "stream-order"
         this.#headReceived = true
         this.onHead?.(payload)
+        return undefined
+      case Frame.Hint:
+        if (this.#role === "server") return "stream-order"
+        if (this.#admitsHint(payload)) this.onHead?.(payload, true)
         return undefined
       case Frame.Data:
         if (!this.#headReceived || this.#endReceived || payload.length === 0) return "stream-order"

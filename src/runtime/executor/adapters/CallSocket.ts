@@ -59,6 +59,7 @@ export class CallSocket extends Duplex {
     this.remoteFamily = client === undefined ? undefined : client.includes(":") ? "IPv6" : "IPv4"
     this.#parser = new ResponseParser(call.head.method, {
       onHead: (head) => call.stream.head(HttpText.replyHead(head, origin, this.assignedPort)),
+      onHint: ({ headers }) => call.stream.hint?.(HttpText.fields(headers)),
       onData: (chunk) => {
         if (this.#isLending) this.#lent++
         this.#hasCredit = call.stream.write(chunk, this.#isLending ? () => this.#onSent() : undefined)
@@ -151,7 +152,10 @@ export class CallSocket extends Duplex {
       this.#settle.reject(mistake)
       return done(mistake)
     }
-    if (this.#parser.isDone) this.#settle.resolve()
+    if (this.#parser.isDone) {
+      if (this.#parser.trailers !== undefined) this.#call.stream.end(HttpText.fields(this.#parser.trailers))
+      this.#settle.resolve()
+    }
     if (!this.#isBlocked) return done()
     // Calls share the gateway's connection, so the event that resumes this write may have another call's context.
     const scope = new AsyncResource("CallSocket")

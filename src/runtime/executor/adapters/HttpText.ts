@@ -56,3 +56,6 @@ export const trailer = (execMs: number): string => {
   const rest = micros % 1000
   return `{"execMs":${(micros - rest) / 1000}.${rest < 10 ? "00" : rest < 100 ? "0" : ""}${rest}}`
 }
+
+/** Encodes an early hint, or the trailer of a response that ends with fields. See `Hop.decodeFields`. */
+export const fields = (headers: Executor.ReplyHead["headers"]): Buffer => Buffer.from(JSON.stringify({ headers }))

@@ -24,9 +24,12 @@ export const make = (options: Options): Handler => {
             else if (server.write(chunk)) queueMicrotask(send)
           })
         let owed = 0
-        server.onHead = (bytes) => client.head(bytes)
+        server.onHead = (bytes, isHint) => isHint === true ? client.hint?.(bytes) : client.head(bytes)
         server.onData = (chunk) => client.write(chunk) ? server.consumed(chunk.length) : owed += chunk.length
-        server.onEnd = () => resolve()
+        server.onEnd = (trailer) => {
+          client.end(trailer)
+          resolve()
+        }
         server.onError = (_, message) => reject(new StackTraces.UsageError(message))
         server.onWritable = send
         client.onWritable = () => {

@@ -1,4 +1,4 @@
-/** Parses one HTTP response from an app, skipping 1xx responses (RFC 9112, section 6.3). The input is untrusted. PURE.
+/** Parses one HTTP response from an app (RFC 9112, section 6.3). The input is untrusted. PURE.
  *
  * Invariants: M5 (heads and trailers total at most `maxHead` bytes, and bodies are never buffered). */
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
@@ -13,6 +13,8 @@ export interface Head extends Executor.ReplyHead {
 export interface Sink {
   /** Identical heads may be passed as the same object. */
   readonly onHead: (head: Head) => void
+  /** Called for `103 Early Hints`. Other interim responses are skipped. */
+  readonly onHint?: (head: Head) => void
   /** Receives a view of the input. */
   readonly onData: (chunk: Buffer) => void
   /** Called for status 101. If it returns true, all further bytes are passed to `onData`. */
@@ -24,6 +26,8 @@ const maxLine = 1024
 const newline = 0x0a
 const carriageReturn = 0x0d
 const invalidChunk = "the response body has invalid chunked encoding"
+export const http2Only = "the app's server speaks only HTTP/2, as most gRPC servers do, but Shoal calls apps over " +
+  "HTTP/1.1. Enable HTTP/1.1 in the server; for gRPC, use gRPC-Web or Connect"
 const tooLarge = "the response headers are too large"
 
 /** In the `length` state, the parser reads a body of known size. In the `close` state, it reads until the connection
@@ -69,10 +73,16 @@ const parseHead = (text: string): Head | undefined => {
   return { status, headers, framing, keepsAlive: keepsAlive && !isAmbiguous && status !== 101 }
 }
 
+/** Whether a server's first bytes are the SETTINGS frame with which it opens an HTTP/2 connection. */
+export const isHttp2 = (bytes: Buffer): boolean =>
+  bytes.length >= 9 && bytes[0] === 0 && bytes[3] === 4 && bytes.readUInt32BE(5) === 0
+
 /** Caches the last head, since an app often repeats it. */
 let last: { readonly text: string; readonly head: Head | undefined } = { text: "", head: undefined }
 
 export class ResponseParser {
+  /** The fields that followed a chunked body, if there were any. */
+  trailers: Array<readonly [string, string]> | undefined
   readonly #sink: Sink
   readonly #bodiless: boolean
   #state: State = "head"
@@ -137,6 +147,7 @@ export class ResponseParser {
   }
 
   #head(bytes: Buffer, start: number): number | string {
+    if (this.#headBytes === 0 && isHttp2(bytes)) return http2Only
     let end = start
     let blank = this.#blank
     while (end < bytes.length && blank !== 3) {
@@ -157,6 +168,7 @@ export class ResponseParser {
     if (status === 101 && !this.#sink.onUpgrade()) {
       return "the app switched protocols, but the request was not a WebSocket handshake"
     }
+    if (status === 103) this.#sink.onHint?.(head)
     if (status < 200 && status !== 101) return undefined
     const framing = status === 101 ? "close" : this.#bodiless || status === 204 || status === 304 ? 0 : head.framing
     if (Number.isNaN(framing)) return "the response has an invalid Content-Length"
@@ -184,7 +196,7 @@ export class ResponseParser {
     if (this.#state === "trailer" && (this.#headBytes += end - start) > maxHead) return tooLarge
     this.#pending += bytes.toString("latin1", start, end)
     if (found === -1) return end
-    const line = this.#pending.trim()
+    const line = trim(this.#pending, 0, this.#pending.length)
     this.#pending = ""
     if (this.#state === "chunk-end") {
       if (line !== "") return invalidChunk
@@ -194,6 +206,10 @@ export class ResponseParser {
       this.#left = Number.parseInt(line, 16)
       this.#state = this.#left === 0 ? "trailer" : "chunk"
     } else if (line === "") this.#state = "done"
+    else {
+      const colon = line.indexOf(":")
+      if (colon > 0) (this.trailers ??= []).push([line.slice(0, colon), trim(line, colon + 1, line.length)])
+    }
     return end
   }
 }

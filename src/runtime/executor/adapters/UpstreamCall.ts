@@ -81,7 +81,8 @@ export class UpstreamCall implements Mux.MuxStream {
   #replay: Array<Uint8Array> | undefined
   #hasHeard = false
   #isUpgraded = false
-  /** The head and the body bytes found in the current read. */
+  /** The hints, the head and the body bytes found in the current read. */
+  #hints: Array<Buffer> | undefined
   #reply: Head | undefined
   readonly #pieces: Array<Buffer> = []
   #unacknowledged = 0
@@ -108,6 +109,7 @@ export class UpstreamCall implements Mux.MuxStream {
   #sink(): Sink {
     return {
       onHead: (head) => this.#reply = head,
+      onHint: ({ headers }) => void (this.#hints ??= []).push(HttpText.fields(headers)),
       onData: (piece) => this.#pieces.push(piece),
       onUpgrade: () => {
         if (HttpText.headerOf(this.#head, "upgrade") !== undefined) this.#mode = "upgraded"
@@ -185,6 +187,7 @@ export class UpstreamCall implements Mux.MuxStream {
     const reply = this.#reply
     const body = join(this.#pieces)
     this.#reply = undefined
+    if (this.#hints !== undefined) { for (const hint of this.#hints.splice(0)) this.onHead?.(hint, true) }
     if (reply !== undefined) {
       this.isWhole = this.#parser.isDone
       this.onHead?.(HttpText.replyHead(reply, this.#head.origin, this.#pool.port))
@@ -244,7 +247,8 @@ export class UpstreamCall implements Mux.MuxStream {
       this.#pool.release(connection, now)
     }
     this.#finish()
-    this.onEnd?.(Buffer.from(HttpText.trailer(now - this.#startedAt), "latin1"))
+    const { trailers } = this.#parser
+    this.onEnd?.(trailers ? HttpText.fields(trailers) : Buffer.from(HttpText.trailer(now - this.#startedAt), "latin1"))
   }
 
   /** Fails the call, and reports the failure through `onError`. */

@@ -3,9 +3,11 @@ import { once } from "node:events"
 import * as Fs from "node:fs/promises"
 import * as Net from "node:net"
 import { setTimeout as sleep } from "node:timers/promises"
+import * as ResponseParser from "../adapters/ResponseParser.ts"
 
 export const loopback = "127.0.0.1"
 const PollMs = 10
+const greetingMs = 3000
 
 /** The ports assigned to apps. The OS considers a port free until the app listens on it, so it could offer the same
  * port twice. */
@@ -45,6 +47,16 @@ export const waitUntilOpen = async (port: number, signal: AbortSignal): Promise<
     if (host !== undefined) return host
   }
   return undefined
+}
+
+/** Calls `warn` if a server greets a new connection in HTTP/2. Other servers see a connection that closes at once. */
+export const checkProtocol = (host: string, port: number, warn: (text: string) => void): void => {
+  const socket = Net.connect({ host, port }).setTimeout(greetingMs).unref().end()
+  socket.on("error", () => {}) // The app's first call reports a connection that fails.
+  socket.once("timeout", () => socket.destroy()).once("data", (bytes: Buffer) => {
+    socket.destroy()
+    if (ResponseParser.isHttp2(bytes)) warn(ResponseParser.http2Only)
+  })
 }
 
 /** Checks whether a server listens on `port` on all interfaces. Always false outside Linux. */

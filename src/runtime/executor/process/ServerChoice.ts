@@ -48,6 +48,7 @@ const awaitPort = async ({ deadline, launch, port }: Options): Promise<void> => 
 const proxyTo = async (host: string | undefined, { isSandboxed, port }: Options): Promise<Handler | undefined> => {
   if (host === undefined || ListenInterceptor.hasAssigned()) return undefined
   if (isSandboxed) await (await import("./PortOwner.ts")).verify(port)
+  Ports.checkProtocol(host, port, warn)
   ListenInterceptor.release() // The process behind the port may depend on this one's servers.
   return (await import("../adapters/Proxy.ts")).make({ host, port })
 }

@@ -215,6 +215,9 @@ export abstract class Call implements Lifetime.View {
     if (owed > 0) this.upstream?.consumed(owed)
   }
 
+  /** Handles an early hint. */
+  hint(_raw: Uint8Array): void {}
+
   /** Handles a response head from a local instance. Returns false if it is invalid. */
   abstract localHead(raw: Uint8Array, execution: Hop.ExecutionInfo): boolean
   /** Handles a response head from a peer. Returns false if it is invalid. */

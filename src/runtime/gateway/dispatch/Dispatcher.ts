@@ -240,7 +240,9 @@ export class Dispatcher implements CallLifecycle {
         return
       case "yield":
         // A limit that the user chose is always enforced, and only an event loop is known to wait at no cost.
-        if (slot?.hasEventLoop === true && ScalingPolicy.hasDefaultConcurrency(pool.manifest.limits)) call.yieldSlot(now)
+        if (slot?.hasEventLoop === true && ScalingPolicy.hasDefaultConcurrency(pool.manifest.limits)) {
+          call.yieldSlot(now)
+        }
         return
       case "buffer":
         return call.bufferResponse()

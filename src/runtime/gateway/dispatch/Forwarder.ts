@@ -54,6 +54,10 @@ export class Forwarder {
     }
   }
 
+  takesHints(node: Link.NodeRef): boolean {
+    return this.#options.peers.takesHints(node)
+  }
+
   /** Updates the traffic split between baseline and canary nodes. Pass undefined when no upgrade is in progress. */
   updateCanaries(config: Link.Canaries | undefined, members: ReadonlyArray<Link.Member>): void {
     const { peers, self } = this.#options
@@ -133,7 +137,7 @@ export class Forwarder {
     }
     if (stream === undefined) return this.#onPeerLost(call, node, { sent: false })
     call.upstream = stream
-    stream.onHead = young((raw) => this.#onHead(call, raw))
+    stream.onHead = young((raw, isHint) => isHint === true ? call.hint(raw) : this.#onHead(call, raw))
     stream.onData = young((chunk, release) => call.deliver(chunk, release))
     stream.onEnd = young((trailer) => this.#lifecycle.complete(call, trailer))
     stream.onCancel = young(() => this.#onPeerLost(call, node, { sent: true }))
@@ -145,7 +149,7 @@ export class Forwarder {
   /** Holds back a large body until the peer accepts the call. See `Hop.Request.large`. */
   #offer(call: Call, stream: Mux.MuxStream): void {
     const reader = new Hop.PrefixReader()
-    stream.onHead = young(() => call.body?.attach(stream))
+    stream.onHead = young((raw, isHint) => isHint === true ? call.hint(raw) : call.body?.attach(stream))
     stream.onData = young((chunk) => {
       if (call.done) return
       const read = reader.push(chunk)

@@ -95,7 +95,7 @@ export class LocalDispatch implements Owner<Call> {
       hasBody: call.body !== undefined || call.info.upgrade === true
     })
     call.upstream = stream
-    stream.onHead = young((raw) => this.#onHead(call, raw))
+    stream.onHead = young((raw, isHint) => isHint === true ? call.hint(raw) : this.#onHead(call, raw))
     stream.onData = young((chunk, release) => call.deliver(chunk, release))
     stream.onEnd = young((trailer) => this.#lifecycle.complete(call, trailer))
     stream.onError = young((code, message) => this.#onError(call, slot, { code, message }))

@@ -13,7 +13,10 @@ const windowMs = 10_000
 export type Timeout = Exclude<Lifetime.Cause, "slow-client" | "drained">
 
 /** Names the setting that would have let the call continue. Returns undefined if there is nothing to log. */
-const explain = ({ content, info, node, pool: { manifest, rules }, slot }: Call, timeout: Timeout): string | undefined => {
+const explain = (
+  { content, info, node, pool: { manifest, rules }, slot }: Call,
+  timeout: Timeout
+): string | undefined => {
   const { timeoutMs } = manifest.limits
   switch (timeout) {
     case "no-response": {

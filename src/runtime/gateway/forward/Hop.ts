@@ -252,6 +252,15 @@ export class PrefixReader {
   }
 }
 
+/** Returns the fields of an early hint or a trailer, if it has any. */
+export const decodeFields = (bytes: Uint8Array): ReadonlyArray<HeaderBlock.Pair> => {
+  // Skip the usual trailer, which starts with `{"e`.
+  const headers = bytes[2] === 0x68 ? parse(bytes)?.["headers"] : undefined
+  return isPairs(headers) ? headers : noFields
+}
+
+const noFields: ReadonlyArray<HeaderBlock.Pair> = []
+
 const usualTrailer = encoder.encode("{\"execMs\":")
 
 /** A fast path for the usual trailer, such as `{"execMs":1.234}`. Returns undefined for any other form. */

@@ -116,6 +116,7 @@ export class PeerListener {
       metrics.refused++
       return stream.error(Hop.refusedCode(pool === undefined ? "not-warm" : "busy"), "")
     }
-    dispatcher.begin(new PeerCall({ stream, request, pool, now: dispatcher.now(), driver: dispatcher }))
+    const takesHints = dispatcher.forwarder.takesHints(from)
+    dispatcher.begin(new PeerCall({ stream, request, pool, now: dispatcher.now(), driver: dispatcher, takesHints }))
   }
 }

@@ -117,6 +117,12 @@ export class PeerPool {
     return (this.#peers.get(id)?.member.level ?? 0) >= 3
   }
 
+  /** Whether a peer knows `Frame.Hint`. After a rollback, its previous boot may still be listed with a higher level. */
+  takesHints({ bootId, id }: Link.NodeRef): boolean {
+    const member = this.#peers.get(id)?.member
+    return member?.bootId === bootId && (member.level ?? 0) >= 4
+  }
+
   /** Lists the nodes, including this one, that run functions and are neither dead nor leaving. */
   listServing(): ReadonlyArray<Link.Member> {
     return this.#view.filter((member) =>

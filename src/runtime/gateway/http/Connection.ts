@@ -67,6 +67,8 @@ export interface Options {
   readonly newCallId: () => string
   /** Called for each malformed request. */
   readonly onRefused: () => void
+  /** Called for a request whose headers are too large to parse. */
+  readonly onTooLarge?: ((request: { readonly callId: string; readonly client: string }) => void) | undefined
 }
 
 const key = Symbol("connection")
@@ -175,6 +177,7 @@ export class Connection implements ClientConnection {
     const { newCallId, socket } = this.#options
     if (socket.writable) {
       const callId = newCallId()
+      if (reason === "headers-too-large") this.#options.onTooLarge?.({ callId, client: this.peer })
       const body = CallError.body(reason, callId, { message })
       const status = CallError.status(reason)
       socket.write(

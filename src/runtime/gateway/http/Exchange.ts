@@ -23,6 +23,10 @@ export class Response extends NodeHttp.ServerResponse {
     return this
   }
 
+  setTrailers(fields: ReadonlyArray<string>): void {
+    this.addTrailers(fields.flatMap((name, at): Array<[string, string]> => at % 2 ? [] : [[name, fields[at + 1] ?? ""]]))
+  }
+
   /** Destroys the response. Unlike Node.js, this emits `close` even for a pipelined response that is still queued. */
   override destroy(error?: Error): this {
     const queued = this.socket === null && !this.destroyed && !this.writableFinished
@@ -67,6 +71,10 @@ export interface ResponseSink {
   writeHead(status: number, fields: Array<string>): unknown
   /** Not available on the fast path. */
   writeContinue?(): void
+  /** Sends early hints. Returns false if the protocol is HTTP/1.1, which `EarlyHints` writes to the socket. */
+  writeHints?(fields: ReadonlyArray<string>): boolean
+  /** Sets the fields that follow the body. They are sent only after `parts`, and only without a `Content-Length`. */
+  setTrailers?(fields: ReadonlyArray<string>): void
   /** Returns the stream to write the body to, or undefined if the connection has closed. Call it before `writeHead`.
    * A second call, after `writeHead`, may return a more direct stream. */
   parts(): Writable | undefined
@@ -143,6 +151,15 @@ export const validateFields = (fields: ReadonlyArray<string>): void => {
     const name = fields[at] ?? ""
     NodeHttp.validateHeaderName(name)
     NodeHttp.validateHeaderValue(name, fields[at + 1] ?? "")
+  }
+}
+
+export const isValidField = (field: readonly [string, string]): boolean => {
+  try {
+    validateFields(field)
+    return true
+  } catch {
+    return false
   }
 }
 

@@ -101,6 +101,8 @@ export const request = (received: Received, peer: Peer, host?: string): HeaderBl
     else if (name === "x-forwarded-for") callers = peer.trusted ? value : `${value}, ${peer.address}`
     else block += HeaderBlock.line(name, name === "host" ? host ?? value : value)
   }
+  // gRPC servers check that trailers will reach the client.
+  if (received["te"] === "trailers") block += HeaderBlock.line("te", "trailers")
   return block + HeaderBlock.line("x-forwarded-for", callers)
 }
 
@@ -123,11 +125,14 @@ const isOwnScope = (scope: string): boolean => {
 export interface Reply {
   /** The declared `Content-Length`, or undefined if it is missing or invalid. */
   readonly length: number | undefined
+  /** The `Trailer` header, which only a response without a length may have. */
+  readonly trailer?: string
 }
 
 /** Appends a function's response headers to a flat list. `Content-Length` is returned separately. */
 export const reply = (pairs: ReadonlyArray<readonly [string, string]>, into: Array<string>): Reply => {
   let length: number | undefined
+  let trailer: string | undefined
   const own = listed(pairs.find((pair) => pair[0] === "connection")?.[1])
   for (const pair of pairs) {
     const name = pair[0]
@@ -137,11 +142,14 @@ export const reply = (pairs: ReadonlyArray<readonly [string, string]>, into: Arr
       length = /^\d{1,15}$/.test(value) ? Number(value) : undefined
       continue
     }
-    if (hopByHop.has(lower) || isOurs(lower) || own?.has(lower) === true) continue
+    if (hopByHop.has(lower) || isOurs(lower) || own?.has(lower) === true) {
+      if (lower === "trailer") trailer = trailer === undefined ? value : `${trailer}, ${value}`
+      continue
+    }
     if (lower === "service-worker-allowed" && !isOwnScope(value)) continue
     // The fast path skips validation for the exact name `Server-Timing`, which the gateway sets itself. Lowercase the
     // function's header so that it is still validated.
     into.push(lower === "server-timing" ? lower : name, value)
   }
-  return { length }
+  return trailer === undefined ? { length } : { length, trailer }
 }

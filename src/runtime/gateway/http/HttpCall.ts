@@ -14,7 +14,9 @@ import * as Hop from "../forward/Hop.ts"
 import type { Admission } from "./Admission.ts"
 import * as BufferedCall from "./BufferedCall.ts"
 import * as Cors from "./Cors.ts"
+import * as EarlyHints from "./EarlyHints.ts"
 import * as Exchange from "./Exchange.ts"
+import * as Headers from "./Headers.ts"
 import * as ResponseHeadCache from "./ResponseHeadCache.ts"
 
 export interface Driver extends BufferedCall.Driver {
@@ -64,6 +66,13 @@ const formatMs = (milliseconds: number): string => {
   return rest % 10 === 0 ? `${whole}.${rest / 10}` : `${whole}.${rest < 10 ? "0" : ""}${rest}`
 }
 
+/** Leaves out the fields of a hint or a trailer that are invalid, or that a function may not set. */
+const toFields = (pairs: ReadonlyArray<readonly [string, string]>): Array<string> => {
+  const fields: Array<string> = []
+  Headers.reply(pairs.filter(Exchange.isValidField), fields)
+  return fields
+}
+
 export class HttpCall extends BufferedCall.BufferedCall {
   readonly #exchange: Exchange.Exchange<Exchange.ResponseSink>
   readonly #driver: Driver
@@ -107,6 +116,10 @@ export class HttpCall extends BufferedCall.BufferedCall {
     this.buffer(this.#head, this.#driver)
   }
 
+  override hint(raw: Uint8Array): void {
+    if (!this.replied && this.info.upgrade !== true) EarlyHints.send(this.#exchange, toFields(Hop.decodeFields(raw)))
+  }
+
   localHead(raw: Uint8Array, execution: Hop.ExecutionInfo): boolean {
     return this.take(this.pool.heads.read(raw, this.info.upgrade), execution)
   }
@@ -141,6 +154,8 @@ export class HttpCall extends BufferedCall.BufferedCall {
   }
 
   protected sendEnd(trailer: Uint8Array): void {
+    const trailers = Hop.decodeFields(trailer)
+    if (trailers.length > 0) return this.#endWith(toFields(trailers))
     const { response } = this.#exchange
     if (this.#sent) return this.#end()
     const { bytes: whole, release } = join(this.#held)
@@ -158,6 +173,14 @@ export class HttpCall extends BufferedCall.BufferedCall {
     const isAccepted = this.#head?.length !== undefined && this.#head.status < 400
     if (!isAccepted || manifest.options?.runtime !== "process" || this.#exchange.bodyLength !== undefined) return
     this.#driver.rejections.unread(manifest, this.info.callId)
+  }
+
+  /** Only a streaming response can have trailers. */
+  #endWith(trailers: ReadonlyArray<string>): void {
+    this.flush()
+    if (this.done || this.#parts === undefined) return
+    this.#exchange.response.setTrailers?.(trailers)
+    this.#end()
   }
 
   #end(): void {
@@ -225,6 +248,7 @@ export class HttpCall extends BufferedCall.BufferedCall {
     const bodiless = this.#isBodiless(head.status)
     const declared = whole === undefined || bodiless ? head.length : whole
     if (declared !== undefined && head.status !== 204) flat.push("Content-Length", String(declared))
+    else if (head.trailer !== undefined && !bodiless && request.httpVersionMinor > 0) flat.push("Trailer", head.trailer)
     this.#left = bodiless ? undefined : declared
     const route = this.placedAt - this.arrivedAt
     flat.push(

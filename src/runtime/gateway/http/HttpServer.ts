@@ -3,7 +3,7 @@ import type * as Http from "node:http"
 import * as Net from "node:net"
 import { NodeHttp } from "../../../library/os/NodeHttp.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
-import { Connection } from "./Connection.ts"
+import { Connection, type Options as ConnectionOptions } from "./Connection.ts"
 import * as Exchange from "./Exchange.ts"
 import * as FastPath from "./FastPath.ts"
 import * as Headers from "./Headers.ts"
@@ -29,6 +29,7 @@ export interface Options {
   readonly state: Exchange.State
   readonly keepAliveMs: number | undefined
   readonly accept: (exchange: Exchange.Exchange) => void
+  readonly onTooLarge?: ConnectionOptions["onTooLarge"]
   /** Receives calls from the fast path. Omit it to disable the fast path. */
   readonly acceptCall?: ((exchange: Exchange.Exchange<Exchange.ResponseSink>) => void) | undefined
   /** Selects the requests that `acceptCall` receives. Required for the fast path. */
@@ -126,7 +127,7 @@ export const createServer = ({ accept, acceptCall, bootId, metrics, read, state,
     })
   }
   server.on("connection", (socket: Net.Socket) => {
-    Connection.open({ socket, newCallId, onRefused: () => metrics.reject("http") })
+    Connection.open({ socket, newCallId, onTooLarge: options.onTooLarge, onRefused: () => metrics.reject("http") })
   })
   // Defer `100 Continue` until the body is needed.
   server.on("checkContinue", onRequest)

@@ -15,6 +15,8 @@ export interface Head {
   readonly fields: ReadonlyArray<string>
   /** The declared `Content-Length`. */
   readonly length: number | undefined
+  /** See `Headers.Reply`. */
+  readonly trailer?: string | undefined
   /** A `Service-Worker-Allowed` value whose scope extends beyond `/function/`. It is left out of `fields`, because it
    * is safe to send only on the function's own domain. */
   readonly wideScope?: string
@@ -37,11 +39,11 @@ export const contentOf = (head: Head): Lifetime.Content =>
 
 export const of = ({ headers, status }: Hop.ReplyHead): Head => {
   const fields: Array<string> = []
-  const { length } = Headers.reply(headers, fields)
+  const framing = Headers.reply(headers, fields)
   const scope = headers.find(([name]) => /^service-worker-allowed$/i.test(name))
   return scope === undefined || fields.includes(scope[0])
-    ? { status, fields, length }
-    : { status, fields, length, wideScope: scope[1] }
+    ? { status, fields, ...framing }
+    : { status, fields, ...framing, wideScope: scope[1] }
 }
 
 const resumeHeaders = ["tus-resumable", "upload-offset", "x-goog-upload-status"]

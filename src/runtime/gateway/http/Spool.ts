@@ -25,7 +25,7 @@ const MiB = KiB * KiB
 
 /** The disk space for one body. The rest of a larger body waits for its receiver. */
 export const maxBodyBytes = 256 * MiB
-/** The disk space for a response of unknown length, which may be endless. */
+/** The disk space for a response that may be endless, or that may never be read to its end. */
 export const maxStreamBytes = 16 * MiB
 
 export const limits: Limits = {

@@ -15,13 +15,16 @@ const familyOf = (address: string): "ipv4" | "ipv6" => address.includes(":") ? "
 
 /** Returns the trust for the private listener. By default, proxies on loopback addresses are trusted, except for the
  * forwarded host and prefix. Many proxies pass those headers through from the client unchecked. */
-export const trust = (trusted: Trusted | undefined): Caller.Trust => {
+export const trust = (trusted: Trusted | undefined, log?: Log): Caller.Trust => {
   const list = new Net.BlockList()
   const trustsLoopback = trusted?.includes("loopback") ?? true
   for (const one of trusted ?? []) {
     const [address = "", bits] = one.split("/")
-    if (Net.isIP(address) === 0) continue
-    if (bits === undefined) list.addAddress(address, familyOf(address))
+    if (Net.isIP(address) === 0) {
+      // Some programs read such numbers as octal, so the address is ambiguous.
+      const fields = { entry: one, remedy: "write the address in --trust-proxy without leading zeros" }
+      if (/[.:]/.test(address)) log?.({ level: "warn", message: "ignoring an invalid trusted proxy", fields })
+    } else if (bits === undefined) list.addAddress(address, familyOf(address))
     else list.addSubnet(address, Number(bits), familyOf(address))
   }
   const known = new Map<string, boolean>()

@@ -107,7 +107,11 @@ export class Uploads implements Owner {
         this.#count(upload)
         return upload.release()
       case "reject":
-        return this.fail(upload, "no-capacity", "the node has no room to buffer the request body; send a Content-Length")
+        return this.fail(
+          upload,
+          "no-capacity",
+          "the node has no room to buffer the request body; send a Content-Length"
+        )
       default:
         return this.#probe(upload, pool, decision)
     }

@@ -66,23 +66,17 @@ export class RequestLog {
     const { headersSent, statusCode, writableFinished } = exchange.response
     const status = headersSent && statusCode !== undefined && visit.hasLeft !== true ? statusCode : clientLeft
     metrics.response(visit.name ?? "", status)
-    const reason = visit.hasLeft === true ? "aborted" : visit.reason ?? (writableFinished || status === 101 ? undefined : "aborted")
+    const reason = visit.hasLeft === true
+      ? "aborted"
+      : visit.reason ?? (writableFinished || status === 101 ? undefined : "aborted")
     const isCutShort = status < 400 && status !== 101 && visit.reason !== undefined
     const level = status >= 500 || isCutShort ? "error" : status >= 400 ? "warn" : "info"
     if (level === "info" && logsAllRequests !== true) return
-    if (this.#batch === undefined) {
-      const counts = () => ({ kept: 0, lost: 0, last: -1 })
-      const batch: Batch = { lines: [], info: counts(), warn: counts(), error: counts() }
-      this.#batch = batch
-      clock.setTimer(batchMs, () => this.#flush(batch), { ref: false })
-    }
-    const part = this.#batch[level]
-    if (part.kept === perBatch[level]) return void part.lost++
-    part.kept++
-    part.last = this.#batch.lines.length
+    const lines = this.#admit(level)
+    if (lines === undefined) return
     const request = { ...this.#describe(exchange, visit), status, bytes: bytesOf(exchange, status) }
     const durationMs = Math.round((clock.now() - visit.startedAt) * 10) / 10
-    this.#batch.lines.push({
+    lines.push({
       at: Date.now(),
       level,
       ...(visit.name === undefined ? {} : { function: visit.name }),
@@ -90,6 +84,34 @@ export class RequestLog {
       text: "",
       request: { ...request, durationMs, ...(reason === undefined ? {} : { reason }) }
     })
+  }
+
+  /** Records a request whose headers were too large to parse, so that only its client is known. */
+  tooLarge({ callId, client }: { readonly callId: string; readonly client: string }): void {
+    this.#options.metrics.response("", 431)
+    const request = { client, host: "", method: "-", path: "-", status: 431, bytes: null, durationMs: 0 }
+    this.#admit("warn")?.push({
+      at: Date.now(),
+      level: "warn",
+      callId,
+      text: "",
+      request: { ...request, reason: "headers-too-large" }
+    })
+  }
+
+  /** Returns the list to append one line to, or undefined if the batch has no room for it. */
+  #admit(level: Level): Batch["lines"] | undefined {
+    if (this.#batch === undefined) {
+      const counts = () => ({ kept: 0, lost: 0, last: -1 })
+      const batch: Batch = { lines: [], info: counts(), warn: counts(), error: counts() }
+      this.#batch = batch
+      this.#options.clock.setTimer(batchMs, () => this.#flush(batch), { ref: false })
+    }
+    const part = this.#batch[level]
+    if (part.kept === perBatch[level]) return void part.lost++
+    part.kept++
+    part.last = this.#batch.lines.length
+    return this.#batch.lines
   }
 
   #describe(exchange: AnyExchange, { client, name = "" }: Exchange.Visit) {

@@ -126,6 +126,14 @@ class CompressedResponse implements Exchange.ResponseSink {
     this.#client.response.writeContinue?.()
   }
 
+  writeHints(fields: ReadonlyArray<string>): boolean {
+    return this.#client.response.writeHints?.(fields) === true
+  }
+
+  setTrailers(fields: ReadonlyArray<string>): void {
+    this.#client.response.setTrailers?.(fields)
+  }
+
   writeHead(status: number, fields: Array<string>): void {
     if (status === 304 && this.#ifNoneMatch !== undefined) {
       return this.#sendHead(status, Compression.retag(fields, this.#encoding, this.#ifNoneMatch))

@@ -14,12 +14,14 @@ import { type ClientConnection, Exchange, type Ingress, type ResponseSink, type 
 import * as Headers from "../http/Headers.ts"
 import * as HttpServer from "../http/HttpServer.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
+import type { RequestLog } from "../metrics/RequestLog.ts"
 import { Http2Request, Http2Response } from "./Http2Stream.ts"
 
 export interface Options {
   readonly ingress: Ingress
   readonly connectionLimit: ConnectionLimit
   readonly metrics: GatewayMetrics
+  readonly requests: Pick<RequestLog, "watch">
   readonly state: State
   readonly newCallId: () => string
 }
@@ -31,8 +33,11 @@ const resetsPerSecond = 50
 /** How long the client has to read the final frames before its socket is destroyed. */
 const closeMs = 1000
 
+/** A larger header list resets the stream, which browsers report as a network error. Up to this size, it gets a 431. */
+const maxHeaderListSize = 4 * NodeHttp.maxHeaderSize
+
 const sessionOptions = {
-  settings: { maxConcurrentStreams: maxStreams, maxHeaderListSize: NodeHttp.maxHeaderSize, initialWindowSize: 1 << 18 },
+  settings: { maxConcurrentStreams: maxStreams, maxHeaderListSize, initialWindowSize: 1 << 18 },
   // Browsers send each cookie as a separate field.
   maxHeaderListPairs: 512,
   // In megabytes. Queued response bodies count too, and new streams are refused above the limit.
@@ -41,6 +46,12 @@ const sessionOptions = {
 const connectionWindow = 1 << 20
 
 const methods = new Set(NodeHttp.METHODS.filter((method) => method !== "CONNECT"))
+
+const sizeOf = (fields: Http2.IncomingHttpHeaders): number => {
+  let size = 0
+  for (const name in fields) size += name.length + String(fields[name]).length
+  return size
+}
 
 const ignore = (): void => {}
 
@@ -114,7 +125,10 @@ export class Http2Connection implements Client, ClientConnection {
       keepAlive: ""
     })
     if (this.surplus) exchange.error("no-capacity", { message: "the node has reached its connection limit" })
-    else if (!methods.has(request.method)) exchange.error("method-not-allowed", {}, ["Allow", HttpServer.methods])
+    else if (sizeOf(fields) > NodeHttp.maxHeaderSize) {
+      this.#options.requests.watch(exchange)
+      exchange.error("headers-too-large", { message: `the request headers exceed ${NodeHttp.maxHeaderSize} bytes` })
+    } else if (!methods.has(request.method)) exchange.error("method-not-allowed", {}, ["Allow", HttpServer.methods])
     else if (/[^!-~]/.test(request.url)) {
       exchange.error("bad-request", { message: "the URL contains characters that must be percent-encoded" })
     } else this.ingress.accept(exchange)

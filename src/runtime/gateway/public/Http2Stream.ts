@@ -9,6 +9,24 @@ import type { Call } from "../dispatch/Call.ts"
 import { unreadMs } from "../http/Connection.ts"
 import * as Exchange from "../http/Exchange.ts"
 
+/** The response headers that are not lists. Joining their values would corrupt them, and Node.js cannot repeat them. */
+const single =
+  /^(?:location|content-(?:type|location|range|disposition)|date|etag|expires|last-modified|retry-after|age|access-control-(?:allow-credentials|max-age))$/
+
+const toHeaders = (fields: ReadonlyArray<string>): Record<string, string | Array<string>> => {
+  const headers: Record<string, string | Array<string>> = Object.create(null)
+  for (let at = 0; at < fields.length; at += 2) {
+    const name = fields[at]?.toLowerCase() ?? ""
+    const value = fields[at + 1]?.trim() ?? ""
+    const earlier = headers[name]
+    if (earlier === undefined || single.test(name)) headers[name] = value
+    else headers[name] = name === "set-cookie" ? [earlier, value].flat() : `${String(earlier)}, ${value}`
+  }
+  // Node.js throws on this connection header, which HTTP/1.1 allows in a response.
+  if (headers["http2-settings"] !== undefined) delete headers["http2-settings"]
+  return headers
+}
+
 export class Http2Request implements Exchange.Request {
   readonly method: string
   readonly url: string
@@ -64,6 +82,8 @@ export class Http2Response implements Exchange.ResponseSink {
   driver: Exchange.Driver | undefined
   readonly #stream: Http2.ServerHttp2Stream
   readonly #beforeHead: () => void
+  #isStreaming = false
+  #trailers: ReadonlyArray<string> | undefined
 
   constructor(stream: Http2.ServerHttp2Stream, request: Http2Request, beforeHead: () => void) {
     this.req = request
@@ -97,18 +117,26 @@ export class Http2Response implements Exchange.ResponseSink {
   writeHead(status: number, fields: ReadonlyArray<string>): void {
     if (this.destroyed) return
     Exchange.validateFields(fields)
-    const headers: Record<string, string | Array<string>> = Object.create(null)
+    const headers = toHeaders(fields)
     headers[":status"] = String(status)
-    for (let at = 0; at < fields.length; at += 2) {
-      const name = fields[at]?.toLowerCase() ?? ""
-      const value = fields[at + 1]?.trim() ?? ""
-      const earlier = headers[name]
-      if (earlier === undefined) headers[name] = value
-      else headers[name] = name === "set-cookie" ? [earlier, value].flat() : `${String(earlier)}, ${value}`
-    }
+    const waitForTrailers = this.#isStreaming && headers["content-length"] === undefined
+    if (waitForTrailers) this.#stream.once("wantTrailers", () => this.#sendTrailers())
     this.#beforeHead()
-    this.#stream.respond(headers)
+    this.#stream.respond(headers, waitForTrailers ? { waitForTrailers } : undefined)
     this.statusCode = status
+  }
+
+  writeHints(fields: ReadonlyArray<string>): true {
+    this.#stream.additionalHeaders({ ...toHeaders(fields), ":status": 103 })
+    return true
+  }
+
+  setTrailers(fields: ReadonlyArray<string>): void {
+    this.#trailers = fields
+  }
+
+  #sendTrailers(): void {
+    if (!this.destroyed) this.#stream.sendTrailers(toHeaders(this.#trailers ?? []))
   }
 
   writeContinue(): void {
@@ -116,6 +144,7 @@ export class Http2Response implements Exchange.ResponseSink {
   }
 
   parts(): Writable | undefined {
+    this.#isStreaming = true
     return this.destroyed ? undefined : this.#stream
   }
 
@@ -143,6 +172,9 @@ export class Http2Response implements Exchange.ResponseSink {
   /** Tells the client to stop sending the request body after an early response (RFC 9113 8.1). */
   #discardBody(): void {
     this.#stream.resume()
-    setImmediate(() => this.req.complete || this.#stream.close())
+    const close = () => setImmediate(() => this.req.complete || this.#stream.close())
+    // Node.js takes another turn to send the trailers.
+    if (this.#isStreaming) setImmediate(close)
+    else close()
   }
 }

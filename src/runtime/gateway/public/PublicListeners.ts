@@ -7,6 +7,7 @@
  * Invariants: F3, M5. */
 import * as Net from "node:net"
 import { CertificateStore } from "../certificates/CertificateStore.ts"
+import type { Admission } from "../http/Admission.ts"
 import { Connection } from "../http/Connection.ts"
 import type { ConnectionLimit } from "../http/ConnectionLimit.ts"
 import * as HttpServer from "../http/HttpServer.ts"
@@ -32,7 +33,7 @@ export interface Options extends Settings {
   readonly unsealer: Unsealer
   readonly connectionLimit: ConnectionLimit
   readonly metrics: GatewayMetrics
-  readonly dispatcher: { readonly draining: boolean }
+  readonly dispatcher: { readonly draining: boolean; readonly admission: Pick<Admission, "accepted"> }
   readonly bootId: number
   readonly trustProxy: ReadonlyArray<string> | undefined
   readonly log: Log
@@ -77,7 +78,7 @@ export class PublicListeners implements Listeners.Group {
     if (options.publicTls !== undefined) {
       const [https, ingress] = [new PublicRouter("https", routing), new PublicRouter("h2", routing)]
       const newCallId = HttpServer.callIds(`${bootId.toString(36)}-h2-`)
-      const http2 = { connectionLimit, ingress, metrics, newCallId, state: dispatcher }
+      const http2 = { connectionLimit, ingress, metrics, newCallId, requests: router.requests, state: dispatcher }
       const tls = TlsServer.make({
         ...options,
         certificates,
@@ -120,6 +121,7 @@ export class PublicListeners implements Listeners.Group {
 
   #addServer(name: Name, allowHalfOpen: boolean, serve: (socket: Net.Socket) => void): void {
     const server = Net.createServer({ ...HttpServer.socketOptions, allowHalfOpen, pauseOnConnect: true }, (socket) => {
+      this.#options.dispatcher.admission.accepted()
       if (this.#held === undefined) serve(socket)
       else this.#held.set(socket.on("error", ignore), serve)
     })

@@ -58,7 +58,7 @@ describe("Frame", () => {
     const frame = Frame.encode(Frame.Data, 1)
     assert.strictEqual(collect([Uint8Array.of(9, ...frame.subarray(1))]).broken, "frame-version")
     assert.strictEqual(collect([Uint8Array.of(Frame.Version, 0, ...frame.subarray(2))]).broken, "frame-type")
-    assert.strictEqual(collect([Uint8Array.of(Frame.Version, 11, ...frame.subarray(2))]).broken, "frame-type")
+    assert.strictEqual(collect([Uint8Array.of(Frame.Version, 12, ...frame.subarray(2))]).broken, "frame-type")
     const large = new Uint8Array(Frame.HeaderBytes)
     Frame.writeHeader(large, 0, { type: Frame.Data, stream: 1, length: Frame.MaxPayload + 1 })
     assert.strictEqual(collect([large]).broken, "frame-size")
