@@ -106,7 +106,10 @@ export class Router {
       clock: options.dispatcher,
       clientOf: (exchange) => this.#identifyCaller(exchange).caller?.client
     })
-    this.#trust = TrustedProxies.trust(options.trustProxy, options.log)
+    this.#trust = TrustedProxies.trust(
+      options.trustProxy,
+      ({ fields, message }) => options.dispatcher.local.log("warn", message, fields)
+    )
     this.values.subscribe<Route>("domain", (record, route) => this.routes.update(record, route))
     const { bootId, fastHttp = true, keepAliveMs, metrics, dispatcher, read } = options
     const accept = (exchange: Exchange.Exchange) => this.#accept(exchange)

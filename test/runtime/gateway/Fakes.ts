@@ -33,8 +33,6 @@ export class FakeInstance implements Executor.Instance {
   readonly version: string
   readonly start = "prewarmed"
   readonly initMs = 2
-  /** Undefined for a server that is called on its port. */
-  readonly backlog: number | undefined
   readonly exited: Promise<Executor.ExitReason>
   stopped: string | undefined
   #exit: (reason: Executor.ExitReason) => void = () => {}
@@ -47,7 +45,7 @@ export class FakeInstance implements Executor.Instance {
   constructor(spec: Executor.StartSpec, id: string, handler: Handler) {
     this.id = id
     this.version = spec.version
-    this.backlog = spec.env["EVENT_LOOP"] === undefined ? undefined : 0
+    if (spec.env["EVENT_LOOP"] !== undefined) Object.assign(this, { backlog: 0 })
     this.exited = new Promise((done) => {
       this.#exit = done
     })
@@ -233,6 +231,8 @@ export class FakeControl {
   /** The `allow` list to include in admin responses. */
   methods: ReadonlyArray<string> | undefined
   bundlePath = "/bundle.mjs"
+  /** The directories of the volumes that this node may use. */
+  readonly volumes = new Map<string, string>()
 
   constructor(cluster: FakeCluster, self: Link.Member, clock = Clock.system) {
     const [link, gateway] = Channel.pair<GatewayApi, ControlApi>(undefined, clock)
@@ -309,7 +309,7 @@ export class FakeControl {
       },
       stopped: (version) => routes.get(version)?.delete(id),
       leaseEnd: (version) => leases.delete(version),
-      volume: (name, reply) => reply.end({ error: `${name} has no volume` }),
+      volume: (name, reply) => reply.end(this.volumes.get(name) ?? { error: `${name} has no volume` }),
       command: ignore,
       discarded: ignore,
       offerJob: ignore,

@@ -46,7 +46,7 @@ describe.each(["local", "forwarded"])("a %s call", (route) => {
     const open = async () => {
       const answer = call("/open")
       await sleep(100)
-      return { answer, stream: calls.at(-1)!.stream }
+      return { answer, stream: calls.at(-1)?.stream ?? expect.fail("no call arrived") }
     }
     /** Sends the first 1,000 bytes of a body. */
     const post = async (headers: Http.OutgoingHttpHeaders = {}) => {
@@ -98,7 +98,7 @@ describe.each(["local", "forwarded"])("a %s call", (route) => {
         const { response } = await site.post(headers)
         await site.sleep(100)
         expect(site.calls).toMatchObject([{ method: "POST", received: 1000 }])
-        Fakes.reply(site.calls[0]!.stream, "", { status: 401 })
+        for (const { stream } of site.calls) Fakes.reply(stream, "", { status: 401 })
         expect((await response).statusCode).toBe(401)
       }
     )
@@ -110,7 +110,7 @@ describe.each(["local", "forwarded"])("a %s call", (route) => {
     await site.sleep(300)
     expect(site.calls.filter(({ received }) => received === 1000)).toHaveLength(120)
     // A busy instance takes only 100 calls.
-    Object.assign(site.first.executor.started[0]!, { utilization: 1 })
+    for (const instance of site.first.executor.started) Object.assign(instance, { utilization: 1 })
     await site.sleep(2000)
     expect((await site.call()).text).toBe("page")
     for (const { request } of uploads) request.end()

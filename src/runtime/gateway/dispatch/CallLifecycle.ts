@@ -7,6 +7,7 @@ import type { InFlightCalls } from "./InFlightCalls.ts"
 
 export interface CallLifecycle {
   readonly calls: InFlightCalls
+  readonly connections: { forEach(visit: (call: Call) => void): void }
   readonly pools: ReadonlyMap<string, Pool>
   readonly directory: FunctionIndex
   readonly draining: boolean

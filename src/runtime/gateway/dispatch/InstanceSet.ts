@@ -116,11 +116,13 @@ export abstract class InstanceSet {
   /** Replaces every instance, so that the function picks up a changed secret. */
   replaceInstances(): Promise<void> {
     this.failedUntil = 0 // The new value may fix a failing start.
+    const { timeoutMs } = this.manifest.limits
     return Replacement.run({
       clock: this.#owner,
       slots: this.slots,
-      overlaps: !this.isSingle,
-      timeoutMs: this.manifest.limits.timeoutMs,
+      // `VolumeGate` withdraws an instance as soon as that holds up no visitor.
+      servesMs: Volume.isExclusive(this.manifest) ? timeoutMs : this.isSingle ? 0 : Replacement.overlapMs,
+      timeoutMs,
       start: async () => this.retired || this.isStandby ? undefined : this.start(),
       remove: (slot) => this.#remove(slot)
     })

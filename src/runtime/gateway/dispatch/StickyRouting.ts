@@ -88,7 +88,7 @@ export class StickyRouting {
     const isReachable = node !== undefined && (node.id === self || peers.load(node) >= 0)
     if (isReachable) this.#missingSince.delete(name)
     if (node?.id === self) {
-      return this.#volumes.isDisplaced(call.pool.manifest) && live
+      return this.#volumes.holdsBack(call.pool.manifest) && live
         ? this.#park(call)
         : this.#runHere(call)
     }

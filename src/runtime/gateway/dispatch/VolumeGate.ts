@@ -1,7 +1,8 @@
 /** Lets instances and tasks use the volumes on this node, and stops them when a volume is moved or replaced.
  *
  * Unless the user asked for several instances, one stops before the next starts, even during a deploy, because many
- * apps keep their data in memory or lock their files. Calls wait in the meantime. Invariants: V1. */
+ * apps keep their data in memory or lock their files. Calls wait in the meantime; see `Cutover`.
+ * Invariants: V1. */
 import * as Clock from "../../../library/os/Clock.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
@@ -10,12 +11,13 @@ import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as Volume from "../../../platform/functions/protocol/Volume.ts"
 import type { Pool } from "./Call.ts"
 import type { CallLifecycle } from "./CallLifecycle.ts"
+import { Cutover, type Options as CutoverOptions } from "./Cutover.ts"
 
 const pollMs = 20
 
 type User = Executor.Instance | Executor.Task
 
-interface Options extends Clock.Clock {
+interface Options extends CutoverOptions {
   readonly self: string
   readonly link: ControlLink
 }
@@ -26,6 +28,7 @@ interface State {
   /** The last start or release. They take turns. */
   last: Promise<unknown>
   releases: number
+  cutover?: Cutover | undefined
 }
 
 export class VolumeGate {
@@ -61,6 +64,12 @@ export class VolumeGate {
       : !checked.some((_) => _.manifest.version === manifest.version)
   }
 
+  /** Whether a version's new calls have to wait. */
+  holdsBack(manifest: Link.Version): boolean {
+    const cutover = this.#states.get(manifest.name)?.cutover
+    return cutover === undefined ? this.isDisplaced(manifest) : !cutover.isServing
+  }
+
   /** Calls `start` with the version's volume, if it has one. Rejects with `no-volume` if this node may not use it. */
   async use<A extends User>(
     manifest: Link.Version,
@@ -78,11 +87,12 @@ export class VolumeGate {
     if (typeof root !== "string") throw refuse(root?.error ?? "the node is shutting down")
     const isAlone = kind === "release" && this.locations.get(name)?.stopsForRelease === true
     const started = this.#inTurn(state, async () => {
-      if (isAlone) await this.#stop(name, () => true)
+      if (isAlone) await this.#cutOver(manifest, () => true)
       if (kind === "instance" && Volume.isExclusive(manifest)) {
         if (this.isDisplaced(manifest)) throw refuse(`another version of ${name} is using the volume`)
         for (const pool of this.#poolsOf(name)) if (pool.manifest.version !== manifest.version) pool.heldUntil = 0
-        await this.#stop(name, (user) => "isIdle" in user)
+        await this.#cutOver(manifest, (user) => "isIdle" in user, () => this.isDisplaced(manifest))
+        if (this.isDisplaced(manifest)) throw refuse(`another version of ${name} is using the volume`)
       }
       const user = await start({ root, paths })
       state.users.set(user, timeoutMs)
@@ -100,7 +110,10 @@ export class VolumeGate {
   release(name: string): Promise<void> {
     const state = this.#stateOf(name)
     state.releases++
-    return this.#inTurn(state, () => this.#stop(name, () => true))
+    return this.#inTurn(state, async () => {
+      await Clock.sleep(this.#options, 0) // An instance that has just started joins its pool first.
+      await this.#stop(name, () => true, false)
+    })
   }
 
   #stateOf(name: string): State {
@@ -119,14 +132,37 @@ export class VolumeGate {
     return result
   }
 
-  async #stop(name: string, isSelected: (user: User) => boolean): Promise<void> {
+  /** Stops the running instances at a quiet moment, unless the reason for that has gone by then. */
+  async #cutOver(
+    { limits, name }: Link.Version,
+    isSelected: (user: User) => boolean,
+    isCanceled = (): boolean => false
+  ): Promise<void> {
+    const state = this.#stateOf(name)
+    const { releases } = state
+    const cutover = state.cutover = new Cutover(name, this.#options, this.#lifecycle)
+    const hasWaitingCalls = (): boolean => this.#poolsOf(name).some((_) => _.slots.length === 0 && _.queue.size > 0)
+    try {
+      await Clock.sleep(this.#options, 0) // An instance that has just started joins its pool first.
+      const withinMs = Math.max(limits.timeoutMs, ...state.users.values())
+      await cutover.awaitQuiet(withinMs, () => state.releases !== releases || isCanceled() || hasWaitingCalls())
+    } finally {
+      state.cutover = undefined
+    }
+    if (!isCanceled()) await this.#stop(name, isSelected, true)
+  }
+
+  async #stop(name: string, isSelected: (user: User) => boolean, endsCalls: boolean): Promise<void> {
     const { now } = this.#options
     const { users } = this.#stateOf(name)
-    await Clock.sleep(this.#options, 0) // An instance that has just started joins its pool first.
     for (const pool of this.#poolsOf(name)) if (pool.manifest.options?.volumes !== undefined) pool.withdraw()
+    const cutover = new Cutover(name, this.#options, this.#lifecycle)
+    cutover.closeStreams()
+    // An app may take no notice that a call has ended, and would then never seem idle.
+    const isAbrupt = endsCalls && cutover.endCalls() > 0
     await Promise.all(
       [...users].filter(([user]) => isSelected(user)).map(async ([user, timeoutMs]) => {
-        const deadline = now() + timeoutMs
+        const deadline = now() + (isAbrupt ? 0 : timeoutMs)
         while ("isIdle" in user && user.isClosed !== true && now() < deadline && !await user.isIdle(100)) {
           await Clock.sleep(this.#options, pollMs)
         }

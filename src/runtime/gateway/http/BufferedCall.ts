@@ -51,7 +51,7 @@ export abstract class BufferedCall extends Call {
       },
       onRoom: () => this.drained(),
       onError: () => driver.fail(this, "unavailable")
-    // A player often asks for the rest of a video, and then reads only a little of it.
+      // A player often asks for the rest of a video, and then reads only a little of it.
     }, head.length === undefined || head.status === 206 ? maxStreamBytes : maxBodyBytes)
     this.drained()
   }

@@ -9,7 +9,10 @@ const understands = ({ headers, httpVersionMinor }: Exchange.Request): boolean =
   httpVersionMinor > 0 && !confused.test(headers["user-agent"] ?? "") &&
   (headers["x-forwarded-for"] ?? headers["x-real-ip"] ?? headers["forwarded"] ?? headers["via"]) === undefined
 
-export const send = ({ request, response }: Exchange.Exchange<Exchange.ResponseSink>, fields: ReadonlyArray<string>): void => {
+export const send = (
+  { request, response }: Exchange.Exchange<Exchange.ResponseSink>,
+  fields: ReadonlyArray<string>
+): void => {
   if (fields.length === 0 || response.headersSent || response.destroyed) return
   if (response.writeHints?.(fields) === true || !understands(request)) return
   const lines = fields.map((text, at) => at % 2 === 0 ? `${text}: ` : `${text}\r\n`).join("")

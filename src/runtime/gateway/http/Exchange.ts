@@ -24,7 +24,9 @@ export class Response extends NodeHttp.ServerResponse {
   }
 
   setTrailers(fields: ReadonlyArray<string>): void {
-    this.addTrailers(fields.flatMap((name, at): Array<[string, string]> => at % 2 ? [] : [[name, fields[at + 1] ?? ""]]))
+    this.addTrailers(
+      fields.flatMap((name, at): Array<[string, string]> => at % 2 ? [] : [[name, fields[at + 1] ?? ""]])
+    )
   }
 
   /** Destroys the response. Unlike Node.js, this emits `close` even for a pipelined response that is still queued. */

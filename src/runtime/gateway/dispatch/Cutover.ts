@@ -1,0 +1,98 @@
+/** Empties the instances of a function that must stop before its next instance starts.
+ *
+ * Visitors wait from the moment that the old instance stops taking calls, so it keeps serving while any slow call is in
+ * progress. Once there is none, new calls are held back briefly, and are let in again if the rest do not finish either.
+ * Subscriptions never finish, so they are closed, and their clients reconnect. */
+import * as Clock from "../../../library/os/Clock.ts"
+import * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import type { Call } from "./Call.ts"
+import type { CallLifecycle } from "./CallLifecycle.ts"
+import type { Owner } from "./InstancePool.ts"
+
+const pollMs = 20
+/** A call that has run this long is slow. It is also how long new calls are held back for one that is not. */
+const slowMs = 1000
+/** How long the last calls get if there never was a quiet moment. */
+const lastChanceMs = 3000
+
+export interface Options extends Clock.Clock {
+  readonly log: Owner<Call>["log"]
+}
+
+export class Cutover {
+  /** Whether new calls may go to the old instances. */
+  isServing = true
+  readonly #name: string
+  readonly #options: Options
+  readonly #lifecycle: CallLifecycle
+
+  constructor(name: string, options: Options, lifecycle: CallLifecycle) {
+    this.#name = name
+    this.#options = options
+    this.#lifecycle = lifecycle
+  }
+
+  /** Resolves once new calls are held back, and the others have finished or had their last chance. It stops looking for
+   * a quiet moment after `withinMs`, or once `isUrgent`. */
+  async awaitQuiet(withinMs: number, isUrgent: () => boolean): Promise<void> {
+    const { now } = this.#options
+    for (const deadline = now() + withinMs; now() < deadline && !isUrgent();) {
+      if (this.#listFinite().every(({ startedAt }) => now() - startedAt < slowMs)) {
+        if (await this.#holdBack(slowMs)) return
+        this.isServing = true
+        await Clock.sleep(this.#options, slowMs / 2) // The calls that were held back retry within this time.
+      } else await Clock.sleep(this.#options, pollMs)
+    }
+    await this.#holdBack(lastChanceMs)
+  }
+
+  async #holdBack(forMs: number): Promise<boolean> {
+    const deadline = this.#options.now() + forMs
+    this.isServing = false
+    while (this.#listFinite().length > 0) {
+      if (this.#options.now() >= deadline) return false
+      await Clock.sleep(this.#options, pollMs)
+    }
+    return true
+  }
+
+  /** Closes the WebSockets, the long-lived streams and the subscriptions to events. */
+  closeStreams(): void {
+    this.#lifecycle.connections.forEach((call) => this.#isLocal(call) && this.#lifecycle.fail(call, "draining"))
+    this.#lifecycle.calls.forEach((call) =>
+      this.#isLocal(call) && isSubscription(call) && this.#lifecycle.fail(call, "draining")
+    )
+  }
+
+  /** Ends the remaining calls, and returns their number. Those that are safe to repeat go to the next instance. */
+  endCalls(): number {
+    const calls = this.#listFinite()
+    for (const call of calls) {
+      const { info: { callId }, pool: { manifest: { name, version } }, replayable } = call
+      if (!call.replied && call.dispatchState.idempotent && replayable) {
+        call.upstream?.cancel()
+        this.#lifecycle.release(call)
+        this.#lifecycle.step(call, { _tag: "InstanceLost", replayable })
+        continue
+      }
+      const cause = "the call was cut off because the next instance needs the volume; " +
+        "if the app can share its files, deploy it with --instances 2"
+      this.#options.log("warn", Executor.logged.failure, { function: name, version, callId, cause })
+      this.#lifecycle.fail(call, "draining", { message: "the app is restarting", begun: true })
+    }
+    return calls.length
+  }
+
+  #isLocal({ pool: { manifest }, slot }: Call): boolean {
+    return slot !== undefined && manifest.name === this.#name && manifest.options?.volumes !== undefined
+  }
+
+  #listFinite(): ReadonlyArray<Call> {
+    const found: Array<Call> = []
+    this.#lifecycle.calls.forEach((call) => this.#isLocal(call) && !isSubscription(call) && found.push(call))
+    return found
+  }
+}
+
+/** Events in response to a POST are its result, such as the answer of a language model, and come to an end. */
+const isSubscription = (call: Call): boolean => call.info.method === "GET" && call.content === "events"
