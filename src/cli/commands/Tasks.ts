@@ -21,6 +21,7 @@ import type * as OptionFlags from "../options/OptionFlags.ts"
 import * as ScheduleOption from "../options/ScheduleOption.ts"
 import * as Progress from "../output/Progress.ts"
 import * as Report from "../output/Report.ts"
+import * as RunMasking from "../output/RunMasking.ts"
 import { Session } from "../Session.ts"
 import * as Inspect from "./Inspect.ts"
 import * as Versions from "./Versions.ts"
@@ -117,19 +118,33 @@ export const start = Effect.fn("Tasks.start")(function*(flags: Flags) {
 })
 
 export const run = Effect.fn("Tasks.run")(
-  function*(flags: Flags & RunInput.Flags & { readonly command: ReadonlyArray<string> }) {
+  function*(flags: Flags & RunInput.Flags & RunMasking.Flags & { readonly command: ReadonlyArray<string> }) {
     const session = yield* Session
     const { params, server } = yield* connect(flags)
     const line = (flags.command.length === 1 ? flags.command : flags.command.map(Scripts.quote)).join(" ")
-    const { payload, forward, failed } = yield* RunInput.make(server, params, { ...flags, line })
+    const masking = yield* RunMasking.make(server, flags)
+    const { failed, forward, payload, warnIfUnread } = yield* RunInput.make(server, params, { ...flags, line })
     const printJson = (event: object) => session.print(`${Formatter.formatJson(event)}\n`)
-    const onEvent: typeof ProgressStream.print = (event) =>
-      event.event === "input" ? forward(event) : flags.json ? printJson(event) : ProgressStream.print(event, true)
+    const onEvent: typeof ProgressStream.print = (event) => {
+      masking.watch(event)
+      return event.event === "input"
+        ? forward(event)
+        : flags.json
+        ? printJson(event)
+        : ProgressStream.print(event, true)
+    }
     const { read } = yield* Effect.raceFirst(
-      post(server, "POST /system/functions/:name/run", { params, payload }, onEvent),
+      post(
+        server,
+        "POST /system/functions/:name/run",
+        { params, payload: { ...payload, unmasked: masking.unmasked } },
+        onEvent
+      ),
       failed
     )
-    const { exitCode, message } = yield* read(TaskSchemas.Ran, "the command")
+    const { exitCode, inputRead, masked, message } = yield* read(TaskSchemas.Ran, "the command")
+    yield* masking.warn(masked)
+    yield* warnIfUnread(inputRead)
     if (flags.json) yield* printJson({ event: "exit", exitCode, message })
     if (exitCode !== 0) return yield* new CommandError({ message: `the command ${message}`, exitCode, printed: true })
   },

@@ -8,6 +8,7 @@ import type { Readable } from "node:stream"
 import { ReadStream } from "node:tty"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as TaskSchemas from "../../platform/admin/TaskSchemas.ts"
+import * as TaskLink from "../../platform/functions/protocol/TaskLink.ts"
 import { quote } from "../../platform/functions/Scripts.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as OldNodes from "../client/OldNodes.ts"
@@ -33,31 +34,49 @@ const isRedirected = (stdin: Readable): boolean =>
   "fd" in stdin && typeof stdin.fd === "number" && !fstatSync(stdin.fd).isCharacterDevice()
 
 const withTerminal = (line: string, { env, terminal }: Session["Service"]): string => {
-  const inner = `stty rows ${terminal.rows() || 24} cols ${terminal.columns() || 80}; ${line}`
-  return `TERM=${quote(env["TERM"] ?? "xterm")} SHELL=\${BASH:-/bin/sh} exec script -qefc ${quote(inner)} /dev/null`
+  const inner = `stty rows ${terminal.rows() || 24} cols ${terminal.columns() || 80} iutf8; ${line}`
+  const variables = `TERM=${quote(env["TERM"] ?? "xterm")} LANG=\${LANG:-C.UTF-8} SHELL=\${BASH:-/bin/sh}`
+  return `${variables} exec script -qefc ${quote(inner)} /dev/null`
 }
 
-const send = Effect.fnUntraced(
-  function*(server: URL, params: { readonly name: string }, { id, node }: Target, stdin: Readable) {
-    const write = (data: Buffer) =>
-      AdminClient.call(server, "POST /system/functions/:name/input", {
-        params,
-        payload: { id, node, base64: data.toString("base64") },
-        reads: TaskSchemas.Written,
-        timeout: "1 day" // The command may be slow to read.
-      })
-    const unreadable = (cause: unknown) => new CommandError({ message: `cannot read stdin: ${String(cause)}` })
-    // Ending this iterator would wait for the next input, so the stream is destroyed instead.
-    const chunks: AsyncIterator<Buffer> = stdin[Symbol.asyncIterator]()
-    yield* Stream.fromAsyncIterable({ [Symbol.asyncIterator]: () => ({ next: () => chunks.next() }) }, unreadable).pipe(
-      Stream.buffer({ capacity: maxPieceBytes / 65_536 }),
-      Stream.chunks,
-      Stream.map((pieces) => Buffer.concat(pieces)),
-      Stream.concat(Stream.succeed(Buffer.alloc(0))),
-      Stream.runForEachWhile((data) => Effect.map(write(data), ({ isOpen }) => isOpen))
-    )
+const writer = (server: URL, params: { readonly name: string }, { id, node }: Target) => (data: Buffer) =>
+  AdminClient.call(server, "POST /system/functions/:name/input", {
+    params,
+    payload: { id, node, base64: data.toString("base64") },
+    reads: TaskSchemas.Written,
+    timeout: "1 day" // The command may be slow to read.
+  })
+
+type Write = ReturnType<typeof writer>
+
+const send = (write: Write, stdin: Readable, onRead: (bytes: number) => void) => {
+  const unreadable = (cause: unknown) => new CommandError({ message: `cannot read stdin: ${String(cause)}` })
+  // Ending this iterator would wait for the next input, so the stream is destroyed instead.
+  const chunks: AsyncIterator<Buffer> = stdin[Symbol.asyncIterator]()
+  const next = () =>
+    chunks.next().then((result) => {
+      if (result.done !== true) onRead(result.value.length)
+      return result
+    })
+  return Stream.fromAsyncIterable({ [Symbol.asyncIterator]: () => ({ next }) }, unreadable).pipe(
+    Stream.buffer({ capacity: maxPieceBytes / 65_536 }),
+    Stream.chunks,
+    Stream.map((pieces) => Buffer.concat(pieces)),
+    Stream.concat(Stream.succeed(Buffer.alloc(0))),
+    Stream.runForEachWhile((data) => Effect.map(write(data), ({ isOpen }) => isOpen))
+  )
+}
+
+/** Sends the window's size whenever it changes. An older node would type the message into the command. */
+const followSize = Effect.fnUntraced(function*(server: URL, write: Write, { terminal }: Session["Service"]) {
+  const sizeNow = () => TaskLink.resize(terminal.rows() || 24, terminal.columns() || 80)
+  let sent = sizeNow()
+  if (!(yield* Effect.isSuccess(OldNodes.reject(server, "resizing", FeatureLevel.v4)))) return
+  for (;;) {
+    yield* Effect.sleep("200 millis")
+    if (sizeNow() !== sent) yield* write(Buffer.from(sent = sizeNow()))
   }
-)
+})
 
 /** Returns the request's payload, and `forward`, which starts to send the input. If that fails, so does `failed`, because
  * the command must not mistake part of its input for all of it. */
@@ -76,6 +95,7 @@ export const make = Effect.fnUntraced(function*(
       onFailure: ({ message }) =>
         Effect.as(DeployReport.warn(`the command's input is empty, because ${message}`), false)
     })))
+  let takenBytes = 0
   const forward = (target: Target) =>
     Effect.gen(function*() {
       if (stdin === undefined) return
@@ -83,16 +103,33 @@ export const make = Effect.fnUntraced(function*(
       yield* Effect.addFinalizer(() =>
         Effect.sync(() => void (stdin instanceof ReadStream ? stdin.setRawMode(false) : stdin).destroy())
       )
-      yield* Effect.forkScoped(
-        Effect.catch(send(server, params, target, stdin), (error) => Deferred.fail(failure, error))
-      )
+      const write = writer(server, params, target)
+      const sending = send(write, stdin, (bytes) => takenBytes += bytes)
+      yield* Effect.forkScoped(Effect.catch(sending, (error) => Deferred.fail(failure, error)))
+      if (tty) {
+        yield* Effect.forkScoped(
+          Effect.catch(followSize(server, write, session), (error) => Deferred.fail(failure, error))
+        )
+      }
     }).pipe(Scope.provide(scope))
   if (!hasInput && stdin instanceof ReadStream) {
     yield* session.printError("hint: to type into the command, pass --tty\n")
   }
   return {
-    payload: { command: tty ? withTerminal(line, session) : line, hasInput: hasInput || undefined },
+    payload: {
+      command: tty ? withTerminal(line, session) : line,
+      hasInput: hasInput || undefined,
+      isTerminal: tty || undefined
+    },
     forward,
-    failed: Deferred.await(failure)
+    failed: Deferred.await(failure),
+    /** The input may have been meant for the script that runs `shoal`, as in a `while read` loop. */
+    warnIfUnread: (readBytes: number | undefined) => {
+      const unread = takenBytes + (stdin?.readableLength ?? 0) - (readBytes ?? Infinity)
+      return tty || unread <= 0 ? Effect.void : DeployReport.warn(
+        `the command did not read ${unread} bytes that were taken from stdin; ` +
+          "in a loop or a piped script, pass --no-input to leave them for the next command"
+      )
+    }
   }
 })

@@ -1,6 +1,6 @@
-/** Gives a child process real pipes for its output.
+/** Gives a child process real pipes for its standard streams.
  *
- * What Node.js calls a pipe is a socket pair, which Linux cannot open as /dev/stdout or /dev/stderr. Node.js has no
+ * What Node.js calls a pipe is a socket pair, which Linux cannot open as /dev/stdin or /dev/stdout. Node.js has no
  * binding for `pipe(2)`, so this module uses FIFOs and deletes their names at once. */
 import { type ChildProcess, execFileSync } from "node:child_process"
 import * as Fs from "node:fs"
@@ -29,16 +29,61 @@ const refill = (): void => {
   }
 }
 
-/** Calls `spawn` with the `stdio` entries for standard output and standard error. The child's `close` event does not
- * wait for these streams; use `whenClosed`. */
-export const attach = (spawn: (stdout: number | "pipe", stderr: number | "pipe") => ChildProcess): ChildProcess => {
+const take = (count: number): ReadonlyArray<Pipe> => {
   try {
     // A worker thread would close the descriptors again when it exits.
-    if (unused.length < 2 && isMainThread && process.platform === "linux") refill()
+    if (unused.length < count && isMainThread && process.platform === "linux") refill()
   } catch {
     // Without `mkfifo` or a temporary directory, sockets still serve every program that uses its descriptors.
   }
-  const [out, err] = unused.length < 2 ? [] : unused.splice(0, 2)
+  return unused.length < count ? [] : unused.splice(0, count)
+}
+
+export interface Input {
+  /** The child's `stdio` entry. */
+  readonly reader: number
+  readonly writer: Net.Socket
+  /** Frees the pipe, and returns the number of bytes that were left in it. */
+  readonly close: () => number
+}
+
+const reopenMs = 100
+
+/** Opens a pipe for a child's standard input, if that is possible. */
+export const openInput = (): Input | undefined => {
+  const [pipe] = take(1)
+  if (pipe === undefined) return undefined
+  const [reader, fd] = pipe
+  const { O_NONBLOCK, O_RDONLY, O_WRONLY } = Fs.constants
+  const reopen = (flags: number): number => Fs.openSync(`/proc/self/fd/${reader}`, flags | O_NONBLOCK)
+  const writer = new Net.Socket({ fd, readable: false, writable: true })
+  // Opening a FIFO, unlike a pipe, waits for a writer. So one keeps appearing after the input has ended.
+  const timer = setInterval(() => {
+    try {
+      if (writer.destroyed) Fs.closeSync(reopen(O_WRONLY))
+    } catch {
+      // The process is out of descriptors. The next attempt may succeed.
+    }
+  }, reopenMs).unref()
+  const close = (): number => {
+    clearInterval(timer)
+    writer.destroy()
+    let rest: number | undefined
+    try {
+      return Fs.readSync(rest = reopen(O_RDONLY), Buffer.alloc(1024 * 1024))
+    } catch {
+      return 0 // The pipe is empty.
+    } finally {
+      for (const open of [reader, rest]) if (open !== undefined) Fs.closeSync(open)
+    }
+  }
+  return { reader, writer: writer.once("finish", () => writer.destroy()), close }
+}
+
+/** Calls `spawn` with the `stdio` entries for standard output and standard error. The child's `close` event does not
+ * wait for these streams; use `whenClosed`. */
+export const attach = (spawn: (stdout: number | "pipe", stderr: number | "pipe") => ChildProcess): ChildProcess => {
+  const [out, err] = take(2)
   if (out === undefined || err === undefined) return spawn("pipe", "pipe")
   const [stdout, stderr] = [out, err].map(([fd]) => new Net.Socket({ fd, readable: true, writable: false }))
   try {

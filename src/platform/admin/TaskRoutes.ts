@@ -125,7 +125,7 @@ const findLive = (name: string, feature: string, level = FeatureLevel.v2) =>
     ))
 
 const run = Effect.fnUntraced(function*(placer: Service, request: RouteRequest<"functions.run">) {
-  const { grant, params: { name }, payload: { command, hasInput } } = request
+  const { grant, params: { name }, payload: { command, hasInput, isTerminal, unmasked } } = request
   const manifest = yield* findLive(name, "running a command")
   // The command can read the version's secrets.
   yield* Permissions.require(grant, "secrets", Object.values(manifest.options?.secrets ?? {}))
@@ -140,8 +140,18 @@ const run = Effect.fnUntraced(function*(placer: Service, request: RouteRequest<"
   })
   yield* ProgressStream.step(`running on ${yield* placer.runner.nodeOf(manifest)} (${name} ${version.slice(0, 12)})`)
   const input = hasInput === true ? `${name}/${yield* Random.nextIntBetween(0, 2 ** 48)}` : undefined
-  const { code, message } = yield* execute(placer, manifest, { command, input })
-  return { exitCode: code, message }
+  const { code, inputRead, isMasked, message } = yield* execute(placer, manifest, {
+    command,
+    input,
+    isTerminal,
+    unmasked
+  })
+  return {
+    exitCode: code,
+    message,
+    ...(isMasked !== undefined && { masked: isMasked }),
+    ...(inputRead !== undefined && { inputRead })
+  }
 })
 
 /** Restarts a function on one node after another, and stops at the first failure. */

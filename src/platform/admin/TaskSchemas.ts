@@ -29,7 +29,14 @@ export const Variables = Schema.Array(Schema.Struct({
 }))
 
 /** With `hasInput`, the response has an `input` event, and the command's input stays open until it is closed. */
-export const Run = Schema.Struct({ command: Tasks.Command, hasInput: Schema.optionalKey(Schema.Boolean) })
+export const Run = Schema.Struct({
+  command: Tasks.Command,
+  hasInput: Schema.optionalKey(Schema.Boolean),
+  /** Whether the command opens a terminal, whose output must not be held back. */
+  isTerminal: Schema.optionalKey(Schema.Boolean),
+  /** The streams in which secrets are not masked. */
+  unmasked: Schema.optionalKey(Schema.Array(Schema.Literals(["stdout", "stderr"])))
+})
 
 /** `node` and `id` come from the `input` event. Empty data closes the input. */
 export const Input = Schema.Struct({ node: Schema.String, id: Schema.String, base64: Schema.Uint8ArrayFromBase64 })
@@ -56,7 +63,14 @@ export const Progress = Schema.Union([
 ])
 export type Progress = typeof Progress.Type
 
-export const Ran = Schema.Struct({ exitCode: Schema.Int, message: Schema.String })
+export const Ran = Schema.Struct({
+  exitCode: Schema.Int,
+  message: Schema.String,
+  /** Whether masking changed the output. */
+  masked: Schema.optionalKey(Schema.Boolean),
+  /** How many bytes of its input the command read. */
+  inputRead: Schema.optionalKey(Schema.Int)
+})
 
 export const Restarted = Schema.Struct({
   name: Schema.String,

@@ -11,6 +11,10 @@ export interface Invocation {
   readonly label?: string | undefined
   /** Names the task's standard input, so that a client can write to it. Without it, the input is empty. */
   readonly input?: string | undefined
+  /** Whether the command opens a terminal. Its input may then contain `resize` messages. */
+  readonly isTerminal?: boolean | undefined
+  /** The streams whose secrets are not masked. Log lines are masked regardless. */
+  readonly unmasked?: ReadonlyArray<Output["stream"]> | undefined
 }
 
 export interface Output {
@@ -27,6 +31,10 @@ export interface Exit {
   readonly message: string
   /** Names the data that the command wrote outside the volume, and says how to keep it. */
   readonly warning?: string
+  /** Whether masking changed the output. Nodes older than 0.6.0 send neither this nor `inputRead`. */
+  readonly isMasked?: boolean
+  /** How many bytes of its input the command read. */
+  readonly inputRead?: number
 }
 
 export interface Run extends Invocation {
@@ -52,6 +60,15 @@ export type Event =
   /** The command has been spawned, or an instance has been replaced. */
   | { readonly _tag: "Started" }
   | { readonly _tag: "Output" } & Output
+
+/** A piece of input that sets the terminal's size instead of being typed. It follows xterm's in-band report. */
+export const resize = (rows: number, columns: number): string => `\u001b[48;${rows};${columns}t`
+
+/** Returns the rows and columns if a whole piece of input is a `resize` message. */
+export const readResize = (text: string): readonly [string, string] | undefined => {
+  const [, rows, columns] = text.startsWith("\u001b") ? /^\[48;(\d{1,4});(\d{1,4})t$/.exec(text.slice(1)) ?? [] : []
+  return rows === undefined || columns === undefined ? undefined : [rows, columns]
+}
 
 export const stopped: Exit = { kind: "stopped", code: 1, message: "was stopped" }
 

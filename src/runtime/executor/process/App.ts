@@ -209,6 +209,7 @@ export class App {
     // Without a sandbox, a command may have another program open the port, as `docker run` does.
     if (sandbox !== undefined) await PortOwner.verify(this.#port, leader ? ProcessGroup.membersOf(leader, 0) : [])
     this.#isReady = true
+    Ports.checkProtocol(host, this.#port, this.#warn)
     if (await Ports.isExposed(this.#port)) this.#warn(exposed)
     if (!this.#stopping.signal.aborted) send({ _tag: "Listening", id, host, port: this.#port })
   }

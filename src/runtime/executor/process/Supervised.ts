@@ -26,7 +26,8 @@ export interface Options {
   readonly isNode?: boolean
   /** Whether to open a pipe at `Control.messageDescriptor`. */
   readonly hasMessagePipe?: boolean
-  readonly hasInput?: boolean
+  /** The `stdio` entry for standard input, which is empty by default. */
+  readonly stdin?: number | "pipe" | undefined
   readonly sandbox?: Confinement | undefined
   /** Called when the group's memory use has changed. */
   readonly onMemory?: (mb: number) => void
@@ -73,7 +74,7 @@ export class Supervised {
     this.#sandbox = options.sandbox
     const child = this.child = Pipes.attach((stdout, stderr) => {
       const stdio = [
-        options.hasInput === true ? "pipe" : "ignore",
+        options.stdin ?? "ignore",
         stdout,
         stderr,
         hasMessagePipe === true ? "pipe" : "ignore"

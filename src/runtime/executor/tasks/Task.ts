@@ -14,7 +14,7 @@ export interface Settings {
 }
 
 export const run = (spec: Executor.TaskSpec, { graceMs, memory, nice, onLog, supervisor }: Settings): Executor.Task => {
-  const { command, env, input, label, limits: { memoryMb }, name, onOutput, timeoutMs, version } = spec
+  const { command, env, input, isTerminal, label, limits: { memoryMb }, name, onOutput, timeoutMs, version } = spec
   const ended = Promise.withResolvers<TaskLink.Exit>()
   const resident = {
     memoryMb: 0,
@@ -25,7 +25,7 @@ export const run = (spec: Executor.TaskSpec, { graceMs, memory, nice, onLog, sup
       supervisor.killGroup(id)
     }
   }
-  const task = { command, env, graceMs, input, label, memoryMb, nice, timeoutMs }
+  const task = { command, env, graceMs, input, isTerminal, label, memoryMb, nice, timeoutMs }
   const writes: Array<(isOpen: boolean) => void> = []
   const id = supervisor.runTask(
     { ...task, ...Control.originOf(spec), isStreamed: onOutput !== undefined },

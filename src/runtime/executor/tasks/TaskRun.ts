@@ -4,8 +4,9 @@
  * so a slow reader slows down only this command, and log lines are rate-limited). */
 import { constants } from "node:os"
 import * as Path from "node:path"
-import { PassThrough, type Readable } from "node:stream"
+import { PassThrough, type Readable, type Writable } from "node:stream"
 import { setTimeout as sleep } from "node:timers/promises"
+import * as Pipes from "../../../library/os/Pipes.ts"
 import * as TaskLink from "../../../platform/functions/protocol/TaskLink.ts"
 import * as UnsavedData from "../../../platform/functions/UnsavedData.ts"
 import type * as Control from "../channel/Control.ts"
@@ -17,6 +18,7 @@ import * as ProcessGroup from "../process/ProcessGroup.ts"
 import { type Confinement, type Ending, Supervised, wasKilled } from "../process/Supervised.ts"
 import { WorkDirectories } from "../process/WorkDirectories.ts"
 import type { Profile } from "../sandbox/Sandbox.ts"
+import * as Terminal from "./Terminal.ts"
 
 type Stream = TaskLink.Output["stream"]
 
@@ -36,6 +38,8 @@ export class TaskRun {
   /** Why the task is being stopped. */
   #reason: TaskLink.Exit | undefined
   #group: Supervised | undefined
+  #stdin: Writable | null | undefined
+  #inputBytes = 0
   #wasKilled = false
 
   constructor(spec: Control.Run, profile: Profile | undefined, send: (message: Control.ToAgent) => void) {
@@ -62,9 +66,14 @@ export class TaskRun {
   }
 
   write(data: Buffer): void {
-    const stdin = this.#group?.child.stdin
-    const written = (error?: Error | null) => this.#send({ _tag: "Written", id: this.#spec.id, isOpen: !error })
-    if (stdin?.writable !== true) written(new Error("closed"))
+    const stdin = this.#stdin
+    const size = this.#spec.isTerminal === true ? TaskLink.readResize(data.toString("latin1", 0, 32)) : undefined
+    const written = (error?: Error | null) => {
+      if (!error) this.#inputBytes += data.length
+      this.#send({ _tag: "Written", id: this.#spec.id, isOpen: !error })
+    }
+    if (stdin?.writable !== true || this.#group?.pid === undefined) written(new Error("closed"))
+    else if (size !== undefined) void Terminal.resize(this.#group.pid, size).then(() => written())
     else if (data.length === 0) stdin.end(written)
     else stdin.write(data, written)
   }
@@ -105,15 +114,18 @@ export class TaskRun {
     const command = this.#spec.command ?? script ?? own ?? (entry && ["node", Path.join(root, entry)])
     if (!command) return TaskLink.failed("could not start: the app has no start command")
     const prepared = CommandLine.prepare({ root, command, env, memoryMb })
+    const hasInput = this.#spec.input !== undefined
+    const input = hasInput ? Pipes.openInput() : undefined
     const group = this.#group = new Supervised({
       ...prepared,
       env: data.environment(prepared.env),
       memoryMb,
       nice,
       sandbox,
-      hasInput: this.#spec.input !== undefined,
+      stdin: hasInput ? input?.reader ?? "pipe" : undefined,
       onMemory: (mb) => this.#send({ _tag: "Memory", id, mb })
     })
+    this.#stdin = input?.writer.on("error", () => {}) ?? group.child.stdin // The write's callback gets the error.
     if (group.pid !== undefined) this.#send({ _tag: "Group", id, pid: group.pid })
     if (group.pid !== undefined) data.track(group.pid)
     const timer = timeoutMs === undefined ? undefined : setTimeout(
@@ -126,8 +138,9 @@ export class TaskRun {
     this.#group = undefined
     this.#wasKilled = this.#reason === undefined && wasKilled(ending)
     const exit = this.#reason ?? toExit(ending, memoryMb)
+    const inputRead = Math.max(0, this.#inputBytes - (input?.close() ?? 0))
     await relayed
-    return exit
+    return hasInput ? { ...exit, inputRead } : exit
   }
 
   async #relay(group: Supervised): Promise<void> {

@@ -1,10 +1,11 @@
 /** Masks secrets in a byte stream, even if a secret spans two chunks. All other bytes pass through unchanged. */
 import * as Mask from "../../../platform/secrets/Mask.ts"
 
-/** An unfinished line is held back until it reaches this length. */
-const maxHeld = 65_536
+/** Overlapping secrets could otherwise be held back without limit. */
+const maxHeld = 262_144
 
 export class OutputMask {
+  hasChanged = false
   /** Text is kept in Latin-1, which maps each byte to one character. */
   readonly #forms: ReadonlyArray<string>
   #held = ""
@@ -13,22 +14,23 @@ export class OutputMask {
     this.#forms = secrets.flatMap(Mask.formsOf).map((form) => Buffer.from(form).toString("latin1"))
   }
 
-  /** Returns the bytes that are safe to send so far. */
+  /** Returns the bytes that are safe to send so far. Only those that could begin a secret are held back. */
   write(data: Uint8Array): Uint8Array {
     if (this.#forms.length === 0) return data
     const text = this.#held += Buffer.from(data).toString("latin1")
-    let end = text.length > maxHeld ? text.length : Math.max(text.lastIndexOf("\n"), text.lastIndexOf("\r")) + 1
+    let end = text.length
     for (let before = -1; before !== end;) {
       before = end
       for (const form of this.#forms) end = findCrossing(text, form, end)
     }
-    // Overlapping secrets could otherwise be held back without limit.
-    return this.flush(text.length - end > 4 * maxHeld ? text.length : end)
+    return this.flush(text.length - end > maxHeld ? text.length : end)
   }
 
   flush(end: number = this.#held.length): Uint8Array {
     // The padding keeps `Mask.apply` from treating the text as a truncated log line.
-    const masked = Mask.apply(`${this.#held.slice(0, end)}\0`, this.#forms).slice(0, -1)
+    const text = this.#held.slice(0, end)
+    const masked = Mask.apply(`${text}\0`, this.#forms).slice(0, -1)
+    this.hasChanged ||= masked !== text
     this.#held = this.#held.slice(end)
     return Buffer.from(masked, "latin1")
   }

@@ -16,6 +16,8 @@ import { isInterrupted } from "../dispatch/InstanceStart.ts"
 import { OutputMask } from "./OutputMask.ts"
 
 const maxTasks = 128
+/** A typed letter may be the first of a secret, so a terminal gets the held bytes if no more follow within this time. */
+const echoMs = 30
 const done: TaskLink.Exit = { kind: "exited", code: 0, message: "" }
 
 type Environment = Readonly<Record<string, string>>
@@ -67,8 +69,17 @@ export class TaskRelay {
       // Copy the bytes, because a `Buffer` may be a view of a pool that holds unrelated data.
       await new Promise<void>((read) => reply.write({ _tag: "Output", stream, data: new Uint8Array(data) }, read))
     }
+    let echo: NodeJS.Timeout | undefined
+    const onOutput = async ({ data, stream }: TaskLink.Output): Promise<void> => {
+      if (stream === "stdout") clearTimeout(echo)
+      await forward({ stream, data: masks[stream].write(data) })
+      if (request.isTerminal !== true || stream !== "stdout") return
+      echo = setTimeout(() => void forward({ stream, data: masks[stream].flush() }), echoMs)
+    }
     const start = (secrets: Environment): Promise<Executor.Task> => {
-      masks = { stdout: new OutputMask(Object.values(secrets)), stderr: new OutputMask(Object.values(secrets)) }
+      const maskOf = (stream: TaskLink.Output["stream"]) =>
+        new OutputMask(request.unmasked?.includes(stream) === true ? [] : Object.values(secrets))
+      masks = { stdout: maskOf("stdout"), stderr: maskOf("stderr") }
       return local.volumes.use(
         manifest,
         request.label === "release" ? "release" : "task",
@@ -80,9 +91,7 @@ export class TaskRelay {
             volume,
             env: { ...local.env, ...manifest.env, ...secrets },
             onStarted: () => reply.write({ _tag: "Started" }),
-            onOutput: isStreamed
-              ? ({ data, stream }) => forward({ stream, data: masks[stream].write(data) })
-              : undefined
+            onOutput: isStreamed ? onOutput : undefined
           })
       )
     }
@@ -92,9 +101,10 @@ export class TaskRelay {
     if (task.isStopped) stop()
     if (request.input !== undefined) this.#inputs.set(request.input, task.running)
     const exit = await task.running.exited
+    clearTimeout(echo)
     this.#inputs.delete(request.input ?? "")
     for (const stream of ["stdout", "stderr"] as const) await forward({ stream, data: masks[stream].flush() })
-    return exit
+    return { ...exit, isMasked: masks.stdout.hasChanged || masks.stderr.hasChanged }
   }
 
   async #replace(name: string, reply: Reply): Promise<TaskLink.Exit> {

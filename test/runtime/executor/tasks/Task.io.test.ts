@@ -20,7 +20,7 @@ afterAll(async () => {
 
 const start = async (
   command: string,
-  { label = undefined as string | undefined, pool = shared, read = async () => {} } = {}
+  { label = undefined as string | undefined, pool = shared, read = async () => {}, hasInput = false } = {}
 ) => {
   const cache = Fs.mkdtempSync(Path.join(folder, "cache-"))
   const bundlePath = Path.join(cache, "app", Launch.fileName)
@@ -33,6 +33,8 @@ const start = async (
     bundlePath,
     command,
     label,
+    input: hasInput ? "input" : undefined,
+    isTerminal: hasInput,
     env: {},
     limits: { memoryMb: 16 },
     onStarted: () => void (seen.isStarted = true),
@@ -84,6 +86,18 @@ describe.concurrent("Task", () => {
     await blocked.task.stop("")
     assert.strictEqual((await blocked.task.exited).kind, "stopped")
   })
+
+  it.each([["sleep 0.5; cat /dev/stdin", "a\nb\n", 4], ["read line", "", 2], ["sleep 0.5", "", 0]])(
+    "reports how much input `%s` has read",
+    async (command, output, inputRead) => {
+      const { firstLine, seen, task } = await start(`echo ready; ${command}`, { hasInput: true })
+      await firstLine()
+      await task.write(Buffer.from("a\nb\n"))
+      await task.write(new Uint8Array(0))
+      assert.deepInclude(await task.exited, { code: 0, inputRead })
+      assert.strictEqual(seen.text, `ready\n${output}`)
+    }
+  )
 
   it("runs a line that is written for Bash", async () => {
     const { seen, task } = await start("source /dev/null && if [[ $MODE != dev ]]; then echo 'a\\tb'; else echo no; fi")

@@ -25,6 +25,14 @@ describe("OutputMask", () => {
     }
   })
 
+  it("sends a prompt at once, and reports whether it has changed anything", () => {
+    const mask = new OutputMask(secrets)
+    assert.strictEqual(Buffer.from(mask.write(Buffer.from("$ echo fir"))).toString(), "$ echo ")
+    assert.isFalse(mask.hasChanged)
+    mask.write(Buffer.from("st\nsecond"))
+    assert.isTrue(mask.hasChanged)
+  })
+
   it("sends a line without an end in chunks, but never splits a secret", () => {
     const mask = new OutputMask(secrets)
     const filler = "x".repeat(100_000)
