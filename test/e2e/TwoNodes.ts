@@ -46,7 +46,7 @@ export const start = async (names: ReadonlyArray<string>, options: StartOptions 
     Fs.writeFileSync(files.chain, chain)
     Fs.writeFileSync(files.key, key)
     await run("cert", "add", files.chain, files.key, "--server", first.http)
-    return { cluster, deploy, files }
+    return { cluster, deploy, env, files }
   } catch (error) {
     await cluster.stop()
     throw error

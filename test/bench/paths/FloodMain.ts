@@ -1,14 +1,16 @@
 /** Floods one app over keep-alive connections while another app on the same node gets 100 new visitors per second, and
- * compares the result with nginx. Requires `wrk`, `nginx` and `go`.
+ * compares the result with nginx. Requires `wrk`, `h2load`, `nginx` and `go`.
  *
- *     node test/bench/paths/FloodMain.ts [--connections N --rounds N --seconds N --beside RELEASE] */
+ *     node test/bench/paths/FloodMain.ts [--protocol http|https|h2 --connections N --rounds N --seconds N --beside RELEASE] */
 import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Http from "node:http"
+import * as Https from "node:https"
 import * as Os from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
+import { createSecureContext } from "node:tls"
 import { parseArgs, promisify } from "node:util"
 import * as Builds from "../Builds.ts"
 import { machine, median } from "../Row.ts"
@@ -17,6 +19,7 @@ import type { Target } from "./Workloads.ts"
 
 const { values } = parseArgs({
   options: {
+    protocol: { type: "string", default: "http" },
     connections: { type: "string", default: "2000" },
     rounds: { type: "string", default: "5" },
     seconds: { type: "string", default: "8" },
@@ -24,9 +27,24 @@ const { values } = parseArgs({
   }
 })
 const seconds = Number(values.seconds)
+const secureContext = createSecureContext()
+
+const floodTls = async ({ host, tls }: Target, connections: string, seconds: number) => {
+  const args = [
+    `-c${connections}`,
+    `-D${seconds}`,
+    `--connect-to=127.0.0.1:${tls}`,
+    ...values.protocol === "h2" ? [] : ["--h1"]
+  ]
+  const { stdout } = await promisify(execFile)("h2load", [...args, `https://tls.${host}:${tls}/`])
+  const [, served, ...others] = /status codes: (\d+) 2xx, \d+ 3xx, (\d+) 4xx, (\d+) 5xx/.exec(stdout) ?? []
+  return { served: Number(served) / seconds, refused: (Number(others[0]) + Number(others[1])) / seconds }
+}
 
 /** Returns the calls served and refused per second. */
-const flood = async ({ host, plain }: Target, connections: string, seconds: number) => {
+const flood = async (target: Target, connections: string, seconds: number) => {
+  if (values.protocol !== "http") return floodTls(target, connections, seconds)
+  const { host, plain } = target
   const args = ["-t1", `-c${connections}`, `-d${seconds}s`, "--timeout=30s", "-H", `Host: ${host}`]
   const { stdout } = await promisify(execFile)("wrk", [...args, `http://127.0.0.1:${plain}/`])
   const refused = Number(/Non-2xx.*: (\d+)/.exec(stdout)?.[1] ?? 0)
@@ -34,10 +52,13 @@ const flood = async ({ host, plain }: Target, connections: string, seconds: numb
 }
 
 /** Returns the latency of one request on a new connection, or Infinity if it fails. */
-const visit = ({ host, plain }: Target): Promise<number> =>
+const visit = ({ host, plain, tls }: Target): Promise<number> =>
   new Promise((done) => {
     const began = performance.now()
-    Http.get({ host: "127.0.0.1", port: plain, headers: { host }, agent: false }, (response) => {
+    // The contestants have self-signed certificates.
+    const secure = { port: tls, headers: { host: `tls.${host}` }, secureContext, rejectUnauthorized: false }
+    const [client, target] = values.protocol === "http" ? [Http, { port: plain, headers: { host } }] : [Https, secure]
+    client.get({ host: "127.0.0.1", agent: false, ...target }, (response) => {
       response.resume().on("end", () => done(response.statusCode === 200 ? performance.now() - began : Infinity))
     }).on("error", () => done(Infinity))
   })
