@@ -350,13 +350,15 @@ const resolveLimits = Effect.fnUntraced(function*(node: CatalogNode["Service"], 
   const gate = checkFeature(cluster, FeatureLevel.v1, "minInstances")
   const isFixed = given?.concurrency === Manifest.defaults.concurrency && isOpen(cluster, FeatureLevel.v3)
   const isIdleFixed = given?.idleMs === Manifest.defaults.idleMs && isOpen(cluster, FeatureLevel.v4)
+  const isTimeoutFixed = given?.timeoutMs === Manifest.defaults.timeoutMs && isOpen(cluster, FeatureLevel.v4)
   if (gate._tag === "Failure") return minInstances === 0 ? limits : yield* new Invalid({ detail: gate.failure.message })
   return {
     ...limits,
     ...(minInstances === 0 ? {} : { minInstances }),
     ...(given?.instances === Manifest.defaults.instances ? { maxInstances: given.instances } : {}),
     ...(isFixed ? { maxConcurrency: limits.concurrency } : {}),
-    ...(isIdleFixed ? { maxIdleMs: limits.idleMs } : {})
+    ...(isIdleFixed ? { maxIdleMs: limits.idleMs } : {}),
+    ...(isTimeoutFixed ? { maxTimeoutMs: limits.timeoutMs } : {})
   }
 })
 

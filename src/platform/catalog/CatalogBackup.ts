@@ -204,24 +204,33 @@ export const commit = Effect.fnUntraced(function*(node: Node, options: RestoreOp
   return result.outcome
 })
 
-const restore = Effect.fnUntraced(function*(node: Node, cluster: Cluster, options: RestoreOptions) {
-  const { assets, peers, sync, writer } = node
-  const { name } = options.snapshot
+/** Checks a manifest against its version ID, and puts back the fields that an older CLI has dropped from it. */
+const verify = Effect.fnUntraced(function*({ writer }: Node, manifest: Manifest.Manifest) {
+  const { createdAt: _, version, ...draft } = manifest
+  for (const limits of Manifest.withLostMarkers(draft.limits)) {
+    if ((yield* writer.manifest({ ...draft, limits })).version === version) return { ...manifest, limits }
+  }
+  return yield* new Invalid({
+    detail: `the manifest of ${draft.name}@${version.slice(0, 12)} does not match its version ID; ` +
+      "if the CLI is older than the cluster that was backed up, upgrade it"
+  })
+})
+
+const restore = Effect.fnUntraced(function*(node: Node, cluster: Cluster, given: RestoreOptions) {
+  const { assets, peers, sync } = node
+  const { name } = given.snapshot
   yield* checkSupport(node)
-  for (const manifest of options.snapshot.versions) {
-    const { createdAt: _, version, ...draft } = manifest
-    const { maxConcurrency, maxIdleMs, maxInstances, minInstances } = draft.limits
-    if ((draft.options ?? minInstances ?? maxInstances ?? maxConcurrency ?? maxIdleMs) !== undefined) {
+  const versions = yield* Effect.forEach(given.snapshot.versions, (manifest) => verify(node, manifest))
+  const options = { ...given, snapshot: { ...given.snapshot, versions } }
+  for (const draft of versions) {
+    const { maxConcurrency, maxIdleMs, maxInstances, maxTimeoutMs, minInstances } = draft.limits
+    if ((draft.options ?? minInstances ?? maxInstances ?? maxConcurrency ?? maxIdleMs ?? maxTimeoutMs) !== undefined) {
       const current = { view: yield* peers.view, state: node.recordStore.state }
       const settings = draft.options === undefined ? "instance limits" : "options"
       const needsV3 = maxConcurrency !== undefined || Options.needsV3(draft.options ?? {}).length > 0
-      const level = maxIdleMs !== undefined ? FeatureLevel.v4 : needsV3 ? FeatureLevel.v3 : FeatureLevel.v1
+      const level = (maxIdleMs ?? maxTimeoutMs) !== undefined ? FeatureLevel.v4 : needsV3 ? FeatureLevel.v3 : FeatureLevel.v1
       yield* Effect.fromResult(checkFeature(current, level, `restoring the ${settings} of ${name}`))
     }
-    if ((yield* writer.manifest(draft)).version === version) continue
-    return yield* new Invalid({
-      detail: `the manifest of ${name}@${version.slice(0, 12)} does not match its version ID`
-    })
   }
   const { write } = yield* planAt(node, options)
   yield* Effect.forEach(bundlesOf(write?.versions ?? []), (digest) => distribute(node, digest))

@@ -23,6 +23,14 @@ describe("The default concurrency", () => {
   })
 })
 
+describe("The default timeout", () => {
+  it("becomes a fixed limit if a deploy sets it and every node knows the field", () => {
+    assert.strictEqual(deploy({ timeoutMs: 30_000 }).maxTimeoutMs, 30_000)
+    assert.notProperty(deploy({}), "maxTimeoutMs")
+    assert.deepStrictEqual(deploy({ timeoutMs: 30_000 }, ["b"]), deploy({}))
+  })
+})
+
 describe("The default idle timeout", () => {
   it("becomes a fixed limit if a deploy sets it and every node knows the field", () => {
     assert.strictEqual(deploy({ idleMs: 300_000 }).maxIdleMs, 300_000)
