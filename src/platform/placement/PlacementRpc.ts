@@ -45,7 +45,9 @@ const TaskUpdate = Schema.Union([
     kind: Schema.Literals(["exited", "timeout", "stopped", "failed"]),
     code: Schema.Int,
     message: Schema.String,
-    warning: Schema.optionalKey(Schema.String)
+    warning: Schema.optionalKey(Schema.String),
+    isMasked: Schema.optionalKey(Schema.Boolean),
+    inputRead: Schema.optionalKey(Schema.Int)
   })
 ])
 
@@ -90,7 +92,9 @@ export class PlacementRpc extends RpcGroup.make(
       command: Schema.UndefinedOr(Schema.String),
       timeoutMs: Schema.optional(Schema.Finite),
       label: Schema.optional(Schema.String),
-      input: Schema.optional(Schema.String)
+      input: Schema.optional(Schema.String),
+      isTerminal: Schema.optional(Schema.Boolean),
+      unmasked: Schema.optional(Schema.Array(Schema.Literals(["stdout", "stderr"])))
     },
     success: RpcSchema.Stream(TaskUpdate, Schema.Never)
   }),
