@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Equal from "effect/Equal"
 import * as Record from "effect/Record"
-import { existsSync, readFileSync, writeFileSync } from "node:fs"
+import { existsSync, readFileSync } from "node:fs"
 import { join, relative } from "node:path"
 import * as JsonEdit from "../../library/os/JsonEdit.ts"
 import * as SystemError from "../../library/os/SystemError.ts"
@@ -86,7 +86,7 @@ export const save = Effect.fnUntraced(
     yield* Effect.try({
       try: () => {
         const text = existsSync(file) ? TextFile.decode(readFileSync(file)) ?? "" : "{}\n"
-        if (names.length > 0) writeFileSync(file, JsonEdit.merge(text, edit))
+        if (names.length > 0) TextFile.replaceSync(file, JsonEdit.merge(text, edit))
       },
       catch: (cause) =>
         new CommandError({

@@ -1,5 +1,5 @@
-/** Reads text files in the encodings that editors commonly use. */
-import { readFileSync, statSync } from "node:fs"
+/** Reads text files in the encodings that editors commonly use, and replaces them safely. */
+import * as Fs from "node:fs"
 
 const maxSmallBytes = 65_536
 
@@ -21,9 +21,24 @@ export const decode = (bytes: Uint8Array): string | undefined => {
 /** Synchronously reads a text file of up to 64 KiB. Returns undefined if it is missing, unreadable or too large. */
 export const readSync = (path: string): string | undefined => {
   try {
-    const status = statSync(path)
-    return status.isFile() && status.size <= maxSmallBytes ? decode(readFileSync(path)) : undefined
+    const status = Fs.statSync(path)
+    return status.isFile() && status.size <= maxSmallBytes ? decode(Fs.readFileSync(path)) : undefined
   } catch {
     return undefined
+  }
+}
+
+/** Replaces a file's text in one step, so that a full disk leaves it as it was. A symbolic link and the mode are kept. */
+export const replaceSync = (path: string, text: string): void => {
+  const mode = Fs.statSync(path, { throwIfNoEntry: false })?.mode
+  const target = mode === undefined ? path : Fs.realpathSync(path)
+  const temporary = `${target}.${crypto.randomUUID()}`
+  if (mode !== undefined) Fs.accessSync(target, Fs.constants.W_OK)
+  try {
+    Fs.writeFileSync(temporary, text, { flag: "wx", mode, flush: true })
+    if (mode !== undefined) Fs.chmodSync(temporary, mode)
+    Fs.renameSync(temporary, target)
+  } finally {
+    Fs.rmSync(temporary, { force: true })
   }
 }
