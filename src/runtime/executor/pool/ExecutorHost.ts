@@ -40,7 +40,7 @@ const runtimes = {
   },
   process: {
     main: new URL("../SupervisorMain.ts", import.meta.url),
-    flags: [],
+    flags: ["--max-semi-space-size=1"], // A larger young generation would only fill up with garbage.
     bootTimeoutMs: Lifecycle.filesMs,
     killMarginMs: 10_000,
     oomScore: 500

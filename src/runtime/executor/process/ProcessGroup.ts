@@ -1,8 +1,9 @@
-/** Signals and measures an app's process group. */
+/** Signals an app's process group, and measures it along with everything else that it has started. */
 import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
 import process from "node:process"
 import * as Signal from "../../../library/os/Signal.ts"
+import * as ProcessTree from "./ProcessTree.ts"
 
 /** Linux reports CPU time in hundredths of a second. */
 const TickMs = 10
@@ -53,6 +54,48 @@ export const findCommand = (leader: number): number | undefined => {
   return Array.from({ length: 64 }, (_, index) => init + 1 + index).find(isChild) ?? membersOf(leader, 0).find(isChild)
 }
 
+const trees = new Map<number, ProcessTree.Tree>()
+/** Its value is the directory of one instance or command. */
+const markVariable = "SHOAL_APP_ROOT"
+/** The marks that have been read, by process ID and start time. */
+let marks = new Map<string, string | undefined>()
+
+/** Counts a group's descendants as its members until `killTree`, even those that leave it. A sandbox needs no help. */
+export const follow = (leader: number, env: Readonly<Record<string, string | undefined>>): void =>
+  void trees.set(leader, ProcessTree.make(leader, env[markVariable]))
+
+/** Kills the members of a followed group. It repeats, because a process may fork just before it is killed. */
+export const killTree = (leader: number): void => {
+  const killed = new Set<number>()
+  for (let round = 0; round < 8 && trees.has(leader); round++) {
+    const members = membersOf(leader, 0).filter((pid) => !killed.has(pid))
+    if (members.length === 0) break
+    for (const pid of members) if (killed.add(pid)) Signal.send(pid, "SIGKILL")
+  }
+  trees.delete(leader)
+}
+
+const indexTrees = (stats: ReadonlyMap<number, ReadonlyArray<string>>): ProcessTree.Table => {
+  // An orphan is adopted by one of this process's ancestors.
+  const adopters = new Set([Number(stats.get(process.pid)?.[1])])
+  for (const pid of adopters) adopters.add(Number(stats.get(pid)?.[1] ?? 1))
+  const [known, current] = [marks, marks = new Map()]
+  const running = [...stats].filter(([, [state]]) => state !== "Z" && state !== "")
+    .map(([pid, stat]) => ({ pid, parent: Number(stat[1]), session: Number(stat[3]) }))
+  return ProcessTree.index(running, ({ parent, pid }) => {
+    if (!adopters.has(parent)) return undefined
+    const key = `${pid} ${stats.get(pid)?.[19]}`
+    const mark = known.has(key) ? known.get(key) : readMark(pid)
+    current.set(key, mark)
+    return mark
+  })
+}
+
+const readMark = (pid: number): string | undefined => {
+  const entry = read(pid, "environ").split("\0").find((each) => each.startsWith(`${markVariable}=`))
+  return entry && Buffer.from(entry.slice(markVariable.length + 1), "latin1").toString()
+}
+
 let scan = { at: -Infinity, groups: new Map<number, Array<number>>() }
 
 /** Lists a group's running processes. All groups share one scan of the process table. */
@@ -67,6 +110,8 @@ export const membersOf = (leader: number, maxAgeMs = 2000): ReadonlyArray<number
       for (const pid of descendants) children.get(pid)?.forEach((child) => descendants.add(child))
       groups.set(group, [...descendants])
     }
+    const table = trees.size > 0 ? indexTrees(stats) : undefined
+    if (table !== undefined) { for (const [group, tree] of trees) groups.set(group, ProcessTree.update(tree, table)) }
     scan = { at: performance.now(), groups }
   }
   return scan.groups.get(leader) ?? []
@@ -110,14 +155,31 @@ const residentBytes = (leader: number): Promise<number> =>
     })
   )
 
+/** The last exact measurement of a group: when it was taken, the fast one at that time, and their difference. */
+export interface Sharing {
+  at: number
+  resident: number
+  sharedBytes: number
+}
+
+export const makeSharing = (): Sharing => ({ at: -Infinity, resident: 0, sharedBytes: 0 })
+
+const sharingMs = 30_000
+
 /** Returns the group's memory use. On Linux, memory-mapped files are excluded. The fast measurement counts shared pages
- * once per forked worker, so a result above `limit` is confirmed with a slower measurement that counts each page only
- * once. */
-export const memoryBytes = async (leader: number, limit: number): Promise<number> => {
+ * once per forked worker, so it is corrected by a slower one. That is repeated when the group's size has changed, now
+ * and then, and whenever it could decide whether the group is above `limit`. */
+export const memoryBytes = async (leader: number, limit: number, sharing = makeSharing()): Promise<number> => {
   if (!hasProc) return residentBytes(leader)
   const members = withLeader(leader)
   const total = (file: string, field: RegExp): number =>
     1024 * sum(members.map((pid) => Number(field.exec(read(pid, file))?.[1])))
   const resident = total("status", /^RssAnon:\s*(\d+)/m)
-  return resident > limit && members.length > 1 ? total("smaps_rollup", /^Pss_Anon:\s*(\d+)/m) || resident : resident
+  if (members.length === 1) return resident
+  const hasChanged = Math.abs(resident - sharing.resident) > sharing.resident / 8
+  if (resident > limit || hasChanged || performance.now() - sharing.at >= sharingMs) {
+    const exact = total("smaps_rollup", /^Pss_Anon:\s*(\d+)/m) || resident
+    Object.assign(sharing, { at: performance.now(), resident, sharedBytes: resident - exact })
+  }
+  return Math.max(0, resident - sharing.sharedBytes)
 }

@@ -1,4 +1,4 @@
-/** Runs a program in its own process group, and enforces the group's memory limit.
+/** Runs a program in its own process group, and enforces the memory limit of all that it starts.
  *
  * Invariants: F2 (no process of the group is left once `ended` or `stop` has resolved). */
 import { type ChildProcess, spawn } from "node:child_process"
@@ -92,6 +92,7 @@ export class Supervised {
     )
     this.ended = pid === undefined ? failed : this.#supervise(pid)
     if (pid === undefined) return
+    if (options.sandbox === undefined) ProcessGroup.follow(pid, env)
     Priority.lower(nice, pid)
     Memory.preferToKill(pid, 1000)
     void this.#watchMemory(pid, options)
@@ -132,6 +133,7 @@ export class Supervised {
     this.#isRunning = false
     await this.#stopping
     for (const leader of [pid, ...this.#children]) ProcessGroup.signal(leader, "SIGKILL")
+    ProcessGroup.killTree(pid)
     await Promise.race([Promise.all([closed, this.#sandbox?.kill()]), sleep(FlushMs)])
     if (this.#sandbox?.isOutOfMemory === true) this.#memoryError ??= "the kernel enforced its memory limit"
     const { exitCode: code, signalCode: signal } = this.child
@@ -142,10 +144,10 @@ export class Supervised {
 
   async #watchMemory(pid: number, { isNode = true, memoryMb, onMemory }: Options): Promise<void> {
     const watch = MemoryWatch.make(memoryMb * MiB)
-    const began = performance.now()
+    const [began, sharing] = [performance.now(), ProcessGroup.makeSharing()]
     for (await sleep(WatchMs); this.#isRunning && this.#stopping === undefined; await sleep(WatchMs)) {
       if (performance.now() - began < YoungMs) ProcessGroup.membersOf(pid, WatchMs / 2) // Refreshes the list.
-      const bytes = await ProcessGroup.memoryBytes(pid, watch.limit)
+      const bytes = await ProcessGroup.memoryBytes(pid, watch.limit, sharing)
       const mb = MemoryWatch.noteSize(watch, bytes)
       if (mb !== undefined) onMemory?.(mb)
       this.#memoryError ??= MemoryWatch.recordSample(watch, 0, bytes - (isNode ? nodeOverhead : 0))

@@ -5,6 +5,7 @@ import * as Os from "node:os"
 import * as Path from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import * as Launch from "../../../../src/platform/functions/Launch.ts"
+import * as TaskLink from "../../../../src/platform/functions/protocol/TaskLink.ts"
 import * as ExecutorPool from "../../../../src/runtime/executor/pool/ExecutorPool.ts"
 import * as ProcessGroup from "../../../../src/runtime/executor/process/ProcessGroup.ts"
 import { waitUntil } from "../../../tools/Waiting.ts"
@@ -103,6 +104,40 @@ describe.concurrent("Task", () => {
     const { seen, task } = await start("source /dev/null && if [[ $MODE != dev ]]; then echo 'a\\tb'; else echo no; fi")
     assert.strictEqual((await task.exited).code, 0)
     assert.strictEqual(seen.text, "a\tb\n")
+  })
+
+  it("ends a daemon with the command", async () => {
+    const { seen, task } = await start("setsid -f sh -c 'echo $$; exec sleep 60 >&- 2>&-' | cat")
+    await task.exited
+    const daemon = Number(seen.text)
+    assert.isAbove(daemon, 1)
+    await waitUntil("the daemon is gone", async () => !ProcessGroup.isRunning(daemon))
+  })
+
+  it("enforces the memory limit inside a terminal", async () => {
+    const line = `node -e "globalThis.kept = Buffer.alloc(3e8, 1); setTimeout(() => {}, 60000)"`
+    const { task } = await start(`script -qec '${line}' /dev/null`, { hasInput: true })
+    assert.deepInclude(await task.exited, { code: 137, message: "exceeded its memory limit of 16 MiB" })
+  })
+
+  it("resizes a terminal", async () => {
+    const { firstLine, seen, task } = await start("script -qec 'echo ready; read line; stty size' /dev/null", {
+      hasInput: true
+    })
+    await firstLine()
+    for (const text of [TaskLink.resize(41, 132), "\n"]) await task.write(Buffer.from(text))
+    await task.exited
+    assert.include(seen.text, "41 132")
+  })
+
+  it("counts the pages that forked workers share once", async () => {
+    const program =
+      "import os, time\nkept = b'x' * 40_000_000\nfor _ in range(4):\n  if os.fork() == 0: break\nelse: print(os.getpid(), flush=True)\ntime.sleep(60)"
+    const { firstLine, task } = await start(`exec python3 -c "${program}"`)
+    const leader = Number(await firstLine())
+    assert.lengthOf(ProcessGroup.membersOf(leader, 0), 5)
+    assert.isBelow(await ProcessGroup.memoryBytes(leader, Infinity), 80_000_000)
+    await task.stop("")
   })
 
   it("logs a last line that has no line break", async () => {
