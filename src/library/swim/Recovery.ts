@@ -1,5 +1,6 @@
 /** Joins the cluster and heals partitions. Decides when to contact seeds, failed members and random peers. Retries use
  * jittered backoff, capped at the push-pull interval. PURE. */
+import * as Awareness from "./Awareness.ts"
 import * as Core from "./Core.ts"
 import * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
@@ -319,7 +320,9 @@ export const compare = (core: Core.Core, digest: number, row: number): void => {
   const { settleInterval } = core.params
   if (settleInterval === 0 || core.status === "left" || digest === Core.digest(core)) return
   const since = core.now - core.lastRepair
-  if (since < settleInterval || (since < repairEvery && core.now - core.changedAt < quietPeriod)) return
+  // A member in poor health sees constant changes, and exchanging them too would add to the load that causes them.
+  const patience = repairEvery * Awareness.factor(core.awareness)
+  if (since < settleInterval || (since < patience && core.now - core.changedAt < quietPeriod)) return
   if (!Members.isActive(core.table, row)) return
   core.lastRepair = core.now
   Sync.open(core, { purpose: "heal", address: Members.identity(core.table, row).address, argument: 0 })

@@ -93,6 +93,9 @@ export const take = Effect.fnUntraced(function*(
     census.push(...responses.map((response) => Result.getOrElse(response, unanswered)))
     digests = digests.filter((digest) => count(census, digest) < copies)
     if (digests.length === 0 && census.some(({ state }) => state === "staying")) break
+    // If half of the nodes are silent, the cluster is overloaded or this node is cut off. Asking more would not help.
+    const silent = Arr.countBy(census, ({ state }) => state === "unreachable")
+    if (!audit && census.length >= likely.length && 2 * silent >= census.length) break
   }
   return census
 })

@@ -9,6 +9,7 @@ import * as Random from "effect/Random"
 import * as Result from "effect/Result"
 import * as Semaphore from "effect/Semaphore"
 import type { ClusterView } from "../../library/cluster/state/ClusterView.ts"
+import * as Uplinks from "../../library/cluster/state/Uplinks.ts"
 import { monotonicTime } from "../../library/membership/Alarm.ts"
 import type { Bundles } from "./Bundles.ts"
 import * as CatalogMetrics from "./CatalogMetrics.ts"
@@ -21,8 +22,9 @@ import * as Redundancy from "./Redundancy.ts"
 
 /** The interval between repair rounds while membership is stable and no copies are missing. */
 const idleMs = 60_000
-/** The same for a worker node, if the master and replicas could lose a copy and still have enough. */
+/** The same for a spare node; see `isSpare`. */
 const spareIdleMs = 300_000
+const msPerSpare = 250
 /** Backoff between rounds while copies are missing. */
 const minBackoffMs = 1000
 const maxBackoffMs = 15_000
@@ -53,6 +55,14 @@ const membersOf = (view: ClusterView, relied: ReadonlySet<string> | undefined): 
   return `${view.role} ${parts.join()}`
 }
 
+/** Whether this is a worker node in a cluster whose master and replicas could lose a copy and still have enough. They
+ * repair their own copies, so such a node rarely has anything to do. */
+const isSpare = ({ replicas, role }: ClusterView): boolean => role === "worker" && replicas.length >= copies
+
+/** Returns a random delay that keeps the spare nodes from all taking a census at the same moment. */
+const stagger = (view: ClusterView): Effect.Effect<number> =>
+  isSpare(view) ? Random.nextIntBetween(0, Math.min(spareIdleMs, msPerSpare * view.members.length)) : Effect.succeed(0)
+
 export class Repair {
   /** The result of the latest census. */
   latest: Redundancy.Redundancy | undefined
@@ -66,6 +76,8 @@ export class Repair {
   private relied: ReadonlySet<string> | undefined
   private failed: ReadonlySet<string> = new Set()
   private dueAt = 0
+  /** Set once a membership change has moved `dueAt`, so that further changes do not draw again. */
+  private isStaggered = false
   private backoffMs = minBackoffMs
 
   constructor(parts: Parts) {
@@ -153,8 +165,11 @@ export class Repair {
     const { bundles, recordStore, peers } = this.parts
     const before = yield* peers.view
     const { census, digests, report, view } = yield* this.survey(false)
+    // A spare node relies on a silent master or replica until gossip reports its failure, which starts another round.
+    const keepers = new Set<string>(isSpare(view) ? Uplinks.keepers(view).map(({ id }) => id) : [])
+    const presumed = census.filter(({ id, state }) => state === "unreachable" && keepers.has(id)).length
     const share = digests.filter((digest) =>
-      !bundles.holds(digest) && (this.isOwed(view, digest) || Census.count(census, digest) < copies)
+      !bundles.holds(digest) && (this.isOwed(view, digest) || Census.count(census, digest) + presumed < copies)
     )
     const round = yield* this.copy(census, Census.liveFirst(recordStore, share))
     const { copied, failure, missing } = round
@@ -174,11 +189,12 @@ export class Repair {
     const isHealthy = missing.length + report.underReplicated + report.unavailable === 0
     const isStuck = !isHealthy && copied === 0 && membersOf(before, this.relied) === this.members
     this.backoffMs = isStuck ? Math.min(this.backoffMs * 2, maxBackoffMs) : minBackoffMs
-    const restMs = view.role === "worker" && view.replicas.length >= copies ? spareIdleMs : idleMs
-    this.dueAt = (yield* monotonicTime) + (isHealthy ? restMs : this.backoffMs)
+    const restMs = isSpare(view) ? spareIdleMs : idleMs
+    this.dueAt = (yield* monotonicTime) + (isHealthy ? restMs : this.backoffMs) + (yield* stagger(view))
     const isCovered = isHealthy && digests.every((digest) => Census.count(census, digest) >= copies)
     this.relied = isCovered && census.length > 0 ? new Set(census.map(({ id }) => id)) : undefined
     this.members = membersOf(before, this.relied)
+    this.isStaggered = false
     this.failed = new Set(missing)
     return round
   })
@@ -187,10 +203,16 @@ export class Repair {
    * next round is due. */
   readonly maintain: Effect.Effect<void> = Effect.gen({ self: this }, function*() {
     const view = yield* this.parts.peers.view
-    const isDue = (yield* monotonicTime) >= this.dueAt
+    const [now, members] = [yield* monotonicTime, membersOf(view, this.relied)]
+    if (isSpare(view) && members !== this.members) {
+      this.members = members
+      if (!this.isStaggered) this.dueAt = Math.min(this.dueAt, now + (yield* stagger(view)))
+      this.isStaggered = true
+    }
+    const isDue = now >= this.dueAt
     if (isDue) yield* this.parts.bundles.audit
     if (
-      isDue || membersOf(view, this.relied) !== this.members ||
+      isDue || members !== this.members ||
       this.absent().some((digest) => this.isOwed(view, digest) && !this.failed.has(digest))
     ) yield* this.round
   }).pipe(this.lock.withPermitsIfAvailable(1), Effect.asVoid)

@@ -98,7 +98,7 @@ export const consider = (
   }
   const earliest = Math.max(self.notBefore, basis === "vacant" ? self.settleUntil : 0)
   if (self.basis !== basis || self.claimAt === undefined) {
-    self.claimAt = Math.max(now, earliest) + rank * State.rankDelay
+    self.claimAt = Math.max(now, earliest) + rank * State.rankDelay(self.witnesses.length)
   }
   self.basis = basis
   if (now < self.claimAt || now < earliest) return false

@@ -450,7 +450,8 @@ const greet = (self: ElectionState, topology: Topology.Topology, now: number, ou
 
 /** Witnesses stay connected to each other, and the likely successor to the oldest nodes. */
 const greetedRuns = (self: ElectionState, topology: Topology.Topology, reign: Reign.Reign): ReadonlyArray<Run> => {
-  const oldest = topology.active.filter(({ id }) => id !== reign.id).slice(0, State.maxGreeted)
+  const count = Math.max(State.maxGreeted, self.witnesses.length)
+  const oldest = topology.active.filter(({ id }) => id !== reign.id).slice(0, count)
   const heir = Claim.successors(self, topology)[0]?.id
   const own = self.self.id
   if (!oldest.some(({ id }) => id === own)) return []

@@ -9,16 +9,17 @@ import * as Topology from "./Topology.ts"
 export const beatInterval = (active: number): number => active < 10 ? 200 : 100
 /** How often a witness checks again while a heartbeat is overdue. */
 const recheckInterval = 100
-/** Staggers claims to the master role. Each node waits this much longer than the node ranked just ahead of it. */
-export const rankDelay = 50
+/** Staggers claims to the master role. Each node waits this much longer than the node ranked just ahead of it. Every
+ * witness reports to every other, so more witnesses need more time to agree. */
+export const rankDelay = (witnesses: number): number => Math.min(400, 50 * Math.max(1, witnesses - 2))
 /** A timer that fires this late indicates that the process was paused. */
 export const lateness = 200
 export const supportTimeout = 300
 export const retryDelay = 150
 /** The keepalive interval for connections to and from witnesses. An idle connection closes after 60 s. */
 export const greetInterval = 30_000
-/** The maximum number of nodes that stay connected to the master's likely successor. */
-export const maxGreeted = 64
+/** The number of nodes that stay connected to the master's likely successor, unless there are more witnesses. */
+export const maxGreeted = 16
 /** Delays background work at the start of a reign, so that pending writes go first. */
 export const settleTime = 1000
 export const contestInterval = 1000

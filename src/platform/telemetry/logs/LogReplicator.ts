@@ -3,6 +3,7 @@
  * Both kinds of copy are best effort. Any remaining lines are flushed at shutdown. Invariants: M5 (bounded batches). */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
+import * as Random from "effect/Random"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
@@ -10,6 +11,8 @@ import * as PeerClient from "../../../library/cluster/PeerClient.ts"
 import type * as ClusterView from "../../../library/cluster/state/ClusterView.ts"
 import * as Rendezvous from "../../../library/cluster/state/Rendezvous.ts"
 import * as Store from "../../../library/cluster/Store.ts"
+import { monotonicTime } from "../../../library/membership/Alarm.ts"
+import { isActive } from "../../../library/swim/Member.ts"
 import * as Journal from "./Journal.ts"
 import * as Line from "./Line.ts"
 import { LogRpc } from "./LogRpc.ts"
@@ -17,6 +20,10 @@ import { LogStore } from "./LogStore.ts"
 
 const copies = 2
 const batchInterval = "1 second"
+/** After this long without lines, sending needs new connections. A change of master or members makes every node log a
+ * line, so a large cluster spreads those handshakes over several seconds. */
+const coldMs = 45_000
+const [unspreadMembers, spreadMsPerMember, maxSpreadMs] = [16, 100, 10_000]
 /** Saves can be infrequent, because peers already hold the latest lines. */
 const saveEvery = "30 seconds"
 const sendTimeout = "2 seconds"
@@ -68,7 +75,7 @@ export const make = Effect.gen(function*() {
     const runs = new Set(members.map(({ bootId, id }) => `${id}/${bootId}`))
     for (const key of sent.keys()) if (!runs.has(key)) sent.delete(key)
     const takes = ({ bootId, id, meta, status }: ClusterView.MemberView) =>
-      status === "alive" && id !== self && meta !== undefined && sent.get(`${id}/${bootId}`) !== Infinity
+      isActive(status) && id !== self && meta !== undefined && sent.get(`${id}/${bootId}`) !== Infinity
     const replicas = Rendezvous.order(self, members.filter(takes), copies)
     yield* Effect.forEach(replicas, send, { concurrency: copies, discard: true })
     const cursors = replicas.map(({ bootId, id }) => sent.get(`${id}/${bootId}`) ?? 0)
@@ -91,7 +98,11 @@ export const make = Effect.gen(function*() {
     const view = yield* cluster.view
     yield* sendAll(view)
     const changed = Stream.runHead(Stream.filter(cluster.views, (now) => now !== view))
+    const since = yield* monotonicTime
     yield* Effect.raceFirst(logStore.grown(kept), changed)
+    const spreadMs = Math.min(maxSpreadMs, spreadMsPerMember * (view.members.length - unspreadMembers))
+    const isCold = (yield* monotonicTime) - since > coldMs
+    if (isCold && spreadMs > 0) yield* Effect.sleep(yield* Random.nextIntBetween(0, spreadMs))
     yield* Effect.sleep(batchInterval)
   })
   const replicator: LogReplicator = {
