@@ -17,7 +17,8 @@ afterAll(async () => {
 const server = `
   console.log("starting " + process.env.NAME)
   require("http").createServer((req, res) => {
-    if (req.url === "/hang") return
+    if (req.url === "/hang" || globalThis.isFrozen) return
+    if (req.url === "/freeze") globalThis.isFrozen = true
     if (req.url === "/exit") process.exit(3)
     if (req.url === "/work") for (const end = Date.now() + 50; Date.now() < end;);
     req.pipe(res)
@@ -80,9 +81,12 @@ describe("A server on the instance's port", () => {
     assert.isFalse(await instance.ping())
   })
 
-  it("is replaced after three timeouts in a row", async () => {
+  it("is replaced if it answers neither three calls nor a probe", async () => {
     const instance = await pool.start(command)
+    const last = Calls.open(instance, "/freeze")
+    last.end()
+    await Calls.read(last)
     for (let calls = 0; calls < 3; calls++) Calls.open(instance, "/hang", { timeoutMs: 1 }).cancel()
-    assert.include((await instance.exited).message, "3 consecutive calls")
+    assert.include((await instance.exited).message, "stopped responding")
   })
 })
