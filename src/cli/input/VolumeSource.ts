@@ -35,19 +35,23 @@ const unpack = (file: string, unreadable: (cause: unknown) => CommandError): Str
     }
   ))
 
+const remedy = "Unpack the archive with tar, and import the directory instead."
+
 const readArchive = (file: string, unreadable: (cause: unknown) => CommandError): Items =>
   unpack(file, unreadable).pipe(
     Stream.pipeThroughChannel(Tar.decode<CommandError>()),
     Stream.flatMap(({ body, header: { linkTarget: target, mode, mtime, path: given, type } }) => {
       const [kind, path] = [kinds[type], Path.posix.normalize(given).replace(/\/$/, "")]
       if (kind === undefined) {
-        return Stream.fail(new CommandError({ message: `cannot import ${given}: it is a ${type}` }))
+        return Stream.fail(new CommandError({ message: `cannot import ${given}: it is a ${type}`, remedy }))
       }
       const header: Volume.Item = { path, kind, mode, mtimeMs: mtime.getTime(), ...target && { target } }
       return Stream.concat(Stream.succeed(header), rechunk(body))
     }),
     Stream.mapError((error) =>
-      Tar.isTarError(error) ? new CommandError({ message: `${file} is not a valid tar file: ${error.message}` }) : error
+      Tar.isTarError(error)
+        ? new CommandError({ message: `${file} is not a valid tar file: ${error.message}`, remedy })
+        : error
     )
   )
 
@@ -76,9 +80,19 @@ export const read = (source: string, paths: ReadonlyArray<string>): Items =>
       })
     const isDirectory = Fs.statSync(source, { throwIfNoEntry: false })?.isDirectory() === true
     const found = new Set<string | undefined>()
+    const garbled = new Set<string>()
+    let isSkipping = false
     const store = (item: Volume.Item): Items => {
-      if (item instanceof Uint8Array) return Stream.succeed(item)
+      if (item instanceof Uint8Array) return isSkipping ? Stream.empty : Stream.succeed(item)
       const path = Volume.toStored(paths, item.path)
+      // On macOS, tar stores a directory's attributes beside it.
+      isSkipping = path === undefined && Path.posix.basename(item.path).startsWith("._")
+      if (isSkipping) return Stream.empty
+      if (garbled.has(item.path)) {
+        const message = `${source} has several names that are not UTF-8 and read as ${item.path}; nothing was changed`
+        return Stream.fail(new CommandError({ message, remedy: "Rename the files, for example with convmv." }))
+      }
+      if (item.path.includes("\ufffd")) garbled.add(item.path)
       found.add(path?.split("/")[0])
       if (path !== undefined) return Stream.succeed(Volume.writable({ ...item, path }))
       const isParent = item.path === "." || paths.some((each) => Volume.placeOf(each).startsWith(`${item.path}/`))
