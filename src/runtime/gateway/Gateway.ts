@@ -335,7 +335,7 @@ const makeHandlers = ({ dispatcher, known, masks, peers, prewarm, router }: Part
       known.rejection = change.rejection
       if (!change.whole) return
       known.catalog = true
-      capacity.markReplaced()
+      capacity.markReplaced(known.members.length)
       dispatcher.retire(router.directory.versions)
     },
     draining: () => {

@@ -7,6 +7,8 @@ import * as FunctionIndex from "./FunctionIndex.ts"
 
 /** A version counts as active for this long after a call. */
 const activeMs = 5000
+/** A cluster's first handler makes every node boot a spare. Nodes may share machines, so a large cluster takes turns. */
+const [unstaggeredNodes, staggerMsPerNode, maxStaggerMs] = [16, 600, 60_000]
 
 /** Returns the load of every version that has an instance. */
 export const measurePools = ({ now, pools }: Dispatcher): ReadonlyArray<Link.PoolLoad> =>
@@ -24,6 +26,8 @@ export class Capacity {
   readonly #index: FunctionIndex.FunctionIndex
   #reserved: Link.NodeLoad["reserved"] = []
   #hostCores: number | undefined
+  #hasHandlers = false
+  #isWaiting = false
 
   constructor(dispatcher: Dispatcher, index: FunctionIndex.FunctionIndex) {
     this.#dispatcher = dispatcher
@@ -59,9 +63,18 @@ export class Capacity {
 
   /** Marks the versions that no longer receive regular traffic, and tells the executor whether it needs spare workers.
    * Call this when the catalog changes. */
-  markReplaced(): void {
+  markReplaced(nodes: number): void {
     const isHandler = ({ options }: Link.Version) => options?.runtime === undefined && options?.static === undefined
-    this.#dispatcher.local.executor.expectHandlers?.(this.#index.versions.values().some(isHandler))
+    const update = (): void => {
+      this.#isWaiting = false
+      this.#hasHandlers = this.#index.versions.values().some(isHandler)
+      this.#dispatcher.local.executor.expectHandlers?.(this.#hasHandlers)
+    }
+    if (this.#hasHandlers || nodes <= unstaggeredNodes) update()
+    else if (!this.#isWaiting && this.#index.versions.values().some(isHandler)) {
+      this.#isWaiting = true
+      this.#dispatcher.setTimer(Math.random() * Math.min(maxStaggerMs, staggerMsPerNode * nodes), update, { ref: false })
+    }
     for (const [version, pool] of this.#dispatcher.pools) {
       const { aliases = {}, split } = this.#index.entries.get(pool.manifest.name)?.function ?? {}
       pool.isReplaced = split?.to !== version && !Object.values(aliases).includes(version)
