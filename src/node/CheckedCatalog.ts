@@ -41,6 +41,7 @@ const deploy = Effect.fn("Catalog.deploy")(
     )
     const [Deployer, AdminError, StartupError, { layer, Secrets }] = yield* load
     const deployer = Deployer.make({
+      rollouts: undefined,
       placer: yield* Placer,
       secrets: Context.get(yield* Layer.build(Layer.fresh(layer)), Secrets)
     })

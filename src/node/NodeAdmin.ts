@@ -28,7 +28,7 @@ import * as Tokens from "../platform/tokens/Tokens.ts"
 import * as Machine from "./Machine.ts"
 import * as NodeCipher from "./NodeCipher.ts"
 
-export interface Options extends Pick<Admin.Options, "leave" | "reigns" | "rollouts" | "upgrades"> {
+export interface Options extends Required<Pick<Admin.Options, "leave" | "reigns" | "rollouts" | "upgrades">> {
   readonly dataDir: string
   readonly https?: Certificates.Options
   readonly listeners?: DomainUrls.Listeners
@@ -60,7 +60,8 @@ export const make = Effect.fnUntraced(function*(
   const certificates = yield* Certificates.make(https)
   const context = yield* Effect.context<ClusterManager | Secrets.Dependencies>()
   const probes = Machine.probes(dataDir)
-  const admin = Admin.layer({
+  // Tests may omit services, but a real node must have them all.
+  const services: Required<Admin.Options> = {
     ...options,
     nodeVersion: process.versions.node,
     strip: TypeScript.strip,
@@ -85,7 +86,8 @@ export const make = Effect.fnUntraced(function*(
     placer: yield* Placer,
     logs: yield* Logs,
     stats: yield* Stats
-  })
+  }
+  const admin = Admin.layer(services)
   return Context.get(
     yield* Layer.build(Layer.provide(admin, Layer.succeed(AdminDomain, https.adminDomain))),
     AdminHandler

@@ -26,11 +26,11 @@ import * as TaskRoutes from "./TaskRoutes.ts"
 import * as UpdateRequest from "./UpdateRequest.ts"
 import * as VolumeDeploy from "./VolumeDeploy.ts"
 
-/** Omitting a service skips the steps that need it. */
+/** Every service must be named. Passing `undefined` skips the steps that need it. */
 export interface Services {
-  readonly rollouts?: RolloutController["Service"]
-  readonly placer?: Placer["Service"]
-  readonly secrets?: Secrets["Service"]
+  readonly rollouts: RolloutController["Service"] | undefined
+  readonly placer: Placer["Service"] | undefined
+  readonly secrets: Secrets["Service"] | undefined
 }
 
 export interface Request

@@ -97,6 +97,7 @@ export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"], overrides:
           gossip,
           logs,
           rollouts,
+          placer: undefined,
           secrets,
           tokens,
           jobs,

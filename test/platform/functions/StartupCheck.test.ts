@@ -148,7 +148,8 @@ describe("deploying through the admin API", () => {
     cluster.reign(4, "a", { replicas: ["b"] })
     cluster.world.runFor(100)
     const deploy = (code: string, starter: Starter, alias?: string): Readonly<Record<string, unknown>> => {
-      const admin = Admin.layer({ leave: Effect.void }).pipe(
+      const services = { rollouts: undefined, placer: undefined, secrets: undefined }
+      const admin = Admin.layer({ ...services, leave: Effect.void }).pipe(
         Layer.provide(Layer.succeed(Catalog.Catalog, cluster.catalog("c"))),
         Layer.provide(Layer.succeed(ClusterManager, cluster.manager("c")))
       )
