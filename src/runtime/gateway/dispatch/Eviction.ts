@@ -105,9 +105,10 @@ export class Eviction {
 
   /** Stops an instance for a start that did not fit. Resolves to true if the start should try again. */
   async makeRoom(request: RoomRequest, missingMb = 0): Promise<boolean> {
-    // Join the queue at its end, unless the function is busy.
-    let mustQueue = this.#waiting.size > 0 && !KeepWarm.isBusy(this.usageOf(request.manifest.name), this.#options.now())
-    while (true) {
+    let mustQueue = this.#waiting.size > 0
+    const hadCalls = request.waiting() > 0
+    // Its calls may end, or move to a node where the version is warm.
+    while (!hadCalls || request.waiting() > 0) {
       const need = request.need()
       const idle = mustQueue && need === "first"
         ? undefined
@@ -126,6 +127,8 @@ export class Eviction {
         return true
       }
     }
+    this.#wakeNext()
+    return false
   }
 
   /** Frees memory that running code needs: every expired instance, or else the least valuable one. */
@@ -198,11 +201,11 @@ export class Eviction {
       (missingMb === 0 || now - candidate.slot.idleSince >= inUseMs)
   }
 
-  /** Whether other instances will soon offer a better victim, or the only one. */
+  /** Whether other instances will soon offer a better victim, or the only one. A busy function waits too, because
+   * evicting another busy one would start a chain of evictions. */
   #shouldWait({ manifest }: RoomRequest, victim: Candidate | undefined, missingMb: number): boolean {
     const now = this.#options.now()
-    const isBusy = KeepWarm.isBusy(this.usageOf(manifest.name), now)
-    if (victim !== undefined && (isBusy || !KeepWarm.isProtected(victim, now))) return false
+    if (victim !== undefined && !KeepWarm.isProtected(victim, now)) return false
     const blocked = new Set([manifest.version, ...this.#waiting.keys().map((request) => request.manifest.version)])
     const pools = [...this.#cluster.pools.values()]
     const starting = pools.filter((pool) => pool.starting > 0 && !blocked.has(pool.manifest.version)).length

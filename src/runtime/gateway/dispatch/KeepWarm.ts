@@ -83,7 +83,7 @@ export const order = <A extends Candidate>(candidates: ReadonlyArray<A>, now: nu
     value: (overheadMs + candidate.usage.startMs) / Math.max(1, candidate.sizeMb) / expectedMs(candidate.usage, now)
   })).sort((a, b) => a.tier - b.tier || a.value - b.value).map(({ candidate }) => candidate)
 
-/** Whether a rarely called function should wait for another one to finish, rather than evict a busy one. Rarely called
+/** Whether a start should wait for a rarely called function to finish, rather than evict a busy one. Rarely called
  * functions may use a quarter of the node's instances, and share those during a burst. */
 export const mustWait = (instances: { readonly rare: number; readonly all: number }): boolean =>
   instances.rare >= Math.max(2, instances.all / 4)

@@ -76,12 +76,16 @@ describe.runIf(process.platform === "linux")("an idle handler", () => {
 describe("a full node", () => {
   it("serves a burst of rare functions without evicting the busy ones", async () => {
     const [busy, rare] = [named("busy", 7), named("rare", 40)]
-    await using nodes = await start([...busy, ...rare])
+    await using nodes = await start([...busy, ...rare, "crashed"])
     for (let round = 0; round < 5; round++) {
-      await Promise.all(busy.map((name) => nodes.call(name)))
+      await Promise.all([...busy, "crashed"].map((name) => nodes.call(name)))
       await nodes.clock.advance(5000)
     }
-    const answers = await Promise.all(rare.map((name) => nodes.call(name, 500)))
+    await nodes.startsOf("crashed")[0]?.stop("gone")
+    const burst = Promise.all(rare.map((name) => nodes.call(name, 500)))
+    await nodes.clock.advance(300)
+    assert.strictEqual((await nodes.call("crashed")).status, 200)
+    const answers = await burst
     assert.deepStrictEqual(answers.map(({ status }) => status), rare.map(() => 200))
     assert.deepStrictEqual(busy.map((name) => nodes.startsOf(name)[0]?.stopped), busy.map(() => undefined))
     assert.isEmpty(nodes.kills())
