@@ -34,8 +34,9 @@ const smallBytes = 64 * 1024
 /** The limits that a version's settings put on its calls. */
 export interface Rules {
   readonly timeoutMs: number
-  /** The responses that continue after the timeout. `at-once` makes every response a connection when it begins. */
-  readonly streams: "none" | "events" | "all" | "at-once"
+  /** The responses that continue after the timeout. `active` ones have sent data in its second half. `at-once` makes
+   * every response a connection when it begins. */
+  readonly streams: "none" | "events" | "active" | "all" | "at-once"
   readonly idleMs: number
   readonly drainMs: number
   readonly transferDrainMs: number
@@ -46,9 +47,11 @@ export const rulesOf = ({ limits, options }: Link.Version, isSingle: boolean): R
   const { drainMs, idleMs = defaultIdleMs, streams } = options?.connections ?? {}
   const isDefault = limits.timeoutMs === defaultTimeoutMs && limits.maxTimeoutMs === undefined
   const isApp = options?.runtime === "process"
+  // Earlier releases let an app's active response outlast a timeout that was set to the default value.
+  const ofSetTimeout = isApp && limits.timeoutMs === defaultTimeoutMs ? "active" : "none"
   return {
     timeoutMs: limits.timeoutMs + (isDefault && isApp ? longPollSlackMs : 0),
-    streams: streams === true ? "at-once" : !isDefault ? "none" : isApp ? "all" : "events",
+    streams: streams === true ? "at-once" : !isDefault ? ofSetTimeout : isApp ? "all" : "events",
     idleMs,
     drainMs: drainMs ?? (isSingle ? 0 : defaultDrainMs),
     transferDrainMs: drainMs ?? transferDrainMs
@@ -158,7 +161,7 @@ export const step = (self: Lifetime, call: View, tick: Tick): Action => {
     case "waiting":
       return isOverdue(self, call, tick) ? "no-response" : client
     case "responding":
-      if (rules.streams === "at-once" || (now >= self.timeoutAt && outlastsTimeout(call, rules))) return "stream"
+      if (rules.streams === "at-once" || (now >= self.timeoutAt && outlastsTimeout(self, call, rules))) return "stream"
       return isOverdue(self, call, tick) ? "too-long" : client
     case "streaming":
       if (self.pressedAt !== undefined && now - self.pressedAt >= drainMsOf(call, tick)) return "drained"
@@ -168,8 +171,8 @@ export const step = (self: Lifetime, call: View, tick: Tick): Action => {
   }
 }
 
-const outlastsTimeout = (call: View, { streams }: Rules): boolean =>
-  streams === "all" || (streams === "events" && call.content === "events")
+const outlastsTimeout = (self: Lifetime, call: View, { streams, timeoutMs }: Rules): boolean =>
+  streams === "all" || (streams === "active" && self.timeoutAt - self.activeAt < timeoutMs / 2) || (streams === "events" && call.content === "events")
 
 const drainMsOf = (call: View, { pressure, rules }: Tick): number =>
   pressure === "replaced" && call.content === "sized" ? rules.transferDrainMs : rules.drainMs
