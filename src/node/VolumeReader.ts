@@ -54,12 +54,15 @@ export class VolumeReader {
   /** The caller must `close` the result. */
   static async start(root: string, profile: Profile | undefined): Promise<VolumeReader> {
     if (profile === undefined) await Directory.remove(`${root}.scratch`).then(() => Fs.mkdir(`${root}.scratch`))
-    return new VolumeReader(root, profile && new Sandbox(profile))
+    const sandbox = profile && new Sandbox(profile)
+    // The capability reaches only the files of the node's user, and lets the process read them whatever their modes.
+    // An old bubblewrap may be set-user-ID, and would then refuse it.
+    if (profile?.isLegacy === false) sandbox?.mounts.push("--cap-add", "CAP_DAC_READ_SEARCH")
+    return new VolumeReader(root, sandbox)
   }
 
   private constructor(root: string, sandbox: Sandbox | undefined) {
-    // The capability reaches only the files of the node's user, and lets the process read them whatever their modes.
-    sandbox?.mounts.push("--ro-bind", root, root, "--cap-add", "CAP_DAC_READ_SEARCH")
+    sandbox?.mounts.push("--ro-bind", root, root)
     const args = ["--no-warnings", "--max-semi-space-size=4", scanMain, root, sandbox ? "/tmp" : `${root}.scratch`]
     const stdio = ["pipe", "pipe", "pipe"] as const
     this.#root = root

@@ -5,6 +5,7 @@ import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import type * as Latch from "effect/Latch"
+import * as Metric from "effect/Metric"
 import * as Redacted from "effect/Redacted"
 import * as Result from "effect/Result"
 import * as Schedule from "effect/Schedule"
@@ -30,6 +31,11 @@ const checkMs = 15_000
 const snapshotsMs = 2 * 3_600_000
 const probeTimeout = "15 seconds"
 const SecretsJson = Schema.fromJsonString(OffsiteSchemas.Secrets)
+
+const failures = Metric.counter("shoal_offsite_backup_failures_total", {
+  description: "Off-site backups that failed or were incomplete on this node",
+  incremental: true
+})
 
 /** See `OffsiteRoutes.Prepare`. */
 export const prepare = Effect.fnUntraced(function*(location: OffsiteSchemas.Location, secrets: OffsiteSchemas.Secrets) {
@@ -100,6 +106,7 @@ const attempt = Effect.fnUntraced(function*(
       warnings: outcome.warnings.join("; ")
     })
     : Effect.annotateLogs(Effect.logError("an off-site backup failed"), { cause: error })
+  if (error !== undefined) yield* Metric.update(failures, 1)
   const ended = {
     ...claim,
     ...outcome,

@@ -196,7 +196,7 @@ export const snapshot = Effect.fnUntraced(function*(parts: Parts, { isLast = fal
   yield* capture.session.record(
     Effect.timeoutOrElse(amend(parts, name, record, { ...record, snapshots: retain(record.snapshots, taken) }), {
       duration: isLast ? lastCommitMs : Infinity,
-      orElse: () => Effect.fail(failed("no master recorded it in time"))
+      orElse: () => new VolumeError({ reason: "unavailable", message: "no master recorded it in time" })
     })
   )
   yield* Metric.update(Metric.withAttributes(lastSnapshot, { function: name }), taken.at / 1000)

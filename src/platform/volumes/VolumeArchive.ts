@@ -3,8 +3,10 @@ import * as Digest from "effect/crypto/Digest"
 import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
 import * as Tar from "effect/encoding/Tar"
+import * as Exit from "effect/Exit"
 import * as Option from "effect/Option"
 import * as Pull from "effect/Pull"
+import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import type * as Manifest from "../functions/Manifest.ts"
 import * as Volume from "../functions/protocol/Volume.ts"
@@ -14,6 +16,8 @@ import * as Operations from "./Operations.ts"
 import * as Snapshots from "./Snapshots.ts"
 import { failed, type VolumeError } from "./VolumeRpc.ts"
 import type { Blobs } from "./Volumes.ts"
+
+const idleTimeout = "2 minutes"
 
 type Bytes = Stream.Stream<Uint8Array, VolumeError>
 type Entries = Stream.Stream<Tar.Entry<VolumeError>, VolumeError>
@@ -72,6 +76,7 @@ const readStopped = Effect.fnUntraced(function*({ disk, freeze }: Operations.Par
  * one, or a pause is too short for it, the app is stopped until the stream ends. The caller must hold the lock. */
 export const ofCurrent = Effect.fnUntraced(function*(parts: Operations.Parts, name: Manifest.FunctionName) {
   const { copy, record } = yield* Operations.locate(parts, name)
+  const temporary = yield* Scope.fork(yield* Effect.scope)
   const { entries, outcome } = yield* Capture.open(parts, { copy, record }).pipe(
     Effect.flatMap(({ inUse, session }) =>
       Effect.flatMap(inUse, (captured) =>
@@ -79,6 +84,8 @@ export const ofCurrent = Effect.fnUntraced(function*(parts: Operations.Parts, na
           ? Effect.succeed({ entries: entriesOf(session.read, captured.index), outcome: Effect.succeed(captured) })
           : Effect.fail(failed("the copy is not atomic")))
     ),
+    Scope.provide(temporary),
+    Effect.tapError(() => Scope.close(temporary, Exit.void)),
     Effect.catch(({ message: cause }) =>
       Effect.andThen(
         Effect.annotateLogs(Effect.logInfo("stopping an app to export its volume"), { function: name, cause }),
@@ -92,3 +99,21 @@ export const ofCurrent = Effect.fnUntraced(function*(parts: Operations.Parts, na
   )
   return encode(Stream.concat(entries, Stream.fromIterableEffect(notice)))
 })
+
+/** Opens an export, and releases it early if its reader stalls, so that a client cannot keep an app stopped. */
+export const whileRead = (open: Effect.Effect<Bytes, VolumeError, Scope.Scope>): Bytes =>
+  Stream.unwrap(Effect.gen(function*() {
+    const scope = yield* Scope.fork(yield* Effect.scope)
+    const bytes = yield* Scope.provide(open, scope)
+    let state: "reading" | "idle" | "released" = "reading"
+    yield* Effect.forkScoped(Effect.gen(function*() {
+      while (state === "reading") {
+        state = "idle"
+        yield* Effect.sleep(idleTimeout)
+      }
+      state = "released"
+      yield* Scope.close(scope, Exit.void)
+    }))
+    return Stream.tap(bytes, () =>
+      state === "released" ? Effect.fail(failed("the download stalled")) : Effect.sync(() => state = "reading"))
+  }))

@@ -36,6 +36,7 @@ const checkMs = 30_000
 const retryMs = 10 * 60_000
 /** A draft that is this old belongs to a move that has failed. */
 const abandonedMs = 24 * hourMs
+const afterLeavingMs = 3000
 
 interface Parts extends Operations.Parts {
   readonly lock: (name: string) => <A, E, R>(effect: Effect.Effect<A, E, R>) => Effect.Effect<A, E, R>
@@ -123,18 +124,31 @@ const untilNextCheck = Effect.gen(function*() {
   return Math.min(checkMs, ...dueInMs.filter((ms) => ms > 0))
 })
 
-/** Saves the volumes of a node that is stopping, unless its replacement shares the disk. */
+/** Saves the volumes of a node that is stopping, unless its replacement shares the disk. This runs while the node still
+ * serves calls, and briefly again once it has left, when every moment adds to the downtime of a restart. */
 const saveAll = Effect.fnUntraced(function*(parts: Parts) {
   const isHere = (node: string): boolean => Volume.machineOf(node) === Volume.machineOf(parts.self)
   const nodes = VolumePeers.nodesOf(yield* (yield* ClusterManager).view)
   if (nodes.length === 0 || nodes.some(({ id }) => id !== parts.self && isHere(id))) return
-  for (const [name] of (yield* VolumePeers.all).filter(([, { node }]) => isHere(node))) {
-    yield* Effect.catch(
-      parts.lock(name)(Operations.snapshot(parts, { name, reason: "hourly", isLast: true })),
-      ({ message: cause }) =>
-        Effect.annotateLogs(Effect.logWarning("could not take a snapshot before stopping"), { function: name, cause })
-    )
-  }
+  const warn = (cause: string, name?: string) =>
+    Effect.annotateLogs(Effect.logWarning("could not take a snapshot before stopping"), { ...name && { function: name }, cause })
+  yield* Effect.forEach(
+    (yield* VolumePeers.all).filter(([, { node }]) => isHere(node)),
+    ([name]) =>
+      Effect.catchIf(
+        parts.lock(name)(Operations.snapshot(parts, { name, reason: "hourly", isLast: true })),
+        // Without a master, the other snapshots could not be recorded either.
+        ({ reason }) => reason !== "unavailable",
+        ({ message }) => warn(message, name)
+      ),
+    { concurrency: 2, discard: true }
+  ).pipe(
+    Effect.timeoutOrElse({
+      duration: nodes.some(({ id }) => id === parts.self) ? Infinity : afterLeavingMs,
+      orElse: () => Effect.fail(failed("there was no time to save the writes of the last calls"))
+    }),
+    Effect.catch(({ message }) => warn(message))
+  )
 })
 
 /** A node that has been away must learn first whether its volumes were restored elsewhere. */
@@ -248,7 +262,7 @@ export const make = Effect.fnUntraced(function*(store: Store["Service"], disk: D
     Effect.acquireRelease(lockOf(name).take(1), () => lockOf(name).release(1), { interruptible: true }).pipe(
       Effect.andThen(VolumeArchive.ofCurrent(parts, name)),
       provide,
-      Stream.unwrap
+      VolumeArchive.whileRead
     )
   return {
     open: (name) =>
