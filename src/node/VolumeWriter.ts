@@ -98,7 +98,7 @@ const extract = async (root: string, changes: AsyncIterable<Volume.Change>, opti
   const finishing: Array<Promise<void>> = []
   const at = (path: string) => toPath(Path.join(root, path))
   let file: File | undefined
-  let unchecked = Infinity
+  let unchecked = 0
   const endFile = async (): Promise<void> => {
     if (file !== undefined) finishing.push(finishFile(file))
     file = undefined

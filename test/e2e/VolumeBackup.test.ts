@@ -72,6 +72,7 @@ it("fails if a snapshot does, or warns with --allow-missing, and records no succ
   await run(["run", "ledger", "--", "head -c 2M /dev/urandom > data/large"])
   const cause = expect.stringContaining("exceeds the snapshot limit")
   expect(await run(["backup", file], 1)).toMatchObject({ stderr: cause })
+  expect((await run(["volume"])).stdout).toContain("(over the limit)")
   expect(previous.equals(Fs.readFileSync(file))).toBe(true)
   expect(await get("/system/backup")).toMatchObject({ status: 503, body: cause })
   expect(await run(["backup", file, "--allow-missing"])).toMatchObject({ stderr: cause })

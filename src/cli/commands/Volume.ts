@@ -77,11 +77,11 @@ export const list = Effect.fn("Volume.list")(function*(flags: Inspect.Flags & { 
   const [volumes, now] = [yield* readAll(server), yield* Clock.currentTimeMillis]
   const style = Inspect.style(yield* Session)
   if (flags.name === undefined) {
-    const rows = volumes.map(({ attached, isAvailable, name, node, paths, snapshots: [last] }) => [
+    const rows = volumes.map(({ attached, isAvailable, name, node, oversize, paths, snapshots: [last] }) => [
       name,
       isAvailable ? node : `${node} (down)`,
       paths.map((path) => attached.includes(path) ? path : `${path} (detached)`).join(", "),
-      last === undefined ? "-" : DeployReport.size(last.bytes),
+      oversize ? `${DeployReport.size(oversize)} (over the limit)` : last ? DeployReport.size(last.bytes) : "-",
       last === undefined ? "none" : formatAge(last.takenAt, now)
     ])
     const table = Table.render(["FUNCTION", "NODE", "PATHS", "SIZE", "LAST SNAPSHOT"], rows, style)

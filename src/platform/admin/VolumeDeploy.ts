@@ -104,7 +104,7 @@ export const prepare = Effect.fnUntraced(function*(
   yield* ProgressStream.step(`taking a snapshot of the volume of ${name}`)
   const flaws = yield* Effect.catchIf(
     send(owner, { _tag: "Snapshot", name, reason: "release" }),
-    ({ reason }) => reason === "too-large",
+    ({ isFull, reason }) => reason === "too-large" || isFull === true,
     ({ message }) => Effect.succeed([message])
   )
   if (Volume.isExclusive(manifest) && record.settings?.stopsForRelease === undefined) {

@@ -48,6 +48,7 @@ const describe = Effect.fnUntraced(function*(name: string, record: VolumeRecord,
     paths: record.paths,
     attached: live?.options?.volumes ?? [],
     snapshots: record.snapshots.map((_) => ({ ...toSnapshot(_), ...copies && { copies: copies.copiesOf(_) } })),
+    ...record.oversize !== undefined && { oversize: record.oversize },
     settings: VolumeSettings.of(record)
   } satisfies VolumeSchemas.Volume
 })

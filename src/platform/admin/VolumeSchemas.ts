@@ -31,6 +31,8 @@ export const Volume = Schema.Struct({
   attached: Schema.Array(Schema.String),
   /** Newest first. */
   snapshots: Schema.Array(Snapshot),
+  /** The volume's size in bytes, if it is too large for snapshots. */
+  oversize: Schema.optionalKey(Schema.Finite),
   settings: Schema.optionalKey(Settings)
 })
 export type Volume = typeof Volume.Type

@@ -86,7 +86,8 @@ export const open = Effect.fnUntraced(function*(
     return yield* pass({ _tag: "running" })
   })
 
-  const checkSize = Effect.flatMap(reader.measure, ({ bytes, files }) => {
+  const measure = yield* Effect.cached(reader.measure)
+  const checkSize = Effect.flatMap(measure, ({ bytes, files }) => {
     const { formatSize, maxFiles } = VolumeSettings
     const message = `the volume of ${copy.name} has ${formatSize(bytes)} in ${files} files and exceeds the snapshot ` +
       `limit of ${formatSize(maxBytes)} or ${maxFiles(maxBytes)} files, so it is unprotected; raise the limit with ` +
@@ -95,5 +96,5 @@ export const open = Effect.fnUntraced(function*(
       ? new VolumeError({ reason: "too-large", message })
       : Effect.void
   })
-  return { checkSize, inUse, isCompact, pass, session }
+  return { checkSize, inUse, measure, pass, session }
 })

@@ -8,6 +8,7 @@ import * as Random from "effect/Random"
 import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import * as Struct from "effect/Struct"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as Problems from "../../library/cluster/Problems.ts"
 import { Catalog } from "../catalog/Catalog.ts"
@@ -184,7 +185,14 @@ export const snapshot = Effect.fnUntraced(function*(parts: Parts, { isLast = fal
   const record = isLast ? yield* VolumePeers.find(name) : (yield* locate(parts, name)).record
   if (record === undefined) return yield* noVolume(name)
   const capture = yield* Capture.open(parts, { record, copy: yield* parts.copies.verify(name, record) })
-  const captured = yield* Effect.andThen(capture.checkSize, capture.inUse)
+  const recordSize = Effect.flatMap(
+    capture.measure,
+    ({ bytes }) =>
+      isLast || bytes === record.oversize ? Effect.void : amend(parts, name, record, { ...record, oversize: bytes })
+  )
+  // The size is only for display, so the error to report is that there is no snapshot.
+  yield* Effect.tapError(capture.checkSize, () => Effect.ignore(recordSize))
+  const captured = yield* capture.inUse
   if (isLast && captured.index === record.snapshots[0]?.index) return []
   const nodes = VolumePeers.nodesOf(yield* (yield* ClusterManager).view)
   const peers = VolumePeers.keepersOf(nodes, name, record).filter((id) => id !== parts.self)
@@ -194,10 +202,13 @@ export const snapshot = Effect.fnUntraced(function*(parts: Parts, { isLast = fal
     ...failures.length === peers.length && { isUncopied: true as const }
   }
   yield* capture.session.record(
-    Effect.timeoutOrElse(amend(parts, name, record, { ...record, snapshots: retain(record.snapshots, taken) }), {
-      duration: isLast ? lastCommitMs : Infinity,
-      orElse: () => new VolumeError({ reason: "unavailable", message: "no master recorded it in time" })
-    })
+    Effect.timeoutOrElse(
+      amend(parts, name, record, { ...Struct.omit(record, ["oversize"]), snapshots: retain(record.snapshots, taken) }),
+      {
+        duration: isLast ? lastCommitMs : Infinity,
+        orElse: () => new VolumeError({ reason: "unavailable", message: "no master recorded it in time" })
+      }
+    )
   )
   yield* Metric.update(Metric.withAttributes(lastSnapshot, { function: name }), taken.at / 1000)
   yield* Metric.update(Metric.withAttributes(size, { function: name }), taken.bytes)

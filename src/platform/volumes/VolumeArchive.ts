@@ -114,6 +114,8 @@ export const whileRead = (open: Effect.Effect<Bytes, VolumeError, Scope.Scope>):
       state = "released"
       yield* Scope.close(scope, Exit.void)
     }))
-    return Stream.tap(bytes, () =>
-      state === "released" ? Effect.fail(failed("the download stalled")) : Effect.sync(() => state = "reading"))
+    return Stream.tap(
+      bytes,
+      () => state === "released" ? Effect.fail(failed("the download stalled")) : Effect.sync(() => state = "reading")
+    )
   }))

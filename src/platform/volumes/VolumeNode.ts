@@ -131,7 +131,10 @@ const saveAll = Effect.fnUntraced(function*(parts: Parts) {
   const nodes = VolumePeers.nodesOf(yield* (yield* ClusterManager).view)
   if (nodes.length === 0 || nodes.some(({ id }) => id !== parts.self && isHere(id))) return
   const warn = (cause: string, name?: string) =>
-    Effect.annotateLogs(Effect.logWarning("could not take a snapshot before stopping"), { ...name && { function: name }, cause })
+    Effect.annotateLogs(Effect.logWarning("could not take a snapshot before stopping"), {
+      ...name && { function: name },
+      cause
+    })
   yield* Effect.forEach(
     (yield* VolumePeers.all).filter(([, { node }]) => isHere(node)),
     ([name]) =>

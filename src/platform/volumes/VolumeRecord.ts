@@ -39,6 +39,8 @@ export const VolumeRecord = Schema.Struct({
   paths: Schema.Array(Schema.String),
   /** Newest first. */
   snapshots: Schema.Array(Snapshot),
+  /** The size of the data when it was last found to exceed the limit. The next snapshot removes it. */
+  oversize: Schema.optionalKey(Schema.Finite),
   settings: Schema.optionalKey(Settings),
   isRemoved: Schema.optionalKey(Schema.Literal(true))
 })

@@ -8,7 +8,10 @@ it.effect("holds an export while it is read slowly, and releases it once its rea
   Effect.gen(function*() {
     let isHeld = true
     const pull = yield* Stream.toPull(VolumeArchive.whileRead(
-      Effect.as(Effect.addFinalizer(() => Effect.sync(() => isHeld = false)), Stream.forever(Stream.succeed(Uint8Array.of(1))))
+      Effect.as(
+        Effect.addFinalizer(() => Effect.sync(() => isHeld = false)),
+        Stream.forever(Stream.succeed(Uint8Array.of(1)))
+      )
     ))
     for (let minute = 0; minute < 10; minute++) yield* Effect.andThen(pull, TestClock.adjust("1 minute"))
     assert.isTrue(isHeld)

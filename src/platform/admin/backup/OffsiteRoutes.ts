@@ -11,6 +11,7 @@ import * as FeatureLevel from "../../../library/cluster/state/FeatureLevel.ts"
 import * as Timetable from "../../../library/cluster/Timetable.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
 import * as FeatureCheck from "../../catalog/FeatureCheck.ts"
+import * as VolumePeers from "../../volumes/VolumePeers.ts"
 import * as AdminError from "../AdminError.ts"
 import type { Handlers, RouteRequest } from "../AdminRouter.ts"
 import { iso } from "../RolloutView.ts"
@@ -34,18 +35,18 @@ export const read = Effect.gen(function*() {
 
 const status = Effect.gen(function*() {
   const { last, settings: { plan = null, requests = 0 } = {} } = yield* read
-  const [isRunning, now] = [
-    OffsiteRecord.isRunning(last, yield* (yield* ClusterManager).view),
-    yield* Clock.currentTimeMillis
-  ]
+  const [view, now] = [yield* (yield* ClusterManager).view, yield* Clock.currentTimeMillis]
+  const isRunning = OffsiteRecord.isRunning(last, view)
   const isCutOff = last !== undefined && last.endedAt === undefined && !isRunning
   const { lastGood } = last ?? {}
+  const isStranded = plan?.node !== undefined && VolumePeers.ownerOf(view, { node: plan.node }) === undefined
+  const error = isCutOff ? `${last.node} stopped during the backup` : last?.error ?? null
   return {
     plan: plan && Struct.omit(plan, ["sealed"]),
-    isBusy: isRunning || (plan !== null && last?.requests !== requests),
+    isBusy: isRunning || (plan !== null && !isStranded && last?.requests !== requests),
     nextAt: plan && iso(OffsiteRecord.dueAt(plan, { last, requests, now })),
     lastGood: lastGood ? { name: lastGood.name, takenAt: iso(lastGood.at), bytes: lastGood.bytes } : null,
-    error: isCutOff ? `${last.node} stopped during the backup` : last?.error ?? null,
+    error: isStranded ? `${plan.node}, which has the directory, is not running` : error,
     warnings: last?.warnings ?? []
   } satisfies OffsiteSchemas.Status
 })

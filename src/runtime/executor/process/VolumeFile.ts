@@ -98,7 +98,8 @@ export class VolumeFile {
       const { ino } = await Fs.promises.lstat(temporary)
       const isRenamed = stored !== undefined && await this.#isRenamed(Path.dirname(file), stored)
       // The app can replace the volume's directories with links.
-      const isSaved = await AppDirectory.pin(Path.dirname(target), async (directory) => {
+      const expected = Path.join(await Fs.promises.realpath(root), Path.relative(root, Path.dirname(target)))
+      const isSaved = await AppDirectory.pin(expected, async (directory) => {
         const place = Path.join(directory, Path.basename(target))
         if (isRenamed) await keepPrevious(place)
         await Fs.promises.rename(temporary, place)
