@@ -100,6 +100,10 @@ export const replace = (
   return { id: node.id, instances: count + (poolOf(node, manifest.version)?.instances ?? 0) }
 }
 
+/** The share of a node's memory that a relocation must leave free. A full node always has the little room that its last
+ * eviction freed, and a start that counted on it would evict in turn, so full nodes would pass versions around forever. */
+const relocationHeadroom = 0.1
+
 /** Finds a node with spare capacity for an evicted version, and updates `pending`. Returns undefined if no node has
  * room, or if the version is already running somewhere. */
 export const relocate = (
@@ -111,9 +115,10 @@ export const relocate = (
   const others = nodes.filter(({ id }) => id !== from)
   if (others.some((node) => poolOf(node, manifest.version) !== undefined)) return undefined
   const sizeMb = sizeOf(nodes, manifest)
-  const withRoom = others.filter(({ freeMb, id, instances, maxInstances }) =>
-    instances + (pending.get(id) ?? 0) < maxInstances && freeMb >= sizeMb
-  )
+  const withRoom = others.filter(({ freeMb, id, instances, maxInstances, totalMb }) => {
+    const added = pending.get(id) ?? 0
+    return instances + added < maxInstances && freeMb - (added + 1) * sizeMb >= totalMb * relocationHeadroom
+  })
   return replace(withRoom, manifest, 1, pending)?.id
 }
 

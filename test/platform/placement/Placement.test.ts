@@ -90,6 +90,13 @@ describe("Placement", () => {
 })
 
 describe("Placement.relocate", () => {
+  it("does not count on the little room that a full node has", () => {
+    const manifest = manifestOf("f")
+    const sizes = [["f", 14]] as const
+    assert.isUndefined(Placement.relocate(cluster({ freeMb: 40, totalMb: 850, sizes }), manifest, new Map()))
+    assert.strictEqual(Placement.relocate(cluster({ freeMb: 140, totalMb: 850, sizes }), manifest, new Map()), "n1")
+  })
+
   const manifest = manifestOf("f")
 
   it("fills the free places and no more", () => {
