@@ -99,6 +99,30 @@ describe.each(Object.entries(setups))("a cluster with %s", (_, options) => {
     await expectLogged("report", "called /yearly")
   })
 
+  it("translates another platform's project, and runs its routes and schedule beside its files", async () => {
+    const folder = site.write("moved", {
+      "netlify.toml": `build.publish = "public"\nfunctions.tick.schedule = "@yearly"`,
+      "public/about.html": "about",
+      "netlify/functions/tick.js": `export default () => console.log("ticked")`,
+      "netlify/functions/item.ts": `export const config = { path: "/items/:id" }
+        export default (_: Request, { params }: { params: { id: string } }) => new Response(params.id)`
+    })
+    await site.run("init", folder)
+    await site.deploy("moved", {})
+    await site.expectEverywhere("moved", "/about.html", "about")
+    await site.expectEverywhere("moved", "/about", "about")
+    await site.expectEverywhere("moved", "/items/7", "7")
+    const headers = { "x-shoal-schedule": "@yearly", "x-shoal-scheduled-time": "2030-01-01T00:00:00Z" }
+    const forged = Https.get({
+      ...site.target("moved"),
+      path: "/.schedule/netlify/functions/tick-js",
+      headers: { ...site.target("moved").headers, ...headers }
+    })
+    expect((await once(forged, "response"))[0].resume().statusCode).toBe(404)
+    await site.run("schedules", "run", "moved")
+    await expectLogged("moved", "ticked")
+  })
+
   it("limits a token to its function", async () => {
     const env = { SHOAL_TOKEN: await site.run("token", "create", "ci", "--function=hello") }
     const deploy = (name: string) => site.attempt(["deploy", site.write(name, handler("from CI"))], { env })

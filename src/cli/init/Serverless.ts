@@ -54,7 +54,10 @@ const makeResolver = (draft: Draft, root: Config.Table, readsFiles: boolean) => 
     if (Array.isArray(value)) return value.map((each) => resolve(each, depth))
     return Object.fromEntries(Config.entries(value).map(([key, each]) => [key, resolve(each, depth)]))
   }
-  return resolve
+  /** Reads the file that a value consists of, without resolving the variables in it. */
+  const open = (value: unknown): unknown =>
+    typeof value === "string" ? lookUp(/^\$\{(file\([^{}]*)\}$/.exec(value)?.[1] ?? "", 0) : value
+  return { open, resolve }
 }
 
 const isResolved = (value: unknown): boolean => !JSON.stringify(value ?? null).includes("${")
@@ -130,8 +133,9 @@ const functionsOf = (value: unknown): Config.Table => Object.assign({}, ...Confi
 export const translate = (draft: Draft, file: string): void => {
   const root = Config.read(draft.path(file))
   const { custom: _, ...parts } = root
-  const config = Config.table(makeResolver(draft, root, true)(parts))
-  const [provider, resolveOwn] = [Config.table(config["provider"]), makeResolver(draft, root, false)]
+  const { open, resolve } = makeResolver(draft, root, true)
+  const config = Config.table(resolve(parts))
+  const [provider, resolveOwn] = [Config.table(config["provider"]), makeResolver(draft, root, false).resolve]
   if ((provider["name"] ?? "aws") !== "aws") {
     return draft.note(file, "only the functions of the aws provider are translated")
   }
@@ -147,16 +151,14 @@ export const translate = (draft: Draft, file: string): void => {
   }
   addCors(draft, `${file}: provider.httpApi`, "*", Config.at(provider, "httpApi", "cors"))
   for (const each of Config.texts(config["functions"])) draft.note(file, `the functions in ${each} cannot be resolved`)
-  // A function in another file has its variables there too, so only their raw text is safe to copy.
-  const raw = functionsOf(makeResolver(draft, {}, true)(root["functions"]))
+  const written = functionsOf(Config.list(root["functions"]).map(open))
   for (const [name, each] of Config.entries(functionsOf(config["functions"]))) {
     const [source, settings] = [`${file}: functions.${name}`, { ...provider, ...Config.table(each) }]
     const [handlerName, runtime] = [Config.text(settings["handler"]), Config.text(settings["runtime"])]
     const handler = Aws.findHandler(draft, source, { handler: handlerName, runtime })
     if (handler === undefined) continue
     const { environment, events, url } = Config.table(each)
-    const written = Config.at(root, "functions", name) ?? raw[name]
-    addVariables(draft, source, environment, resolveOwn(Config.at(written, "environment")))
+    addVariables(draft, source, environment, resolveOwn(Config.at(open(written[name]), "environment")))
     draft.raise(source, "timeoutMs", Number(settings["timeout"]) * 1000)
     draft.raise(source, "memoryMb", Number(settings["memorySize"]))
     for (const event of Config.list(events)) addEvent(draft, source, handler, event, provider)

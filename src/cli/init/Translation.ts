@@ -34,9 +34,12 @@ const features: ReadonlyArray<readonly [use: RegExp, outcome: string]> = [
   [/\brequestContext\??\.authorizer\b/, "no authorizer runs, so requestContext.authorizer is undefined"],
   [/\bcf-access-\w+/i, "Cloudflare Access does not run, so clients can forge its headers"],
   [/\bcaches\.(?:default|open)\b/, "the Cache API stores nothing"],
-  [/\b(?:HTMLRewriter|WebSocketPair|streamifyResponse|__STATIC_CONTENT\w*)\b/, "$& is not provided"],
   [
-    /(?<=["'])(?:cloudflare:\w+|@netlify\/blobs|@vercel\/(?:kv|blob|postgres|edge-config))(?=["'])/,
+    /\b(?:HTMLRewriter|DurableObject|WorkerEntrypoint|WebSocketPair|streamifyResponse|__STATIC_CONTENT\w*)\b/,
+    "$& is not provided"
+  ],
+  [
+    /(?<=["'])(?:cloudflare:(?!workers)\w+|@netlify\/blobs|@vercel\/(?:kv|blob|postgres|edge-config))(?=["'])/,
     "$& needs its platform's service"
   ]
 ]

@@ -17,7 +17,9 @@ const normalize = (schedule: Readonly<Record<string, unknown>>): unknown => {
   const defaults: Readonly<Record<string, unknown>> = Schedules.defaults
   const { cron } = schedule
   return {
-    ...Object.fromEntries(Object.entries(schedule).filter(([name, value]) => defaults[name] !== value)),
+    ...Object.fromEntries(
+      Object.entries(schedule).filter(([name, value]) => defaults[name] !== value && value !== undefined)
+    ),
     ...(typeof cron === "string" ? { cron: cron.trim().replace(/\s+/g, " ") } : {})
   }
 }
@@ -50,7 +52,9 @@ export const resolve = Effect.fnUntraced(function*(flags: OptionFlags.Values, fi
     normalize({
       ...(file.timezone === undefined ? {} : { timezone: file.timezone }),
       ...(typeof entry === "string" ? { cron: entry } : entry),
-      ...overrides
+      ...overrides,
+      // A route's schedule always calls that route.
+      ...typeof entry !== "string" && Routing.isRunPath(String(entry.path)) && { path: entry.path, command: undefined }
     })
   )
   const schedules = yield* Effect.mapError(

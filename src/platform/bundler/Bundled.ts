@@ -10,6 +10,8 @@ import type { HandlerType, Routing } from "./Routing.ts"
 export interface Generated {
   /** The code of the entry module and the router, by path. */
   readonly code: ReadonlyMap<string, string>
+  /** The generated module that stands in for each of a platform's own modules. */
+  readonly aliases: ReadonlyMap<string, string>
   /** The handlers' modules. */
   readonly modules: ReadonlyArray<string>
   /** The source of each public file, by the path of its copy. */

@@ -162,6 +162,13 @@ const loadHelper = async (specifier: string): Promise<string> => {
   return output[0].code
 }
 
+export interface Options {
+  readonly isHandler: boolean
+  readonly inspectPort?: number | undefined
+  /** The module to load in place of each specifier. */
+  readonly aliases?: ReadonlyMap<string, string> | undefined
+}
+
 export class Compiler {
   /** The code to run in place of each module, by path. Generated modules have paths that do not exist on disk. */
   readonly modules = new Map<string, Compiled>()
@@ -174,9 +181,11 @@ export class Compiler {
   /** A handler can rely on the CommonJS variables, as in a worker, even if it tests for them first. */
   readonly #isHandler: boolean
   readonly #inspectPort: number | undefined
+  readonly #aliases: ReadonlyMap<string, string>
 
-  constructor(folder: string, { inspectPort, isHandler }: { isHandler: boolean; inspectPort?: number | undefined }) {
+  constructor(folder: string, { aliases = new Map(), inspectPort, isHandler }: Options) {
     this.#inspectPort = inspectPort
+    this.#aliases = aliases
     this.#folder = folder
     this.#isHandler = isHandler
   }
@@ -265,6 +274,8 @@ export class Compiler {
       this.#redirect(importer, specifier, path)
       return path
     }
+    const alias = this.#aliases.get(specifier)
+    if (alias !== undefined) return this.#redirect(importer, specifier, alias)
     if (specifier.startsWith(helperPrefix)) {
       const path = Path.join(this.#folder, `.shoal-${Path.basename(specifier)}.mjs`)
       return void generate(path, this.modules.get(path)?.code ?? await loadHelper(specifier))

@@ -4,9 +4,13 @@ import * as HandlerSignature from "../functions/HandlerSignature.ts"
 import * as Code from "./Code.ts"
 import * as FileTree from "./FileTree.ts"
 
+/** A larger module is a build, which is slow to parse again. */
+const maxLength = 200_000
+
 /** Only a function literal can be judged before the module runs. */
 const typeOf = (entry: string): string | undefined => {
   const source = FileTree.read(entry).toString()
+  if (source.length > maxLength) return undefined
   const module = Code.parse(transformSync(entry, source).code, "module.js")
   const main = module.functionOf("default")
   if (main === undefined) {

@@ -180,7 +180,8 @@ export const packApp = async ({ server, start, ...app }: App, options: Options) 
     commands,
     listed,
     volumes: options.volumes,
-    inspectPort: options.inspectPort
+    inspectPort: options.inspectPort,
+    aliases: options.generated?.aliases
   })
   const { compiler, graph: { readsPort, required, writesFiles }, path } = selection
   const platforms = bundle === undefined ? platformsOf(required) : checkPlatforms(bundle, start.entry ?? cwd)

@@ -25,7 +25,12 @@ const platforms: Record<Id, readonly [name: string, ...markers: ReadonlyArray<Ma
   vercel: ["Vercel", ["{vercel,now}.json"], ["api"]],
   google: [
     "Google Cloud",
-    ["package.json", /@google-cloud\/functions-framework|gcloud (?:\w+ )?functions deploy/]
+    ["package.json", /@google-cloud\/functions-framework|gcloud (?:\w+ )?functions deploy/],
+    // No other platform calls a listener by a name of the user's choice.
+    [
+      "{index,function}.js",
+      /^exports\.(?!handler\b|default\b)\w+\s*=\s*(?:async\s*)?(?:function\s*\w*\s*)?\(\s*req\w*,\s*res/m
+    ]
   ]
 }
 

@@ -33,6 +33,7 @@ export interface Options {
   readonly bundle?: WorkerBundle | undefined
   readonly isHandler?: boolean
   readonly inspectPort?: number | undefined
+  readonly aliases?: ReadonlyMap<string, string> | undefined
   readonly volumes?: ReadonlyArray<string> | undefined
   /** The files that the user listed. */
   readonly listed: ReadonlyArray<string>
@@ -137,7 +138,7 @@ const addBundled = async (graph: ModuleGraph, dependencies: Dependencies, { bund
 export const select = async (options: Options): Promise<Selection> => {
   const { commands, cwd, external, isHandler = false, isProject, listed, tree } = options
   const dependencies = new Dependencies(tree)
-  const compiler = new Compiler(cwd, { isHandler, inspectPort: options.inspectPort })
+  const compiler = new Compiler(cwd, { isHandler, inspectPort: options.inspectPort, aliases: options.aliases })
   const graph = new ModuleGraph({ tree, dependencies, compiler })
   const notices: Array<string> = []
   // An app in a workspace may use the files of the other members, such as a front end's build.

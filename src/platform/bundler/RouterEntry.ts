@@ -31,6 +31,11 @@ interface Resolved extends Routing.Route {
 const routerName = ".shoal-router.mjs"
 const googleFramework = "@google-cloud/functions-framework"
 
+/** The part of `cloudflare:workers` that needs none of Cloudflare's services. */
+const workersModule = `export const env = process.env
+export const waitUntil = (work) => void Promise.resolve(work).catch(console.error)
+`
+
 let router: Promise<string> | undefined
 
 /** In a checkout, the router is several TypeScript modules. */
@@ -119,9 +124,15 @@ export const make = async (path: string, routing: Routing.Routing, options: Opti
   const entry = Path.join(directory, ".shoal-routes.mjs")
   const code = await (router ??= buildRouter())
   const modules = [...new Set(routes.flatMap(({ blocked, source }) => blocked === undefined && source || []))]
+  const workers = routes.some(({ type }) => type === "cloudflare") ? [Path.join(directory, ".shoal-workers.mjs")] : []
   const generate = (pages?: object): Generated => ({
     modules,
-    code: new Map([[entry, entryCode(directory, routes, pages)], [Path.join(directory, routerName), code]])
+    aliases: new Map(workers.map((path) => ["cloudflare:workers", path])),
+    code: new Map([
+      [entry, entryCode(directory, routes, pages)],
+      [Path.join(directory, routerName), code],
+      ...workers.map((path) => [path, workersModule] as const)
+    ])
   })
   const site = await PublicDirectory.make({
     directory,

@@ -122,9 +122,9 @@ const filesIn = (output: string, paths: ReadonlyArray<string>): SiteReferences.F
   }
 })
 
-/** Finds the server code among the `paths` in a project's own directory. */
-export const findIn = (output: string, paths: ReadonlyArray<string>): ReadonlySet<string> =>
-  new Set(find(filesIn(output, paths), false))
+/** Finds the server code among the `paths` in a static directory. `isBuilt` means that it holds no sources. */
+export const findIn = (output: string, paths: ReadonlyArray<string>, isBuilt: boolean): ReadonlySet<string> =>
+  new Set(find(filesIn(output, paths), isBuilt))
 
 /** Chooses which of a site's `paths` to withhold. Also returns warnings, as complete sentences. */
 export const separate = (

@@ -48,13 +48,15 @@ export interface Options {
   readonly generated?: Generated
 }
 
-const generatedModules = ({ code }: Generated): Plugin => ({
+const generatedModules = ({ aliases, code }: Generated): Plugin => ({
   name: "shoal-generated",
   resolveId: {
-    filter: { id: /\.shoal-|%/ },
+    filter: { id: /\.shoal-|[%:]/ },
     handler: (specifier, importer) => {
       if (importer === undefined) return specifier
-      return code.has(importer) ? Path.resolve(Path.dirname(importer), decodeURIComponent(specifier)) : null
+      return code.has(importer)
+        ? Path.resolve(Path.dirname(importer), decodeURIComponent(specifier))
+        : aliases.get(specifier)
     }
   },
   load: { filter: { id: /\.shoal-/ }, handler: (id) => code.get(id) }

@@ -83,6 +83,25 @@ describe("A deploy", () => {
     assert.notInclude(printed, "warning")
   })
 
+  it("withholds server code in the static directory of a project with routes", async () => {
+    const { plan } = await bundle({
+      "function.json": { type: "fetch", static: "dist" },
+      "index.js": handler,
+      "dist/_worker.js": handler,
+      "dist/app.js": ""
+    })
+    assert.deepStrictEqual(plan?.public?.files, ["app.js"])
+  })
+
+  it("keeps a route's schedule apart from the one that the flags set", async () => {
+    const files = { "function.json": { routes: [{ schedule: "@daily", file: "a.js" }] }, "a.js": handler }
+    const { options } = await bundle(files, { schedule: ["@hourly"], schedulePath: "/b" })
+    assert.deepStrictEqual(options.schedules, [{ cron: "@hourly", path: "/b" }, {
+      cron: "@daily",
+      path: "/.schedule/a-js"
+    }])
+  })
+
   it("runs Google's framework if the handler only registers with it", async () => {
     const { command } = await bundle({
       ...Project.installed("@google-cloud/functions-framework", "functions-framework"),

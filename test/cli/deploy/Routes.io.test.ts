@@ -108,6 +108,25 @@ describe("A project with routes", () => {
     assert.strictEqual(await app.text("/"), "200 false 192.0.2.7 shop.test")
   })
 
+  it.each(["worker", "process"])("runs a Worker in the older format, as a %s", async (runtime) => {
+    const app = await start({ type: "cloudflare", runtime, env: { MODE: "test" } }, {
+      "index.js": `import { env } from "cloudflare:workers"
+        addEventListener("fetch", ({ request, respondWith }) =>
+          respondWith(new Response([MODE, env.MODE, request.headers.get("cf-connecting-ip")].join())))`
+    })
+    assert.strictEqual(await app.text("/", { headers: { "cf-connecting-ip": "forged" } }), "200 test,test,192.0.2.7")
+  })
+
+  it("keeps the headers of a Lambda wrapper that was written for older versions of Node.js", async () => {
+    const app = await start({ type: "lambda" }, {
+      "index.js": `exports.handler = async () => {
+        const response = Object.assign(new (require("node:http").ServerResponse)({}), { _headers: {} })
+        return { statusCode: 200, headers: response.setHeader("content-type", "text/csv")._headers }
+      }`
+    })
+    assert.strictEqual((await app.call("/")).headers.get("content-type"), "text/csv")
+  })
+
   it("runs a scheduled route only on its schedule", async () => {
     const app = await start({
       routes: [

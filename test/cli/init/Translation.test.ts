@@ -1,7 +1,13 @@
 import { afterAll, assert, describe, it } from "@effect/vitest"
+import type * as Cause from "effect/Cause"
+import * as Effect from "effect/Effect"
+import * as Random from "effect/Random"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import * as FunctionSettings from "../../../src/cli/deploy/FunctionSettings.ts"
 import * as Cron from "../../../src/cli/init/Cron.ts"
+import * as Translation from "../../../src/cli/init/Translation.ts"
+import * as Routing from "../../../src/platform/bundler/Routing.ts"
 import * as Projects from "../deploy/Projects.ts"
 
 const projects = Projects.make()
@@ -130,7 +136,8 @@ describe("shoal init translates", () => {
     const { printed, routes, settings } = await translate({
       "todos.js": lambda,
       "keys.json": { token: "private" },
-      "more.yml": "clean: { handler: todos.clean, events: [{ schedule: rate(2 hours) }, { sqs: arn }] }",
+      "more.yml": `clean: { handler: todos.clean, events: [{ schedule: rate(2 hours) }, { sqs: arn }],
+        environment: { DAYS: 7, OTHER: "\${file(keys.json):token}" } }`,
       "serverless.yml": `
 service: todos
 custom: { keys: "\${file(keys.json)}", base: v1, loop: "a\${self:custom.loop}" }
@@ -162,8 +169,8 @@ resources: { Resources: { Queue: { Type: AWS::SQS::Queue, Properties: { Name: !J
       "0 */2 * * * todos.js clean lambda"
     ])
     assert.deepInclude(settings, {
-      env: { TABLE: "todos-dev" },
-      secrets: ["TOKEN", "KEY", "LOOP", "QUEUE"],
+      env: { TABLE: "todos-dev", DAYS: "7" },
+      secrets: ["TOKEN", "KEY", "LOOP", "QUEUE", "OTHER"],
       limits: { timeoutMs: 60_000 }
     })
     includesAll(printed, "${ssm:path} cannot be resolved", "python3.12", "sqs events", "Queue (AWS::SQS::Queue)")
@@ -251,6 +258,53 @@ describe("shoal init", () => {
     const { directory } = await translate({ "index.html": "", ...files })
     assert.match(await Projects.failure(projects.bundle(directory)), /function\.json:\d+:3 blocks this deploy/)
   })
+
+  it.effect("turns settings of any shape into a valid function.json", () =>
+    Effect.gen(function*() {
+      const words =
+        ("functions events http httpApi schedule path method handler environment provider routes src dest " +
+          "redirects rewrites source destination headers key value builds use env vars assets directory main triggers crons " +
+          "Resources Type Properties Events Path Handler __proto__").split(" ")
+      const leaves = [
+        null,
+        true,
+        7,
+        "",
+        "/",
+        "/(.*)",
+        "/:a",
+        "a.js",
+        "a.get",
+        "GET /{a}",
+        "${self:}",
+        "a\nb",
+        "*",
+        "@daily"
+      ]
+      const valueOf = (depth: number): Effect.Effect<unknown, Cause.NoSuchElementError> =>
+        Effect.gen(function*() {
+          const kind = depth === 0 ? 3 : yield* Random.nextIntBetween(0, 4)
+          if (kind > 2) return yield* Random.choice(leaves)
+          const items = yield* Effect.replicateEffect(valueOf(depth - 1), kind === 0 ? 2 : 8)
+          return kind === 0
+            ? items
+            : Object.fromEntries((yield* Random.shuffle(words)).slice(0, 8).map((word, at) => [word, items[at]]))
+        })
+      const directory = projects.write({ "a.js": lambda })
+      for (const id of ["vercel", "cloudflare", "serverless", "sam", "openfaas"] as const) {
+        for (let round = 0; round < 2; round++) {
+          const config = Object.fromEntries(
+            yield* Effect.forEach(words, (word) => Effect.map(valueOf(2), (value) => [word, value]))
+          )
+          Fs.writeFileSync(Path.join(directory, "settings.json"), JSON.stringify(config))
+          const { draft } = Translation.make(directory, [{ id, name: id, marker: "settings.json" }])
+          draft.blockers.length = 0
+          Fs.writeFileSync(Path.join(directory, "function.json"), draft.format(id, "shop"))
+          const { fields } = yield* FunctionSettings.read(directory)
+          assert.isUndefined(Routing.check(fields.routes ?? []), JSON.stringify(config))
+        }
+      }
+    }).pipe(Random.withSeed("settings")))
 
   it.each([
     ["wrangler.toml", "name = \n", /wrangler\.toml cannot be parsed: .* line 1/],

@@ -82,13 +82,11 @@ export const decode = (text: string): string => {
   }
 }
 
-export const cookiesOf = (headers: Headers): Record<string, string> =>
-  Object.fromEntries(
-    Array.from(
-      (headers.get("cookie") ?? "").matchAll(/(?:^|;)\s*([^=;\s]+)\s*=([^;]*)/g),
-      ([, name = "", value = ""]) => [name, decode(value.trim().replace(/^"(.*)"$/, "$1"))] as const
-    ).reverse()
-  )
+/** Returns the first value of each cookie, as the client sent it. */
+export const cookiesOf = (headers: Headers): ReadonlyMap<string, string> => {
+  const pairs = (headers.get("cookie") ?? "").matchAll(/(?:^|;)\s*([^=;\s]+)\s*=([^;]*)/g)
+  return new Map(Array.from(pairs, ([, name = "", value = ""]) => [name, value.trim()] as const).reverse())
+}
 
 /** Parses a query or a form. A repeated name has a list of values. */
 export const parseQuery = (text: string): Record<string, unknown> => ({

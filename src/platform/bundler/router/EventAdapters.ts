@@ -29,6 +29,22 @@ const scheduledEvent = ({ context, run }: Adapter.Call): object => ({
   detail: {}
 })
 
+/** Node.js 24 removed this field. Without it, older packages that run Express on Lambda drop every response header. */
+const restoreHeadersField = (): void => {
+  const { prototype } = process.getBuiltinModule("node:http").OutgoingMessage
+  if (Object.hasOwn(prototype, "_headers")) return
+  Object.defineProperty(prototype, "_headers", {
+    configurable: true,
+    get(this: typeof prototype) {
+      return this.getHeaders()
+    },
+    set(this: typeof prototype, fields: Record<string, string> | null) {
+      for (const name of this.getHeaderNames()) this.removeHeader(name)
+      for (const [name, value] of Object.entries(fields ?? {})) this.setHeader(name, value)
+    }
+  })
+}
+
 const adapt = (
   { module, route }: Adapter.Source,
   makeEvent: MakeEvent,
@@ -36,6 +52,7 @@ const adapt = (
 ): Adapter.Handler | undefined => {
   const handler = Adapter.exportOf(module, route.export ?? "handler")
   if (!Adapter.isFunction(handler)) return undefined
+  restoreHeadersField()
   const name = route.file.replace(/\.\w+$/, "").replace(/\W+/g, "-")
   return async (call) => {
     const { context: { callId, client }, request: { headers, method }, url } = call
@@ -54,6 +71,13 @@ const adapt = (
   }
 }
 
+const binaryType = /^(?:image|audio|video|font|multipart)\/|^application\/(?:octet-stream|pdf|zip|gzip)$/
+
+/** HTTP APIs and Netlify encode these types whatever their bytes, so parsers of uploads always decode them. */
+const encodedBody = ({ request }: Adapter.Call, body: Buffer): object | false =>
+  body.length > 0 && binaryType.test(Adapter.mediaTypeOf(request.headers)) &&
+  { body: body.toString("base64"), isBase64Encoded: true }
+
 const routeOf = ({ methods, path = "/" }: Adapter.Route, call: Adapter.Call, params: Adapter.Call["params"]) => {
   const { splat, ...named } = params
   const resource = path.replace(/\/\*$/, "/:proxy+")
@@ -66,8 +90,10 @@ export const lambda: Adapter.Adapter = (source) => {
   const isDefault = source.route.path === "/*" && source.route.methods === undefined
   return adapt(
     source,
-    (call, request, body) =>
-      LambdaPayload.eventOf(request, body, isDefault ? undefined : routeOf(source.route, call, call.params)),
+    (call, request, body) => ({
+      ...LambdaPayload.eventOf(request, body, isDefault ? undefined : routeOf(source.route, call, call.params)),
+      ...encodedBody(call, body)
+    }),
     { defaultType: "text/plain; charset=utf-8", takesRuns: true }
   )
 }
@@ -79,9 +105,6 @@ export const lambdaRest: Adapter.Adapter = (source) =>
     (call, request, body) => LambdaPayload.restEventOf(request, body, routeOf(source.route, call, call.rawParams)),
     { defaultType: "application/json", takesRuns: true }
   )
-
-/** Netlify decides by the media type whether to encode a body, so parsers of uploads always decode it. */
-const isBinary = /^(?:image|audio|video|font|multipart)\/|^application\/(?:octet-stream|pdf|zip|gzip)$/
 
 export const netlifyLambda: Adapter.Adapter = (source) =>
   adapt(source, (call, request, body) => {
@@ -96,8 +119,7 @@ export const netlifyLambda: Adapter.Adapter = (source) =>
       rawQuery: query,
       queryStringParameters: Object.fromEntries(lists.map(([name, values]) => [name, values.join(", ")])),
       multiValueQueryStringParameters: Object.fromEntries(lists),
-      ...body.length > 0 && isBinary.test(Adapter.mediaTypeOf(headers)) &&
-        { body: body.toString("base64"), isBase64Encoded: true }
+      ...encodedBody(call, body)
     }
   }, { takesRuns: false })
 

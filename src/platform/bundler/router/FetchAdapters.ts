@@ -145,7 +145,7 @@ const netlifyContext = ({ context, params, request, url }: Adapter.Call, changed
   return {
     account: { id: "" },
     cookies: {
-      get: (name: string) => new Map(Object.entries(Adapter.cookiesOf(request.headers))).get(name),
+      get: (name: string) => Adapter.cookiesOf(request.headers).get(name),
       set,
       delete: (cookie: Cookie | string) =>
         set({ ...typeof cookie === "string" ? { name: cookie } : cookie, value: "", expires: 0 })

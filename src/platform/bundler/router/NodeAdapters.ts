@@ -110,7 +110,9 @@ const withHelpers =
       set(parseBody(Adapter.mediaTypeOf(headers), headers.has("content-type") ? bytes : Buffer.alloc(0)))
     Object.defineProperty(request, "body", { get, set, enumerable: true, configurable: true })
     const query = Adapter.parseQuery(request.url?.replace(/^[^?]*/, "") ?? "")
-    Object.assign(request, { query, cookies: Adapter.cookiesOf(headers) })
+    const cookies = [...Adapter.cookiesOf(headers)].reverse()
+      .map(([name, value]) => [name, Adapter.decode(value.replace(/^"(.*)"$/, "$1"))])
+    Object.assign(request, { query, cookies: Object.fromEntries(cookies) })
     try {
       return await listener(request, Object.assign(response, responseHelpers(response)))
     } catch (error) {
