@@ -96,11 +96,14 @@ interface Recipe {
   readonly build: Bundler.Options
 }
 
+const inEnvironment = (name: string, { environment }: Flags): string =>
+  environment === undefined ? name : `${name}-${environment}`
+
 const usesProcfile = (flags: Flags, { fields }: FunctionSettings.Settings): boolean =>
   flags.procfile === true || fields.procfile === true
 
 const prepare = Effect.fnUntraced(
-  function*(path: string, flags: Flags, own: FunctionSettings.Settings, name: string | undefined) {
+  function*(path: string, flags: Flags, own: FunctionSettings.Settings, name: string) {
     const live = flags.inheritFrom !== undefined && isName(name)
       ? yield* LiveSettings.read(flags.inheritFrom, name)
       : undefined
@@ -153,10 +156,9 @@ const build: (recipe: Recipe) => Effect.Effect<Bundle, CommandError, Session> = 
       return yield* new CommandError({ message: sent.scriptProblem, reason: "not-bundled" })
     }
     const rebuild = (changes: Bundler.Options) => build({ ...recipe, build: { ...recipe.build, ...changes } })
-    const inferred = sent.name ?? bundler.nameOf(path)
     return {
       ...sent,
-      name: recipe.name ?? (flags.environment === undefined ? inferred : `${inferred}-${flags.environment}`),
+      name: recipe.name ?? inEnvironment(sent.name ?? bundler.nameOf(path), flags),
       live,
       hasDefaultName: settings.name === undefined,
       notices: noticesOf(recipe, sent, dirname(entry)),
@@ -182,11 +184,11 @@ const build: (recipe: Recipe) => Effect.Effect<Bundle, CommandError, Session> = 
 export const make = Effect.fn("DeployBundle.make")(function*(path: string, flags: Flags = {}) {
   const own = yield* FunctionSettings.read(path, flags.environment)
   const name = flags.name ?? own.name
-  const bundle = yield* build(yield* prepare(path, flags, own, name))
-  if (name !== undefined || flags.inheritFrom === undefined) return bundle
-  // A build is named after its project, which only the bundler finds. The name leads to the live version.
-  const named = yield* prepare(path, flags, own, bundle.name)
-  return named.live === undefined ? bundle : yield* build(named)
+  const expected = name ?? inEnvironment((yield* (yield* Session).loadBundler).nameOf(path), flags)
+  const bundle = yield* build({ ...yield* prepare(path, flags, own, expected), name })
+  // A build is named after its project, which only the bundler finds. That name may have another live version.
+  const isSettled = flags.inheritFrom === undefined || bundle.name === expected
+  return isSettled ? bundle : yield* build(yield* prepare(path, flags, own, bundle.name))
 })
 
 /** Returns the flags for one of several functions. */

@@ -93,6 +93,9 @@ export const missingOf = (project: string): ReadonlyArray<string> => {
   return Object.keys({ ...dependencies, ...devDependencies }).filter((name) => locate(name, project) === undefined)
 }
 
+const isForOtherSystems = (folder: string): boolean =>
+  /^(?!.*(?:linux|!))/.test(JSON.stringify(manifestOf(folder).os ?? "linux"))
+
 /** Finds the optional dependencies that are a package's builds for each platform, which count as part of it. A package
  * that lists none for Linux, as chokidar lists only `fsevents`, runs without them. */
 const platformPackages = (folder: string): ReadonlyArray<string> => {
@@ -100,8 +103,7 @@ const platformPackages = (folder: string): ReadonlyArray<string> => {
   return names.flatMap((name) => {
     const part = locate(name, folder)
     const { cpu, os } = part === undefined ? {} : manifestOf(part)
-    const isExtra = os !== undefined && !JSON.stringify(os).includes("linux") &&
-      !names.some((each) => each.includes("linux"))
+    const isExtra = part !== undefined && isForOtherSystems(part) && !names.some((each) => each.includes("linux"))
     return part === undefined || (cpu === undefined && os === undefined) || isExtra ? [] : [part]
   })
 }
@@ -117,7 +119,9 @@ const binariesIn = (folder: string): ReadonlyArray<string> =>
 
 /** Returns the platforms that a package's native code supports, or an empty list for a pure JavaScript package. */
 export const platformsOf = (folder: string): ReadonlyArray<string> => {
-  const own = nativeMarkers.some((mark) => Fs.existsSync(Path.join(folder, mark))) ? [folder] : []
+  const isNative = isForOtherSystems(folder) ||
+    nativeMarkers.some((mark) => Fs.existsSync(Path.join(folder, mark)))
+  const own = isNative ? [folder] : []
   const binaries = [...own, ...platformPackages(folder)].flatMap(binariesIn)
   return [...new Set(binaries.flatMap((file) => NativeTarget.of(Fs.readFileSync(file))))].sort()
 }

@@ -78,11 +78,15 @@ const importOf = (directory: string, file: string): string =>
 /** Google's framework must be the project's own copy, because the handlers register with it. */
 const googleAdapter = (directory: string, source: string): string => {
   const resolver = new ResolverFactory({ conditionNames: ["node", "require", "default"] })
-  const imports = [googleFramework, `${googleFramework}/testing`].map((specifier) => {
-    const { path } = resolver.sync(Path.dirname(source), specifier)
+  const resolve = (path: string): string | undefined => resolver.sync(Path.dirname(source), googleFramework + path).path
+  // Versions before 2.1 have no `testing` module, and their main module is a program.
+  const modules = resolve("/testing") === undefined
+    ? [resolve("/build/src/server.js") ?? resolve("/build/src/invoker.js")]
+    : [resolve("/testing"), resolve("")]
+  const imports = modules.map((path) => {
     if (path !== undefined) return importOf(directory, path)
     const folder = displayPath(Packages.projectOf(Path.dirname(source)))
-    throw fileError(source, `needs Google's framework: run \`npm install ${googleFramework}@latest\` in ${folder}`)
+    throw fileError(source, `needs Google's framework: run \`npm install ${googleFramework}\` in ${folder}`)
   })
   return `Router.google(() => Promise.all([${imports.join(", ")}]))`
 }

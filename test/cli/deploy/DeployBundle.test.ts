@@ -158,7 +158,11 @@ describe("A deploy from a Mac", () => {
   })
 
   it("ignores an optional package that exists only for macOS", async () => {
-    const { assets } = await bundle(withPackage({ fsevents: "2" }, "fsevents"))
+    const { assets } = await bundle({
+      ...withPackage({ fsevents: "2" }, "fsevents"),
+      "node_modules/tool/index.js": `try { exports.watch = require("fsevents") } catch {}`,
+      "node_modules/fsevents/index.js": `module.exports = require("./addon.node")`
+    })
     assert.isUndefined(assets && Project.indexOf({ assets }).platforms)
   })
 

@@ -72,7 +72,7 @@ describe("A project with routes", () => {
       vercel: `(req, res) => res.json(req.body)`,
       lambda: `(event, context, done) => setTimeout(done, 1, null, { statusCode: 200, body: event.body })`,
       "lambda-rest": `async (event) => ({ statusCode: event.headers["Content-Type"] && 200, body: event.body })`,
-      openfaas: `(event, context) => context.status(200).succeed(event.body)`
+      openfaas: `(event, context) => { setTimeout(() => context.status(200).succeed(event.body), 1) }`
     }
     const routes = Object.keys(handlers).flatMap((type) =>
       ["plain", "wrapped"].map((name) => ({ path: `/${type}/${name}`, file: `${type}.js`, export: name, type }))

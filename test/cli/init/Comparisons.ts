@@ -109,7 +109,7 @@ export const comparisons: Readonly<Record<string, Comparison>> = {
     runtime: "vercel",
     path: "/api/echo",
     files: { "api/echo.js": `module.exports = ${listener("")}` },
-    differences: []
+    differences: [["malformed|reply-throw", "status", "The local runtime exits, where Shoal answers 400 or 500."]]
   },
   "Netlify": {
     runtime: "netlify",
@@ -131,7 +131,13 @@ export const comparisons: Readonly<Record<string, Comparison>> = {
     files: {
       "netlify/functions/echo.mjs": `export const handler = ${lambda(`${restFields}, rawQuery: event.rawQuery`)}`
     },
-    differences: []
+    differences: [
+      ["plain|query|nested|headers|delete", "echo.isBase64Encoded", "The local runtime also sets it without a body."],
+      ["query|nested", "echo.rawQuery", "The local runtime includes the question mark."],
+      ["binary|upload", "echo.body", "The local runtime says that it encoded these bodies, but does not."],
+      ["reply-bytes", "content", "The local runtime does not decode the response."],
+      ["reply-redirect|reply-nothing", "type", "Shoal also gives an empty response the default type."]
+    ]
   },
   "Cloudflare": {
     runtime: "cloudflare",

@@ -1,7 +1,5 @@
 import { afterAll, assert, describe, it } from "@effect/vitest"
-import type * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
-import * as Random from "effect/Random"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as FunctionSettings from "../../../src/cli/deploy/FunctionSettings.ts"
@@ -281,21 +279,18 @@ describe("shoal init", () => {
         "*",
         "@daily"
       ]
-      const valueOf = (depth: number): Effect.Effect<unknown, Cause.NoSuchElementError> =>
-        Effect.gen(function*() {
-          const kind = depth === 0 ? 3 : yield* Random.nextIntBetween(0, 4)
-          if (kind > 2) return yield* Random.choice(leaves)
-          const items = yield* Effect.replicateEffect(valueOf(depth - 1), kind === 0 ? 2 : 8)
-          return kind === 0
-            ? items
-            : Object.fromEntries((yield* Random.shuffle(words)).slice(0, 8).map((word, at) => [word, items[at]]))
-        })
+      let seed = 1
+      const pick = <A>(items: ReadonlyArray<A>) => items[(seed = seed * 48_271 % 2_147_483_647) % items.length]
+      const valueOf = (depth: number): unknown => {
+        const kind = depth === 0 ? "leaf" : pick(["list", "table", "table", "leaf"])
+        if (kind === "leaf") return pick(leaves)
+        const items = Array.from({ length: kind === "list" ? 2 : 6 }, () => valueOf(depth - 1))
+        return kind === "list" ? items : Object.fromEntries(items.map((item) => [pick(words), item]))
+      }
       const directory = projects.write({ "a.js": lambda })
       for (const id of ["vercel", "cloudflare", "serverless", "sam", "openfaas"] as const) {
-        for (let round = 0; round < 2; round++) {
-          const config = Object.fromEntries(
-            yield* Effect.forEach(words, (word) => Effect.map(valueOf(2), (value) => [word, value]))
-          )
+        for (let round = 0; round < 4; round++) {
+          const config = Object.fromEntries(words.map((word) => [word, valueOf(2)]))
           Fs.writeFileSync(Path.join(directory, "settings.json"), JSON.stringify(config))
           const { draft } = Translation.make(directory, [{ id, name: id, marker: "settings.json" }])
           draft.blockers.length = 0
@@ -304,7 +299,7 @@ describe("shoal init", () => {
           assert.isUndefined(Routing.check(fields.routes ?? []), JSON.stringify(config))
         }
       }
-    }).pipe(Random.withSeed("settings")))
+    }))
 
   it.each([
     ["wrangler.toml", "name = \n", /wrangler\.toml cannot be parsed: .* line 1/],

@@ -84,8 +84,11 @@ export const decode = (text: string): string => {
 
 /** Returns the first value of each cookie, as the client sent it. */
 export const cookiesOf = (headers: Headers): ReadonlyMap<string, string> => {
-  const pairs = (headers.get("cookie") ?? "").matchAll(/(?:^|;)\s*([^=;\s]+)\s*=([^;]*)/g)
-  return new Map(Array.from(pairs, ([, name = "", value = ""]) => [name, value.trim()] as const).reverse())
+  const cookies = new Map<string, string>()
+  for (const [, name = "", value = ""] of (headers.get("cookie") ?? "").matchAll(/(?:^|;)\s*([^=;\s]+)\s*=([^;]*)/g)) {
+    if (!cookies.has(name)) cookies.set(name, value.trim())
+  }
+  return cookies
 }
 
 /** Parses a query or a form. A repeated name has a list of values. */

@@ -117,11 +117,11 @@ export const netlifyLambda: Adapter.Adapter = (source) =>
       ...event,
       rawUrl: call.url.href,
       rawQuery: query,
-      queryStringParameters: Object.fromEntries(lists.map(([name, values]) => [name, values.join(", ")])),
+      queryStringParameters: Object.fromEntries(lists.map(([name, values]) => [name, values.join(",")])),
       multiValueQueryStringParameters: Object.fromEntries(lists),
       ...encodedBody(call, body)
     }
-  }, { takesRuns: false })
+  }, { defaultType: "text/plain; charset=utf-8", takesRuns: false })
 
 /** Parses a body as OpenFaaS's Node.js templates do. Throws if it is invalid. */
 const parseBody = (type: string, bytes: Buffer | undefined): unknown => {
@@ -172,8 +172,9 @@ const invokeFaas = (handler: Adapter.Method, event: object): Promise<Response> =
     }
   }
   const run = async (): Promise<void> => {
-    const result = await handler(event, context, answer)
-    answer(undefined, result)
+    const returned = handler(event, context, answer)
+    // In the older templates, a handler that returns nothing answers later.
+    if (returned !== undefined) answer(undefined, await Promise.resolve(returned))
   }
   return Promise.race([promise, run().then(() => promise)]).then((respond) => respond())
 }

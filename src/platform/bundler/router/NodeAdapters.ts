@@ -40,11 +40,11 @@ export const node: Adapter.Adapter = async (source) => {
       ))
 }
 
-/** The framework's main module and its `testing` module, which is its API for getting a server without a port. */
-type Framework = readonly [main: unknown, testing: unknown]
+/** The framework's module that creates a server without a port, and its main module unless it is older than 2.1. */
+type Framework = readonly [testing: unknown, main?: unknown]
 
 export const google = (load: () => Promise<Framework>): Adapter.Adapter => async ({ module, route }) => {
-  const [main, testing] = await load()
+  const [testing, main] = await load()
   const invoke = (owner: unknown, name: string, ...values: ReadonlyArray<unknown>): unknown => {
     const method = Adapter.exportOf(owner, name)
     return Adapter.isFunction(method) ? method(...values) : undefined
@@ -54,7 +54,11 @@ export const google = (load: () => Promise<Framework>): Adapter.Adapter => async
   if (!isRegistered && !Adapter.isFunction(exported)) return undefined
   const name = isRegistered ? route.export : `f-${crypto.randomUUID()}`
   if (!isRegistered) invoke(main, "http", name, exported)
-  const listener = await listenerOf(invoke(testing, "getTestServer", name))
+  const type = Adapter.fieldOf(Adapter.exportOf(testing, "SignatureType"), "HTTP") ?? "http"
+  const server = main === undefined
+    ? invoke(testing, "getServer", exported, type)
+    : invoke(testing, "getTestServer", name)
+  const listener = await listenerOf(server)
   return listener && ((call) => NodeBridge.send(call, messageOf(call, Adapter.pathWithin(route, call.url)), listener))
 }
 
@@ -110,7 +114,7 @@ const withHelpers =
       set(parseBody(Adapter.mediaTypeOf(headers), headers.has("content-type") ? bytes : Buffer.alloc(0)))
     Object.defineProperty(request, "body", { get, set, enumerable: true, configurable: true })
     const query = Adapter.parseQuery(request.url?.replace(/^[^?]*/, "") ?? "")
-    const cookies = [...Adapter.cookiesOf(headers)].reverse()
+    const cookies = [...Adapter.cookiesOf(headers)]
       .map(([name, value]) => [name, Adapter.decode(value.replace(/^"(.*)"$/, "$1"))])
     Object.assign(request, { query, cookies: Object.fromEntries(cookies) })
     try {
