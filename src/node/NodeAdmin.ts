@@ -61,7 +61,7 @@ export const make = Effect.fnUntraced(function*(
   const context = yield* Effect.context<ClusterManager | Secrets.Dependencies>()
   const probes = Machine.probes(dataDir)
   // Tests may omit services, but a real node must have them all.
-  const services: Required<Admin.Options> = {
+  const services: Required<Omit<Admin.Options, "afterForget">> = {
     ...options,
     nodeVersion: process.versions.node,
     strip: TypeScript.strip,
