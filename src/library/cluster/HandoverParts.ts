@@ -53,7 +53,7 @@ export interface Part {
     readonly needsSuccessor: () => boolean
     /** Runs at shutdown, before any handover. A master waits here until a successor has loaded a copy. */
     readonly prepare: Effect.Effect<void>
-    /** Whether `prepare` found that a member holds a copy and uses the state. */
+    /** Whether `prepare` found that a member holds a copy. */
     readonly isPrepared: (member: Run) => boolean
     /** Runs at shutdown, after any handover. */
     readonly retire: Effect.Effect<void>

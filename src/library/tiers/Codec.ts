@@ -9,16 +9,14 @@ import { summary } from "./Holder.ts"
 const isStruct = (json: unknown): json is Readonly<Record<string, unknown>> =>
   Predicate.isObject(json) && !Array.isArray(json)
 
-/** Copies into `next` the fields that `stored` has and `known` lacks. An array's elements are matched by their known
- * contents, or else by position if the array has kept its length. */
+/** Copies into `next` the fields that `stored` has and `known` lacks. An array's elements keep theirs only if they are otherwise
+ * unchanged, because nothing tells a changed element from a new one. */
 const graft = (stored: unknown, known: unknown, next: unknown): unknown => {
   if (Array.isArray(stored) && Array.isArray(known) && Array.isArray(next)) {
-    const unmatched = Map.groupBy(known.keys(), (at) => JSON.stringify(known[at]))
-    const matches = next.map((element) => unmatched.get(JSON.stringify(element))?.shift())
-    const moved = new Set(matches)
-    return next.map((element: unknown, at) => {
-      const from = matches[at] ?? (next.length === known.length && !moved.has(at) ? at : undefined)
-      return from === undefined ? element : graft(stored[from], known[from], element)
+    const unmatched = Map.groupBy([...known.keys()].reverse(), (at) => JSON.stringify(known[at]))
+    return next.map((element: unknown) => {
+      const at = unmatched.get(JSON.stringify(element))?.pop()
+      return at === undefined ? element : graft(stored[at], known[at], element)
     })
   }
   if (!isStruct(stored) || !isStruct(known) || !isStruct(next) || known["_tag"] !== next["_tag"]) return next

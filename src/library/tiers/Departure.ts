@@ -84,7 +84,8 @@ export class Departure {
       let asked = heirs().filter(({ bootId }) => !forHandover && bootId === holder.state.view.reign?.bootId)
       while (true) {
         const isPartial = asked.length > 0
-        const verdict = Survey.depart(yield* Inquiry.askAll(holder, isPartial ? asked : heirs()), held, failed)
+        const replies = yield* Inquiry.askAll(holder, isPartial ? asked : heirs())
+        const verdict = Survey.depart(forHandover ? Survey.preferUsers(replies) : replies, held, failed)
         asked = []
         if (verdict._tag === "Copied") return verdict
         if (isPartial) continue

@@ -112,7 +112,7 @@ export interface ReplicationOptions {
    * majority, and the smaller side of a partition rejects writes within two seconds. This is not consensus. Default: no
    * minimum. */
   readonly minMembers?: number | undefined
-  /** Runs for each loss. Unlike a consumer of `losses`, it also runs for a loss during shutdown. Keep it short. */
+  /** Runs for each loss, for up to 10 seconds. Unlike a consumer of `losses`, it also sees a loss during shutdown. */
   readonly onLoss?: ((loss: Loss) => Effect.Effect<void>) | undefined
 }
 

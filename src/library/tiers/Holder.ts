@@ -77,6 +77,8 @@ const maxIdle = 24 * 60 * 60_000
 /** A master that has had the role for this long has finished replacing its predecessor. */
 const settleTime = 10_000
 
+const callbackTimeout = "10 seconds"
+
 export const summary = (message: string): string => message.replaceAll(/\s+/g, " ").slice(0, 150)
 
 export class Holder {
@@ -228,13 +230,16 @@ export class Holder {
 
   lose(reason: Loss["reason"], problem: string, conflict?: Pick<Loss, "count" | "keys">): Effect.Effect<void> {
     const loss: Loss = { reason, message: this.describe(problem), ...conflict }
+    const onLoss = Effect.suspend(() => this.own?.onLoss?.(loss) ?? Effect.void)
+    const callback = Effect.timeoutOption(Effect.interruptible(onLoss), callbackTimeout)
     const log = reason === "failover" ? Effect.logWarning : Effect.logError
     return Effect.all([
       // Keys may be secrets, such as session IDs, so they stay out of the log.
       Effect.annotateLogs(log("state updates may be lost"), { reason, cause: loss.message }),
       Metric.update(Metric.withAttributes(Metrics.losses, { state: this.label, reason }), 1),
       PubSub.publish(this.resources.losses, loss),
-      Effect.suspend(() => this.own?.onLoss?.(loss) ?? Effect.void)
+      // The callback may use the state, so only a shutdown waits for it.
+      reason === "shutdown" ? callback : Effect.forkDetach(callback, { startImmediately: true })
     ], { discard: true })
   }
 

@@ -2,6 +2,7 @@
  * other members offer. Invariants: H1, S1, S3. */
 import * as Effect from "effect/Effect"
 import { NotMaster, type PartUnavailable } from "../cluster/ClusterError.ts"
+import * as ElectionState from "../cluster/state/ElectionState.ts"
 import * as HandoverDriver from "../cluster/state/HandoverDriver.ts"
 import * as Version from "../cluster/state/Version.ts"
 import type { Outcome, Sender, Write } from "../cluster/StateRpc.ts"
@@ -45,7 +46,7 @@ export class Master {
   /** Whether this member is master and has not left. It reads the election itself, which the duty may not have seen yet. */
   get hasRole(): boolean {
     const { actor, state } = this.holder
-    return state.retired === undefined && actor.peek(({ role }) => role === "master")
+    return state.retired === undefined && actor.peek(({ election }) => ElectionState.isMaster(election))
   }
 
   get isServing(): boolean {

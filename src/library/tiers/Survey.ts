@@ -14,6 +14,8 @@ export interface Answer {
   readonly problem: string | null
   /** The oldest release whose protocol the member speaks. */
   readonly protocol: "0.4.0" | "0.5.0" | "current"
+  /** Whether the member provides the state to its application, rather than just holding it. */
+  readonly isUser: boolean
   readonly isLeaving: boolean
   readonly progress: number
   /** On its monotonic clock. */
@@ -74,7 +76,7 @@ export const recover = (replies: ReadonlyArray<Reply>, recovery: Recovery): Verd
   const hasRival = answersOf(replies).some(({ isMaster, reign }) => isMaster || (reign?.epoch ?? 0) > epoch)
   if (waited < patience && (hasRival || (isEmpty && silent.length > 0))) return { _tag: "Wait" }
   if (!isEmpty) return { _tag: "Load", copies }
-  const missing = silent.filter(({ bootId }) => keepers.has(bootId)).map(({ id }) => id)
+  const missing = silent.filter(({ bootId }) => keepers.has(bootId)).map(({ id }) => id).sort()
   if (missing.length > 0) {
     return {
       _tag: "Blocked",
@@ -95,6 +97,13 @@ export const recover = (replies: ReadonlyArray<Reply>, recovery: Recovery): Verd
     problem: `needs ${minMembers} members to start, and has ${count}`,
     remedy: "Start more members, or lower `minMembers`."
   }
+}
+
+/** Narrows the replies to the members that are staying and use the state, if there are any. Only such a member can update
+ * a value as master. */
+export const preferUsers = (replies: ReadonlyArray<Reply>): ReadonlyArray<Reply> => {
+  const users = answersOf(replies).filter(({ isLeaving, isUser }) => isUser && !isLeaving)
+  return users.length > 0 ? users : replies
 }
 
 export type Departure =
