@@ -16,7 +16,8 @@ const unknown = {
   isMaster: false,
   isServing: false,
   problem: null,
-  isUser: true, isLeaving: false,
+  isUser: true,
+  isLeaving: false,
   progress: 0,
   sentAt: 0,
   reign: undefined
@@ -43,7 +44,14 @@ const toAnswer = ({ detail, ...status }: Status): Answer => ({
   _tag: "Answer",
   ...unknown,
   ...status,
-  ...(detail && { isUser: detail.usage.idle === 0, isLeaving: detail.isLeaving, progress: detail.progress, reign: detail.reign, sentAt: detail.sentAt }),
+  ...(detail &&
+    {
+      isUser: detail.usage.idle === 0,
+      isLeaving: detail.isLeaving,
+      progress: detail.progress,
+      reign: detail.reign,
+      sentAt: detail.sentAt
+    }),
   protocol: detail === undefined ? "0.5.0" : "current"
 })
 

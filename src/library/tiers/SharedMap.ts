@@ -208,13 +208,17 @@ class Reads<A> {
     this.reader = reader
   }
 
-  private decode(entry: Entries.Entry): Effect.Effect<A, NoCopy> {
+  /** A listing keeps no decoded values, which would double the memory of a large map. */
+  private decode(entry: Entries.Entry, isListing = false): Effect.Effect<A, NoCopy> {
     const { holder } = this.part
-    return Effect.mapError(this.codec.decode(entry), (why) =>
-      new NoCopy({
-        detail: holder.describe(`has a value that does not match the schema on ${holder.actor.self.id}: ${why}`),
-        reason: "undecodable"
-      }))
+    return Effect.mapError(
+      isListing && entry.decoded === undefined ? this.codec.decodeText(entry.text ?? "") : this.codec.decode(entry),
+      (why) =>
+        new NoCopy({
+          detail: holder.describe(`has a value that does not match the schema on ${holder.actor.self.id}: ${why}`),
+          reason: "undecodable"
+        })
+    )
   }
 
   get(key: string): Effect.Effect<Option.Option<A>, NoCopy> {
@@ -232,10 +236,12 @@ class Reads<A> {
       for (const entry of entries) {
         const key = Entries.plainKey(entry.key)
         events.push(
-          Entries.textAt(entry, now) === null ? { _tag: "Remove", key } : yield* Effect.match(this.decode(entry), {
-            onSuccess: (value): MapEvent<A> => ({ _tag: "Set", key, value }),
-            onFailure: (error): MapEvent<A> => ({ _tag: "Undecodable", key, error })
-          })
+          Entries.textAt(entry, now) === null ?
+            { _tag: "Remove", key } :
+            yield* Effect.match(this.decode(entry, isSnapshot), {
+              onSuccess: (value): MapEvent<A> => ({ _tag: "Set", key, value }),
+              onFailure: (error): MapEvent<A> => ({ _tag: "Undecodable", key, error })
+            })
         )
       }
       if (isSnapshot && isLast) events.push({ _tag: "Synced" })

@@ -65,17 +65,13 @@ const commands = {
   /** Closes the layers, and returns the longest block. It runs outside the runtime. */
   stop: (): Effect.Effect<number> => Effect.never,
   fill: ({ keys, length = 0 }: { keys: number; length?: number }) =>
-    Times.use(({ modify }) =>
-      Effect.forEach(
-        Array(keys).keys(),
-        (key) =>
-          Effect.andThen(
-            modify(keyOf(key, length), () => [undefined, Option.some(0)]),
-            key % 500 === 0 ? Effect.sleep(10) : Effect.void
-          ),
-        { discard: true }
-      )
-    ),
+    Effect.gen(function*() {
+      const { modify } = yield* Times
+      for (let key = 0; key < keys; key++) {
+        yield* modify(keyOf(key, length), () => [undefined, Option.some(0)])
+        if (key % 500 === 0) yield* Effect.sleep(10)
+      }
+    }),
   size: () => Times.use(({ copy }) => Effect.map(copy, (copy) => Option.getOrUndefined(copy)?.size ?? 0)),
   transfer: (to: string) =>
     Handover.Handover.use(({ transfer }) => Effect.map(transfer(Member.id(to)), ({ closedMs }) => closedMs)),

@@ -7,7 +7,8 @@ import { TestCluster } from "../../../src/testing/index.ts"
 export class Stock extends Context.Service<Stock, Handover.SharedMap<string>>()("Stock") {}
 
 export const get = (key: string) => Stock.use(({ get }) => Effect.map(get(key), Option.getOrUndefined))
-export const set = (key: string, value: string, options?: Handover.WriteOptions) => Stock.use(({ set }) => set(key, value, options))
+export const set = (key: string, value: string, options?: Handover.WriteOptions) =>
+  Stock.use(({ set }) => set(key, value, options))
 export const remove = (key: string) => Stock.use(({ remove }) => remove(key))
 export const size = Stock.use(({ copy }) => Effect.map(copy, (copy) => Option.getOrUndefined(copy)?.size))
 export const fill = (prefix: string, count: number, value = "full") =>
@@ -25,16 +26,30 @@ export const start = Effect.fnUntraced(function*(names: string, options: Options
     seeds: ["a"],
     membership: ({ name }) => ({ metadata: new TextEncoder().encode(`{"release":"${name < "x" ? 1 : 2}"}`) }),
     layer: ({ name }) =>
-      Handover.layerMap(Stock, { schema: Schema.String, onLoss, ...(typeof options === "function" ? options(name) : options) }).pipe(
+      Handover.layerMap(Stock, {
+        schema: Schema.String,
+        onLoss,
+        ...(typeof options === "function" ? options(name) : options)
+      }).pipe(
         Layer.merge(Handover.layer),
         Layer.provideMerge(Roles.layer)
       )
   }).pipe(Effect.provide(Logger.layer([Logger.map(Logger.formatLogFmt, (line) => logs.push(line))])))
   const members = new Map<string, Effect.Success<ReturnType<typeof cluster.start>>>()
   const add = (names: string) =>
-    Effect.forEach(names, (name) => Effect.andThen(Effect.map(cluster.start(name), (member) => members.set(name, member)), TestClock.adjust(200)))
+    Effect.forEach(
+      names,
+      (name) =>
+        Effect.andThen(Effect.map(cluster.start(name), (member) => members.set(name, member)), TestClock.adjust(200))
+    )
   yield* Effect.addFinalizer(() => Effect.forEach(members.values(), ({ kill }) => kill))
   yield* add(names)
   yield* TestClock.adjust("3 seconds")
-  return { add, cluster, logs, losses, on: (name: string) => members.get(name) as Effect.Success<ReturnType<typeof cluster.start>> }
+  return {
+    add,
+    cluster,
+    logs,
+    losses,
+    on: (name: string) => members.get(name) as Effect.Success<ReturnType<typeof cluster.start>>
+  }
 })

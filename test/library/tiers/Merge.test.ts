@@ -21,7 +21,8 @@ const commit = (table: Table, writer: string, entries: ReadonlyArray<Entries.Ent
 }
 const write = (table: Table, writer: string, key: string, text: string | null) =>
   commit(table, writer, [Entries.make(key, text, { writer, sequence: ++clock })])
-const contents = (entries: Entries.Entries | undefined) => new Map(Array.from(entries?.live() ?? [], ({ key, text }) => [key, text]))
+const contents = (entries: Entries.Entries | undefined) =>
+  new Map(Array.from(entries?.live() ?? [], ({ key, text }) => [key, text]))
 
 /** Returns the keys that conflicted. */
 const merge = (into: Table, writer: string, from: Table, keys: ReadonlyArray<string>) => {
@@ -39,7 +40,11 @@ describe("a merge", () => {
       const [tables, last] = [[empty(), empty(), empty()], new Map<string, string | null>()]
       const meet = (a: number, b: number) => merge(tables[a] as Table, `${a}`, tables[b] as Table, keys)
       for (let step = 0; step < 30; step++) {
-        const [at, key, text] = [Prng.below(random, 3), keys[Prng.below(random, 4)] ?? "", Prng.below(random, 3) ? `${step}` : null]
+        const [at, key, text] = [
+          Prng.below(random, 3),
+          keys[Prng.below(random, 4)] ?? "",
+          Prng.below(random, 3) ? `${step}` : null
+        ]
         if (Prng.below(random, 4) === 0) meet(at, Prng.below(random, 3))
         write(tables[at] as Table, `${at}`, key, text)
         last.set(key, text)
@@ -57,7 +62,11 @@ describe("a merge", () => {
     merge(away, "away", home, keys)
     write(away, "away", "rewritten", "new")
     for (const key of keys) write(home, "home", key, null)
-    commit(home, "home", Array.from({ length: 110_000 }, (_, i) => Entries.make(`${i}`, null, { writer: "home", sequence: clock })))
+    commit(
+      home,
+      "home",
+      Array.from({ length: 110_000 }, (_, i) => Entries.make(`${i}`, null, { writer: "home", sequence: clock }))
+    )
     assert.isAtMost([...home.entries?.all() ?? []].length, 105_000)
     assert.isUndefined(home.get("removed"))
     merge(home, "home", away, keys)
@@ -82,7 +91,9 @@ describe("a snapshot", () => {
       const change = () => write(table, "a", `${Prng.below(random, 60)}`, Prng.below(random, 3) ? `${clock}` : null)
       for (let i = 0; i < 100; i++) change()
       const [cursor, decoder] = [new Cursor(table, undefined, "copy"), new Frames.Decoder(0)]
-      for (let chunk = cursor.next(30); chunk !== undefined; chunk = chunk.isLast ? undefined : (change(), cursor.next(30))) {
+      for (
+        let chunk = cursor.next(30); chunk !== undefined; chunk = chunk.isLast ? undefined : (change(), cursor.next(30))
+      ) {
         for (const entry of decoder.decode(Frames.encode(chunk, 0, 0), 0)?.entries ?? []) copy.put(entry)
       }
       assert.sameDeepMembers([...copy.all()], [...table.entries?.all() ?? []], `seed ${seed}`)
@@ -92,7 +103,10 @@ describe("a snapshot", () => {
   it("does not count a frame as fresh if it waited in a buffer", () => {
     const chunk = new Cursor(empty(), undefined, "copy").next(1) ?? assert.fail()
     const decoder = new Frames.Decoder(1000)
-    assert.isAtMost(decoder.decode(Frames.encode({ ...chunk, confirmedAt: 70 }, 70, 50), 60_000)?.confirmedAt ?? Infinity, 1021)
+    assert.isAtMost(
+      decoder.decode(Frames.encode({ ...chunk, confirmedAt: 70 }, 70, 50), 60_000)?.confirmedAt ?? Infinity,
+      1021
+    )
   })
 })
 
@@ -102,11 +116,16 @@ describe("the fields that a schema does not know", () => {
   const codec = new Codec(Schema.Struct({ items: Schema.Array(item), shape, note: Schema.optionalKey(Schema.String) }))
   const known = { items: [{ id: 1 }, { id: 2 }], shape: { _tag: "A" }, note: "hi" } as const
   const stored = { ...known, items: [{ id: 1, x: 1 }, { id: 2, x: 2 }], shape: { _tag: "A", x: 3 }, mfa: true }
-  const after = (next: unknown) => JSON.parse(codec.unknownFields(JSON.stringify(stored), known)?.(JSON.stringify(next)) ?? "")
+  const after = (next: unknown) =>
+    JSON.parse(codec.unknownFields(JSON.stringify(stored), known)?.(JSON.stringify(next)) ?? "")
 
   it("stay with their objects", () => {
     assert.deepStrictEqual(after(known), stored)
-    assert.deepStrictEqual(after({ items: [{ id: 2 }], shape: { _tag: "B" } }), { items: [{ id: 2, x: 2 }], shape: { _tag: "B" }, mfa: true })
+    assert.deepStrictEqual(after({ items: [{ id: 2 }], shape: { _tag: "B" } }), {
+      items: [{ id: 2, x: 2 }],
+      shape: { _tag: "B" },
+      mfa: true
+    })
   })
 
   it("are not passed to an element that took another's place", () =>

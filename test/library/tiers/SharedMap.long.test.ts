@@ -5,6 +5,7 @@ import { Handover, Member, Membership, Roles } from "../../../src/index.ts"
 import { TestCluster } from "../../../src/testing/index.ts"
 import { fill, get, remove, set, size, start, Stock, transfer } from "./Fixtures.ts"
 
+const failure = (call: Effect.Effect<unknown, Error, Stock>) => Effect.flip(Effect.asVoid(call))
 const quiet = Effect.provide(Logger.layer([]))
 
 describe("a deploy", () => {
@@ -74,7 +75,7 @@ describe("a partition", () => {
       yield* cluster.partition([on("d")], [on("a"), on("b"), on("c")])
       yield* TestClock.adjust("1 minute")
       for (const call of [get("k"), set("k", "2")]) {
-        const error = yield* on("d").run(Effect.flip<unknown, Error, Stock>(call))
+        const error = yield* on("d").run(failure(call))
         assert.match(error.message, /members that cannot be reached \(a, b, c\)/)
       }
       assert.match(logs.join("\n"), /cannot be reached.*forget them/)
@@ -90,7 +91,11 @@ describe("a partition", () => {
       yield* cluster.partition([on("a")], [on("c")])
       yield* on("e").run(remove("s"))
       yield* TestClock.adjust("6 seconds")
-      assert.deepStrictEqual(yield* Effect.forEach("cde", (name) => on(name).run(get("s"))), [undefined, undefined, undefined])
+      assert.deepStrictEqual(yield* Effect.forEach("cde", (name) => on(name).run(get("s"))), [
+        undefined,
+        undefined,
+        undefined
+      ])
     }))
 
   it.effect("stops the writes and reads of the side below minMembers, and names the cause", () =>
@@ -100,7 +105,7 @@ describe("a partition", () => {
       yield* cluster.partition([on("a")], [on("b"), on("c")])
       yield* TestClock.adjust("1500 millis")
       for (const call of [set("k", "a"), get("k")]) {
-        assert.include((yield* on("a").run(Effect.flip<unknown, Error, Stock>(call))).message, "needs 2 members")
+        assert.include((yield* on("a").run(failure(call))).message, "needs 2 members")
       }
       yield* on("c").run(set("k", "c"))
       yield* cluster.heal
@@ -128,7 +133,10 @@ describe("a partition", () => {
       yield* cluster.heal
       while (!logs.some((line) => line.includes("a merge left a map over its size limit"))) yield* TestClock.adjust(20)
       yield* on("b").kill
-      assert.deepStrictEqual([yield* on("a").run(get("small")), (yield* on("a").run(get("right 9")))?.length], ["1", large.length])
+      assert.deepStrictEqual([yield* on("a").run(get("small")), (yield* on("a").run(get("right 9")))?.length], [
+        "1",
+        large.length
+      ])
       assert.include((yield* on("a").run(Effect.flip(set("more", "1")))).message, "larger than 256 MiB")
       yield* on("a").run(Effect.andThen(Effect.forEach(Array(10).keys(), (i) => remove(`left ${i}`)), set("more", "1")))
     }))

@@ -5,7 +5,9 @@ import type { Handover } from "../../../src/index.ts"
 import * as Metrics from "../../../src/library/tiers/Metrics.ts"
 import { fill, get, remove, set, size, start, Stock, transfer } from "./Fixtures.ts"
 
-const increment = Stock.use(({ update }) => update("count", (count) => Option.some(`${Number(Option.getOrNull(count)) + 1}`)))
+const increment = Stock.use(({ update }) =>
+  update("count", (count) => Option.some(`${Number(Option.getOrNull(count)) + 1}`))
+)
 
 describe("a shared map", () => {
   it.effect("shows every member its own writes, and lets it confirm another's", () =>
@@ -16,7 +18,9 @@ describe("a shared map", () => {
         assert.deepStrictEqual([seen[1], seen[3]], [name, undefined])
       }
       yield* on("b").run(set("late", "1"))
-      const seen = yield* on("d").run(Effect.all([get("late"), Stock.use(({ update }) => update("late", identity)), get("late")]))
+      const seen = yield* on("d").run(
+        Effect.all([get("late"), Stock.use(({ update }) => update("late", identity)), get("late")])
+      )
       assert.deepStrictEqual(seen, [undefined, Option.some("1"), "1"])
     }))
 
@@ -56,10 +60,15 @@ describe("a shared map", () => {
       yield* on("a").run(Effect.all([set("good", "1"), set("bad", "")]))
       yield* TestClock.adjust(200)
       const events: Array<Handover.MapEvent<string>> = []
-      yield* on("d").fork(Stock.use(({ entries }) => Stream.runForEach(entries, (event) => Effect.sync(() => events.push(event)))))
+      yield* on("d").fork(
+        Stock.use(({ entries }) => Stream.runForEach(entries, (event) => Effect.sync(() => events.push(event))))
+      )
       assert.strictEqual(yield* on("d").run(get("good")), "1")
       assert.include(yield* on("d").run(Effect.flip(get("bad"))), { _tag: "NoCopy", reason: "undecodable" })
-      assert.strictEqual((yield* on("d").run(Effect.flip(Stock.use(({ update }) => update("bad", identity)))))._tag, "InvalidEntry")
+      assert.strictEqual(
+        (yield* on("d").run(Effect.flip(Stock.use(({ update }) => update("bad", identity)))))._tag,
+        "InvalidEntry"
+      )
       yield* TestClock.adjust(200)
       yield* on("d").run(set("bad", "2", { ttl: 500 }))
       yield* TestClock.adjust("1 second")
@@ -89,16 +98,22 @@ describe("a shared map", () => {
       yield* on("a").run(fill("key", 3))
       yield* TestClock.adjust("1500 millis")
       yield* on("a").stop
-      const valueOf = (gauge: Metric.Gauge<number>) => Effect.map(Metric.value(Metric.withAttributes(gauge, { state: "Stock" })), ({ value }) => value)
+      const valueOf = (gauge: Metric.Gauge<number>) =>
+        Effect.map(Metric.value(Metric.withAttributes(gauge, { state: "Stock" })), ({ value }) => value)
       assert.deepStrictEqual([yield* valueOf(Metrics.entries), yield* valueOf(Metrics.size)], [3, 39])
       assert.isBelow(yield* valueOf(Metrics.lag), 1000)
-      assert.strictEqual((yield* Metric.value(Metric.withAttributes(Metrics.losses, { state: "Stock", reason: "shutdown" }))).count, 1)
+      assert.strictEqual(
+        (yield* Metric.value(Metric.withAttributes(Metrics.losses, { state: "Stock", reason: "shutdown" }))).count,
+        1
+      )
       assert.deepStrictEqual(losses.map(({ reason }) => reason), ["shutdown"])
     }).pipe(Effect.provideService(Metric.MetricRegistry, new Map())))
 
   it.effect("rejects options that cannot work", () =>
     Effect.gen(function*() {
-      for (const [options, cause] of [[{ minMembers: 1.5 }, "whole number"], [{ maxStaleness: 10 }, "1 second"]] as const) {
+      for (
+        const [options, cause] of [[{ minMembers: 1.5 }, "whole number"], [{ maxStaleness: 10 }, "1 second"]] as const
+      ) {
         assert.include(String(yield* Effect.catchDefect(start("a", options), Effect.succeed)), cause)
       }
     }))
