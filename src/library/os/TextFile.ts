@@ -1,4 +1,5 @@
 /** Reads text files in the encodings that editors commonly use, and replaces them safely. */
+import { randomUUID } from "node:crypto"
 import * as Fs from "node:fs"
 
 const maxSmallBytes = 65_536
@@ -32,7 +33,7 @@ export const readSync = (path: string): string | undefined => {
 export const replaceSync = (path: string, text: string): void => {
   const mode = Fs.statSync(path, { throwIfNoEntry: false })?.mode
   const target = mode === undefined ? path : Fs.realpathSync(path)
-  const temporary = `${target}.${crypto.randomUUID()}`
+  const temporary = `${target}.${randomUUID()}`
   if (mode !== undefined) Fs.accessSync(target, Fs.constants.W_OK)
   try {
     Fs.writeFileSync(temporary, text, { flag: "wx", mode, flush: true })

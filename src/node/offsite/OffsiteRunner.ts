@@ -32,7 +32,7 @@ const snapshotsMs = 2 * 3_600_000
 const probeTimeout = "15 seconds"
 const SecretsJson = Schema.fromJsonString(OffsiteSchemas.Secrets)
 
-const failures = Metric.counter("shoal_offsite_backup_failures_total", {
+export const failures = Metric.counter("shoal_offsite_backup_failures_total", {
   description: "Off-site backups that failed or were incomplete on this node",
   incremental: true
 })

@@ -211,6 +211,23 @@ const supervise = <A>(name: string, loop: Effect.Effect<A>): Effect.Effect<never
     Effect.forever
   )
 
+const offer = (parts: Dependencies, change: CatalogState.CatalogRecord) =>
+  Effect.flatMap(promote(parts, change), (taken) => {
+    const record = parts.recordStore.get(CatalogState.idOf(change))
+    return taken && record !== undefined ? Delivery.push(parts, [record]) : Effect.void
+  })
+
+/** Pulls from the outgoing master, unless the catalog has its digest `mark` or reaches it meanwhile. */
+const pullUntil = Effect.fnUntraced(function*(parts: Dependencies, from: Run, mark: string | undefined) {
+  const isHere = () => mark === CatalogState.digest(parts.recordStore.state)
+  // The outgoing master has already pushed its last change, which may arrive before the pull finishes.
+  const arrives = Effect.gen(function*() {
+    while (!isHere()) yield* Effect.sleep(arrivalPoll)
+  })
+  if (mark === undefined) yield* pull(parts, from.id)
+  else if (!isHere()) yield* Effect.raceFirst(arrives, pull(parts, from.id))
+})
+
 export const make = (services: Services): AntiEntropy => {
   /** Triggers repair and garbage collection, so they need no timer of their own. */
   const isDue = Latch.makeUnsafe(false)
@@ -222,14 +239,9 @@ export const make = (services: Services): AntiEntropy => {
   let loadedFrom: Run | undefined
   const isHanded = ({ kind, predecessor }: Reign.Reign) =>
     kind === "granted" && predecessor !== undefined && predecessor.bootId === loadedFrom?.bootId
-  const offer = (change: CatalogState.CatalogRecord) =>
-    Effect.flatMap(promote(parts, change), (taken) => {
-      const record = recordStore.get(CatalogState.idOf(change))
-      return taken && record !== undefined ? Delivery.push(parts, [record]) : Effect.void
-    })
   const offering = Semaphore.makeUnsafe(1)
   const take = (changes: ReadonlyArray<CatalogState.CatalogRecord>) =>
-    offering.withPermit(Effect.forEach(changes, offer, { discard: true }))
+    offering.withPermit(Effect.forEach(changes, (change) => offer(parts, change), { discard: true }))
   const catchUp = MasterCatchUp.make({
     others: Effect.map(peers.view, CatalogPeers.others),
     reign: Effect.map(peers.view, ({ reign }) => reign),
@@ -243,13 +255,7 @@ export const make = (services: Services): AntiEntropy => {
   // After a handover, this node already has every acknowledged write, so it can catch up in the background.
   const ready = (reign: Reign.Reign) => isHanded(reign) ? Effect.void : catchUp.ready(reign)
   const load = Effect.fnUntraced(function*(from: Run, mark: string | undefined) {
-    const isHere = () => mark === CatalogState.digest(recordStore.state)
-    // The outgoing master has already pushed its last change, which may arrive before the pull finishes.
-    const arrives = Effect.gen(function*() {
-      while (!isHere()) yield* Effect.sleep(arrivalPoll)
-    })
-    if (mark === undefined) yield* pull(parts, from.id)
-    else if (!isHere()) yield* Effect.raceFirst(arrives, pull(parts, from.id))
+    yield* pullUntil(parts, from, mark)
     if (mark !== undefined) loadedFrom = from
   })
   const pause = jittered(intervalMs)

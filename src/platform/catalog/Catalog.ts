@@ -102,7 +102,10 @@ export class Catalog extends Context.Service<Catalog, {
   ) => Effect.Effect<ReadonlyArray<readonly [name: Manifest.FunctionName, value: A]>>
   /** Creates the pause for a loop that reconciles values of a kind. See `IdleWait`.
    * @internal */
-  readonly idleWait: <A>(kind: Kind.Kind<A>, minMs: number) => Effect.Effect<() => Effect.Effect<void>, never, Scope.Scope>
+  readonly idleWait: <A>(
+    kind: Kind.Kind<A>,
+    minMs: number
+  ) => Effect.Effect<() => Effect.Effect<void>, never, Scope.Scope>
   /** Updates a value with a durable compare-and-swap on the master. `change` is called again after a conflict.
    * @internal */
   readonly update: <A, E>(

@@ -228,7 +228,11 @@ const restore = Effect.fnUntraced(function*(node: Node, cluster: Cluster, given:
       const current = { view: yield* peers.view, state: node.recordStore.state }
       const settings = draft.options === undefined ? "instance limits" : "options"
       const needsV3 = maxConcurrency !== undefined || Options.needsV3(draft.options ?? {}).length > 0
-      const level = (maxIdleMs ?? maxTimeoutMs) !== undefined ? FeatureLevel.v4 : needsV3 ? FeatureLevel.v3 : FeatureLevel.v1
+      const level = (maxIdleMs ?? maxTimeoutMs) !== undefined
+        ? FeatureLevel.v4
+        : needsV3
+        ? FeatureLevel.v3
+        : FeatureLevel.v1
       yield* Effect.fromResult(checkFeature(current, level, `restoring the ${settings} of ${name}`))
     }
   }

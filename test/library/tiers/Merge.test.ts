@@ -92,7 +92,9 @@ describe("a snapshot", () => {
       for (let i = 0; i < 100; i++) change()
       const [cursor, decoder] = [new Cursor(table, undefined, "copy"), new Frames.Decoder(0)]
       for (
-        let chunk = cursor.next(30); chunk !== undefined; chunk = chunk.isLast ? undefined : (change(), cursor.next(30))
+        let chunk = cursor.next(30);
+        chunk !== undefined;
+        chunk = chunk.isLast ? undefined : (change(), cursor.next(30))
       ) {
         for (const entry of decoder.decode(Frames.encode(chunk, 0, 0), 0)?.entries ?? []) copy.put(entry)
       }

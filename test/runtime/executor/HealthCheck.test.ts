@@ -57,7 +57,11 @@ describe("A health check", () => {
     ["a login page, after a failure", { "http://a.test/up": 500, "http://b.test/up": "/login" }, /returned 500/],
     ["a healthy path", { "http://a.test/up": "/up/", "http://a.test/up/": 200, "http://b.test/up": 500 }, /admitted/],
     ["a login page", { "http://a.test/up": "/login" }, /admitted/],
-    ["a login page, if unknown hosts fail", { "http://a.test/up": "/login", "http://b.test/up": 400, "*": 500 }, /admitted/],
+    [
+      "a login page, if unknown hosts fail",
+      { "http://a.test/up": "/login", "http://b.test/up": 400, "*": 500 },
+      /admitted/
+    ],
     ["another site", { "http://a.test/up": "http://c.test/up", "http://c.test/up": 500 }, /admitted/],
     ["a loop", { "http://a.test/up": "/up/", "http://a.test/up/": "/up" }, /admitted/]
   ])("judges a redirect to %s", async (_, answers, expected) => {

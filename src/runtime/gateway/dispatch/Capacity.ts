@@ -73,7 +73,9 @@ export class Capacity {
     if (this.#hasHandlers || nodes <= unstaggeredNodes) update()
     else if (!this.#isWaiting && this.#index.versions.values().some(isHandler)) {
       this.#isWaiting = true
-      this.#dispatcher.setTimer(Math.random() * Math.min(maxStaggerMs, staggerMsPerNode * nodes), update, { ref: false })
+      this.#dispatcher.setTimer(Math.random() * Math.min(maxStaggerMs, staggerMsPerNode * nodes), update, {
+        ref: false
+      })
     }
     for (const [version, pool] of this.#dispatcher.pools) {
       const { aliases = {}, split } = this.#index.entries.get(pool.manifest.name)?.function ?? {}

@@ -172,7 +172,8 @@ export const step = (self: Lifetime, call: View, tick: Tick): Action => {
 }
 
 const outlastsTimeout = (self: Lifetime, call: View, { streams, timeoutMs }: Rules): boolean =>
-  streams === "all" || (streams === "active" && self.timeoutAt - self.activeAt < timeoutMs / 2) || (streams === "events" && call.content === "events")
+  streams === "all" || (streams === "active" && self.timeoutAt - self.activeAt < timeoutMs / 2) ||
+  (streams === "events" && call.content === "events")
 
 const drainMsOf = (call: View, { pressure, rules }: Tick): number =>
   pressure === "replaced" && call.content === "sized" ? rules.transferDrainMs : rules.drainMs
