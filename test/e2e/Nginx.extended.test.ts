@@ -87,6 +87,7 @@ const incomplete = /shorter|breaks|before|within|between|invalid|reset that|two 
 
 /** Each difference, with Shoal's outcome and the reason. */
 const differences: ReadonlyArray<readonly [cases: RegExp, outcome: RegExp, reason: string]> = [
+  [/^node: a slow chunked form/, /^200 POST\|\/\|{5}4194304\|442146232$/, "A Node.js app gets the body as it arrives"],
   [/dots and slashes/, /^200 GET\|\/a\/\/c\|/, "Shoal resolves dot segments, so an app sees the path that was routed"],
   [/a repeated header/, /\|1, 2\|/, "Shoal joins repeated fields, while nginx leaves that to the server"],
   [/Connection names/, /^200 GET\|\/\|{5}0\|0$/, "Shoal drops the field, as RFC 9110 7.6.1 requires"],
