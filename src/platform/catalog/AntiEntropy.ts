@@ -319,7 +319,7 @@ export const make = (services: Services): AntiEntropy => {
     load,
     heard: catchUp.heard,
     spread: (records) => Delivery.push(parts, records),
-    promote: offer: (change) => offer(parts, change),
+    promote: (change) => offer(parts, change),
     differs: (id) => rounds.differs(id),
     isCompared: () => compared,
     compared: hasCompared.await,
