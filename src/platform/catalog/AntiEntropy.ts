@@ -251,7 +251,6 @@ export const make = (services: Services): AntiEntropy => {
     copies,
     scope: parts.scope
   })
-  const complete = catchUp.complete
   // After a handover, this node already has every acknowledged write, so it can catch up in the background.
   const ready = (reign: Reign.Reign) => isHanded(reign) ? Effect.void : catchUp.ready(reign)
   const load = Effect.fnUntraced(function*(from: Run, mark: string | undefined) {
@@ -272,7 +271,7 @@ export const make = (services: Services): AntiEntropy => {
       met = true
       if (role === "master") {
         const delay = reign.kind === "granted" ? jittered(intervalMs / 2) : Effect.void
-        return Stream.fromEffect(Effect.andThen(delay, complete(reign)))
+        return Stream.fromEffect(Effect.andThen(delay, catchUp.complete(reign)))
       }
       // A joining node is already pulling, in its initial sync.
       return isFirst && !parts.joining ? Stream.fromEffect(Effect.ignore(pull(parts, reign.id))) : Stream.empty
@@ -287,7 +286,7 @@ export const make = (services: Services): AntiEntropy => {
       const view = yield* peers.view
       const [first] = CatalogPeers.others(view)
       if (view.reign !== undefined && first !== undefined) {
-        if (view.role === "master") yield* complete(view.reign)
+        if (view.role === "master") yield* catchUp.complete(view.reign)
         // Copy the bulk from the uplink, so that many nodes can join at once. The master then adds what is missing.
         const [uplink = first] = Uplinks.own(view, 1)
         if (uplink !== first && parts.repair.isNew) yield* Effect.ignore(pull(parts, uplink))
@@ -315,7 +314,7 @@ export const make = (services: Services): AntiEntropy => {
   return {
     pull: (id) => pull(parts, id),
     ready,
-    complete: (reign) => isHanded(reign) ? Effect.void : complete(reign),
+    complete: (reign) => isHanded(reign) ? Effect.void : catchUp.complete(reign),
     load,
     heard: catchUp.heard,
     spread: (records) => Delivery.push(parts, records),

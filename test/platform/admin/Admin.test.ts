@@ -155,7 +155,7 @@ describe("Admin", () => {
     const { version } = deployed.body as { readonly version: string }
     assert.deepStrictEqual(deployed.body, { name: "hello", version, nodes: ["a", "b", "c"] })
     cluster.world.runFor(100)
-    cluster.warm("a", version, ["b", "c"])
+    for (const table of ["a", "b"]) cluster.warm(table, version, ["b", "c"])
     for (const at of ["a", "b", "c"]) {
       const listed = ask(at, "GET", "/system/functions").body as Array<Record<string, unknown>>
       assert.lengthOf(listed, 1)
