@@ -25,7 +25,7 @@ describe("Admin", () => {
       id: "b",
       address: "10.0.0.98:7946",
       status: "alive",
-      role: "worker",
+      role: "replica",
       incarnation: 0,
       startedAt: 2,
       release: "1",

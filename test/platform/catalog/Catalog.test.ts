@@ -4,6 +4,7 @@ import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
+import * as Uplinks from "../../../src/library/cluster/state/Uplinks.ts"
 import * as Store from "../../../src/library/cluster/Store.ts"
 import * as CatalogFeed from "../../../src/platform/catalog/CatalogFeed.ts"
 import * as CatalogState from "../../../src/platform/catalog/CatalogState.ts"
@@ -349,11 +350,12 @@ describe("records and bundles", () => {
     const cluster = started(five)
     const { bundle } = cluster.get(cluster.manifest("a", "hello", "1"))
     cluster.world.runFor(61_000)
-    cluster.disks.get("a")?.set(`bundles/${bundle}`, new TextEncoder().encode("2"))
+    const [uplink = ""] = Uplinks.own(cluster.viewOf("e"), 1)
+    cluster.disks.get(uplink)?.set(`bundles/${bundle}`, new TextEncoder().encode("2"))
     cluster.get(cluster.catalog("e").bundlePath(bundle))
     assert.isTrue(cluster.logs.some((line) => line.includes("set aside") && line.includes(bundle)))
     cluster.world.runFor(3000)
-    for (const id of ["a", "e"]) {
+    for (const id of [uplink, "e"]) {
       assert.deepStrictEqual(cluster.disks.get(id)?.get(`bundles/${bundle}`), new TextEncoder().encode("1"), id)
     }
   })
@@ -405,7 +407,8 @@ describe("records and bundles", () => {
     cluster.get(cluster.deploy("a", "hello", "1"))
     cluster.world.runFor(100)
     const { bundle } = cluster.get(cluster.catalog("a").resolve("hello", undefined))
-    cluster.disks.get("a")?.set(`bundles/${bundle}`, new TextEncoder().encode("2"))
+    const [uplink = ""] = Uplinks.own(cluster.viewOf("e"), 1)
+    cluster.disks.get(uplink)?.set(`bundles/${bundle}`, new TextEncoder().encode("2"))
     cluster.get(cluster.catalog("e").bundlePath(bundle))
     assert.deepStrictEqual(cluster.disks.get("e")?.get(`bundles/${bundle}`), new TextEncoder().encode("1"))
     assert.isTrue(

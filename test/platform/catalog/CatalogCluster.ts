@@ -325,7 +325,14 @@ export class CatalogCluster {
   }
 
   private update(ids: ReadonlyArray<string>, change: (view: ClusterView) => ClusterView): void {
-    for (const id of ids) this.world.fork(SubscriptionRef.update(this.node(id).view, change))
+    const withRoles = (view: ClusterView): ClusterView => ({
+      ...view,
+      members: view.members.map((member) => ({
+        ...member,
+        role: member.id === view.reign?.id ? "master" : view.replicas.includes(member.id) ? "replica" : "worker"
+      }))
+    })
+    for (const id of ids) this.world.fork(SubscriptionRef.update(this.node(id).view, (view) => withRoles(change(view))))
     this.world.runFor(0)
   }
 
