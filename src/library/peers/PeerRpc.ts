@@ -121,7 +121,7 @@ export interface RouterOptions extends ClientOptions {
   /** What a `forKey` stream does once its key has a new owner. `fail` ends it with `PeerLost`, so that a subscription can
    * follow its key with `Stream.retry`. `continue` lets it finish on the former owner, as does the default, which also
    * logs a warning. */
-  readonly onKeyMoved?: Failover.OnKeyMoved | undefined
+  readonly onKeyMoved?: "fail" | "continue" | undefined
 }
 
 /** One server's outcome in `Router.all`. */

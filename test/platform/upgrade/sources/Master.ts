@@ -3,6 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Logger from "effect/Logger"
 import * as Result from "effect/Result"
+import * as Stream from "effect/Stream"
 import { ClusterManager } from "../../../../src/library/cluster/ClusterManager.ts"
 import type { ClusterView } from "../../../../src/library/cluster/state/ClusterView.ts"
 import * as Member from "../../../../src/library/swim/Member.ts"
@@ -56,7 +57,7 @@ export const of = Effect.fnUntraced(function*(source: ReleaseSource["Service"]) 
     return 1
   }
   yield* Effect.forkScoped(Effect.provide(Coordinator.pollSource(book, { announce: false, plan }), [
-    Layer.mock(ClusterManager, { view: Effect.succeed(view) }),
+    Layer.mock(ClusterManager, { view: Effect.succeed(view), views: Stream.make(view) }),
     Layer.mock(LocalNode, { name: "a", version: "1.0.0", installed: { release, entry: "" }, launch: undefined }),
     Layer.succeed(ReleaseSource, { ...source, pauseMs }),
     Logger.layer([])
