@@ -25,19 +25,18 @@ for (
       const servers = new Map<string, string>()
       const errors: Array<PeerRpc.Failure> = []
       yield* a.fork(
-        Effect.scoped(Effect.flatMap(PeerRpc.router("rooms", Rooms, { onKeyMoved }), ({ forKey }) =>
-          Effect.forEach(rooms, (room) =>
-            forKey(room).Listen().pipe(
-              Stream.tapError((error) =>
-                Effect.sync(() =>
-                  errors.push(error)
-                )
-              ),
-              Stream.retry(Schedule.spaced(100)),
-              Stream.runForEach((server) =>
-                Effect.sync(() => servers.set(room, server))
-              )
-            ), { concurrency: "unbounded" })))
+        Effect.scoped(
+          Effect.flatMap(
+            PeerRpc.router("rooms", Rooms, { onKeyMoved }),
+            ({ forKey }) =>
+              Effect.forEach(rooms, (room) =>
+                forKey(room).Listen().pipe(
+                  Stream.tapError((error) => Effect.sync(() => errors.push(error))),
+                  Stream.retry(Schedule.spaced(100)),
+                  Stream.runForEach((server) => Effect.sync(() => servers.set(room, server)))
+                ), { concurrency: "unbounded" })
+          )
+        )
       )
       yield* TestClock.adjust("1 second")
       yield* cluster.start("b")
