@@ -41,11 +41,13 @@ export const layer = Layer.effectDiscard(Effect.gen(function*() {
   const own = `${id} ${formatAddress(address)}`
   if (own === last) return
   if (!last.startsWith(`${id} `)) return yield* write(addressPath, own)
-  yield* Effect.timeoutOption(conflict, settleTime).pipe(
+  // A conflict also stops the node, which must not interrupt the write.
+  yield* Effect.interruptible(Effect.timeoutOption(conflict, settleTime)).pipe(
     Effect.matchEffect({
       onSuccess: () => write(addressPath, own),
       onFailure: (winner) => last === `${id} ${winner.address}` ? write(markPath, last) : Effect.void
     }),
+    Effect.uninterruptible,
     Effect.forkScoped({ startImmediately: true })
   )
 }))

@@ -64,16 +64,20 @@ interface Gateway {
 const leave = Effect.fnUntraced(function*({ drain, flushLogs }: Gateway) {
   const [member, jobs, placer, link] = [yield* Membership, yield* JobStore, yield* Placer, yield* LinkServer]
   const [{ retire }, { handOver }] = [yield* ClusterManager, yield* Catalog]
+  // A node that has lost its name may be a copy, whose snapshot would supersede the original's newer data.
+  const conflict = yield* Effect.forkChild(member.conflict, { startImmediately: true })
+  const volumes = yield* Volumes.Loader
+  const saveVolumes = Effect.suspend(() => conflict.pollUnsafe() === undefined ? volumes.handOver : Effect.void)
   yield* Effect.all([
     step("save the member list", SavedMembers.save(member)),
     step("finish jobs", jobs.handOver), // before the rest, because running jobs still need this node's instances
     step(
       "hand over",
-      Effect.all([retire, handOver, placer.handOver, (yield* Volumes.Loader).handOver], { concurrency: 4 })
+      Effect.all([retire, handOver, placer.handOver, saveVolumes], { concurrency: 4 })
     ),
     step("announce the departure", Effect.andThen(link.drain, member.leave)),
     step("drain calls", drain),
-    step("hand over late arrivals", Effect.all([handOver, jobs.handOver, (yield* Volumes.Loader).handOver])),
+    step("hand over late arrivals", Effect.all([handOver, jobs.handOver, saveVolumes])),
     step("flush logs", flushLogs)
   ], { discard: true })
 })

@@ -98,13 +98,17 @@ it("moves the functions that a full node evicts to a node with room", async () =
     const full = small.node("n1")
     const nodesOf = async (name: string) =>
       ((await full.json<Schemas.Described>(`/system/functions/${name}`)).load ?? []).map(({ node }) => node)
-    await deploy("first", { node: "n1" }, full)
-    for (let i = 0; (await nodesOf("first")).includes("n1"); i++) {
-      assert.isBelow(i, 64)
-      await deploy(`f${i}`, { node: "n1" }, full)
+    const names: Array<string> = []
+    let evicted: string | undefined
+    while (evicted === undefined) {
+      assert.isBelow(names.length, 64)
+      await deploy(`f${names.length}`, { node: "n1" }, full)
+      names.push(`f${names.length}`)
+      for (const name of names) if (!(await nodesOf(name)).includes("n1")) evicted = name
     }
-    await waitUntil("n2 runs it", async () => (await nodesOf("first")).includes("n2"))
-    assert.include((await full.call("/function/first")).headers, { "x-shoal-start": "warm", "x-shoal-node": "n2" })
+    const name = evicted
+    await waitUntil("n2 runs it", async () => (await nodesOf(name)).includes("n2"))
+    assert.include((await full.call(`/function/${name}`)).headers, { "x-shoal-start": "warm", "x-shoal-node": "n2" })
   } finally {
     await small.stop()
   }

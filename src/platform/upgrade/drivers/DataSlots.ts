@@ -80,6 +80,7 @@ export const state: ReadonlyArray<string> = [
   "files",
   "folders",
   "folders.old",
+  "last-address",
   "left-behind",
   "logs/recent",
   "membership",
