@@ -1,4 +1,4 @@
-/** What SAM and the Serverless Framework have in common: Lambda handlers behind API Gateway. */
+/** Translates Lambda handlers behind API Gateway, for both SAM and the Serverless Framework. */
 import * as Path from "node:path"
 import * as Routing from "../../platform/bundler/Routing.ts"
 import * as Config from "./Config.ts"

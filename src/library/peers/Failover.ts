@@ -49,7 +49,7 @@ interface Call {
   readonly ownership?: Ownership | undefined
 }
 
-/** What a stream does once its key has moved to another server. */
+/** A stream's behavior once its key has moved to another server. */
 export type OnKeyMoved = "fail" | "continue"
 
 export interface Ownership {

@@ -40,7 +40,7 @@ export const ttlAt = ({ expiresAt }: Entry, now: number): number | undefined =>
 
 export const sizeOf = ({ key, text }: Pick<Entry, "key" | "text">): number => key.length + (text?.length ?? 0)
 
-/** What an entry counts toward the size limit. */
+/** An entry's size, as counted toward the size limit. */
 export const liveSizeOf = (entry: Entry | undefined): number =>
   entry === undefined || entry.text === null ? 0 : sizeOf(entry)
 

@@ -16,7 +16,7 @@ import * as WriteBatcher from "./WriteBatcher.ts"
 type Outcomes = ReadonlyArray<Outcome>
 type Failure = NoMaster | PartUnavailable
 
-/** What 0.5.0 acknowledges a write with. It has no stamp to wait for. */
+/** A write acknowledgment from 0.5.0. It has no stamp to wait for. */
 const unstamped: Outcome = { _tag: "Written", writer: "", sequence: 0 }
 
 export class Forwarder {

@@ -5,7 +5,7 @@
 import * as Version from "../cluster/state/Version.ts"
 import type { BootId, Run } from "../swim/Member.ts"
 
-/** What a member says about its copy. */
+/** A member's report on its copy. */
 export interface Answer {
   readonly _tag: "Answer"
   readonly version: Version.Version | null

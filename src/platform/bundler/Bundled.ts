@@ -6,7 +6,7 @@ import type { Problem } from "./Diagnostic.ts"
 import type { Procfile } from "./Procfile.ts"
 import type { HandlerType, Routing } from "./Routing.ts"
 
-/** What a deploy adds to a project that declares its handlers. None of it exists on disk. */
+/** The modules that a deploy generates for a project that declares its handlers. None of them exists on disk. */
 export interface Generated {
   /** The code of the entry module and the router, by path. */
   readonly code: ReadonlyMap<string, string>
@@ -20,7 +20,7 @@ export interface Generated {
   readonly served?: string
 }
 
-/** What will run and what will be public. */
+/** The handlers that will run and the files that will be public. */
 export interface Plan {
   /** Describes a handler whose type is not declared. */
   readonly handler?: string

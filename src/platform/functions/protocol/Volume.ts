@@ -24,7 +24,7 @@ export interface Mount {
   readonly paths: ReadonlyArray<string>
 }
 
-/** What a pass over a volume found. */
+/** The result of one pass over a volume. */
 export interface Outcome {
   /** Whether the changes bring the tree to a state that the volume had at one moment. */
   readonly isAtomic: boolean

@@ -9,7 +9,7 @@ import { WriteBuffer } from "../channel/WriteBuffer.ts"
 import type { Activity } from "../process/ProcessGroup.ts"
 import type { Launcher } from "./Launcher.ts"
 
-/** What a worker needs from its host. */
+/** The host operations that a worker needs. */
 export interface Host {
   readonly launcher: Launcher
   readonly runtime: "worker" | "process"

@@ -25,7 +25,7 @@ const callBytes = 64 * 1024
 const form = /^\s*(?:application\/x-www-form-urlencoded|multipart\/form-data)/i
 const json = /^\s*application\/json\s*(?:;|$)/i
 
-/** What a node has learned about a version's server. A field is undefined until it is known. */
+/** The known properties of a version's server. A field is undefined until it is known. */
 export interface Server {
   readonly hasEventLoop: boolean | undefined
   /** Whether the server is one of Python's that block on a slow client, and ignore a body without a length. */
