@@ -3,13 +3,13 @@ import { Context, Effect, Layer, Schema } from "effect"
 import { Handover, Mailbox, Roles } from "shoal"
 
 // Handover: the master owns the last number, and passes it to its successor.
-class Last extends Context.Service<Last, Handover.State<number>>()("Last") {}
+export class Last extends Context.Service<Last, Handover.State<number>>()("Last") {}
 const last = Handover.layerState(Last, { schema: Schema.Int, initial: 0 })
 
 // Mailbox: one consumer serves the requests in order, and a full queue rejects new ones.
 type Request = Mailbox.Reply<number, Handover.NotMaster>
 export class Desk extends Context.Service<Desk, Mailbox.Mailbox<Request>>()("Desk") {}
-const serve = Effect.map(
+export const serve = Effect.map(
   Last,
   ({ modify }) => (reply: Request) => Effect.map(Effect.exit(modify((n) => [n + 1, n + 1])), reply)
 )
