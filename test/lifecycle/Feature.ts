@@ -7,7 +7,7 @@ import type * as Admin from "../../src/platform/admin/Admin.ts"
 import type { Client } from "./Client.ts"
 import type { Services } from "./SimNode.ts"
 
-/** What the acknowledged writes should have left behind. When a partition heals, the later write to each key wins. */
+/** The state that the acknowledged writes should have left behind. When a partition heals, the later write to each key wins. */
 export type State = ReadonlyMap<string, string>
 
 export type Change = readonly [key: string, value: string]

@@ -1,4 +1,4 @@
-/** What a user expects of one function after a series of acknowledged writes. Shares no code with the catalog.
+/** The expected state of one function after a series of acknowledged writes. Shares no code with the catalog.
  *
  * The latest write wins, a promotion counts as the deploy that started its rollout, and a removal erases only the writes it saw. */
 import type { Write } from "./Scenario.ts"

@@ -159,7 +159,7 @@ export class Workload {
     return undefined
   }
 
-  /** What `shoal doctor` would print as failures. */
+  /** The failures that `shoal doctor` would print. */
   async #complaintsOf(machine: number): Promise<ReadonlyArray<string>> {
     const { body, status } = await this.#client.request(machine, "/system/doctor")
     if (status !== 200) return [body]

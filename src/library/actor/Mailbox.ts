@@ -61,7 +61,7 @@ export interface Options {
   /** How long the layer keeps handling queued messages once it starts to close. Default: 5 seconds, or 0 inside a
    * leader's work. */
   readonly drainTimeout?: Duration.Input | undefined
-  /** What happens while an effect that was passed to `reply` is running. `sequential` delays the next message until it
+  /** The behavior while an effect that was passed to `reply` is running. `sequential` delays the next message until it
    * completes, for up to 5 seconds. `concurrent` continues at once, which suits a reply that waits for a lock or for a
    * later message. Default: `sequential`. */
   readonly replies?: "sequential" | "concurrent" | undefined

@@ -15,7 +15,7 @@ import * as Metrics from "./Metrics.ts"
 import type { Answer, Input, Unstamped } from "./state/ClusterMessage.ts"
 import type { ClusterState } from "./state/ClusterState.ts"
 
-/** What happens to a message while the mailbox is full. */
+/** The handling of a message while the mailbox is full. */
 type Policy = "waits" | "refused" | "remembered"
 
 const policy = {

@@ -37,7 +37,7 @@ export type Delta =
   | { readonly _tag: "Replaced"; readonly member: Member; readonly previous: Member }
   | { readonly _tag: "ItemChanged"; readonly key: string; readonly value: Uint8Array }
 
-/** What `Membership.changes` emits: a snapshot first, then deltas. */
+/** An element of `Membership.changes`, which emits a snapshot first, then deltas. */
 export type Change = Snapshot | Delta
 
 /** Copies a delta, so that a reader can safely mutate it. */

@@ -1,6 +1,6 @@
 /** Gives a child process real pipes for its standard streams.
  *
- * What Node.js calls a pipe is a socket pair, which Linux cannot open as /dev/stdin or /dev/stdout. Node.js has no
+ * A "pipe" in Node.js is a socket pair, which Linux cannot open as /dev/stdin or /dev/stdout. Node.js has no
  * binding for `pipe(2)`, so this module uses FIFOs and deletes their names at once. */
 import { type ChildProcess, execFileSync } from "node:child_process"
 import * as Fs from "node:fs"

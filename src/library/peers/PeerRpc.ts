@@ -118,7 +118,7 @@ export const client = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
 
 /** Options for `router`. */
 export interface RouterOptions extends ClientOptions {
-  /** What a `forKey` stream does once its key has a new owner. `fail` ends it with `PeerLost`, so that a subscription can
+  /** The behavior of a `forKey` stream once its key has a new owner. `fail` ends it with `PeerLost`, so that a subscription can
    * follow its key with `Stream.retry`. `continue` lets it finish on the former owner, as does the default, which also
    * logs a warning. */
   readonly onKeyMoved?: "fail" | "continue" | undefined

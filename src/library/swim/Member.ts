@@ -29,7 +29,7 @@ export interface Address {
   readonly port: number
 }
 
-/** What a member announces about itself. */
+/** The details that a member announces about itself. */
 export interface Identity {
   readonly id: MemberId
   readonly bootId: BootId

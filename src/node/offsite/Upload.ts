@@ -34,7 +34,7 @@ export const probe = Effect.fnUntraced(function*({ list, put, read, remove }: De
 
 export interface Backup<E> {
   readonly body: Stream.Stream<Uint8Array, E>
-  /** What the backup lacks. It is read once `body` has ended. */
+  /** The data that the backup lacks. It is read once `body` has ended. */
   readonly problems: ReadonlyArray<string>
 }
 

@@ -36,7 +36,7 @@ const surveyFor = (
   return survey.sample({ key: "minimums", include: include ?? [], isEnough })
 }
 
-/** What this master has learned so far. */
+/** The observations of this master so far. */
 interface Memory {
   readonly epoch: number | undefined
   /** The boot IDs of the nodes that hold no reservation, and have been available ever since they said so. */

@@ -1,4 +1,4 @@
-/** What happens to running calls when their server or their caller goes away. */
+/** Running calls whose server or caller goes away. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"

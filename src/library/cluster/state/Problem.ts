@@ -5,7 +5,7 @@ import * as Schema from "effect/Schema"
 export const Problem = Schema.Struct({
   /** The name of the `shoal doctor` check that the problem belongs to, such as `jobs`. It is also a metric label. */
   check: Schema.String,
-  /** What failed and why, in lower case. `shoal doctor` adds the node's name. */
+  /** The failure and its cause, in lower case. `shoal doctor` adds the node's name. */
   message: Schema.String,
   /** The suggested fix, written as a full sentence. */
   remedy: Schema.String,

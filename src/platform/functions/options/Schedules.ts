@@ -29,7 +29,7 @@ export const Schedule = Schema.Struct({
   missedWindowMs: Schema.optionalKey(
     IntRange.make([60_000, 366 * 86_400_000], "1 minute to 366 days")
   ),
-  /** What happens to a run that is due before the previous one has finished. */
+  /** The handling of a run that is due before the previous one has finished. */
   overlap: Schema.optionalKey(Schema.Literals(["skip", "queue", "allow"]))
 })
 export type Schedule = typeof Schedule.Type

@@ -27,7 +27,7 @@ export interface Exit {
   readonly kind: "exited" | "timeout" | "stopped" | "failed"
   /** The exit code as a shell reports it. It is 0 only if the task succeeded. */
   readonly code: number
-  /** What happened, such as "exited with code 1". */
+  /** The outcome, such as "exited with code 1". */
   readonly message: string
   /** Names the data that the command wrote outside the volume, and says how to keep it. */
   readonly warning?: string

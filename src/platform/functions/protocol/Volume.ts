@@ -1,4 +1,4 @@
-/** What the control plane, the gateway and the executor agree on about volumes. PURE.
+/** The volume definitions that the control plane, the gateway and the executor share. PURE.
  *
  * A function has one volume, which holds all the paths that it declares. On disk, each path has a directory of its own
  * at the top of the volume, so an app can never replace one path's parent with a symlink. */
@@ -70,7 +70,7 @@ export type Change =
   | "zeros"
   | { readonly path: string; readonly kind: "removed" }
 
-/** What a snapshot already has of one path. `chunks` lists the SHA-256 digests of a file's content. */
+/** The files of one path that a snapshot already has. `chunks` lists the SHA-256 digests of a file's content. */
 export interface Known {
   readonly path: string
   readonly stamp?: string | undefined

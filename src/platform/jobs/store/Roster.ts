@@ -14,7 +14,7 @@ export type Condition = "full" | "broken"
 
 export type Trouble = Condition | "silent" | "gone"
 
-/** What a node says about itself in each exchange. Nodes on 0.3.0 send only `leaving`. */
+/** The status that a node reports in each exchange. Nodes on 0.3.0 send only `leaving`. */
 export interface Status {
   readonly leaving: boolean
   readonly condition?: Condition | undefined

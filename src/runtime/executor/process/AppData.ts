@@ -46,7 +46,7 @@ const isDisposable = (directory: string, name: string): boolean =>
   directory === "~" ? !name.startsWith(".") || homeCaches.test(name) : name === "~" || disposable.test(name)
 
 export class AppData {
-  /** What a sandbox must share. It is one directory, so that files can be renamed from one path to another. */
+  /** The paths that a sandbox must share. This is one directory, so that files can be renamed from one path to another. */
   readonly shared: Array<string> = []
   readonly #cwd: string
   readonly #deployed: string

@@ -185,7 +185,7 @@ export const responseMs = ({ calls, costMs, instances }: Pick<Load, "calls" | "c
 export const prefersPeer = (local: Load, peerMs: number): boolean =>
   local.calls >= local.instances && peerMs * 1.2 + minCostMs < responseMs(local)
 
-/** What a gateway knows about one version on one peer. */
+/** A gateway's view of one version on one peer. */
 export interface Report {
   load: Load | undefined
   at: number

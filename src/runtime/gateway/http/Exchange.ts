@@ -94,7 +94,7 @@ export interface Driver {
   readonly fail: (call: Call, reason: CallError.Reason, detail?: CallError.Detail) => void
 }
 
-/** What the request log learns about an exchange. */
+/** The details of an exchange for the request log. */
 export interface Visit {
   readonly onEnd: (exchange: Exchange<ResponseSink>, visit: Visit) => void
   readonly startedAt: number

@@ -1,4 +1,4 @@
-/** What a visitor can and cannot make a function see. */
+/** The parts of a request that a visitor can and cannot control. */
 import { describe, expect, it } from "@effect/vitest"
 import { once } from "node:events"
 import * as Http from "node:http"
