@@ -11,14 +11,17 @@ import * as Target from "../../platform/functions/protocol/Target.ts"
 import { CommandError } from "../Failure.ts"
 import * as Client from "./Client.ts"
 
+/** Whether an error comes from an admin domain. Nodes before 0.6.0 say so only in the message. */
+export const isSourceOf = ({ cause, message = "" }: Client.PlatformError): boolean =>
+  cause === undefined ? message.startsWith("the admin domain") : cause === "admin-domain"
+
 /** Whether `server` is an admin domain. If it cannot be reached, the caller's next request reports why. */
 export const is = (server: URL): Effect.Effect<boolean> =>
   server.protocol !== "https:" ? Effect.succeed(false) : Effect.match(
     Client.call(server, { method: "GET", path: Target.prefix }),
     {
       onFailure: () => false,
-      onSuccess: ({ body }) =>
-        Option.exists(Client.platformError(body), ({ message = "" }) => message.startsWith("the admin domain"))
+      onSuccess: ({ body }) => Option.exists(Client.platformError(body), isSourceOf)
     }
   )
 

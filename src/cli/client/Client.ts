@@ -168,7 +168,8 @@ const PlatformError = Schema.Struct({
   reason: Schema.String,
   callId: Schema.optional(Schema.String),
   retryable: Schema.optional(Schema.Boolean),
-  message: Schema.optional(Schema.String)
+  message: Schema.optional(Schema.String),
+  cause: Schema.optional(Schema.Unknown)
 })
 export type PlatformError = typeof PlatformError.Type
 

@@ -22,9 +22,12 @@ export const reject = Effect.fnUntraced(function*(server: URL, feature: string, 
     )
   if (old.length === 0) return
   const message = `${feature} ${requirement(needed)}: upgrade ${old.map(({ id }) => id).join(", ")}`
-  return yield* new CommandError({ message, reason: "not-ready", retryable: true })
+  return yield* new CommandError({ message, reason: "not-ready", retryable: true, answer: { requires: needed.since } })
 })
 
 /** Whether a deploy failed because 0.3.0 features are not available yet. This happens while some nodes are older, and
- * while the upgrade to 0.3.0 can still be rolled back. */
-export const isCause = ({ message }: CommandError): boolean => message.includes(requirement(FeatureLevel.v1))
+ * while the upgrade to 0.3.0 can still be rolled back. Nodes before 0.6.0 name the release only in the message. */
+export const isCause = ({ answer, message }: CommandError): boolean =>
+  answer?.["requires"] === undefined
+    ? message.includes(requirement(FeatureLevel.v1))
+    : answer["requires"] === FeatureLevel.v1.since

@@ -43,12 +43,21 @@ export const choose = Effect.fnUntraced(function*<B extends Candidate<B>>(server
   return withNotice(bundle, `the entry file runs instead of the start script, because ${scriptProblem}`)
 })
 
+/** Whether the start script finished, or the shell did not find its program. Nodes before 0.6.0 report the exit code
+ * only in the message. */
+export const startedNoServer = ({ answer = {} }: CommandError): boolean => {
+  const { error, exitCode, reason } = answer
+  if (reason !== "start-failed") return false
+  return exitCode === undefined
+    ? /finished without listening|exited with code (?:0|127)\b/.test(String(error))
+    : exitCode === 0 || exitCode === 127
+}
+
 /** Returns the entry file's bundle if the start script started no server, or else fails with `error`. */
 export const afterFailure = Effect.fnUntraced(
   function*<B extends Candidate<B>>(server: URL, bundle: B, error: CommandError) {
     const { name, options, overridesEntry, withoutScript } = bundle
-    const hasNoServer = error.answer?.["reason"] === "start-failed" &&
-      /finished without listening|exited with code (?:0|127)\b/.test(String(error.answer["error"]))
+    const hasNoServer = startedNoServer(error)
     // A second attempt would repeat the release command.
     if (!hasNoServer || overridesEntry !== true || withoutScript === undefined || options.release) return yield* error
     if ((yield* liveStart(server, name)) === "script") return yield* error

@@ -90,7 +90,6 @@ export type Failure =
   | VolumeError
 
 const simpleReasons = {
-  FeatureUnavailable: "not-ready",
   JobStoreError: "unavailable",
   KeysUnready: "not-ready",
   NotDurable: "not-durable",
@@ -109,6 +108,8 @@ export const from = (error: Failure): AdminError => {
       return badRequest(truncate(error.detail))
     case "BackupLocked":
       return of("backup-locked", error.message)
+    case "FeatureUnavailable":
+      return of("not-ready", truncate(error.message), { more: { requires: error.since } })
     case "KeyRequired":
       return of("no-ring", error.message)
     case "CertificateError":

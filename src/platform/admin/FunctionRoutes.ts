@@ -76,7 +76,7 @@ const stripTypes = (source: Uint8Array, strip: Options["strip"]): Effect.Effect<
  * function did not start. */
 const rejectFailedStart = Effect.fnUntraced(
   function*(error: StartupCheck.NotStarted, alias: string, nodeVersion?: string) {
-    const { detail, lines, manifest: { name, version }, reason: cause, tookMs } = error
+    const { detail, exitCode, lines, manifest: { name, version }, reason: cause, tookMs } = error
     const node = error.node ?? (yield* (yield* ClusterManager).view).self
     const record = Option.getOrUndefined(yield* (yield* Catalog).describe(name))
     const serving = record === undefined ? undefined : CatalogState.current(record, alias)?.version
@@ -99,6 +99,7 @@ const rejectFailedStart = Effect.fnUntraced(
           source: source === undefined ? null : { ...source },
           remedy: remedy ?? null,
           ...(nodeVersion !== undefined && { nodeVersion }),
+          ...(exitCode !== undefined && { exitCode }),
           stack: detail,
           lines
         }

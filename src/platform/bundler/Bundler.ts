@@ -20,7 +20,6 @@ import * as HandlerGuess from "./HandlerGuess.ts"
 import * as Needs from "./Needs.ts"
 import * as Packages from "./Packages.ts"
 import * as Packer from "./Packer.ts"
-import * as Requirements from "./Requirements.ts"
 import * as Routing from "./Routing.ts"
 import * as SourceMap from "./SourceMap.ts"
 import * as Start from "./Start.ts"
@@ -274,7 +273,7 @@ const make = async (given: string, settings: Options): Promise<Bundled> => {
         ? inferred().catch(withNotice(start))
         : { ...packed, overridesEntry: overridesEntry(start, path, packed) },
     async (cause: unknown) => {
-      if (!Schema.is(BundleError)(cause) || !cause.message.includes(Requirements.missingProgram)) throw cause
+      if (!Schema.is(BundleError)(cause) || cause.missingProgram === undefined) throw cause
       return { ...await inferred().catch(() => Promise.reject(cause)), scriptProblem: cause.message }
     }
   )

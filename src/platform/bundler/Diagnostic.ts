@@ -18,7 +18,9 @@ export const format = ({ column, file, line, message }: Problem): string =>
 
 /** The source could not be bundled. Nothing has changed. Retry after fixing the source. */
 export class BundleError extends Schema.TaggedError<BundleError>()("BundleError", {
-  problems: Schema.Array(Problem)
+  problems: Schema.Array(Problem),
+  /** The program that the start script needs, if the problem is that it is not installed. */
+  missingProgram: Schema.optionalKey(Schema.String)
 }) {
   override get message(): string {
     return this.problems.map(format).join("\n")

@@ -4,7 +4,7 @@ import * as Path from "node:path"
 import process from "node:process"
 import * as TextFile from "../../library/os/TextFile.ts"
 import * as Scripts from "../functions/Scripts.ts"
-import { fileError } from "./Diagnostic.ts"
+import { BundleError, fileError } from "./Diagnostic.ts"
 import * as Entry from "./Entry.ts"
 import { isDirectory, isFile, isInside } from "./FileTree.ts"
 import * as Packages from "./Packages.ts"
@@ -68,8 +68,6 @@ const isShellScript = (file: string): boolean => /^#!.*\b(?:ba|da)?sh\b/.test(Te
 const builtins =
   /^(?:[.:[]|echo|eval|exit|export|for|case|esac|set|source|test|trap|ulimit|umask|unset|wait|command)$|\W/
 
-export const missingProgram = "needs the program"
-
 /** Throws if a command's program is missing because the project has not been installed or built. */
 const checkProgram = ({ cwd, words: [program = ""] }: Scripts.Command): void => {
   const folders = [cwd, Path.join(cwd, "bin"), ...(process.env["PATH"] ?? "").split(Path.delimiter)]
@@ -82,11 +80,12 @@ const checkProgram = ({ cwd, words: [program = ""] }: Scripts.Command): void => 
   const missing = Packages.missingOf(cwd)
   if (missing.length === 0 || builtins.test(program.replaceAll("-", ""))) return
   const likely = missing.find((name) => name.includes(program)) ?? missing[0]
-  throw fileError(
+  const { problems } = fileError(
     Path.join(cwd, "package.json"),
-    `${missingProgram} ${program} to start, but ${likely} is not installed: ` +
+    `needs the program ${program} to start, but ${likely} is not installed: ` +
       "run `npm install --include=dev` and deploy again"
   )
+  throw new BundleError({ problems, missingProgram: program })
 }
 
 /** Throws if a line needs a script or a program that the project lacks. */

@@ -26,6 +26,8 @@ export class NotStarted extends Schema.TaggedError<NotStarted>()("NotStarted", {
   reason: Schema.String,
   /** The error and stack trace from the function's process. */
   detail: Schema.String,
+  /** See `Link.StartupResult`. */
+  exitCode: Schema.optional(Schema.NullOr(Schema.Finite)),
   /** The function's last log lines, oldest first. */
   lines: Schema.Array(Schema.String),
   tookMs: Schema.Finite,
@@ -146,6 +148,6 @@ const conclude = (
   node?: string
 ): Effect.Effect<Started, NotStarted> => {
   if (result._tag === "Started") return Effect.succeed({ tookMs: result.tookMs, warnings: result.warnings, node })
-  const { lines, message, reason, tookMs } = result
-  return Effect.fail(new NotStarted({ manifest, reason, detail: message, lines, tookMs, node }))
+  const { exitCode, lines, message, reason, tookMs } = result
+  return Effect.fail(new NotStarted({ manifest, reason, detail: message, exitCode, lines, tookMs, node }))
 }

@@ -71,6 +71,7 @@ export class PlacementRpc extends RpcGroup.make(
       Schema.TaggedStruct("NotStarted", {
         reason: Schema.Literals(startReasons),
         message: Schema.String,
+        exitCode: Schema.optionalKey(Schema.NullOr(Schema.Finite)),
         lines: Schema.Array(Schema.String),
         tookMs: Schema.Finite
       })

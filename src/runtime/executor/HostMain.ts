@@ -105,7 +105,10 @@ const spawn = ({ id, isWarm, memoryMb, nice, path }: Control.Spawn): void => {
     workers.delete(id)
     Fs.rm(Control.scratchOf(path), { recursive: true, force: true }, () => {})
     for (const pid of entry.children) endProcess(pid)
-    const { kind, message } = entry.end ?? { kind: "crashed" as const, message: `it exited with code ${code}` }
+    if (entry.end === undefined) {
+      return send({ _tag: "Exit", id, kind: "crashed", message: `it exited with code ${code}`, exitCode: code })
+    }
+    const { kind, message } = entry.end
     send(kind === "full" ? { _tag: "Full", id, message } : { _tag: "Exit", id, kind, message })
   })
   // Discard output that bypasses log capture, so that it cannot accumulate.

@@ -170,8 +170,8 @@ describe("deploying through the admin API", () => {
     return { deploy, live }
   }
   const starts: Starter = () => Effect.succeed({ tookMs: 12 })
-  const fails = (reason: string, detail: string): Starter => (manifest) =>
-    Effect.fail(new NotStarted({ manifest, reason, detail, lines: ["loading"], tookMs: 40 }))
+  const fails = (reason: string, detail: string, exitCode?: number): Starter => (manifest) =>
+    Effect.fail(new NotStarted({ manifest, reason, detail, exitCode, lines: ["loading"], tookMs: 40 }))
 
   it("reports the node and the startup time", () => {
     const { deploy } = started()
@@ -199,7 +199,8 @@ describe("deploying through the admin API", () => {
     assert.deepInclude(first, { source: { file: "/home/ada/hello.ts", line: 3, column: 9 }, lines: ["loading"] })
     assert.deepStrictEqual(live(), [])
     const { version } = deploy("2", starts)
-    assert.deepInclude(deploy("3", fails("crashed", "it exited with code 3")), { status: 422, serving: version })
+    const exited = fails("crashed", "it exited with code 3", 3)
+    assert.deepInclude(deploy("3", exited), { status: 422, serving: version, exitCode: 3 })
     assert.deepInclude(deploy("4", fails("crashed", "it exited with code 3"), "canary"), { status: 422, serving: null })
     assert.deepStrictEqual(live(), [["live"]])
   })

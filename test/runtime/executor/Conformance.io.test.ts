@@ -89,7 +89,7 @@ describe.each(each("worker", "process", "command"))("A server in the %s runtime,
   it("fails its calls when it exits", async () => {
     const instance = await pool.start(spec)
     assert.isDefined((await Calls.call(instance, "/exit")).error)
-    assert.deepStrictEqual(await instance.exited, { kind: "crashed", message: "it exited with code 3" })
+    assert.deepStrictEqual(await instance.exited, { kind: "crashed", message: "it exited with code 3", exitCode: 3 })
   })
 
   it("is stopped when it exceeds its memory limit", async () => {

@@ -118,6 +118,18 @@ describe("A start script", () => {
     assert.strictEqual(await run(`require("crypto").pbkdf2("", "", 3e5, 8, "sha1", () => { ${serve("")} })`), "started")
   })
 
+  it.each([
+    ["node app.js", "", 0],
+    ["node app.js", "process.exit(7)", 7],
+    ["node app.js", "throw new Error('it exited with code 0')", undefined],
+    ["true", "", 0],
+    ["not-a-program", "", 127]
+  ])("reports the exit code of `%s` that runs `%s`", async (start, code, expected) => {
+    const error = await project({ start }, { "app.js": code }).start().catch((error) => error)
+    assert.instanceOf(error, Error)
+    assert.propertyVal(error, "exitCode", expected)
+  })
+
   it("stops after an early unhandled rejection, as Node.js would", async () => {
     const app = `${serve("")} setTimeout(() => Promise.reject(new Error("bad password")), 500)`
     const { start } = project({ start: "node app.js" }, { "app.js": app })

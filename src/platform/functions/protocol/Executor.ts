@@ -37,11 +37,14 @@ export class StartError extends Error {
   readonly reason: StartReason
   /** How much memory must be freed for the instance to fit. Set only if memory is the cause. */
   readonly missingMb: number | undefined
+  /** See `ExitReason`. It is also 0 for an app that finished its work without starting a server. */
+  readonly exitCode: number | undefined
 
-  constructor(details: { readonly reason: StartReason; readonly message: string; readonly missingMb?: number }) {
+  constructor(details: Pick<StartError, "reason" | "message"> & Partial<Pick<StartError, "missingMb" | "exitCode">>) {
     super(details.message)
     this.reason = details.reason
     this.missingMb = details.missingMb
+    this.exitCode = details.exitCode
   }
 }
 
@@ -145,6 +148,8 @@ export interface ReplyTrailer {
 export interface ExitReason {
   readonly kind: "stopped" | "crashed" | "out-of-memory" | "host-crash"
   readonly message: string
+  /** Set if the instance exited by itself. */
+  readonly exitCode?: number | undefined
   /** True if the machine lacked the resources to spawn the process, or the memory to keep it running. */
   readonly lacksRoom?: boolean
 }

@@ -106,6 +106,8 @@ export type StartupResult =
     readonly _tag: "NotStarted"
     readonly reason: Executor.StartReason
     readonly message: string
+    /** Null if the instance did not exit by itself. Absent if a node before 0.6.0 ran the check. */
+    readonly exitCode?: number | null
     readonly lines: ReadonlyArray<string>
     readonly tookMs: number
   }

@@ -139,6 +139,7 @@ export type ToAgent =
     readonly id: number
     readonly kind: "crashed" | "out-of-memory"
     readonly message: string
+    readonly exitCode?: number | undefined
     /** True if the app received SIGKILL from outside Shoal. */
     readonly wasKilled?: boolean
     /** The paths of the data that is lost with the app's files. */

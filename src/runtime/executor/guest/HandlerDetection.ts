@@ -10,6 +10,9 @@ import * as ScheduledHandler from "./ScheduledHandler.ts"
 
 export class NoHandler extends StackTraces.UsageError {}
 
+/** The app has no handler and nothing left to do, so it would exit with code 0 under Node.js. */
+export class Finished extends NoHandler {}
+
 /** How long to wait for a module with no exports to call `listen`. */
 const listenMs = 5000
 /** A module that exports only `scheduled` may still call `listen` just after it loads. HTTP requests wait this long for

@@ -68,7 +68,8 @@ export class InstanceServer {
   /** Reports a startup failure. Returns false if the function has already loaded. */
   readonly failStart = (error: unknown): boolean => {
     const reason = error instanceof HandlerDetection.NoHandler ? "no-handler" : "import-failed"
-    this.#starting?.error(reason, StackTraces.describe(error) + hintFor(error))
+    const code = error instanceof HandlerDetection.Finished ? "finished" : reason
+    this.#starting?.error(code, StackTraces.describe(error) + hintFor(error))
     return this.#handler === undefined
   }
 

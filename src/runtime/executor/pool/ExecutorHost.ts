@@ -287,7 +287,8 @@ export class ExecutorHost implements Host {
         return this.#workers.get(message.id)?.retire({ kind: "crashed", message: message.cause })
       case "Exit": {
         const isKernel = message.wasKilled === true && this.#options.hasKernelKilled()
-        const reason = isKernel ? killedByKernel : { kind: message.kind, message: message.message }
+        const { exitCode, kind, message: text } = message
+        const reason = isKernel ? killedByKernel : { kind, message: text, ...exitCode !== undefined && { exitCode } }
         this.#groups.delete(message.id)
         this.#failBoot(message.id, reason)
         const worker = this.#workers.get(message.id)

@@ -105,8 +105,8 @@ export class ExecutorInstance implements Executor.Instance {
     const isCached = compiled !== undefined
     const head: Control.StartHead = { name, version, bundlePath, env, memoryMb, nice, isCached }
     const { promise, reject, resolve } = Promise.withResolvers<Uint8Array | undefined>()
-    const fail = (reason: Executor.StartReason, message: string): void =>
-      reject(new Executor.StartError({ reason, message }))
+    const fail = (reason: Executor.StartReason, message: string, exitCode = this.#worker.reason?.exitCode): void =>
+      reject(new Executor.StartError({ reason, message, exitCode }))
     const stream = this.#worker.mux.open(Buffer.from(JSON.stringify(head)))
     if (stream === undefined) {
       const ended = this.#worker.reason
@@ -120,8 +120,9 @@ export class ExecutorInstance implements Executor.Instance {
     stream.onError = (code, message) => {
       clearTimeout(timer)
       // An instance may blame only itself. A reason such as `capacity` would make the node evict other functions.
-      const claimed = code === "no-handler" || code === "import-failed" ? code : "crashed"
-      fail(this.#worker.reason?.kind ?? claimed, message.slice(0, Control.MaxMessage))
+      const isFinished = code === "finished"
+      const claimed = code === "no-handler" || code === "import-failed" ? code : isFinished ? "no-handler" : "crashed"
+      fail(this.#worker.reason?.kind ?? claimed, message.slice(0, Control.MaxMessage), isFinished ? 0 : undefined)
     }
     const chunks: Array<Uint8Array> = []
     let room = isCached ? Control.MaxCompiledBytes : 0

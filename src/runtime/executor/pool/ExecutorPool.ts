@@ -288,7 +288,7 @@ export class ExecutorPool implements Executor.Executor {
         return this.#worker({ ...spec, env: { ...spec.env, NODE_OPTIONS: "" } }, warnings)
       }
       const kind = reason.lacksRoom === true ? "capacity" : isApp(spec) ? reason.kind : "host-crash"
-      throw startError(this.#closed ? "closed" : kind, cause ?? reason.message)
+      throw startError(this.#closed ? "closed" : kind, cause ?? reason.message, reason.exitCode)
     }
   }
 

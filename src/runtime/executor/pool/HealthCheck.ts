@@ -136,7 +136,7 @@ export const admit = async (target: Target, withinMs: number): Promise<void> => 
     const failure = await check(target, Math.max(1000, Math.min(timeoutMs, deadline - clock.now())))
     if (failure === undefined) return
     const ended = await Promise.race([instance.exited, Clock.sleep(clock, retryMs)])
-    if (ended !== undefined) throw new Executor.StartError({ reason: ended.kind, message: ended.message })
+    if (ended !== undefined) throw new Executor.StartError({ ...ended, reason: ended.kind })
     if (clock.now() < deadline) continue
     const message = `its health check failed: GET ${path} ${failure}\n` +
       "Make that path return a 2xx status, or raise --startup-timeout if the app needs more time."

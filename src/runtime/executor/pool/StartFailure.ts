@@ -3,8 +3,8 @@ import * as Path from "node:path"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as NodeCheck from "./NodeCheck.ts"
 
-export const startError = (reason: Executor.StartReason, message: string): Executor.StartError =>
-  new Executor.StartError({ reason, message })
+export const startError = (reason: Executor.StartReason, message: string, exitCode?: number): Executor.StartError =>
+  new Executor.StartError({ reason, message, exitCode })
 
 export const closedError = (): Executor.StartError => startError("closed", "the function executor has shut down")
 

@@ -33,7 +33,7 @@ export interface Options extends Control.AppSpec, Omit<Control.Spawn, "app"> {
   readonly send: (message: Control.ToAgent) => void
 }
 
-type Exit = Pick<Extract<Control.ToAgent, { readonly _tag: "Exit" }>, "kind" | "message" | "wasKilled">
+type Exit = Omit<Extract<Control.ToAgent, { readonly _tag: "Exit" }>, "_tag" | "id" | "discarded">
 
 /** The delay before making a spare working directory, so that copying does not slow down this instance's startup. */
 const PrepareMs = 3000
@@ -95,8 +95,8 @@ export class App {
     })
   }
 
-  #end(message: string, kind: Exit["kind"] = "crashed"): void {
-    this.#exit.resolve({ kind, message })
+  #end(message: string, kind: Exit["kind"] = "crashed", exitCode: number | null = null): void {
+    this.#exit.resolve({ kind, message, ...exitCode !== null && { exitCode } })
     this.#stopping.abort()
   }
 
@@ -252,8 +252,9 @@ export class App {
     const { isOutOfMemory, lastError } = this.#output
     if (kind === "out-of-memory") return this.#end(message, kind)
     if (isOutOfMemory) return this.#end("the JavaScript heap reached its size limit", "out-of-memory")
-    if (this.#isReady || kind === "not-started") return this.#end(message)
-    this.#end(`${message}: ${this.#kind === "entry" ? lastError : Command.explainEarlyExit(code)}`)
+    if (kind === "not-started") return this.#end(message)
+    if (this.#isReady) return this.#end(message, "crashed", code)
+    this.#end(`${message}: ${this.#kind === "entry" ? lastError : Command.explainEarlyExit(code)}`, "crashed", code)
   }
 
   async #terminate(): Promise<void> {

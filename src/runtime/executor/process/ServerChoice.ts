@@ -87,11 +87,12 @@ const findHandler = async (options: Options): Promise<Handler> => {
   // The app has already printed its reason, so let it exit as it would under Node.js.
   if (Number(process.exitCode ?? 0) !== 0 && Date.now() < deadline) process.exit()
   const explanation = await HandlerDetection.explain(module)
+  if (Date.now() < deadline - pollMs) {
+    throw new HandlerDetection.Finished(`it finished without listening on process.env.PORT, and ${explanation}`)
+  }
   throw new HandlerDetection.NoHandler(
-    Date.now() < deadline - pollMs
-      ? `it finished without listening on process.env.PORT, and ${explanation}`
-      : `it did not listen on process.env.PORT within ${Math.round(listenMs / 1000)} s, and ${explanation} ` +
-        Command.slowStartRemedy
+    `it did not listen on process.env.PORT within ${Math.round(listenMs / 1000)} s, and ${explanation} ` +
+      Command.slowStartRemedy
   )
 }
 

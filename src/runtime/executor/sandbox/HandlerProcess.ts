@@ -96,7 +96,8 @@ export class HandlerProcess {
       case "Heap":
         return this.#monitor?.record(message)
       case "Exiting":
-        return void (this.#verdict ??= { kind: "crashed", message: `it exited with code ${message.code}` })
+        this.#verdict ??= { kind: "crashed", message: `it exited with code ${message.code}`, exitCode: message.code }
+        return undefined
       case "Child":
         return undefined // Child processes end with the sandbox.
       case "Line":

@@ -96,6 +96,8 @@ export interface Detail {
   readonly message?: string | undefined
   /** The nodes that the call passed through, for `loop` errors. */
   readonly path?: ReadonlyArray<string> | undefined
+  /** Narrows the reason, for clients that must tell it from others. */
+  readonly cause?: "admin-domain" | undefined
   /** True if the request method is safe to repeat. */
   readonly idempotent?: boolean | undefined
   /** True if the function may have run. Set this for error reasons that normally imply that it did not run. */
@@ -117,7 +119,8 @@ export const body = (reason: Reason, callId: string, detail: Detail = {}): strin
     callId,
     retryable: isRetryable(reason, detail),
     message: describe(reason, detail),
-    path: detail.path
+    path: detail.path,
+    cause: detail.cause
   })
 
 /** Returns the `Retry-After` value in seconds, if the error has one. */

@@ -134,11 +134,15 @@ export class StartupProbe {
     this.#starts.set(manifest.version, ending)
     const hooks = { onLog, signal: ending.signal }
     const began = dispatcher.now()
-    const failed = (reason: Executor.StartReason, message: string): Link.StartupResult => {
+    const failed = (
+      reason: Executor.StartReason,
+      message: string,
+      exitCode: number | null = null
+    ): Link.StartupResult => {
       // Warnings come last, so that a long stack trace cannot hide the cause.
       const notes = [...warnings].map((text) => Lifecycle.warningPrefix + text)
       const last = [...lines.filter((line) => !notes.includes(line)), ...notes].slice(-maxLines)
-      return { ...refused(reason, message), lines: last, tookMs: Math.round(dispatcher.now() - began) }
+      return { ...refused(reason, message), exitCode, lines: last, tookMs: Math.round(dispatcher.now() - began) }
     }
     const wasRunning = pool.slots.some(({ outdated }) => !outdated)
     let started = await pool.warm(hooks)
@@ -146,19 +150,21 @@ export class StartupProbe {
     // version may have canceled the startup.
     if (Executor.isStartError(started) && retryableReasons.has(started.reason)) started = await pool.warm(hooks)
     if (this.#starts.get(manifest.version) === ending) this.#starts.delete(manifest.version)
-    if (Executor.isStartError(started)) return failed(started.reason, started.message)
+    if (Executor.isStartError(started)) return failed(started.reason, started.message, started.exitCode)
     // The instance may have been running before this deploy.
     const tookMs = Math.round(wasRunning ? dispatcher.now() - began : started.initMs)
     await Promise.race([started.ping(aliveMs), started.exited])
     const ended = await Promise.race([started.exited, Promise.resolve(undefined)])
-    if (ended !== undefined) return failed(ended.kind, ended.message)
+    if (ended !== undefined) return failed(ended.kind, ended.message, ended.exitCode)
     const stableMs = Stability.instanceMs(manifest.options)
     if (stableMs > 0 && !isPrewarm && !isKnown(manifest.version)) {
       const since = pool.slots.find(({ instance }) => instance === started)?.startedAt ?? dispatcher.now()
       const remaining = Math.max(0, since + stableMs - dispatcher.now())
       const exit = await Promise.race([started.exited, Clock.sleep(dispatcher, remaining, { ref: false })])
       const seconds = ((dispatcher.now() - since) / 1000).toFixed(1)
-      if (exit !== undefined) return failed(exit.kind, `it failed ${seconds} s after starting: ${exit.message}`)
+      if (exit !== undefined) {
+        return failed(exit.kind, `it failed ${seconds} s after starting: ${exit.message}`, exit.exitCode)
+      }
     }
     return {
       _tag: "Started",

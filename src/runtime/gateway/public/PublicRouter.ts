@@ -102,7 +102,8 @@ export class PublicRouter implements Ingress {
     }
     if (exchange.url === "/") return exchange.answer(302, "text/plain", "", ["Location", "/ui"])
     if (!adminPath.test(exchange.url)) {
-      return exchange.error("not-found", { message: "the admin domain serves only the admin API and the dashboard" })
+      const message = "the admin domain serves only the admin API and the dashboard"
+      return exchange.error("not-found", { message, cause: "admin-domain" })
     }
     // A browser may reuse another domain's HTTP/2 connection. Status 421 makes it reconnect, this time over HTTP/1.1.
     if (this.#protocol === "h2") return exchange.answer(421, "text/plain", "Misdirected Request")

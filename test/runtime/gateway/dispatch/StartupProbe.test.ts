@@ -38,7 +38,7 @@ describe("StartupProbe", () => {
     nodes.first.executor.failure = new Executor.StartError({ reason: "import-failed", message: "no settings" })
     const check = nodes.first.control.check(hello)
     const outcome = await check.result
-    assert.deepInclude(outcome, { _tag: "NotStarted", reason: "import-failed", message: "no settings" })
+    assert.deepInclude(outcome, { _tag: "NotStarted", reason: "import-failed", message: "no settings", exitCode: null })
     check.end()
     nodes.first.executor.failure = undefined
     assert.strictEqual((await Nodes.call(nodes.first, "/function/other")).status, 200)
@@ -49,8 +49,13 @@ describe("StartupProbe", () => {
     const starting = nodes.first.control.check(hello).result
     // This does not wait for the node to come to rest, by which time the instance has answered its ping.
     await Nodes.until(() => nodes.first.executor.started.length === 1)
-    nodes.first.executor.started[0]?.end({ kind: "crashed", message: "it exited with code 3" })
-    assert.deepInclude(await starting, { _tag: "NotStarted", reason: "crashed", message: "it exited with code 3" })
+    nodes.first.executor.started[0]?.end({ kind: "crashed", message: "it exited with code 3", exitCode: 3 })
+    assert.deepInclude(await starting, {
+      _tag: "NotStarted",
+      reason: "crashed",
+      message: "it exited with code 3",
+      exitCode: 3
+    })
   })
 
   it("starts one instance for several deploys of a version, and keeps it if one of them succeeds", async () => {
