@@ -8,6 +8,9 @@ const maxHostLength = 253
 const maxPrefixLength = 200
 export const maxSegments = 8
 
+/** A path that the public listeners answer themselves for every domain, so that a check does not call the function. */
+export const checkPath = "/.well-known/shoal-check"
+
 const label = /^[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?$/
 const segment = /^(?!\.{1,2}$)[\w.~@-]+$/
 

@@ -1,10 +1,11 @@
 /** Routes requests from the internet. These requests can reach only function domains and ACME challenges. On the admin
  * domain, they can reach the admin API and the dashboard. */
+import { checkPath } from "../../../platform/domains/DomainPattern.ts"
 import type { CertificateStore } from "../certificates/CertificateStore.ts"
 import * as Caller from "../http/Caller.ts"
 import { type Exchange, type Ingress, Response, type ResponseSink } from "../http/Exchange.ts"
 import * as Headers from "../http/Headers.ts"
-import { hostName } from "../ingress/RouteTable.ts"
+import { hostName, mayBeDomain } from "../ingress/RouteTable.ts"
 import type { GatewayMetrics, PublicProtocol } from "../metrics/GatewayMetrics.ts"
 import type { Router } from "../Router.ts"
 import * as CompressedResponse from "./CompressedResponse.ts"
@@ -29,6 +30,10 @@ const namesHost = /\r\n(?:x-forwarded-server: |forwarded: [^\r]*host[ \t\xa0]*=)
 
 const hostOf = ({ authority, request }: Exchange<ResponseSink>): string => authority ?? request.headers.host ?? ""
 
+/** Prometheus scrapes each machine at its IP address, and can name the admin domain only in the TLS handshake. */
+const isForAdmin = (exchange: Exchange<ResponseSink>, adminDomain: string): boolean =>
+  hostName(hostOf(exchange)) === adminDomain || (exchange.url === "/system/metrics" && !mayBeDomain(hostOf(exchange)))
+
 const isNodeHttp = (exchange: Exchange<ResponseSink>): exchange is Exchange => exchange.response instanceof Response
 
 export class PublicRouter implements Ingress {
@@ -47,6 +52,9 @@ export class PublicRouter implements Ingress {
   accept(exchange: Exchange<ResponseSink>): void {
     const { adminDomain, certificates, metrics, router } = this.#options
     const { url } = exchange
+    if (url === checkPath) {
+      return exchange.answer(router.routes.hasHost(hostOf(exchange)) ? 200 : 404, "text/plain", "")
+    }
     metrics.publicRequests[this.#protocol]++
     router.requests.watch(exchange)
     const proof = url.startsWith(challengePrefix)
@@ -55,7 +63,7 @@ export class PublicRouter implements Ingress {
     if (proof !== undefined) return exchange.answer(200, "text/plain", proof, ["Cache-Control", "no-store"])
     const isSecure = this.#scheme === "https" || this.#isForwardedHttps(exchange)
     if (!isSecure && this.#redirect(exchange)) return
-    if (adminDomain !== undefined && hostName(hostOf(exchange)) === adminDomain) return this.#admin(exchange, isSecure)
+    if (adminDomain !== undefined && isForAdmin(exchange, adminDomain)) return this.#admin(exchange, isSecure)
     router.acceptCall(CompressedResponse.wrap(exchange, metrics))
   }
 
