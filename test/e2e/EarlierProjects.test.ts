@@ -1,4 +1,4 @@
-/** Redeploys projects that the recorded 0.3.0 and 0.4.0 packages deployed, after a restart on this release. */
+/** Redeploys projects that the recorded 0.3.0 to 0.5.0 packages deployed, after a restart on this release. */
 import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
 import { execFileSync } from "node:child_process"
 import * as Fs from "node:fs"
@@ -108,6 +108,15 @@ describe("projects of earlier releases", () => {
     await expectServes("tabs/", "home", "tabs", [], entries.n1)
     await stopNode()
 
+    entries.n1 = unpack("0.5.0")
+    await cluster.add("n1")
+    await cluster.settled(1)
+    write("soon", { "soon.mjs": `export default () => new Response("soon")` })
+    await expectServes("shop", "soon", "soon/soon.mjs", ["--name", "shop"], entries.n1)
+    write("blog", { "index.html": "home", "a.html": "page", _redirects: "/:slug.html /index.html 200!" })
+    await expectServes("blog/a.html", "page", "blog", [], entries.n1)
+    await stopNode()
+
     delete entries.n1
     await cluster.add("n1")
     await cluster.settled(1)
@@ -129,6 +138,16 @@ describe("projects of earlier releases", () => {
   it("keeps the start script of a function that 0.4.0 deployed, and names the variables that it overrides", async () => {
     const stderr = await expectServes("newer", "local", "variables", ["--name", "newer", "--health", "/"])
     assert.include(stderr, "the start script of newer sets DB")
+  })
+
+  it("runs the start script of a server that replaces a handler file from 0.5.0", async () => {
+    write("shop", { ...manifest({ start: "X=script node server.js" }), "server.js": listen("process.env.X") })
+    await expectServes("shop", "script", "shop", ["--health", "/"])
+  })
+
+  it("applies /:slug.html to a site from 0.5.0 only once it is deployed again", async () => {
+    assert.strictEqual(await get("blog/a.html"), "page")
+    await expectServes("blog/a.html", "home", "blog")
   })
 
   it("runs a start script that is added to a new function", async () => {

@@ -13,11 +13,12 @@ export interface Candidate<B> extends DeployReport.Subject {
   readonly withoutScript?: (start: "entry" | "legacy") => Effect.Effect<B, CommandError, Session>
 }
 
+type Start = typeof TaskSchemas.Start.Type
+
 /** Nodes before 0.5.0 lack the route, so the script is assumed to be in use. */
 const liveStart = (server: URL, name: string) =>
   AdminClient.call(server, "GET /system/functions/:name/start", { params: { name }, reads: TaskSchemas.Start }).pipe(
-    Effect.map(({ start }) => start),
-    Effect.catchIf(({ answer }) => answer?.["reason"] === "not-found", () => Effect.succeed("script" as const))
+    Effect.catchIf(({ answer }) => answer?.["reason"] === "not-found", () => Effect.succeed<Start>({ start: "script" }))
   )
 
 const withNotice = <B extends Candidate<B>>(bundle: B, notice: string): B => ({
@@ -29,9 +30,10 @@ const withNotice = <B extends Candidate<B>>(bundle: B, notice: string): B => ({
 export const choose = Effect.fnUntraced(function*<B extends Candidate<B>>(server: URL | undefined, bundle: B) {
   const { name, overridesEntry, scriptProblem, withoutScript } = bundle
   if (withoutScript === undefined || (overridesEntry !== true && scriptProblem === undefined)) return bundle
-  const start = server === undefined ? "other" : yield* liveStart(server, name)
+  const { isHandler, start }: Start = server === undefined ? { start: "other" } : yield* liveStart(server, name)
   const legacy = start === "legacy" ? yield* Effect.orElseSucceed(withoutScript("legacy"), () => undefined) : undefined
-  if (legacy !== undefined) {
+  // A server that replaces a handler is another program, so there is no entry file to keep.
+  if (legacy !== undefined && !(isHandler === true && legacy.style === "server")) {
     return withNotice<B>(
       { ...legacy, name },
       `${name} keeps running its entry file, because its live version was deployed without its start script or ` +
@@ -60,7 +62,7 @@ export const afterFailure = Effect.fnUntraced(
     const hasNoServer = startedNoServer(error)
     // A second attempt would repeat the release command.
     if (!hasNoServer || overridesEntry !== true || withoutScript === undefined || options.release) return yield* error
-    if ((yield* liveStart(server, name)) === "script") return yield* error
+    if ((yield* liveStart(server, name)).start === "script") return yield* error
     const entry = yield* Effect.mapError(withoutScript("entry"), () => error)
     if (entry.style === "server" && entry.command === bundle.command) return yield* error
     yield* DeployReport.warn(

@@ -122,9 +122,11 @@ export const make = (options: Options): Handlers<Catalog | ClusterManager> => {
       const live = yield* Effect.option(catalog.resolve(name, undefined))
       if (Option.isNone(live)) return { start: "other" } as const
       // A deploy must be able to replace a version whose code is lost.
-      return {
-        start: yield* Effect.catchTag(catalog.startOf(live.value), "NoCopy", () => Effect.succeed("other" as const))
-      }
+      return yield* Effect.catchTag(
+        catalog.startOf(live.value),
+        "NoCopy",
+        () => Effect.succeed({ start: "other" as const })
+      )
     }),
     "functions.env": ({ params }) => DeployEnvironment.list(params.name),
     "functions.deploy": (request) => deployUpload(request, options),

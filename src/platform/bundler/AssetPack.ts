@@ -7,6 +7,7 @@
  * A large app is never held in memory. Its parts are read when they are uploaded, and `HashCache` remembers what was
  * learned about unchanged files. */
 import { hash } from "node:crypto"
+import type { FeatureLevel } from "../../library/cluster/state/FeatureLevel.ts"
 import * as AssetIndex from "../functions/AssetIndex.ts"
 import { fileError } from "./Diagnostic.ts"
 import { HashCache } from "./HashCache.ts"
@@ -27,8 +28,10 @@ export interface AssetPack {
   readonly bytes: number
   /** Names the feature that makes the pack need feature level 2, if there is one. */
   readonly newFeature?: string | undefined
-  /** Names a feature that nodes below feature level 2 ignore, although they can run the pack. */
+  /** Names a feature that nodes below `optionalLevel` ignore, although they can run the pack. */
   readonly optionalFeature?: string | undefined
+  /** Default: feature level 2. */
+  readonly optionalLevel?: FeatureLevel | undefined
 }
 
 /** A small file, or a section of a large one. */

@@ -110,7 +110,8 @@ export const make = async (project: Project): Promise<PublicDirectory> => {
   const hasFiles = sources.size > 0
   if (!hasFiles && rules.texts.redirects + sharedHeaders === "") return { files: {}, plan: {}, notices, inputs }
   // The gateway knows nothing of the rules, so it may serve only the files of a project whose rules leave them alone.
-  const settings = SiteIndex.parseSettings({ ...rules.texts, headers: `${rules.texts.headers}\n${sharedHeaders}` })
+  const headers = `${rules.texts.headers}\n${sharedHeaders}`
+  const settings = SiteIndex.parseSettings({ redirects: rules.texts.redirects, headers, extensions: true })
   const isRuled = (url: string): boolean =>
     routeOf(url.slice(1))?.overridesFiles === true || settings.headers.match(url).length > 0 ||
     settings.redirects.match(url).some(([rule]) => rule.isForced)

@@ -1,5 +1,6 @@
 /** Packs a static site. Its `_redirects` and `_headers` files are checked, and stored as settings instead of as pages. */
 import * as Path from "node:path"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as TextFile from "../../library/os/TextFile.ts"
 import * as SiteIndex from "../functions/SiteIndex.ts"
 import * as SitePattern from "../functions/SitePattern.ts"
@@ -34,6 +35,9 @@ const findLoop = (
   return undefined
 }
 
+const describeLoop = (loop: ReadonlyArray<string>): string =>
+  [...loop.slice(0, 4), ...(loop.length > 4 ? ["..."] : [])].join(" -> ")
+
 /** Finds what was meant as a placeholder, but only matches its own text. */
 const findLiteral = ({ pattern: { names, text }, target }: SiteRedirects.Redirect): string | undefined =>
   // In `/wiki/Help:Contents /docs/Help:Contents`, both colons are text.
@@ -58,9 +62,11 @@ const checkRedirects = (
     }
     const loop = SiteRedirects.isRedirect(status) ? findLoop(site, rule, isRouted) : undefined
     if (loop !== undefined) {
-      const shown = [...loop.slice(0, 4), ...(loop.length > 4 ? ["..."] : [])].join(" -> ")
       const [file, place] = locate(line)
-      throw fileError(file, `has a redirect loop that starts ${place}: ${shown}. Change or remove the rule`)
+      throw fileError(
+        file,
+        `has a redirect loop that starts ${place}: ${describeLoop(loop)}. Change or remove the rule`
+      )
     }
     const found = SiteIndex.find(site.files, SiteIndex.pathOf(target))
     const shadow = isForced || pattern.names.length > 0 ? undefined : SiteIndex.find(site.files, pattern.text)
@@ -110,7 +116,7 @@ export const describeDeclared = (
 interface Content {
   readonly output: string
   /** The text of the site's own `_redirects` and `_headers`. */
-  readonly own: SiteIndex.SettingsFile
+  readonly own: Readonly<Record<"redirects" | "headers", string>>
   readonly paths: ReadonlyArray<string>
   /** Whether a handler answers a path. */
   readonly isRouted: (path: string) => boolean
@@ -122,11 +128,28 @@ export interface Declared {
   readonly rules: Routing.Rules
 }
 
+/** Turns on placeholders before an extension if the rules have one. Earlier releases deployed such rules as plain text,
+ * so a loop that they cause must not fail the deploy. */
+const chooseSyntax = (plain: SiteIndex.SettingsFile, files: SiteIndex.Files, isRouted: (path: string) => boolean) => {
+  if (!/\/:[a-z]\w*\.\w/i.test(`${plain.redirects}\n${plain.headers}`)) return { texts: plain }
+  const texts: SiteIndex.SettingsFile = { ...plain, extensions: true }
+  const settings = SiteIndex.parseSettings(texts)
+  const [loop] = settings.redirects.rules.values().filter(({ status }) => SiteRedirects.isRedirect(status))
+    .map((rule) => findLoop({ files, settings }, rule, isRouted)).filter((paths) => paths !== undefined)
+  return loop === undefined ? { texts } : {
+    texts: plain,
+    notice: `placeholders such as /:name.html are taken for plain text, because they would make a redirect loop: ${
+      describeLoop(loop)
+    }`
+  }
+}
+
 /** Combines and checks a site's rules. `hidden` holds the files that must not be published. */
 export const checkRules = ({ isRouted, output, own, paths }: Content, { directory, rules }: Declared) => {
   const added = { redirects: rules.redirects ?? [], headers: Routing.headerLines(rules) }
   const join = (kind: keyof typeof own): string => [own[kind], ...added[kind]].join("\n")
-  const texts: SiteIndex.SettingsFile = { redirects: join("redirects"), headers: join("headers") }
+  const files = new Set(paths.map((path) => `/${path}`.normalize()))
+  const { notice, texts } = chooseSyntax({ redirects: join("redirects"), headers: join("headers") }, files, isRouted)
   const lengthOf = (kind: keyof typeof own): number => own[kind].split(/\r\n|[\r\n]/).length
   const [redirectsFile, ownRedirects] = [Path.join(output, "_redirects"), lengthOf("redirects")]
   const locate = (line: number) =>
@@ -134,7 +157,6 @@ export const checkRules = ({ isRouted, output, own, paths }: Content, { director
       ? [redirectsFile, `on line ${line}`] as const
       : [Path.join(directory, "function.json"), `at "${added.redirects[line - ownRedirects - 1]}"`] as const
   const settings = SiteIndex.parseSettings(texts)
-  const files = new Set(paths.map((path) => `/${path}`.normalize()))
   const redirects = [...settings.problems.redirects, ...checkRedirects({ files, settings }, locate, isRouted)]
   const report = (kind: keyof typeof own, problems: ReadonlyArray<SitePattern.Problem>): ReadonlyArray<string> => {
     const length = lengthOf(kind)
@@ -144,7 +166,11 @@ export const checkRules = ({ isRouted, output, own, paths }: Content, { director
       ...describeDeclared(directory, kind, added[kind], declared)
     ]
   }
-  const notices = [...report("redirects", redirects), ...report("headers", settings.problems.headers)]
+  const notices = [
+    ...notice === undefined ? [] : [notice],
+    ...report("redirects", redirects),
+    ...report("headers", settings.problems.headers)
+  ]
   const hidden = new Set(paths.filter(isProtectedBy(texts.redirects, redirects)))
   if (hidden.size > 0) {
     const where = added.redirects.length === 0 ? ` in ${displayPath(redirectsFile)}` : ""
@@ -197,7 +223,9 @@ export const pack = (
       listing,
       files: listing.length,
       bytes,
-      ...(hasRules && { optionalFeature: "applying _redirects and _headers" })
+      ...(hasRules && { optionalFeature: "applying _redirects and _headers" }),
+      ...(texts.extensions === true &&
+        { optionalFeature: "applying rules with placeholders such as /:name.html", optionalLevel: FeatureLevel.v4 })
     },
     notices
   }

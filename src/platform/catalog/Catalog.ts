@@ -141,7 +141,7 @@ export class Catalog extends Context.Service<Catalog, {
   /** Returns the local path of a bundle's entry point, fetching the bundle if necessary. */
   readonly bundlePath: (digest: string, directory?: string) => Effect.Effect<string, NoCopy>
   /** @internal */
-  readonly startOf: (manifest: Manifest.Manifest) => Effect.Effect<"script" | "legacy" | "other", NoCopy>
+  readonly startOf: (manifest: Manifest.Manifest) => Effect.Effect<StartCommand.Kind, NoCopy>
   /** Verifies a bundle after a failed start and restores corrupt or missing files. Returns whether a repair was
    * needed. */
   readonly repairBundle: (digest: string) => Effect.Effect<boolean, NoCopy>

@@ -43,17 +43,27 @@ const read = Effect.fnUntraced(function*(bundles: Bundles, digest: string) {
   return Option.getOrUndefined(decode(text))
 }, Effect.orElseSucceed(() => undefined))
 
-/** Says whether a version runs a start script, was deployed by a release that never ran one, or neither. */
+export interface Kind {
+  /** Whether a version runs a start script, may come from a release that never ran one, or neither. */
+  readonly start: "script" | "legacy" | "other"
+  /** Set if a `legacy` version has no server. */
+  readonly isHandler?: true
+}
+
+const other: Kind = { start: "other" }
+const legacy: Kind = { start: "legacy" }
+
 export const kindOf = Effect.fnUntraced(function*(bundles: Bundles, { bundle, options }: Manifest.Manifest) {
   if (options?.runtime === "process") {
     const { entry, readsPort, script } = (yield* read(bundles, bundle)) ?? {}
-    return script !== undefined ? "script" : entry !== undefined && readsPort === undefined ? "legacy" : "other"
+    const isLegacy = entry !== undefined && readsPort === undefined
+    return script !== undefined ? { start: "script" } satisfies Kind : isLegacy ? legacy : other
   }
-  if (options?.static !== undefined) return "other"
+  if (options?.static !== undefined) return other
   yield* bundles.ensure(bundle)
-  return Buffer.concat(yield* Stream.runCollect(bundles.chunks(bundle))).includes(Launch.inferredMark)
-    ? "other"
-    : "legacy"
+  const code = Buffer.concat(yield* Stream.runCollect(bundles.chunks(bundle)))
+  if (code.includes(Launch.inferredMark)) return other
+  return code.includes("listen") || code.includes("createServer") ? legacy : { ...legacy, isHandler: true as const }
 })
 
 /** Formats a command so that two ways of running the same module compare as equal. */

@@ -37,13 +37,16 @@ const parseChange = (text: string): Result.Result<Change, string> => {
     : Result.fail("a header value can contain only printable ASCII characters")
 }
 
-export const parse = (text: string): { headers: Headers; problems: ReadonlyArray<SitePattern.Problem> } => {
+export const parse = (
+  text: string,
+  extensions = true
+): { headers: Headers; problems: ReadonlyArray<SitePattern.Problem> } => {
   const headers = new SitePattern.Table<Block>()
   let changes: Array<Change> | undefined
   const read = (line: number, each: string): string | undefined => {
     // A line without a colon is meant as a path, so the headers below it must not be added to the previous path.
     if (/^(?:[/*]|https?:\/\/|[^!:]*$)/i.test(each)) {
-      const pattern = SitePattern.parse(each.slice(0, SitePattern.maxLineLength))
+      const pattern = SitePattern.parse(each.slice(0, SitePattern.maxLineLength), extensions)
       changes = []
       return Result.isFailure(pattern) ? pattern.failure : headers.add({ line, pattern: pattern.success, changes })
     }

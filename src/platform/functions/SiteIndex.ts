@@ -13,16 +13,18 @@ export const settingsFile = ".shoal-site.json"
 export interface SettingsFile {
   readonly redirects: string
   readonly headers: string
+  /** Whether `:name.html` has a placeholder. It is plain text in the sites that releases before 0.6.0 deployed. */
+  readonly extensions?: boolean
 }
 
 export interface Settings {
   readonly redirects: SiteRedirects.Redirects
   readonly headers: SiteHeaders.Headers
-  readonly problems: Readonly<Record<keyof SettingsFile, ReadonlyArray<SitePattern.Problem>>>
+  readonly problems: Readonly<Record<"redirects" | "headers", ReadonlyArray<SitePattern.Problem>>>
 }
 
-export const parseSettings = (file: SettingsFile): Settings => {
-  const [first, second] = [SiteRedirects.parse(file.redirects), SiteHeaders.parse(file.headers)]
+export const parseSettings = ({ extensions = false, headers, redirects }: SettingsFile): Settings => {
+  const [first, second] = [SiteRedirects.parse(redirects, extensions), SiteHeaders.parse(headers, extensions)]
   const problems = { redirects: first.problems, headers: second.problems }
   return { redirects: first.redirects, headers: second.headers, problems }
 }

@@ -1,6 +1,6 @@
 /** The path patterns and line format that `_redirects` and `_headers` have in common. PURE.
  *
- * In a pattern, `:name` matches one segment, up to any extension that follows it, and `*` matches anything. A trailing slash is ignored. */
+ * In a pattern, `:name` matches one segment and `*` matches anything. A trailing slash is ignored. */
 import * as Result from "effect/Result"
 
 export type Captures = Readonly<Record<string, string>>
@@ -39,13 +39,17 @@ export const decodePath = (raw: string): string | undefined => {
 
 const withoutSlash = (path: string): string => path.endsWith("/") ? path.slice(0, -1) : path
 
-export const parse = (source: string): Result.Result<Pattern, string> => {
+/** With `extensions`, `:name.html` is a placeholder and an extension. Without, it is plain text. */
+export const parse = (source: string, extensions = true): Result.Result<Pattern, string> => {
   if (/^https?:\/\//i.test(source)) return Result.fail("rules that match a host name are not supported")
   const text = decodePath(source)?.normalize()
   if (text?.startsWith("/") !== true) return Result.fail("expected a path that starts with /")
   if (source.includes("?")) return Result.fail("rules that match a query string are not supported")
   const names: Array<string> = []
-  const body = withoutSlash(text).replace(/\/\*$|\*|(?<=\/):[a-z]\w*(?=(?:\.\w+)*(?:\/|$))|[^\w/]/gi, (token) => {
+  const tokens = extensions
+    ? /\/\*$|\*|(?<=\/):[a-z]\w*(?=(?:\.\w+)*(?:\/|$))|[^\w/]/gi
+    : /\/\*$|\*|(?<=\/):[a-z]\w*(?=\/|$)|[^\w/]/gi
+  const body = withoutSlash(text).replace(tokens, (token) => {
     if (token.length === 1 && token !== "*") return `\\u${token.charCodeAt(0).toString(16).padStart(4, "0")}`
     names.push(token.endsWith("*") ? "splat" : token.slice(1))
     return token === "/*" ? "(?:/(.*))?" : token === "*" ? "(.*)" : "([^/]+)"

@@ -28,7 +28,7 @@ export const protectedBy = (text: string): SitePattern.Pattern | undefined => {
   return isProtective ? Result.getOrUndefined(SitePattern.parse(source)) : undefined
 }
 
-const parseRule = (line: number, text: string): Result.Result<Redirect, string> => {
+const parseRule = (line: number, text: string, extensions: boolean): Result.Result<Redirect, string> => {
   if (text.length > SitePattern.maxLineLength) return Result.fail("the line is too long")
   const [source = "", to, code = "301", ...rest] = wordsOf(text)
   if (to === undefined) return Result.fail("expected a path, a target and an optional status")
@@ -45,15 +45,18 @@ const parseRule = (line: number, text: string): Result.Result<Redirect, string> 
   if (!isLocal && !isRedirect(status)) return Result.fail("proxying to another server is not supported")
   const target = to.toWellFormed().replace(/[^!-[\]-~]+/g, encodeURIComponent)
   return Result.map(
-    SitePattern.parse(source),
+    SitePattern.parse(source, extensions),
     (pattern) => ({ line, pattern, target, status, isForced: code.endsWith("!") })
   )
 }
 
-export const parse = (text: string): { redirects: Redirects; problems: ReadonlyArray<SitePattern.Problem> } => {
+export const parse = (
+  text: string,
+  extensions = true
+): { redirects: Redirects; problems: ReadonlyArray<SitePattern.Problem> } => {
   const redirects = new SitePattern.Table<Redirect>()
   const problems = SitePattern.linesOf(text).flatMap(([line, each]) => {
-    const rule = parseRule(line, each)
+    const rule = parseRule(line, each, extensions)
     const message = Result.isFailure(rule) ? rule.failure : redirects.add(rule.success)
     return message === undefined ? [] : [{ line, message }]
   })

@@ -175,3 +175,9 @@ describe("HashedAsset", () => {
     assert.isBelow(missed.length, 25)
   })
 })
+
+it.each([[undefined, 0], [true, 1]])("reads /:slug.html in settings whose `extensions` is %s", (extensions, count) => {
+  const texts = { redirects: "/:slug.html /docs/ 301!", headers: "/:slug.html\n  X-A: 1" }
+  const { headers, redirects } = SiteIndex.parseSettings({ ...texts, ...extensions && { extensions } })
+  expect([redirects.match("/old.html").length, headers.match("/old.html").length]).toEqual([count, count])
+})
