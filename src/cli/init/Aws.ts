@@ -24,8 +24,13 @@ export const findHandler = (
   if (!runtime.startsWith("nodejs")) return draft.note(source, `is left out, because it runs on ${runtime}`)
   const [, module, name] = /^(.+)\.([\w$]+)$/.exec(handler ?? "") ?? []
   const twins = others.filter((other) => Path.parse(other).name === Path.basename(module ?? ""))
-  const file = module && [module, ...twins].map((each) => draft.findModule(folder, each)).find(Boolean)
-  if (file && name !== undefined) return { file, export: name }
+  const file = module &&
+    ([module, ...twins].map((each) => draft.findModule(folder, each)).find(Boolean) ??
+      draft.findSource(source, folder, module))
+  if (file && name !== undefined) {
+    draft.roots.add(folder)
+    return { file, export: name }
+  }
   const wanted = handler === undefined ? "it names no handler" : `the project has no module for ${handler} in ${folder}`
   return draft.note(
     source,

@@ -70,7 +70,7 @@ export const parse = (file: string): unknown => {
   try {
     return Path.extname(file) === ".toml"
       ? Toml.parse(lines)
-      : Yaml.parse(lines, { customTags: tags, merge: true, logLevel: "error" })
+      : Yaml.parse(lines, { customTags: tags, merge: true, uniqueKeys: false, logLevel: "error" })
   } catch (cause) {
     const [message = ""] = (cause instanceof Error ? cause.message : String(cause)).split("\n")
     const place = cause instanceof Toml.TomlError ? ` at line ${cause.line}, column ${cause.column}` : ""

@@ -40,6 +40,10 @@ export class Draft {
   readonly schedules: Array<{ readonly cron: string; readonly path: string }> = []
   /** Paths and globs to leave out of the deploy. */
   readonly excluded: Array<string> = []
+  /** Globs of the files that the handlers read. */
+  readonly included = new Set<string>()
+  /** The directories that the platform deploys on their own, so that relative paths start elsewhere. */
+  readonly roots = new Set<string>()
   readonly limits: Partial<Record<keyof typeof limits, number>> = {}
   readonly blockers: Array<string> = []
   readonly fields: { name?: string | undefined; static?: string | undefined; spa?: boolean; environments?: object } = {}
@@ -66,6 +70,24 @@ export class Draft {
     return found !== undefined && FileTree.isInside(this.directory, Fs.realpathSync(found))
       ? FileTree.relativeTo(this.directory, found)
       : undefined
+  }
+
+  /** Like `findModule`, but takes the source of a module that has not been built, such as `src/a.ts` for `dist/a.js`. */
+  findSource(source: string, ...parts: ReadonlyArray<string>): string | undefined {
+    const path = Path.posix.join(...parts)
+    const built = this.findModule(path)
+    const [, before, after] = /^(.*?)(?<![^/])\.?(?:dist|build|built|lib|out)\/(.+)$/.exec(path) ?? []
+    if (built !== undefined || before === undefined || after === undefined) return built
+    const found = this.findModule(before, "src", after) ?? this.findModule(before, after)
+    if (found !== undefined) this.note(source, `the build does not run, so ${found} takes the place of ${path}`)
+    return found
+  }
+
+  /** Adds files that the handlers read. A project that publishes its own directory is deployed whole anyway. */
+  include(globs: ReadonlyArray<string>): void {
+    for (const glob of this.fields.static === "." ? [] : globs) {
+      if (!/^[!/]|\.\.|node_modules/.test(glob) && this.glob(glob).length > 0) this.included.add(glob)
+    }
   }
 
   note(source: string, message: string): undefined {
@@ -178,7 +200,7 @@ export class Draft {
       env: Object.fromEntries(this.env),
       secrets: [...this.secrets],
       limits: this.limits,
-      files: this.excluded.map((path) => `!${path}`),
+      files: [...this.included, ...this.excluded.map((path) => `!${path}`)],
       environments
     }
     const inline = (value: unknown): string => Formatter.formatJson(value, { space: 1 }).replace(/\n */g, " ")

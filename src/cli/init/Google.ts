@@ -3,7 +3,7 @@ import * as Code from "../../platform/bundler/Code.ts"
 import * as Entry from "../../platform/bundler/Entry.ts"
 import * as FileTree from "../../platform/bundler/FileTree.ts"
 import * as Packages from "../../platform/bundler/Packages.ts"
-import * as Config from "./Config.ts"
+import * as Platforms from "../../platform/bundler/Platforms.ts"
 import type { Draft } from "./Draft.ts"
 
 const framework = "@google-cloud/functions-framework"
@@ -13,8 +13,10 @@ export const translate = (draft: Draft): void => {
     Entry.findNested(draft.directory)
   if (entry === undefined) return draft.note("package.json", `names no module in "main" that exists. Build it first`)
   const file = FileTree.relativeTo(draft.directory, entry)
-  const { dependencies, devDependencies, scripts = {} } = Packages.manifestOf(draft.directory)
-  const others = draft.glob("{Procfile,Makefile,*.sh,cloudbuild.y*ml}").map((each) => Config.readText(draft.path(each)))
+  const { scripts = {} } = Packages.manifestOf(draft.directory)
+  const others = ["Procfile", Platforms.googleScripts].flatMap((glob) => draft.glob(glob)).map((each) =>
+    FileTree.read(draft.path(each)).toString()
+  )
   const commands = [...Object.values(scripts), ...others].join("\n")
   const registered = Code.reachedFrom([entry]).filter(({ packages }) => packages.includes(framework))
     .flatMap((
@@ -22,8 +24,11 @@ export const translate = (draft: Draft): void => {
     ) => [...text.matchAll(/^(?!\s*(?:\/\/|\*)).*?\b(http|cloudEvent)\)?(?:<.*>)?\(\s*["'`]([\w-]+)["'`]/gm)])
   const module = Code.read(entry)
   // An event function takes (event, context), and a helper may take anything. An app is not a function literal.
-  const targets = Array.from(commands.matchAll(/--(?:target|entry-point)[= ]+["']?([\w-]+)/g), ([, name]) => name)
-  const takesEvents = /--signature-type[= ]+(?:cloud)?event/.test(commands)
+  const targets = Array.from(
+    commands.matchAll(/(?:--target|entry[-_]point:?|functions deploy)[= ]+["']?([\w-]+)/g),
+    ([, name]) => name
+  )
+  const takesEvents = /--signature-type[= ]+(?:cloud)?event|--trigger-(?!http)|event_trigger/.test(commands)
   const isHttp = (name: string): boolean =>
     /^_?(?:req\w*,_?res|,_?res)/i.test(module.parametersOf(name)?.join() ?? "") ||
     (!takesEvents && (targets.includes(name) || (module.names.length === 1 && module.parametersOf(name) === undefined)))
@@ -51,8 +56,5 @@ export const translate = (draft: Draft): void => {
   }
   if (/--(?:(?:set|update)-(?:env-vars|secrets)|env-vars-file)/.test(commands)) {
     draft.note("package.json", `the variables that gcloud sets are not applied. Add them to "env" or "secrets"`)
-  }
-  if (!(framework in { ...dependencies, ...devDependencies })) {
-    draft.note("package.json", `Google adds its framework to a function, so run \`npm install ${framework}\``)
   }
 }

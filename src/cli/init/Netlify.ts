@@ -48,8 +48,17 @@ const addFunctions = (draft: Draft, base: string, config: Config.Table): void =>
   const declared = Config.text(Config.at(config, "functions", "directory") ?? Config.at(config, "build", "functions"))
   // The sources of netlify-lambda need no build.
   const scripts = Object.values(Packages.manifestOf(draft.path(base)).scripts ?? {}).join("\n")
-  const sources = /\bnetlify-lambda build +([\w./-]+)/.exec(scripts)?.[1]
-  const directory = Path.posix.join(base, sources ?? declared ?? "netlify/functions").replace(/\/$/, "")
+  const isFolder = (name: string): boolean => name !== "" && FileTree.isDirectory(draft.path(base, name))
+  const sources = /\bnetlify-lambda build +([\w./ -]+)/.exec(scripts)?.[1]?.split(" ").find(isFolder)
+  // The directory can also be set in Netlify's dashboard.
+  const usual = ["netlify/functions", "functions"].find(isFolder) ?? "netlify/functions"
+  if ((sources ?? declared) === undefined && usual === "functions") {
+    draft.note(usual, "is taken for the functions directory, because the project names none")
+  }
+  const directory = Path.posix.join(base, sources ?? declared ?? usual).replace(/\/$/, "")
+  for (const settings of [config["functions"], ...Object.values(Config.table(config["functions"]))]) {
+    draft.include(Config.texts(Config.at(settings, "included_files")).map((glob) => Path.posix.join(base, glob)))
+  }
   if (declared !== undefined && !FileTree.isDirectory(draft.path(directory))) {
     draft.note(file, `the functions directory ${directory} does not exist. Build it and run \`shoal init\` again`)
   }

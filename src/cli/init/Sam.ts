@@ -1,4 +1,6 @@
 /** Translates the template of an AWS SAM application. */
+import * as Path from "node:path"
+import * as FileTree from "../../platform/bundler/FileTree.ts"
 import * as Aws from "./Aws.ts"
 import * as Config from "./Config.ts"
 import type { Draft } from "./Draft.ts"
@@ -35,7 +37,14 @@ const apiOf = ({ root }: Template, kind: string, event: Config.Table): Config.Ta
   }
 }
 
-const restrictionOf = (event: Config.Table, api: Config.Table | undefined): string | undefined => {
+/** Returns the OpenAPI definition that an API keeps in one of the project's files. */
+const definitionOf = (draft: Draft, api: Config.Table): unknown => {
+  const included = Config.at(api, "DefinitionBody", "Fn::Transform", "Parameters", "Location")
+  const path = Path.resolve(draft.directory, Config.text(api["DefinitionUri"] ?? included) ?? ".")
+  return FileTree.isFile(path) && FileTree.isInside(draft.directory, path) ? Config.parse(path) : undefined
+}
+
+const restrictionOf = (draft: Draft, event: Config.Table, api: Config.Table | undefined): string | undefined => {
   if (api === undefined) return "its API is defined elsewhere, and may check its callers"
   const [own, shared] = [Config.table(event["Auth"]), Config.table(api["Auth"])]
   const authorizer = own["Authorizer"] ?? shared["DefaultAuthorizer"] ?? "NONE"
@@ -49,8 +58,11 @@ const restrictionOf = (event: Config.Table, api: Config.Table | undefined): stri
   ) {
     return "on AWS, a resource policy limits its callers"
   }
-  const isDefined = api["DefinitionUri"] ??
-    /"(?:security|Fn::Transform|x-amazon-apigateway-policy)"/.test(JSON.stringify(api))
+  const definition = definitionOf(draft, api)
+  const isDefined = (definition === undefined && api["DefinitionUri"] !== undefined) ||
+    /"(?:security|Fn::Transform|x-amazon-apigateway-(?:policy|auth))"|PRIVATE/.test(
+      JSON.stringify(definition ?? api)
+    )
   return isDefined ? "the OpenAPI definition of its API may restrict it" : undefined
 }
 
@@ -82,7 +94,7 @@ const addEvent = (template: Template, source: string, handler: Aws.Handler, even
   if (kind !== "Api" && kind !== "HttpApi") return draft.note(source, `nothing sends it ${kind} events`)
   const api = apiOf(template, kind, settings)
   const [path, method] = [settings["Path"] ?? "*", settings["Method"] ?? "ANY"].map((each) => resolve(template, each))
-  const blocked = restrictionOf(settings, api)
+  const blocked = restrictionOf(draft, settings, api)
   if (path === undefined || method === undefined) {
     if (blocked !== undefined) draft.block(`${source} is a restricted route whose path is unknown`)
     return draft.note(source, "is left out, because its path or method cannot be resolved")

@@ -12,8 +12,9 @@ const maxSteps = 200_000
 const innermost = /\$\{([^{}]*)\}/
 
 /** Replaces the variables whose values are in the project, and leaves the others as they are. Other files often hold
- * credentials, so they are read only with `readsFiles`. */
-const makeResolver = (draft: Draft, root: Config.Table, readsFiles: boolean) => {
+ * credentials, so only `all` reads them. `defaults` takes the default of a variable in the user's shell. */
+const makeResolver = (draft: Draft, root: Config.Table, mode: "all" | "defaults" | "own") => {
+  const readsFiles = mode === "all"
   let steps = 0
   const files = new Map<string, unknown>()
   const descend = (value: unknown, address: string, depth: number): unknown =>
@@ -24,6 +25,11 @@ const makeResolver = (draft: Draft, root: Config.Table, readsFiles: boolean) => 
     if ((single ?? double ?? plain) !== undefined) return single ?? double ?? JSON.parse(plain ?? "")
     if (reference.startsWith("self:")) return descend(root, reference.slice(5), depth)
     if (reference === "sls:stage") return Config.at(root, "provider", "stage") ?? "dev"
+    if (reference.startsWith("param:")) {
+      const stage = Config.text(resolve(lookUp("sls:stage", depth), depth)) ?? "dev"
+      return [stage, "default"].flatMap((each) => [["stages", each, "params"], ["params", each]])
+        .map((keys) => Config.at(root, ...keys, reference.slice(6))).find((value) => value !== undefined)
+    }
     if (reference === "aws:region") return Config.at(root, "provider", "region") ?? "us-east-1"
     const [, name, address = ""] = /^file\(\s*(.+\.(?:ya?ml|json))\s*\)(?::(.*))?$/.exec(reference) ?? []
     const file = name === undefined || !readsFiles ? "" : Path.resolve(draft.directory, name)
@@ -36,7 +42,8 @@ const makeResolver = (draft: Draft, root: Config.Table, readsFiles: boolean) => 
     for (const reference of expression.match(/(?:'[^']*'|"[^"]*"|[^,])+/g)?.map((each) => each.trim()) ?? []) {
       const value = resolve(lookUp(reference, depth), depth)
       if (value !== undefined) return value
-      if (!/^(?:opt|self):/.test(reference) && !readsFiles) return undefined
+      const hasDefault = /^(?:opt|self|param):/.test(reference) || (mode === "defaults" && reference.startsWith("env:"))
+      if (!hasDefault && !readsFiles) return undefined
     }
     return /^(?:opt:stage|self:provider\.stage)$/.test(expression) ? "dev" : undefined
   }
@@ -119,10 +126,18 @@ const addEvent = (draft: Draft, source: string, handler: Aws.Handler, event: unk
   draft.skipOthers(`${source}.${kind}`, settings, "method path cors authorizer private integration documentation")
 }
 
-const addVariables = (draft: Draft, source: string, all: unknown, own: unknown): void => {
+/** The default of such a variable is meant for development. */
+const credential = /SECRET|KEY|TOKEN|PASS|PWD|AUTH|CREDENTIAL|SALT|JWT/i
+
+/** `all` are the variables with every reference resolved that can be, and `written` are the same ones with none. */
+const addVariables = (draft: Draft, root: Config.Table, source: string, all: unknown, written: unknown): void => {
+  const [own, defaults] = (["own", "defaults"] as const).map((mode) => makeResolver(draft, root, mode).resolve(written))
   if (typeof all === "string") draft.note(source, `the variables in ${all} cannot be resolved`)
   for (const [name] of Config.entries(all)) {
-    const value = Config.at(own, name)
+    const isDefault = !isResolved(Config.at(own, name)) && isResolved(Config.at(defaults, name)) &&
+      !credential.test(name)
+    if (isDefault) draft.note(source, `${name} has its default value, and no longer comes from your shell`)
+    const value = Config.at(isDefault ? defaults : own, name)
     draft.variable(source, name, isResolved(value) ? Config.text(value) : undefined)
   }
 }
@@ -133,17 +148,18 @@ const functionsOf = (value: unknown): Config.Table => Object.assign({}, ...Confi
 export const translate = (draft: Draft, file: string): void => {
   const root = Config.read(draft.path(file))
   const { custom: _, ...parts } = root
-  const { open, resolve } = makeResolver(draft, root, true)
+  const { open, resolve } = makeResolver(draft, root, "all")
   const config = Config.table(resolve(parts))
-  const [provider, resolveOwn] = [Config.table(config["provider"]), makeResolver(draft, root, false).resolve]
+  const provider = Config.table(config["provider"])
   if ((provider["name"] ?? "aws") !== "aws") {
     return draft.note(file, "only the functions of the aws provider are translated")
   }
   addVariables(
     draft,
+    root,
     `${file}: provider`,
     provider["environment"],
-    resolveOwn(Config.at(root, "provider", "environment"))
+    Config.at(root, "provider", "environment")
   )
   const policy = provider["resourcePolicy"] ?? Config.at(provider, "apiGateway", "resourcePolicy")
   if (policy || /private/i.test(Config.text(provider["endpointType"]) ?? "")) {
@@ -158,7 +174,7 @@ export const translate = (draft: Draft, file: string): void => {
     const handler = Aws.findHandler(draft, source, { handler: handlerName, runtime })
     if (handler === undefined) continue
     const { environment, events, url } = Config.table(each)
-    addVariables(draft, source, environment, resolveOwn(Config.at(open(written[name]), "environment")))
+    addVariables(draft, root, source, environment, Config.at(open(written[name]), "environment"))
     draft.raise(source, "timeoutMs", Number(settings["timeout"]) * 1000)
     draft.raise(source, "memoryMb", Number(settings["memorySize"]))
     for (const event of Config.list(events)) addEvent(draft, source, handler, event, provider)
@@ -186,6 +202,6 @@ export const translate = (draft: Draft, file: string): void => {
   draft.skipOthers(
     file,
     parts,
-    "service org app frameworkVersion configValidationMode provider functions resources plugins package"
+    "service org app frameworkVersion configValidationMode provider functions resources plugins package params"
   )
 }

@@ -6,7 +6,7 @@ import * as Path from "node:path"
 import * as Code from "../../platform/bundler/Code.ts"
 import * as FileTree from "../../platform/bundler/FileTree.ts"
 import * as Packages from "../../platform/bundler/Packages.ts"
-import type * as Platforms from "../../platform/bundler/Platforms.ts"
+import * as Platforms from "../../platform/bundler/Platforms.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
 import { Draft } from "./Draft.ts"
 import * as Google from "./Google.ts"
@@ -33,6 +33,13 @@ const features: ReadonlyArray<readonly [use: RegExp, outcome: string]> = [
   [/\bclientContext\b/, "Netlify Identity is not provided, so no user is ever signed in"],
   [/\brequestContext\??\.authorizer\b/, "no authorizer runs, so requestContext.authorizer is undefined"],
   [/\bcf-access-\w+/i, "Cloudflare Access does not run, so clients can forge its headers"],
+  [/\b(?:return|await)\s+fetch\(\s*(?:event\.)?req(?:uest)?\s*\)/, "there is no origin server for `$&` to reach"],
+  [
+    /\bsubtle\.timingSafeEqual\b|\bsubtle\.digest\(\s*(?:\{\s*name:\s*)?["']MD5["']|\bDigestStream\b/i,
+    "`$&` is not provided"
+  ],
+  [/(?<=["'`])\/(?:var\/(?:task|openfaas)|home\/app|opt\/nodejs|workspace)\b/, "$& does not exist"],
+  [/\bnext_run\b/, "a scheduled run has no next_run"],
   [/\bcaches\.(?:default|open)\b/, "the Cache API stores nothing"],
   [
     /\b(?:HTMLRewriter|DurableObject|WorkerEntrypoint|WebSocketPair|streamifyResponse|__STATIC_CONTENT\w*)\b/,
@@ -44,15 +51,30 @@ const features: ReadonlyArray<readonly [use: RegExp, outcome: string]> = [
   ]
 ]
 
+const relativePath = /\bprocess\.cwd\(|\b(?:readFile(?:Sync)?|createReadStream|static|resolve)\(\s*["'`][\w.]+[./]/
+
+/** Lists what a module expects from its platform. */
+const inspectModule = (draft: Draft, { file, text }: Code.Source): void => {
+  const path = FileTree.relativeTo(draft.directory, file)
+  for (const [use, outcome] of features) {
+    const [found] = use.exec(text) ?? []
+    if (found !== undefined) draft.note(path, outcome.replace("$&", () => found))
+  }
+  const roots = [...draft.roots].map((root) => Path.resolve(draft.directory, root))
+  if (relativePath.test(text) && roots.some((root) => root !== draft.directory && FileTree.isInside(root, file))) {
+    draft.note(path, "relative paths now start in the project's directory. Use __dirname to find the handler's files")
+  }
+}
+
 /** Lists what the handlers need that the project's settings do not show. */
 const inspectCode = (draft: Draft): void => {
   const files = draft.routes.flatMap(({ blocked, file }) => file === undefined || blocked ? [] : draft.path(file))
   const [variables, missing] = [new Set<string>(), new Map<string, Set<string>>()]
-  for (const { file, packages, text } of Code.reachedFrom(files)) {
-    for (const [use, outcome] of features) {
-      const [found] = use.exec(text) ?? []
-      if (found !== undefined) draft.note(FileTree.relativeTo(draft.directory, file), outcome.replace("$&", found))
-    }
+  for (const module of Code.reachedFrom(files)) {
+    const { file, packages, text } = module
+    inspectModule(draft, module)
+    // Express reads this variable to decide whether clients see stack traces.
+    if (packages.includes("express")) variables.add("NODE_ENV")
     for (
       const [, name = "", listed = ""] of text.matchAll(
         /\benv(?:\??\.|\[["']|\.get\(["'])([A-Z][A-Z\d_]+)\b|\{([^{}]{1,500})\}\s*=\s*process\.env\b/g
@@ -74,6 +96,10 @@ const inspectCode = (draft: Draft): void => {
   for (const [project, names] of missing) {
     const manifest = FileTree.relativeTo(draft.directory, Path.join(project, "package.json"))
     draft.note(manifest, `Shoal installs no packages, so run \`npm install${[...names].join("")}\` in its directory`)
+  }
+  const isProduction = draft.routes.some(({ type }) => type === "vercel" || type === "google")
+  if (isProduction && variables.has("NODE_ENV") && !draft.secrets.has("NODE_ENV") && !draft.env.has("NODE_ENV")) {
+    draft.env.set("NODE_ENV", "production")
   }
   const noted = draft.notes.map(({ message }) => message).join(" ")
   const unset = [...variables].filter((name) =>
@@ -98,6 +124,9 @@ export const make = (directory: string, found: readonly [Platforms.Found, ...Arr
     : found.values().drop(1).map(translate).find((each) => each.draft.routes.length > 0) ?? first
   for (const { id, marker } of found.filter((each) => each !== platform)) {
     draft.note(marker, `is not applied. To translate it instead, delete function.json and pass --from ${id}`)
+  }
+  for (const file of platform.id === "openfaas" ? [] : Platforms.filesOf(draft.directory, platform.id)) {
+    if (file !== platform.marker) draft.note(file, `is not applied, because ${platform.marker} is`)
   }
   if (!is(Manifest.FunctionName)(draft.fields.name)) draft.fields.name = undefined
   // Without routes, a deploy would warn that the file is not applied.

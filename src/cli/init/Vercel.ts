@@ -26,7 +26,8 @@ const routePathOf = (file: string): string =>
   `/${file}`.replace(/\.\w+$/, "").replace(/\/index$/, "").replace(/\[\[\.\.\.(.+?)\]\]/g, ":$1*")
     .replace(/\[\.\.\.(.+?)\]/g, ":$1+").replace(/\[(.+?)\]/g, ":$1") || "/"
 
-const addFunction = (draft: Draft, file: string): void => {
+/** `built` is the name that the function has on Vercel, if `file` is its source. */
+const addFunction = (draft: Draft, file: string, built = file): void => {
   if (!isModule(file)) {
     if (!/\.(?:py|go|rb|php|rs)$/.test(file)) return
     draft.excluded.push(file.replace(/[[\]]/g, "?"))
@@ -35,7 +36,7 @@ const addFunction = (draft: Draft, file: string): void => {
   const { names, text, valueOf } = Code.read(draft.path(file))
   const isHandler = names.some((name) => ["default", "*", "fetch", ...Routing.methods].includes(name))
   if (!isHandler && !/\.listen\(/.test(text)) return draft.note(file, "exports no handler, so it gets no route")
-  draft.route(file, { path: routePathOf(file), file, type: "vercel" })
+  draft.route(file, { path: routePathOf(built), file, type: "vercel" })
   draft.raise(
     file,
     "timeoutMs",
@@ -83,7 +84,13 @@ const targetOf = (draft: Draft, destination: string, { groups }: Pattern, isRewr
   const route = draft.routes.find((each) =>
     [path, `${path}/`].includes(`/${each.file}`) || each.path === routePathOf(path.slice(1))
   )
-  if (!isRewrite || route?.path === undefined) return query === "" ? path : `${path}?${query}`
+  if (!isRewrite || route?.path === undefined) {
+    // In `/api/$1.js`, the placeholder completes the name of a function's file.
+    const folder = /^(\/[^:]*):.*\.[mc]?[jt]s$/.exec(path)?.[1]
+    const isFunction = isRewrite && folder !== undefined &&
+      draft.routes.some((each) => `/${each.file}`.startsWith(folder) && each.file?.endsWith(path.replace(/.*\./, ".")))
+    return (isFunction ? path.replace(/\.\w+$/, "") : path) + (query === "" ? "" : `?${query}`)
+  }
   // Vercel passes named parameters in the query, unless the destination uses one.
   const passed = used.size > 0 ? [] : [...groups].filter(([name]) => !/^\d+$/.test(name)).map((pair) => pair.join("="))
   const all = [query, ...passed].filter((each) => each !== "").join("&")
@@ -173,7 +180,11 @@ const addBuilds = (draft: Draft, source: string, builds: ReadonlyArray<unknown>)
     const [glob = "", use = ""] = ["src", "use"].map((key) => Config.text(Config.at(build, key))?.replace(/^\.?\//, ""))
     if (/^@(?:vercel|now)\/node(?:@|-server|$)/.test(use)) {
       const files = draft.glob(glob).filter((file) => !/(?:^|\/)_/.test(file) && draft.findModule(file) === file)
-      if (files.length === 0) draft.note(source, `${glob} matches no module. Build it and run \`shoal init\` again`)
+      const unbuilt = files.length === 0 ? draft.findSource(source, glob) : undefined
+      if (unbuilt !== undefined) addFunction(draft, unbuilt, glob)
+      else if (files.length === 0) {
+        draft.note(source, `${glob} matches no module. Build it and run \`shoal init\` again`)
+      }
       for (const file of files) addFunction(draft, file)
     } else if (use.endsWith("/static")) folders.add(/^[^*{]+(?=\/)/.exec(glob)?.[0] ?? ".")
     else if (use.endsWith("/static-build")) {
@@ -182,6 +193,7 @@ const addBuilds = (draft: Draft, source: string, builds: ReadonlyArray<unknown>)
   }
   const [only = ".", ...others] = folders
   if (folders.size > 0) draft.publish(source, others.length === 0 ? only : ".")
+  draft.include(builds.flatMap((build) => Config.texts(Config.at(build, "config", "includeFiles"))))
   if (draft.fields.static === ".") draft.note(source, "the whole project is public, apart from its server code")
 }
 
@@ -226,6 +238,7 @@ export const translate = (draft: Draft, marker: string): void => {
   for (const [glob, settings] of Config.entries(config["functions"])) {
     draft.raise(file, "timeoutMs", Number(Config.at(settings, "maxDuration")) * 1000)
     draft.raise(file, "memoryMb", Number(Config.at(settings, "memory")))
+    draft.include(Config.texts(Config.at(settings, "includeFiles")))
     draft.skipOthers(`${file}: functions.${glob}`, settings, "maxDuration memory includeFiles")
   }
   for (const { path, schedule } of Config.list(config["crons"]).map(Config.table)) {

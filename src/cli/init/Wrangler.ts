@@ -2,6 +2,7 @@
 import * as Path from "node:path"
 import * as Entry from "../../platform/bundler/Entry.ts"
 import * as FileTree from "../../platform/bundler/FileTree.ts"
+import * as CloudflarePages from "./CloudflarePages.ts"
 import * as Config from "./Config.ts"
 import * as Cron from "./Cron.ts"
 import { Draft } from "./Draft.ts"
@@ -68,7 +69,7 @@ const addWorker = (draft: Draft, file: string, config: Config.Table): void => {
     ? Entry.findIn(draft.directory) ?? Entry.findNested(draft.directory)
     : undefined
   const named = Config.text(main) ?? (implied && FileTree.relativeTo(draft.directory, implied))
-  const module = named === undefined ? undefined : draft.findModule(named)
+  const module = named === undefined ? undefined : draft.findSource(file, named)
   const first = Config.at(config, "assets", "run_worker_first")
   if (module === undefined) {
     if (Config.isSet(first)) draft.block(`the Worker in ${file} runs before the assets, but its module is missing`)
@@ -95,15 +96,15 @@ const addWorker = (draft: Draft, file: string, config: Config.Table): void => {
 }
 
 export const translate = (draft: Draft, file: string): void => {
-  const config = Config.read(draft.path(file))
-  addAssets(draft, file, config)
-  addWorker(draft, file, config)
-  if (config["pages_build_output_dir"] !== undefined) {
-    const functions = [...draft.glob("functions/**/*.{js,ts}"), ...draft.glob(`${draft.fields.static}/_worker.js`)]
-    if (functions.length > 0) {
-      draft.block(`Shoal does not run Pages Functions, which may check access: ${functions.slice(0, 5).join(", ")}`)
-    }
-  }
+  const isConfigured = !file.startsWith("functions")
+  const config = isConfigured ? Config.read(draft.path(file)) : {}
+  if (isConfigured) addAssets(draft, file, config)
+  else CloudflarePages.findSite(draft)
+  const hasFunctions = (config["main"] ?? config["assets"]) === undefined &&
+    draft.glob("functions/**/*.{js,ts}").length > 0
+  if (hasFunctions || config["pages_build_output_dir"] !== undefined) CloudflarePages.addFunctions(draft)
+  if (isConfigured && draft.routes.length === 0) addWorker(draft, file, config)
+  else if (isConfigured && draft.fields.static === undefined) CloudflarePages.findSite(draft)
   addVariables(draft, `${file}: vars`, config)
   for (const each of draft.glob(".dev.vars{,.example}")) {
     const names = Config.readText(draft.path(each)).match(/^\w+(?=\s*=)/gm) ?? []

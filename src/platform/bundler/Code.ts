@@ -1,7 +1,9 @@
 /** Reads facts from a project's modules without running them. */
 import * as Path from "node:path"
+import { makeResolver } from "./Compiler.ts"
 import * as Entry from "./Entry.ts"
 import * as FileTree from "./FileTree.ts"
+import * as Packages from "./Packages.ts"
 import * as Syntax from "./Syntax.ts"
 
 /** Stands for a value that is only known once the code runs. */
@@ -92,15 +94,24 @@ export interface Source {
 export const reachedFrom = (files: ReadonlyArray<string>): ReadonlyArray<Source> => {
   const queue = new Set(files)
   const sources: Array<Source> = []
+  const resolver = makeResolver("import")
+  /** An alias in tsconfig.json or a workspace's package also leads to the project's own code. */
+  const resolve = (file: string, specifier: string): string | undefined => {
+    if (specifier.startsWith(".")) return Entry.resolveSource(Path.resolve(Path.dirname(file), specifier))
+    const { path } = resolver.resolveFileSync(file, specifier)
+    return path === undefined || Packages.isInstalled(path) ? undefined : Entry.resolveSource(path)
+  }
   for (const file of queue.values().take(maxModules)) {
     const text = textOf(file)
     const specifiers = Syntax.imports(Syntax.parse(text, file))
       .filter(({ node }) => node["importKind"] !== "type").map(({ source }) => source.value)
-    for (const specifier of specifiers.filter((each) => each.startsWith("."))) {
-      const target = Entry.resolveSource(Path.resolve(Path.dirname(file), specifier))
+    const packages: Array<string> = []
+    for (const specifier of specifiers) {
+      const target = resolve(file, specifier)
       if (target !== undefined) queue.add(target)
+      else if (!specifier.startsWith(".")) packages.push(specifier)
     }
-    sources.push({ file, text, packages: specifiers.filter((each) => !each.startsWith(".")) })
+    sources.push({ file, text, packages })
   }
   return sources
 }

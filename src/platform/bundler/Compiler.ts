@@ -22,7 +22,7 @@ export interface Compiled {
 
 const needsTransform = (file: string): boolean => /\.(?:[mc]?ts|[jt]sx)$/.test(file) && !/\.d\.[mc]?ts$/.test(file)
 
-const makeResolver = (condition: string): ResolverFactory =>
+export const makeResolver = (condition: string): ResolverFactory =>
   new ResolverFactory({
     tsconfig: "auto",
     conditionNames: ["node", condition, "default"],

@@ -16,21 +16,37 @@ export interface Found {
 
 type Marker = readonly [glob: string, content?: RegExp]
 
+const faasProvider = /^\s+name:\s*["']?(?:open)?faas\b/m
+/** Matches a module that starts no server and has no default export, but exports a listener by another name. */
+const namedListener = new RegExp(
+  String.raw`^(?![^]*(?:\.listen\(|\bexport default\b|\bmodule\.exports\s*=))(?:[^]*\n)?` +
+    String.raw`(?:(?:module\.)?exports\.|export (?:const|(?:async )?function) )(?!handler\b|default\b|[A-Z]+\b)\w+` +
+    String
+      .raw`(?::[\w. ]{1,100})?\s*(?:=\s*(?:async\s*)?(?:function\s*\w*\s*)?)?\(\s*_?req\w*(?::[\w. ]{1,100})?,\s*res`
+)
+
+/** The files that may hold the command that deploys a Google function. */
+export const googleScripts = "{Makefile,*.sh,scripts/*.sh,cloudbuild.y*ml,.github/workflows/*.y*ml,{README,readme}.md}"
+
 const platforms: Record<Id, readonly [name: string, ...markers: ReadonlyArray<Marker>]> = {
-  cloudflare: ["Cloudflare", ["wrangler.{json,jsonc,toml}"]],
+  cloudflare: ["Cloudflare", ["wrangler.{json,jsonc,toml}"], [
+    "functions/**/*.{js,ts}",
+    /^export\s+(?:const|(?:async\s+)?function)\s+onRequest/m
+  ]],
   serverless: ["the Serverless Framework", ["serverless.{yml,yaml,json}"]],
-  sam: ["AWS SAM", ["*.{yml,yaml}", /AWS::Serverless/], ["template.json", /AWS::Serverless/]],
-  openfaas: ["OpenFaaS", ["*.{yml,yaml}", /^\s+name:\s*["']?(?:open)?faas\b/m]],
-  netlify: ["Netlify", ["netlify.toml"], ["netlify/{,edge-}functions"]],
+  sam: ["AWS SAM", ["template.{yml,yaml,json}", /AWS::Serverless/], ["*.{yml,yaml}", /AWS::Serverless/]],
+  openfaas: ["OpenFaaS", ["stack.{yml,yaml}", faasProvider], ["*.{yml,yaml}", faasProvider]],
+  netlify: ["Netlify", ["netlify.toml"], ["netlify/{,edge-}functions"], [
+    "functions/*.{js,mjs,ts}",
+    /^(?:(?:module\.)?exports\.|export\s+(?:const|(?:async\s+)?function)\s+)handler\b/m
+  ]],
   vercel: ["Vercel", ["{vercel,now}.json"], ["api"]],
   google: [
     "Google Cloud",
     ["package.json", /@google-cloud\/functions-framework|gcloud (?:\w+ )?functions deploy/],
     // No other platform calls a listener by a name of the user's choice.
-    [
-      "{index,function}.js",
-      /^exports\.(?!handler\b|default\b)\w+\s*=\s*(?:async\s*)?(?:function\s*\w*\s*)?\(\s*req\w*,\s*res/m
-    ]
+    ["{,src/}{index,function}.{js,mjs,ts}", namedListener],
+    [googleScripts, /gcloud (?:\w+ )?functions deploy|deploy-cloud-functions/]
   ]
 }
 
@@ -38,18 +54,29 @@ const matches = (file: string, content: RegExp): boolean =>
   Fs.statSync(file, { throwIfNoEntry: false })?.isFile() === true && Fs.statSync(file).size <= 2 ** 20 &&
   content.test(TextFile.decode(Fs.readFileSync(file)) ?? "")
 
-/** Returns a platform, with an empty marker if the project has none of its files. */
-export const describe = (directory: string, id: Id): Found => {
-  const [name, ...markers] = platforms[id]
-  const [marker = ""] = markers.values().flatMap(([glob, content]) =>
-    Fs.globSync(glob, { cwd: directory }).sort()
+const markersOf = (directory: string, id: Id): IteratorObject<string> => {
+  const [_, ...markers] = platforms[id]
+  const exclude = (path: string): boolean => Path.basename(path) === "node_modules"
+  return markers.values().flatMap(([glob, content]) =>
+    Fs.globSync(glob, { cwd: directory, exclude }).sort().values()
       .filter((file) => content === undefined || matches(Path.join(directory, file), content))
   )
-  return { id, name, marker }
 }
 
-/** Many servers keep their own modules in `api`, so that directory counts only in a project that is not an app. */
+/** Lists a platform's configuration files, starting with the one that its tools prefer. */
+export const filesOf = (directory: string, id: Id): ReadonlyArray<string> =>
+  id === "google" ? [] : [...new Set(markersOf(directory, id))].filter((file) => /\.(?:jsonc?|toml|ya?ml)$/.test(file))
+
+/** Returns a platform, with an empty marker if the project has none of its files. */
+export const describe = (directory: string, id: Id): Found => {
+  const [marker = ""] = markersOf(directory, id)
+  return { id, name: platforms[id][0], marker }
+}
+
+/** Many servers keep their own modules in `api` or `functions`, so those count only in a project that is not an app. */
 export const find = (directory: string, { isApp }: { readonly isApp: boolean }): ReadonlyArray<Found> =>
-  ids.map((id) => describe(directory, id)).filter(({ marker }) =>
-    marker === "api" ? !isApp && Fs.globSync("api/**/*.{js,mjs,cjs,ts}", { cwd: directory }).length > 0 : marker !== ""
+  ids.map((id) => describe(directory, id)).filter(({ id, marker }) =>
+    marker === "api"
+      ? !isApp && Fs.globSync("api/**/*.{js,mjs,cjs,ts}", { cwd: directory }).length > 0
+      : marker !== "" && !(isApp && id === "netlify" && marker.startsWith("functions"))
   )

@@ -75,8 +75,19 @@ const resolveRoutes = (directory: string, routing: Routing.Routing, routes: Read
 const importOf = (directory: string, file: string): string =>
   `import(${JSON.stringify(`./${FileTree.relativeTo(directory, file).replace(/[%?#]/g, encodeURIComponent)}`)})`
 
+/** Whether a Google function's project neither has the framework nor asks for it. */
+const lacksFramework = (source: string): boolean => {
+  const { dependencies, devDependencies } = Packages.manifestOf(Packages.projectOf(Path.dirname(source)))
+  return !(googleFramework in { ...dependencies, ...devDependencies }) &&
+    Packages.locate(googleFramework, Path.dirname(source)) === undefined
+}
+
+const builtInNotice = `the project does not depend on ${googleFramework}, so req and res have only the common parts ` +
+  "of Express: no nested fields, cookies, files, views or content negotiation. Install that package to get all of it"
+
 /** Google's framework must be the project's own copy, because the handlers register with it. */
 const googleAdapter = (directory: string, source: string): string => {
+  if (lacksFramework(source)) return "Router.googleBuiltIn"
   const resolver = new ResolverFactory({ conditionNames: ["node", "require", "default"] })
   const resolve = (path: string): string | undefined => resolver.sync(Path.dirname(source), googleFramework + path).path
   // Versions before 2.1 have no `testing` module, and their main module is a program.
@@ -91,10 +102,16 @@ const googleAdapter = (directory: string, source: string): string => {
   return `Router.google(() => Promise.all([${imports.join(", ")}]))`
 }
 
+const adapterNames: Partial<Record<Routing.HandlerType, string>> = {
+  "lambda-rest": "lambdaRest",
+  openfaas: "openFaas",
+  "openfaas-classic": "openFaasClassic"
+}
+
 const adapterOf = (directory: string, source: string, type: Routing.HandlerType): string =>
   type === "google"
     ? googleAdapter(directory, source)
-    : `Router.${type === "lambda-rest" ? "lambdaRest" : type === "openfaas" ? "openFaas" : type}`
+    : `Router.${adapterNames[type] ?? type}`
 
 const entryCode = (directory: string, routes: ReadonlyArray<Resolved>, pages: object | undefined): string => {
   const runPaths = Routing.runPaths(routes)
@@ -147,10 +164,11 @@ export const make = async (path: string, routing: Routing.Routing, options: Opti
     findCode: () =>
       WorkerBundle.make(entry, { ...options, generated: generate() }).then(({ inputs }) => inputs, () => modules)
   })
+  const isBuiltIn = routes.some(({ source, type }) => type === "google" && source && lacksFramework(source))
   return {
     entry,
     generated: { ...generate(site.pages), ...site.files },
-    notices: site.notices,
+    notices: [...site.notices, ...isBuiltIn ? [builtInNotice] : []],
     inputs: site.inputs,
     plan: {
       ...site.plan,

@@ -10,7 +10,8 @@ export const handlerTypes = [
   "netlify",
   "cloudflare",
   "google",
-  "openfaas"
+  "openfaas",
+  "openfaas-classic"
 ] as const
 export type HandlerType = typeof handlerTypes[number]
 

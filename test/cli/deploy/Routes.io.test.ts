@@ -127,6 +127,67 @@ describe("A project with routes", () => {
     assert.strictEqual((await app.call("/")).headers.get("content-type"), "text/csv")
   })
 
+  it("lets a Lambda wrapper reach its app through a Unix socket", async () => {
+    const app = await start({ type: "lambda-rest" }, {
+      "index.js": `const http = require("http"), socketPath = require("os").tmpdir() + "/" + crypto.randomUUID()
+        const server = http.createServer((req, res) => res.writeHead(201).end())
+        exports.handler = (event, context) => void server.listen(socketPath, () => http.get({ socketPath }, (reply) => {
+          server.close()
+          context.succeed({ statusCode: reply.statusCode })
+        }))`
+    })
+    assert.strictEqual(await app.text("/"), "201")
+  })
+
+  it("calls a Google function without the framework, unless the project depends on it", async () => {
+    const settings = { type: "google", export: "hi" }
+    const code =
+      `exports.hi = (req, res) => req.query.no ? res.sendStatus(403) : res.type("txt").send(201, "" + req.body.a)`
+    const app = await start(settings, { "index.js": code })
+    assert.include(app.printed, "only the common parts of Express")
+    await answers(app, { "/": "201 undefined", "/?no=1": "403 Forbidden" })
+    const { body, headers } = await app.call("POST /", json)
+    assert.deepStrictEqual([body, headers.get("content-type")], ["1", "text/plain; charset=utf-8"])
+    const manifest = { dependencies: { "@google-cloud/functions-framework": "5" } }
+    assert.include(
+      await Projects.failure(start(settings, { "index.js": code, "package.json": manifest })),
+      "npm install"
+    )
+  })
+
+  it("calls the handlers of OpenFaaS's classic template", async () => {
+    const routes = ["later", "promised", "failed"].map((name) => ({ path: `/${name}`, file: "a.js", export: name }))
+    const app = await start({ type: "openfaas-classic", routes }, {
+      "a.js": `exports.later = async (text, done) => void setTimeout(done, 1, null, { text })
+        exports.promised = async (text) => "got " + text
+        exports.failed = (text, done) => done(new Error("broken"))`
+    })
+    const replies = await Promise.all(routes.map(({ path }) => app.text(`POST ${path}`, { body: "a" })))
+    assert.deepStrictEqual(replies.slice(0, 2), [`200 {"text":"a"}`, "200 got a"])
+    assert.match(replies[2] ?? "", /^500/)
+  })
+
+  it("calls Pages Functions, which may pass a body on as a stream", async () => {
+    const routes = [{ path: "/:id/:rest*", file: "a.js", export: "onRequest", overridesFiles: true }]
+    const app = await start({ type: "cloudflare", static: "public", routes }, {
+      "public/a.txt": "file",
+      "a.js": `export const onRequest = [
+        ({ data, next }) => (data.user = "ada", next()),
+        async ({ data, next, params, request }) => request.method === "GET" ? next() : Response.json([
+          data.user, params, await new Request(request.url, { method: "POST", body: request.body }).text()
+        ])]`
+    })
+    assert.strictEqual(await app.text("/a.txt"), "200 file")
+    assert.strictEqual(await app.text("POST /1/b/c", { body: "x" }), `200 ["ada",{"id":"1","rest":["b","c"]},"x"]`)
+  })
+
+  it("gives a scheduled Netlify function a JSON body", async () => {
+    const app = await start({ type: "netlify", routes: [{ schedule: "0 3 * * *", file: "a.js" }] }, {
+      "a.js": "export default async (request) => Response.json(await request.json())"
+    })
+    assert.strictEqual(await app.text("POST /.schedule/a-js", run), "200 {}")
+  })
+
   it("runs a scheduled route only on its schedule", async () => {
     const app = await start({
       routes: [

@@ -2,6 +2,7 @@
  * It must run in a network namespace of its own, which keeps the platforms' runtimes off the network. */
 import { execFileSync, spawn } from "node:child_process"
 import * as Fs from "node:fs"
+import * as Os from "node:os"
 import * as Path from "node:path"
 import * as Project from "../../platform/bundler/Project.ts"
 import * as Installed from "../../tools/Installed.ts"
@@ -9,11 +10,11 @@ import { waitUntil } from "../../tools/Waiting.ts"
 import { comparisons, requests } from "./Comparisons.ts"
 
 const [name = "", packages = ""] = process.argv.slice(2)
-const { files = {}, path, runtime = "" } = comparisons[name] ?? {}
+const { files = {}, isStandalone, path, runtime = "" } = comparisons[name] ?? {}
 execFileSync("ip", ["link", "set", "lo", "up"])
 
 // The project resolves its packages from the parent directory.
-const root = Fs.mkdtempSync(Path.join(packages, "run-"))
+const root = Fs.mkdtempSync(Path.join(isStandalone ? Os.tmpdir() : packages, "run-"))
 const cwd = Path.join(root, "echo")
 const texts = Object.entries(files).map((
   [file, each]

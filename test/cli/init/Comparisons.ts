@@ -5,6 +5,8 @@ export interface Comparison {
   /** The runtime in `platforms/reference.mjs`. */
   readonly runtime: string
   readonly files: Projects.Files
+  /** Whether the project must not find the platforms' packages. */
+  readonly isStandalone?: boolean
   /** The path that every request's URL is added to. */
   readonly path: string
   /** The reason for each difference, by a pattern for the requests and the parts of the response. */
@@ -187,6 +189,17 @@ export const comparisons: Readonly<Record<string, Comparison>> = {
     files: {
       "package.json": { dependencies: { "@google-cloud/functions-framework": "*" } },
       "index.js": `require("@google-cloud/functions-framework").http("echo", ${listener("raw: req.rawBody")})`
+    },
+    differences: []
+  },
+  "Google Cloud, if the project lacks the framework": {
+    runtime: "google",
+    isStandalone: true,
+    path: "/a",
+    files: {
+      "index.js": `exports.echo = ${
+        listener(`raw: req.rawBody, path: req.path, type: req.get("Content-Type"), length: req.get("Content-Length")`)
+      }`
     },
     differences: []
   }

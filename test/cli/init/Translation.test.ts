@@ -223,6 +223,125 @@ Resources:
     assert.deepInclude(settings, { name: "echo", type: "openfaas", env: { A: "1" } })
   })
 
+  it("every stack file, and the classic template", async () => {
+    const stack = (name: string) => `provider:\n  name: faas\nfunctions:\n  ${name}: { lang: node, handler: ./${name} }`
+    const { printed, routes, settings } = await translate({
+      "a/handler.js": "module.exports = (text, done) => done(null, process.env.Http_Query)",
+      "b/handler.js": `module.exports = () => console.log(require("fs").readFileSync("./function/b.txt"))`,
+      "a.yml": stack("a"),
+      "b.yml": stack("b"),
+      "copy.yml": stack("b")
+    })
+    assert.deepStrictEqual([settings.type, routes], ["openfaas-classic", ["/a/* a/handler.js", "/b/* b/handler.js"]])
+    includesAll(printed, "Http_ variables", "console.log no longer", "b/handler.js: relative paths", "copy.yml")
+  })
+
+  it("Pages Functions without a configuration file", async () => {
+    const { routes, settings } = await translate({
+      "public/index.html": "",
+      "functions/api/[id].ts": "export const onRequestGet = () => {}\nexport function onRequest() {}",
+      "functions/[[path]].js": "export const onRequestPost = []",
+      "functions/shared.js": "export const name = 1"
+    })
+    assert.strictEqual(settings.static, "public")
+    assert.deepStrictEqual(routes, [
+      "POST /:path* functions/[[path]].js onRequestPost true",
+      "GET /api/:id functions/api/[id].ts onRequestGet true",
+      "/api/:id functions/api/[id].ts onRequest true"
+    ])
+  })
+
+  const api = (name: string, more = "") =>
+    `Transform: AWS::Serverless-2016-10-31\nResources:\n  Api: { Type: AWS::Serverless::Api, Properties: { ${more} } }\n` +
+    `  A: { Type: AWS::Serverless::Function, Properties: { CodeUri: dist/, Handler: a.get, Events: ` +
+    `{ A: { Type: Api, Properties: { Path: /${name}, Method: get, RestApiId: !Ref Api } } } } }`
+  it.each<[string, Projects.Files, route: string, printed: string]>([
+    ["an unbuilt Lambda handler", { "template.yaml": api("a") }, "GET /a src/a.ts get", "takes the place of dist/a"],
+    [
+      "template.yaml before a packaged copy",
+      { "packaged.yaml": api("b"), "template.yaml": api("a") },
+      "GET /a src/a.ts get",
+      "packaged.yaml: is not applied"
+    ],
+    [
+      "an open OpenAPI definition",
+      { "template.yaml": api("a", "DefinitionUri: ./api.json"), "api.json": { paths: {} } },
+      "GET /a src/a.ts get",
+      "DefinitionUri is not applied"
+    ],
+    [
+      "a restricted OpenAPI definition",
+      { "template.yaml": api("a", "DefinitionUri: ./api.json"), "api.json": { security: [] } },
+      "GET /a src/a.ts get the OpenAPI definition of its API may restrict it",
+      "answers 403"
+    ],
+    [
+      "an unbuilt Vercel function",
+      { "src/app.ts": listener, "vercel.json": { builds: [{ src: "dist/app.js", use: "@vercel/node" }] } },
+      "/dist/app src/app.ts",
+      "takes the place"
+    ],
+    [
+      "a Netlify project without netlify.toml",
+      { "functions/hi.js": "exports.handler = () => {}" },
+      "/.netlify/functions/hi/* functions/hi.js handler",
+      "taken for the functions directory"
+    ],
+    [
+      "a Google function that only the README describes",
+      { "index.js": "exports.hi = wrap(hi)\nexports.other = wrap(b)", "README.md": "gcloud functions deploy hi" },
+      "/* index.js hi",
+      "no route: other"
+    ],
+    [
+      "a Google function in an ES module",
+      { "src/index.ts": "export const hi: Handler = async (req: Request, res) => {}" },
+      "/* src/index.ts hi",
+      "IAM"
+    ],
+    [
+      "a Worker that imports through an alias",
+      {
+        "wrangler.json": { main: "worker.ts" },
+        "tsconfig.json": { compilerOptions: { paths: { "@/*": ["./lib/*"] } } },
+        "worker.ts": `export { default } from "@/proxy"`,
+        "lib/proxy.ts": "export default { async fetch(request) { return fetch(request) } }"
+      },
+      "/* worker.ts",
+      "lib/proxy.ts: there is no origin server"
+    ]
+  ])("%s", async (_, files, route, note) => {
+    const { printed, routes } = await translate({ "src/a.ts": lambda, ...files })
+    assert.deepStrictEqual(routes, [route])
+    assert.include(printed, note)
+  })
+
+  it("the parameters and defaults of a Serverless service", async () => {
+    const { settings } = await translate({
+      "a.js": lambda,
+      "serverless.yml":
+        `params: { default: { a: 1, b: 2 }, dev: { b: 3 } }\nfunctions: { a: { handler: a.get, url: true } }
+provider: { environment: { A: "\${param:a}\${param:b}", LEVEL: "\${env:LEVEL, 'info'}", API_KEY: "\${env:A, 'a'}" } }`
+    })
+    assert.deepInclude(settings, { env: { A: "13", LEVEL: "info" }, secrets: ["API_KEY"] })
+  })
+
+  it("Vercel's file names, included files and NODE_ENV", async () => {
+    const { settings } = await translate({
+      "api/a.js": "export default (req, res) => res.end(process.env.NODE_ENV)",
+      "data/a.txt": "",
+      "vercel.json": {
+        functions: { "api/a.js": { includeFiles: "data/**" } },
+        routes: [{ src: "/(.*)", dest: "/api/$1.js" }]
+      }
+    })
+    assert.deepInclude(settings, {
+      redirects: ["/* /api/:splat 200!"],
+      files: ["data/**"],
+      env: { NODE_ENV: "production" }
+    })
+  })
+
   it("a site without functions into a static site with its rules", async () => {
     const vercel = { redirects: [{ source: "/a", destination: "/" }] }
     const { directory } = await translate({ "public/index.html": "", "vercel.json": vercel })

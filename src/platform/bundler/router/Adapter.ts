@@ -1,6 +1,7 @@
 /** The contract between the router and the adapters, each of which calls one type of handler.
  *
  * An adapter looks only at what a module exports, and never at a function's text. */
+import type * as Http from "node:http"
 
 export type Method = (...values: ReadonlyArray<unknown>) => unknown
 export type Environment = Readonly<Record<string, string>>
@@ -95,6 +96,28 @@ export const cookiesOf = (headers: Headers): ReadonlyMap<string, string> => {
 export const parseQuery = (text: string): Record<string, unknown> => ({
   ...process.getBuiltinModule("node:querystring").parse(text.replace(/^\?/, ""))
 })
+
+/** Parses a body as Express does, which accepts only an object or an array. Throws if it is invalid. */
+export const parseJsonBody = (bytes: Buffer): unknown => {
+  const value: unknown = JSON.parse(bytes.toString())
+  if (!isObject(value)) throw new SyntaxError("expected an object or an array")
+  return value
+}
+
+/** Sends a whole body. `fallback` is its type, unless the handler has set one. */
+export const end = (
+  response: Http.ServerResponse,
+  fallback: string | undefined,
+  body: string | Uint8Array
+): Http.ServerResponse => {
+  const type = response.getHeader("content-type")?.toString() ?? fallback
+  if (response.statusCode === 204 || response.statusCode === 304) return response.end()
+  if (type !== undefined) {
+    const isText = typeof body === "string"
+    response.setHeader("content-type", isText ? `${type.replace(/;\s*charset=[^;]*/i, "")}; charset=utf-8` : type)
+  }
+  return response.setHeader("content-length", Buffer.byteLength(body)).end(body)
+}
 
 export const bodyOf = async (request: Request): Promise<Buffer> => Buffer.from(await request.arrayBuffer())
 

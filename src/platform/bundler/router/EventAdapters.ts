@@ -129,10 +129,7 @@ const parseBody = (type: string, bytes: Buffer | undefined): unknown => {
   if (process.env["RAW_BODY"] === "true") return bytes
   if (type.startsWith("text/")) return bytes.toString()
   if (type === "application/x-www-form-urlencoded") return Adapter.parseQuery(bytes.toString())
-  if (type !== "application/json" || bytes.length === 0) return {}
-  const value: unknown = JSON.parse(bytes.toString())
-  if (!Adapter.isObject(value)) throw new SyntaxError("expected an object or an array")
-  return value
+  return type !== "application/json" || bytes.length === 0 ? {} : Adapter.parseJsonBody(bytes)
 }
 
 /** The templates send arrays and plain objects as text, so only other objects are labeled as JSON. */
@@ -198,6 +195,27 @@ export const openFaas: Adapter.Adapter = ({ module, route }) => {
       method,
       query: Adapter.parseQuery(url.search),
       path: Adapter.pathWithin(route, url)
+    })
+  }
+}
+
+/** The classic template passes the body as text, and prints the result. Its watchdog repeats the request's type. */
+export const openFaasClassic: Adapter.Adapter = ({ module, route }) => {
+  const handler = Adapter.exportOf(module, route.export ?? "default")
+  if (!Adapter.isFunction(handler)) return undefined
+  return async ({ request }) => {
+    const input = await request.text()
+    const result = await new Promise((resolve, reject) => {
+      const answer: LambdaPayload.Callback = (error, value) => error ? reject(error) : resolve(value)
+      const returned = handler(input, answer)
+      // An asynchronous handler that returns nothing may still use its callback.
+      const settle = (value: unknown): unknown => (value !== undefined || handler.length < 2) && resolve(value)
+      Promise.resolve(returned instanceof Promise ? returned : undefined).then(settle, reject)
+    })
+    const type = process.env["content_type"] ?? request.headers.get("content-type") ?? "text/plain; charset=utf-8"
+    const text = typeof result === "string" ? result : result ? `${JSON.stringify(result)}\n` : ""
+    return new Response(result instanceof Uint8Array ? Buffer.from(result) : text, {
+      headers: { "content-type": type }
     })
   }
 }

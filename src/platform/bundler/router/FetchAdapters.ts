@@ -64,6 +64,22 @@ export const fetch: Adapter.Adapter = (source) => {
 
 const listeners = new Map<string, Array<Adapter.Method>>()
 
+/** Unlike Cloudflare, Node.js takes a stream as a request's body only together with `duplex`. */
+const allowStreams = (): void => {
+  const complete = ([input, init]: ReadonlyArray<unknown>): ReadonlyArray<unknown> =>
+    Adapter.isObject(init) && !("duplex" in init) && Adapter.fieldOf(init, "body") instanceof ReadableStream
+      ? [input, { ...init, duplex: "half" }]
+      : [input, init]
+  Object.assign(globalThis, {
+    fetch: new Proxy(globalThis.fetch, {
+      apply: (target, _, values) => Reflect.apply(target, globalThis, complete(values))
+    }),
+    Request: new Proxy(Request, {
+      construct: (target, values, self) => Reflect.construct(target, complete(values), self)
+    })
+  })
+}
+
 /** Defines the globals of a Worker. They must exist before its module loads. */
 export const prepareCloudflare = (): void => {
   const addEventListener = (type: string, listener: Adapter.Method): void => {
@@ -75,6 +91,7 @@ export const prepareCloudflare = (): void => {
     }
     listeners.set(type, [...listeners.get(type) ?? [], listener])
   }
+  allowStreams()
   // A cache may always miss.
   const cache = { match: async () => undefined, put: async () => undefined, delete: async () => false }
   Object.assign(globalThis, { addEventListener, self: globalThis, caches: { default: cache, open: async () => cache } })
@@ -97,19 +114,48 @@ const dispatchFetch: Adapter.Method = (request, _, context) => {
 const dispatchScheduled: Adapter.Method = (event) =>
   Promise.all((listeners.get("scheduled") ?? []).map(async (listener) => listener(event)))
 
+const cloudflareCall = (call: Adapter.Call) => {
+  const fetch = (input: string | URL | Request, init?: RequestInit) => call.serveFile(new Request(input, init))
+  Adapter.setClient(call, "cf-connecting-ip", "x-real-ip")
+  return { request: Object.assign(call.request, { cf: {} }), env: { ASSETS: { fetch }, ...call.env } }
+}
+
+/** Calls a Pages Function, or a list of them. After the last one, `next` serves the static files. */
+const pagesFunction = ({ module, route }: Adapter.Source, name: string): Adapter.Handler | undefined => {
+  const chain = [Adapter.exportOf(module, name)].flat()
+  if (!chain.every(Adapter.isFunction)) return undefined
+  const rest = /:([\w-]+)[*+]$/.exec(route.path ?? "")?.[1]
+  return async (call) => {
+    const { env, request: first } = cloudflareCall(call)
+    const params = Object.fromEntries(
+      Object.entries(call.rawParams).map(([key, value]) => [key, key === rest ? value.split("/") : value])
+    )
+    const shared = { env, params, data: {}, waitUntil: call.context.waitUntil, passThroughOnException: () => {} }
+    const run = async (at: number, request: Request): Promise<unknown> => {
+      const next = (input?: string | Request, init?: RequestInit): Promise<unknown> =>
+        run(
+          at + 1,
+          input ? new Request(typeof input === "string" ? new URL(input, request.url) : input, init) : request
+        )
+      const handler = chain[at]
+      return handler === undefined ? call.serveFile(request) : handler({ ...shared, request, next })
+    }
+    return run(0, first)
+  }
+}
+
 export const cloudflare: Adapter.Adapter = (source) => {
   const { module, route } = source
+  if (route.export?.startsWith("onRequest") === true) return pagesFunction(source, route.export)
   const handler = find(module, route.export) ?? (listeners.has("fetch") ? dispatchFetch : undefined)
   const scheduled = scheduledOf(source) ?? (listeners.has("scheduled") ? dispatchScheduled : undefined)
   if ((route.path === undefined ? scheduled : handler ?? scheduled) === undefined) return undefined
   return async (call) => {
-    const fetch = (input: string | URL | Request, init?: RequestInit) => call.serveFile(new Request(input, init))
-    const env = { ASSETS: { fetch }, ...call.env }
+    const { env, request } = cloudflareCall(call)
     if (call.run !== undefined && scheduled !== undefined) return runScheduled(scheduled, call, env)
     if (handler === undefined) return new Response("This function only runs on a schedule.\n", { status: 404 })
-    Adapter.setClient(call, "cf-connecting-ip", "x-real-ip")
     const context = extend(call.context, { passThroughOnException: () => {}, props: {} })
-    return handler(Object.assign(call.request, { cf: {} }), env, context)
+    return handler(request, env, context)
   }
 }
 
@@ -165,7 +211,7 @@ const netlifyContext = ({ context, params, request, url }: Adapter.Call, changed
 }
 
 /** As on Netlify, a module that exports `handler` and no default function is in the Lambda-compatible format. */
-export const netlify: Adapter.Adapter = (source) => {
+const netlifyHandler = (source: Adapter.Source): ReturnType<Adapter.Adapter> => {
   const { module, route } = source
   const handler = Adapter.exportOf(module, route.export ?? "default")
   if (route.export === "handler" || !Adapter.isFunction(handler)) return EventAdapters.netlifyLambda(source)
@@ -178,4 +224,12 @@ export const netlify: Adapter.Adapter = (source) => {
     for (const cookie of changed) response.headers.append("set-cookie", cookie)
     return response
   }
+}
+
+/** A scheduled function expects a JSON body. Netlify's holds `next_run`, which an instance does not know. */
+export const netlify: Adapter.Adapter = async (source) => {
+  const handler = await netlifyHandler(source)
+  if (handler === undefined || source.route.path !== undefined) return handler
+  const init = { method: "POST", body: "{}", headers: { "content-type": "application/json" } }
+  return (call) => handler({ ...call, request: new Request(call.request.url, init) })
 }

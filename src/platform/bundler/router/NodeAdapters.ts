@@ -1,6 +1,7 @@
 /** Calls the handlers that take `(req, res)`: plain listeners and apps, Vercel Functions, and Google's functions. */
 import type * as Http from "node:http"
 import * as Adapter from "./Adapter.ts"
+import * as ExpressHelpers from "./ExpressHelpers.ts"
 import * as FetchAdapters from "./FetchAdapters.ts"
 import * as NodeBridge from "./NodeBridge.ts"
 
@@ -62,6 +63,27 @@ export const google = (load: () => Promise<Framework>): Adapter.Adapter => async
   return listener && ((call) => NodeBridge.send(call, messageOf(call, Adapter.pathWithin(route, call.url)), listener))
 }
 
+/** Calls a Google function without the framework. */
+export const googleBuiltIn: Adapter.Adapter = ({ module, route }) => {
+  const handler = Adapter.exportOf(module, route.export ?? "default")
+  if (!Adapter.isFunction(handler)) return undefined
+  // An app brings its own helpers.
+  const isApp = Adapter.methodOf(handler, "listen") !== undefined
+  return async (call) => {
+    const fields = ExpressHelpers.bodyFields(call, await Adapter.bodyOf(call.request))
+    if (fields === undefined) return new Response("Invalid JSON\n", { status: 400 })
+    const message = { ...messageOf(call, Adapter.pathWithin(route, call.url)), body: null }
+    return NodeBridge.send(call, message, async (request, response) => {
+      // As under the framework, the stream has ended before the function runs.
+      await process.getBuiltinModule("node:stream/promises").finished(request.resume())
+      const length = call.request.headers.get("content-length")
+      if (length !== null) request.headers["content-length"] = length
+      Object.assign(request, fields, isApp ? {} : ExpressHelpers.requestHelpers(call, request))
+      return handler(request, Object.assign(response, isApp ? {} : ExpressHelpers.responseHelpers(response)))
+    })
+  }
+}
+
 class InvalidJson extends Error {
   readonly statusCode = 400
 }
@@ -79,15 +101,7 @@ const parseBody = (type: string, bytes: Buffer): unknown => {
 }
 
 const responseHelpers = (response: Http.ServerResponse): object => {
-  const end = (fallback: string | undefined, body: string | Uint8Array): Http.ServerResponse => {
-    const type = response.getHeader("content-type")?.toString() ?? fallback
-    if (response.statusCode === 204 || response.statusCode === 304) return response.end()
-    if (type !== undefined) {
-      const isText = typeof body === "string"
-      response.setHeader("content-type", isText ? `${type.replace(/;\s*charset=[^;]*/i, "")}; charset=utf-8` : type)
-    }
-    return response.setHeader("content-length", Buffer.byteLength(body)).end(body)
-  }
+  const end = Adapter.end.bind(undefined, response)
   const json = (value: unknown): Http.ServerResponse => end("application/json", JSON.stringify(value) ?? "")
   return {
     json,

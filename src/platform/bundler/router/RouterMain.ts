@@ -1,8 +1,8 @@
 /** The code that a deploy adds to a project with routes. It runs inside the function, so nodes need no support for it,
  * and a version keeps its behavior when Shoal is upgraded. The bundler drops what a project does not use. */
-export { lambda, lambdaRest, openFaas } from "./EventAdapters.ts"
+export { lambda, lambdaRest, openFaas, openFaasClassic } from "./EventAdapters.ts"
 export { cloudflare, fetch, netlify, prepareCloudflare, prepareNetlify } from "./FetchAdapters.ts"
-export { google, node, vercel } from "./NodeAdapters.ts"
+export { google, googleBuiltIn, node, vercel } from "./NodeAdapters.ts"
 export { make as pages } from "./Pages.ts"
 export { make } from "./Router.ts"
 export { intercept } from "./Servers.ts"

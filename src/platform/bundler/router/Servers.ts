@@ -12,7 +12,9 @@ export const intercept = (): void => {
   const listen = Adapter.fieldOf(prototype, "listen")
   Reflect.set(prototype, "listen", function(this: Http.Server, ...values: ReadonlyArray<unknown>): unknown {
     const port = Number(Adapter.fieldOf(values[0], "port") ?? values[0])
-    if (port === 0 && Adapter.isFunction(listen)) return listen.apply(this, [...values])
+    // Some packages that run an app on Lambda reach it through a Unix socket.
+    const isSocket = Number.isNaN(port) && typeof (Adapter.fieldOf(values[0], "path") ?? values[0]) === "string"
+    if ((port === 0 || isSocket) && Adapter.isFunction(listen)) return listen.apply(this, [...values])
     const done = values.at(-1)
     if (Adapter.isFunction(done)) this.once("listening", done)
     this.address = () => ({ address: "127.0.0.1", family: "IPv4", port })

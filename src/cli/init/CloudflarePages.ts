@@ -1,0 +1,43 @@
+/** Translates the Functions of a Cloudflare Pages project. */
+import * as Path from "node:path"
+import * as Code from "../../platform/bundler/Code.ts"
+import * as Routing from "../../platform/bundler/Routing.ts"
+import type { Draft } from "./Draft.ts"
+
+const routePathOf = (file: string): string =>
+  file.replace(/^functions|\.\w+$/g, "").replace(/\/index$/, "").replace(/\[\[(.+?)\]\]/g, ":$1*")
+    .replace(/\[(.+?)\]/g, ":$1") || "/"
+
+const addFunction = (draft: Draft, file: string): void => {
+  const { names } = Code.read(draft.path(file))
+  if (names.includes("*")) draft.note(file, "the handlers that it re-exports get no route")
+  for (const name of names) {
+    const method = /^onRequest(\w*)$/.exec(name)?.[1]?.toUpperCase()
+    if (method === undefined || (method !== "" && !Routing.methods.some((each) => each === method))) continue
+    const handler = { file, export: name, type: "cloudflare", overridesFiles: true } as const
+    draft.route(file, { ...method !== "" && { method }, path: routePathOf(file), ...handler })
+  }
+}
+
+/** Without a configuration file, only Cloudflare's dashboard knows the directory to publish. */
+export const findSite = (draft: Draft): void => {
+  const [page] = ["public", "dist", "."].flatMap((folder) => draft.glob(`${folder}/index.html`))
+  if (page === undefined) draft.note("functions", `found no directory to publish. To serve a site, set "static"`)
+  else draft.publish("functions", Path.dirname(page))
+}
+
+export const addFunctions = (draft: Draft): void => {
+  const { static: site = "." } = draft.fields
+  for (const file of draft.glob(`${site}/_routes.json`)) {
+    draft.note(file, "is not applied, so the functions also get the requests that it excludes")
+  }
+  // This module replaces the directory of functions.
+  const worker = draft.findModule(site, "_worker.js")
+  if (worker !== undefined) {
+    return draft.route(worker, { path: "/*", file: worker, type: "cloudflare", overridesFiles: true })
+  }
+  for (const file of draft.glob("functions/**/*.{js,mjs,jsx,ts,tsx}")) {
+    if (Path.parse(file).name === "_middleware") draft.block(`Shoal does not run the middleware in ${file}`)
+    else addFunction(draft, file)
+  }
+}
