@@ -113,6 +113,8 @@ const regular: ReadonlyArray<Stage> = [
   }
 ]
 
+const largeHeap = ["--max-old-space-size=16000", "--max-semi-space-size=128"]
+
 const extended: Stage = {
   name: "extended",
   lanes: 1,
@@ -125,8 +127,8 @@ const extended: Stage = {
     asRoot(node("lifecycle-real", "test/lifecycle/main.ts", "--real")),
     asRoot(node("lifecycle-mutants", "test/lifecycle/main.ts", "--mutant=all")),
     // Every node stores every function, so one process cannot have both the most nodes and the most functions.
-    node("fleet-nodes", "--max-old-space-size=12000", "test/sim/fleet/LargeMain.ts", "1000", "100"),
-    node("fleet-functions", "--max-old-space-size=12000", "test/sim/fleet/LargeMain.ts", "100", "10000"),
+    node("fleet-nodes", ...largeHeap, "test/sim/fleet/LargeMain.ts", "1000", "100"),
+    node("fleet-functions", ...largeHeap, "test/sim/fleet/LargeMain.ts", "100", "10000"),
     compatFirst("old-node"),
     compat("upgrade-0.2.0", "0.2.0", "upgrade/processes", "upgrade/in-place"),
     compat("upgrade-0.3.0", "0.3.0", "upgrade/processes", "upgrade/in-place"),

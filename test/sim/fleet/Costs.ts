@@ -108,3 +108,13 @@ export const measure = (fleet: Fleet, name: Name): Measurement => {
   }
   return { costs, seconds: (fleet.world.now - began) / 1000 / count, kinds: meter.kinds }
 }
+
+export const legend = "messages / kB / peers / open connections"
+
+export const format = (name: Name, { costs, seconds }: Measurement): string => {
+  const round = (value: number): string => value.toFixed(value < 10 ? 1 : 0)
+  const cells = Object.entries(costs).map(([role, { bytes, connections, messages, peers }]) =>
+    `${role} ${[messages, bytes / 1000, peers, connections].map(round).join(" / ")}`.padEnd(34)
+  )
+  return `  ${`${name} (${round(seconds)} s)`.padEnd(18)} ${cells.join(" ").trimEnd()}`
+}

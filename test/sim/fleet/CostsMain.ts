@@ -13,8 +13,6 @@ const { values } = parseArgs({
   }
 })
 
-const round = (value: number): string => value.toFixed(value < 10 ? 1 : 0)
-
 for (const size of values.sizes.split(",").map(Number)) {
   const fleet = new Fleet(Number(values.seed))
   fleet.growTo(size)
@@ -22,13 +20,11 @@ for (const size of values.sizes.split(",").map(Number)) {
   const used = `${Math.round(process.cpuUsage().user / 1e6)} s of CPU and ${
     Math.round(process.memoryUsage.rss() / 1e6)
   } MB`
-  console.log(`${size} nodes (${used} so far): messages / kB / peers / open connections`)
+  console.log(`${size} nodes (${used} so far): ${Costs.legend}`)
   for (const name of values.only.split(",") as Array<Costs.Name>) {
-    const { costs, kinds, seconds } = Costs.measure(fleet, name)
-    const cells = Object.entries(costs).map(([role, { bytes, connections, messages, peers }]) =>
-      `${role} ${[messages, bytes / 1000, peers, connections].map(round).join(" / ")}`.padEnd(34)
-    )
-    console.log(`  ${`${name} (${round(seconds)} s)`.padEnd(18)} ${cells.join(" ").trimEnd()}`)
+    const measurement = Costs.measure(fleet, name)
+    const { kinds } = measurement
+    console.log(Costs.format(name, measurement))
     if (values.verbose) {
       console.log(`    ${[...kinds].sort((a, b) => b[1] - a[1]).map((kind) => kind.join(" ")).join(", ")}`)
     }

@@ -1,6 +1,7 @@
 /** Usage: `LargeMain.ts NODES FUNCTIONS`. Throws unless the cluster converges after a deploy, a failover and a
- * partition. */
+ * partition. It also prints each role's costs, because building a large cluster takes too long to do twice. */
 import process from "node:process"
+import * as Costs from "./Costs.ts"
 import { Fleet } from "./Fleet.ts"
 import { awaitServed, deployEverywhere } from "./Trouble.ts"
 
@@ -27,11 +28,16 @@ step("join", () => {
   fleet.growTo(size)
   awaitCount(functions)
 })
+const measure = (name: Costs.Name): void => console.log(Costs.format(name, Costs.measure(fleet, name)))
+
+step("settle", () => Costs.prepare(fleet))
+step(`costs in ${Costs.legend}`, () => {
+  for (const name of ["idle", "join", "deploy", "cold call", "job"] as const) measure(name)
+})
 step("deploy", () => deployEverywhere(fleet, size, "first"))
 step("failover", () => {
-  fleet.crash(fleet.withRole("master"))
-  deployEverywhere(fleet, size, "second")
-  fleet.until("agree on a master", () => fleet.hasOneMaster)
+  measure("failover")
+  awaitServed(fleet, "hello", "after the failover")
 })
 const [master = 0] = fleet.withRole("master")
 const minority = fleet.running.filter((machine) => machine % 20 === 0)
@@ -43,7 +49,7 @@ step("partition", () => {
 })
 step("heal", () => {
   fleet.net.heal()
-  awaitCount(functions + 3)
+  awaitCount(functions + 4)
   fleet.until("agree on a master", () => fleet.hasOneMaster)
   for (const name of ["majority", "minority"]) awaitServed(fleet, name, name)
   deployEverywhere(fleet, size, "third")
