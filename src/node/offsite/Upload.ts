@@ -48,8 +48,11 @@ export interface Options {
 export const store = Effect.fnUntraced(function*<E>(
   { list, put, read, remove }: Destination.Destination,
   { body, problems }: Backup<E>,
-  { at, clusterId, keep, passphrase }: Options
+  { at: now, clusterId, keep, passphrase }: Options
 ) {
+  // Names order the backups, so a clock that was once ahead must not make an older backup pass for the newest.
+  const newest = Destination.backupsIn(yield* list).find((each) => each.clusterId === clusterId && each.mark)
+  const at = Math.max(now, (newest?.at ?? -1) + 1)
   const name = Destination.nameOf(at, { clusterId, unique: randomBytes(4).toString("hex") })
   let bytes = 0
   yield* put(name, Stream.tap(Encryption.encrypt(body, passphrase), ({ length }) => Effect.sync(() => bytes += length)))

@@ -79,6 +79,14 @@ it.effect("deletes a good backup only for a newer good one of the same cluster",
     assert.deepStrictEqual([days(), objects.size], [["10 verified", "9 verified", "1 verified"], 7])
   }))
 
+it.effect("orders backups as they were taken, even if one was dated in the future", () =>
+  Effect.gen(function*() {
+    const { objects, store } = makeBucket()
+    yield* store(400)
+    const names = [(yield* store(2)).name, (yield* store(3)).name]
+    assert.deepStrictEqual(Destination.backupsIn([...objects.keys()]).map(({ name }) => name), names.toReversed())
+  }))
+
 it.effect.each([[5, 5], [5, 6], [6, 5]])(
   "keeps a good backup when two masters take one at once (%j)",
   (times) =>
