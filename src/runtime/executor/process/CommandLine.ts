@@ -87,6 +87,10 @@ const writeStandIns = ({ memoryMb, root }: Options, nodePath: string): string =>
 const shell = (): ReadonlyArray<string> =>
   Fs.existsSync("/bin/bash") ? ["/bin/bash", "--norc", "-O", "xpg_echo"] : ["/bin/sh"]
 
+/** `sh` lets a line assign `UID` and `EUID`, but Bash does only if it inherits them. */
+const assignedIds = (line: string): Record<string, string> =>
+  Object.fromEntries((line.match(/\bE?UID(?==)/g) ?? []).map((name) => [name, String(process.getuid?.() ?? 0)]))
+
 /** Returns the arguments, directory and complete environment for `Supervised`. Writes a few files to `root`. */
 export const prepare = (options: Options): Prepared => {
   const { command, env, root } = options
@@ -95,10 +99,11 @@ export const prepare = (options: Options): Prepared => {
   const nodePath = env["PATH"] ?? process.env["PATH"] ?? "/usr/local/bin:/usr/bin:/bin"
   const standIns = writeStandIns(options, nodePath)
   const bins = [...ScriptRunner.binDirectories(root, cwd), ...(launch.path ?? []).map((path) => Path.join(root, path))]
+  const args = typeof command === "string"
+    ? [...shell(), "-c", ScriptRunner.programForLine(command, { root, cwd, depth: 0 })]
+    : ["/bin/sh", "-c", "exec \"$@\"", "sh", ...command]
   return {
-    args: typeof command === "string"
-      ? [...shell(), "-c", ScriptRunner.programForLine(command, { root, cwd, depth: 0 })]
-      : ["/bin/sh", "-c", "exec \"$@\"", "sh", ...command],
+    args,
     cwd,
     env: {
       HOME: homeOr(root),
@@ -106,6 +111,7 @@ export const prepare = (options: Options): Prepared => {
       NODE: process.execPath,
       npm_node_execpath: process.execPath,
       npm_execpath: Path.join(standIns, "npm"),
+      ...typeof command === "string" && assignedIds(args.join(" ")),
       ...env,
       PATH: [...bins, standIns, nodePath].join(":"),
       SHOAL_APP_ROOT: root

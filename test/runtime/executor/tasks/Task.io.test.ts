@@ -106,6 +106,11 @@ describe.concurrent("Task", () => {
     assert.strictEqual(seen.text, "a\tb\n")
   })
 
+  it("runs a line that assigns UID, as sh does", async () => {
+    const { seen, task } = await start("UID=1234; echo $UID")
+    assert.deepStrictEqual([(await task.exited).code, seen.text], [0, "1234\n"])
+  })
+
   it("ends a daemon with the command", async () => {
     const { seen, task } = await start("setsid -f sh -c 'echo $$; exec sleep 60 >&- 2>&-' | cat")
     await task.exited
