@@ -89,7 +89,7 @@ export const upload = Effect.fn("Upload.upload")(
     if (assets.newFeature !== undefined) yield* OldNodes.reject(server, assets.newFeature, FeatureLevel.v2)
     if (assets.optionalFeature !== undefined) {
       yield* Effect.catch(
-        OldNodes.reject(server, assets.optionalFeature, FeatureLevel.v2),
+        OldNodes.reject(server, assets.optionalFeature, assets.optionalLevel ?? FeatureLevel.v2),
         ({ message }) => DeployReport.warn(message)
       )
     }
