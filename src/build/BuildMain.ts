@@ -161,8 +161,7 @@ const complete = (): void => {
   Fs.copyFileSync(Path.join(root, Entries.launcher), launcher)
   Fs.writeFileSync(Path.join(dist, "package.json"), Published.manifestText(root, "."))
   Fs.writeFileSync(Path.join(dist, Licenses.fileName), Licenses.text())
-  for (const name of ["LICENSE", "CHANGELOG.md", Published.jsonSchema]) Fs.cpSync(inRoot(name), Path.join(dist, name))
-  Fs.copyFileSync(inRoot("docs/package.md"), Path.join(dist, "README.md"))
+  for (const name of ["LICENSE", Published.jsonSchema]) Fs.cpSync(inRoot(name), Path.join(dist, name))
 }
 
 /** Checks that a function that imports `shoal` bundles into one small file, as `shoal deploy` requires. */

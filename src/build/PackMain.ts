@@ -26,6 +26,6 @@ if (process.argv.includes("--undo")) {
   await import("./BuildMain.ts")
   Fs.mkdirSync(kept)
   copy(root, kept)
-  Fs.copyFileSync(Path.join(root, "dist/README.md"), Path.join(root, "README.md"))
+  Fs.writeFileSync(Path.join(root, "README.md"), Published.readmeText(root))
   Fs.writeFileSync(Path.join(root, "package.json"), Published.manifestText(root, "dist"))
 }

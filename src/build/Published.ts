@@ -16,6 +16,17 @@ export const source = (root: string): Manifest =>
 /** The JSON Schema of `function.json`, which has the same path in the checkout and the package. */
 export const jsonSchema = "docs/function.schema.json"
 
+/** The source of the package's README. */
+export const readme = "docs/package.md"
+
+/** The files and directories that the package includes for readers. They may link only to each other. */
+export const manual: ReadonlyArray<string> = ["CHANGELOG.md", "docs", "examples"]
+
+/** Generates the README, whose links must be relative to the package root. */
+export const readmeText = (root: string): string =>
+  Fs.readFileSync(Path.join(root, readme), "utf8")
+    .replace(/(?<=\]\()(?!https?:|#)[^)]+/g, (link) => Path.posix.join(Path.posix.dirname(readme), link))
+
 /** The directory in `dist` that holds the checkout's own manifest and README during `npm pack`. */
 export const saved = ".clone"
 
@@ -82,7 +93,7 @@ export const manifestText = (root: string, builtIn: "." | "dist"): string => {
     exports: { ...Object.fromEntries(exports), "./package.json": "./package.json" },
     bin: { shoal: builtIn === "." ? `./${outputName(Entries.launcher)}.js` : `./${Entries.launcher}` },
     // The build is packed whole, with its own manifest, so it runs the same way in a checkout and once installed.
-    files: builtIn === "." ? undefined : [builtIn, `!${builtIn}/${saved}`, Entries.launcher, "CHANGELOG.md", jsonSchema]
+    files: builtIn === "." ? undefined : [builtIn, `!${builtIn}/${saved}`, Entries.launcher, ...manual, `!${readme}`]
   }
   return JSON.stringify(published, null, 2) + "\n"
 }

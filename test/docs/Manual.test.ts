@@ -5,6 +5,7 @@ import { render } from "../../src/build/docs/Generated.ts"
 import * as LogAdvice from "../../src/build/docs/LogAdvice.ts"
 import * as Metrics from "../../src/build/docs/Metrics.ts"
 import { children, constants, pages, parseDirectory, read, root } from "../../src/build/docs/Repository.ts"
+import * as Published from "../../src/build/Published.ts"
 import { parse } from "../../src/build/Source.ts"
 import * as Architecture from "../tools/Architecture.ts"
 import * as LogMessages from "./LogMessages.ts"
@@ -21,14 +22,21 @@ const capture = (text: string, pattern: RegExp): ReadonlyArray<string> =>
 const anchors = (page: string): ReadonlyArray<string> =>
   capture(read(page), /^#+ (.*)/gm).map((heading) => heading.toLowerCase().replace(/[^\w -]/g, "").replaceAll(" ", "-"))
 
-const brokenReferences = (page: string, text: string): ReadonlyArray<string> => [
-  ...capture(text, /\]\((?!https?:)([^)\s]+)\)/g).filter((link) => {
+const brokenLinks = (page: string, text: string): ReadonlyArray<string> =>
+  capture(text, /\]\((?!https?:)([^)\s]+)\)/g).filter((link) => {
     const [path = "", anchor] = link.split("#")
     const target = path === "" ? page : Path.join(Path.dirname(page), path)
     return !exists(target) || (anchor !== undefined && !anchors(target).includes(anchor))
-  }),
+  })
+
+const brokenReferences = (page: string, text: string): ReadonlyArray<string> => [
+  ...brokenLinks(page, text),
   ...capture(text, /`((?:src|test|examples)\/[\w./-]+)`/g).filter((path) => !exists(path))
 ]
+
+const unpackagedLinks = (page: string, text: string): ReadonlyArray<string> =>
+  capture(text, /\]\((?!https?:)([^)#\s]+)/g).map((link) => Path.join(Path.dirname(page), link))
+    .filter((target) => target === Published.readme || !Published.manual.includes(target.split("/")[0] ?? ""))
 
 describe("the manual", () => {
   it("has up-to-date generated sections", async () => {
@@ -51,6 +59,16 @@ describe("the manual", () => {
       "#no",
       "src/no"
     ])
+  })
+
+  it("has links that also work in the package", () => {
+    const texts = new Map(["CHANGELOG.md", ...pages].map((page) => [page, read(page)]))
+    texts.set("README.md", Published.readmeText(root))
+    for (const [page, text] of texts) {
+      assert.deepStrictEqual(unpackagedLinks(page, text), [], `${page}: name these files instead of linking to them`)
+      if (!page.startsWith("docs/")) assert.deepStrictEqual(brokenLinks(page, text), [], page)
+    }
+    assert.deepStrictEqual(unpackagedLinks("docs/README.md", "[a](../src/index.ts) [b](../examples)"), ["src/index.ts"])
   })
 
   it("links to every page from its index", () => {

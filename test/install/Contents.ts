@@ -8,11 +8,10 @@ import * as Path from "node:path"
 import { parseAst } from "rolldown/parseAst"
 import { Visitor } from "rolldown/utils"
 import * as Chunks from "../../src/build/Chunks.ts"
+import * as Published from "../../src/build/Published.ts"
 
-/** Maps each file of a package to the files that it loads. */
+/** Maps each file of a package to the files that it loads or links to. */
 export type Files = ReadonlyMap<string, ReadonlyArray<string>>
-
-const documents = ["README.md", "CHANGELOG.md", "LICENSE", "docs/function.schema.json"]
 
 /** The files that no other file names. */
 const roots = [
@@ -24,8 +23,12 @@ const roots = [
   // `Frames` loads it.
   "dist/peers/Peers.js",
   "dist/THIRD-PARTY-LICENSES.md",
-  ...documents.flatMap((name) => [name, `dist/${name}`])
+  "README.md",
+  ...["LICENSE", Published.jsonSchema].flatMap((name) => [name, `dist/${name}`])
 ]
+
+/** Examples are read rather than loaded, and the manual links to their directory. */
+const isExample = (name: string): boolean => name.startsWith("examples/")
 
 const list = (folder: string): ReadonlyArray<string> =>
   Fs.globSync("**", { cwd: folder, exclude: ["node_modules"] }).filter((name) =>
@@ -60,7 +63,10 @@ const referencesOf = (name: string, text: string): ReadonlyArray<string> => {
     const code = text.replace(/\/\*\*[^]*?\*\//g, "")
     return Array.from(code.matchAll(/(?:from |import[( ])"(\.[^"]+)\.js"/g), ([, path]) => beside(`${path}.d.ts`))
   }
-  if (!name.endsWith(".js")) return []
+  if (name.endsWith(".md") && !name.startsWith("dist/")) {
+    return Array.from(text.matchAll(/\]\((?!https?:)([^)#\s]+)/g), ([, path = ""]) => beside(path))
+  }
+  if (!name.endsWith(".js") || isExample(name)) return []
   return specifiersOf(text).flatMap((specifier) =>
     /^(effect|@effect\/platform-node)(\/|$)/.test(specifier)
       ? `dist/vendor/${specifier}.js`
@@ -80,7 +86,11 @@ const compare = (files: Files) => {
   const needed = Chunks.reached(["dist/cli/main.js"], importsOf)
     .union(Chunks.reached(roots, (name) => importsOf(name).filter((each) => !isVendored(each))))
   const present = new Set(files.keys())
-  return { missing: [...needed.difference(present)], unused: [...present.difference(needed)] }
+  const isDirectory = (name: string) => present.keys().some((file) => file.startsWith(`${name}/`))
+  return {
+    missing: [...needed.difference(present)].filter((name) => !isDirectory(name)),
+    unused: [...present.difference(needed)].filter((name) => !isExample(name))
+  }
 }
 
 export const check = (files: Files): void => Assert.deepEqual(compare(files), { missing: [], unused: [] })
@@ -90,7 +100,9 @@ export const controls = {
   "the manifest": /^dist\/package\.json$/,
   "a lazily loaded chunk": /^dist\/(chunks|gateway)\/chunk-/,
   "an executor entry point": /^dist\/executor\/.*Main\.js$/,
-  "any other file": /^(?!dist\/(chunks|executor\/.*Main\.js$))/
+  "a page of the manual": /^(docs\/library\/|CHANGELOG)/,
+  "a linked example": /^examples\/layers\/sessions\.ts$/,
+  "any other file": /^(?!docs\/|examples\/|dist\/(chunks|executor\/.*Main\.js$))/
 }
 
 export const checkWithout = (files: Files, pattern: RegExp): void => {

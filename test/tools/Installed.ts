@@ -35,7 +35,7 @@ const run = (cwd: string, command: string, ...args: ReadonlyArray<string>): stri
 
 /** The checkout's files that can affect the package, including uncommitted ones. */
 const sources = (): ReadonlyArray<string> =>
-  run(root, "git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "--", ":!test", ":!examples")
+  run(root, "git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "--", ":!test")
     .split("\0").filter((file) => file !== "" && Fs.existsSync(Path.join(root, file)))
 
 const packAndInstall = (prefix: string, cwd: string, argument: string): Installation => {
