@@ -27,6 +27,7 @@ import * as JobRecord from "./JobRecord.ts"
 import { JobServer } from "./JobServer.ts"
 import { JobStore, type JobStoreError, type Service } from "./JobStore.ts"
 import type { JobTable } from "./JobTable.ts"
+import * as Lookup from "./Lookup.ts"
 import * as Repair from "./Repair.ts"
 import * as Replicator from "./Replicator.ts"
 import { Roster } from "./Roster.ts"
@@ -45,10 +46,8 @@ export interface Options {
   readonly peers: JobPeers.JobPeers
 }
 
-type Intake = Effect.Success<ReturnType<typeof Intake.make>>
-
 /** Builds the operations that inspect and change jobs anywhere in the cluster. */
-const makeQueries = (disk: JobDisk.JobDisk, roster: Roster, repair: Repair.Repair, intake: Intake) => {
+const makeQueries = (disk: JobDisk.JobDisk, roster: Roster, repair: Repair.Repair, lookup: Lookup.Lookup) => {
   /** Only a job's steward (its first live holder) reports the job. */
   const stewarded = Effect.map(
     repair.groups,
@@ -63,8 +62,8 @@ const makeQueries = (disk: JobDisk.JobDisk, roster: Roster, repair: Repair.Repai
   })
   const change = (action: "retry" | "cancel") =>
     Effect.fnUntraced(function*(id: string) {
-      const record = yield* intake.find(id, false)
-      return record === undefined ? Option.none() : Option.fromNullOr(yield* intake.change(record, action))
+      const record = yield* lookup.find(id, false)
+      return record === undefined ? Option.none() : Option.fromNullOr(yield* lookup.change(record, action))
     })
   /** The peers of a broken node report its jobs. */
   const own = <A>(query: Effect.Effect<ReadonlyArray<A>, JobStoreError>) =>
@@ -73,19 +72,19 @@ const makeQueries = (disk: JobDisk.JobDisk, roster: Roster, repair: Repair.Repai
     retry: change("retry"),
     cancel: change("cancel"),
     get: (id) =>
-      Effect.map(intake.find(id, true), (found) =>
+      Effect.map(lookup.find(id, true), (found) =>
         Option.map(Option.fromUndefinedOr(found), (record) => ({
           ...JobRecord.toJob(record),
           element: record.element === undefined ? undefined : StoreRules.decode(record.element)
         }))),
     list: Effect.fnUntraced(function*(filter) {
-      const jobs = [...(yield* intake.askAll((_) => _.JobList({ filter }))).flat(), ...yield* own(JobList({ filter }))]
+      const jobs = [...(yield* lookup.askAll((_) => _.JobList({ filter }))).flat(), ...yield* own(JobList({ filter }))]
       // Nodes on 0.3.0 ignore `held`.
       const unique = new Map(jobs.filter(({ held }) => filter.held !== true || held).map((job) => [job.id, job]))
       return [...unique.values()].sort(JobRecord.newestFirst).slice(0, StoreRules.limitOf(filter))
     }),
     counts: Effect.fnUntraced(function*(scope) {
-      const others = scope === "node" ? [] : yield* intake.askAll((_) => _.JobCounts({}))
+      const others = scope === "node" ? [] : yield* lookup.askAll((_) => _.JobCounts({}))
       return StoreRules.sum([...others.flat(), ...yield* own(JobCounts())])
     })
   }
@@ -163,8 +162,9 @@ export const make = Effect.fnUntraced(function*(
   const replicator = yield* Replicator.make({ ...parts, onDamage })
   const repair = Repair.make({ ...parts, replicator, damaged, stalls: yield* Stalls.make })
   const claims = yield* Claims.make({ ...parts, replicator })
-  const intake = yield* Intake.make({ ...parts, replicator, repair })
-  const { JobCounts, JobList, queries } = makeQueries(disk, roster, repair, intake)
+  const lookup = Lookup.make({ ...parts, replicator, repair })
+  const { enqueue, serveFind } = yield* Intake.make({ ...parts, replicator, repair, lookup })
+  const { JobCounts, JobList, queries } = makeQueries(disk, roster, repair, lookup)
   const cleanup = expire(disk)
 
   const refresh = Effect.map(peers.nodes, (nodes) => roster.update(nodes) && damaged.openUnsafe())
@@ -201,14 +201,13 @@ export const make = Effect.fnUntraced(function*(
     )
   )
 
-  const { enqueue, serveChange: JobChange, serveFind: JobFind } = intake
   const offer = StoreRules.toOffer(enqueue)
   return {
     store: { kind: "embedded", ...queries, enqueue, offer, take: claims.take, cleanup, queues, handOver },
     handlers: {
       JobMerge: replicator.serve,
-      JobFind,
-      JobChange,
+      JobFind: serveFind,
+      JobChange: lookup.serveChange,
       JobList,
       JobCounts,
       JobReplicated: repair.isReplicated,

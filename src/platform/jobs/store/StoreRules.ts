@@ -27,6 +27,8 @@ export const encode = (element: unknown): Effect.Effect<string, JobStoreError> =
 
 export const decode = (json: string): unknown => JSON.parse(json)
 
+export const unavailable = (message: string): JobStoreError => new JobStoreError({ reason: "Unavailable", message })
+
 export const queueFull = (): JobStoreError =>
   new JobStoreError({
     reason: "QueueFull",

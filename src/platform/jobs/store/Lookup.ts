@@ -1,0 +1,80 @@
+/** Finds and changes a job, whichever nodes hold it. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import type { DiskHealth } from "./DiskHealth.ts"
+import type { JobDisk } from "./JobDisk.ts"
+import type { Handlers } from "./JobPeers.ts"
+import * as JobRecord from "./JobRecord.ts"
+import type { Repair } from "./Repair.ts"
+import type { Replicator } from "./Replicator.ts"
+import { copies, type Roster } from "./Roster.ts"
+import { unavailable } from "./StoreRules.ts"
+
+type Record = JobRecord.JobRecord
+
+export interface Options {
+  readonly disk: JobDisk
+  readonly roster: Roster
+  readonly replicator: Replicator
+  readonly repair: Repair
+  readonly health: DiskHealth
+  readonly onWaiting: (queue: string) => void
+}
+
+/** A held copy counts only if there is no other. */
+export const newest = (records: ReadonlyArray<Record | undefined>): Record | undefined =>
+  records.filter((record) => record !== undefined)
+    .sort((a, b) => Number(JobRecord.isHeld(b)) - Number(JobRecord.isHeld(a)) || JobRecord.compare(a, b)).at(-1)
+
+export const make = ({ disk, health, onWaiting, repair, replicator, roster }: Options) => {
+  const { self } = roster
+
+  /** Queries all other nodes. Fails if too many nodes do not respond, because all copies of a job could then be on
+   * those nodes. */
+  const askAll = Effect.fnUntraced(function*<A>(use: <E>(handlers: Handlers<E>) => Effect.Effect<A, E>) {
+    const others = roster.others()
+    const silent = others.filter((id) => roster.troubleOf(id) === "silent")
+    const asked = silent.length < copies ? others.filter((id) => !silent.includes(id)) : others
+    const answers: Array<A> = []
+    const ask = (id: string) => Effect.ignore(Effect.map(replicator.call(id, use), (answer) => answers.push(answer)))
+    yield* Effect.forEach(asked, ask, { concurrency: 64, discard: true })
+    const isBroken = roster.condition === "broken"
+    if (isBroken && answers.length === 0) return yield* health.error()
+    if (roster.others().length - answers.length + Number(isBroken) < copies) return answers
+    return yield* unavailable("not enough nodes are responding; run `shoal doctor` and try again")
+  })
+
+  /** Returns the newest version of a job on any node. */
+  const find = Effect.fnUntraced(function*(id: string, withElement: boolean) {
+    const answers = yield* askAll((_) => _.JobFind({ ids: [id], withElement }))
+    const own = roster.condition === "broken" ? undefined : yield* disk.run("find", { id, withElement })
+    return newest([own, ...answers.map(([found]) => found?.record)])
+  })
+
+  const serveChange: Handlers["JobChange"] = Effect.fnUntraced(function*({ action, id }) {
+    const result = yield* disk.run("change", { id, action, now: yield* Clock.currentTimeMillis })
+    if (result === undefined) return null
+    if (result.record.state === "waiting") onWaiting(result.record.queue)
+    return { job: JobRecord.toJob(result.record), changed: result.changed, copies: yield* repair.secure(id) }
+  })
+
+  /** Asks a job's steward to apply an action to the job. */
+  const change = ({ holders, id }: Record, action: "retry" | "cancel" | "none") => {
+    const steward = roster.stewardOf(holders) ?? self
+    return steward === self ? serveChange({ id, action }) : Effect.mapError(
+      replicator.call(steward, (_) => _.JobChange({ id, action })),
+      () => unavailable(`the job is stored on node ${steward}, which is not responding; try again`)
+    )
+  }
+
+  /** Waits until the existing job is fully replicated before acknowledging a duplicate, because the original request
+   * may have failed partway through replication. Returns undefined if the job's steward does not have it. */
+  const acknowledge = (record: Record | undefined) =>
+    record !== undefined && JobRecord.isPending(record)
+      ? Effect.map(change(record, "none"), (secured) => secured === null ? undefined : { duplicate: true })
+      : Effect.succeed({ duplicate: true })
+
+  return { acknowledge, askAll, change, find, serveChange }
+}
+
+export type Lookup = ReturnType<typeof make>
