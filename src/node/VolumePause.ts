@@ -7,6 +7,8 @@ import { once } from "node:events"
 import * as Fs from "node:fs"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
+import * as KernelFiles from "../library/os/KernelFiles.ts"
+import * as ProcessStat from "../library/os/ProcessStat.ts"
 import * as Signal from "../library/os/Signal.ts"
 import * as VolumeUsers from "../runtime/executor/process/VolumeUsers.ts"
 
@@ -21,7 +23,7 @@ const findProcesses = (root: string): ReadonlyArray<number> => {
   const leaders = VolumeUsers.list(root)
   if (!hasProc || leaders.length === 0) return leaders.map((leader) => -leader)
   const all = Fs.readdirSync("/proc").map(Number).filter(Number.isInteger)
-    .map((pid) => ({ pid, ...VolumeUsers.statusOf(pid) }))
+    .map((pid) => ({ pid, ...ProcessStat.read(pid) }))
   const children = Map.groupBy(all, ({ parent }) => parent)
   const found = new Set(all.filter(({ group }) => leaders.includes(group)).map(({ pid }) => pid))
   for (const pid of found) for (const child of children.get(pid) ?? []) found.add(child.pid)
@@ -32,7 +34,7 @@ const findProcesses = (root: string): ReadonlyArray<number> => {
 const hasStopped = (pid: number): boolean => {
   try {
     return Fs.readdirSync(`/proc/${pid}/task`)
-      .every((thread) => /^[TtZX]?$/.test(VolumeUsers.statusOf(`${pid}/task/${thread}`).state))
+      .every((thread) => /^[TtZX]?$/.test(ProcessStat.read(`${pid}/task/${thread}`).state))
   } catch {
     return true // The process has exited.
   }
@@ -40,7 +42,7 @@ const hasStopped = (pid: number): boolean => {
 
 const mappedBy = (pids: ReadonlyArray<number>): ReadonlyArray<number> =>
   pids.flatMap((pid) =>
-    Array.from(VolumeUsers.readProc(`${pid}/maps`).matchAll(/^\S+ .w.s \S+ \S+ (\d+)/gm), ([, ino]) => Number(ino))
+    Array.from(KernelFiles.read(`/proc/${pid}/maps`).matchAll(/^\S+ .w.s \S+ \S+ (\d+)/gm), ([, ino]) => Number(ino))
   )
 
 /** Lists the inodes that the volume's users have mapped for writing. */

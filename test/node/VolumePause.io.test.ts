@@ -5,6 +5,7 @@ import { spawn } from "node:child_process"
 import { once } from "node:events"
 import * as Fs from "node:fs"
 import { DatabaseSync } from "node:sqlite"
+import * as ProcessStat from "../../src/library/os/ProcessStat.ts"
 import * as VolumePause from "../../src/node/VolumePause.ts"
 import * as VolumeUsers from "../../src/runtime/executor/process/VolumeUsers.ts"
 import * as VolumeDisk from "./VolumeDisk.ts"
@@ -94,7 +95,7 @@ it.live("does not call a snapshot atomic if the pause is too short, or if a writ
   Effect.gen(function*() {
     const { pass, pid, untrack } = yield* start(appender)
     assert.isFalse((yield* pass({ _tag: "paused", maxMs: 1 })).isAtomic)
-    assert.notStrictEqual(VolumeUsers.statusOf(pid).state, "T")
+    assert.notStrictEqual(ProcessStat.read(pid).state, "T")
     assert.isFalse((yield* pass({ _tag: "running" })).isAtomic)
     assert.isTrue((yield* pass(paused)).isAtomic)
     untrack()
@@ -133,7 +134,7 @@ it.live.each([["SIGKILL", 600_000], ["SIGSTOP", 1000]] as const)(
         })`
       )
       assert.match(Fs.readFileSync(`${data}/state`, "utf8"), /\) T /)
-      yield* Effect.promise(() => expect.poll(() => VolumeUsers.statusOf(pid).state).toMatch(/[RS]/))
+      yield* Effect.promise(() => expect.poll(() => ProcessStat.read(pid).state).toMatch(/[RS]/))
     }).pipe(Effect.scoped)
 )
 
@@ -143,6 +144,6 @@ it.live("ignores a record that names another process with the same ID", () =>
     untrack()
     Fs.writeFileSync(`${VolumeUsers.directoryOf(root)}/${pid}-${process.pid}-1`, "")
     const { resume } = yield* Effect.promise(() => VolumePause.pause(root, 10_000))
-    assert.notStrictEqual(VolumeUsers.statusOf(pid).state, "T")
+    assert.notStrictEqual(ProcessStat.read(pid).state, "T")
     resume()
   }).pipe(Effect.scoped))

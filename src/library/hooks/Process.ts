@@ -7,6 +7,7 @@ import { readdir, readFile } from "node:fs/promises"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 import * as Pipes from "../os/Pipes.ts"
+import * as ProcessStat from "../os/ProcessStat.ts"
 import * as Signal from "../os/Signal.ts"
 import type { Input } from "./Handler.ts"
 
@@ -117,9 +118,8 @@ const isAlive = async (group: Pid): Promise<boolean> => {
   if (listed === undefined) return true
   for (const pid of listed) {
     if (!/^\d+$/.test(pid)) continue
-    const stat = await readFile(`/proc/${pid}/stat`, "latin1").catch(() => "")
-    const [state, , of] = stat.slice(stat.lastIndexOf(")") + 2).split(" ")
-    if (of === String(group) && state !== "Z") return true
+    const stat = ProcessStat.parse(await readFile(`/proc/${pid}/stat`, "latin1").catch(() => ""))
+    if (stat.group === group && stat.state !== "Z") return true
   }
   return false
 }

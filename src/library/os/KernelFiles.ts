@@ -1,4 +1,4 @@
-/** Finds and reads the files in `/proc` and `/sys` that describe this process's limits. */
+/** Finds and reads the files in `/proc` and `/sys` that describe processes and their limits. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 
@@ -6,7 +6,7 @@ export const read = (path: string): string => {
   try {
     return Fs.readFileSync(path, "latin1")
   } catch {
-    return "" // This system does not have the file.
+    return "" // This system does not have the file, or its process has exited.
   }
 }
 

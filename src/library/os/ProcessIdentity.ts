@@ -4,6 +4,7 @@
  * Processes in other containers are not visible. */
 import * as Fs from "node:fs/promises"
 import process from "node:process"
+import * as ProcessStat from "./ProcessStat.ts"
 
 export interface ProcessIdentity {
   readonly pid: number
@@ -15,14 +16,7 @@ export interface ProcessIdentity {
 
 const readText = (file: string): Promise<string> => Fs.readFile(file, "utf8").catch(() => "")
 
-/** Extracts the state and start time, fields 3 and 22 of /proc/PID/stat. The command name can contain any character,
- * so fields are counted from its closing parenthesis. */
-export const parseStat = (stat: string): { readonly state: string; readonly started: string } => {
-  const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ")
-  return { state: fields[0] ?? "", started: fields[19] ?? "" }
-}
-
-const statOf = async (pid: number) => parseStat(await readText(`/proc/${pid}/stat`))
+const statOf = async (pid: number) => ProcessStat.parse(await readText(`/proc/${pid}/stat`))
 
 const readBootId = async (): Promise<string> => (await readText("/proc/sys/kernel/random/boot_id")).trim()
 

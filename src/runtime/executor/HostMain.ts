@@ -9,6 +9,7 @@ import process from "node:process"
 import { Worker } from "node:worker_threads"
 import * as IdleHeap from "../../library/os/IdleHeap.ts"
 import * as OpenFiles from "../../library/os/OpenFiles.ts"
+import * as ProcessStat from "../../library/os/ProcessStat.ts"
 import * as Control from "./channel/Control.ts"
 import * as Limits from "./host/Limits.ts"
 import * as MemoryWatch from "./host/MemoryWatch.ts"
@@ -118,15 +119,7 @@ const spawn = ({ id, isWarm, memoryMb, nice, path }: Control.Spawn): void => {
 
 /** Checks that `pid` is a child of this process. Outside Linux, the check always passes. A function could then have an
  * unrelated process killed by reporting its ID, but it could just as well kill that process directly. */
-const isChild = (pid: number): boolean => {
-  if (process.platform !== "linux") return true
-  try {
-    const stat = Fs.readFileSync(`/proc/${pid}/stat`, "latin1")
-    return Number(stat.slice(stat.lastIndexOf(")")).split(" ")[2]) === process.pid
-  } catch {
-    return false
-  }
-}
+const isChild = (pid: number): boolean => process.platform !== "linux" || ProcessStat.read(pid).parent === process.pid
 
 /** Kills a child process. If the child is a process group leader, kills the whole group. */
 const endProcess = (pid: number): void => {

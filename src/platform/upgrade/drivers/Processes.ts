@@ -14,6 +14,7 @@ import * as ClusterKey from "../../../library/membership/ClusterKey.ts"
 import { formatAddress } from "../../../library/membership/Transport.ts"
 import * as DataDirectory from "../../../library/os/DataDirectory.ts"
 import * as ProcessIdentity from "../../../library/os/ProcessIdentity.ts"
+import * as ProcessStat from "../../../library/os/ProcessStat.ts"
 import type { Sockets } from "../../../library/os/ServiceManager.ts"
 import * as Signal from "../../../library/os/Signal.ts"
 import type { Address } from "../../../library/swim/Member.ts"
@@ -191,7 +192,7 @@ const readPidFile = async (folder: string): Promise<ProcessIdentity.ProcessIdent
   const text = await Fs.readFile(Path.join(folder, "process"), "utf8").catch(() => "")
   const [pid = "", boot = "", stat = "", end] = text.split("\n")
   return /^[1-9]\d*$/.test(pid) && end !== undefined
-    ? { pid: Number(pid), boot, started: stat === "" ? "" : ProcessIdentity.parseStat(stat).started }
+    ? { pid: Number(pid), boot, started: ProcessStat.parse(stat).started }
     : undefined
 }
 

@@ -2,46 +2,34 @@
 import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
 import process from "node:process"
+import * as KernelFiles from "../../../library/os/KernelFiles.ts"
+import * as ProcessStat from "../../../library/os/ProcessStat.ts"
 import * as Signal from "../../../library/os/Signal.ts"
 import * as ProcessTree from "./ProcessTree.ts"
 
-/** Linux reports CPU time in hundredths of a second. */
-const TickMs = 10
 const hasProc = process.platform === "linux"
 
 /** Returns false if the group no longer exists. */
 export const signal = Signal.sendToGroup
 
-const read = (pid: number, file: string): string => {
-  try {
-    return Fs.readFileSync(`/proc/${pid}/${file}`, "latin1")
-  } catch {
-    return "" // The process has exited.
-  }
-}
-
-/** Returns the fields that follow the command name in a process's `stat` file. */
-const statOf = (pid: number, file = "stat"): ReadonlyArray<string> => {
-  const stat = read(pid, file)
-  return stat.slice(stat.lastIndexOf(")") + 2).split(" ")
-}
+const read = (pid: number, file: string): string => KernelFiles.read(`/proc/${pid}/${file}`)
 
 const sum = (values: ReadonlyArray<number>): number => values.reduce((total, value) => total + (value || 0), 0)
 
 /** The init process of each group that is a sandbox, by leader. The start time tells it from a later process with the
  * same ID. */
-const inits = new Map<number, { readonly pid: number; readonly startTime: string | undefined }>()
+const inits = new Map<number, { readonly pid: number; readonly started: string }>()
 
 /** Marks a group as a sandbox. Its members are then all descendants of `init`, even those that have left the group. */
 export const enclose = (leader: number, init: number): void =>
-  void inits.set(leader, { pid: init, startTime: statOf(init)[19] })
+  void inits.set(leader, { pid: init, started: ProcessStat.read(init).started })
 
 /** Kills a sandbox's init process. Returns false once that has exited, which it does after all of its descendants. */
 export const killEnclosed = (leader: number): boolean => {
   const init = inits.get(leader)
-  const stat = init === undefined ? [] : statOf(init.pid)
-  const isSame = init?.startTime !== undefined && stat[19] === init.startTime
-  if (isSame && stat[0] !== "Z" && Signal.send(init.pid, "SIGKILL")) return true
+  const stat = init && ProcessStat.read(init.pid)
+  const isSame = init !== undefined && init.started !== "" && stat?.started === init.started
+  if (isSame && stat.state !== "Z" && Signal.send(init.pid, "SIGKILL")) return true
   inits.delete(leader)
   return false
 }
@@ -50,7 +38,7 @@ export const killEnclosed = (leader: number): boolean => {
 export const findCommand = (leader: number): number | undefined => {
   const init = inits.get(leader)?.pid
   if (init === undefined) return undefined
-  const isChild = (pid: number): boolean => Number(statOf(pid)[1]) === init
+  const isChild = (pid: number): boolean => ProcessStat.read(pid).parent === init
   return Array.from({ length: 64 }, (_, index) => init + 1 + index).find(isChild) ?? membersOf(leader, 0).find(isChild)
 }
 
@@ -75,16 +63,16 @@ export const killTree = (leader: number): void => {
   trees.delete(leader)
 }
 
-const indexTrees = (stats: ReadonlyMap<number, ReadonlyArray<string>>): ProcessTree.Table => {
+const indexTrees = (stats: ReadonlyMap<number, ProcessStat.ProcessStat>): ProcessTree.Table => {
   // An orphan is adopted by one of this process's ancestors.
-  const adopters = new Set([Number(stats.get(process.pid)?.[1])])
-  for (const pid of adopters) adopters.add(Number(stats.get(pid)?.[1] ?? 1))
+  const adopters = new Set([Number(stats.get(process.pid)?.parent)])
+  for (const pid of adopters) adopters.add(stats.get(pid)?.parent ?? 1)
   const [known, current] = [marks, marks = new Map()]
-  const running = [...stats].filter(([, [state]]) => state !== "Z" && state !== "")
-    .map(([pid, stat]) => ({ pid, parent: Number(stat[1]), session: Number(stat[3]) }))
+  const running = [...stats].filter(([, { state }]) => state !== "Z" && state !== "")
+    .map(([pid, { parent, session }]) => ({ pid, parent, session }))
   return ProcessTree.index(running, ({ parent, pid }) => {
     if (!adopters.has(parent)) return undefined
-    const key = `${pid} ${stats.get(pid)?.[19]}`
+    const key = `${pid} ${stats.get(pid)?.started}`
     const mark = known.has(key) ? known.get(key) : readMark(pid)
     current.set(key, mark)
     return mark
@@ -102,9 +90,9 @@ let scan = { at: -Infinity, groups: new Map<number, Array<number>>() }
 export const membersOf = (leader: number, maxAgeMs = 2000): ReadonlyArray<number> => {
   if (hasProc && performance.now() - scan.at >= maxAgeMs) {
     const pids = Fs.readdirSync("/proc").map(Number).filter(Number.isInteger)
-    const stats = new Map(pids.map((pid) => [pid, statOf(pid)]))
-    const groups = Map.groupBy(pids, (pid) => stats.get(pid)?.[0] === "Z" ? 0 : Number(stats.get(pid)?.[2]))
-    const children = Map.groupBy(inits.size > 0 ? pids : [], (pid) => Number(stats.get(pid)?.[1]))
+    const stats = new Map(pids.map((pid) => [pid, ProcessStat.read(pid)]))
+    const groups = Map.groupBy(pids, (pid) => stats.get(pid)?.state === "Z" ? 0 : Number(stats.get(pid)?.group))
+    const children = Map.groupBy(inits.size > 0 ? pids : [], (pid) => stats.get(pid)?.parent)
     for (const [group, init] of inits) {
       const descendants = new Set(children.get(init.pid))
       for (const pid of descendants) children.get(pid)?.forEach((child) => descendants.add(child))
@@ -122,11 +110,10 @@ const withLeader = (leader: number): ReadonlyArray<number> => [...new Set([leade
 /** Checks whether any process in the group is still running. Zombies do not count, because they are never reaped in a
  * container without an init process. */
 export const isRunning = (leader: number): boolean =>
-  signal(leader, 0) && (!hasProc || membersOf(leader, 0).some((pid) => Number(statOf(pid)[2]) === leader))
+  signal(leader, 0) && (!hasProc || membersOf(leader, 0).some((pid) => ProcessStat.read(pid).group === leader))
 
 /** Returns the group's total CPU time, or 0 outside Linux. */
-export const cpuMs = (leader: number): number =>
-  TickMs * sum(withLeader(leader).flatMap((pid) => statOf(pid).slice(11, 15).map(Number)))
+export const cpuMs = (leader: number): number => sum(withLeader(leader).map((pid) => ProcessStat.read(pid).cpuMs))
 
 export interface Activity {
   /** The CPU time used so far. */
@@ -135,18 +122,18 @@ export interface Activity {
   readonly isRunnable: boolean
 }
 
-const toActivity = (stats: ReadonlyArray<ReadonlyArray<string>>): Activity | undefined =>
-  stats.every((stat) => stat.length <= 1) ? undefined : {
-    cpuMs: TickMs * sum(stats.flatMap((stat) => stat.slice(11, 15).map(Number))),
-    isRunnable: stats.some(([state]) => state === "R")
+const toActivity = (stats: ReadonlyArray<ProcessStat.ProcessStat>): Activity | undefined =>
+  stats.every(({ state }) => state === "") ? undefined : {
+    cpuMs: sum(stats.map(({ cpuMs }) => cpuMs)),
+    isRunnable: stats.some(({ state }) => state === "R")
   }
 
 /** Measures a group's use of the CPU, on Linux. */
 export const activityOf = (leader: number): Activity | undefined =>
-  toActivity([...new Set([leader, ...membersOf(leader, 500)])].map((pid) => statOf(pid)))
+  toActivity([...new Set([leader, ...membersOf(leader, 500)])].map(ProcessStat.read))
 
 export const threadActivityOf = (thread: number): Activity | undefined =>
-  toActivity([statOf(thread, `task/${thread}/stat`)])
+  toActivity([ProcessStat.read(`${thread}/task/${thread}`)])
 
 const residentBytes = (leader: number): Promise<number> =>
   new Promise((resolve) =>
