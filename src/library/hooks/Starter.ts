@@ -7,6 +7,7 @@ import type * as Scope from "effect/Scope"
 import { type ChildProcess, spawn } from "node:child_process"
 import process from "node:process"
 import { fileURLToPath } from "node:url"
+import * as Channel from "../os/Channel.ts"
 import type { Input } from "./Handler.ts"
 import type { RunFailure } from "./Process.ts"
 
@@ -18,67 +19,36 @@ export type Execute = (
   onOutput?: (output: string) => void
 ) => Effect.Effect<RunFailure | undefined>
 
-export type ToStarter =
-  | (Input & { readonly _tag: "Run"; readonly id: number; readonly command: string })
-  /** Cancels a run. The helper still responds with `FromStarter`. */
-  | { readonly _tag: "End"; readonly id: number }
-
-export interface FromStarter {
-  readonly id: number
-  readonly trouble?: RunFailure | undefined
-  readonly output?: string
+export interface StarterApi {
+  /** A run that is stopped still gets a response, once its processes have exited. */
+  readonly run: Channel.Request<
+    Input & { readonly command: string },
+    { readonly trouble?: RunFailure | undefined; readonly output: string }
+  >
 }
 
-class Starter {
-  readonly #waiting = new Map<number, (result: FromStarter) => void>()
-  #child: ChildProcess | undefined
-  #lastId = 0
-  readonly #env: NodeJS.ProcessEnv
+interface Helper {
+  readonly child: ChildProcess
+  readonly channel: Channel.Channel<StarterApi, unknown>
+  hasEnded: boolean
+}
 
-  constructor(env: NodeJS.ProcessEnv) {
-    this.#env = env
-    this.#start()
+const start = (env: NodeJS.ProcessEnv): Helper => {
+  const child = spawn(process.execPath, [fileURLToPath(new URL("./StarterMain.ts", import.meta.url))], {
+    stdio: ["ignore", "ignore", "ignore", "ipc"],
+    env,
+    detached: true // so that Ctrl-C reaches only the node
+  })
+  const channel = new Channel.Channel<StarterApi, unknown>((message) =>
+    child.connected && child.send(message, () => {})
+  )
+  const helper = { child, channel, hasEnded: false }
+  const onEnd = (): void => {
+    helper.hasEnded = true
+    channel.close()
   }
-
-  #start(): void {
-    const child = spawn(process.execPath, [fileURLToPath(new URL("./StarterMain.ts", import.meta.url))], {
-      stdio: ["ignore", "ignore", "ignore", "ipc"],
-      env: this.#env,
-      detached: true // so that Ctrl-C reaches only the node
-    })
-    this.#child = child
-    child.on("message", (result: FromStarter) => this.#finish(result))
-    const onEnd = () => {
-      if (this.#child !== child) return
-      this.#child = undefined
-      for (const id of this.#waiting.keys()) this.#finish({ id, trouble: ended })
-    }
-    child.on("error", onEnd).on("exit", onEnd)
-  }
-
-  run(command: string, input: Input): { readonly end: () => void; readonly done: Promise<FromStarter> } {
-    if (this.#child === undefined) this.#start()
-    const id = ++this.#lastId
-    const { promise, resolve } = Promise.withResolvers<FromStarter>()
-    this.#waiting.set(id, resolve)
-    this.#send({ ...input, _tag: "Run", id, command })
-    return { done: promise, end: () => this.#send({ _tag: "End", id }) }
-  }
-
-  close(): void {
-    const child = this.#child
-    this.#child = undefined
-    if (child?.connected === true) child.disconnect()
-  }
-
-  #send(message: ToStarter): void {
-    if (this.#child?.connected === true) this.#child.send(message, () => {})
-  }
-
-  #finish(result: FromStarter): void {
-    this.#waiting.get(result.id)?.(result)
-    this.#waiting.delete(result.id)
-  }
+  child.on("message", channel.receive).on("error", onEnd).on("exit", onEnd)
+  return helper
 }
 
 const ended: RunFailure = {
@@ -87,24 +57,26 @@ const ended: RunFailure = {
 }
 
 /** Starts the helper process. `variables` are added to every command's environment. */
-export const make = (
+export const make = Effect.fnUntraced(function*(
   variables: Readonly<Record<string, string>> = {}
-): Effect.Effect<Execute, never, Scope.Scope> =>
-  Effect.map(
-    Effect.acquireRelease(
-      Effect.sync(() => new Starter({ ...process.env, ...variables })),
-      (starter) => Effect.sync(() => starter.close())
-    ),
-    (starter): Execute => (command, input, onOutput) =>
-      Effect.callback((resume) => {
-        const { done, end } = starter.run(command, input)
-        void done.then(({ output = "", trouble }) => {
-          onOutput?.(output)
-          resume(Effect.succeed(trouble))
-        })
-        return Effect.promise(() => {
-          end()
-          return done
-        })
-      })
+): Effect.fn.Return<Execute, never, Scope.Scope> {
+  const env = { ...process.env, ...variables }
+  let helper = yield* Effect.acquireRelease(
+    Effect.sync(() => start(env)),
+    (): Effect.Effect<void> => Effect.sync(() => helper.child.connected && helper.child.disconnect())
   )
+  return (command, input, onOutput) =>
+    Effect.callback((resume) => {
+      if (helper.hasEnded) helper = start(env)
+      const { promise, resolve } = Promise.withResolvers<void>()
+      const call = helper.channel.request("run", { ...input, command }, {}, (result) => {
+        onOutput?.(result?.output ?? "")
+        resume(Effect.succeed(result === undefined ? ended : result.trouble))
+        resolve()
+      })
+      return Effect.promise(() => {
+        call.stop()
+        return promise
+      })
+    })
+})

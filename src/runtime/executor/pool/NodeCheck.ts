@@ -1,5 +1,5 @@
 /** Diagnoses a failed start by running Node.js in a separate process and reading its error output. */
-import { spawn } from "node:child_process"
+import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
@@ -10,24 +10,14 @@ const TimeoutMs = 5000
 const captureStderr = (
   args: ReadonlyArray<string>,
   { env = {}, input }: { readonly env?: Readonly<Record<string, string>>; readonly input?: string }
-): Promise<string> => {
-  const { promise, resolve } = Promise.withResolvers<string>()
-  const child = spawn(process.execPath, args, {
-    stdio: ["pipe", "ignore", "pipe"],
-    env: { ...env },
-    timeout: TimeoutMs
+): Promise<string> =>
+  new Promise((resolve) => {
+    const options = { env: { ...env }, timeout: TimeoutMs }
+    const { stdin } = execFile(process.execPath, args, options, (_, __, stderr) => resolve(stderr.slice(0, MaxOutput)))
+    stdin?.on("error", () => {})
+    if (input === undefined || !stdin) stdin?.end()
+    else Fs.createReadStream(input).on("error", () => stdin.end()).pipe(stdin)
   })
-  let output = ""
-  child.stderr.setEncoding("utf8").on("data", (text: string) => {
-    if (output.length < MaxOutput) output += text
-  })
-  child.stdin.on("error", () => {})
-  child.on("error", () => resolve(""))
-  child.on("close", () => resolve(output.slice(0, MaxOutput)))
-  if (input === undefined) child.stdin.end()
-  else Fs.createReadStream(input).on("error", () => child.stdin.end()).pipe(child.stdin)
-  return promise
-}
 
 /** Returns the bundle's syntax error with its location, if it has one. */
 export const syntax = async (bundlePath: string): Promise<string | undefined> => {
