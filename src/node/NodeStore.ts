@@ -43,22 +43,6 @@ const attempt = <A>(
     }
   }))
 
-/** Writes a new file and syncs it; if the write fails, the file is removed. */
-export const writeSynced = async (file: string, bytes: Uint8Array): Promise<void> => {
-  try {
-    const handle = await Fs.open(file, "wx", 0o600)
-    try {
-      await handle.writeFile(bytes)
-      await handle.sync()
-    } finally {
-      await handle.close()
-    }
-  } catch (cause) {
-    await Fs.rm(file, { force: true })
-    throw cause
-  }
-}
-
 const isMissing = (cause: unknown): boolean => /^(ENOENT|ENOTDIR)$/.test(SystemError.codeOf(cause) ?? "")
 
 const walk = async (root: string, folder: string, prefix: string, found: Array<string>): Promise<void> => {
@@ -102,16 +86,6 @@ const withDirectory = async <A>(folder: string, write: () => Promise<A>): Promis
     await DataDirectory.make(folder)
     return write()
   }
-}
-
-const replaceFile = async (file: string, bytes: Uint8Array, temporary: string): Promise<void> => {
-  const folder = Path.dirname(file)
-  await withDirectory(folder, () => writeSynced(temporary, bytes))
-  await Fs.rename(temporary, file).catch(async (cause: unknown) => {
-    await Fs.rm(temporary, { force: true })
-    throw cause
-  })
-  await DataDirectory.sync(folder)
 }
 
 const appendFile = async (file: string, bytes: Uint8Array): Promise<void> => {
@@ -201,7 +175,9 @@ export const make = (root: string): Store["Service"] => {
     replace: (path, bytes) =>
       Effect.andThen(
         check("replace", path, bytes),
-        attempt("replace", path, root, () => replaceFile(at(path), bytes, temporaryFor(path)))
+        attempt("replace", path, root, () =>
+          withDirectory(Path.dirname(at(path)), () =>
+            DataDirectory.put(at(path), bytes, temporaryFor(path))))
       ),
     append: (path, bytes) =>
       Effect.andThen(check("append", path, bytes), attempt("append", path, root, () => appendFile(at(path), bytes))),

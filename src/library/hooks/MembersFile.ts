@@ -13,6 +13,7 @@ import process from "node:process"
 import * as NodeMeta from "../cluster/state/NodeMeta.ts"
 import type { Membership } from "../membership/Membership.ts"
 import { formatAddress } from "../membership/Transport.ts"
+import * as DataDirectory from "../os/DataDirectory.ts"
 import * as SystemError from "../os/SystemError.ts"
 import type { Member } from "../swim/Member.ts"
 
@@ -91,14 +92,10 @@ const replace = (path: string, text: string): Effect.Effect<void, MembersFileErr
     try: async () => {
       const file = await resolveLink(path)
       const temporary = Path.join(Path.dirname(file), `.${Path.basename(file)}.${process.pid}.tmp`)
-      try {
+      await DataDirectory.replace(file, temporary, async () => {
         await Fs.writeFile(temporary, text, { flush: true })
         await copyPermissions(temporary, file)
-        await Fs.rename(temporary, file)
-      } catch (cause) {
-        await Fs.rm(temporary, { force: true })
-        throw cause
-      }
+      })
     },
     catch: (cause) => new MembersFileError({ path, detail: SystemError.explainFile(cause, path) })
   }))

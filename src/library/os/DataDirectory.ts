@@ -14,11 +14,24 @@ export const sync = async (folder: string): Promise<void> => {
   }
 }
 
+/** Calls `write` to create the file `temporary`, and renames that to `file`. A failure leaves no temporary file. */
+export const replace = async (file: string, temporary: string, write: () => Promise<void>): Promise<void> => {
+  try {
+    await write()
+    await Fs.rename(temporary, file)
+  } catch (cause) {
+    await Promise.allSettled([Fs.rm(temporary, { force: true })])
+    throw cause
+  }
+}
+
 /** Atomically and durably replaces a file. Its directory must already exist. */
-export const put = async (file: string, content: string | Uint8Array): Promise<void> => {
-  const temporary = `${file}.${Crypto.randomUUID()}.tmp`
-  await Fs.writeFile(temporary, content, { mode: 0o600, flush: true })
-  await Fs.rename(temporary, file)
+export const put = async (
+  file: string,
+  content: string | Uint8Array,
+  temporary = `${file}.${Crypto.randomUUID()}.tmp`
+): Promise<void> => {
+  await replace(file, temporary, () => Fs.writeFile(temporary, content, { flag: "wx", mode: 0o600, flush: true }))
   await sync(Path.dirname(file))
 }
 

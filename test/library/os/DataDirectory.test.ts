@@ -35,6 +35,17 @@ describe("DataDirectory", () => {
     }
   })
 
+  it("leaves no temporary file when it cannot replace a file", async () => {
+    const root = await Fs.mkdtemp(Path.join(Os.tmpdir(), "shoal-folder-"))
+    try {
+      await Fs.mkdir(Path.join(root, "taken"))
+      assert.match(await DataDirectory.put(Path.join(root, "taken"), "new").then(() => "written", String), /EISDIR/)
+      assert.deepStrictEqual(await Fs.readdir(root), ["taken"])
+    } finally {
+      await Fs.rm(root, { recursive: true })
+    }
+  })
+
   it.skipIf(process.platform !== "linux")(
     "fails instead of looping when mkdir reports ENOENT under an existing parent",
     async () => {
