@@ -15,6 +15,8 @@ import type { Dispatcher } from "../dispatch/Dispatcher.ts"
 import { isInterrupted } from "../dispatch/InstanceStart.ts"
 import { OutputMask } from "./OutputMask.ts"
 
+type Prepared = Pick<Executor.StartSpec, "env" | "volume">
+
 const maxTasks = 128
 /** A typed letter may be the first of a secret, so a terminal gets the held bytes if no more follow within this time. */
 const echoMs = 30
@@ -76,28 +78,17 @@ export class TaskRelay {
       if (request.isTerminal !== true || stream !== "stdout") return
       echo = setTimeout(() => void forward({ stream, data: masks[stream].flush() }), echoMs)
     }
-    const start = (secrets: Environment): Promise<Executor.Task> => {
-      const maskOf = (stream: TaskLink.Output["stream"]) =>
-        new OutputMask(request.unmasked?.includes(stream) === true ? [] : Object.values(secrets))
-      masks = { stdout: maskOf("stdout"), stderr: maskOf("stderr") }
-      return local.volumes.use(
-        manifest,
-        request.label === "release" ? "release" : "task",
-        (volume) =>
-          local.executor.run({
-            ...manifest,
-            ...request,
-            bundlePath,
-            volume,
-            env: { ...local.env, ...manifest.env, ...secrets },
-            onStarted: () => reply.write({ _tag: "Started" }),
-            onOutput: isStreamed ? onOutput : undefined
-          })
-      )
+    const maskOf = (stream: TaskLink.Output["stream"], secrets: Environment) =>
+      new OutputMask(request.unmasked?.includes(stream) === true ? [] : Object.values(secrets))
+    const run = (launch: Prepared, secrets: Environment): Promise<Executor.Task> => {
+      masks = { stdout: maskOf("stdout", secrets), stderr: maskOf("stderr", secrets) }
+      const onStarted = () => reply.write({ _tag: "Started" })
+      const output = { onStarted, onOutput: isStreamed ? onOutput : undefined }
+      return local.executor.run({ ...manifest, ...request, ...launch, ...output, bundlePath })
     }
     // A background process is stopped when a secret changes, and is then started again with the new value.
     const onChange = isStreamed ? undefined : stop
-    task.running = await (local.secrets?.start(manifest, start, onChange) ?? start({}))
+    task.running = await this.#launch(manifest, request.label === "release" ? "release" : "task", run, onChange)
     if (task.isStopped) stop()
     if (request.input !== undefined) this.#inputs.set(request.input, task.running)
     const exit = await task.running.exited
@@ -105,6 +96,19 @@ export class TaskRelay {
     this.#inputs.delete(request.input ?? "")
     for (const stream of ["stdout", "stderr"] as const) await forward({ stream, data: masks[stream].flush() })
     return { ...exit, isMasked: masks.stdout.hasChanged || masks.stderr.hasChanged }
+  }
+
+  /** Calls `start` with the version's volume, variables and secrets. */
+  #launch<A extends Executor.Instance | Executor.Task>(
+    manifest: Link.Version,
+    kind: "instance" | "task" | "release",
+    start: (launch: Prepared, secrets: Environment) => Promise<A>,
+    onChange?: () => void
+  ): Promise<A> {
+    const { env, secrets, volumes } = this.#dispatcher.local
+    const use = (values: Environment) =>
+      volumes.use(manifest, kind, (volume) => start({ volume, env: { ...env, ...manifest.env, ...values } }, values))
+    return secrets?.start(manifest, use, onChange) ?? use({})
   }
 
   async #replace(name: string, reply: Reply): Promise<TaskLink.Exit> {
@@ -131,14 +135,8 @@ export class TaskRelay {
     if (stableMs === 0 || Volume.isExclusive(manifest)) return true
     const { local } = this.#dispatcher
     const bundlePath = await local.bundle(manifest)
-    const start = (secrets: Environment) =>
-      local.volumes.use(
-        manifest,
-        "instance",
-        (volume) =>
-          local.executor.start({ ...manifest, bundlePath, volume, env: { ...local.env, ...manifest.env, ...secrets } })
-      )
-    const instance = await (local.secrets?.start(manifest, start) ?? start({})).catch((error: Error) => {
+    const start = (launch: Prepared) => local.executor.start({ ...manifest, ...launch, bundlePath })
+    const instance = await this.#launch(manifest, "instance", start).catch((error: Error) => {
       const { name, version } = manifest
       const level = Executor.isStartError(error) && isInterrupted(error.reason) ? "info" : "error"
       local.log(level, "could not start an instance", { function: name, version, cause: error.message })
