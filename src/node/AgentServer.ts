@@ -96,7 +96,7 @@ export const start = Effect.fnUntraced(function*(options: Options) {
   return yield* Effect.acquireRelease(
     Effect.tryPromise({
       try: () => Listeners.listen(server, "http", http),
-      catch: (cause) => ({ _tag: "ListenError", message: cause instanceof Error ? cause.message : String(cause) })
+      catch: (cause) => ({ _tag: "ListenError", message: SystemError.messageOf(cause) })
     }),
     () => close
   )

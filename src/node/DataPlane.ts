@@ -3,6 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import type { Sockets } from "../library/os/ServiceManager.ts"
+import * as SystemError from "../library/os/SystemError.ts"
 import type { NodeConfig } from "../platform/config/NodeConfig.ts"
 import { SettingsError } from "../platform/config/SettingsError.ts"
 import type { GatewayLink } from "../platform/functions/LinkApi.ts"
@@ -108,7 +109,7 @@ export const make = Effect.fnUntraced(function*(options: {
           onRequests: (lines) => lines.forEach(logStore.write),
           onRefused: security.onRefused
         }),
-      catch: (error) => new GatewayNotOpened({ message: error instanceof Error ? error.message : String(error) })
+      catch: (error) => new GatewayNotOpened({ message: SystemError.messageOf(error) })
     }),
     (gateway) => Effect.promise(() => gateway.close())
   )

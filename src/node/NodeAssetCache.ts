@@ -18,6 +18,7 @@ import { Worker } from "node:worker_threads"
 import { StoreError } from "../library/cluster/Store.ts"
 import * as Directory from "../library/os/Directory.ts"
 import * as NativeTarget from "../library/os/NativeTarget.ts"
+import * as SystemError from "../library/os/SystemError.ts"
 import { AssetCache, type Base, type ReadPart } from "../platform/catalog/AssetCache.ts"
 import type { NodeConfig } from "../platform/config/NodeConfig.ts"
 import * as AssetIndex from "../platform/functions/AssetIndex.ts"
@@ -31,7 +32,7 @@ const attempt = <A>(path: string, run: () => Promise<A>): Effect.Effect<A, Store
         operation: "create",
         path,
         reason: "Unknown",
-        detail: cause instanceof Error ? cause.message : String(cause)
+        detail: SystemError.messageOf(cause)
       })
   }))
 

@@ -5,6 +5,7 @@ import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import { createReadStream } from "node:fs"
 import { buffer } from "node:stream/consumers"
+import * as SystemError from "../../library/os/SystemError.ts"
 import * as TextFile from "../../library/os/TextFile.ts"
 import { CommandError } from "../Failure.ts"
 import { Session } from "../Session.ts"
@@ -113,8 +114,7 @@ export const parse = (text: string): Result.Result<Parsed, Diagnostic> => {
 export const read = Effect.fn("EnvFile.read")(function*(file: string) {
   const bytes = yield* Effect.tryPromise({
     try: () => buffer(createReadStream(file, { end: maxBytes })),
-    catch: (cause) =>
-      new CommandError({ message: `${file} cannot be read: ${cause instanceof Error ? cause.message : String(cause)}` })
+    catch: (cause) => new CommandError({ message: `${file} cannot be read: ${SystemError.messageOf(cause)}` })
   })
   if (bytes.length > maxBytes) {
     return yield* new CommandError({ message: `${file} exceeds the 16 MiB limit for env files` })

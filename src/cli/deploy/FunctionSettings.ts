@@ -9,6 +9,7 @@ import { existsSync } from "node:fs"
 import { readFile, stat } from "node:fs/promises"
 import { basename, dirname, join, resolve } from "node:path"
 import * as JsonText from "../../library/os/JsonText.ts"
+import * as SystemError from "../../library/os/SystemError.ts"
 import * as TextFile from "../../library/os/TextFile.ts"
 import type * as Bundler from "../../platform/bundler/Bundler.ts"
 import * as Procfile from "../../platform/bundler/Procfile.ts"
@@ -176,7 +177,7 @@ export const read = Effect.fn("FunctionSettings.read")(function*(path: string, e
       readFile(file).catch((cause: NodeJS.ErrnoException) =>
         cause.code === "ENOENT" ? undefined : Promise.reject(cause)
       ),
-    catch: (cause) => failed(`${file} cannot be read: ${cause instanceof Error ? cause.message : String(cause)}`)
+    catch: (cause) => failed(`${file} cannot be read: ${SystemError.messageOf(cause)}`)
   })
   if (bytes === undefined) return defaults
   const text = TextFile.decode(bytes)

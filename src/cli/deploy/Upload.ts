@@ -5,6 +5,7 @@
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
+import * as SystemError from "../../library/os/SystemError.ts"
 import * as AdminRequest from "../../platform/admin/AdminRequest.ts"
 import * as Schemas from "../../platform/admin/Schemas.ts"
 import type { AssetPack } from "../../platform/bundler/AssetPack.ts"
@@ -69,7 +70,7 @@ const sendAll = Effect.fnUntraced(
       Effect.fnUntraced(function*([digest, size]) {
         const bytes = yield* Effect.try({
           try: () => parts.get(digest) ?? new Uint8Array(0),
-          catch: (cause) => new CommandError({ message: cause instanceof Error ? cause.message : String(cause) })
+          catch: (cause) => new CommandError({ message: SystemError.messageOf(cause) })
         })
         yield* send(server, digest, bytes)
         stored.add(digest)

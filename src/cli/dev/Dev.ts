@@ -172,8 +172,7 @@ const makeDataDirectory = (given: string | undefined): Effect.Effect<string, Com
 const attempt = <A>(run: () => Promise<A>, what: string): Effect.Effect<A, CommandError> =>
   Effect.tryPromise({
     try: run,
-    catch: (cause) =>
-      new CommandError({ message: `${what}: ${cause instanceof Error ? cause.message : String(cause)}` })
+    catch: (cause) => new CommandError({ message: `${what}: ${SystemError.messageOf(cause)}` })
   })
 
 /** Creates an empty release source directory, discarding anything left by an earlier run. */

@@ -4,6 +4,7 @@ import * as Formatter from "effect/Formatter"
 import * as SemVer from "effect/SemVer"
 import * as fs from "node:fs/promises"
 import * as path from "node:path"
+import * as SystemError from "../../library/os/SystemError.ts"
 import { CommandError } from "../Failure.ts"
 
 const attempt = <A>(run: () => Promise<A>): Effect.Effect<A, CommandError> =>
@@ -11,7 +12,7 @@ const attempt = <A>(run: () => Promise<A>): Effect.Effect<A, CommandError> =>
     try: run,
     catch: (cause) =>
       new CommandError({
-        message: `cannot copy Shoal for the upgrade demo: ${cause instanceof Error ? cause.message : String(cause)}`
+        message: `cannot copy Shoal for the upgrade demo: ${SystemError.messageOf(cause)}`
       })
   })
 

@@ -9,6 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises"
 import * as Pipes from "../os/Pipes.ts"
 import * as ProcessStat from "../os/ProcessStat.ts"
 import * as Signal from "../os/Signal.ts"
+import * as SystemError from "../os/SystemError.ts"
 import type { Input } from "./Handler.ts"
 
 /** Why a run failed and how to fix it. */
@@ -105,7 +106,7 @@ const start = (command: string, variables: Readonly<Record<string, string>>) => 
 }
 
 const notStarted = (error: unknown): RunFailure => ({
-  problem: `failed to start: ${error instanceof Error ? error.message : String(error)}`,
+  problem: `failed to start: ${SystemError.messageOf(error)}`,
   remedy: "check the node's memory, process and open file limits"
 })
 

@@ -4,7 +4,7 @@ import * as Path from "node:path"
 import process from "node:process"
 import * as Interfaces from "./Interfaces.ts"
 
-const textOf = (cause: unknown): string => cause instanceof Error ? cause.message : String(cause)
+export const messageOf = (cause: unknown): string => cause instanceof Error ? cause.message : String(cause)
 
 const fieldOf = (cause: unknown, field: "code" | "path"): string | undefined => {
   const value: unknown = typeof cause === "object" && cause !== null ? Reflect.get(cause, field) : undefined
@@ -26,7 +26,7 @@ const findBlockingPath = (path: string): { readonly path: string; readonly uid: 
 const explainPermission = (cause: unknown, folder: string): string => {
   const own = process.geteuid?.()
   const found = findBlockingPath(Path.resolve(fieldOf(cause, "path") ?? folder))
-  if (own === undefined || found === undefined) return textOf(cause)
+  if (own === undefined || found === undefined) return messageOf(cause)
   if (found.uid === own) {
     return `user ${own} owns ${found.path} but lacks permission to access it; run \`chmod -R u+rwX ${found.path}\``
   }
@@ -62,12 +62,12 @@ export const explainFile = (cause: unknown, path: string): string => {
     case "EROFS":
       return `the file system is read-only; remount it read-write or choose another path`
     case "ENOENT":
-      return explainMissing(path) ?? textOf(cause)
+      return explainMissing(path) ?? messageOf(cause)
     case "EMFILE":
     case "ENFILE":
       return tooManyOpenFiles
     default:
-      return textOf(cause)
+      return messageOf(cause)
   }
 }
 

@@ -13,6 +13,7 @@ import * as Schema from "effect/Schema"
 import * as Struct from "effect/Struct"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as ClusterView from "../../library/cluster/state/ClusterView.ts"
+import * as SystemError from "../../library/os/SystemError.ts"
 import * as AdminError from "../../platform/admin/AdminError.ts"
 import * as BackupRoutes from "../../platform/admin/backup/BackupRoutes.ts"
 import * as OffsiteRecord from "../../platform/admin/backup/OffsiteRecord.ts"
@@ -98,7 +99,7 @@ const attempt = Effect.fnUntraced(function*(
   )
   const { error, ...outcome }: Outcome = yield* Effect.catchCause(takeBackup(plan, clusterId, startedAt), (cause) => {
     const failure = Cause.squash(cause)
-    return Effect.succeed({ warnings: [], error: failure instanceof Error ? failure.message : String(failure) })
+    return Effect.succeed({ warnings: [], error: SystemError.messageOf(failure) })
   })
   yield* error === undefined
     ? Effect.annotateLogs(Effect.logInfo("an off-site backup has ended"), {

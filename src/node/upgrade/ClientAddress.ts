@@ -4,6 +4,7 @@ import * as Schema from "effect/Schema"
 import * as NodeMetadata from "../../library/cluster/NodeMetadata.ts"
 import type { Membership, TooLarge } from "../../library/membership/Membership.ts"
 import { formatAddress } from "../../library/membership/Transport.ts"
+import * as SystemError from "../../library/os/SystemError.ts"
 import type { Address } from "../../library/swim/Member.ts"
 import type * as Gateway from "../../runtime/gateway/Gateway.ts"
 
@@ -28,7 +29,7 @@ export const take = Effect.fnUntraced(function*(descriptor: number, node: {
   const { gateway, member, reachable } = node
   const address = yield* Effect.tryPromise({
     try: () => gateway.takeAddress(descriptor),
-    catch: (error) => new AddressNotTaken({ message: error instanceof Error ? error.message : String(error) })
+    catch: (error) => new AddressNotTaken({ message: SystemError.messageOf(error) })
   })
   yield* member.updateMetadata((meta) => NodeMetadata.update(meta, { http: formatAdvertised(address, reachable) }))
 })

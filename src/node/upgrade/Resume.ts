@@ -11,6 +11,7 @@ import * as Path from "node:path"
 import type process from "node:process"
 import * as ClusterKey from "../../library/membership/ClusterKey.ts"
 import type { Sockets } from "../../library/os/ServiceManager.ts"
+import * as SystemError from "../../library/os/SystemError.ts"
 import type { NodeConfig } from "../../platform/config/NodeConfig.ts"
 import * as ActiveRelease from "../../platform/upgrade/drivers/ActiveRelease.ts"
 import * as Arguments from "../../platform/upgrade/drivers/Arguments.ts"
@@ -71,7 +72,7 @@ const execRelease = async (
       }
     })
   } catch (cause) {
-    return cause instanceof Error ? cause.message : String(cause)
+    return SystemError.messageOf(cause)
   }
 }
 

@@ -83,7 +83,7 @@ const call = async (name: string, form: HTMLFormElement): Promise<void> => {
     })
     await read(response, beganAt, () => activeCall === own)
   } catch (error) {
-    if (activeCall === own) problem = error instanceof Error ? error.message : String(error)
+    if (activeCall === own) problem = Client.messageOf(error)
   }
   if (activeCall !== own) return
   activeCall = undefined

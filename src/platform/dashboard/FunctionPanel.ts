@@ -72,7 +72,7 @@ const rollBack = async (name: string, version: string): Promise<void> => {
     Toasts.show({ kind: "good", title: `Rolled ${name} back to ${short}`, lines: [] }, id)
     setTimeout(() => Toasts.dismiss(id), 6000)
   } catch (error) {
-    Toasts.show({ kind: "bad", title: error instanceof Error ? error.message : String(error), lines: [] }, id)
+    Toasts.show({ kind: "bad", title: Client.messageOf(error), lines: [] }, id)
   }
   await Promise.all([Polling.refresh(), Polling.describe()])
 }
@@ -88,7 +88,7 @@ const sendAction = async (name: string, action: "promote" | "abort"): Promise<vo
       signal: AbortSignal.timeout(timeoutMs)
     })
   } catch (error) {
-    Toasts.show({ kind: "bad", title: error instanceof Error ? error.message : String(error), lines: [] })
+    Toasts.show({ kind: "bad", title: Client.messageOf(error), lines: [] })
   }
   await Promise.all([Polling.refresh(), Polling.describe()])
 }

@@ -2,6 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type { NoMaster } from "../../library/cluster/ClusterError.ts"
+import * as SystemError from "../../library/os/SystemError.ts"
 import * as Bundler from "../bundler/Bundler.ts"
 import { Catalog, type Deployment, Invalid, type NotDurable } from "../catalog/Catalog.ts"
 import * as Manifest from "../functions/Manifest.ts"
@@ -19,8 +20,7 @@ export interface Options extends Omit<Deployment, "name" | "bundle"> {
   readonly files?: ReadonlyArray<string> | undefined
 }
 
-const notBundled = (cause: unknown): NotBundled =>
-  new NotBundled({ message: cause instanceof Error ? cause.message : String(cause) })
+const notBundled = (cause: unknown): NotBundled => new NotBundled({ message: SystemError.messageOf(cause) })
 
 const upload = Effect.fnUntraced(function*({ index, parts }: NonNullable<Bundler.Bundled["assets"]>) {
   const catalog = yield* Catalog

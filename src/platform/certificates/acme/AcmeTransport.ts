@@ -33,7 +33,7 @@ const decodeJson = Schema.decodeUnknownOption(Schema.fromJsonString(Schema.Unkno
 /** Converts a failure that did not come from the CA, such as a network error, to an `AcmeError`. */
 export const unavailable = (directory: string) => (cause: unknown): AcmeError.AcmeError => {
   const code = SystemError.codeOf(cause) ?? ""
-  const detail = AcmeError.clean(cause instanceof Error ? cause.message : String(cause)).split("; ", 1)[0] || code
+  const detail = AcmeError.clean(SystemError.messageOf(cause)).split("; ", 1)[0] || code
   const advice = /SELF_SIGNED|UNABLE_TO_(GET_ISSUER|VERIFY)/.test(code)
     ? "; to trust a private CA, pass its root certificate with --acme-ca"
     : ""

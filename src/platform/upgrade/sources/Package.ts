@@ -13,6 +13,7 @@ import * as Path from "node:path"
 import process from "node:process"
 import { pipeline } from "node:stream"
 import * as Zlib from "node:zlib"
+import * as SystemError from "../../../library/os/SystemError.ts"
 import { SourceError } from "../ReleaseSource.ts"
 
 /** A typical release is about 1 MB packed and 4 MB unpacked. */
@@ -222,6 +223,6 @@ export const readDirectory = (folder: string): Effect.Effect<Package, SourceErro
           ? `${folder} exceeds the limit of ${
             maxUnpacked / 1024 / 1024
           } MB or ${maxFiles} files: specify a directory that contains only the package`
-          : `${folder} could not be read: ${cause instanceof Error ? cause.message : String(cause)}`
+          : `${folder} could not be read: ${SystemError.messageOf(cause)}`
       )
   }).pipe(Effect.flatMap((files) => packageOf(files, folder)))

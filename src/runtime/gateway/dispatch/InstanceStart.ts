@@ -1,5 +1,6 @@
 /** Starts one instance for an `InstancePool`: fetches its bundle and secrets, and makes room for it if necessary. */
 import * as Clock from "../../../library/os/Clock.ts"
+import * as SystemError from "../../../library/os/SystemError.ts"
 import type { Route } from "../../../platform/domains/DomainRecord.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
@@ -72,7 +73,7 @@ const appRepairMs = 3000
 export const asStartError = (error: unknown): Executor.StartError =>
   Executor.isStartError(error)
     ? error
-    : new Executor.StartError({ reason: "crashed", message: error instanceof Error ? error.message : String(error) })
+    : new Executor.StartError({ reason: "crashed", message: SystemError.messageOf(error) })
 
 /** Retries once if the bundle was corrupt and could be repaired. */
 export const run = async (

@@ -7,6 +7,7 @@
 import type { FileHandle } from "node:fs/promises"
 import type { Lease, Release } from "../../../library/os/BufferLease.ts"
 import * as BufferPool from "../../../library/os/BufferPool.ts"
+import * as SystemError from "../../../library/os/SystemError.ts"
 import type { Spool } from "./Spool.ts"
 
 export interface Ends {
@@ -148,7 +149,7 @@ export class SpoolPipe {
       }
     } catch (error) {
       this.#hasDiskFailed = true
-      this.#spool.report(error instanceof Error ? error.message : String(error))
+      this.#spool.report(SystemError.messageOf(error))
     }
     this.#isWriting = false
     if (this.#isClosed) this.#closeFile()

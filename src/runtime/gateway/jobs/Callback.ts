@@ -2,6 +2,7 @@
  *
  * Redirects are never followed, because they could lead to a host that the function does not allow. */
 import { setTimeout as sleep } from "node:timers/promises"
+import * as SystemError from "../../../library/os/SystemError.ts"
 import type * as JobLink from "../../../platform/functions/protocol/JobLink.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as JobPolicy from "../../../platform/jobs/JobPolicy.ts"
@@ -51,7 +52,7 @@ const post = async (url: string, request: RequestInit): Promise<number | string>
     return response.status
   } catch (error) {
     const cause = error instanceof Error && error.cause instanceof Error ? error.cause : error
-    return cause instanceof Error ? cause.message : String(cause)
+    return SystemError.messageOf(cause)
   }
 }
 
