@@ -1,6 +1,5 @@
 /** Simulates election members with independent clocks, and checks safety at every step of the leader's work. */
 import * as Clock from "effect/Clock"
-import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import type * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
@@ -9,14 +8,13 @@ import * as References from "effect/References"
 import * as Leader from "../../../../src/library/cluster/Leader.ts"
 import * as Membership from "../../../../src/library/membership/Membership.ts"
 import { SimNet } from "../../../../src/testing/SimNet.ts"
+import { TestProcess } from "../../../../src/testing/TestProcess.ts"
 import { type Skew, World } from "../../../../src/testing/World.ts"
 
-export interface Process {
+export interface Process extends TestProcess {
   readonly name: string
   readonly ip: string
   readonly skew: Skew
-  state: "running" | "paused" | "ended"
-  held: Array<() => void>
   /** Set while its work is running. */
   active: number | undefined
   /** Steps since it resumed, or `Infinity` if it was never paused. */
@@ -87,17 +85,15 @@ export class LeaderWorld {
   ): Process {
     const ip = this.processes.get(name)?.ip ?? `10.0.0.${this.processes.size + 1}`
     const join = options.join ?? [...this.processes.values()].map((other) => other.ip).filter((other) => other !== ip)
-    const process: Process = {
+    const process: Process = Object.assign(new TestProcess(this.world), {
       name,
       ip,
       skew: options.skew ?? { rate: 1, offset: 0 },
-      state: "running",
-      held: [],
       active: undefined,
       steps: Infinity,
       fiber: undefined,
       leave: Effect.void
-    }
+    })
     this.processes.set(name, process)
     const layer = Leader.layerRun("report", (term) => this.work(process, term)).pipe(
       Layer.provide(this.options.leader(name)),
@@ -118,8 +114,7 @@ export class LeaderWorld {
   /** Simulates `kill -9`. */
   kill(name: string): void {
     const process = this.process(name)
-    process.state = "ended"
-    process.held = []
+    process.end()
     this.net.kill(process.ip)
   }
 
@@ -137,16 +132,15 @@ export class LeaderWorld {
   pause(name: string): void {
     const process = this.process(name)
     if (process.state !== "running") return
-    process.state = "paused"
+    process.pause()
     this.net.pause(process.ip)
   }
 
   resume(name: string): void {
     const process = this.process(name)
     if (process.state !== "paused") return
-    process.state = "running"
     process.steps = 0
-    for (const run of process.held.splice(0)) run()
+    process.resume()
     this.net.resume(process.ip)
   }
 
@@ -196,25 +190,8 @@ export class LeaderWorld {
 
   /** A process clock whose timers stop during a pause. Only its monotonic time drifts. */
   private clock(process: Process): Clock.Clock {
-    const gate = (run: () => void): void => {
-      if (process.state === "running") run()
-      else if (process.state === "paused") process.held.push(run)
-    }
     const wall = () => Math.floor(this.world.epoch + this.world.now + process.skew.offset)
-    return Object.assign(this.world.clock(process.skew), {
-      currentTimeMillisUnsafe: wall,
-      currentTimeMillis: Effect.sync(wall),
-      sleep: (duration: Duration.Duration) =>
-        Effect.callback<void>((resume) => {
-          const millis = Duration.toMillis(duration)
-          if (millis === Infinity) return
-          let due = true
-          const cancel = this.world.after(millis / process.skew.rate, () => gate(() => due && resume(Effect.void)))
-          return Effect.sync(() => {
-            due = false
-            cancel()
-          })
-        })
-    })
+    const clock = this.world.clock(process.skew, process.gate)
+    return Object.assign(clock, { currentTimeMillisUnsafe: wall, currentTimeMillis: Effect.sync(wall) })
   }
 }
