@@ -62,10 +62,12 @@ const attempt = <A>(directory: string, run: () => Promise<A>): Effect.Effect<A, 
       })
   })
 
-const create = (name: string, hasApp: boolean): Outcome => {
+const create = (name: string, hasApp: boolean, others: ReadonlyArray<string>): Outcome => {
   const settings = `${Formatter.formatJson(hasApp ? { name } : { name, main: "index.ts" }, { space: 2 })}\n`
   const contents = { ...hasApp ? {} : { "index.ts": handler }, "function.json": settings }
-  return { name, contents, summary: hasApp ? " for the existing app" : "" }
+  const notice = others.length === 0 ? "" : `\n\nNot translated: ${Table.clean(others.slice(0, 10).join(", "))}. ` +
+    "For a project in a subdirectory, run `shoal init` there."
+  return { name, contents, summary: (hasApp ? " for the existing app" : "") + notice }
 }
 
 const translate = Effect.fnUntraced(
@@ -128,7 +130,7 @@ export const init = Effect.fn("Init.init")(function*(flags: Flags) {
   // A starter function would be deployed in place of an app that is already there.
   const hasApp = isApp || names.some((file) => appMarkers.test(file))
   const { contents, details, name, summary } = first === undefined
-    ? create(nameOf(directory), hasApp)
+    ? create(nameOf(directory), hasApp, Platforms.findOthers(directory))
     : yield* translate(directory, hasApp, [first, ...others])
   for (const [file, text] of Object.entries(contents)) {
     yield* attempt(directory, () => writeFile(join(directory, file), text, { flag: "wx" }))

@@ -78,7 +78,8 @@ export class Draft {
     const built = this.findModule(path)
     const [, before, after] = /^(.*?)(?<![^/])\.?(?:dist|build|built|lib|out)\/(.+)$/.exec(path) ?? []
     if (built !== undefined || before === undefined || after === undefined) return built
-    const found = this.findModule(before, "src", after) ?? this.findModule(before, after)
+    const stem = after.replace(/\.[mc]?js$/, "")
+    const found = this.findModule(before, "src", stem) ?? this.findModule(before, stem)
     if (found !== undefined) this.note(source, `the build does not run, so ${found} takes the place of ${path}`)
     return found
   }
@@ -149,8 +150,11 @@ export class Draft {
     this.note(source, `${name} ${reason}. Set it with \`shoal secret set ${name}\`, or move it to "env"`)
   }
 
-  /** Raises a limit to what the most demanding handler needs. */
-  raise(source: string, name: keyof typeof limits, value: number): void {
+  /** Raises a limit to what the most demanding handler needs. Every platform gives a timeout in seconds. */
+  raise(source: string, name: keyof typeof limits, written: unknown): void {
+    if (written === undefined || written === null) return
+    const value = Number(Config.text(written)) * (name === "timeoutMs" ? 1000 : 1)
+    if (Number.isNaN(value)) return this.note(source, `"limits.${name}" is not set, because the limit is not a number`)
     const least = name === "memoryMb" ? Manifest.processMemoryMb : Manifest.defaults[name]
     if (!(value > (this.limits[name] ?? least))) return
     if (limits[name](value)) this.limits[name] = value

@@ -9,11 +9,12 @@ import type { Draft } from "./Draft.ts"
 const framework = "@google-cloud/functions-framework"
 
 export const translate = (draft: Draft): void => {
-  const entry = Entry.findIn(draft.directory) ?? Entry.resolveSource(draft.path("function")) ??
+  const { main, scripts = {} } = Packages.manifestOf(draft.directory)
+  const source = typeof main === "string" ? draft.findSource("package.json", main) : undefined
+  const entry = (source && draft.path(source)) ?? Entry.findIn(draft.directory) ?? Entry.resolveSource(draft.path("function")) ??
     Entry.findNested(draft.directory)
   if (entry === undefined) return draft.note("package.json", `names no module in "main" that exists. Build it first`)
   const file = FileTree.relativeTo(draft.directory, entry)
-  const { scripts = {} } = Packages.manifestOf(draft.directory)
   const others = ["Procfile", Platforms.googleScripts].flatMap((glob) => draft.glob(glob)).map((each) =>
     FileTree.read(draft.path(each)).toString()
   )

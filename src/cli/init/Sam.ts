@@ -123,8 +123,8 @@ const addFunction = (template: Template, name: string, resource: unknown): void 
     ...layers.map((each) => Config.table(Config.at(each, "Environment", "Variables")))
   )
   for (const [key, value] of Config.entries(variables)) draft.variable(source, key, resolve(template, value))
-  draft.raise(source, "timeoutMs", Number(resolve(template, settings["Timeout"])) * 1000)
-  draft.raise(source, "memoryMb", Number(resolve(template, settings["MemorySize"])))
+  draft.raise(source, "timeoutMs", resolve(template, settings["Timeout"]) ?? settings["Timeout"])
+  draft.raise(source, "memoryMb", resolve(template, settings["MemorySize"]) ?? settings["MemorySize"])
   for (const [key, event] of Config.entries(settings["Events"])) addEvent(template, `${source}.${key}`, handler, event)
   const url = settings["FunctionUrlConfig"]
   if (url !== undefined) {

@@ -23,8 +23,8 @@ const makeResolver = (draft: Draft, root: Config.Table, mode: "all" | "defaults"
   const lookUp = (reference: string, depth: number): unknown => {
     const [, single, double, plain] = /^(?:'(.*)'|"(.*)"|(\d+|true|false))$/s.exec(reference) ?? []
     if ((single ?? double ?? plain) !== undefined) return single ?? double ?? JSON.parse(plain ?? "")
+    if (/^(?:sls:|self:provider\.)stage$/.test(reference)) return Config.at(root, "provider", "stage") ?? "dev"
     if (reference.startsWith("self:")) return descend(root, reference.slice(5), depth)
-    if (reference === "sls:stage") return Config.at(root, "provider", "stage") ?? "dev"
     if (reference.startsWith("param:")) {
       const stage = Config.text(resolve(lookUp("sls:stage", depth), depth)) ?? "dev"
       return [stage, "default"].flatMap((each) => [["stages", each, "params"], ["params", each]])
@@ -45,7 +45,7 @@ const makeResolver = (draft: Draft, root: Config.Table, mode: "all" | "defaults"
       const hasDefault = /^(?:opt|self|param):/.test(reference) || (mode === "defaults" && reference.startsWith("env:"))
       if (!hasDefault && !readsFiles) return undefined
     }
-    return /^(?:opt:stage|self:provider\.stage)$/.test(expression) ? "dev" : undefined
+    return expression === "opt:stage" ? "dev" : undefined
   }
   const expand = (text: string, depth: number): unknown => {
     const match = depth < maxDepth && ++steps < maxSteps && text.length < 65_536 ? innermost.exec(text) : null
@@ -175,8 +175,8 @@ export const translate = (draft: Draft, file: string): void => {
     if (handler === undefined) continue
     const { environment, events, url } = Config.table(each)
     addVariables(draft, root, source, environment, Config.at(open(written[name]), "environment"))
-    draft.raise(source, "timeoutMs", Number(settings["timeout"]) * 1000)
-    draft.raise(source, "memoryMb", Number(settings["memorySize"]))
+    draft.raise(source, "timeoutMs", settings["timeout"])
+    draft.raise(source, "memoryMb", settings["memorySize"])
     for (const event of Config.list(events)) addEvent(draft, source, handler, event, provider)
     if (url) {
       Aws.addHttp(draft, source, handler, {

@@ -7,6 +7,7 @@ import * as Code from "../../platform/bundler/Code.ts"
 import * as FileTree from "../../platform/bundler/FileTree.ts"
 import * as Packages from "../../platform/bundler/Packages.ts"
 import * as Platforms from "../../platform/bundler/Platforms.ts"
+import * as Syntax from "../../platform/bundler/Syntax.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
 import { Draft } from "./Draft.ts"
 import * as Google from "./Google.ts"
@@ -42,7 +43,7 @@ const features: ReadonlyArray<readonly [use: RegExp, outcome: string]> = [
   [/\bnext_run\b/, "a scheduled run has no next_run"],
   [/\bcaches\.(?:default|open)\b/, "the Cache API stores nothing"],
   [
-    /\b(?:HTMLRewriter|DurableObject|WorkerEntrypoint|WebSocketPair|streamifyResponse|__STATIC_CONTENT\w*)\b/,
+    /\b(?:HTMLRewriter|DurableObject|WorkflowEntrypoint|WebSocketPair|streamifyResponse|__STATIC_CONTENT\w*)\b/,
     "$& is not provided"
   ],
   [
@@ -66,18 +67,27 @@ const inspectModule = (draft: Draft, { file, text }: Code.Source): void => {
   }
 }
 
+/** A Worker in the service worker format reads its variables from globals. */
+const globalsOf = ({ file, text }: Code.Source): ReadonlyArray<string> => {
+  const names = [...new Set(text.match(/\b[A-Z][A-Z\d_]{2,}\b/g))].filter((name) => !(name in globalThis))
+  const program = names.length === 0 ? undefined : Syntax.parse(text, file)
+  return program === undefined ? [] : Syntax.freeVariables(program, names)
+}
+
 /** Lists what the handlers need that the project's settings do not show. */
 const inspectCode = (draft: Draft): void => {
   const files = draft.routes.flatMap(({ blocked, file }) => file === undefined || blocked ? [] : draft.path(file))
   const [variables, missing] = [new Set<string>(), new Map<string, Set<string>>()]
+  const isWorker = draft.routes.some(({ type }) => type === "cloudflare")
   for (const module of Code.reachedFrom(files)) {
     const { file, packages, text } = module
     inspectModule(draft, module)
+    if (isWorker) for (const name of globalsOf(module)) variables.add(name)
     // Express reads this variable to decide whether clients see stack traces.
     if (packages.includes("express")) variables.add("NODE_ENV")
     for (
       const [, name = "", listed = ""] of text.matchAll(
-        /\benv(?:\??\.|\[["']|\.get\(["'])([A-Z][A-Z\d_]+)\b|\{([^{}]{1,500})\}\s*=\s*process\.env\b/g
+        /\benv(?:\??\.|\[["']|\.get\(["'])([A-Z][A-Z\d_]+)\b|\{([^{}]{1,500})\}\s*=\s*(?:\w+\.)?env\b(?![.(])/g
       )
     ) {
       for (const each of `${name},${listed}`.match(/(?<=^|,)\s*\w+/g) ?? []) variables.add(each.trim())

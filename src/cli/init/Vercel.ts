@@ -40,7 +40,7 @@ const addFunction = (draft: Draft, file: string, built = file): void => {
   draft.raise(
     file,
     "timeoutMs",
-    Number(Config.text(Config.at(valueOf("config"), "maxDuration") ?? valueOf("maxDuration"))) * 1000
+    Config.at(valueOf("config"), "maxDuration") ?? valueOf("maxDuration")
   )
 }
 
@@ -236,8 +236,8 @@ export const translate = (draft: Draft, marker: string): void => {
     draft.variable(`${file}: env`, name, Config.text(value)?.startsWith("@") === true ? undefined : Config.text(value))
   }
   for (const [glob, settings] of Config.entries(config["functions"])) {
-    draft.raise(file, "timeoutMs", Number(Config.at(settings, "maxDuration")) * 1000)
-    draft.raise(file, "memoryMb", Number(Config.at(settings, "memory")))
+    draft.raise(file, "timeoutMs", Config.at(settings, "maxDuration"))
+    draft.raise(file, "memoryMb", Config.at(settings, "memory"))
     draft.include(Config.texts(Config.at(settings, "includeFiles")))
     draft.skipOthers(`${file}: functions.${glob}`, settings, "maxDuration memory includeFiles")
   }

@@ -31,10 +31,11 @@ const noteOthers = (draft: Draft, source: string, config: Config.Table, handled:
     const names = bindingsOf(value).map((name) => `env.${name}`).join(", ")
     draft.note(source, `Shoal has no ${key}, so ${names} will be undefined`)
   }
+  if (Config.isSet(config["access"])) draft.block(`${source} expects Cloudflare Access to check its callers`)
   if (config["route"] ?? config["routes"]) {
     draft.note(source, `its routes are not applied. List its hosts under "domains"`)
   }
-  draft.skipOthers(source, config, [handled, "route", "routes", ...bound.map(([key]) => key)].join(" "))
+  draft.skipOthers(source, config, [handled, "access route routes", ...bound.map(([key]) => key)].join(" "))
 }
 
 const addAssets = (draft: Draft, file: string, config: Config.Table): void => {
@@ -60,6 +61,13 @@ const addAssets = (draft: Draft, file: string, config: Config.Table): void => {
   draft.skipOthers(`${file}: assets`, assets, "directory binding not_found_handling run_worker_first")
 }
 
+/** A bundler may give its output any name. */
+const findBundled = (draft: Draft, file: string, named: string): string | undefined => {
+  const found = /^(?:\.\/)?(?:dist|build|worker)\/[^/]+$/.test(named) ? draft.findModule("src/index") : undefined
+  if (found !== undefined) draft.note(file, `the build does not run, so ${found} takes the place of ${named}`)
+  return found
+}
+
 const addWorker = (draft: Draft, file: string, config: Config.Table): void => {
   const upload = Config.table(Config.at(config, "build", "upload"))
   const main = Config.text(config["main"]) ??
@@ -69,7 +77,7 @@ const addWorker = (draft: Draft, file: string, config: Config.Table): void => {
     ? Entry.findIn(draft.directory) ?? Entry.findNested(draft.directory)
     : undefined
   const named = Config.text(main) ?? (implied && FileTree.relativeTo(draft.directory, implied))
-  const module = named === undefined ? undefined : draft.findSource(file, named)
+  const module = named === undefined ? undefined : draft.findSource(file, named) ?? findBundled(draft, file, named)
   const first = Config.at(config, "assets", "run_worker_first")
   if (module === undefined) {
     if (Config.isSet(first)) draft.block(`the Worker in ${file} runs before the assets, but its module is missing`)
@@ -120,7 +128,8 @@ export const translate = (draft: Draft, file: string): void => {
       noteOthers(own, source, Config.table(settings), "name vars secrets workers_dev")
       // Wrangler keeps separate secrets for each environment, but the names of Shoal's are shared by the cluster.
       const suffix = `_${name.toUpperCase().replace(/\W/g, "_")}`
-      for (const { message } of own.notes) draft.note(source, message.replace(/(?<=secret set \w+)(?=`)/, suffix))
+      for (const reason of own.blockers) draft.block(reason)
+      for (const { message } of own.notes.filter((each) => each.source !== "function.json")) draft.note(source, message.replace(/(?<=secret set \w+)(?=`)/, suffix))
       const secrets = [...new Set([...draft.secrets, ...own.secrets])].filter((each) => !own.env.has(each))
         .map((each) => `${each}=@${each}${suffix}`)
       return [name, { env: Object.fromEntries(own.env), ...secrets.length > 0 && { secrets } }]

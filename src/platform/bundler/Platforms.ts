@@ -16,10 +16,11 @@ export interface Found {
 
 type Marker = readonly [glob: string, content?: RegExp]
 
+const vercelTools = /"(?:@vercel\/node|@now\/node|vercel)"\s*:|\b(?:vercel|now) dev\b/
 const faasProvider = /^\s+name:\s*["']?(?:open)?faas\b/m
 /** Matches a module that starts no server and has no default export, but exports a listener by another name. */
 const namedListener = new RegExp(
-  String.raw`^(?![^]*(?:\.listen\(|\bexport default\b|\bmodule\.exports\s*=))(?:[^]*\n)?` +
+  String.raw`^(?![^]*(?:\.listen\(|\bexport default\b|\bmodule\.exports\s*=))(?:[^]*[\n;] ?)?` +
     String.raw`(?:(?:module\.)?exports\.|export (?:const|(?:async )?function) )(?!handler\b|default\b|[A-Z]+\b)\w+` +
     String
       .raw`(?::[\w. ]{1,100})?\s*(?:=\s*(?:async\s*)?(?:function\s*\w*\s*)?)?\(\s*_?req\w*(?::[\w. ]{1,100})?,\s*res`
@@ -73,10 +74,18 @@ export const describe = (directory: string, id: Id): Found => {
   return { id, name: platforms[id][0], marker }
 }
 
-/** Many servers keep their own modules in `api` or `functions`, so those count only in a project that is not an app. */
+/** Many servers keep their own modules in `api` or `functions`, so in an app, those need other evidence. */
 export const find = (directory: string, { isApp }: { readonly isApp: boolean }): ReadonlyArray<Found> =>
   ids.map((id) => describe(directory, id)).filter(({ id, marker }) =>
     marker === "api"
-      ? !isApp && Fs.globSync("api/**/*.{js,mjs,cjs,ts}", { cwd: directory }).length > 0
+      ? (!isApp || matches(Path.join(directory, "package.json"), vercelTools)) && Fs.globSync("api/**/*.{js,mjs,cjs,ts}", { cwd: directory }).length > 0
       : marker !== "" && !(isApp && id === "netlify" && marker.startsWith("functions"))
   )
+
+/** Lists the files that suggest a function project where `find` recognizes none: a project in a subdirectory, or the
+ * configuration of a tool that is not translated. */
+export const findOthers = (directory: string): ReadonlyArray<string> => {
+  const known = "{wrangler.{json,jsonc,toml},serverless.{yml,yaml},netlify.toml,vercel.json,{template,stack}.{yml,yaml}}"
+  const exclude = (path: string): boolean => Path.basename(path) === "node_modules"
+  return Fs.globSync([`{,*/}${known}`, "{cdk,firebase,host}.json", "sst.config.ts"], { cwd: directory, exclude }).sort()
+}

@@ -34,6 +34,11 @@ const googleFramework = "@google-cloud/functions-framework"
 /** The part of `cloudflare:workers` that needs none of Cloudflare's services. */
 const workersModule = `export const env = process.env
 export const waitUntil = (work) => void Promise.resolve(work).catch(console.error)
+export class WorkerEntrypoint {
+  constructor(ctx, env) {
+    Object.assign(this, { ctx, env })
+  }
+}
 `
 
 let router: Promise<string> | undefined

@@ -181,6 +181,14 @@ describe("A project with routes", () => {
     assert.strictEqual(await app.text("POST /1/b/c", { body: "x" }), `200 ["ada",{"id":"1","rest":["b","c"]},"x"]`)
   })
 
+  it("creates a WorkerEntrypoint for each call", async () => {
+    const app = await start({ type: "cloudflare", env: { A: "1" } }, {
+      "index.js": `import { WorkerEntrypoint } from "cloudflare:workers"
+        export default class extends WorkerEntrypoint { fetch({ method }) { return new Response(method + this.env.A) } }`
+    })
+    assert.strictEqual(await app.text("/"), "200 GET1")
+  })
+
   it("gives a scheduled Netlify function a JSON body", async () => {
     const app = await start({ type: "netlify", routes: [{ schedule: "0 3 * * *", file: "a.js" }] }, {
       "a.js": "export default async (request) => Response.json(await request.json())"

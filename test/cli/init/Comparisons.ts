@@ -201,6 +201,10 @@ export const comparisons: Readonly<Record<string, Comparison>> = {
         listener(`raw: req.rawBody, path: req.path, type: req.get("Content-Type"), length: req.get("Content-Length")`)
       }`
     },
-    differences: []
+    differences: [[
+      "plain|query|nested|headers|delete",
+      "echo.body",
+      "Shoal follows Express 4, because older functions read req.body.name from a request without a body."
+    ]]
   }
 }

@@ -294,6 +294,21 @@ Resources:
       "no route: other"
     ],
     [
+      "an unbuilt Worker with a global variable",
+      {
+        "wrangler.json": { main: "dist/worker.mjs" },
+        "src/index.js": `const OWN = 1\naddEventListener("fetch", () => JSON.parse(API_URL + OWN + "TEXT"))`
+      },
+      "/* src/index.js",
+      "they read API_URL. Add"
+    ],
+    [
+      "a Vercel project that has a start script",
+      { "package.json": { scripts: { start: "vercel dev" } }, "api/a.js": listener },
+      "/api/a api/a.js",
+      "for Vercel"
+    ],
+    [
       "a Google function in an ES module",
       { "src/index.ts": "export const hi: Handler = async (req: Request, res) => {}" },
       "/* src/index.ts hi",
@@ -368,12 +383,20 @@ describe("shoal init", () => {
     { "api/a.js": listener, "middleware.ts": "export default () => {}" },
     { "vercel.json": { redirects: [{ source: "/", destination: "/in", missing: [{ type: "cookie", key: "a" }] }] } },
     { "netlify/edge-functions/login.js": "" },
+    { "wrangler.json": { assets: { directory: "." }, access: { dev: {} } } },
     { "netlify.toml": "", "_headers": "/*\n  Basic-Auth: a:b" },
     { "netlify.toml": `[[redirects]]\nfrom = "/*"\nto = "/:splat"\nconditions = { Role = ["admin"] }` },
     { "wrangler.json": { pages_build_output_dir: "." }, "functions/_middleware.js": "" }
   ])("blocks the deploy of a project that checks access with %j", async (files) => {
     const { directory } = await translate({ "index.html": "", ...files })
     assert.match(await Projects.failure(projects.bundle(directory)), /function\.json:\d+:3 blocks this deploy/)
+  })
+
+  it("names the projects that it does not translate, and a limit that it cannot read", async () => {
+    const { printed } = await translate({ "api-v1/serverless.yml": "", "firebase.json": "" })
+    assert.include(printed, "Not translated: api-v1/serverless.yml, firebase.json")
+    const functions = { a: { handler: "a.get", url: true, timeout: "${ssm:timeout}" } }
+    assert.include((await translate({ "a.js": lambda, "serverless.json": { functions } })).printed, "not a number")
   })
 
   it.effect("turns settings of any shape into a valid function.json", () =>

@@ -16,8 +16,9 @@ const parseBody = (headers: Headers, bytes: Buffer): unknown => {
 /** Returns the fields that the framework's parsers set, or undefined if the body is invalid. */
 export const bodyFields = ({ request: { headers } }: Adapter.Call, bytes: Buffer): object | undefined => {
   try {
+    const hasBody = bytes.length > 0 || (headers.has("content-length") && headers.has("content-type"))
     // `_body` keeps an app's own parsers from reading the body again.
-    return { body: parseBody(headers, bytes), ...bytes.length > 0 && { rawBody: bytes, _body: true } }
+    return { body: parseBody(headers, bytes), ...hasBody && { rawBody: bytes, _body: true } }
   } catch {
     return undefined
   }

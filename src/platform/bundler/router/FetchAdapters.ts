@@ -144,7 +144,19 @@ const pagesFunction = ({ module, route }: Adapter.Source, name: string): Adapter
   }
 }
 
-export const cloudflare: Adapter.Adapter = (source) => {
+/** Turns a `WorkerEntrypoint` class into the object that other Workers export. Each call gets its own instance. */
+const withoutClass = (source: Adapter.Source): Adapter.Source => {
+  const name = source.route.export ?? "default"
+  const exported = Adapter.exportOf(source.module, name)
+  const events = ["fetch", "scheduled"].filter((each) => Adapter.methodOf(Adapter.fieldOf(exported, "prototype"), each))
+  if (!Adapter.isFunction(exported) || events.length === 0) return source
+  const forward = (each: string): Adapter.Method => (event, env, context) =>
+    Adapter.methodOf(Reflect.construct(exported, [context, env]), each)?.(event)
+  return { ...source, module: { [name]: Object.fromEntries(events.map((each) => [each, forward(each)])) } }
+}
+
+export const cloudflare: Adapter.Adapter = (given) => {
+  const source = withoutClass(given)
   const { module, route } = source
   if (route.export?.startsWith("onRequest") === true) return pagesFunction(source, route.export)
   const handler = find(module, route.export) ?? (listeners.has("fetch") ? dispatchFetch : undefined)
