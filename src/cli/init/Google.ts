@@ -11,7 +11,8 @@ const framework = "@google-cloud/functions-framework"
 export const translate = (draft: Draft): void => {
   const { main, scripts = {} } = Packages.manifestOf(draft.directory)
   const source = typeof main === "string" ? draft.findSource("package.json", main) : undefined
-  const entry = (source && draft.path(source)) ?? Entry.findIn(draft.directory) ?? Entry.resolveSource(draft.path("function")) ??
+  const entry = (source && draft.path(source)) ?? Entry.findIn(draft.directory) ??
+    Entry.resolveSource(draft.path("function")) ??
     Entry.findNested(draft.directory)
   if (entry === undefined) return draft.note("package.json", `names no module in "main" that exists. Build it first`)
   const file = FileTree.relativeTo(draft.directory, entry)

@@ -82,7 +82,7 @@ const inspectCode = (draft: Draft): void => {
   for (const module of Code.reachedFrom(files)) {
     const { file, packages, text } = module
     inspectModule(draft, module)
-    if (isWorker) for (const name of globalsOf(module)) variables.add(name)
+    if (isWorker) { for (const name of globalsOf(module)) variables.add(name) }
     // Express reads this variable to decide whether clients see stack traces.
     if (packages.includes("express")) variables.add("NODE_ENV")
     for (

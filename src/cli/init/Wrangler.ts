@@ -129,7 +129,9 @@ export const translate = (draft: Draft, file: string): void => {
       // Wrangler keeps separate secrets for each environment, but the names of Shoal's are shared by the cluster.
       const suffix = `_${name.toUpperCase().replace(/\W/g, "_")}`
       for (const reason of own.blockers) draft.block(reason)
-      for (const { message } of own.notes.filter((each) => each.source !== "function.json")) draft.note(source, message.replace(/(?<=secret set \w+)(?=`)/, suffix))
+      for (const { message } of own.notes.filter((each) => each.source !== "function.json")) {
+        draft.note(source, message.replace(/(?<=secret set \w+)(?=`)/, suffix))
+      }
       const secrets = [...new Set([...draft.secrets, ...own.secrets])].filter((each) => !own.env.has(each))
         .map((each) => `${each}=@${each}${suffix}`)
       return [name, { env: Object.fromEntries(own.env), ...secrets.length > 0 && { secrets } }]

@@ -8,6 +8,7 @@ type Versions = Readonly<Record<string, string>>
 
 export interface Manifest {
   readonly type?: unknown
+  readonly main?: unknown
   readonly exports?: unknown
   readonly bin?: string | Versions
   readonly scripts?: Versions

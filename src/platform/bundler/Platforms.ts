@@ -78,14 +78,16 @@ export const describe = (directory: string, id: Id): Found => {
 export const find = (directory: string, { isApp }: { readonly isApp: boolean }): ReadonlyArray<Found> =>
   ids.map((id) => describe(directory, id)).filter(({ id, marker }) =>
     marker === "api"
-      ? (!isApp || matches(Path.join(directory, "package.json"), vercelTools)) && Fs.globSync("api/**/*.{js,mjs,cjs,ts}", { cwd: directory }).length > 0
+      ? (!isApp || matches(Path.join(directory, "package.json"), vercelTools)) &&
+        Fs.globSync("api/**/*.{js,mjs,cjs,ts}", { cwd: directory }).length > 0
       : marker !== "" && !(isApp && id === "netlify" && marker.startsWith("functions"))
   )
 
 /** Lists the files that suggest a function project where `find` recognizes none: a project in a subdirectory, or the
  * configuration of a tool that is not translated. */
 export const findOthers = (directory: string): ReadonlyArray<string> => {
-  const known = "{wrangler.{json,jsonc,toml},serverless.{yml,yaml},netlify.toml,vercel.json,{template,stack}.{yml,yaml}}"
+  const known =
+    "{wrangler.{json,jsonc,toml},serverless.{yml,yaml},netlify.toml,vercel.json,{template,stack}.{yml,yaml}}"
   const exclude = (path: string): boolean => Path.basename(path) === "node_modules"
   return Fs.globSync([`{,*/}${known}`, "{cdk,firebase,host}.json", "sst.config.ts"], { cwd: directory, exclude }).sort()
 }
