@@ -50,6 +50,8 @@ export interface HttpEvent {
   readonly type: "lambda" | "lambda-rest"
   /** Why not everyone may call it. */
   readonly blocked: string | undefined
+  /** The binary media types of a REST API. */
+  readonly binaryTypes?: unknown
 }
 
 export const addHttp = (draft: Draft, source: string, handler: Handler, event: HttpEvent): void => {
@@ -59,7 +61,10 @@ export const addHttp = (draft: Draft, source: string, handler: Handler, event: H
   if (!isAny && !Routing.methods.some((each) => each === method)) {
     return draft.note(source, `${method} ${path} is left out, because the method is not supported`)
   }
-  draft.route(source, { ...!isAny && { method }, path: pathOf(path), ...handler, type, ...blocked && { blocked } })
+  // CloudFormation writes a slash as `~1`.
+  const binaryTypes = Config.texts(event.binaryTypes).map((each) => each.replaceAll("~1", "/"))
+  const options = { ...binaryTypes.length > 0 && { binaryTypes }, ...blocked && { blocked } }
+  draft.route(source, { ...!isAny && { method }, path: pathOf(path), ...handler, type, ...options })
 }
 
 export const addSchedule = (draft: Draft, source: string, handler: Handler, expression: string, input: unknown) => {

@@ -8,18 +8,21 @@ import type { Draft } from "./Draft.ts"
 
 const framework = "@google-cloud/functions-framework"
 
-export const translate = (draft: Draft): void => {
-  const { main, scripts = {} } = Packages.manifestOf(draft.directory)
+/** Finds the main module. A project that builds each function on its own has one module for each instead. */
+const findEntries = (draft: Draft): ReadonlyArray<string> => {
+  const { main } = Packages.manifestOf(draft.directory)
   const source = typeof main === "string" ? draft.findSource("package.json", main) : undefined
-  const entry = (source && draft.path(source)) ?? Entry.findIn(draft.directory) ??
-    Entry.resolveSource(draft.path("function")) ??
+  const found = Entry.findIn(draft.directory) ?? Entry.resolveSource(draft.path("function")) ??
     Entry.findNested(draft.directory)
-  if (entry === undefined) return draft.note("package.json", `names no module in "main" that exists. Build it first`)
-  const file = FileTree.relativeTo(draft.directory, entry)
-  const others = ["Procfile", Platforms.googleScripts].flatMap((glob) => draft.glob(glob)).map((each) =>
-    FileTree.read(draft.path(each)).toString()
+  const entry = source ?? (found && FileTree.relativeTo(draft.directory, found))
+  return entry !== undefined ? [entry] : draft.glob("{src,functions}/{,*/,*/*/}*.{js,mjs,ts}").filter((file) =>
+    !/\.(?:test|spec|d)\./.test(file) && Code.read(draft.path(file)).text.includes(framework)
   )
-  const commands = [...Object.values(scripts), ...others].join("\n")
+}
+
+/** Returns the names of a module's HTTP functions. `commands` are the project's scripts. */
+const functionsOf = (draft: Draft, file: string, commands: string): ReadonlyArray<string> => {
+  const entry = draft.path(file)
   const registered = Code.reachedFrom([entry]).filter(({ packages }) => packages.includes(framework))
     .flatMap((
       { text }
@@ -43,18 +46,23 @@ export const translate = (draft: Draft): void => {
   if (rest.length > 0) {
     draft.note(file, `these do not look like HTTP functions, so they get no route: ${rest.join(", ")}`)
   }
+  return names
+}
+
+export const translate = (draft: Draft): void => {
+  const entries = findEntries(draft)
+  const [first] = entries
+  if (first === undefined) return draft.note("package.json", `names no module in "main" that exists. Build it first`)
+  const others = ["Procfile", Platforms.googleScripts].flatMap((glob) => draft.glob(glob))
+    .map((each) => FileTree.read(draft.path(each)).toString())
+  const commands = [...Object.values(Packages.manifestOf(draft.directory).scripts ?? {}), ...others].join("\n")
+  const files = new Map(entries.flatMap((file) => functionsOf(draft, file, commands).map((name) => [name, file])))
   const blocked = /--no-allow-unauthenticated/.test(commands) && { blocked: "on Google Cloud, IAM checks its callers" }
-  for (const name of names) {
-    draft.route(file, {
-      path: names.length === 1 ? "/*" : `/${name}/*`,
-      file,
-      export: name,
-      type: "google",
-      ...blocked
-    })
+  for (const [name, file] of files) {
+    draft.route(file, { path: files.size === 1 ? "/*" : `/${name}/*`, file, export: name, type: "google", ...blocked })
   }
   if (!/--(?:no-)?allow-unauthenticated/.test(commands)) {
-    draft.note(file, "Google Cloud may have required callers to authenticate with IAM. Here, every route is public")
+    draft.note(first, "Google Cloud may have required callers to authenticate with IAM. Here, every route is public")
   }
   if (/--(?:(?:set|update)-(?:env-vars|secrets)|env-vars-file)/.test(commands)) {
     draft.note("package.json", `the variables that gcloud sets are not applied. Add them to "env" or "secrets"`)

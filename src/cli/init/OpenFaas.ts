@@ -35,7 +35,7 @@ export const translate = (draft: Draft, file: string): void => {
       draft.note(source, `is left out, because it uses ${lang}, and not a template such as node22`)
       continue
     }
-    const module = draft.findModule(folder, "handler")
+    const module = draft.findModule(folder, "handler.js") ?? draft.findModule(folder, "handler")
     if (module === undefined) {
       draft.note(source, `is left out, because the project has no ${folder}/handler.js`)
       continue

@@ -120,7 +120,8 @@ const addEvent = (draft: Draft, source: string, handler: Aws.Handler, event: unk
     method,
     path,
     type: isRest ? "lambda-rest" : "lambda",
-    blocked: restrictionOf(settings)
+    blocked: restrictionOf(settings),
+    binaryTypes: kind === "http" ? Config.at(provider, "apiGateway", "binaryMediaTypes") : undefined
   })
   addCors(draft, source, path, settings["cors"])
   draft.skipOthers(`${source}.${kind}`, settings, "method path cors authorizer private integration documentation")
@@ -190,7 +191,8 @@ export const translate = (draft: Draft, file: string): void => {
     draft.skipOthers(source, each, "handler runtime environment events url timeout memorySize name description package")
   }
   const known = "name runtime stage region environment timeout memorySize httpApi profile lambdaHashingVersion"
-  draft.skipOthers(`${file}: provider`, provider, known)
+  draft.skipOthers(`${file}: provider`, provider, `${known} apiGateway`)
+  draft.skipOthers(`${file}: provider.apiGateway`, provider["apiGateway"], "binaryMediaTypes")
   Aws.noteResources(
     draft,
     file,

@@ -19,6 +19,7 @@ const presets = [
   ["vite", "dist", false]
 ] as const
 const servers = ["next", "nuxt", "@sveltejs/kit", "@remix-run/node", "@react-router/dev"]
+const backends = ["express", "hono", "fastify", "koa", "elysia", "h3", "@nestjs/core"]
 
 const isModule = (file: string): boolean => Entry.sources.some((end) => file.endsWith(end)) && !/\.d\.\w+$/.test(file)
 
@@ -197,6 +198,21 @@ const addBuilds = (draft: Draft, source: string, builds: ReadonlyArray<unknown>)
   if (draft.fields.static === ".") draft.note(source, "the whole project is public, apart from its server code")
 }
 
+/** Vercel finds a server framework's app by the name of its file, and ignores the start script. */
+const addApp = (draft: Draft): void => {
+  const { dependencies, devDependencies } = Packages.manifestOf(draft.directory)
+  if ([...servers, ...presets.map(([name]) => name)].some((name) => name in { ...dependencies, ...devDependencies })) return
+  const usesFramework = (file: string): boolean =>
+    Code.reachedFrom([draft.path(file)]).some(({ packages }) => packages.some((name) => backends.includes(name)))
+  const isApp = (file: string): boolean => {
+    const { names, text } = Code.read(draft.path(file))
+    return (names.includes("default") || /\.listen\(/.test(text)) && usesFramework(file)
+  }
+  const file = ["index", "server", "app", "src/index", "src/server", "src/main", "src/app"]
+    .flatMap((name) => draft.glob(`${name}.{js,mjs,cjs,ts,mts}`)).find(isApp)
+  if (file !== undefined) draft.route(file, { path: "/*", file, type: "vercel" })
+}
+
 const addSite = (draft: Draft, file: string, config: Config.Table): void => {
   const { dependencies, devDependencies } = Packages.manifestOf(draft.directory)
   const uses = (name: string): boolean =>
@@ -221,6 +237,7 @@ export const translate = (draft: Draft, marker: string): void => {
   if (Config.isSet(config["builds"])) addBuilds(draft, `${file}: builds`, Config.list(config["builds"]))
   else {
     for (const each of draft.glob("api/**")) if (!/\/[_.]/.test(each)) addFunction(draft, each)
+    if (draft.routes.length === 0 && config["framework"] !== null && config["outputDirectory"] === undefined) addApp(draft)
     addSite(draft, file, config)
   }
   // A framework runs its own middleware.

@@ -152,6 +152,10 @@ const Route = Schema.Struct({
   file: field(Text, "The handler's module."),
   export: field(Text, "The handler's export.", undefined, { text: "the top-level `export`" }),
   type: field(HandlerType, "The handler's type.", undefined, { text: "the top-level `type`, or `fetch`" }),
+  binaryTypes: field(
+    Schema.Array(Text),
+    "The media types, such as `image/*`, whose bodies a `lambda-rest` handler always gets in base64."
+  ),
   overridesFiles: field(
     Schema.Boolean,
     "Takes precedence over [static files](routes.md#static-files).",

@@ -121,12 +121,12 @@ const adapterOf = (directory: string, source: string, type: Routing.HandlerType)
 const entryCode = (directory: string, routes: ReadonlyArray<Resolved>, pages: object | undefined): string => {
   const runPaths = Routing.runPaths(routes)
   const lines = routes.map((route, at) => {
-    const { blocked, export: name, file = "", input, label, overridesFiles, path, source, type } = route
+    const { binaryTypes, blocked, export: name, file = "", input, label, overridesFiles, path, source, type } = route
     const data = { label, methods: Routing.methodsOf(route), path, runPath: runPaths[at], file, export: name, input }
     const code = blocked !== undefined || source === undefined
       ? ""
       : `, code: { adapter: ${adapterOf(directory, source, type)}, load: () => ${importOf(directory, source)} }`
-    return `  { ...${JSON.stringify({ ...data, overridesFiles })}${code} }`
+    return `  { ...${JSON.stringify({ ...data, binaryTypes, overridesFiles })}${code} }`
   })
   const uses = (...types: ReadonlyArray<Routing.HandlerType>): boolean =>
     routes.some(({ type }) => types.includes(type))

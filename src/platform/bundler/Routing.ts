@@ -25,6 +25,7 @@ export interface Route {
   readonly file?: string
   readonly export?: string
   readonly type?: HandlerType
+  readonly binaryTypes?: ReadonlyArray<string>
   readonly overridesFiles?: boolean
   readonly blocked?: string
 }

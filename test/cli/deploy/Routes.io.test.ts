@@ -189,6 +189,26 @@ describe("A project with routes", () => {
     assert.strictEqual(await app.text("/"), "200 GET1")
   })
 
+  it("encodes the bodies that a REST API lists as binary", async () => {
+    const directory = projects.write({
+      "serverless.json": {
+        provider: { apiGateway: { binaryMediaTypes: ["text/*"] } },
+        functions: { a: { handler: "a.post", events: [{ http: "POST a" }] } }
+      },
+      "a.js": "exports.post = async ({ body }) => ({ statusCode: 200, body })"
+    })
+    await projects.init(directory)
+    const app = await projects.start(directory)
+    assert.strictEqual(await app.text("POST /a", { headers: { "content-type": "text/csv" }, body: "é" }), "200 w6k=")
+    assert.strictEqual(await app.text("POST /a", json), `200 {"a":1}`)
+  })
+
+  it("names the route whose module fails to load", async () => {
+    const started = start({ routes: [{ path: "/a", file: "a.js" }] }, { "a.js": `throw new Error("no key")` })
+    assert.include(await Projects.failure(started), "no key")
+    assert.include((await projects.log.find("failed to load")).text, "route ANY /a failed to load a.js")
+  })
+
   it("gives a scheduled Netlify function a JSON body", async () => {
     const app = await start({ type: "netlify", routes: [{ schedule: "0 3 * * *", file: "a.js" }] }, {
       "a.js": "export default async (request) => Response.json(await request.json())"

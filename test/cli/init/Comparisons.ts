@@ -161,7 +161,7 @@ export const comparisons: Readonly<Record<string, Comparison>> = {
       [
         "upload",
         "echo.body echo.isBase64Encoded",
-        "Shoal has no list of binary types, and encodes only invalid UTF-8."
+        "This API lists no binary types, so Shoal encodes only invalid UTF-8."
       ],
       ["reply-throw", "status", "Shoal answers 500 for a handler's error, and 502 only if its instance fails."]
     ]

@@ -309,6 +309,25 @@ Resources:
       "for Vercel"
     ],
     [
+      "a Google function in a directory of its own",
+      {
+        "package.json": { dependencies: { "@google-cloud/functions-framework": "5" } },
+        "src/hi/index.ts": `import { http } from "@google-cloud/functions-framework"\nhttp("hi", () => {})`
+      },
+      "/* src/hi/index.ts hi",
+      "IAM"
+    ],
+    [
+      "an app that Vercel finds by its name",
+      {
+        "vercel.json": {},
+        "package.json": { scripts: { start: "bun dist/index.js" } },
+        "index.ts": `import { Hono } from "hono"\nexport default new Hono()`
+      },
+      "/* index.ts",
+      "index.ts (vercel)"
+    ],
+    [
       "a Google function in an ES module",
       { "src/index.ts": "export const hi: Handler = async (req: Request, res) => {}" },
       "/* src/index.ts hi",

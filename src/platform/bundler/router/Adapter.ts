@@ -42,6 +42,8 @@ export interface Route {
   readonly export?: string | undefined
   /** The event for a Lambda handler's scheduled runs. */
   readonly input?: unknown
+  /** The media types that a REST API encodes. */
+  readonly binaryTypes?: ReadonlyArray<string> | undefined
 }
 
 export interface Source {

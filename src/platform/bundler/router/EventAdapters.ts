@@ -98,11 +98,19 @@ export const lambda: Adapter.Adapter = (source) => {
   )
 }
 
+const isListed = ({ binaryTypes = [] }: Adapter.Route, { request }: Adapter.Call): boolean => {
+  const type = Adapter.mediaTypeOf(request.headers)
+  return binaryTypes.some((each) => ["*/*", type, type.replace(/\/.*/, "/*")].includes(each.toLowerCase()))
+}
+
 /** A REST API does not decode path parameters. */
 export const lambdaRest: Adapter.Adapter = (source) =>
   adapt(
     source,
-    (call, request, body) => LambdaPayload.restEventOf(request, body, routeOf(source.route, call, call.rawParams)),
+    (call, request, body) => ({
+      ...LambdaPayload.restEventOf(request, body, routeOf(source.route, call, call.rawParams)),
+      ...body.length > 0 && isListed(source.route, call) && { body: body.toString("base64"), isBase64Encoded: true }
+    }),
     { defaultType: "application/json", takesRuns: true }
   )
 

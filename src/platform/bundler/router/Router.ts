@@ -37,7 +37,14 @@ const load = async (routes: ReadonlyArray<Route>): Promise<ReadonlyArray<Loaded>
   for (const route of routes) {
     const server = servers.get(route.file) ?? Servers.watch()
     if (route.code !== undefined) servers.set(route.file, server)
-    const module = await route.code?.load()
+    const module = await route.code?.load().catch((error: unknown) => {
+      // The error itself keeps its source location.
+      console.error(
+        `${route.label} failed to load ${route.file}, and all routes start together. ` +
+          `Fix it, or add "blocked" to that route in function.json to deploy the others`
+      )
+      throw error
+    })
     const handler = route.code === undefined ? blocked : await route.code.adapter({ route, module, server })
     if (handler === undefined) {
       const wanted = route.export === undefined ? "no such handler" : `no such handler named "${route.export}"`
