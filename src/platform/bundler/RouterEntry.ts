@@ -135,6 +135,7 @@ const entryCode = (directory: string, routes: ReadonlyArray<Resolved>, pages: ob
     `import * as Router from "./${routerName}"`,
     uses("cloudflare") && "Router.prepareCloudflare()",
     uses("netlify") && "Router.prepareNetlify()",
+    routes.some(({ type }) => type !== "fetch" && type !== "node") && "Router.restore()",
     "Router.intercept()",
     `const pages = ${pages && `Router.pages({ ...${JSON.stringify(pages)}, directory: ${location} })`}`,
     `export default await Router.make([\n${lines.join(",\n")}\n], pages)\n`

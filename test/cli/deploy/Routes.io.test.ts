@@ -203,6 +203,14 @@ describe("A project with routes", () => {
     assert.strictEqual(await app.text("POST /a", json), `200 {"a":1}`)
   })
 
+  it("loads packages that use the APIs of older versions of Node.js", async () => {
+    const app = await start({ type: "vercel" }, {
+      "index.js": `const { equal } = require("buffer").SlowBuffer.prototype
+        module.exports = (req, res) => res.json(require("util").isString(req.url))`
+    })
+    assert.strictEqual(await app.text("/"), "200 true")
+  })
+
   it("names the route whose module fails to load", async () => {
     const started = start({ routes: [{ path: "/a", file: "a.js" }] }, { "a.js": `throw new Error("no key")` })
     assert.include(await Projects.failure(started), "no key")

@@ -29,22 +29,6 @@ const scheduledEvent = ({ context, run }: Adapter.Call): object => ({
   detail: {}
 })
 
-/** Node.js 24 removed this field. Without it, older packages that run Express on Lambda drop every response header. */
-const restoreHeadersField = (): void => {
-  const { prototype } = process.getBuiltinModule("node:http").OutgoingMessage
-  if (Object.hasOwn(prototype, "_headers")) return
-  Object.defineProperty(prototype, "_headers", {
-    configurable: true,
-    get(this: typeof prototype) {
-      return this.getHeaders()
-    },
-    set(this: typeof prototype, fields: Record<string, string> | null) {
-      for (const name of this.getHeaderNames()) this.removeHeader(name)
-      for (const [name, value] of Object.entries(fields ?? {})) this.setHeader(name, value)
-    }
-  })
-}
-
 const adapt = (
   { module, route }: Adapter.Source,
   makeEvent: MakeEvent,
@@ -52,7 +36,6 @@ const adapt = (
 ): Adapter.Handler | undefined => {
   const handler = Adapter.exportOf(module, route.export ?? "handler")
   if (!Adapter.isFunction(handler)) return undefined
-  restoreHeadersField()
   const name = route.file.replace(/\.\w+$/, "").replace(/\W+/g, "-")
   return async (call) => {
     const { context: { callId, client }, request: { headers, method }, url } = call

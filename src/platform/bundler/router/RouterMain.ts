@@ -4,5 +4,6 @@ export { lambda, lambdaRest, openFaas, openFaasClassic } from "./EventAdapters.t
 export { cloudflare, fetch, netlify, prepareCloudflare, prepareNetlify } from "./FetchAdapters.ts"
 export { google, googleBuiltIn, node, vercel } from "./NodeAdapters.ts"
 export { make as pages } from "./Pages.ts"
+export { restore } from "./RemovedApis.ts"
 export { make } from "./Router.ts"
 export { intercept } from "./Servers.ts"
