@@ -15,9 +15,11 @@ const findEntries = (draft: Draft): ReadonlyArray<string> => {
   const found = Entry.findIn(draft.directory) ?? Entry.resolveSource(draft.path("function")) ??
     Entry.findNested(draft.directory)
   const entry = source ?? (found && FileTree.relativeTo(draft.directory, found))
-  return entry !== undefined ? [entry] : draft.glob("{src,functions}/{,*/,*/*/}*.{js,mjs,ts}").filter((file) =>
-    !/\.(?:test|spec|d)\./.test(file) && Code.read(draft.path(file)).text.includes(framework)
-  )
+  return entry !== undefined ?
+    [entry] :
+    draft.glob("{src,functions}/{,*/,*/*/}*.{js,mjs,ts}").filter((file) =>
+      !/\.(?:test|spec|d)\./.test(file) && Code.read(draft.path(file)).text.includes(framework)
+    )
 }
 
 /** Returns the names of a module's HTTP functions. `commands` are the project's scripts. */

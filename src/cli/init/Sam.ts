@@ -100,10 +100,20 @@ const addEvent = (template: Template, source: string, handler: Aws.Handler, even
     return draft.note(source, "is left out, because its path or method cannot be resolved")
   }
   const isRest = kind === "Api" || Number(settings["PayloadFormatVersion"]) === 1
-  Aws.addHttp(draft, source, handler, { method, path, type: isRest ? "lambda-rest" : "lambda", blocked, binaryTypes: api?.["BinaryMediaTypes"] })
+  Aws.addHttp(draft, source, handler, {
+    method,
+    path,
+    type: isRest ? "lambda-rest" : "lambda",
+    blocked,
+    binaryTypes: api?.["BinaryMediaTypes"]
+  })
   addCors(template, source, path, api?.["Cors"] ?? api?.["CorsConfiguration"])
   draft.skipOthers(source, settings, "Path Method RestApiId ApiId Auth PayloadFormatVersion")
-  draft.skipOthers(`${template.file}: ${kind}`, api, "Auth BinaryMediaTypes Cors CorsConfiguration Name StageName Description Tags")
+  draft.skipOthers(
+    `${template.file}: ${kind}`,
+    api,
+    "Auth BinaryMediaTypes Cors CorsConfiguration Name StageName Description Tags"
+  )
 }
 
 const addFunction = (template: Template, name: string, resource: unknown): void => {

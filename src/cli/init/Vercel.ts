@@ -201,7 +201,9 @@ const addBuilds = (draft: Draft, source: string, builds: ReadonlyArray<unknown>)
 /** Vercel finds a server framework's app by the name of its file, and ignores the start script. */
 const addApp = (draft: Draft): void => {
   const { dependencies, devDependencies } = Packages.manifestOf(draft.directory)
-  if ([...servers, ...presets.map(([name]) => name)].some((name) => name in { ...dependencies, ...devDependencies })) return
+  if ([...servers, ...presets.map(([name]) => name)].some((name) => name in { ...dependencies, ...devDependencies })) {
+    return
+  }
   const usesFramework = (file: string): boolean =>
     Code.reachedFrom([draft.path(file)]).some(({ packages }) => packages.some((name) => backends.includes(name)))
   const isApp = (file: string): boolean => {
@@ -237,7 +239,9 @@ export const translate = (draft: Draft, marker: string): void => {
   if (Config.isSet(config["builds"])) addBuilds(draft, `${file}: builds`, Config.list(config["builds"]))
   else {
     for (const each of draft.glob("api/**")) if (!/\/[_.]/.test(each)) addFunction(draft, each)
-    if (draft.routes.length === 0 && config["framework"] !== null && config["outputDirectory"] === undefined) addApp(draft)
+    if (draft.routes.length === 0 && config["framework"] !== null && config["outputDirectory"] === undefined) {
+      addApp(draft)
+    }
     addSite(draft, file, config)
   }
   // A framework runs its own middleware.

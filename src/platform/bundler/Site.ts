@@ -41,9 +41,9 @@ const describeLoop = (loop: ReadonlyArray<string>): string =>
 /** Finds what was meant as a placeholder, but only matches its own text. */
 const findLiteral = ({ pattern: { names, text }, target }: SiteRedirects.Redirect): string | undefined =>
   // In `/wiki/Help:Contents /docs/Help:Contents`, both colons are text. `chooseSyntax` reports `/:name.html`.
-  [...text.replace(/\/:\w+(?:\.\w+)+(?=\/|$)/g, "/").matchAll(/(\w*)(:[a-z]\w*)/gi)].find(([word, prefix, token = ""]) =>
-    !names.includes(token.slice(1)) && (prefix === "" || (target.includes(token) && !target.includes(word)))
-  )?.[2]
+  [...text.replace(/\/:\w+(?:\.\w+)+(?=\/|$)/g, "/").matchAll(/(\w*)(:[a-z]\w*)/gi)].find((
+    [word, prefix, token = ""]
+  ) => !names.includes(token.slice(1)) && (prefix === "" || (target.includes(token) && !target.includes(word))))?.[2]
 
 /** Rejects redirect loops, and returns the rules that never apply, because their target is missing or a file shadows them. */
 const checkRedirects = (
