@@ -88,12 +88,10 @@ export const upload = Effect.fn("Upload.upload")(
   function*(server: URL, { assets, code, needsAssets }: Artifact, onProgress: OnProgress = () => {}) {
     if (assets === undefined) return { code, uploaded: 0 }
     if (assets.newFeature !== undefined) yield* OldNodes.reject(server, assets.newFeature, FeatureLevel.v2)
-    if (assets.optionalFeature !== undefined) {
-      yield* Effect.catch(
-        OldNodes.reject(server, assets.optionalFeature, assets.optionalLevel ?? FeatureLevel.v2),
-        ({ message }) => DeployReport.warn(message)
-      )
-    }
+    const warnOfOldNodes = (feature: string, level: FeatureLevel.FeatureLevel) =>
+      Effect.catch(OldNodes.reject(server, feature, level), ({ message }) => DeployReport.warn(message))
+    if (assets.optionalFeature !== undefined) yield* warnOfOldNodes(assets.optionalFeature, FeatureLevel.v2)
+    if (assets.hasExtensionRules === true) yield* warnOfOldNodes("a rule such as /:name.html", FeatureLevel.v4)
     const request = missingRequest(assets.sizes.keys())
     const reply = yield* Effect.raceFirst(Client.call(server, request, transferTimeout), watch(server))
     const refused = findRejection(reply)

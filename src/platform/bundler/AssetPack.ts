@@ -7,7 +7,6 @@
  * A large app is never held in memory. Its parts are read when they are uploaded, and `HashCache` remembers what was
  * learned about unchanged files. */
 import { hash } from "node:crypto"
-import type { FeatureLevel } from "../../library/cluster/state/FeatureLevel.ts"
 import * as AssetIndex from "../functions/AssetIndex.ts"
 import { fileError } from "./Diagnostic.ts"
 import { HashCache } from "./HashCache.ts"
@@ -28,10 +27,10 @@ export interface AssetPack {
   readonly bytes: number
   /** Names the feature that makes the pack need feature level 2, if there is one. */
   readonly newFeature?: string | undefined
-  /** Names a feature that nodes below `optionalLevel` ignore, although they can run the pack. */
+  /** Names a feature that nodes below feature level 2 ignore, although they can run the pack. */
   readonly optionalFeature?: string | undefined
-  /** Default: feature level 2. */
-  readonly optionalLevel?: FeatureLevel | undefined
+  /** Whether the rules have a placeholder before an extension, which nodes below feature level 4 take for text. */
+  readonly hasExtensionRules?: boolean | undefined
 }
 
 /** A small file, or a section of a large one. */

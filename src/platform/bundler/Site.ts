@@ -1,6 +1,5 @@
 /** Packs a static site. Its `_redirects` and `_headers` files are checked, and stored as settings instead of as pages. */
 import * as Path from "node:path"
-import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as TextFile from "../../library/os/TextFile.ts"
 import * as SiteIndex from "../functions/SiteIndex.ts"
 import * as SitePattern from "../functions/SitePattern.ts"
@@ -224,8 +223,7 @@ export const pack = (
       files: listing.length,
       bytes,
       ...(hasRules && { optionalFeature: "applying _redirects and _headers" }),
-      ...(texts.extensions === true &&
-        { optionalFeature: "applying rules with placeholders such as /:name.html", optionalLevel: FeatureLevel.v4 })
+      ...(texts.extensions === true && { hasExtensionRules: true })
     },
     notices
   }

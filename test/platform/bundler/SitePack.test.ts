@@ -72,10 +72,10 @@ describe("packing a site", () => {
     const settingsOf = (rules: string) => {
       const { assets, notices } = withRules(rules)
       const { extensions } = JSON.parse(String(Project.filesOf({ assets })[".shoal-site.json"]))
-      return [extensions, assets.optionalLevel?.since, notices.join("\n") || undefined]
+      return [extensions, assets.hasExtensionRules, notices.join("\n") || undefined]
     }
     assert.deepStrictEqual(settingsOf("/:slug /docs/ 302"), [undefined, undefined, undefined])
-    assert.deepStrictEqual(settingsOf("/posts/:slug.html /docs/ 302"), [true, "0.6.0", undefined])
+    assert.deepStrictEqual(settingsOf("/posts/:slug.html /docs/ 302"), [true, true, undefined])
     const [extensions, , notice] = settingsOf("/:slug.html /gone.html")
     assert.isUndefined(extensions)
     assert.match(notice, /^.*would make a redirect loop: \/example\.html -> \/gone\.html -> \/gone\.html$/)

@@ -1,7 +1,7 @@
 /** Calls the handlers that take `(req, res)`: plain listeners and apps, Vercel Functions, and Google's functions. */
 import type * as Http from "node:http"
 import * as Adapter from "./Adapter.ts"
-import * as ExpressHelpers from "./ExpressHelpers.ts"
+import * as ExpressSubset from "./ExpressSubset.ts"
 import * as FetchAdapters from "./FetchAdapters.ts"
 import * as NodeBridge from "./NodeBridge.ts"
 
@@ -70,7 +70,7 @@ export const googleBuiltIn: Adapter.Adapter = ({ module, route }) => {
   // An app brings its own helpers.
   const isApp = Adapter.methodOf(handler, "listen") !== undefined
   return async (call) => {
-    const fields = ExpressHelpers.bodyFields(call, await Adapter.bodyOf(call.request))
+    const fields = ExpressSubset.bodyFields(call, await Adapter.bodyOf(call.request))
     if (fields === undefined) return new Response("Invalid JSON\n", { status: 400 })
     const message = { ...messageOf(call, Adapter.pathWithin(route, call.url)), body: null }
     return NodeBridge.send(call, message, async (request, response) => {
@@ -78,8 +78,8 @@ export const googleBuiltIn: Adapter.Adapter = ({ module, route }) => {
       await process.getBuiltinModule("node:stream/promises").finished(request.resume())
       const length = call.request.headers.get("content-length")
       if (length !== null) request.headers["content-length"] = length
-      Object.assign(request, fields, isApp ? {} : ExpressHelpers.requestHelpers(call, request))
-      return handler(request, Object.assign(response, isApp ? {} : ExpressHelpers.responseHelpers(response)))
+      Object.assign(request, fields, isApp ? {} : ExpressSubset.requestHelpers(call, request))
+      return handler(request, Object.assign(response, isApp ? {} : ExpressSubset.responseHelpers(response)))
     })
   }
 }
