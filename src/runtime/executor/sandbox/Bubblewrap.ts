@@ -8,6 +8,7 @@ import process from "node:process"
 import { promisify } from "node:util"
 import type { Isolation } from "../../../platform/functions/protocol/Isolation.ts"
 import * as Cgroup from "./Cgroup.ts"
+import * as NameFiles from "./NameFiles.ts"
 import * as NamespaceFilter from "./NamespaceFilter.ts"
 import { type Command, type Profile, Sandbox } from "./Sandbox.ts"
 import * as SystemMounts from "./SystemMounts.ts"
@@ -113,6 +114,7 @@ export const probe = async ({ cgroup, dataDir, grants, hidden }: Isolation): Pro
     isLegacy ? [] : ["--disable-userns", "--size", String(sharedMemoryBytes), "--tmpfs", "/dev/shm"],
     ["--remount-ro", "/dev"],
     ["--ro-bind", writePasswd(cache), "/etc/passwd"],
+    NameFiles.follow(cache),
     // Clients look for a granted socket under either name.
     ["--dir", "/run", "--symlink", "../run", "/var/run"],
     system

@@ -41,6 +41,11 @@ export class Cgroup {
     if (Fs.existsSync(Path.join(path, "memory.swap.max"))) Fs.writeFileSync(Path.join(path, "memory.swap.max"), "0")
   }
 
+  /** The arguments that show the sandbox its own cgroup, from which runtimes size their heaps. */
+  get mount(): ReadonlyArray<string> {
+    return ["--ro-bind", this.#path, "/sys/fs/cgroup"]
+  }
+
   /** Whether the sandbox was killed at its own limit, rather than because the whole node ran out of memory. */
   get isOutOfMemory(): boolean {
     const events = Path.join(this.#path, "memory.events")

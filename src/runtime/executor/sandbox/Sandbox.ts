@@ -124,6 +124,7 @@ export class Sandbox {
     const line = [program, "--args", String(stdio.length), "--", ...command]
     const [first = "", ...rest] = isHost ? ["/bin/sh", "-c", "trap '' TERM INT HUP; exec \"$@\"", "sh", ...line] : line
     this.#cgroup = cgroup === undefined ? undefined : new Cgroup(cgroup, Path.basename(this.directory), memoryMb)
+    options.unshift(...this.#cgroup?.mount ?? [])
     const pipes = Array<IOType>(isLegacy ? 3 : 2).fill("pipe")
     const child = spawn(first, rest, { cwd: "/", env: {}, stdio: [...stdio, ...pipes], detached: true })
     const leader = this.#leader = child.pid

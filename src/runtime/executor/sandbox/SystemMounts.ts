@@ -8,11 +8,12 @@ import { fileURLToPath } from "node:url"
 
 const programs = "/usr /bin /sbin /lib /lib32 /lib64 /nix/store /sys/devices/system/cpu /var/lib/gems".split(" ")
 
-/** Patterns for the files in `/etc` that name resolution, TLS, the dynamic linker and language runtimes read. */
+/** Patterns for the files in `/etc` that name resolution, TLS, the dynamic linker and language runtimes read.
+ * `NameFiles` has two more. */
 const configuration = `alternatives ca-certificates/extracted chromium chromium.d crypto-policies fonts gai.conf group
-  host.conf hosts ImageMagick-* java java-* ld-musl-* ld.so.cache localtime mime.types nsswitch.conf os-release
+  host.conf ImageMagick-* java java-* ld-musl-* ld.so.cache localtime mime.types nsswitch.conf os-release
   php/*/{cli,mods-available} php.d php.ini pki/{ca-trust,java} pki/tls/{cert.pem,certs,openssl.cnf} protocols python3*
-  resolv.conf services ssl/{ca-bundle.pem,cert.pem,certs,openssl.cnf} timezone`.split(/\s+/)
+  services ssl/{ca-bundle.pem,cert.pem,certs,openssl.cnf} timezone`.split(/\s+/)
 
 export const contains = (directory: string, path: string): boolean => `${path}/`.startsWith(`${directory}/`)
 
