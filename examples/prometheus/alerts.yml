@@ -45,6 +45,14 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of calls are failing"
           description: See the `outcome` label for the cause, and `shoal logs` for function errors.
+      - alert: ShoalAppFails
+        expr: |
+          sum by (function) (rate(shoal_gateway_responses_total{status=~"5.."}[5m]))
+            / sum by (function) (rate(shoal_gateway_responses_total[5m])) > 0.05
+        for: 5m
+        annotations:
+          summary: "{{ $labels.function }} answers {{ $value | humanizePercentage }} of requests with a server error"
+          description: List them with `shoal logs --status 5xx`.
       - alert: ShoalCallsWait
         expr: sum by (instance) (shoal_gateway_queued) > 100
         for: 2m
@@ -75,8 +83,8 @@ groups:
           summary: "{{ $labels.instance }} has no usable certificate for {{ $value }} hosts"
           description: Visitors cannot connect over HTTPS. `shoal cert list` shows the cause.
       - alert: ShoalProblem
-        expr: sum by (instance) (shoal_problems) > 0
+        expr: max(shoal_problems) > 0
         for: 5m
         annotations:
-          summary: "{{ $labels.instance }} reports {{ $value }} ongoing failures"
+          summary: "{{ $value }} of the cluster's checks fail"
           description: Run `shoal doctor` to see each cause and its remedy.

@@ -1,8 +1,15 @@
-# Scrapes every node. List them here, or generate `file_sd_configs` targets from `--members-file members.json`:
-#   jq '[{ targets: [.[] | select(.status == "alive") | .metadata.http // empty] }]' members.json > targets.json
+# Scrapes each machine of the going-live guide through the admin domain. Create the token with:
+#   shoal token create prometheus --scope read --expires never > shoal.token
+#
+# If Prometheus can reach the nodes' --http listeners, list those as targets instead, and delete the settings from
+# `scheme` to `tls_config`.
 rule_files: [alerts.yml]
 scrape_configs:
   - job_name: shoal
     scrape_interval: 15s
+    scheme: https
+    metrics_path: /system/metrics
+    authorization: { credentials_file: shoal.token }
+    tls_config: { server_name: admin.example.com }
     static_configs:
-      - targets: ["node1.example.org:8080", "node2.example.org:8080", "node3.example.org:8080"]
+      - targets: ["10.0.0.1:443", "10.0.0.2:443", "10.0.0.3:443"]

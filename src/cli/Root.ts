@@ -1,5 +1,6 @@
 /** Lists the commands. Their flags and help text are in `definitions/`, `HelpGroups` orders them, and their
  * implementations are loaded on demand to keep startup fast. */
+import { alerts } from "./definitions/Alerts.ts"
 import { cert } from "./definitions/Certificates.ts"
 import {
   backup,
@@ -70,6 +71,7 @@ const command = Command.make("shoal").pipe(
     remove,
     backup,
     offsite,
+    alerts,
     restore,
     invoke,
     jobs,

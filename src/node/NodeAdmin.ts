@@ -11,25 +11,26 @@ import type { Peers } from "../library/peers/Peers.ts"
 import * as Admin from "../platform/admin/Admin.ts"
 import { AdminHandler } from "../platform/admin/AdminHandler.ts"
 import * as Doctor from "../platform/admin/doctor/Doctor.ts"
+import type { SelfCheck } from "../platform/admin/doctor/SelfCheck.ts"
 import * as DomainUrls from "../platform/admin/DomainUrls.ts"
 import * as TypeScript from "../platform/bundler/TypeScript.ts"
 import type { Catalog } from "../platform/catalog/Catalog.ts"
 import * as CertificateBackup from "../platform/certificates/CertificateBackup.ts"
-import * as Certificates from "../platform/certificates/Certificates.ts"
+import type * as Certificates from "../platform/certificates/Certificates.ts"
 import { AdminDomain } from "../platform/domains/AdminDomain.ts"
 import { Jobs } from "../platform/jobs/Jobs.ts"
 import { JobStore } from "../platform/jobs/store/JobStore.ts"
 import { Placer } from "../platform/placement/Placer.ts"
 import * as SealedBackup from "../platform/secrets/SealedBackup.ts"
-import * as Secrets from "../platform/secrets/Secrets.ts"
+import { Sealing } from "../platform/secrets/Sealing.ts"
+import type * as Secrets from "../platform/secrets/Secrets.ts"
 import { Logs } from "../platform/telemetry/logs/Logs.ts"
 import { Stats } from "../platform/telemetry/stats/CallStats.ts"
-import * as Tokens from "../platform/tokens/Tokens.ts"
-import * as Machine from "./Machine.ts"
+import { Examiner } from "../platform/upgrade/UpgradeGate.ts"
 import * as NodeCipher from "./NodeCipher.ts"
+import * as NodeDoctor from "./NodeDoctor.ts"
 
 export interface Options extends Required<Pick<Admin.Options, "leave" | "reigns" | "rollouts" | "upgrades">> {
-  readonly dataDir: string
   readonly https?: Certificates.Options
   readonly listeners?: DomainUrls.Listeners
   readonly requiresToken?: boolean | undefined
@@ -48,18 +49,16 @@ export type Services =
   | Placer
   | Scope.Scope
   | Secrets.Dependencies
+  | SelfCheck
 
 const loadOffsite = Effect.promise(() => import("./offsite/OffsiteRunner.ts"))
 
 export const make = Effect.fnUntraced(function*(
-  { dataDir, https = {}, listeners = {}, requiresToken, ...options }: Options
+  { https = {}, listeners = {}, requiresToken, ...options }: Options
 ): Effect.fn.Return<AdminHandler["Service"], never, Services> {
   const [jobs, keys, membership] = [yield* JobStore, yield* Keys, yield* Membership]
-  const secrets = Context.get(yield* Layer.build(Layer.fresh(Secrets.layer)), Secrets.Secrets)
-  const tokens = yield* Effect.provide(Tokens.make, NodeCipher.layer)
-  const certificates = yield* Certificates.make(https)
+  const { certificates, secrets, tokens } = yield* NodeDoctor.services(https)
   const context = yield* Effect.context<ClusterManager | Secrets.Dependencies>()
-  const probes = Machine.probes(dataDir)
   // Tests may omit services, but a real node must have them all.
   const services: Required<Omit<Admin.Options, "afterForget">> = {
     ...options,
@@ -78,11 +77,12 @@ export const make = Effect.fnUntraced(function*(
     ),
     offsite: (location, given) =>
       Effect.flatMap(loadOffsite, ({ prepare }) => Effect.provideContext(prepare(location, given), context)),
+    sealing: yield* Sealing,
+    examiner: yield* Examiner,
     membership,
     gossip: membership,
-    doctor:
-      (yield* Doctor.make({ ...options, certificates, jobs, secrets, tokens, keys, membership, requiresToken, probes }))
-        .checkup,
+    doctor: (yield* Doctor.make({ ...options, certificates, jobs, secrets, tokens, keys, membership, requiresToken }))
+      .checkup,
     placer: yield* Placer,
     logs: yield* Logs,
     stats: yield* Stats

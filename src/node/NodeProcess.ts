@@ -1,10 +1,13 @@
 /** Runs a node in a dedicated process, with support for upgrades, socket activation and status reports to the
  * service manager. */
 import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
+import * as Schema from "effect/Schema"
 import process from "node:process"
 import type * as Handler from "../library/hooks/Handler.ts"
 import * as DirectoryLock from "../library/os/DirectoryLock.ts"
+import * as HttpProbe from "../library/os/HttpProbe.ts"
 import * as IdleHeap from "../library/os/IdleHeap.ts"
 import * as InstalledPackage from "../library/os/InstalledPackage.ts"
 import * as ServiceManager from "../library/os/ServiceManager.ts"
@@ -144,6 +147,19 @@ const isWatched = (): boolean =>
     isTerminal: process.stdout.isTTY
   })
 
+const decodeRefusal = Schema.decodeOption(Schema.fromJsonString(Schema.Struct({ message: Schema.String })))
+
+/** Logs what a slow node is waiting for, whenever that changes. */
+const logDelay = Effect.fnUntraced(function*(url: string) {
+  let last: string | undefined
+  while (true) {
+    const { body } = yield* Effect.delay(HttpProbe.get(url), "10 seconds")
+    const cause = Option.getOrUndefined(decodeRefusal(body))?.message ?? last
+    if (cause !== last) yield* Effect.annotateLogs(Effect.logWarning("the node is not ready yet"), { cause })
+    last = cause
+  }
+})
+
 /** Waits for `/readyz` to succeed, then notifies the caller and the service manager. */
 const reportWhenReady = (
   { http, name }: Node.Ready,
@@ -159,7 +175,10 @@ const reportWhenReady = (
     isAlive: Effect.map(status("/healthz"), (code) => code > 0),
     status: `${name} serves ${http}`
   })
-  return isReady.pipe(Effect.andThen(notify), Effect.andThen(report))
+  return Effect.raceFirst(isReady, logDelay(`http://${http}/readyz`)).pipe(
+    Effect.andThen(notify),
+    Effect.andThen(report)
+  )
 }
 
 const inheritedSockets = Effect.fnUntraced(function*(config: NodeConfig) {

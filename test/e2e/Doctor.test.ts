@@ -90,7 +90,7 @@ describe("shoal doctor", () => {
     assert.match(found["memory"] ?? "", /^cramped: only 47 MiB available/)
     assert.match(found["descriptors"] ?? "", /limit is only 400/)
     assert.include(found["versions"], "0.1.9 on cramped")
-    if (mounts) assert.match(found["disk"] ?? "", /^only \d+ MiB free in /)
+    if (mounts) assert.match(found["disk"] ?? "", /^cramped: only \d+ MiB free in /)
     const others = await wrong(cluster.node("n1"))
     assert.deepStrictEqual(Object.keys(others), [
       "versions",
@@ -100,7 +100,7 @@ describe("shoal doctor", () => {
       "memory"
     ])
     assert.strictEqual(others["descriptors"], "cramped: the open file limit is only 400")
-    if (mounts) assert.match(others["disk"] ?? "", /^only \d+ MiB free on cramped$/)
+    if (mounts) assert.match(others["disk"] ?? "", /^cramped: only \d+ MiB free in /)
     assert.match(others["clock"] ?? "", /^clocks are out of sync with n1: cramped by 90\.\d s$/)
     await gone(node)
   })

@@ -88,7 +88,7 @@ const settings = async (): Promise<void> => {
     await shoal("machine add admin@10.0.0.1 --grant geo=/srv/geo")
     await assertSetting([m1], "grant", ["shop=/srv/data/uploads:rw", "geo=/srv/geo"])
     assert.match(await shoal("machine unset grant=geo"), /changed m1\n/)
-    assert.match(await healthy(), /settings +the same on 3 machines[^]*all checks passed on m1, m2, m3/)
+    assert.match(await healthy(), /settings +the same on 3 machines[^]*no checks failed on m1, m2, m3, with 2 warnings/)
   })
 
   await step("refuse while a machine is down", async () => {

@@ -21,6 +21,9 @@ const promtool = async (...args: ReadonlyArray<string>) => (await promisify(exec
 /** Ten-minute series and the alerts they should trigger. */
 const cases = {
   [`shoal_problems{instance="a"} 1x10`]: ["ShoalProblem"],
+  [`shoal_gateway_responses_total{status="2xx"} 0+100x10, shoal_gateway_responses_total{status="5xx"} 0+9x10`]: [
+    "ShoalAppFails"
+  ],
   [`shoal_certificate_hosts{status="expiring"} 1x10`]: ["ShoalCertificateExpiring"],
   [`shoal_certificate_hosts{status="failed"} 1x10`]: ["ShoalCertificateUnusable"],
   [`shoal_catalog_under_replicated_versions{instance="a"} 2x10`]: ["ShoalUnderReplicated"],
@@ -45,7 +48,7 @@ const ruleTests = (rules: string, names: ReadonlyArray<string>) => ({
       alertname,
       eval_time: "10m",
       exp_alerts: alerts.includes(alertname)
-        ? [{ exp_labels: alertname === "ShoalProblem" ? { instance: "a" } : {} }]
+        ? [{ exp_labels: {} }]
         : []
     }))
   }))
@@ -53,7 +56,7 @@ const ruleTests = (rules: string, names: ReadonlyArray<string>) => ({
 
 describe("examples/prometheus", () => {
   it("is valid, and its alerts fire when they should", async () => {
-    await promtool("check", "config", example("prometheus.yml"))
+    await promtool("check", "config", "--syntax-only", example("prometheus.yml"))
     const text = Fs.readFileSync(example("alerts.yml"), "utf8")
     const names = [...text.matchAll(/alert: (\w+)/g)].map(([, name]) => name ?? "")
     const [rules, file] = ["rules.yml", "tests.yml"].map((name) => Path.join(folder, name)) as [string, string]

@@ -33,6 +33,18 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "left before any member confirmed this member's last broadcasts",
       "The events may be lost. The `cause` annotation says why; see [Delivery](../operations/events.md#delivery)."
     ],
+    [
+      "the health checks failed to run",
+      "This is a bug in Shoal. Report it with the logged cause; the checks are repeated."
+    ],
+    [
+      "could not examine a node before a change",
+      "The change is not checked against that node's earlier state. Run `shoal doctor` once it has finished."
+    ],
+    [
+      "the node is not ready yet",
+      "The `cause` says what it is [waiting for](../operations/troubleshooting.md#a-node-is-not-ready)."
+    ],
     ["too many seeds", "Shorten the seed list. A few seeds are enough."],
     ["member name is already in use by another member", "Give this member a different name."],
     ["member is only reachable over TCP", "Allow UDP in both directions on the gossip port."],

@@ -4,7 +4,6 @@
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import { randomBytes } from "node:crypto"
-import * as Path from "node:path"
 import process from "node:process"
 import type { Cipher } from "../../library/membership/Cipher.ts"
 import * as ClusterKey from "../../library/membership/ClusterKey.ts"
@@ -17,6 +16,7 @@ import * as KeyOption from "../input/KeyOption.ts"
 import * as Archives from "../machine/Archives.ts"
 import * as Cluster from "../machine/Cluster.ts"
 import * as MachinePlan from "../machine/MachinePlan.ts"
+import * as NodeJs from "../machine/NodeJs.ts"
 import * as PortCheck from "../machine/PortCheck.ts"
 import { changeSeeds } from "../machine/RemoteFunctions.ts"
 import * as Requirements from "../machine/Requirements.ts"
@@ -31,25 +31,9 @@ import { Session } from "../Session.ts"
 import * as Inspect from "./Inspect.ts"
 import { configuration, type UpFlags } from "./Up.ts"
 
-interface Flags extends Omit<UpFlags, "dieWithParent">, Rolling.Flags, Archives.NodeSource {
+interface Flags extends Omit<UpFlags, "dieWithParent">, Rolling.Flags, NodeJs.Flags {
   readonly destination: string
-  readonly nodeVersion: string | undefined
 }
-
-/** Returns the Node.js version that the user asked for, if any. */
-const checkFlags = Effect.fnUntraced(function*({ destination, nodeArchive, nodeVersion }: Flags) {
-  if (!SshText.isDestination(destination)) {
-    return yield* usage(`"${destination}" is not USER@HOST, an SSH alias or ssh://USER@HOST:PORT`)
-  }
-  const archived = /^node-v(.+)-linux-\w+\.tar\.gz$/.exec(Path.basename(nodeArchive ?? ""))?.[1]
-  if (nodeArchive !== undefined && archived === undefined) {
-    return yield* usage("--node-archive: expected an official file name, such as node-v24.11.0-linux-x64.tar.gz")
-  }
-  const version = nodeVersion?.replace(/^v/, "") ?? archived
-  return version === undefined || /^\d+\.\d+\.\d+$/.test(version) && MachinePlan.isSupportedNode(version)
-    ? version
-    : yield* usage(`Node.js ${version} is not supported; give a full version from 22.19.0 on, other than 23`)
-})
 
 /** Finds a running member, preferring one on another machine. */
 const findPeer = Effect.fnUntraced(function*(context: Contexts.Context, destination: string, connect: Tunnel.Connect) {
@@ -124,7 +108,10 @@ const chooseKeys = Effect.fnUntraced(
 const inspect = Effect.fnUntraced(function*(flags: Flags, connect: Tunnel.Connect) {
   const { destination } = flags
   const { env } = yield* Session
-  const wanted = yield* checkFlags(flags)
+  if (!SshText.isDestination(destination)) {
+    return yield* usage(`"${destination}" is not USER@HOST, an SSH alias or ssh://USER@HOST:PORT`)
+  }
+  const wanted = yield* NodeJs.wanted(flags)
   const file = yield* configuration(flags.config ?? env["SHOAL_CONFIG"])
   const login = yield* Cluster.findLogin(flags)
   const link = yield* connect(destination)

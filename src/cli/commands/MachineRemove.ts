@@ -157,7 +157,13 @@ export const remove = Effect.fn("MachineRemove.remove")(
     const address = member?.address ?? machine.address ?? "unknown"
     yield* Cluster.eventually(cluster.authorized(Roster.write(cluster.url, { ...machine, address, removed: true })))
     yield* Contexts.saveMachines(context, (saved) => saved.filter((each) => each.name !== name))
-    const note = dataDir === undefined ? "" : `; its old data, which includes the cluster key, is in ${dataDir} there`
+    const left =
+      `; if the machine still exists, delete /etc/shoal, /opt/shoal and /var/lib/shoal there, which hold the cluster key`
+    const note = target === undefined
+      ? left
+      : dataDir === undefined
+      ? ""
+      : `; its old data, which includes the cluster key, is in ${dataDir} there`
     yield* Inspect.report(
       flags,
       { ...summary, dataDir, warnings },

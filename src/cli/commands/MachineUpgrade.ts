@@ -10,6 +10,7 @@ import * as AdminClient from "../client/AdminClient.ts"
 import { CommandError } from "../Failure.ts"
 import * as Archives from "../machine/Archives.ts"
 import * as Cluster from "../machine/Cluster.ts"
+import * as NodeJs from "../machine/NodeJs.ts"
 import * as Rolling from "../machine/Rolling.ts"
 import * as Scripts from "../machine/Scripts.ts"
 import * as Ssh from "../machine/Ssh.ts"
@@ -18,7 +19,7 @@ import { Session } from "../Session.ts"
 import * as Inspect from "./Inspect.ts"
 import * as Upgrade from "./Upgrade.ts"
 
-interface Flags extends Cluster.Flags {
+interface Flags extends Rolling.Flags, NodeJs.Flags {
   readonly finalize: boolean
   readonly releaseHold: string | undefined
 }
@@ -62,7 +63,7 @@ const findSource = ({ targets }: Found) => {
 /** Offers the release on every machine before any node can find it, and starts the upgrade. */
 const begin = Effect.fnUntraced(function*(flags: Flags, found: Found, release: Release) {
   const { fleet, targets } = found
-  const { version } = release
+  const [{ version }, { accept = [] }] = [release, flags]
   const folder = yield* findSource(found)
   const changes = yield* Effect.forEach(targets, (target) => {
     const needed = (target.own.settings["releases"] ?? "none") === "none" ? { ...enabled, releases: folder } : {}
@@ -82,7 +83,10 @@ const begin = Effect.fnUntraced(function*(flags: Flags, found: Found, release: R
   const isUnfinished = status?.release?.to === version && status.release.verdict?.outcome === "promoted"
   const hasFailed = status?.failed.at(-1)?.digest === `sha256:${release.sha256}`
   return yield* Cluster.eventually(
-    tell(found, isUnfinished || hasFailed ? { action: "retry" } : { action: "apply", version })
+    tell(found, {
+      ...isUnfinished || hasFailed ? { action: "retry" } : { action: "apply", version },
+      ...accept.length > 0 && { accept }
+    })
   )
 })
 
@@ -127,7 +131,7 @@ const install = Effect.fnUntraced(function*(flags: Flags, { fleet, targets }: Fo
 
 export const upgrade = Effect.fn("MachineUpgrade.upgrade")(
   function*(flags: Flags) {
-    const release = yield* Archives.shoal
+    const [nodeVersion, release] = [yield* NodeJs.wanted(flags), yield* Archives.shoal]
     const { version } = release
     const found = yield* Cluster.step(flags, "inspect the machines", Rolling.inspect(flags))
     const running = found.cluster.found.members.flatMap((each) => each.status === "alive" && each.release || [])
@@ -139,11 +143,31 @@ export const upgrade = Effect.fn("MachineUpgrade.upgrade")(
     const from = running.find((each) => each !== version)
     const before = yield* readStatus(found)
     const isRunning = isUpgrading(before)
-    const begun = isRunning || from === undefined ? undefined : yield* begin(flags, found, release)
-    const summary = { from: from ?? version, to: version, machines: found.targets.map(({ machine }) => machine.name) }
+    if (nodeVersion !== undefined && isRunning) {
+      return yield* new CommandError({
+        reason: "busy",
+        message: "an upgrade is in progress, so Node.js cannot change now"
+      })
+    }
+    // Node.js goes first, because the new release may need it.
+    const patched = nodeVersion === undefined ? [] : yield* NodeJs.install(flags, found, nodeVersion)
+    const onNode = nodeVersion === undefined ? "" : ` on Node.js ${nodeVersion}`
+    const current = patched.length === 0 || flags.dryRun ? found : {
+      ...found,
+      targets: yield* Effect.forEach(found.targets, (_) => Effect.map(Cluster.survey(_.link), (own) => ({ ..._, own })))
+    }
+    const begun = isRunning || from === undefined ? undefined : yield* begin(flags, current, release)
+    const machines = found.targets.map(({ machine }) => machine.name)
+    const summary = { from: from ?? version, to: version, machines, ...nodeVersion && { node: nodeVersion } }
     if (flags.dryRun) {
       const text = from === undefined ? `every machine runs ${version}` : `would upgrade from ${from} to ${version}`
-      return yield* Inspect.report(flags, { dryRun: true, ...summary }, `${text}; nothing was changed`)
+      return yield* Inspect.report(
+        flags,
+        { dryRun: true, ...summary },
+        `${text}${
+          patched.length === 0 ? "" : `; would install Node.js ${nodeVersion} on ${patched.join(", ")}`
+        }; nothing was changed`
+      )
     }
     if (isRunning || begun !== undefined) yield* follow(flags, found, begun ?? before)
     yield* found.cluster.publish
@@ -152,7 +176,11 @@ export const upgrade = Effect.fn("MachineUpgrade.upgrade")(
     const final = !canRollBack || flags.finalize
     if (final) yield* install(flags, found, release)
     const next = "\nFor an hour, `shoal upgrade abort` rolls back. Finish with `shoal machine upgrade --finalize`."
-    yield* Inspect.report(flags, { ...summary, final }, `every machine runs Shoal ${version}${final ? "" : next}`)
+    yield* Inspect.report(
+      flags,
+      { ...summary, final },
+      `every machine runs Shoal ${version}${onNode}${final ? "" : next}`
+    )
   },
   Effect.scoped,
   Effect.provide(NodeCipher.layer)

@@ -90,10 +90,17 @@ const readKeys = Effect.fnUntraced(function*(flags: KeyOption.Flags, file: NodeS
   return yield* Effect.mapError(Effect.fromResult(Result.all(lines.map(ClusterKey.parse))), invalid)
 })
 
-/** Adds the last lines of the systemd journal to the error, because they show the actual cause. */
+/** Adds the last lines of the systemd journal to the error, because they show the actual cause. Given `--since` as well,
+ * systemd 252 would apply `--lines` to the first lines. */
 const explainFailure = Effect.fnUntraced(function*(cause: CommandError) {
-  const args = ["--quiet", "--output=cat", "--lines=10", "--since=-1min", ...allUnits.map((unit) => `--unit=${unit}`)]
-  const journal = (yield* Effect.orElseSucceed(run("journalctl", args), () => "")).trim()
+  const args = ["--quiet", "--boot", "--output=cat", "--lines=10", ...allUnits.map((unit) => `--unit=${unit}`)]
+  yield* Effect.ignore(run("journalctl", ["--sync"])) // The lines that have arrived are still of use.
+  const lines = (yield* Effect.orElseSucceed(run("journalctl", args), () => "")).trim().split("\n")
+  // The lines of the node that was stopped end where systemd starts the new one.
+  const failedAt = lines.findLastIndex((line) => line.includes("Failed with result"))
+  const journal = lines.slice(
+    Math.max(0, lines.findLastIndex((line, at) => at < failedAt && line.startsWith("Starting ")))
+  ).join("\n")
   return yield* new CommandError({
     reason: "not-started",
     message: `the service was installed but did not start:\n${journal || cause.message}`,

@@ -22,6 +22,7 @@ export interface Flags extends Inspect.Flags {
   readonly action: string | undefined
   readonly version: string | undefined
   readonly follow: boolean
+  readonly accept?: ReadonlyArray<string>
 }
 
 type Status = Schemas.ReleaseStatus
@@ -135,16 +136,22 @@ const makePoller = (first: URL) => {
 }
 
 /** Fails the command if the upgrade ended without promoting the new version. */
-const conclude = ({ release }: Status): Effect.Effect<void, CommandError> =>
-  release === null || release.verdict === null || release.verdict.outcome === "promoted"
-    ? Effect.void
-    : Effect.fail(
-      new CommandError({
-        reason: release.verdict.outcome,
-        message: UpgradeText.describeState(release),
-        remedy: "Run `shoal upgrade status` for details, or `shoal upgrade retry` to try again."
-      })
-    )
+const conclude = ({ failed, release }: Status): Effect.Effect<void, CommandError> => {
+  if (release === null || release.verdict === null) return Effect.void
+  const { outcome, reason } = release.verdict
+  const remedy = "Run `shoal upgrade status` for details, or `shoal upgrade retry` to try again."
+  if (outcome !== "promoted") {
+    return Effect.fail(new CommandError({ reason: outcome, message: UpgradeText.describeState(release), remedy }))
+  }
+  // A release that fails after its promotion is undone by an upgrade to the previous one.
+  return reason !== "errors" ? Effect.void : Effect.fail(
+    new CommandError({
+      reason: "returned",
+      message: `${release.to} is serving; ${release.from} was rolled back: ${failed.at(-1)?.reason}`,
+      remedy: `${remedy} To tolerate a failing function or domain, add --accept NAME.`
+    })
+  )
+}
 
 const keyOf = ({ at, text }: Upgrade["steps"][number]): string => `${at} ${text}`
 
@@ -180,7 +187,7 @@ export const follow = Effect.fnUntraced(function*(server: URL, isJson: boolean, 
 
 export const upgrade = Effect.fn("Upgrade.upgrade")(function*(flags: Flags) {
   const session = yield* Session
-  const { action = "status", json, version } = flags
+  const { accept = [], action = "status", json, version } = flags
   if (!Schema.is(Schema.Literals(actions))(action)) {
     const hint = /^v?\d+\./.test(action) ? `; did you mean \`shoal upgrade apply ${action}\`?` : ""
     return yield* new UsageError({
@@ -190,12 +197,18 @@ export const upgrade = Effect.fn("Upgrade.upgrade")(function*(flags: Flags) {
   if (version !== undefined && action !== "apply") {
     return yield* new UsageError({ message: `"${version}": only \`apply\` takes a version` })
   }
+  if (accept.length > 0 && action === "status") {
+    return yield* new UsageError({ message: "--accept goes with an action, such as `apply` or `retry`" })
+  }
   const server = yield* AdminClient.server(flags)
   let before: Status | undefined
   if (action !== "status" || !flags.follow) {
     const send = action === "status"
       ? AdminClient.send(server, "GET /system/release", { timeout })
-      : AdminClient.send(server, "POST /system/release", { payload: { action, version }, timeout })
+      : AdminClient.send(server, "POST /system/release", {
+        payload: { action, version, ...accept.length > 0 && { accept } },
+        timeout
+      })
     const waiting = Progress.unless(json, "waiting for the cluster to respond", send)
     const response = yield* Effect.mapError(waiting, Versions.explainOldNode)
     if (!flags.follow && json) return yield* Inspect.printJson(response.json)

@@ -1,7 +1,7 @@
 /** Flags and help for the commands that inspect and manage a cluster. */
 import { Argument, Command, Flag, optionalArgument, text, texts, toggle } from "../parser/Cli.ts"
 import { bucket } from "./Offsite.ts"
-import { client, loadAndRun, onNode, runClient } from "./Shared.ts"
+import { accept, client, loadAndRun, onNode, runClient } from "./Shared.ts"
 
 export const members = Command.make(
   "members",
@@ -51,6 +51,7 @@ const makeUpgrade = (name: "upgrade" | "release") =>
     ),
     version: optionalArgument("version", "Version to install; defaults to the latest allowed by the release policy"),
     follow: Flag.withAlias(toggle("follow", "Print progress until the upgrade finishes"), "f"),
+    accept,
     ...client
   }, (flags) => runClient(flags, () => import("../commands/Upgrade.ts"), (_) => _.upgrade(flags)))
 

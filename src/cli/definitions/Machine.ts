@@ -3,7 +3,7 @@ import * as Struct from "effect/Struct"
 import { settings } from "../../platform/config/SettingTable.ts"
 import { Argument, Command, text, toggle } from "../parser/Cli.ts"
 import { nodeFlags } from "./Service.ts"
-import { client, loadAndRun } from "./Shared.ts"
+import { accept, client, loadAndRun } from "./Shared.ts"
 
 const loadRemove = () => import("../commands/MachineRemove.ts")
 
@@ -12,12 +12,7 @@ const shared = { context, dryRun: toggle("dry-run", "Show what would be done, an
 
 const force = toggle("force", "Restart a node even if another machine is down")
 
-const add = Command.make("add", {
-  destination: Argument.String("destination").pipe(
-    Argument.withDescription("USER@HOST, an alias from your SSH configuration, or ssh://USER@HOST:PORT")
-  ),
-  ...shared,
-  force,
+const nodeJs = {
   nodeVersion: text({
     flag: "node-version",
     metavar: "VERSION",
@@ -35,7 +30,16 @@ const add = Command.make("add", {
     flag: "node-archive",
     metavar: "FILE",
     description: "Official Node.js .tar.gz to install, with SHASUMS256.txt in the same directory"
-  }),
+  })
+}
+
+const add = Command.make("add", {
+  destination: Argument.String("destination").pipe(
+    Argument.withDescription("USER@HOST, an alias from your SSH configuration, or ssh://USER@HOST:PORT")
+  ),
+  ...shared,
+  force,
+  ...nodeJs,
   ...nodeFlags,
   name: text({ ...settings.name, default: "the machine's host name" }),
   bind: text({ ...settings.bind, default: "a private address, port 7946" }),
@@ -68,7 +72,8 @@ const set = Command.make("set", {
   ]),
   config: text({ flag: "config", metavar: "FILE", description: "JSON file with the settings to change" }),
   ...shared,
-  force
+  force,
+  accept
 }, (flags) => loadAndRun(loadSet, (_) => _.set(flags))).pipe(
   Command.withDescription("Change settings on every machine, one at a time, and undo the change if it fails"),
   Command.withExamples([
@@ -83,7 +88,8 @@ const unset = Command.make("unset", {
     Argument.withDescription("Flag name without dashes, or NAME=VALUE for one value of a repeatable flag")
   ),
   ...shared,
-  force
+  force,
+  accept
 }, (flags) => loadAndRun(loadSet, (_) => _.unset(flags))).pipe(
   Command.withDescription("Remove settings from every machine"),
   Command.withExamples([
@@ -100,7 +106,14 @@ const upgrade = Command.make("upgrade", {
     description: "Change how long the canary is watched",
     default: "1m"
   }),
-  ...shared
+  ...nodeJs,
+  nodeVersion: text({
+    flag: "node-version",
+    metavar: "VERSION",
+    description: "Also move every machine to this Node.js"
+  }),
+  ...shared,
+  accept
 }, (flags) => loadAndRun(() => import("../commands/MachineUpgrade.ts"), (_) => _.upgrade(flags))).pipe(
   Command.withDescription("Upgrade every machine to this CLI's release, starting with a canary")
 )

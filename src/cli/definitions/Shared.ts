@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Connection from "../client/Connection.ts"
 import * as KeyOption from "../input/KeyOption.ts"
-import { text, toggle } from "../parser/Cli.ts"
+import { text, texts, toggle } from "../parser/Cli.ts"
 
 export const loadAndRun = <M, A, E, R>(
   load: () => Promise<M>,
@@ -33,6 +33,12 @@ export const runClient = <M, A, E, R>(
 
 /** For commands that act on one node. */
 export const onNode = text({ flag: "node", metavar: "NAME", description: "Machine of an SSH login to act on" })
+
+export const accept = texts({
+  flag: "accept",
+  metavar: "NAME",
+  description: "Go on even if this function or domain, or http, https, disk, isolation or all, stops working"
+})
 
 export const client = {
   server: text({

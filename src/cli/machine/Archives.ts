@@ -21,8 +21,8 @@ export interface Archive {
 }
 
 export interface NodeSource {
-  readonly nodeMirror: string | undefined
-  readonly nodeArchive: string | undefined
+  readonly nodeMirror?: string | undefined
+  readonly nodeArchive?: string | undefined
 }
 
 const archiveOf = (bytes: Uint8Array): Archive => ({ bytes, sha256: hash("sha256", bytes) })

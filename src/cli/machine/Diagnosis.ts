@@ -1,4 +1,4 @@
-/** Finds out over SSH why machines are out of service, for `shoal doctor`. */
+/** Finds out over SSH why machines are out of service, or would be after a reboot, for `shoal doctor`. */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as MachineCheck from "../../platform/admin/doctor/MachineCheck.ts"
@@ -37,6 +37,28 @@ export const examine = (machines: ReadonlyArray<Machine>): Effect.Effect<Readonl
       Effect.scoped
     ), { concurrency: 8 })
 
+const rehearse = ({ destination, name }: Machine): Effect.Effect<ReadonlyArray<Schemas.Finding>> =>
+  Ssh.connect(destination).pipe(
+    Effect.flatMap((link) => Ssh.run(link, Scripts.rehearse)),
+    Effect.map((output) => String(output).replace(/^shoal: /, "").replace(/\s+/g, " ").trim().slice(0, 400)),
+    Effect.match({
+      onSuccess: (cause) =>
+        cause === "" ? [] : [{
+          check: "reboot",
+          isWell: false,
+          text: `${name} would not start after a reboot: ${cause}`,
+          remedy: `Fix the cause, and run \`shoal machine add ${destination}\`.`
+        }],
+      onFailure: ({ message }) => [{
+        check: "reboot",
+        isWell: true,
+        text: `cannot tell whether ${name} would start after a reboot: ${message}`,
+        remedy: `Check that \`ssh ${destination}\` works.`
+      }]
+    }),
+    Effect.scoped
+  )
+
 const Members = Schema.Array(pick(Schemas.Member, "id", "status"))
 
 /** Replaces the node's findings about the login's machines that are down with ones that give the cause. This also
@@ -48,6 +70,10 @@ export const refine = Effect.fnUntraced(
     const down = machines.filter(({ name }) => !/[@:]/.test(name) && MachineCheck.explainAbsence(name, members))
     const isReplaced = ({ check, isWell, text }: Schemas.Finding) =>
       check === MachineCheck.check && down.some(({ name }) => isWell || text.startsWith(`${name} `))
-    return [...findings.filter((each) => !isReplaced(each)), ...yield* examine(down)]
+    const up = machines.filter((each) => !down.includes(each))
+    const [causes, risks] = yield* Effect.all([examine(down), Effect.forEach(up, rehearse, { concurrency: 8 })], {
+      concurrency: 2
+    })
+    return [...findings.filter((each) => !isReplaced(each)), ...causes, ...risks.flat()]
   }
 )

@@ -60,15 +60,13 @@ const shared = (settings: Values): Values => {
   return values
 }
 
-const isPrivate = (address: string): boolean =>
-  /^(?:10\.|192\.168\.|172\.(?:1[6-9]|2\d|3[01])\.|100\.(?:6[4-9]|[7-9]\d|1[01]\d|12[0-7])\.|f[cd])/.test(address)
-
 /** Prefers the route to the cluster, and then a private network. Container bridges are local to the machine, and so is
  * a private address that some providers add to the public interface. */
 const chooseHost = ({ addresses, source }: Survey): string | undefined => {
   const usable = addresses.filter(({ device }) => !/^(?:lo$|docker|br-|virbr|podman|cni|lx[cd]br)/.test(device))
   const ipv4 = usable.filter(({ address }) => Endpoint.isIPv4(address))
-  const isInternal = (device: string) => ipv4.every((each) => each.device !== device || isPrivate(each.address))
+  const isInternal = (device: string) =>
+    ipv4.every((each) => each.device !== device || Endpoint.isPrivate(each.address))
   return source ?? (ipv4.find(({ device }) => isInternal(device)) ?? ipv4[0] ?? usable[0])?.address
 }
 

@@ -9,6 +9,7 @@ import type * as Contexts from "../client/Contexts.ts"
 import { CommandError, usage } from "../Failure.ts"
 import * as Table from "../output/Table.ts"
 import { Session } from "../Session.ts"
+import * as ChangeGate from "./ChangeGate.ts"
 import * as Cluster from "./Cluster.ts"
 import * as MachinePlan from "./MachinePlan.ts"
 import * as Requirements from "./Requirements.ts"
@@ -19,6 +20,8 @@ import * as Tunnel from "./Tunnel.ts"
 
 export interface Flags extends Cluster.Flags {
   readonly force?: boolean
+  /** See `Baseline.isAccepted`. */
+  readonly accept?: ReadonlyArray<string>
 }
 
 /** A machine as it is now. */
@@ -169,10 +172,22 @@ const previousOf = ({ own: { entry, isActive, node, settings } }: Target): Scrip
     ? { program: [node.path, entry], settings: Formatter.formatJson(settings) }
     : undefined
 
+/** Says what a slow node is waiting for, whenever that changes. */
+const showDelay = Effect.fnUntraced(function*({ link, machine }: Change) {
+  let last: string | undefined
+  while (true) {
+    yield* Effect.sleep("15 seconds")
+    const log = yield* Effect.orElseSucceed(Ssh.run(link, Scripts.findDelay), () => "")
+    const cause = /cause="((?:[^"\\]|\\.)*)"/.exec(String(log))?.[1]
+    if (cause !== undefined && cause !== last) yield* Cluster.warn(`${machine.name} is not ready yet: ${last = cause}`)
+  }
+})
+
 export const install = (change: Change) => {
   const { keys, link, own, plan, program } = change
   const next = { program, settings: Formatter.formatJson(plan.values) }
-  return Ssh.run(link, Scripts.install(next, { keys, previous: previousOf(change), surveyed: own.settingsFile }))
+  const script = Scripts.install(next, { keys, previous: previousOf(change), surveyed: own.settingsFile })
+  return Effect.raceFirst(Ssh.run(link, script), showDelay(change))
 }
 
 const restore = (flags: Flags, change: Change) => {
@@ -229,6 +244,30 @@ const awaitOthers = Effect.fnUntraced(function*(fleet: Fleet, { machine: { name 
     .pipe(Effect.retry({ times: 20 }))
 }, Effect.scoped)
 
+/** Restarts one machine, and restores it unless everything that worked there still does. */
+const restart = Effect.fnUntraced(function*(fleet: Fleet, change: Change) {
+  const [{ flags }, { machine: { name: node }, own, plan }] = [fleet, change]
+  yield* awaitOthers(fleet, change)
+  // A node that is not a member has nothing to lose, and the change may repair it.
+  const baseline = previousOf(change) === undefined ? undefined : yield* Effect.scoped(
+    Effect.flatMap(
+      witness(fleet, node),
+      (_) => ChangeGate.record(_, node, ChangeGate.findAffected(own.settings, plan.values))
+    )
+  )
+  yield* install(change)
+  const { cluster } = yield* confirm(fleet, change)
+  if (baseline === undefined) return
+  yield* Effect.catch(
+    Cluster.step(
+      flags,
+      `check the apps and domains on ${node}`,
+      ChangeGate.verify(cluster, { node, baseline, accept: flags.accept ?? [] })
+    ),
+    (error) => Effect.andThen(restore(flags, change), withNote(error, Scripts.restored))
+  )
+}, Effect.scoped)
+
 /** Applies the changes. If a machine rejects its change, those before it are restored too, so that the machines do not
  * differ. After a lost connection, they are not: running the command again finishes the work. */
 export const run = Effect.fnUntraced(function*(fleet: Fleet, changes: ReadonlyArray<Change>) {
@@ -251,10 +290,10 @@ export const run = Effect.fnUntraced(function*(fleet: Fleet, changes: ReadonlyAr
   })
   // A machine that is down goes first, because the change may repair it.
   for (const change of changes.toSorted((a, b) => Number(a.own.isActive) - Number(b.own.isActive))) {
-    const work = Effect.all([awaitOthers(fleet, change), install(change), Effect.scoped(confirm(fleet, change))])
+    const work = restart(fleet, change)
     yield* Effect.catch(Cluster.step(flags, `restart ${change.machine.name}`, work), (error) =>
       Effect.gen(function*() {
-        if (error.reason === "machine-failed" || error.reason === "not-joined") {
+        if (["machine-failed", "not-joined", "regression"].includes(error.reason ?? "")) {
           yield* Effect.catch(undo, ({ message }) => Cluster.warn(message))
         }
         if (changes.length === 1) return yield* error

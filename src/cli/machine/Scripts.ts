@@ -1,6 +1,6 @@
 /** The shell scripts that `shoal machine` runs as root on a machine. Each one can be repeated after an interruption.
  * PURE. */
-import { configFile, service } from "../service/SystemdUnits.ts"
+import { configFile, keyFile, service } from "../service/SystemdUnits.ts"
 import { quote } from "./SshText.ts"
 
 export const root = "/opt/shoal"
@@ -36,6 +36,7 @@ say system uname -sm
 say hostname uname -n
 [ ! -d /run/systemd/system ] || say systemd systemctl --version
 say active systemctl is-active ${service}
+say enabled systemctl is-enabled ${service}
 say node echo "$node"
 say nodeVersion "$node" --version
 say entry echo "$2"
@@ -178,6 +179,19 @@ export const diagnose = `# diagnose
 systemctl show -p LoadState,ActiveState,Result ${service}
 journalctl -q -b -o cat -n 80 -u ${service} -u 'shoal*.socket' || :`
 
+/** Prints why the running node would not start after a reboot, if there is a reason. Older releases have no --dry-run. */
+export const rehearse = `# rehearse
+systemctl -q is-enabled ${service} || { echo "its service is not enabled"; exit; }
+[ -s ${keyFile} ] || { echo "${keyFile} is missing"; exit; }
+set -- $(sed -n 's/^ExecStart=//p' /etc/systemd/system/${service})
+said=$("$1" "$2" service install --dry-run --config=${configFile} 2>&1 </dev/null) && exit
+case $said in *--dry-run*) ;; *) printf '%s\\n' "$said";; esac`
+
+/** Prints the starting node's latest explanation of why it is not ready. */
+export const findDelay = `# delay
+journalctl -q -o cat -n 200 "_SYSTEMD_INVOCATION_ID=$(systemctl show --value -p InvocationID ${service})" |
+grep 'the node is not ready yet' | tail -n 1`
+
 export const createToken = (program: Program, name: string, http: string): string =>
   `# token\n${shoal(program, "token", "create", name, "--scope=admin", "--expires=never", `--server=http://${http}`)}`
 
@@ -194,10 +208,15 @@ journalctl --sync || :
 journalctl -q -o cat -u ${service} --since "@$since" |
 grep -E 'could not be handed over|cannot hand over this node|skipped a shutdown step' | head -n 3`
 
-/** Deletes Shoal, and moves the data to where no new node would use it. Prints that location. */
+/** Deletes Shoal, and moves the data to where no new node would use it. Prints that location. A data directory that is a
+ * mount point cannot be renamed, so its contents move to a directory inside it. */
 export const clear = `# clear
 data=$(readlink -f ${dataDir}) kept=${dataDir}.removed-$(date -u +%Y%m%dT%H%M%S)
-[ ! -d "$data" ] || { chown root: "$data"; chmod 700 "$data"; mv "$data" "$kept"; echo "$kept"; }
+if mountpoint -q "$data"; then
+kept=$data/\${kept##*.}; mkdir -m 700 "$kept"; chown root: "$data"
+find "$data" -mindepth 1 -maxdepth 1 ! -name 'removed-*' ! -name lost+found -exec mv -t "$kept" {} +; echo "$kept"
+elif [ -d "$data" ]; then chown root: "$data"; chmod 700 "$data"; mv "$data" "$kept"; echo "$kept"; fi
 ! grep -qs '^exec .*"$@"$' ${launcher} || rm ${launcher}
-rm -rf ${dataDir} /etc/shoal ${root}/node ${root}/releases ${offers} ${root}/node_modules ${root}/.upload-*
+[ ! -L ${dataDir} ] || rm ${dataDir}
+rm -rf /etc/shoal ${root}/node ${root}/releases ${offers} ${root}/node_modules ${root}/.upload-*
 rmdir ${root} 2>/dev/null || :`

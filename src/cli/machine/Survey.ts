@@ -34,7 +34,7 @@ export interface Survey extends Keys {
   /** The release that the node runs, which is not the installed one after an upgrade. */
   readonly release: Release | undefined
   readonly isActive: boolean
-  /** Whether the service is running, and its last installation finished. */
+  /** Whether the service is running and enabled, and its last installation finished. */
   readonly isSettled: boolean
   /** The Node.js executables and the PostgreSQL driver that have been uploaded, among other paths. */
   readonly files: ReadonlyArray<string>
@@ -116,7 +116,8 @@ export const parse = (
     installed: releaseOf(fact("installed"), "")?.version,
     release,
     isActive: fact("active") === "active",
-    isSettled: fact("active") === "active" && !files.includes("pending") && files.includes("bin/shoal"),
+    isSettled: fact("active") === "active" && fact("enabled") !== "disabled" && !files.includes("pending") &&
+      files.includes("bin/shoal"),
     files: files.split("\n"),
     ...keys,
     settings: file.success.values,

@@ -8,7 +8,7 @@ const commands: Groups = {
   "GETTING STARTED": "init dev deploy logs ui",
   APPS: "functions update env restart stop start run invoke versions rollout rollback remove jobs schedules domains "
     + "cert secret volume",
-  SERVERS: "machine status doctor upgrade backup offsite restore service up",
+  SERVERS: "machine status doctor alerts upgrade backup offsite restore service up",
   ACCESS: "login logout context token key",
   MEMBERSHIP: "members agent join leave forget handover tags event query simulate"
 }
@@ -43,7 +43,7 @@ const nodeGroups: Groups = {
 const nodeFlags: Groups = { "COMMON FLAGS": "name join bind http data-dir key-file config dry-run", ...nodeGroups }
 
 const machineFlags: Groups = {
-  "COMMON FLAGS": "acme-email admin-domain name bind config context dry-run force",
+  "COMMON FLAGS": "acme-email admin-domain name bind config context dry-run force accept",
   ...nodeGroups
 }
 

@@ -19,14 +19,19 @@ export interface Report extends Problem {
 const maxProblems = 256
 const maxMessageLength = 1000
 
-/** The node's problems by key, with the time at which each was first reported. Without `layer`, every program in the
- * process shares one table. */
-const Table = Context.Reference<
-  Map<string, { readonly problem: Problem; readonly since: number; readonly logAs: Report["logAs"] }>
->(
-  "shoal/cluster/Table",
-  { defaultValue: () => new Map() }
-)
+/** The node's problems by key, with the time at which each was first reported. */
+class Entries
+  extends Map<string, { readonly problem: Problem; readonly since: number; readonly logAs: Report["logAs"] }>
+{
+  /** The number of checks that fail in the whole cluster. */
+  clusterFailures = 0
+}
+
+/** Without `layer`, every program in the process shares one table. */
+const Table = Context.Reference<Entries>("shoal/cluster/Table", { defaultValue: () => new Entries() })
+
+/** Starts the keys of the problems that `replace` manages. */
+const groupMark = "\0"
 
 export const reported = Metric.counter("shoal_problems_total", {
   description: "Ongoing failures that this node has reported, by check",
@@ -34,11 +39,17 @@ export const reported = Metric.counter("shoal_problems_total", {
 })
 
 export const active = Metric.gauge("shoal_problems", {
-  description: "Ongoing failures that `shoal doctor` reports for this node"
+  description: "Failing checks in the cluster, or this node's own failures if they are more; warnings are not counted"
 })
 
+const measure = (table: Entries): Effect.Effect<void> =>
+  Metric.update(
+    active,
+    Math.max(table.clusterFailures, [...table.values()].filter(({ problem }) => problem.isWarning !== true).length)
+  )
+
 /** Gives a node its own table. */
-export const layer: Layer.Layer<never> = Layer.effect(Table, Effect.map(Metric.update(active, 0), () => new Map()))
+export const layer: Layer.Layer<never> = Layer.effect(Table, Effect.map(Metric.update(active, 0), () => new Entries()))
 
 /** Records that a problem has started or still lasts. If the table is full, the problem replaces the oldest one. */
 export const report = Effect.fnUntraced(function*(key: string, { logAs, ...details }: Report): Effect.fn.Return<void> {
@@ -46,13 +57,13 @@ export const report = Effect.fnUntraced(function*(key: string, { logAs, ...detai
   const known = table.get(key)
   const problem = { ...details, message: details.message.slice(0, maxMessageLength) }
   table.set(key, { problem, logAs, since: known?.since ?? (yield* Clock.currentTimeMillis) })
-  if (known !== undefined) return
+  if (known !== undefined) return yield* known.problem.isWarning === problem.isWarning ? Effect.void : measure(table)
   if (table.size > maxProblems) table.delete(table.keys().next().value ?? key)
   const { check, isWarning, message, remedy } = problem
   const log = isWarning === true ? Effect.logWarning : Effect.logError
   yield* Effect.annotateLogs(log(logAs?.[0] ?? "problem detected"), { check, cause: message, remedy })
   yield* Metric.update(Metric.withAttributes(reported, { check }), 1)
-  yield* Metric.update(active, table.size)
+  yield* measure(table)
 })
 
 /** Records that a problem is over. Does nothing if it was not reported. */
@@ -67,7 +78,7 @@ export const resolve = Effect.fnUntraced(function*(key: string): Effect.fn.Retur
     cause: known.problem.message,
     lastedMs
   })
-  yield* Metric.update(active, table.size)
+  yield* measure(table)
 })
 
 /** Reports a problem when `effect` fails, and resolves it when `effect` succeeds. */
@@ -75,8 +86,25 @@ export const track =
   <E>(key: string, describe: (error: E) => Report) => <A, R>(effect: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
     Effect.tap(Effect.tapError(effect, (error) => report(key, describe(error))), () => resolve(key))
 
-/** The node's current problems, oldest first. */
+/** Records the latest results of a group of periodic checks. A problem is identified by its check and its remedy. */
+export const replace = Effect.fnUntraced(function*(group: string, problems: ReadonlyArray<Problem>) {
+  const prefix = `${groupMark}${group} `
+  const next = new Map(problems.map((problem) => [`${prefix}${problem.check} ${problem.remedy}`, problem]))
+  for (const key of (yield* Table).keys()) if (key.startsWith(prefix) && !next.has(key)) yield* resolve(key)
+  for (const [key, problem] of next) yield* report(key, problem)
+})
+
+export const setClusterFailures = (clusterFailures: number): Effect.Effect<void> =>
+  Effect.flatMap(Table, (table) => measure(Object.assign(table, { clusterFailures })))
+
+/** The problems that the node's components have reported, oldest first. It leaves out the periodic checks, which
+ * `shoal doctor` runs again. */
 export const list: Effect.Effect<ReadonlyArray<Problem>> = Effect.map(
+  Table,
+  (table) => [...table].flatMap(([key, { problem }]) => key.startsWith(groupMark) ? [] : [problem])
+)
+
+export const all: Effect.Effect<ReadonlyArray<Problem>> = Effect.map(
   Table,
   (table) => Array.from(table.values(), ({ problem }) => problem)
 )

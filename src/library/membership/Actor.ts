@@ -30,6 +30,8 @@ const maxRoundTrips = 16
 const maxTrackedPings = 256
 /** The maximum number of rejected datagrams to log per turn. */
 const maxLoggedRejections = 16
+/** The rejections of the core that an operator has to act on. */
+const loggedReasons = new Set(["start-in-the-future", "name-in-use"])
 
 export class Actor {
   readonly swim: Swim.Swim
@@ -190,7 +192,7 @@ export class Actor {
         return this.streams.close(output.stream)
       case "Rejected": {
         if (output.from === undefined) this.refusal = output.reason
-        else if (output.reason === "start-in-the-future" && this.refused.length < maxLoggedRejections) {
+        else if (loggedReasons.has(output.reason) && this.refused.length < maxLoggedRejections) {
           this.refused.push({ reason: output.reason, from: output.from })
         }
         return this.counters.reject(output.reason)

@@ -91,6 +91,7 @@ const onSameName = (core: Core.Core, other: Member.Member, from: Member.Address 
   }
   const rank = core.precedence?.(other, core.self) ?? 0
   if (rank === 0 ? older : rank > 0) return onRival(core, other, from)
+  if (from !== undefined && Member.sameAddress(from, other.address)) Core.reject(core, "name-in-use", from)
   Outgoing.send(core, other.address, [Core.selfAlive(core)])
 }
 

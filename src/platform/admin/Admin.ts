@@ -10,11 +10,15 @@ import * as JobMetrics from "../jobs/JobMetrics.ts"
 import type { Jobs } from "../jobs/Jobs.ts"
 import type { JobStore } from "../jobs/store/JobStore.ts"
 import type { SealedBackup } from "../secrets/SealedBackup.ts"
+import type { Sealing } from "../secrets/Sealing.ts"
 import type { Logs } from "../telemetry/logs/Logs.ts"
 import type { Tokens } from "../tokens/Tokens.ts"
+import type { Examiner } from "../upgrade/UpgradeGate.ts"
 import type { Upgrades } from "../upgrade/Upgrades.ts"
+import * as AdminError from "./AdminError.ts"
 import { AdminHandler } from "./AdminHandler.ts"
 import * as AdminRouter from "./AdminRouter.ts"
+import * as AlertRoutes from "./alerts/AlertRoutes.ts"
 import * as OffsiteRoutes from "./backup/OffsiteRoutes.ts"
 import * as CertificateRoutes from "./CertificateRoutes.ts"
 import * as ClusterRoutes from "./ClusterRoutes.ts"
@@ -41,9 +45,11 @@ export interface Options extends FunctionRoutes.Options, Omit<MemberRoutes.Optio
   readonly enqueue?: Jobs["Service"]["enqueue"]
   readonly sealed?: SealedBackup
   readonly offsite?: OffsiteRoutes.Prepare
+  readonly sealing?: Sealing["Service"]
   readonly tokens?: Tokens["Service"]
   readonly certificates?: Certificates
   readonly doctor?: Effect.Effect<Schemas.Checkup>
+  readonly examiner?: Effect.Effect<Examiner> | undefined
   readonly logs?: Logs["Service"]
   readonly upgrades?: Upgrades["Service"] | undefined
   /** Returns the recent changes of master. If omitted, the layer starts recording them when it is built. */
@@ -54,10 +60,12 @@ const loadBackup = Effect.promise(() => import("./backup/BackupRoutes.ts"))
 
 export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalog | ClusterManager> =>
   Layer.effect(AdminHandler)(Effect.gen(function*() {
-    const { certificates, doctor, enqueue, jobs, keys, logs, sealed, upgrades } = options
+    const { certificates, doctor, enqueue, examiner, jobs, keys, logs, sealed, upgrades } = options
     const { view } = yield* ClusterManager
     const context = yield* Effect.context<Catalog | ClusterManager>()
     const afterForget = (name: string) => Effect.provideContext(Machines.remove(name), context)
+    const examine: Effect.Effect<Examiner, AdminError.AdminError> = examiner ??
+      Effect.fail(AdminError.notFound("this node cannot check changes"))
     const beforeScrape = Effect.all([
       jobs ? JobMetrics.makeRefresh(jobs) : Effect.void,
       certificates ? Effect.flatMap(certificates.list, CertificateMetrics.update) : Effect.void
@@ -74,9 +82,14 @@ export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalo
       ...(certificates && CertificateRoutes.make(certificates)),
       ...(jobs && JobRoutes.make(jobs)),
       ...OffsiteRoutes.make(options.offsite),
+      ...AlertRoutes.make(options.sealing),
       ...UpgradeRoutes.make(upgrades),
       ...VolumeRoutes.make(options.placer),
       "cluster.doctor": doctor && (() => doctor),
+      "cluster.baseline": ({ payload: { functions, node } }) =>
+        Effect.flatMap(examine, (_) => _.record(node, functions)),
+      "cluster.verify": ({ payload: { accept, baseline, node } }) =>
+        Effect.flatMap(examine, (_) => _.verify(node, baseline, accept)),
       "cluster.logs": logs && ((request) => LogRoute.read(logs, request)),
       "functions.backup": ({ query }) => Effect.flatMap(loadBackup, (_) => _.backup(query, sealed)),
       "functions.backupWithPassphrase": ({ payload, query }) =>

@@ -15,6 +15,8 @@ import * as Schema from "effect/Schema"
 import * as CertificateSchemas from "../certificates/CertificateSchemas.ts"
 import * as SecretSchemas from "../secrets/SecretSchemas.ts"
 import * as TokenSchemas from "../tokens/TokenSchemas.ts"
+import * as Baseline from "../upgrade/Baseline.ts"
+import * as AlertSchemas from "./alerts/AlertSchemas.ts"
 import * as BackupSchemas from "./backup/BackupSchemas.ts"
 import * as OffsiteSchemas from "./backup/OffsiteSchemas.ts"
 import * as DomainSchemas from "./DomainSchemas.ts"
@@ -44,6 +46,16 @@ export class ClusterGroup extends HttpApiGroup.make("cluster").add(
     .annotateMerge(summary("Get this node's view of the cluster", { access: ["read", "always"] })),
   HttpApiEndpoint.get("doctor", "/system/doctor", { success: Schemas.Checkup, error })
     .annotateMerge(summary("Run diagnostic checks (takes a few seconds)", { access: ["read", "clusterWide"] })),
+  HttpApiEndpoint.post("baseline", "/system/baseline", {
+    payload: Schema.Struct({ node: Schema.String, functions: Baseline.Names }),
+    success: Baseline.Baseline,
+    error
+  }).annotateMerge(summary("Record what works on a node, after starting the given functions", { idempotent: true })),
+  HttpApiEndpoint.post("verify", "/system/baseline/verify", {
+    payload: Schema.Struct({ node: Schema.String, baseline: Baseline.Baseline, accept: Baseline.Names }),
+    success: Schema.Array(Baseline.Regression),
+    error
+  }).annotateMerge(summary("List the parts of a baseline that no longer work on a node", { idempotent: true })),
   HttpApiEndpoint.get("logs", "/system/logs", {
     query: Schemas.LogQuery,
     success: HttpApiSchema.StreamNdjson({ schema: Schemas.LogEvent }),
@@ -496,6 +508,17 @@ export class OffsiteGroup extends HttpApiGroup.make("offsite").add(
   HttpApiEndpoint.delete("disable", "/system/offsite", offsite).annotateMerge(summary("Stop taking off-site backups"))
 ) {}
 
+const alerts = { success: AlertSchemas.Status, error }
+
+export class AlertsGroup extends HttpApiGroup.make("alerts").add(
+  HttpApiEndpoint.get("status", "/system/alerts", alerts)
+    .annotateMerge(summary("Get the state of alerts, without their URLs", { access: ["read", "clusterWide"] })),
+  HttpApiEndpoint.put("change", "/system/alerts", { ...alerts, payload: AlertSchemas.Change })
+    .annotateMerge(summary("Set the webhook or the heartbeat URL", { redactedError: "expected HTTP or HTTPS URLs" })),
+  HttpApiEndpoint.post("test", "/system/alerts/test", alerts)
+    .annotateMerge(summary("Send a test notification and a heartbeat"))
+) {}
+
 /** Endpoints that support the dashboard at `/ui`. */
 export class PageGroup extends HttpApiGroup.make("page").add(
   HttpApiEndpoint.post("token", "/system/token", { success: Schemas.PageToken, error })
@@ -513,7 +536,7 @@ export class PageGroup extends HttpApiGroup.make("page").add(
 export class Api
   extends HttpApi.make("shoal").add(ClusterGroup).add(FunctionsGroup).add(ReleaseGroup).add(KeysGroup).add(PageGroup)
     .add(GossipGroup).add(SecretsGroup).add(DomainsGroup).add(TokensGroup).add(JobsGroup).add(CertificatesGroup)
-    .add(SchedulesGroup).add(VolumesGroup).add(OffsiteGroup)
+    .add(SchedulesGroup).add(VolumesGroup).add(OffsiteGroup).add(AlertsGroup)
     .annotateMerge(
       OpenApi.annotations({
         title: "Shoal",

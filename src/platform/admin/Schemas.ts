@@ -7,6 +7,7 @@ import { Copy } from "../placement/TaskStatus.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
 import * as Event from "../telemetry/logs/Event.ts"
 import * as Line from "../telemetry/logs/Line.ts"
+import { Names } from "../upgrade/Baseline.ts"
 import * as DomainSchemas from "./DomainSchemas.ts"
 
 // Destructuring the module would prevent tree shaking.
@@ -287,7 +288,9 @@ export type ReleaseStatus = typeof ReleaseStatus.Type
 /** An operator command for an upgrade. `apply` starts upgrading to the available version. */
 export const ReleaseCommand = Struct({
   action: Schema.Literals(["apply", "retry", "finalize", "promote", "pause", "resume", "abort"]),
-  version: optionalKey(String.check(Schema.isMaxLength(64)))
+  version: optionalKey(String.check(Schema.isMaxLength(64))),
+  /** The functions, domains and checks that the upgrade may break without being rolled back, or `all`. */
+  accept: optionalKey(Names)
 })
 
 /** A request to deploy a function. */

@@ -53,8 +53,11 @@ const disabled = AdminError.of(
 export const make = (upgrades: Upgrades["Service"] | undefined): Handlers =>
   upgrades === undefined ? { "release.status": disabled, "release.change": disabled } : {
     "release.status": () => Effect.map(upgrades.status, toStatus),
-    "release.change": ({ payload: { action, version } }) => {
+    "release.change": ({ payload: { accept, action, version } }) => {
       if (version !== undefined && action !== "apply") return badRequest("version: only valid with `apply`")
-      return Effect.map(upgrades.tell(action === "apply" ? { _tag: action, version } : { _tag: action }), toStatus)
+      return Effect.map(
+        upgrades.tell({ ...action === "apply" ? { _tag: action, version } : { _tag: action }, accept }),
+        toStatus
+      )
     }
   }

@@ -71,3 +71,7 @@ export const isNetwork = (text: string): boolean => {
 const isHostName = (host: string): boolean =>
   host.length <= 253 && !/^[\d.]+$/.test(host) &&
   host.replace(/\.$/, "").split(".").every((label) => /^[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,61}[A-Za-z0-9])?$/.test(label))
+
+/** Whether an IP address belongs to a private network. */
+export const isPrivate = (address: string): boolean =>
+  /^(?:10\.|192\.168\.|172\.(?:1[6-9]|2\d|3[01])\.|100\.(?:6[4-9]|[7-9]\d|1[01]\d|12[0-7])\.|f[cd])/.test(address)

@@ -10,6 +10,8 @@ export const maxSegments = 8
 
 /** A path that the public listeners answer themselves for every domain, so that a check does not call the function. */
 export const checkPath = "/.well-known/shoal-check"
+/** The body of that answer, which tells the listener from another server on its port. */
+export const checkAnswer = "shoal"
 
 const label = /^[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?$/
 const segment = /^(?!\.{1,2}$)[\w.~@-]+$/

@@ -7,7 +7,7 @@ import * as Release from "./Release.ts"
 import * as Upgrade from "./Upgrade.ts"
 import * as UpgradeRecord from "./UpgradeRecord.ts"
 
-export type Command =
+type Action =
   /** Upgrades to `version`, or to the newest allowed release by default. */
   | { readonly _tag: "apply"; readonly version?: string | undefined }
   /** Retries any failed node replacements. If there are none, retries the last upgrade that was rolled back. */
@@ -19,6 +19,9 @@ export type Command =
   | { readonly _tag: "resume" }
   /** Rolls back. Allowed at any point until the upgrade is finalized. */
   | { readonly _tag: "abort" }
+
+/** `accept` names the regressions that the upgrade tolerates from now on. */
+export type Command = Action & { readonly accept?: ReadonlyArray<string> | undefined }
 
 export interface Rejection {
   /** `no-release`: there is no release or upgrade for the command to act on. `running`: an upgrade is in progress.
@@ -150,6 +153,16 @@ export const fallBack = (
   return Result.succeed(reverse(record, upgrade, { ...now, numbers: CanaryAnalysis.none }, failure))
 }
 
+/** Rolls back a release that has broken something on a node. */
+export const revert = (
+  record: UpgradeRecord.UpgradeRecord,
+  failure: string,
+  now: Pick<CommandContext, "at" | "master">
+): UpgradeRecord.UpgradeRecord =>
+  record.upgrade === undefined
+    ? record
+    : reverse(record, record.upgrade, { ...now, numbers: CanaryAnalysis.none }, failure)
+
 const apply = (
   record: UpgradeRecord.UpgradeRecord,
   version: string | undefined,
@@ -249,10 +262,9 @@ const finalize = (
   })
 }
 
-/** Applies an operator's command, or returns the reason for rejecting it. */
-export const applyCommand = (
+const applyAction = (
   record: UpgradeRecord.UpgradeRecord,
-  command: Command,
+  command: Action,
   now: CommandContext
 ): CommandResult => {
   const { upgrade } = record
@@ -263,3 +275,14 @@ export const applyCommand = (
   if (command._tag === "abort") return abort(record, upgrade, now)
   return applyRolloutCommand(record, upgrade, command, now)
 }
+
+/** Applies an operator's command, or returns the reason for rejecting it. */
+export const applyCommand = (
+  record: UpgradeRecord.UpgradeRecord,
+  command: Command,
+  now: CommandContext
+): CommandResult =>
+  Result.map(applyAction(record, command, now), (after) => {
+    const [{ upgrade }, { accept: accepted = [] }] = [after, command]
+    return upgrade === undefined || accepted.length === 0 ? after : { ...after, upgrade: { ...upgrade, accepted } }
+  })

@@ -17,6 +17,7 @@ import { LocalNode } from "./LocalNode.ts"
 import * as Planner from "./Planner.ts"
 import type { Release } from "./Release.ts"
 import { ReleaseSource } from "./ReleaseSource.ts"
+import * as UpgradeGate from "./UpgradeGate.ts"
 import type { UpgradeStore } from "./UpgradeStore.ts"
 
 export interface Settings {
@@ -43,34 +44,35 @@ export const run = Effect.fnUntraced(function*(store: UpgradeStore) {
   const cluster = yield* ClusterManager
   const infrastructure = yield* Infrastructure
   const own = yield* LocalNode
+  const gate = yield* UpgradeGate.make
   let refusedAt: number | undefined
 
   const handOver = (to: string) =>
-    cluster.handover(Member.id(to)).pipe(
-      Effect.asVoid,
-      Effect.catch((error) =>
-        Effect.gen(function*() {
-          refusedAt = yield* Clock.currentTimeMillis
-          yield* Effect.annotateLogs(
-            Effect.logInfo("could not hand over the master role to another node; will retry"),
-            {
-              to,
-              cause: error.message
-            }
-          )
+    Effect.catch(cluster.handover(Member.id(to)), ({ message: cause }) =>
+      Effect.gen(function*() {
+        refusedAt = yield* Clock.currentTimeMillis
+        yield* Effect.annotateLogs(Effect.logInfo("could not hand over the master role to another node; will retry"), {
+          to,
+          cause
         })
-      )
-    )
+      }))
 
   const step = Effect.gen(function*() {
     const record = yield* store.read
     const { upgrade } = record
     if (upgrade === undefined) return false
     const isGrowing = upgrade.release.verdict === undefined
+    const write = (next: typeof record) =>
+      store.update((now) => now.revision === record.revision ? Result.succeed(next) : Result.fail("changed" as const))
+    const nodes = yield* store.nodes
+    const verdict = yield* gate.check(record, nodes, yield* Clock.currentTimeMillis)
+    const at = yield* Clock.currentTimeMillis
+    if (verdict._tag === "Broken") yield* write(Commands.revert(record, verdict.reason, { at, master: own.name }))
+    if (verdict._tag !== "Open") return false
     const action = Planner.step(record, {
-      at: yield* Clock.currentTimeMillis,
+      at,
       self: own.name,
-      nodes: yield* store.nodes,
+      nodes,
       successor: infrastructure.successor,
       numbers: isGrowing ? yield* store.numbersOf(record) : CanaryAnalysis.none,
       canReturn: !isGrowing || (yield* store.answers(upgrade.release.from)),
@@ -79,11 +81,7 @@ export const run = Effect.fnUntraced(function*(store: UpgradeStore) {
     })
     if (action._tag === "Wait") return false
     if (action._tag === "HandOver") yield* handOver(action.to)
-    else {
-      yield* store.update((now) =>
-        now.revision === record.revision ? Result.succeed(action.record) : Result.fail("changed" as const)
-      )
-    }
+    else yield* Effect.andThen(gate.prepare(record, action.record), write(action.record))
     return action._tag === "Write"
   })
 

@@ -62,6 +62,8 @@ export const Upgrade = Schema.Struct({
   settledAt: Schema.optionalKey(Schema.Finite),
   /** The number of nodes that could not be replaced and need a manual retry. */
   left: Schema.optionalKey(Schema.Finite),
+  /** The regressions that the operator tolerates. See `Baseline.isAccepted`. */
+  accepted: Schema.optionalKey(Schema.Array(Schema.String)),
   /** Whether the rollback window has closed. */
   final: Schema.Boolean
 })

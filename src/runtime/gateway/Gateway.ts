@@ -355,9 +355,10 @@ const explainNotReady = (
   if (!known.catalog) return known.delayedBy ?? "the node has not synced its functions with the cluster yet"
   known.executor ||= executor.isAble
   if (executor.isAble || (known.executor && peers.isOpen)) return undefined
+  const cause = executor.bootFailure === undefined ? "" : ` (${executor.bootFailure.slice(0, 200)})`
   return known.executor
-    ? "function processes are failing to start, and no other node is available"
-    : "no function process has started yet"
+    ? `function processes are failing to start, and no other node is available${cause}`
+    : `no function process has started yet${cause}`
 }
 
 /** How often call statistics are sent to the control plane. */

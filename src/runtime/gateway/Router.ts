@@ -98,6 +98,7 @@ export class Router {
     this.withJobs = LazyJobs.make(options)
     this.#admin = new AdminRelay({
       ...options,
+      answerMetrics: (exchange) => this.#metrics(exchange),
       accessTokens: this.values.view("token"),
       server: () => options.dispatcher.local.env["SHOAL_SERVER"] ?? ""
     })

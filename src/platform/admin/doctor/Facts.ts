@@ -26,9 +26,8 @@ export interface Peer {
 /** A node's own account of its health. */
 export interface Report {
   readonly id: string
-  /** Free space in its data directory, in bytes, if known. */
-  readonly freeDisk?: number | undefined
   readonly problems?: ReadonlyArray<Problem> | undefined
+  readonly nodeVersion?: string | undefined
   readonly exposure?: Exposure | undefined
   /** See `SharedSettings.describe`. Nodes older than 0.5.0 report neither their settings nor their links. */
   readonly settings?: Readonly<Record<string, string>> | undefined
@@ -36,9 +35,17 @@ export interface Report {
 
 /** The resources of this machine. Values that the operating system does not report are undefined. */
 export interface Machine {
-  /** Free space in the data directory, in bytes. */
-  readonly disk: { readonly folder: string; readonly free: number } | undefined
+  /** Free space in the data directory, in bytes. `largest` is present if it is getting low, and lists the directory's
+   * largest entries. */
+  readonly disk:
+    | { readonly folder: string; readonly free: number; readonly largest?: ReadonlyArray<readonly [string, number]> }
+    | undefined
+  /** Why a file could not be written to the data directory. */
+  readonly writeError?: string | undefined
+  /** Why no sandbox could be started. */
+  readonly sandboxError?: string | undefined
   readonly descriptors: { readonly limit: number; readonly open: number | undefined }
+  readonly nodeVersion?: string
   /** Memory available to this process, in bytes. */
   readonly memory: number
 }

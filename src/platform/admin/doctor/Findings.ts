@@ -5,7 +5,8 @@ import type * as Schemas from "../Schemas.ts"
 import type { Facts, Local, Peer } from "./Facts.ts"
 
 type Finding = Schemas.Finding
-type Check = (facts: Facts) => Finding
+type Check<Key extends keyof Facts = keyof Facts> = (facts: Pick<Facts, Key>) => Finding
+type Roster = Pick<Facts, "hasJoined" | "machines" | "master" | "members" | "self">
 type LocalCheck = (facts: Local) => Finding
 
 /** The largest acceptable clock skew. Skew makes log lines and node start times appear in the wrong order. */
@@ -26,7 +27,7 @@ export const pluralize = (count: number, what: string): string => `${count} ${wh
 const formatSize = (bytes: number): string => `${Math.floor(bytes / mib).toLocaleString("en")} MiB`
 const seconds = (milliseconds: number): string => `${(Math.abs(milliseconds) / 1000).toFixed(1)} s`
 
-const members: Check = ({ hasJoined, machines = [], master, members, self }) => {
+const members: Check<keyof Roster> = ({ hasJoined, machines = [], master, members, self }) => {
   if (!hasJoined) {
     return fail(
       "members",
@@ -54,7 +55,7 @@ const members: Check = ({ hasJoined, machines = [], master, members, self }) => 
   return pass("members", `${pluralize(alive, "node")}, ${master} is master`)
 }
 
-const clock: Check = ({ peers, self }) => {
+const clock: Check<"peers" | "self"> = ({ peers, self }) => {
   const measured = peers.filter(({ clock }) => clock !== undefined)
   const isOff = ({ clock }: Peer) => clock !== undefined && Math.abs(clock.ahead) - clock.within > maxSkewMs
   const off = measured.filter(isOff)
@@ -134,25 +135,27 @@ const packetSize: LocalCheck = ({ long, peers }) => {
     : pass("packet size", `datagrams of ${long} bytes and full-size TCP packets arrive`)
 }
 
-const disk: Check = ({ machine: { disk }, reports = [], self }) => {
-  const low = [
-    ...disk !== undefined && disk.free < minDiskBytes
-      ? [`${formatSize(disk.free)} free in ${disk.folder} on ${self}`]
-      : [],
-    ...reports.flatMap(({ freeDisk = Infinity, id }) =>
-      freeDisk < minDiskBytes ? [`${formatSize(freeDisk)} free on ${id}`] : []
-    )
-  ]
-  return low.length > 0
-    ? fail(
-      "disk",
-      `only ${formatList(low)}`,
-      "Free up disk space. A node with a full disk cannot store functions or act as master."
-    )
-    : pass("disk", disk === undefined ? "free space unknown" : `${formatSize(disk.free)} free`)
+const diskRemedy = "Free up disk space. A node with a full disk cannot store functions or act as master."
+
+const disk: LocalCheck = ({ machine: { disk, writeError } }) => {
+  if (writeError !== undefined && (disk === undefined || disk.free >= minDiskBytes)) {
+    return fail("disk", `cannot write a file: ${writeError}`, "Check the disk, its mount options and its permissions.")
+  }
+  if (disk === undefined) return pass("disk", "free space unknown")
+  const { folder, free, largest } = disk
+  const users = (largest ?? []).map(([name, bytes]) => `${name} (${formatSize(bytes)})`).join(", ")
+  const text = `only ${formatSize(free)} free in ${folder}${users === "" ? "" : `, whose largest entries are ${users}`}`
+  if (free < minDiskBytes) return fail("disk", text, diskRemedy)
+  return largest === undefined
+    ? pass("disk", `${formatSize(free)} free`)
+    : { ...pass("disk", text), remedy: "Free up disk space, or enlarge the disk, before it is full." }
 }
 
-const replication: Check = (
+/** Judges the free space of older nodes, which do not examine their own disks. */
+export const diskProblemsOf = (free: number): ReadonlyArray<Problem> =>
+  free < minDiskBytes ? [{ check: "disk", message: `only ${formatSize(free)} free`, remedy: diskRemedy }] : []
+
+const replication: Check<"replication"> = (
   { replication: { examples, problems, target, unavailable, underReplicated, unverified } }
 ) => {
   const details = `${examples.join(", ")}${problems.length === 0 ? "" : ` (${formatList(problems)})`}`
@@ -247,7 +250,7 @@ const adminApi: Check = ({ keys, reports = [], requiresToken, self }) => {
   }
 }
 
-const versions: Check = ({ members }) => {
+const versions: Check<"members"> = ({ members }) => {
   const active = members.filter(({ status }) => Member.isActive(status))
   const releases = Map.groupBy(active, ({ release }) => release ?? "unknown")
   if (releases.size < 2) return pass("versions", `all nodes run ${[...releases.keys()][0] ?? "unknown"}`)
@@ -259,30 +262,46 @@ const versions: Check = ({ members }) => {
   )
 }
 
-/** The failures that a node finds in its own measurements, for a `shoal doctor` that runs on another node. */
-export const problemsOf = (facts: Local): ReadonlyArray<Problem> =>
-  [streams, datagrams, packetSize, descriptors, memory].map((check) => check(facts))
-    .flatMap(({ check, remedy, text }) => remedy === null ? [] : [{ check, message: text, remedy }])
+const toProblems = (findings: ReadonlyArray<Finding>): ReadonlyArray<Problem> =>
+  findings.flatMap(({ check, isWell, remedy, text }) =>
+    remedy === null ? [] : [{ check, message: text, remedy, ...isWell && { isWarning: true } }]
+  )
 
-/** Names this node in a failure, as `ProblemCheck` names the others. */
-const local = (check: LocalCheck): Check => (facts) => {
-  const finding = check(facts)
-  return finding.isWell ? finding : { ...finding, text: `${facts.self}: ${finding.text}` }
-}
+const sandboxes = ({ machine: { sandboxError } }: Local): ReadonlyArray<Finding> =>
+  sandboxError === undefined
+    ? []
+    : [fail("isolation", `no function can start: ${sandboxError}`, "Install bubblewrap again, and restart the node.")]
 
-const checks: ReadonlyArray<Check> = [
-  members,
-  versions,
-  clock,
-  local(streams),
-  local(datagrams),
-  local(packetSize),
-  key,
-  adminApi,
-  replication,
-  disk,
-  local(descriptors),
-  local(memory)
+const links = (facts: Local): ReadonlyArray<Finding> => [streams, datagrams, packetSize].map((check) => check(facts))
+
+const machine = (facts: Local): ReadonlyArray<Finding> => [
+  ...[disk, descriptors, memory].map((check) => check(facts)),
+  ...sandboxes(facts)
 ]
 
-export const of = (facts: Facts): ReadonlyArray<Finding> => checks.map((check) => check(facts))
+export const machineProblemsOf = (facts: Local): ReadonlyArray<Problem> => toProblems(machine(facts))
+
+export const linkProblemsOf = (facts: Local, self: string): ReadonlyArray<Problem> =>
+  toProblems([clock({ ...facts, self }), ...links(facts)])
+
+/** The problems in a node's own measurements, for a `shoal doctor` on another node, which compares the clocks itself. */
+export const problemsOf = (facts: Local): ReadonlyArray<Problem> => toProblems([...links(facts), ...machine(facts)])
+
+/** The checks that need no measurements. */
+export const ofCluster = (roster: Roster, copies: Facts["replication"] | undefined): ReadonlyArray<Finding> => [
+  members(roster),
+  versions(roster),
+  ...copies === undefined ? [] : [replication({ replication: copies })]
+]
+
+export const of = (facts: Facts): ReadonlyArray<Finding> => {
+  // A problem names this node, as `ProblemCheck` names the others.
+  const own = (finding: Finding): Finding =>
+    finding.remedy === null ? finding : { ...finding, text: `${facts.self}: ${finding.text}` }
+  return [
+    ...[members, versions, clock].map((check) => check(facts)),
+    ...links(facts).map(own),
+    ...[key, adminApi, replication].map((check) => check(facts)),
+    ...machine(facts).map(own)
+  ]
+}

@@ -17,6 +17,8 @@ import { echoBytes, ProbeRpc } from "./ProbeRpc.ts"
 
 export interface Probes {
   readonly machine: Effect.Effect<Facts.Machine>
+  /** Adds the machine's public addresses to those at which the cluster knows it. */
+  readonly addresses?: (known: ReadonlyArray<string>) => ReadonlyArray<string>
   /** Checks whether the address accepts TCP connections. */
   readonly accepts: (address: Address) => Effect.Effect<boolean>
 }

@@ -57,7 +57,7 @@ export const addresses = (
 
 /** If one of these differs, the outcome of a request, job or upgrade depends on the node that handles it. Only their
  * values are shown, because other settings may be private. */
-const essential = new Set(["grant", "admin-domain", "acme-email", "acme-directory", "queue", "releases"])
+export const essential = new Set(["grant", "admin-domain", "acme-email", "acme-directory", "queue", "releases"])
 
 /** A difference is a failure only between `machines`. Nodes that were set up by hand may differ on purpose. */
 export const settings = (
@@ -93,4 +93,32 @@ export const settings = (
   return findings.length > 0 || compared < 2
     ? findings
     : [{ check: "settings", isWell: true, text: `the same on ${compared} machines`, remedy: null }]
+}
+
+/** Warns about a cluster of machines that tells nobody of a failure, or could not be restored. */
+export const precautions = (
+  { hasBackups, hasWebhook }: { readonly hasBackups: boolean; readonly hasWebhook: boolean }
+): ReadonlyArray<Schemas.Finding> => [
+  ...hasBackups ? [] : [{
+    check: "backups",
+    isWell: true,
+    text: "the cluster takes no backups by itself",
+    remedy: "Schedule them with `shoal offsite enable`."
+  }],
+  hasWebhook
+    ? { check: "alerts", isWell: true, text: "failures are sent to a webhook", remedy: null }
+    : { check: "alerts", isWell: true, text: "failures are not sent anywhere", remedy: "Run `shoal alerts webhook`." }
+]
+
+/** Lists the Node.js versions of the machines, which the system's updates do not cover. */
+export const runtimes = (
+  nodes: ReadonlyArray<Pick<Report, "id" | "nodeVersion">>,
+  machines: ReadonlyArray<string>
+): ReadonlyArray<Schemas.Finding> => {
+  const known = nodes.filter(({ id, nodeVersion }) => nodeVersion !== undefined && machines.includes(id))
+  const groups = Array.from(
+    Map.groupBy(known, ({ nodeVersion }) => nodeVersion),
+    ([version, group]) => `${version} on ${formatList(group.map(({ id }) => id).sort())}`
+  )
+  return groups.length === 0 ? [] : [{ check: "Node.js", isWell: true, text: groups.join("; "), remedy: null }]
 }

@@ -7,11 +7,12 @@ import type { Problem } from "../../../library/cluster/Problems.ts"
 import type { MemberView } from "../../../library/cluster/state/ClusterView.ts"
 import type * as Peers from "../../../library/peers/Peers.ts"
 import type * as Facts from "./Facts.ts"
+import * as Findings from "./Findings.ts"
 import { notExposed, ProbeRpc } from "./ProbeRpc.ts"
 
 const timeout = "3 seconds"
 /** Longer than the node's own probes can take. */
-const checkupTimeout = "10 seconds"
+const checkupTimeout = "15 seconds"
 
 /** An older node rejects a newer RPC as unknown, which still shows that it is reachable. */
 const hasFailed = (result: Result.Result<unknown, PeerClient.Unreachable>): boolean =>
@@ -42,13 +43,16 @@ export const make: Effect.Effect<Probe, never, ClusterManager | Peers.Peers> = E
       const own = checkup && Result.getOrUndefined(checkup)
       return {
         id: member.id,
-        freeDisk: Result.getOrUndefined(disk) ?? undefined,
         problems: [
           ...Result.getOrElse(problems, () => []),
+          ...own?.problems.some(({ check }) => check === "disk")
+            ? []
+            : Findings.diskProblemsOf(Result.getOrUndefined(disk) ?? Infinity),
           ...own?.problems ?? (checkup === undefined || hasFailed(checkup) ? [unreadable] : [])
         ],
         exposure: Result.getOrElse(exposure, () => hasFailed(exposure) ? undefined : notExposed),
-        settings: own?.settings
+        settings: own?.settings,
+        nodeVersion: own?.nodeVersion
       }
     })
 )

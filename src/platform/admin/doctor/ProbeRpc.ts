@@ -1,11 +1,11 @@
-/** The RPCs that `shoal doctor` uses to examine another node. Nodes older than 0.3.0 do not support them. */
+/** The RPCs with which nodes examine each other and report their health. Nodes older than 0.3.0 do not support them. */
 import * as Context from "effect/Context"
-import * as Effect from "effect/Effect"
-import type * as Layer from "effect/Layer"
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
 import * as Problems from "../../../library/cluster/Problems.ts"
+import * as Job from "../../jobs/store/Job.ts"
+import { Outcome } from "../../upgrade/Baseline.ts"
 import type * as Facts from "./Facts.ts"
 
 /** The size of the echo payload, which is large enough to fill several packets even on a network with jumbo frames. */
@@ -25,9 +25,38 @@ export const Settings = Context.Reference<Readonly<Record<string, string>>>("sho
   defaultValue: () => ({})
 })
 
+type Listener = { readonly host: string; readonly port: number } | undefined
+
+/** This node's public listeners, with the ports that they are bound to. */
+export const Listeners = Context.Reference<{ readonly public?: Listener; readonly publicTls?: Listener }>(
+  "shoal/admin/doctor/Listeners",
+  { defaultValue: () => ({}) }
+)
+
+/** A request for a domain at one address of a public listener. */
+const Visit = Schema.Struct({
+  address: Schema.String,
+  port: Schema.Int,
+  domain: Schema.String,
+  isSecure: Schema.Boolean
+})
+export type Visit = typeof Visit.Type
+
+/** A node's part in the continuous evaluation: its failures, its essential settings and its unfinished jobs. */
+const Report = Schema.Struct({
+  id: Schema.String,
+  problems: Schema.Array(Problems.Problem),
+  settings: Schema.Record(Schema.String, Schema.String),
+  queues: Schema.Array(Job.Counts)
+})
+export type Report = typeof Report.Type
+
+export const maxReports = 16_384
+
 const Checkup = Schema.Struct({
   problems: Schema.Array(Problems.Problem),
-  settings: Schema.Record(Schema.String, Schema.String)
+  settings: Schema.Record(Schema.String, Schema.String),
+  nodeVersion: Schema.optional(Schema.String)
 })
 
 export class ProbeRpc extends RpcGroup.make(
@@ -45,17 +74,16 @@ export class ProbeRpc extends RpcGroup.make(
   Rpc.make("ProbeCheckup", {
     payload: { targets: Schema.Array(Schema.String).check(Schema.isMaxLength(maxTargets)) },
     success: Checkup
+  }),
+  /** Makes the node request the caller's listeners, and returns each error. Requires feature level 4, as do the rest. */
+  Rpc.make("ProbeVisit", {
+    payload: { visits: Schema.Array(Visit).check(Schema.isMaxLength(64)) },
+    success: Schema.Array(Schema.NullOr(Schema.String))
+  }),
+  Rpc.make("ProbeOutcomes", { success: Schema.Array(Outcome) }),
+  /** Passes reports towards the master. Returns the number of checks that fail in the cluster, if it is known. */
+  Rpc.make("ProbeReports", {
+    payload: { reports: Schema.Array(Report).check(Schema.isMaxLength(maxReports)) },
+    success: Schema.NullOr(Schema.Int)
   })
 ) {}
-
-export const layer = (
-  freeBytes: Effect.Effect<number | null>,
-  examine: (targets: ReadonlyArray<string>) => Effect.Effect<typeof Checkup.Type>
-): Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof ProbeRpc>>> =>
-  ProbeRpc.toLayer(ProbeRpc.of({
-    ProbeEcho: ({ padding }) => Effect.succeed(padding),
-    ProbeDisk: () => freeBytes,
-    ProbeProblems: () => Problems.list,
-    ProbeExposure: () => Exposure,
-    ProbeCheckup: ({ targets }) => examine(targets)
-  }))

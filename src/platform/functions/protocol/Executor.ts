@@ -226,6 +226,8 @@ export interface Executor {
   /** Whether workers can be started. False until the first worker has started, and while workers are repeatedly
    * failing to start. */
   readonly isAble: boolean
+  /** Why a worker last failed to start. */
+  readonly bootFailure?: string | undefined
   readonly limit: InstanceLimit
   /** Whether the instance limit has been reached, counting instances that are still starting. */
   readonly isFull: boolean

@@ -118,6 +118,12 @@ export class Journal {
     return { lists, next: name === undefined ? this.#total : topic === undefined ? 0 : topic.gone + topic.count }
   }
 
+  /** Returns the time from which no line of a function, or of any if `name` is undefined, has been evicted. */
+  completeSince(name: string | undefined): number {
+    return [...this.#topics.values()].filter((topic) => topic.gone > 0 && topic.name === (name ?? topic.name))
+      .reduce((since, { lines, start }) => Math.max(since, (lines[start] ?? lines.at(-1))?.at ?? 0), 0)
+  }
+
   /** Reads from a cursor, or from the oldest retained line. An undefined `name` selects all lines. */
   read(name: string | undefined, from: number | undefined, limits: Line.Limits = everything): Read {
     return name === undefined ? this.#readAll(from, limits) : this.#readTopic(this.#topics.get(name), from, limits)

@@ -14,7 +14,9 @@ const Batch = Schema.Struct({
   /** The cursor for the next batch. */
   next: Schema.Finite,
   /** The number of lines dropped since the previous batch. */
-  lost: Schema.Finite
+  lost: Schema.Finite,
+  /** Present if lines that `filter.since` asks for are no longer kept. */
+  gap: Schema.optionalKey(Schema.String)
 })
 
 export class LogRpc extends RpcGroup.make(

@@ -13,6 +13,7 @@ import * as Stream from "effect/Stream"
 import { Journal } from "./Journal.ts"
 import * as Line from "./Line.ts"
 import { LogReplicas } from "./LogReplicas.ts"
+import * as Since from "./Since.ts"
 
 /** The maximum number of concurrent `follow` streams per node. */
 export const maxReaders = 512
@@ -30,6 +31,17 @@ export interface Batch {
   readonly next: number
   /** The number of lines dropped before this batch. */
   readonly lost: number
+  /** Present if lines that `filter.since` asks for are no longer kept. */
+  readonly gap?: string
+}
+
+/** Durable storage for this node's warnings, errors and failed requests. */
+export interface Archive {
+  readonly write: (line: Line.Line) => void
+  /** `since` is the time before which lines are missing, or 0. */
+  readonly read: (
+    filter: Line.Filter
+  ) => Effect.Effect<{ readonly lines: ReadonlyArray<Line.Line>; readonly since: number }>
 }
 
 export class LogStore extends Context.Service<LogStore, {
@@ -49,43 +61,76 @@ export class LogStore extends Context.Service<LogStore, {
   readonly copies: () => ReadonlyArray<Line.Line>
 }>()("shoal/telemetry/logs/LogStore") {}
 
-/** The result for callers that need only the cursor. */
-const nothing = { lines: [], more: 0 }
-
 const lostIn = (lines: ReadonlyArray<Line.Line>): number => lines.reduce((sum, { lost = 0 }) => sum + lost, 0)
 
-export const make = (self: Pick<Line.Line, "node" | "run">): LogStore["Service"] => {
+const isSevere = (level: Line.Level | undefined): boolean => level === "warn" || level === "error"
+
+const selectsFailures = ({ level, status = "" }: Line.Filter): boolean => status >= "4" || isSevere(level)
+
+/** The two request journals number their lines differently, so a request is identified by its call. */
+const keyOf = (line: Line.Line): string => line.request === undefined ? Line.idOf(line) : `${line.callId} ${line.at}`
+
+/** Selects past lines from memory and, unless the filter asks for recent output of any kind, from the archive. */
+const recall = Effect.fnUntraced(function*(
+  { archive, copies, journal }: {
+    readonly journal: Journal
+    readonly copies: LogReplicas
+    readonly archive: Archive | undefined
+  },
+  filter: Line.Filter,
+  size: number
+) {
+  const { callId, since, status } = filter
+  const isSearch = size > 0 && ((since ?? callId ?? status) !== undefined || isSevere(filter.level))
+  const saved = isSearch && archive !== undefined ? yield* archive.read(filter) : undefined
+  const { lists: own, next } = journal.kept(filter.function)
+  if (size === 0) return { lines: [], first: { lines: [], next, lost: 0 } }
+  const lists = [...own, ...copies.lists]
+  const known = new Set(saved?.lines.length ? lists.flat().filter(({ level }) => isSevere(level)).map(keyOf) : [])
+  const older = (saved?.lines ?? []).filter((line) => !known.has(keyOf(line)))
+    .map((line) => line.request === undefined ? line : { ...line, seq: -1 - line.seq })
+  const { lines, more } = Line.select([...lists, older], filter, size)
+  const gaps = Object.entries({
+    [status === undefined ? "warnings and errors" : "failed requests"]: saved?.since ??
+      journal.completeSince(filter.function),
+    "other lines": saved === undefined || selectsFailures(filter) ? 0 : journal.completeSince(filter.function)
+  }).filter(([, from]) => since !== undefined && since < from).map(([what, from]) =>
+    `${what} only since ${Since.format(from)}`
+  )
+  return {
+    lines,
+    first: { lines: [], next, lost: more, ...gaps.length > 0 && { gap: `keeps ${gaps.join(", and ")}` } }
+  }
+})
+
+export const make = (self: Pick<Line.Line, "node" | "run">, archive?: Archive): LogStore["Service"] => {
   const journal = new Journal(self)
   const copies = new LogReplicas()
-  /** The request log is neither copied nor saved. Errors are also kept apart, where successes cannot evict them. */
+  /** The request log is not copied. Errors are also kept apart, where successes cannot evict them. */
   const [requests, failures] = [new Journal(self), new Journal(self)]
-  const journalOf = ({ level, status }: Line.Filter): Journal => {
-    if (status === undefined) return journal
-    return status >= "4" || level === "warn" || level === "error" ? failures : requests
-  }
+  const journalOf = (filter: Line.Filter): Journal =>
+    filter.status === undefined ? journal : selectsFailures(filter) ? failures : requests
   let readers = 0
   /** The earliest time at which the rate limit allows another batch to be sent. */
   let busyUntil = 0
   let written: Deferred.Deferred<void> | undefined
 
   const history = (filter: Line.Filter, size: number): Stream.Stream<Batch> =>
-    Stream.suspend(() => {
-      const own = journalOf(filter).kept(filter.function)
-      const kept = size === 0 ? nothing : Line.select([...own.lists, ...copies.lists], filter, size)
-      const first: Batch = { lines: [], next: own.next, lost: kept.more }
-      return Stream.concat(
-        Stream.succeed(first),
-        Stream.paginate(kept.lines, (rest) =>
-          Effect.sync(() => {
-            const lines = Line.oldest(rest, batch)
-            const left = rest.slice(lines.length)
-            return [
-              lines.length === 0 ? [] : [{ lines, next: own.next, lost: 0 }],
-              left.length === 0 ? Option.none() : Option.some(left)
-            ]
-          }))
-      )
-    })
+    Stream.unwrap(
+      Effect.map(recall({ journal: journalOf(filter), copies, archive }, filter, size), ({ first, lines }) =>
+        Stream.concat(
+          Stream.succeed<Batch>(first),
+          Stream.paginate(lines, (rest: ReadonlyArray<Line.Line>) =>
+            Effect.sync(() => {
+              const lines = Line.oldest(rest, batch)
+              const left = rest.slice(lines.length)
+              return [
+                lines.length === 0 ? [] : [{ lines, next: first.next, lost: 0 }],
+                left.length === 0 ? Option.none() : Option.some(left)
+              ]
+            }))
+        ))
+    )
 
   /** Waits for the next matching lines. */
   const next = Effect.fnUntraced(function*(filter: Line.Filter, from: number) {
@@ -126,9 +171,9 @@ export const make = (self: Pick<Line.Line, "node" | "run">): LogStore["Service"]
   return LogStore.of({
     grown,
     write: (line) => {
-      if (line.request === undefined) journal.append(line)
-      else requests.append(line)
+      const stored = (line.request === undefined ? journal : requests).append(line)
       if (line.request !== undefined && line.level !== "info") failures.append(line)
+      if (isSevere(line.level)) archive?.write(stored)
       if (written === undefined) return
       Deferred.doneUnsafe(written, Exit.void)
       written = undefined

@@ -89,6 +89,7 @@ const make = Effect.gen(function*() {
       const at = batches.success.find(({ lines }) => lines.length > 0)?.lines[0]?.at ?? now
       for (const batch of batches.success) {
         before.push(...Event.lost({ at, node, lines: batch.lost, function: filter.function }))
+        if (batch.gap !== undefined) before.push(Event.problem(at, node, batch.gap))
         for (const line of batch.lines) {
           lines.set(Line.idOf(line), line)
           last.set(Line.runOf(line), Math.max(line.seq, last.get(Line.runOf(line)) ?? 0))

@@ -47,6 +47,11 @@ const runtimes = {
   }
 }
 
+/** On a slow machine, a boot may take `bootMargin` times as long as the first one did. */
+let firstBootMs: number | undefined
+const bootMargin = 4
+const slowestBootMs = 30_000
+
 const shortages: ReadonlySet<unknown> = new Set(["EMFILE", "ENFILE", "EAGAIN", "ENOMEM"])
 
 export const killedByKernel: Executor.ExitReason = {
@@ -149,10 +154,15 @@ export class ExecutorHost implements Host {
       reject({ kind: "crashed", message: error instanceof Error ? error.message : String(error) })
       return promise
     }
+    const startedAt = performance.now()
     const timer = setTimeout(
       () => this.#failBoot(id, { kind: "crashed", message: "timed out waiting for the instance to boot" }),
-      runtimes[this.runtime].bootTimeoutMs
+      Math.max(runtimes[this.runtime].bootTimeoutMs, bootMargin * (firstBootMs ?? slowestBootMs))
     )
+    if (this.runtime === "worker" && firstBootMs === undefined) {
+      // The caller handles a failure.
+      promise.then(() => firstBootMs ??= Math.min(slowestBootMs, performance.now() - startedAt), () => {})
+    }
     this.#booting.set(id, { path, timer, resolve, reject, socket: undefined })
     this.#send({ _tag: "Spawn", id, path, memoryMb, ...boot, app })
     return promise

@@ -139,6 +139,10 @@ export class ExecutorPool implements Executor.Executor {
     this.#compileCache = new CompileCache(directory)
   }
 
+  get bootFailure(): string | undefined {
+    return this.#spares.lastFailure
+  }
+
   get isAble(): boolean {
     return this.#spares.isAble
   }

@@ -36,6 +36,7 @@ export class Spares {
   readonly #clock: Clock.Clock
   readonly #takers: Array<PromiseWithResolvers<ExecutorWorker>> = []
   readonly #readyWaiters: Array<() => void> = []
+  lastFailure: string | undefined
   #spares: Array<ExecutorWorker> = []
   #booting = 0
   #failures = 0
@@ -166,6 +167,7 @@ export class Spares {
         (worker) => this.#booted(worker),
         (reason) => {
           this.#booting--
+          this.lastFailure = reason.message
           // A resource shortage may be temporary, so retry before failing a start.
           if (reason.lacksRoom !== true || this.#failures >= MaxFailures) this.#takers.shift()?.reject(reason)
           this.#retryLater()

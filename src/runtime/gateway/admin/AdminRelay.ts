@@ -20,7 +20,7 @@ export const maxStreams = 128
 const bodyMs = 300_000
 const metricsMs = 1000
 /** Writes to these paths copy files or run startup checks, which have their own time limits. */
-const slowPaths = /^\/system\/(?:functions|restore|bundles|files|volumes)(?:\/|$)/
+const slowPaths = /^\/system\/(?:functions|restore|bundles|files|volumes|baseline)(?:\/|$)/
 
 export interface Options extends AccessOptions {
   readonly link: ControlLink
@@ -28,6 +28,8 @@ export interface Options extends AccessOptions {
   readonly maxBodyBytes?: number
   /** Returns this node's base URL. Agents omit it, because they have no functions to call. */
   readonly server?: () => string
+  /** Responds as `/metrics` does. */
+  readonly answerMetrics?: (exchange: Exchange.Exchange) => void
 }
 
 export class AdminRelay {
@@ -53,8 +55,12 @@ export class AdminRelay {
 
   #handle(exchange: Exchange.Exchange, path: string, query: string, grant: Grant | undefined): void {
     const { request } = exchange
-    const { maxBodyBytes: maxBytes = defaultMaxBytes, server } = this.#options
+    const { answerMetrics, maxBodyBytes: maxBytes = defaultMaxBytes, server } = this.#options
     if (path === DashboardAccess.tokenPath) return DashboardAccess.respond(exchange, this.#access.pageToken(exchange))
+    if (path === "/system/metrics" && answerMetrics !== undefined) {
+      if (grant?.functions === undefined) return answerMetrics(exchange)
+      return exchange.error("forbidden", { message: "this request requires a token with access to all functions" })
+    }
     if ((exchange.bodyLength ?? 0) > maxBytes) {
       return exchange.error("body-too-large", { message: `the request exceeds ${maxBytes} bytes` })
     }

@@ -1,6 +1,6 @@
 /** Routes requests from the internet. These requests can reach only function domains and ACME challenges. On the admin
  * domain, they can reach the admin API and the dashboard. */
-import { checkPath } from "../../../platform/domains/DomainPattern.ts"
+import { checkAnswer, checkPath } from "../../../platform/domains/DomainPattern.ts"
 import type { CertificateStore } from "../certificates/CertificateStore.ts"
 import * as Caller from "../http/Caller.ts"
 import { type Exchange, type Ingress, Response, type ResponseSink } from "../http/Exchange.ts"
@@ -53,7 +53,7 @@ export class PublicRouter implements Ingress {
     const { adminDomain, certificates, metrics, router } = this.#options
     const { url } = exchange
     if (url === checkPath) {
-      return exchange.answer(router.routes.hasHost(hostOf(exchange)) ? 200 : 404, "text/plain", "")
+      return exchange.answer(router.routes.hasHost(hostOf(exchange)) ? 200 : 404, "text/plain", checkAnswer)
     }
     metrics.publicRequests[this.#protocol]++
     router.requests.watch(exchange)

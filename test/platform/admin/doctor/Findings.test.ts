@@ -71,7 +71,9 @@ describe("Findings", () => {
   })
 
   it("name another node whose disk is full or whose network drops full-size packets", () => {
-    only("disk", "only 0 MiB free on b", { reports: [{ id: "b", freeDisk: 0 }, { id: "c", freeDisk: 1e10 }] })
+    assert.deepStrictEqual([0, 1e10].flatMap(Findings.diskProblemsOf).map(({ message }) => message), [
+      "only 0 MiB free"
+    ])
     only("packet size", /^a: .* to or from c are/, { peers: [peer("b"), peer("c", { dropsFullPackets: true })] })
     only("streams", /c/, { peers: [peer("c", { dropsFullPackets: true, silent: "no response" })] })
   })
@@ -113,7 +115,7 @@ describe("Findings", () => {
   })
 
   it("report resource shortages", () => {
-    only("disk", "only 1 MiB free in /data on a", machine({ disk: { folder: "/data", free: 2 ** 20 } }))
+    only("disk", "a: only 1 MiB free in /data", machine({ disk: { folder: "/data", free: 2 ** 20 } }))
     only("memory", /^a: only 1 MiB available/, machine({ memory: 2 ** 20 }))
     only("descriptors", /only 256/, machine({ descriptors: { limit: 256, open: 3 } }))
     only("descriptors", "a: 3990 of 4096 are in use", machine({ descriptors: { limit: 4096, open: 3990 } }))

@@ -1,0 +1,64 @@
+/** Serves `ProbeRpc`. */
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
+import * as Problems from "../../../library/cluster/Problems.ts"
+import * as LocalGateway from "../../placement/LocalGateway.ts"
+import type { Outcome } from "../../upgrade/Baseline.ts"
+import * as Volumes from "../../volumes/Volumes.ts"
+import * as Findings from "./Findings.ts"
+import { Inbox } from "./Inbox.ts"
+import type { Probes } from "./LinkProbe.ts"
+import * as ListenerCheck from "./ListenerCheck.ts"
+import { Exposure, ProbeRpc, Settings } from "./ProbeRpc.ts"
+import { SelfCheck } from "./SelfCheck.ts"
+
+/** Lists the things on this node that a change could break, with their present errors. */
+const outcomes = Effect.gen(function*() {
+  const [{ examine }, gateway, view] = [
+    yield* SelfCheck,
+    yield* LocalGateway.current,
+    yield* (yield* ClusterManager).view
+  ]
+  const { facts: { machine: { sandboxError, writeError } }, outcomes } = yield* examine([])
+  const volumes = yield* Effect.forEach(
+    [...gateway.volumes.keys()].filter((name) => gateway.holderOf(view, name) === view.self),
+    (name) =>
+      Effect.flatMap(Volumes.get, ({ open }) => open(name)).pipe(
+        Effect.match({ onSuccess: () => null, onFailure: ({ message }) => message }),
+        // A volume that is being moved opens only afterwards.
+        Effect.timeoutOption("5 seconds"),
+        Effect.map((error) => Option.toArray(Option.map(error, (error): Outcome => ({ subject: name, error }))))
+      ),
+    { concurrency: 16 }
+  )
+  const machine = [{ subject: "disk", error: writeError ?? null }, {
+    subject: "isolation",
+    error: sandboxError ?? null
+  }]
+  return [...machine, ...volumes.flat(), ...outcomes]
+})
+
+export const layer = (probes: Probes) =>
+  ProbeRpc.toLayer(Effect.gen(function*() {
+    const [{ examine }, inbox, settings] = [yield* SelfCheck, yield* Inbox, yield* Settings]
+    const context = yield* Effect.context<SelfCheck | ClusterManager>()
+    return ProbeRpc.of({
+      ProbeEcho: ({ padding }) => Effect.succeed(padding),
+      ProbeDisk: () => Effect.map(probes.machine, ({ disk }) => disk?.free ?? null),
+      ProbeProblems: () => Problems.list,
+      ProbeExposure: () => Exposure,
+      ProbeCheckup: ({ targets }) =>
+        Effect.map(
+          examine(targets),
+          ({ facts, problems }) => ({
+            problems: [...Findings.problemsOf(facts), ...problems],
+            settings,
+            nodeVersion: facts.machine.nodeVersion
+          })
+        ),
+      ProbeVisit: ({ visits }) => ListenerCheck.requestAll(visits),
+      ProbeOutcomes: () => Effect.provideContext(outcomes, context),
+      ProbeReports: ({ reports }) => Effect.map(inbox.add(reports), () => inbox.failures)
+    })
+  }))

@@ -1,0 +1,120 @@
+/** Evaluates the cluster's health continuously.
+ *
+ * In each round, a node examines itself and sends a report to its uplink, over the connection that it already has. A
+ * replica passes its workers' reports on, and the master evaluates them. The responses carry the result back down, so
+ * that `shoal_problems` shows it on every node. */
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Option from "effect/Option"
+import * as Random from "effect/Random"
+import * as Record from "effect/Record"
+import * as Scope from "effect/Scope"
+import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
+import * as PeerClient from "../../../library/cluster/PeerClient.ts"
+import * as Problems from "../../../library/cluster/Problems.ts"
+import * as ClusterView from "../../../library/cluster/state/ClusterView.ts"
+import * as FeatureLevel from "../../../library/cluster/state/FeatureLevel.ts"
+import { monotonicTime } from "../../../library/membership/Alarm.ts"
+import { JobStore } from "../../jobs/store/JobStore.ts"
+import * as LocalGateway from "../../placement/LocalGateway.ts"
+import { Inbox } from "./Inbox.ts"
+import { essential } from "./MachineCheck.ts"
+import { ProbeRpc, type Report, Settings } from "./ProbeRpc.ts"
+import { neighborsOf, SelfCheck } from "./SelfCheck.ts"
+
+export const roundMs = 15_000
+/** A report or a result is outdated after this long. */
+export const staleMs = 4 * roundMs
+/** Urgent reports that arrive within this time travel together. */
+const batchMs = 2000
+const maxPerCheck = 12
+const maxQueues = 32
+
+export interface Evaluator {
+  /** Evaluates the reports on the master. Returns the number of failed checks, and the time until it should run again. */
+  readonly evaluate: Effect.Effect<{ readonly failures: number; readonly waitMs: number }>
+}
+
+const describeSelf = Effect.gen(function*() {
+  const { self: id } = yield* (yield* ClusterManager).view
+  const failures = (yield* Problems.all).filter(({ isWarning }) => isWarning !== true)
+  // A store that cannot be read reports that itself.
+  const queues = yield* Effect.orElseSucceed(Effect.timeout((yield* JobStore).counts("node"), "2 seconds"), () => [])
+  return {
+    id,
+    problems: [...Map.groupBy(failures, ({ check }) => check).values()].flatMap((_) => _.slice(0, maxPerCheck)),
+    settings: Record.filter(yield* Settings, (_, flag) => essential.has(flag)),
+    queues: queues.filter(({ dead, waiting }) => dead + waiting > 0)
+      .sort((a, b) => b.dead - a.dead || (a.nextRunAt ?? Infinity) - (b.nextRunAt ?? Infinity)).slice(0, maxQueues)
+  } satisfies Report
+})
+
+/** Repeats `work`. A defect in one round must not end the checks. */
+const repeat = <R>(work: Effect.Effect<unknown, never, R>) =>
+  Effect.forever(Effect.catchDefect(
+    work,
+    (defect) => Effect.andThen(Effect.logError("the health checks failed to run", defect), Effect.sleep(roundMs))
+  ))
+
+const examineSelf = Effect.gen(function*() {
+  const [inbox, { routine }, gateway] = [yield* Inbox, yield* SelfCheck, yield* LocalGateway.current]
+  let round = 0
+  return yield* repeat(Effect.gen(function*() {
+    // A node that is leaving closes its listeners.
+    if (gateway.link !== undefined) yield* routine(round++)
+    yield* inbox.add([yield* describeSelf])
+    yield* Effect.andThen(inbox.isUrgent.open, Effect.sleep(roundMs))
+  }))
+})
+
+/** Sends the reports up. Returns the master's result, or null if it is not known. */
+const makeSender = Effect.gen(function*() {
+  const [inbox, { call }] = [yield* Inbox, yield* PeerClient.make(ProbeRpc)]
+  return Effect.fnUntraced(function*(view: ClusterView.ClusterView) {
+    const reports = Array.from(inbox.reports.values(), ({ report }) => report)
+    inbox.reports.clear()
+    const uplinks = view.role === "worker" ? neighborsOf(view).filter(({ role }) => role !== "worker") : []
+    const master = ClusterView.master(view)
+    for (const member of master === undefined ? uplinks : [...uplinks, master]) {
+      const result = yield* Effect.option(call({ member, within: "5 seconds" }, (_) => _.ProbeReports({ reports })))
+      if (Option.isSome(result)) return result.value
+    }
+    return null
+  })
+})
+
+/** Runs until interrupted. `becomeMaster` starts the master's part, whose scope closes when this node loses the role. */
+export const run = Effect.fnUntraced(function*<R>(becomeMaster: Effect.Effect<Evaluator, never, R>) {
+  const [cluster, inbox, send, scope] = [yield* ClusterManager, yield* Inbox, yield* makeSender, yield* Effect.scope]
+  // Nodes that start together should not report together.
+  yield* Effect.sleep(yield* Random.nextIntBetween(0, roundMs / 3))
+  yield* Effect.forkScoped(examineSelf)
+  let reign: Evaluator & { readonly scope: Scope.Closeable } | undefined
+  let [knownAt, waitMs] = [yield* monotonicTime, Infinity]
+  return yield* repeat(Effect.gen(function*() {
+    yield* Effect.andThen(Effect.timeoutOption(inbox.isUrgent.await, waitMs), inbox.isUrgent.close)
+    const view = yield* cluster.view
+    if (view.role === "master" && reign === undefined) {
+      const own = yield* Scope.fork(scope)
+      reign = { scope: own, ...yield* Scope.provide(becomeMaster, own) }
+    } else if (view.role !== "master" && reign !== undefined) {
+      yield* Scope.close(reign.scope, Exit.void)
+      reign = undefined
+    }
+    const result = reign === undefined ? { failures: yield* send(view), waitMs: Infinity } : yield* reign.evaluate
+    const [now, master] = [yield* monotonicTime, ClusterView.master(view)]
+    // An older master evaluates nothing, which is no failure.
+    const isOld = master !== undefined && !FeatureLevel.supports(master.meta, FeatureLevel.v4)
+    if (result.failures !== null || isOld) knownAt = now
+    inbox.failures = result.failures
+    waitMs = result.waitMs
+    const isCutOff = now - knownAt > staleMs
+    yield* !isCutOff ? Problems.resolve("no evaluation") : Problems.report("no evaluation", {
+      check: "watch",
+      message: "the node gets no result of the cluster's checks from a master, so alerts may not be sent",
+      remedy: "Run `shoal doctor`, and check that a master is running and can be reached."
+    })
+    if (result.failures !== null || isCutOff || isOld) yield* Problems.setClusterFailures(result.failures ?? 0)
+    yield* Effect.sleep(batchMs)
+  }))
+})
