@@ -18,7 +18,7 @@ const sh = async (script: string, ...args: ReadonlyArray<string>): Promise<strin
 
 const script = Path.join(import.meta.dirname, "debian.sh")
 const cache = Path.join(Installed.root, "node_modules/.cache/debian")
-const imageOf = (release: Release): string =>
+export const imageOf = (release: Release): string =>
   Path.join(cache, `${release}-${hash("sha256", Fs.readFileSync(script)).slice(0, 8)}`)
 const mirror = Path.join(cache, "node")
 const path = "/usr/local/bin:/usr/sbin:/usr/bin"
