@@ -87,7 +87,8 @@ const addresses = (known: ReadonlyArray<string>): ReadonlyArray<string> => {
 }
 
 /** Returns the available memory. In a container, this may be less than the host's free memory. */
-const memory = (): number => Memory.makeReader()().availableMb * 2 ** 20
+const memory = (): number => (readMemory ??= Memory.makeReader())().availableMb * 2 ** 20
+let readMemory: ReturnType<typeof Memory.makeReader> | undefined
 
 const accepts = ({ host, port }: { readonly host: string; readonly port: number }): Effect.Effect<boolean> =>
   Effect.callback((resume) => {

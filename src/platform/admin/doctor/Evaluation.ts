@@ -50,7 +50,7 @@ export const make = Effect.fnUntraced(function*(options: ClusterCheck.Options) {
     )
     yield* silent.length === 0 ? Problems.resolve("no reports") : Problems.report("no reports", {
       check: "watch",
-      message: `no health report has arrived from ${Findings.formatList(silent.map(({ id }) => id))} for a minute`,
+      message: `no health report has arrived from ${Findings.formatList(silent.map(({ id }) => id))} lately`,
       remedy: "Check whether these nodes are overloaded, and whether they can reach the other nodes' --rpc ports."
     })
     const queues = JobView.queues(StoreRules.sum(nodes.flatMap((_) => _.queues)), yield* Clock.currentTimeMillis)

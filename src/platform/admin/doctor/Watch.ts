@@ -24,7 +24,7 @@ import { neighborsOf, SelfCheck } from "./SelfCheck.ts"
 
 export const roundMs = 15_000
 /** A report or a result is outdated after this long. */
-export const staleMs = 4 * roundMs
+export const staleMs = 6 * roundMs
 /** Urgent reports that arrive within this time travel together. */
 const batchMs = 2000
 const maxPerCheck = 12
@@ -58,12 +58,17 @@ const repeat = <R>(work: Effect.Effect<unknown, never, R>) =>
 
 const examineSelf = Effect.gen(function*() {
   const [inbox, { routine }, gateway] = [yield* Inbox, yield* SelfCheck, yield* LocalGateway.current]
+  const cluster = yield* ClusterManager
   let round = 0
   return yield* repeat(Effect.gen(function*() {
     // A node that is leaving closes its listeners.
-    if (gateway.link !== undefined) yield* routine(round++)
-    yield* inbox.add([yield* describeSelf])
-    yield* Effect.andThen(inbox.isUrgent.open, Effect.sleep(roundMs))
+    if (gateway.link !== undefined) yield* routine(round)
+    const isCalm = inbox.failures === 0 && (yield* Problems.all).every(({ isWarning }) => isWarning === true)
+    // While all is well, every second round is enough, except for the master, which also watches the members.
+    if (round++ % 2 === 0 || !isCalm || (yield* cluster.view).role === "master") {
+      yield* Effect.andThen(inbox.add([yield* describeSelf]), inbox.isUrgent.open)
+    }
+    yield* Effect.sleep(roundMs)
   }))
 })
 
