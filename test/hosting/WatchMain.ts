@@ -1,5 +1,6 @@
 /** The scenarios of `Watch.extended.test.ts`: `WatchMain.ts FOLDER SCENARIO [MINUTES]`. */
 import * as assert from "node:assert/strict"
+import { execFileSync } from "node:child_process"
 import * as Path from "node:path"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
@@ -96,7 +97,37 @@ const outages = async (): Promise<void> => {
     await waitUntil("the metric to clear", () => servers.every((server) => metric(server) === 0))
   })
   await step("find the failed requests after a restart", async () => {
-    assert.match(await shoal("logs shop --status 5xx --since 1h"), / m1 shop error .* 500 /)
+    assert.match(await shoal("logs shop --status 5xx --since 1h"), / m1 error .* 500 /)
+  })
+  assert.ok(cluster.hook.beats > 3)
+  for (const { run } of servers) assert.doesNotMatch(await run("journalctl -u shoal"), /(?:hook|beat)-secret/)
+}
+
+const upkeep = async (): Promise<void> => {
+  await step("show why a node does not start on Debian 12", async () => {
+    await m1.run("mkdir -p -m 755 /srv/closed/data; chmod 700 /srv/closed")
+    await refused("machine add admin@10.0.0.1 --grant shop=/srv/closed/data", /m1 cannot run: --grant[^]*was restored/)
+  })
+  await step("scrape each machine as the Prometheus example does", async () => {
+    await shoal("machine set --admin-domain admin.example.com")
+    const token = (await cluster.attempt("token create prometheus --scope read --expires never")).stdout.trim()
+    for (const { address } of servers) {
+      const scrape = (...args: ReadonlyArray<string>) =>
+        String(execFileSync("curl", [
+          ...["-s", "--cacert", `${folder}/cert.pem`, "--resolve", `admin.example.com:443:${address}`],
+          ...["-H", `Host: ${address}:443`, ...args, "https://admin.example.com/system/metrics"]
+        ]))
+      assert.match(scrape("-H", `Authorization: Bearer ${token}`), /^shoal_problems 0/m)
+      assert.match(scrape(), /"reason":"forbidden"/)
+    }
+  })
+  await step("patch Node.js", async () => {
+    const name = `node-v${process.versions.node.split(".")[0]}.99.0-linux-${process.arch}`
+    const pack = `mkdir -p $0/bin; cp $1 $0/bin/node; tar -c $0 | gzip -1 >$0.tar.gz; sha256sum $0.tar.gz >SHASUMS256.txt`
+    execFileSync("sh", ["-ec", pack, name, process.execPath], { cwd: folder })
+    await shoal(`machine upgrade --node-archive ${name}.tar.gz`)
+    for (const { run } of servers) assert.match(await run("ls /opt/shoal/node"), /^v\d+\.99\.0\n$/)
+    await assertServing("shop", "notes")
   })
   await step("find machines that would not survive a reboot", async () => {
     await m1.run("systemctl disable shoal")
@@ -107,8 +138,6 @@ const outages = async (): Promise<void> => {
     await shoal("machine add admin@10.0.0.1")
     assert.equal(await m1.run("systemctl is-enabled shoal"), "enabled\n")
   })
-  assert.ok(cluster.hook.beats > 3)
-  for (const { run } of servers) assert.doesNotMatch(await run("journalctl -u shoal"), /(?:hook|beat)-secret/)
 }
 
 const quiet = async (): Promise<void> => {
@@ -136,4 +165,4 @@ const quiet = async (): Promise<void> => {
   assert.ok(cluster.hook.beats >= Number(minutes))
 }
 
-await ({ changes, outages, quiet }[scenario] ?? assert.fail(`no scenario ${scenario}`))()
+await ({ changes, outages, upkeep, quiet }[scenario] ?? assert.fail(`no scenario ${scenario}`))()
