@@ -94,8 +94,10 @@ export class Entries {
     yield* this.tombstones.values()
   }
 
+  /** The shards' shares differ by up to a factor of two, so that they do not all rehash at the same time. */
   private shardOf(key: string): Map<string, Entry> | undefined {
-    return this.shards.length === 0 ? undefined : this.shards[TextHash.hash(key) & (shardCount - 1)]
+    if (this.shards.length === 0) return undefined
+    return this.shards[Math.floor(shardCount * Math.log2(1 + TextHash.hash(key) / 2 ** 32))]
   }
 
   private tally(entry: Entry, sign: 1 | -1): void {

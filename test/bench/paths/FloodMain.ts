@@ -33,6 +33,8 @@ const floodTls = async ({ host, tls }: Target, connections: string, seconds: num
   const args = [
     `-c${connections}`,
     `-D${seconds}`,
+    // Otherwise, h2load waits forever on a connection whose handshake ends after the run.
+    `--connection-active-timeout=${seconds + 1}`,
     `--connect-to=127.0.0.1:${tls}`,
     ...values.protocol === "h2" ? [] : ["--h1"]
   ]

@@ -49,7 +49,7 @@ try {
   const green = await startAll("xyz", "green")
   await (ready ? Promise.all(green.map((member) => member("ready"))) : sleep(1000))
   const stoppedAt = performance.now()
-  const blocks = await Promise.all(blue.map((member) => member("stop")))
+  const blocks: Array<{ cpuMs: number; stepMs: number } | undefined> = await Promise.all(blue.map((member) => member("stop")))
   const seconds = { "start the new members": stoppedAt - began, "stop the old members": performance.now() - stoppedAt }
   const counts = await Promise.all(green.map((member) => member("count")))
   blocks.push(...await Promise.all(green.map((member) => member("longestBlock"))))
@@ -57,7 +57,8 @@ try {
   console.table({
     ...Object.fromEntries(Object.entries(seconds).map(([step, ms]) => [`${step}, s`, Math.round(ms / 100) / 10])),
     "lost keys": keys - Math.min(...counts),
-    "longest block on each member, CPU ms": blocks.map(Math.round).join(" ")
+    "longest block on each member, CPU ms": blocks.map((block) => block?.cpuMs.toFixed()).join(" "),
+    "the same, without major garbage collections": blocks.map((block) => block?.stepMs.toFixed()).join(" ")
   })
   if (counts.some((count) => count !== keys)) process.exitCode = 1
 } finally {

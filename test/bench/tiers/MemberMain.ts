@@ -1,6 +1,6 @@
 /** One member of the tiers benchmark. It runs the parent's commands and answers each with a message. */
 import { Context, Effect, Fiber, Layer, Logger, ManagedRuntime, Option, Schema, Stream } from "effect"
-import { monitorEventLoopDelay } from "node:perf_hooks"
+import { constants, monitorEventLoopDelay, PerformanceObserver } from "node:perf_hooks"
 import process from "node:process"
 import { Handover, Member, Membership, NodeMember, Roles } from "../../../src/index.ts"
 import { ClusterActor } from "../../../src/library/cluster/ClusterActor.ts"
@@ -34,14 +34,31 @@ const countReads = Effect.map(Effect.serviceOption(ClusterActor), (actor) => {
   return served
 })
 
-/** Tracks the most CPU time between two turns of the event loop. Unlike wall time, it excludes other processes. */
+/** Tracks the most CPU time between two turns of the event loop. Unlike wall time, it excludes other processes.
+ * `stepMs` leaves out the turns in which V8 collected the whole heap. */
 const watchLoop = () => {
   const cpu = () => Object.values(process.threadCpuUsage()).reduce((sum, part) => sum + part) / 1000
   const wall = monitorEventLoopDelay({ resolution: 2 })
-  let [last, most] = [cpu(), 0]
-  const timer = setInterval(() => [most, last] = [Math.max(most, cpu() - last), cpu()], 2)
+  const [turns, collections] = [new Array<{ from: number; to: number; ms: number }>(), new Array<number>()]
+  const observer = new PerformanceObserver((list) => {
+    const major = list.getEntries().filter((entry) => Object(entry).detail.kind === constants.NODE_PERFORMANCE_GC_MAJOR)
+    collections.push(...major.map(({ startTime }) => startTime))
+  })
+  let [last, from] = [cpu(), performance.now()]
+  const timer = setInterval(() => {
+    const [ms, to] = [cpu() - last, performance.now()]
+    if (ms > 5) turns.push({ from, to, ms })
+    ;[last, from] = [last + ms, to]
+  }, 2)
+  observer.observe({ type: "gc" })
   wall.enable()
-  return () => (clearInterval(timer), { cpuMs: most, wallMs: wall.max / 1e6 })
+  return () => {
+    clearInterval(timer)
+    observer.disconnect()
+    const steps = turns.filter(({ from, to }) => !collections.some((at) => from <= at && at <= to))
+    const [cpuMs = 0, stepMs = 0] = [turns, steps].map((some) => Math.max(0, ...some.map(({ ms }) => ms)))
+    return { cpuMs, stepMs, wallMs: wall.max / 1e6 }
+  }
 }
 
 let stopWatching: ReturnType<typeof watchLoop> | undefined
@@ -50,7 +67,7 @@ const keyOf = (key: number, length: number) => `key-${key}`.padEnd(length, ".")
 const commands = {
   ready: () => Times.use(({ ready }) => ready),
   watch: () => Effect.sync(() => void (stopWatching = watchLoop())),
-  longestBlock: () => Effect.sync(() => stopWatching?.().cpuMs ?? 0),
+  longestBlock: () => Effect.sync(() => stopWatching?.()),
   /** Counts the entries through a stream, which works on any member. */
   count: () =>
     Times.use(({ entries }) =>
@@ -63,7 +80,7 @@ const commands = {
     Membership.Membership.use(({ self }) => Effect.map(self, ({ address }) => `${address.host}:${address.port}`)),
   role: () => role,
   /** Closes the layers, and returns the longest block. It runs outside the runtime. */
-  stop: (): Effect.Effect<number> => Effect.never,
+  stop: (): Effect.Effect<ReturnType<NonNullable<typeof stopWatching>>> => Effect.never,
   fill: ({ keys, length = 0 }: { keys: number; length?: number }) =>
     Effect.gen(function*() {
       const { modify } = yield* Times
@@ -109,7 +126,7 @@ export type Commands = typeof commands
 
 process.on("disconnect", () => process.exit(0))
 process.on("message", ({ argument, command, id }: { id: number; command: keyof Commands; argument: never }) => {
-  const stop = () => runtime.dispose().then(() => stopWatching?.().cpuMs)
+  const stop = () => runtime.dispose().then(() => stopWatching?.())
   const running = command === "stop" ? stop() : runtime.runPromise<unknown, Error>(commands[command](argument))
   running.then(
     (result) => process.send?.({ id, result }),
