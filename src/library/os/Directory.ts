@@ -8,14 +8,27 @@ const everything = { recursive: true, force: true }
 /** Names are read as bytes, because they need not be valid UTF-8. */
 const listing = { withFileTypes: true, encoding: "buffer" } as const
 
-const subdirectories = (parent: Buffer, entries: ReadonlyArray<Fs.Dirent<Buffer>>): ReadonlyArray<Buffer> =>
-  entries.filter((entry) => entry.isDirectory()).map(({ name }) => Buffer.concat([parent, Buffer.from("/"), name]))
+const concurrentUnlinks = 16
 
-const unlock = async (path: Buffer): Promise<void> => {
+const join = (parent: Buffer, { name }: Fs.Dirent<Buffer>): Buffer => Buffer.concat([parent, Buffer.from("/"), name])
+
+const subdirectories = (parent: Buffer, entries: ReadonlyArray<Fs.Dirent<Buffer>>): ReadonlyArray<Buffer> =>
+  entries.filter((entry) => entry.isDirectory()).map((entry) => join(parent, entry))
+
+/** Deletes a few files at a time. `rm` queues them all at once, which takes memory for each, and makes every other file
+ * operation in the process wait. */
+const clear = async (path: Buffer): Promise<void> => {
   try {
-    if (!(await Fs.promises.lstat(path)).isDirectory()) return
-    await Fs.promises.chmod(path, 0o700)
-    for (const child of subdirectories(path, await Fs.promises.readdir(path, listing))) await unlock(child)
+    const stats = await Fs.promises.lstat(path)
+    if (!stats.isDirectory()) return
+    if ((stats.mode & 0o700) !== 0o700) await Fs.promises.chmod(path, 0o700)
+    const entries = await Fs.promises.readdir(path, listing)
+    const files = entries.filter((entry) => !entry.isDirectory())
+    while (files.length > 0) {
+      await Promise.allSettled(files.splice(-concurrentUnlinks).map((file) => Fs.promises.unlink(join(path, file))))
+    }
+    for (const child of subdirectories(path, entries)) await clear(child)
+    await Fs.promises.rmdir(path)
   } catch {
     // If the directory is still in the way, the removal reports it.
   }
@@ -33,12 +46,8 @@ const unlockSync = (path: Buffer): void => {
 
 /** Removes `path` if it exists, whatever the modes of the directories in it. Does not follow symlinks. */
 export const remove = async (path: string): Promise<void> => {
-  try {
-    await Fs.promises.rm(path, everything)
-  } catch {
-    await unlock(Buffer.from(path))
-    await Fs.promises.rm(path, { ...everything, maxRetries: 2 })
-  }
+  await clear(Buffer.from(path))
+  await Fs.promises.rm(path, { ...everything, maxRetries: 2 })
 }
 
 /** Like `remove`, for small directories and for a process that is exiting. */

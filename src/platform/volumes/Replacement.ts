@@ -50,11 +50,14 @@ export const discard = Effect.fnUntraced(function*({ copies }: Parts, { id, name
   return []
 })
 
+const publish = Effect.fnUntraced(function*(copy: Copies.Copy, successor: VolumeRecord) {
+  if ((yield* readLatest(copy.name))?.id !== successor.id) yield* commit(copy.name, copy, successor)
+})
+
 /** Completes the replacement of a sealed copy. The copy is deleted only if its data is known to be elsewhere. */
 export const settle = Effect.fnUntraced(function*({ copies }: Parts, copy: Copies.Copy) {
-  const { name, successor } = copy
-  if (successor === undefined) return
-  if ((yield* readLatest(name))?.id !== successor.id) yield* commit(name, copy, successor)
+  if (copy.successor === undefined) return
+  yield* publish(copy, copy.successor)
   if (copy.isSaved === true) yield* copies.remove(copy)
 })
 
@@ -75,6 +78,9 @@ const begin = Effect.fnUntraced(function*(
   // The other node deletes an abandoned draft by itself later.
   const abandon = Effect.ignore(Effect.timeout(send(to, { _tag: "Discard", name, id }), "10 seconds"))
   yield* Effect.addFinalizer(() => isChosen || !hasV4 ? Effect.void : Effect.interruptible(abandon))
+  // Deleting many files takes long, so it waits until the app is running again. If it fails, `settle` tries again.
+  let replaced: Copies.Copy | undefined
+  yield* Effect.addFinalizer(() => replaced ? Effect.ignore(copies.remove(replaced), { log: "Warn" }) : Effect.void)
   const write = (index: string, holder: string, isDraft: boolean) =>
     send(to, {
       _tag: "Install",
@@ -97,7 +103,8 @@ const begin = Effect.fnUntraced(function*(
     isChosen = true
     if (old === undefined) return yield* Effect.as(commit(name, before, successor), [])
     const sealed = { ...old.copy, successor, isSaved: old.last?.omitted.count === 0 }
-    yield* Effect.andThen(copies.save(sealed), settle(parts, sealed))
+    yield* Effect.andThen(copies.save(sealed), publish(sealed, successor))
+    if (sealed.isSaved) replaced = sealed
     const unsaved = old.last === undefined ? "the replaced data" : Capture.describeOmitted(old.last.omitted)
     const location = disk.location(Copies.nameOf(sealed))
     return sealed.isSaved ? [] : [`${unsaved} could not be saved in a snapshot, and is in ${location} on ${self}`]

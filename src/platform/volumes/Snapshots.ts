@@ -190,11 +190,17 @@ export const changes = (
       const isKept = before?.kind === entry.kind && isPlainFile(before) === isPlainFile(entry)
       if (before !== undefined && !isKept) found.push({ path: entry.path, kind: "removed" })
       if (!isPlainFile(entry)) return Stream.fromIterable([...found, entry])
-      if (isKept && entry.stamp !== undefined && entry.stamp === before.stamp) return Stream.fromIterable(found)
+      if (isKept && entry.stamp !== undefined && entry.stamp === before.stamp) {
+        return found.length > 0 ? Stream.fromIterable(found) : undefined
+      }
       return Stream.concat(Stream.fromIterable([...found, entry]), reader.changes(entry, isKept ? before : undefined))
     })
     return Stream.concat(
-      Stream.flatMap(entries(read, index), (entry) => Stream.unwrap(compare(entry))),
+      entries(read, index).pipe(
+        Stream.mapArrayEffect((some) => Effect.forEach(some, compare)),
+        Stream.filter((found) => found !== undefined),
+        Stream.flatten()
+      ),
       Stream.fromIterableEffect(removeUntil())
     )
   }))
