@@ -1,6 +1,7 @@
 /** Measures snapshots and moves on three isolating nodes with 1 GB of memory each. It needs root, for cgroups.
  *
- * By default, it compares the checkout with 0.5.0, which `--alone` leaves out. `--large` measures a 5 GB volume and one with 100,000 files instead. */
+ * By default, it compares the checkout with 0.5.0, which `--alone` leaves out. `--large files` measures a
+ * volume with 100,000 files instead, and `--large rows` one of 5 GB. */
 import { execFileSync } from "node:child_process"
 import { randomBytes } from "node:crypto"
 import * as Fs from "node:fs"
@@ -13,7 +14,7 @@ import * as Project from "../../platform/bundler/Project.ts"
 import * as Installed from "../../tools/Installed.ts"
 
 const { values: flags } = parseArgs({
-  options: { large: { type: "boolean" }, runs: { type: "string", default: "3" }, alone: { type: "boolean" } }
+  options: { large: { type: "string" }, runs: { type: "string", default: "3" }, alone: { type: "boolean" } }
 })
 const env = { SHOAL_KEY: randomBytes(32).toString("base64") }
 const folder = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-bench-"))
@@ -107,7 +108,8 @@ const measureRelease = async (entry: string): Promise<Record<string, Array<numbe
   }
   const fill = (name: string, what: string) => run("run", name, "--", `node server.js ${what}`)
   try {
-    for (const [name, what] of flags.large ? [["files", "files 100000"], ["rows", "rows 4800"]] as const : []) {
+    for (const [name, what] of [["files", "files 100000"], ["rows", "rows 4800"]] as const) {
+      if (name !== flags.large) continue
       await create(name)
       await run("volume", "set", name, "--max-size=10G")
       await fill(name, what)
