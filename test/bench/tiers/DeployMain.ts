@@ -49,7 +49,9 @@ try {
   const green = await startAll("xyz", "green")
   await (ready ? Promise.all(green.map((member) => member("ready"))) : sleep(1000))
   const stoppedAt = performance.now()
-  const blocks: Array<{ cpuMs: number; stepMs: number } | undefined> = await Promise.all(blue.map((member) => member("stop")))
+  const blocks: Array<{ cpuMs: number; stepMs: number } | undefined> = await Promise.all(
+    blue.map((member) => member("stop"))
+  )
   const seconds = { "start the new members": stoppedAt - began, "stop the old members": performance.now() - stoppedAt }
   const counts = await Promise.all(green.map((member) => member("count")))
   blocks.push(...await Promise.all(green.map((member) => member("longestBlock"))))
