@@ -5,6 +5,7 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
+import * as Bounded from "../../library/os/Bounded.ts"
 import * as AdminRequest from "../../platform/admin/AdminRequest.ts"
 import type * as Endpoints from "../../platform/admin/Endpoints.ts"
 import * as Event from "../../platform/telemetry/logs/Event.ts"
@@ -97,9 +98,7 @@ const makeCursor = ({ onEvent, query }: Options) => {
     if (event === undefined || seen.has(json)) return Effect.void
     if (event.event === "line") {
       last = Math.max(last ?? 0, Date.parse(event.at))
-      seen.add(json)
-      const [oldest = ""] = seen
-      if (seen.size > dedupeWindow) seen.delete(oldest)
+      Bounded.trim(seen.add(json), dedupeWindow)
     }
     return onEvent(event, json)
   }

@@ -10,6 +10,7 @@ import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { Membership } from "../membership/Membership.ts"
+import * as Bounded from "../os/Bounded.ts"
 import type * as Peers from "../peers/Peers.ts"
 import type { MemberId, Run } from "../swim/Member.ts"
 import * as ClusterActor from "./ClusterActor.ts"
@@ -138,16 +139,10 @@ const make = Effect.gen(function*() {
   const left = Effect.ignoreCause(Stream.runDrain(membership?.changes ?? Stream.never))
   /** Maps each version that is starting locally to the node that granted its lease. */
   const homes = new Map<string, Run>()
-  const remember = (version: string, home: Run | undefined) => {
-    if (home === undefined) return
-    homes.delete(version)
-    homes.set(version, home)
-    if (homes.size > maxHomes) { for (const oldest of homes.keys()) return void homes.delete(oldest) }
-  }
   const toLocated = (version: string, found: Found): Located => {
     if (found._tag === "Known") return { nodes: found.nodes, lease: "none" }
     if (found._tag === "Wait") return { nodes: [found.holder], lease: "wait" }
-    remember(version, found.home)
+    if (found.home !== undefined) Bounded.set(homes, version, found.home, maxHomes)
     return { nodes: [], lease: "granted" }
   }
   return ClusterManager.of({

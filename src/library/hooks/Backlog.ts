@@ -3,6 +3,7 @@
  * A batch consists of one event type and all the members that it applies to. If the same event occurs again for a
  * member, only the latest occurrence is kept. Each member's events stay in order, so the last event that a handler sees
  * reflects the member's current state. Invariants: M5 (the oldest event is dropped when the backlog is full). */
+import * as Bounded from "../os/Bounded.ts"
 import type { Member, MemberId } from "../swim/Member.ts"
 import type * as Events from "./Events.ts"
 
@@ -34,14 +35,8 @@ export const make = (capacity: number): Backlog => ({ capacity, waiting: new Map
 export const add = (backlog: Backlog, happened: Events.MemberEvent | Message): void => {
   const { capacity, waiting } = backlog
   const key = "event" in happened ? `${happened.event} ${happened.member.id}` : `message ${happened.count}`
-  waiting.delete(key)
-  waiting.set(key, happened)
-  if (waiting.size <= capacity) return
-  for (const oldest of waiting.keys()) {
-    waiting.delete(oldest)
-    backlog.dropped++
-    return
-  }
+  if (waiting.size >= capacity && !waiting.has(key)) backlog.dropped++
+  Bounded.set(waiting, key, happened, capacity)
 }
 
 /** Removes and returns the next batch, or undefined if the backlog is empty. */

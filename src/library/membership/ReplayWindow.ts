@@ -3,6 +3,7 @@
  * Only authenticated packets are recorded, so an attacker cannot fill the table without a key. A packet whose counter
  * is 992 or more below the sender's highest counter falls outside the window, and is treated as a replay.
  * Invariants: M5 (an LRU table holds at most `maxSenders` windows of 128 bytes). */
+import * as Bounded from "../os/Bounded.ts"
 
 /** The length of the nonce prefix that identifies the sending process. */
 export const senderBytes = 8
@@ -30,7 +31,7 @@ export const isFresh = (self: ReplayWindow, nonce: Uint8Array): boolean => {
   const counter = view.getUint32(senderBytes)
   const known = self.senders.get(sender)
   if (known === undefined) {
-    forgetOne(self)
+    Bounded.trim(self.senders, maxSenders - 1)
     const window: Window = { top: counter, seen: new Uint32Array(words) }
     mark(window, counter)
     self.senders.set(sender, window)
@@ -42,14 +43,6 @@ export const isFresh = (self: ReplayWindow, nonce: Uint8Array): boolean => {
   else if (known.top - counter >= span || isMarked(known, counter)) return false
   mark(known, counter)
   return true
-}
-
-const forgetOne = (self: ReplayWindow): void => {
-  if (self.senders.size < maxSenders) return
-  for (const oldest of self.senders.keys()) {
-    self.senders.delete(oldest)
-    return
-  }
 }
 
 const wordOf = (counter: number): number => (counter >>> 5) % words

@@ -6,6 +6,7 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { fileURLToPath, pathToFileURL } from "node:url"
 import { inspect } from "node:util"
+import * as Bounded from "../../library/os/Bounded.ts"
 import * as Control from "./channel/Control.ts"
 import * as SourceMap from "./guest/SourceMap.ts"
 
@@ -100,10 +101,7 @@ const cachePositions = ({ known, path, pattern }: Bundle, stack: string): void =
     return
   }
   for (const [index, [text]] of missing.entries()) known.set(text, sources[index] ?? text)
-  for (const oldest of known.keys()) {
-    if (known.size <= maxCached) return
-    known.delete(oldest)
-  }
+  Bounded.trim(known, maxCached)
 }
 
 const tidy = (stack: string): string => {

@@ -2,6 +2,7 @@
  * 25% higher than the previous one. PURE.
  *
  * Invariants: M5 (at most `maxFunctions` are tracked, and the least recently called is evicted). */
+import * as Bounded from "../../../library/os/Bounded.ts"
 const minMs = 0.1
 const log2Growth = Math.log2(1.25)
 const bucketCount = 80
@@ -91,8 +92,7 @@ export class Histograms {
   }
 
   #begin(name: string): Counted {
-    const [oldest] = this.#all.keys()
-    if (oldest !== undefined && this.#all.size >= maxFunctions) this.#all.delete(oldest)
+    Bounded.trim(this.#all, maxFunctions - 1)
     const counted: Counted = {
       errors: 0,
       coldStarts: 0,

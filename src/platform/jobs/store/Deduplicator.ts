@@ -6,6 +6,7 @@ import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as FiberSet from "effect/FiberSet"
 import * as Random from "effect/Random"
+import * as Bounded from "../../../library/os/Bounded.ts"
 import * as Batcher from "./Batcher.ts"
 import type { Handlers } from "./JobPeers.ts"
 import * as JobRecord from "./JobRecord.ts"
@@ -42,7 +43,7 @@ export const make = Effect.fnUntraced(
     const markFor = (peer: Node, id: string): boolean => {
       const node = foreignMark(id)
       if (node !== undefined || roster.knows(peer)) return (node ?? peer.id) === peer.id
-      for (const oldest of foreign.size < maxForeignMarks ? [] : foreign.keys().take(1)) foreign.delete(oldest)
+      Bounded.trim(foreign, maxForeignMarks - 1)
       foreign.set(id, { node: peer.id, until: clock.currentTimeMillisUnsafe() + foreignMarkMs })
       return true
     }

@@ -3,6 +3,7 @@
  * Free memory is measured, so the node itself and other programs are accounted for. An instance that is starting claims
  * the part of its size that it does not use yet. A version's size is the most that its latest instance used while
  * starting. Invariants: F2, M5 (the table of sizes and every wait are bounded). */
+import * as Bounded from "../../../library/os/Bounded.ts"
 import type * as Clock from "../../../library/os/Clock.ts"
 import type * as Memory from "../../../library/os/Memory.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
@@ -139,7 +140,7 @@ export class MemoryBudget implements Executor.Memory {
       if (claim.resident?.reason?.lacksRoom !== true) throw error
       // Each such failure raises the size by the margin, so retries end.
       const mb = Math.max(claim.expectedMb, claim.startupMb, usedBy(claim)) + marginOf(this.#read().totalMb)
-      remember(this.#versions, spec.version, { mb, isLowerBound: true })
+      Bounded.set(this.#versions, spec.version, { mb, isLowerBound: true }, maxSizes)
       this.measure()
       throw this.#refuse(spec, Math.max(1, this.#findMissing(spec)))
     }
@@ -188,8 +189,8 @@ export class MemoryBudget implements Executor.Memory {
 
   #learn({ expectedMb, spec: { name, version } }: Claim, mb: number): void {
     if (mb === 0 || expectedMb === 0) return
-    remember(this.#versions, version, { mb, isLowerBound: false })
-    remember(this.#functions, name, mb)
+    Bounded.set(this.#versions, version, { mb, isLowerBound: false }, maxSizes)
+    Bounded.set(this.#functions, name, mb, maxSizes)
   }
 
   #measuredSize({ name, version }: Executor.Sized): number | undefined {
@@ -262,10 +263,4 @@ export class MemoryBudget implements Executor.Memory {
       lacksRoom: true
     })
   }
-}
-
-const remember = <A>(table: Map<string, A>, key: string, value: A): void => {
-  table.delete(key)
-  table.set(key, value)
-  if (table.size > maxSizes) table.delete(table.keys().next().value ?? key)
 }

@@ -1,4 +1,5 @@
 /** Remembers the versions that may have crashed their host, so that they get a dedicated one. Invariants: F2, M5. */
+import * as Bounded from "../../../library/os/Bounded.ts"
 import type * as Clock from "../../../library/os/Clock.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 
@@ -23,12 +24,7 @@ export class Quarantine {
   }
 
   #suspect(version: string): void {
-    this.#suspects.delete(version)
-    this.#suspects.set(version, this.#clock.now())
-    for (const oldest of this.#suspects.keys()) {
-      if (this.#suspects.size <= MaxSuspects) break
-      this.#suspects.delete(oldest)
-    }
+    Bounded.set(this.#suspects, version, this.#clock.now(), MaxSuspects)
   }
 
   has(version: string): boolean {

@@ -6,6 +6,7 @@
  * Invariants: M5 (the histories, the waiting starts and their waits are bounded). */
 import process from "node:process"
 import { LogThrottle } from "../../../library/membership/LogThrottle.ts"
+import * as Bounded from "../../../library/os/Bounded.ts"
 import * as Clock from "../../../library/os/Clock.ts"
 import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
@@ -75,9 +76,7 @@ export class Eviction {
   /** Returns a function's history, which all of its versions share. */
   usageOf(name: string): KeepWarm.Usage {
     const usage = this.#histories.get(name) ?? KeepWarm.make(this.#options.now())
-    this.#histories.delete(name)
-    this.#histories.set(name, usage)
-    if (this.#histories.size > maxHistories) this.#histories.delete(this.#histories.keys().next().value ?? name)
+    Bounded.set(this.#histories, name, usage, maxHistories)
     return usage
   }
 

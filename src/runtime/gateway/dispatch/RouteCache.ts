@@ -4,6 +4,7 @@
  * `freshMs` stays in use while it is being refreshed.
  *
  * Invariants: M5 (at most `capacity` versions with `maxNodes` nodes each). */
+import * as Bounded from "../../../library/os/Bounded.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 
 export const maxNodes = 64
@@ -32,13 +33,8 @@ export const size = (self: RouteCache): number => self.routes.size
 
 /** Replaces a version's nodes. An empty list deletes the entry. */
 export const set = (self: RouteCache, version: string, nodes: ReadonlyArray<Link.NodeRef>, now: number): void => {
-  self.routes.delete(version)
-  if (nodes.length === 0) return
-  if (self.routes.size >= self.capacity) {
-    const oldest = self.routes.keys().next()
-    if (oldest.done !== true) self.routes.delete(oldest.value)
-  }
-  self.routes.set(version, { nodes: nodes.slice(0, maxNodes), at: now, turn: 0 })
+  if (nodes.length === 0) self.routes.delete(version)
+  else Bounded.set(self.routes, version, { nodes: nodes.slice(0, maxNodes), at: now, turn: 0 }, self.capacity)
 }
 
 export const nodes = (self: RouteCache, version: string): ReadonlyArray<Link.NodeRef> =>

@@ -3,6 +3,7 @@
  * These errors contain nothing private, so any origin may read them without credentials. Credentials are allowed only
  * if the function itself has allowed them for that origin in an earlier response. Functions handle their own preflight
  * requests. */
+import * as Bounded from "../../../library/os/Bounded.ts"
 
 /** The (function, origin) pairs for which credentials are allowed, in LRU order. */
 export type Grants = Set<string>
@@ -29,9 +30,7 @@ export const learn = (self: Grants, request: Request, headers: ReadonlyArray<str
   const key = keyOf(request)
   self.delete(key)
   if (!credentials || origin !== request.origin) return
-  const [oldest] = self
-  if (oldest !== undefined && self.size >= maxGrants) self.delete(oldest)
-  self.add(key)
+  Bounded.trim(self.add(key), maxGrants)
 }
 
 const exposed = ["Access-Control-Expose-Headers", "Retry-After, X-Call-Id", "Vary", "Origin"]

@@ -5,6 +5,7 @@ import * as Crypto from "node:crypto"
 import { createReadStream } from "node:fs"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
+import * as Bounded from "../../../library/os/Bounded.ts"
 import * as SystemError from "../../../library/os/SystemError.ts"
 import * as HashedAsset from "../../../platform/functions/HashedAsset.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
@@ -116,8 +117,7 @@ export class SiteFiles {
     const key = keyOf(origin)
     const known = this.#sites.get(key)
     if (known !== undefined) return known.site
-    const [oldest] = this.#sites.keys()
-    if (oldest !== undefined && this.#sites.size >= maxSites) this.#sites.delete(oldest)
+    Bounded.trim(this.#sites, maxSites - 1)
     const site = this.#source.bundle(origin.manifest, origin.directory).then((path) => scan(origin, path))
     site.catch(() => this.#sites.delete(key))
     this.#sites.set(key, { site, renewedAt: now, renewal: undefined })
