@@ -3,20 +3,12 @@
 import * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import type { Readable } from "node:stream"
+import type { Ready } from "../node/Node.ts"
 import type { AssetPack } from "../platform/bundler/AssetPack.ts"
 import type * as Bundler from "../platform/bundler/Bundler.ts"
 import type { UpConfig } from "../platform/config/NodeSettings.ts"
 
-/** The name and bound addresses of a running node. */
-export interface Ready {
-  readonly name: string
-  readonly gossip: string
-  readonly http: string
-  readonly rpc: string
-  readonly data: string
-  readonly public?: string
-  readonly publicTls?: string
-}
+export type { Ready }
 
 /** The node implementation, which only `shoal up` loads. */
 export interface NodeModule {

@@ -147,6 +147,10 @@ export class Measures implements Observer {
     if (subject === undefined || bootId === undefined) return
     const before = this.byBoot.get(bootId)
     if (before !== undefined) this.close(before)
+    this.byBoot.set(bootId, this.track(kind, subject))
+  }
+
+  private track(kind: Change["kind"], subject: Change["subject"]): Change {
     const change: Change = {
       kind,
       subject,
@@ -160,8 +164,8 @@ export class Measures implements Observer {
       times: [],
       expected: this.expected(subject)
     }
-    this.byBoot.set(bootId, change)
     this.open.add(change)
+    return change
   }
 
   private onSuspected(node: SimNode.SimNode, bootId: number): void {
@@ -251,22 +255,7 @@ export class Measures implements Observer {
     if (change !== undefined) return this.know(node, change)
     const subject = this.nodesByBoot.get(broadcast.bootId)
     if (subject === undefined) return
-    const { now } = this
-    const fresh: Change = {
-      kind: "broadcast",
-      subject,
-      since: now,
-      begun: now,
-      firstSuspected: -1,
-      firstKnown: -1,
-      lastKnown: -1,
-      knowing: this.nobody(),
-      known: 0,
-      times: [],
-      expected: this.expected(subject)
-    }
-    this.broadcasts.set(key, fresh)
-    this.open.add(fresh)
+    this.broadcasts.set(key, this.track("broadcast", subject))
   }
 
   /** The number of changes that have not yet reached every running member. */

@@ -4,6 +4,7 @@
  * and then the remaining fields. The encoding preserves this order, because gossip compares two values byte by byte and
  * keeps the higher one. */
 import * as Schema from "effect/Schema"
+import * as Items from "../../swim/Items.ts"
 import type { BootId, MemberId } from "../../swim/Member.ts"
 
 /** The maximum size of an encoded reign, in bytes. */
@@ -120,21 +121,12 @@ export const fromBytes = (bytes: Uint8Array): Reign | undefined => {
   return isValid(reign) ? reign : undefined
 }
 
-const compareBytes = (a: Uint8Array, b: Uint8Array): number => {
-  const length = Math.min(a.length, b.length)
-  for (let i = 0; i < length; i++) {
-    const difference = (a[i] ?? 0) - (b[i] ?? 0)
-    if (difference !== 0) return difference
-  }
-  return a.length - b.length
-}
-
 /** Returns a positive number if `a` is the higher reign, a negative number if `b` is, and 0 if they are identical. */
 export const compare = (a: Reign, b: Reign): number =>
   a.epoch - b.epoch ||
   kindRank[a.kind] - kindRank[b.kind] ||
   b.startedAt - a.startedAt ||
-  (a.id === b.id ? 0 : compareBytes(encoder.encode(b.id), encoder.encode(a.id))) ||
+  (a.id === b.id ? 0 : Items.compare(encoder.encode(b.id), encoder.encode(a.id))) ||
   a.bootId - b.bootId ||
   a.witnesses - b.witnesses ||
   (a.predecessor?.epoch ?? 0) - (b.predecessor?.epoch ?? 0) ||
