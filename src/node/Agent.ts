@@ -7,6 +7,7 @@ import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import process from "node:process"
+import { alwaysCurrent, Trust } from "../library/cluster/Trust.ts"
 import * as KeyQuery from "../library/cluster/keys/KeyQuery.ts"
 import * as NodeKeyring from "../library/cluster/keys/NodeKeyring.ts"
 import * as Store from "../library/cluster/Store.ts"
@@ -108,11 +109,12 @@ export const run = (config: AgentConfig, hooks: Hooks): Effect.Effect<void, Agen
     ))
     const starter = Starter.make(http === undefined ? {} : { SHOAL_SERVER: `http://${http}` })
     if (config.handlers !== undefined) yield* Handlers.start(membership, config.handlers, starter)
+    const saved = Context.add(store, Trust, alwaysCurrent)
     yield* Effect.addFinalizer(() => {
       manager?.say("STOPPING=1")
-      return Effect.andThen(Effect.provideContext(SavedMembers.save(membership), store), membership.leave)
+      return Effect.andThen(Effect.provideContext(SavedMembers.save(membership), saved), membership.leave)
     })
-    yield* Effect.forkScoped(Effect.provideContext(SavedMembers.savePeriodically(membership), store))
+    yield* Effect.forkScoped(Effect.provideContext(SavedMembers.savePeriodically(membership), saved))
     const { membersFile } = config
     if (membersFile !== undefined) {
       yield* Effect.mapError(MembersFile.write(membership, membersFile), toAgentError)

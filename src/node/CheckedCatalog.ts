@@ -7,7 +7,6 @@ import * as Schedule from "effect/Schedule"
 import { ClusterManager } from "../library/cluster/ClusterManager.ts"
 import { Catalog, type Deployment, Invalid } from "../platform/catalog/Catalog.ts"
 import { CatalogNode } from "../platform/catalog/CatalogNode.ts"
-import * as StartupCheck from "../platform/functions/StartupCheck.ts"
 import * as LocalGateway from "../platform/placement/LocalGateway.ts"
 import { Placer } from "../platform/placement/Placer.ts"
 import { Sealing } from "../platform/secrets/Sealing.ts"
@@ -46,8 +45,7 @@ const deploy = Effect.fn("Catalog.deploy")(
       secrets: Context.get(yield* Layer.build(Layer.fresh(layer)), Secrets)
     })
     const request = { alias, bundle, env, limits, name, options, isEmbedded: true }
-    const { manifest, warnings } = yield* deployer.deploy(request).pipe(
-      Effect.provideService(StartupCheck.CurrentStarter, checks.starter(Effect.never)),
+    const { manifest, warnings } = yield* deployer.deploy(request, checks.starter(Effect.never)).pipe(
       Effect.mapError((error) =>
         error._tag === "Invalid" || error._tag === "NotDurable" || error._tag === "NoMaster" ? error : new Invalid({
           detail: error._tag === "NotStarted" ? StartupError.describe(error) : AdminError.from(error).detail

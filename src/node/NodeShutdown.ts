@@ -8,6 +8,7 @@ import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Scope from "effect/Scope"
+import type { Trust } from "../library/cluster/Trust.ts"
 import { ClusterManager } from "../library/cluster/ClusterManager.ts"
 import * as LeftBehind from "../library/cluster/LeftBehind.ts"
 import type { Store } from "../library/cluster/Store.ts"
@@ -82,7 +83,7 @@ const leave = Effect.fnUntraced(function*({ drain, flushLogs }: Gateway) {
   ], { discard: true })
 })
 
-type Services = Catalog | ClusterManager | JobStore | LinkServer | Membership | Placer | Store
+type Services = Catalog | ClusterManager | JobStore | LinkServer | Membership | Placer | Store | Trust
 
 /** Returns the effect that leaves the cluster. */
 export const makeLeave = (gateway: Gateway): Effect.Effect<Effect.Effect<void>, never, Services> =>

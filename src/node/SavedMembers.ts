@@ -51,7 +51,7 @@ export const load: Effect.Effect<Loaded | undefined, never, Store.Store> = Effec
 
 /** Saves the member list. A failed write is logged and otherwise ignored. A node that is still looking for its former
  * peers keeps its old list, so that another restart does not make it forget them. */
-export const save = (membership: Membership["Service"]): Effect.Effect<void, never, Store.Store> =>
+export const save = (membership: Membership["Service"]): Effect.Effect<void, never, Store.Store | Trust> =>
   Effect.gen(function*() {
     const standing = yield* (yield* Trust).standing
     if (standing !== "current" && standing !== "isolated") return

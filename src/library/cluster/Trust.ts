@@ -11,16 +11,14 @@ import * as Stream from "effect/Stream"
  * - `rejected`: its peers reject its cluster key. It runs no jobs or schedules. This can follow any other standing. */
 export type Standing = "current" | "starting" | "waiting" | "isolated" | "rejected"
 
-export interface Trust {
+export class Trust extends Context.Service<Trust, {
   readonly standing: Effect.Effect<Standing>
   /** Emits the standing, and then every change. */
   readonly changes: Stream.Stream<Standing>
-}
+}>()("shoal/cluster/Trust") {}
 
-/** By default, the node is always `current`. */
-export const Trust = Context.Reference<Trust>("shoal/cluster/Trust", {
-  defaultValue: () => ({
-    standing: Effect.succeed("current"),
-    changes: Stream.concat(Stream.succeed("current"), Stream.never)
-  })
-})
+/** For a member that stores nothing that could be out of date, such as an agent. */
+export const alwaysCurrent: Trust["Service"] = {
+  standing: Effect.succeed("current"),
+  changes: Stream.concat(Stream.succeed("current"), Stream.never)
+}

@@ -8,6 +8,7 @@ import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import type { Trust } from "../../library/cluster/Trust.ts"
 import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import type { Peers } from "../../library/peers/Peers.ts"
 import type { Catalog } from "../../platform/catalog/Catalog.ts"
@@ -23,7 +24,7 @@ export class NodeJobStore extends Context.Service<NodeJobStore, {
 
 const fileIn = (dataDir: string): string => Path.resolve(dataDir, "jobs", "jobs.db")
 
-type Requirements = Catalog | ClusterManager | Peers
+type Requirements = Catalog | ClusterManager | Peers | Trust
 
 export const layer = (
   { dataDir, queue }: NodeConfig

@@ -11,7 +11,7 @@ import * as PrometheusMetrics from "effect/observability/PrometheusMetrics"
 import * as Schema from "effect/Schema"
 import { OnShortfall } from "../catalog/Durability.ts"
 import type { Grant } from "../functions/protocol/Grant.ts"
-import * as StartupCheck from "../functions/StartupCheck.ts"
+import type * as StartupCheck from "../functions/StartupCheck.ts"
 import { Api, document } from "./AdminApi.ts"
 import * as AdminError from "./AdminError.ts"
 import type { AdminHandler, Reply, Request } from "./AdminHandler.ts"
@@ -35,6 +35,8 @@ export interface RouteRequest<I extends Endpoints.Id> {
   readonly query: Query<keyof Declared<Endpoints.Query<I>>>
   readonly payload: Declared<Endpoints.Payload<I>>
   readonly grant: Grant | undefined
+  /** Runs startup checks on the gateway that received the request. A simulated node has none. */
+  readonly starter: StartupCheck.Starter | undefined
 }
 
 /** A JSON value can be returned as it is. A stream must be encoded with `AdminResponse`. */
@@ -152,7 +154,7 @@ export const make = Effect.fnUntraced(
       const refuse = (error: AdminError.AdminError) =>
         Effect.succeed(AdminError.reply(request, isIdempotent ? error : AdminError.forbidUnsafeRetry(error)))
       const params = { ...route.pattern.exec(path)?.groups }
-      const parsed = { params, query: new URLSearchParams(request.query), grant }
+      const parsed = { params, query: new URLSearchParams(request.query), grant, starter }
       return Permissions.guard(route.policy, parsed, run(route, parsed, body)).pipe(
         Effect.catch((failure) => refuse(AdminError.from(failure))),
         Effect.catchCause((cause) =>
@@ -162,7 +164,6 @@ export const make = Effect.fnUntraced(
             refuse(AdminError.of("internal", "internal error; see this node's log for details"))
           )
         ),
-        Effect.provideService(StartupCheck.CurrentStarter, starter),
         Effect.provideContext(context)
       )
     }

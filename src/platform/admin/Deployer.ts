@@ -8,7 +8,7 @@ import { Catalog, type Deployment, type Staged, type Stamp } from "../catalog/Ca
 import * as Manifest from "../functions/Manifest.ts"
 import * as ProcessVariables from "../functions/ProcessVariables.ts"
 import type { Grant } from "../functions/protocol/Grant.ts"
-import * as StartupCheck from "../functions/StartupCheck.ts"
+import type * as StartupCheck from "../functions/StartupCheck.ts"
 import type { Placer } from "../placement/Placer.ts"
 import type { RolloutController } from "../rollout/RolloutController.ts"
 import * as RolloutRecord from "../rollout/RolloutRecord.ts"
@@ -50,9 +50,10 @@ export interface Result extends Pick<Schemas.Deployed, "domains" | "rollout" | "
 }
 
 export interface Deployer {
-  /** Checks the version with `StartupCheck.CurrentStarter`. Without a starter, it runs none of the version's code. */
+  /** Checks the version with `starter`. Without one, it runs none of the version's code. */
   readonly deploy: (
-    request: Request
+    request: Request,
+    starter: StartupCheck.Starter | undefined
   ) => Effect.Effect<Result, AdminError.Failure | StartupCheck.NotStarted, Catalog | ClusterManager>
 }
 
@@ -81,7 +82,11 @@ const replacesAnother = Effect.fnUntraced(function*({ manifest: { name, version 
   return Option.exists(yield* Effect.option(catalog.resolve(name, alias)), (current) => current.version !== version)
 })
 
-const deploy = Effect.fn("Deployer.deploy")(function*(services: Services, requested: Request) {
+const deploy = Effect.fn("Deployer.deploy")(function*(
+  services: Services,
+  requested: Request,
+  starter: StartupCheck.Starter | undefined
+) {
   const { placer, secrets } = services
   const { grant, isEmbedded = false, name, over } = requested
   const warnings: Array<string> = []
@@ -129,7 +134,6 @@ const deploy = Effect.fn("Deployer.deploy")(function*(services: Services, reques
   // Prepare the volume, run the release command, check that the version starts and keeps running, and then publish it.
   const goesLive = alias === Manifest.live
   warnings.push(...yield* VolumeDeploy.prepare(placer, staged.manifest, { isLive: goesLive, node: request.node }))
-  const starter = yield* StartupCheck.CurrentStarter
   if (starter === undefined) return yield* publish(undefined)
   if (placer !== undefined) yield* TaskRoutes.release(placer, staged.manifest)
   const { self } = yield* (yield* ClusterManager).view
@@ -152,4 +156,4 @@ const deploy = Effect.fn("Deployer.deploy")(function*(services: Services, reques
   )
 }, Effect.scoped)
 
-export const make = (services: Services): Deployer => ({ deploy: (request) => deploy(services, request) })
+export const make = (services: Services): Deployer => ({ deploy: (request, starter) => deploy(services, request, starter) })

@@ -6,7 +6,7 @@ import { Catalog } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import * as Domains from "../domains/Domains.ts"
 import * as Manifest from "../functions/Manifest.ts"
-import * as StartupCheck from "../functions/StartupCheck.ts"
+import type * as StartupCheck from "../functions/StartupCheck.ts"
 import * as Rollback from "../rollout/Rollback.ts"
 import type { Stats } from "../telemetry/stats/CallStats.ts"
 import * as AdminError from "./AdminError.ts"
@@ -34,9 +34,13 @@ export interface Options extends Deployer.Services {
   readonly urls?: (domains: ReadonlyArray<string>) => Effect.Effect<ReadonlyArray<string>>
 }
 
-const deploy = Effect.fnUntraced(function*(request: Deployer.Request, options: Options) {
+const deploy = Effect.fnUntraced(function*(
+  request: Deployer.Request,
+  starter: StartupCheck.Starter | undefined,
+  options: Options
+) {
   const { manifest: { name, options: settings, version }, warnings, ...result } = yield* Effect.catchTag(
-    Deployer.make(options).deploy(request),
+    Deployer.make(options).deploy(request, starter),
     "NotStarted",
     (error) => rejectFailedStart(error, request.alias ?? Manifest.live, options.nodeVersion)
   )
@@ -55,12 +59,12 @@ const deploy = Effect.fnUntraced(function*(request: Deployer.Request, options: O
 })
 
 const deployUpload = Effect.fnUntraced(
-  function*({ grant, payload }: RouteRequest<"functions.deploy">, options: Options) {
+  function*({ grant, payload, starter }: RouteRequest<"functions.deploy">, options: Options) {
     const { service: name, typescript, ...request } = payload
     yield* Permissions.require(grant, "functions", [name])
     const sent = yield* CompressedBundle.decompress(payload.bundle)
     const bundle = typescript === true ? yield* stripTypes(sent, options.strip) : sent
-    return yield* deploy({ ...request, name, bundle, grant }, options)
+    return yield* deploy({ ...request, name, bundle, grant }, starter, options)
   }
 )
 
@@ -134,7 +138,7 @@ export const make = (options: Options): Handlers<Catalog | ClusterManager> => {
     "functions.change": (request) =>
       Effect.flatMap(
         UpdateRequest.toDeploy(request.params.name, request.payload),
-        (update) => deploy({ ...update, grant: request.grant }, options)
+        (update) => deploy({ ...update, grant: request.grant }, request.starter, options)
       ),
     "functions.remove": Effect.fnUntraced(function*({ grant, payload: { functionName: name } }) {
       yield* Permissions.require(grant, "functions", [name])
@@ -150,8 +154,7 @@ export const make = (options: Options): Handlers<Catalog | ClusterManager> => {
     "functions.sendBundle": ({ params: { digest }, payload }) =>
       Catalog.use((catalog) => Effect.as(catalog.backup.receive(digest, payload), { digest })),
     "functions.erase": ({ params }) => RolloutRoutes.erase(params),
-    "functions.rollback": Effect.fnUntraced(function*({ params: { name }, payload: { version } }) {
-      const local = yield* StartupCheck.CurrentStarter
+    "functions.rollback": Effect.fnUntraced(function*({ params: { name }, payload: { version }, starter: local }) {
       const starter = local && (placer?.spread(local, { goesLive: true }) ?? local)
       const { former, manifest, unconfirmed } = yield* Effect.catchTag(
         Rollback.rollback({ name, version, starter, rollouts, check: VolumeDeploy.checkRollback }),

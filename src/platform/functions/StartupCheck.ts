@@ -7,7 +7,6 @@
  * directs calls to this node in the meantime.
  *
  * Invariants: M5 (each check belongs to an admin request, and those are bounded). */
-import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -54,11 +53,6 @@ export type Starter = (
   manifest: Manifest.Manifest,
   options?: StartOptions
 ) => Effect.Effect<Started, NotStarted, Scope.Scope>
-
-/** The starter of the deploy or rollback in progress. A simulated node has none. */
-export const CurrentStarter = Context.Reference<Starter | undefined>("shoal/functions/CurrentStarter", {
-  defaultValue: () => undefined
-})
 
 const timedOut = (tookMs: number): Link.StartupResult => ({
   _tag: "NotStarted",

@@ -11,6 +11,7 @@ import * as Queue from "effect/Queue"
 import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
+import type { Trust } from "../../library/cluster/Trust.ts"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as PeerClient from "../../library/cluster/PeerClient.ts"
 import * as ClusterView from "../../library/cluster/state/ClusterView.ts"
@@ -26,7 +27,7 @@ import * as Stalls from "./Stalls.ts"
 import { AttemptFailed, JobStore, Postponed } from "./store/JobStore.ts"
 import * as TrustGate from "./TrustGate.ts"
 
-export type Services = Catalog | CatalogNode | ClusterManager | JobPermits | JobStore | Peers.Peers
+export type Services = Catalog | CatalogNode | ClusterManager | JobPermits | JobStore | Peers.Peers | Trust
 
 export type Deliver = (job: JobLink.Job, attempt: number) => Effect.Effect<JobLink.Outcome>
 

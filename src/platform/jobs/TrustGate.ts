@@ -13,7 +13,7 @@ export const runsSchedules = (standing: Trust.Standing): boolean => standing ===
 /** Returns a latch that is open whenever the node's standing allows some work. */
 export const make = Effect.fnUntraced(function*(
   allows: (standing: Trust.Standing) => boolean
-): Effect.fn.Return<Latch.Latch, never, Scope.Scope> {
+): Effect.fn.Return<Latch.Latch, never, Scope.Scope | Trust.Trust> {
   const { changes, standing } = yield* Trust.Trust
   const latch = Latch.makeUnsafe(allows(yield* standing))
   yield* Effect.forkScoped(Stream.runForEach(changes, (next) => allows(next) ? latch.open : latch.close))

@@ -117,7 +117,7 @@ const verify = Effect.fnUntraced(function*({ copy }: Slot) {
 
 export const run = Effect.fnUntraced(function*(
   parts: Parts
-): Effect.fn.Return<never, never, ClusterManager | Scope.Scope> {
+): Effect.fn.Return<never, never, ClusterManager | Scope.Scope | Trust> {
   const { gateway, gateway: { tasks } } = parts
   const cluster = yield* ClusterManager
   const runFork = Effect.runForkWith(yield* Effect.context<never>())

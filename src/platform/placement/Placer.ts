@@ -7,6 +7,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Random from "effect/Random"
+import type { Trust } from "../../library/cluster/Trust.ts"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as PeerClient from "../../library/cluster/PeerClient.ts"
 import * as Relay from "../../library/cluster/Relay.ts"
@@ -231,7 +232,7 @@ const relocateEvicted = Effect.fnUntraced(function*(parts: Parts) {
   }
 })
 
-export const layer: Layer.Layer<Placer | LocalGateway, never, Catalog | CatalogNode | ClusterManager | Peers.Peers> =
+export const layer: Layer.Layer<Placer | LocalGateway, never, Catalog | CatalogNode | ClusterManager | Peers.Peers | Trust> =
   Layer.effect(
     Placer,
     Effect.gen(function*() {

@@ -194,7 +194,7 @@ const open = Effect.fnUntraced(function*({ copies, disk, lock, self }: Parts, na
   return disk.location(Copies.nameOf(copy))
 })
 
-type Services = Catalog | CatalogNode | ClusterManager | Digest.Digest
+type Services = Catalog | CatalogNode | ClusterManager | Digest.Digest | Trust
 
 const run = (parts: Parts, command: Command): Effect.Effect<ReadonlyArray<string>, VolumeError, Services> => {
   const { lock, snapshots } = parts

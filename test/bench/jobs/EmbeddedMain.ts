@@ -7,6 +7,7 @@ import * as Stream from "effect/Stream"
 import * as Path from "node:path"
 import process from "node:process"
 import { createInterface } from "node:readline"
+import { alwaysCurrent, Trust } from "../../../src/library/cluster/Trust.ts"
 import * as JobDatabase from "../../../src/node/jobs/JobDatabase.ts"
 import * as EmbeddedStore from "../../../src/platform/jobs/store/EmbeddedStore.ts"
 import * as JobPeers from "../../../src/platform/jobs/store/JobPeers.ts"
@@ -16,7 +17,7 @@ const concurrency = Number(workers)
 
 await Effect.runPromise(Effect.scoped(Effect.gen(function*() {
   const disk = yield* JobDatabase.make({ file: Path.join(dir, "jobs.db"), self: "n1" })
-  const { store } = yield* EmbeddedStore.make({ disk, peers: JobPeers.none("n1") })
+  const { store } = yield* EmbeddedStore.make({ disk, peers: JobPeers.none("n1") }).pipe(Effect.provideService(Trust, alwaysCurrent))
   const factory = yield* Effect.provideService(PersistedQueue.makeFactory, PersistedQueue.PersistedQueueStore, store)
   const queue = yield* factory.make({ name: "work", schema: Schema.String })
   const done = Latch.makeUnsafe()

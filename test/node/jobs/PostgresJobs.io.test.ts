@@ -6,6 +6,7 @@ import * as Fiber from "effect/Fiber"
 import * as Option from "effect/Option"
 import * as Redacted from "effect/Redacted"
 import * as Schedule from "effect/Schedule"
+import { alwaysCurrent, Trust } from "../../../src/library/cluster/Trust.ts"
 import * as Problems from "../../../src/library/cluster/Problems.ts"
 import * as PostgresClient from "../../../src/node/jobs/PostgresClient.ts"
 import * as PostgresJobs from "../../../src/node/jobs/PostgresJobs.ts"
@@ -25,7 +26,7 @@ const open = Effect.fnUntraced(
     const { store: embedded } = yield* EmbeddedStore.make({
       disk: JobDisk.makeMemory({ self: "n1" }),
       peers: JobPeers.none("n1")
-    })
+    }).pipe(Effect.provideService(Trust, alwaysCurrent))
     const options = { url: Redacted.make(url), isReporter: Effect.succeed(isReporter), pollInterval: 10 }
     return { embedded, store: yield* PostgresJobs.make({ ...options, embedded, peers }) }
   }

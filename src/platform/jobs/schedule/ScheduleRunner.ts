@@ -32,7 +32,7 @@ import * as ScheduleRecord from "./ScheduleRecord.ts"
 import * as ScheduleState from "./ScheduleState.ts"
 import * as ScheduleWarmup from "./ScheduleWarmup.ts"
 
-export type Services = Catalog | CatalogNode | ClusterManager | Jobs | JobStore
+export type Services = Catalog | CatalogNode | ClusterManager | Jobs | JobStore | Trust.Trust
 
 /** Waking regularly lets the scheduler notice adjustments to the wall clock. */
 const maxSleepMs = 15_000

@@ -12,6 +12,7 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import { alwaysCurrent, Trust } from "../../../library/cluster/Trust.ts"
 import type { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import * as LeftBehind from "../../../library/cluster/LeftBehind.ts"
 import * as Problems from "../../../library/cluster/Problems.ts"
@@ -135,7 +136,7 @@ const expire = (disk: JobDisk.JobDisk): Service["cleanup"] =>
 
 export const make = Effect.fnUntraced(function*(
   { disk: rawDisk, peers }: Options
-): Effect.fn.Return<EmbeddedStore, never, Scope.Scope> {
+): Effect.fn.Return<EmbeddedStore, never, Scope.Scope | Trust> {
   const roster = new Roster(peers.self)
   const damaged = Latch.makeUnsafe()
   const started = Latch.makeUnsafe()
@@ -218,7 +219,7 @@ export const make = Effect.fnUntraced(function*(
 })
 
 /** A store for a simulated cluster node. `table` stands in for the node's disk, and may outlive the layer. */
-export const layerSimulated = (table: JobTable): Layer.Layer<JobStore | JobServer, never, ClusterManager | Peers> =>
+export const layerSimulated = (table: JobTable): Layer.Layer<JobStore | JobServer, never, ClusterManager | Peers | Trust> =>
   Layer.effectContext(Effect.gen(function*() {
     const peers = yield* JobPeers.make
     const { handlers, store } = yield* make({ disk: JobDisk.makeMemory({ self: peers.self }, table), peers })
@@ -231,6 +232,7 @@ export const layerSimulated = (table: JobTable): Layer.Layer<JobStore | JobServe
 /** A single-node store that keeps its jobs in memory, for tests. */
 export const layerMemory: Layer.Layer<JobStore> = Layer.effect(JobStore)(
   Effect.suspend(() => make({ disk: JobDisk.makeMemory({ self: "local" }), peers: JobPeers.none("local") })).pipe(
-    Effect.map(({ store }) => store)
+    Effect.map(({ store }) => store),
+    Effect.provideService(Trust, alwaysCurrent)
   )
 )

@@ -2,6 +2,7 @@
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import type * as RpcGroup from "effect/rpc/RpcGroup"
+import * as Predicate from "effect/Predicate"
 import * as Stream from "effect/Stream"
 import * as PeerClient from "../../../library/cluster/PeerClient.ts"
 import type * as ClusterView from "../../../library/cluster/state/ClusterView.ts"
@@ -24,7 +25,7 @@ export interface Source {
 
 const reasonOf = (cause: Cause.Cause<unknown>): string => {
   if (Peers.unknownProcedure(cause) !== undefined) return "runs an older release that does not store logs"
-  return Cause.pretty(cause).includes("Crowded") ? "has too many clients following its logs" : Event.silent
+  return Predicate.isTagged(Cause.squash(cause), "Crowded") ? "has too many clients following its logs" : Event.silent
 }
 
 /** Creates a function that lists the log sources in a cluster view. */

@@ -270,7 +270,7 @@ export abstract class InstanceSet {
       this.crashedAt = this.#owner.now()
       this.#owner.log("warn", "instance exited unexpectedly", { ...this.fields(slot), ...reason })
       // Some apps deliberately exit after serving a request.
-      const isDeliberate = reason.message.endsWith("exited with code 0") && this.usedAt > slot.startedAt
+      const isDeliberate = reason.exitCode === 0 && this.usedAt > slot.startedAt
       if (!isDeliberate && reason.lacksRoom !== true) this.#noteCrash(reason.kind)
     }
     this.refill()

@@ -11,6 +11,7 @@ import * as Logger from "effect/Logger"
 import * as Random from "effect/Random"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import { alwaysCurrent, Trust } from "../../../../src/library/cluster/Trust.ts"
 import * as Problems from "../../../../src/library/cluster/Problems.ts"
 import * as Batcher from "../../../../src/platform/jobs/store/Batcher.ts"
 import * as EmbeddedStore from "../../../../src/platform/jobs/store/EmbeddedStore.ts"
@@ -167,7 +168,7 @@ export class SimCluster {
     }
     this.nodes.set(id, node)
     this.#offline.delete(id)
-    const open = EmbeddedStore.make({ disk: this.#diskOf(node), peers: this.#peersOf(node) })
+    const open = EmbeddedStore.make({ disk: this.#diskOf(node), peers: this.#peersOf(node) }).pipe(Effect.provideService(Trust, alwaysCurrent))
     this.#fork(node, Scope.provide(open, Scope.makeUnsafe())).addObserver((exit) => {
       if (Exit.isFailure(exit)) throw new Error(String(exit.cause))
       node.embedded = exit.value
