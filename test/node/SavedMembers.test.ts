@@ -1,7 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import { alwaysCurrent, Trust } from "../../src/library/cluster/Trust.ts"
 import * as Store from "../../src/library/cluster/Store.ts"
+import { alwaysCurrent, Trust } from "../../src/library/cluster/Trust.ts"
 import * as Saved from "../../src/library/wire/Saved.ts"
 import * as SavedMembers from "../../src/node/SavedMembers.ts"
 import { Cluster } from "../library/membership/Cluster.ts"
@@ -27,7 +27,10 @@ describe("SavedMembers", () => {
     const node = cluster.start("n1", "10.0.0.1")
     const files = new Map<string, Uint8Array>()
     cluster.world.fork(
-      SavedMembers.savePeriodically(node.service).pipe(Effect.provideService(Store.Store, Store.makeMemory(files)), Effect.provideService(Trust, alwaysCurrent))
+      SavedMembers.savePeriodically(node.service).pipe(
+        Effect.provideService(Store.Store, Store.makeMemory(files)),
+        Effect.provideService(Trust, alwaysCurrent)
+      )
     )
     cluster.world.runFor(29_000)
     assert.strictEqual(files.size, 0)

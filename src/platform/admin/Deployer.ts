@@ -156,4 +156,6 @@ const deploy = Effect.fn("Deployer.deploy")(function*(
   )
 }, Effect.scoped)
 
-export const make = (services: Services): Deployer => ({ deploy: (request, starter) => deploy(services, request, starter) })
+export const make = (services: Services): Deployer => ({
+  deploy: (request, starter) => deploy(services, request, starter)
+})

@@ -7,11 +7,11 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Random from "effect/Random"
-import type { Trust } from "../../library/cluster/Trust.ts"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as PeerClient from "../../library/cluster/PeerClient.ts"
 import * as Relay from "../../library/cluster/Relay.ts"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
+import type { Trust } from "../../library/cluster/Trust.ts"
 import type * as Peers from "../../library/peers/Peers.ts"
 import * as Member from "../../library/swim/Member.ts"
 import { Catalog } from "../catalog/Catalog.ts"
@@ -232,27 +232,30 @@ const relocateEvicted = Effect.fnUntraced(function*(parts: Parts) {
   }
 })
 
-export const layer: Layer.Layer<Placer | LocalGateway, never, Catalog | CatalogNode | ClusterManager | Peers.Peers | Trust> =
-  Layer.effect(
-    Placer,
-    Effect.gen(function*() {
-      const parts = yield* connect
-      yield* Effect.forkScoped(Minimums.maintain(parts))
-      yield* Effect.forkScoped(relocateEvicted(parts))
-      const { gateway, gateway: { tasks }, peers } = parts
-      yield* gateway.processesChanged.await.pipe(
-        Effect.andThen(Effect.promise(() => import("./Background.ts"))),
-        Effect.flatMap(({ run }) => run({ gateway, peers })),
-        Effect.forkScoped
-      )
-      return Placer.of({
-        tasks,
-        peers,
-        runner: yield* TaskRunner.make,
-        survey: parts.survey.all,
-        spread: (starter, options) => spread(parts, starter, options),
-        warnings: (manifest) => Minimums.warnings(parts, manifest),
-        handOver: Effect.andThen(attempt(handOver(parts), prewarmMs), () => tasks.background?.stop ?? Effect.void)
-      })
+export const layer: Layer.Layer<
+  Placer | LocalGateway,
+  never,
+  Catalog | CatalogNode | ClusterManager | Peers.Peers | Trust
+> = Layer.effect(
+  Placer,
+  Effect.gen(function*() {
+    const parts = yield* connect
+    yield* Effect.forkScoped(Minimums.maintain(parts))
+    yield* Effect.forkScoped(relocateEvicted(parts))
+    const { gateway, gateway: { tasks }, peers } = parts
+    yield* gateway.processesChanged.await.pipe(
+      Effect.andThen(Effect.promise(() => import("./Background.ts"))),
+      Effect.flatMap(({ run }) => run({ gateway, peers })),
+      Effect.forkScoped
+    )
+    return Placer.of({
+      tasks,
+      peers,
+      runner: yield* TaskRunner.make,
+      survey: parts.survey.all,
+      spread: (starter, options) => spread(parts, starter, options),
+      warnings: (manifest) => Minimums.warnings(parts, manifest),
+      handOver: Effect.andThen(attempt(handOver(parts), prewarmMs), () => tasks.background?.stop ?? Effect.void)
     })
-  ).pipe(Layer.provideMerge(Layer.sync(LocalGateway, () => new Connection())))
+  })
+).pipe(Layer.provideMerge(Layer.sync(LocalGateway, () => new Connection())))

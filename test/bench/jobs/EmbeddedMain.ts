@@ -17,7 +17,9 @@ const concurrency = Number(workers)
 
 await Effect.runPromise(Effect.scoped(Effect.gen(function*() {
   const disk = yield* JobDatabase.make({ file: Path.join(dir, "jobs.db"), self: "n1" })
-  const { store } = yield* EmbeddedStore.make({ disk, peers: JobPeers.none("n1") }).pipe(Effect.provideService(Trust, alwaysCurrent))
+  const { store } = yield* EmbeddedStore.make({ disk, peers: JobPeers.none("n1") }).pipe(
+    Effect.provideService(Trust, alwaysCurrent)
+  )
   const factory = yield* Effect.provideService(PersistedQueue.makeFactory, PersistedQueue.PersistedQueueStore, store)
   const queue = yield* factory.make({ name: "work", schema: Schema.String })
   const done = Latch.makeUnsafe()

@@ -5,8 +5,8 @@ import * as Scope from "effect/Scope"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
-import { alwaysCurrent, Trust } from "../../../src/library/cluster/Trust.ts"
 import * as Problems from "../../../src/library/cluster/Problems.ts"
+import { alwaysCurrent, Trust } from "../../../src/library/cluster/Trust.ts"
 import * as JobDatabase from "../../../src/node/jobs/JobDatabase.ts"
 import * as EmbeddedStore from "../../../src/platform/jobs/store/EmbeddedStore.ts"
 import * as JobPeers from "../../../src/platform/jobs/store/JobPeers.ts"
@@ -20,7 +20,9 @@ const temporaryFile = Effect.acquireRelease(
 
 const open = Effect.fnUntraced(function*(file: string) {
   const disk = yield* JobDatabase.make({ file, self: "n1" })
-  return (yield* EmbeddedStore.make({ disk, peers: JobPeers.none("n1") }).pipe(Effect.provideService(Trust, alwaysCurrent))).store
+  return (yield* EmbeddedStore.make({ disk, peers: JobPeers.none("n1") }).pipe(
+    Effect.provideService(Trust, alwaysCurrent)
+  )).store
 })
 
 const withStore = <A, E>(file: string, use: (store: Service) => Effect.Effect<A, E>) =>

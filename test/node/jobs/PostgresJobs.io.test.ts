@@ -6,8 +6,8 @@ import * as Fiber from "effect/Fiber"
 import * as Option from "effect/Option"
 import * as Redacted from "effect/Redacted"
 import * as Schedule from "effect/Schedule"
-import { alwaysCurrent, Trust } from "../../../src/library/cluster/Trust.ts"
 import * as Problems from "../../../src/library/cluster/Problems.ts"
+import { alwaysCurrent, Trust } from "../../../src/library/cluster/Trust.ts"
 import * as PostgresClient from "../../../src/node/jobs/PostgresClient.ts"
 import * as PostgresJobs from "../../../src/node/jobs/PostgresJobs.ts"
 import * as EmbeddedStore from "../../../src/platform/jobs/store/EmbeddedStore.ts"
@@ -95,7 +95,7 @@ describe("the PostgreSQL store", () => {
       const { handlers } = yield* EmbeddedStore.make({
         disk: JobDisk.makeMemory({ self: "n2" }),
         peers: JobPeers.none("n2")
-      })
+      }).pipe(Effect.provideService(Trust, alwaysCurrent))
       yield* open(postgres.url, true, {
         ...JobPeers.none("n1"),
         nodes: Effect.succeed([{ id: "n2", bootId: 1 }]),

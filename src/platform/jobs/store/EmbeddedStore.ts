@@ -12,10 +12,10 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import { alwaysCurrent, Trust } from "../../../library/cluster/Trust.ts"
 import type { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import * as LeftBehind from "../../../library/cluster/LeftBehind.ts"
 import * as Problems from "../../../library/cluster/Problems.ts"
+import { alwaysCurrent, Trust } from "../../../library/cluster/Trust.ts"
 import type { Peers } from "../../../library/peers/Peers.ts"
 import * as Stalls from "../Stalls.ts"
 import * as TrustGate from "../TrustGate.ts"
@@ -219,7 +219,9 @@ export const make = Effect.fnUntraced(function*(
 })
 
 /** A store for a simulated cluster node. `table` stands in for the node's disk, and may outlive the layer. */
-export const layerSimulated = (table: JobTable): Layer.Layer<JobStore | JobServer, never, ClusterManager | Peers | Trust> =>
+export const layerSimulated = (
+  table: JobTable
+): Layer.Layer<JobStore | JobServer, never, ClusterManager | Peers | Trust> =>
   Layer.effectContext(Effect.gen(function*() {
     const peers = yield* JobPeers.make
     const { handlers, store } = yield* make({ disk: JobDisk.makeMemory({ self: peers.self }, table), peers })

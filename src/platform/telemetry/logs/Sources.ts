@@ -1,8 +1,8 @@
 /** Provides uniform access to local and remote log stores, turning failures into short messages for the reader. */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
-import type * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Predicate from "effect/Predicate"
+import type * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Stream from "effect/Stream"
 import * as PeerClient from "../../../library/cluster/PeerClient.ts"
 import type * as ClusterView from "../../../library/cluster/state/ClusterView.ts"

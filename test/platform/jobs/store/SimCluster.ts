@@ -11,8 +11,8 @@ import * as Logger from "effect/Logger"
 import * as Random from "effect/Random"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import { alwaysCurrent, Trust } from "../../../../src/library/cluster/Trust.ts"
 import * as Problems from "../../../../src/library/cluster/Problems.ts"
+import { alwaysCurrent, Trust } from "../../../../src/library/cluster/Trust.ts"
 import * as Batcher from "../../../../src/platform/jobs/store/Batcher.ts"
 import * as EmbeddedStore from "../../../../src/platform/jobs/store/EmbeddedStore.ts"
 import * as JobDisk from "../../../../src/platform/jobs/store/JobDisk.ts"
@@ -168,7 +168,9 @@ export class SimCluster {
     }
     this.nodes.set(id, node)
     this.#offline.delete(id)
-    const open = EmbeddedStore.make({ disk: this.#diskOf(node), peers: this.#peersOf(node) }).pipe(Effect.provideService(Trust, alwaysCurrent))
+    const open = EmbeddedStore.make({ disk: this.#diskOf(node), peers: this.#peersOf(node) }).pipe(
+      Effect.provideService(Trust, alwaysCurrent)
+    )
     this.#fork(node, Scope.provide(open, Scope.makeUnsafe())).addObserver((exit) => {
       if (Exit.isFailure(exit)) throw new Error(String(exit.cause))
       node.embedded = exit.value
