@@ -112,18 +112,17 @@ const upkeep = async (): Promise<void> => {
     await shoal("machine set --admin-domain admin.example.com")
     const token = (await cluster.attempt("token create prometheus --scope read --expires never")).stdout.trim()
     for (const { address } of servers) {
+      const options = `-s --cacert ${folder}/cert.pem --resolve admin.example.com:443:${address} -H Host:${address}:443`
       const scrape = (...args: ReadonlyArray<string>) =>
-        String(execFileSync("curl", [
-          ...["-s", "--cacert", `${folder}/cert.pem`, "--resolve", `admin.example.com:443:${address}`],
-          ...["-H", `Host: ${address}:443`, ...args, "https://admin.example.com/system/metrics"]
-        ]))
+        String(execFileSync("curl", [...options.split(" "), ...args, "https://admin.example.com/system/metrics"]))
       assert.match(scrape("-H", `Authorization: Bearer ${token}`), /^shoal_problems \d/m)
       assert.match(scrape(), /"reason":"forbidden"/)
     }
   })
   await step("patch Node.js", async () => {
     const name = `node-v${process.versions.node.split(".")[0]}.99.0-linux-${process.arch}`
-    const pack = `mkdir -p $0/bin; cp $1 $0/bin/node; tar -c $0 | gzip -1 >$0.tar.gz; sha256sum $0.tar.gz >SHASUMS256.txt`
+    const pack =
+      `mkdir -p $0/bin; cp $1 $0/bin/node; tar -c $0 | gzip -1 >$0.tar.gz; sha256sum $0.tar.gz >SHASUMS256.txt`
     execFileSync("sh", ["-ec", pack, name, process.execPath], { cwd: folder })
     await shoal(`machine upgrade --node-archive ${name}.tar.gz`)
     for (const { run } of servers) assert.match(await run("ls /opt/shoal/node"), /^v\d+\.99\.0\n$/)
