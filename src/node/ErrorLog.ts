@@ -97,9 +97,10 @@ export const make = (dataDir: string): ErrorLog => {
   /** An earlier release, which saved nothing, may have run in this directory. */
   const markStart = Effect.flatMap(Clock.currentTimeMillis, (now) =>
     Effect.ignore(Effect.tryPromise(async () => {
-      if (await Fs.mkdir(folder, { recursive: true, mode: 0o700 }) === undefined) return
-      await Fs.access(Path.join(dataDir, "left-behind"))
-      for (const name of classes) await Fs.writeFile(pathOf(name, "since"), `${now}`)
+      await Fs.mkdir(folder, { recursive: true, mode: 0o700 })
+      const since = await Fs.access(Path.join(dataDir, "membership/members")).then(() => now, () => 0)
+      // The first write fails from the second start on.
+      for (const name of classes) await Fs.writeFile(pathOf(name, "since"), `${since}`, { flag: "wx", mode: 0o600 })
     })))
 
   return {

@@ -134,6 +134,7 @@ const upkeep = async (): Promise<void> => {
     await m3.run("mv /usr/bin/bwrap /root")
     const found = (await failures()).join("\n")
     for (const text of [/m1 .*not enabled/, /m2 .*node\.json/, /m3: .*bwrap/]) assert.match(found, text)
+    await m2.run("sed -i '$d' /etc/shoal/node.json")
     await shoal("machine add admin@10.0.0.1")
     assert.equal(await m1.run("systemctl is-enabled shoal"), "enabled\n")
   })

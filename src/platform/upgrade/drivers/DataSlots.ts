@@ -85,6 +85,7 @@ export const state: ReadonlyArray<string> = [
   "logs/recent",
   "membership",
   "prepared",
+  "reached-listeners",
   "records",
   "running",
   "values",
