@@ -23,6 +23,8 @@ export class Fleet {
   /** The latest log lines, apart from those that every node writes about every other. */
   readonly log: Array<string> = []
   isFull: (machine: number) => boolean = () => false
+  /** How long a new machine may take to become ready. It first writes each function's record to its slow disk. */
+  joinTimeoutMs = timeoutMs
   readonly #environment: Environment
   /** What each node last logged about itself. */
   readonly #standings = new Map<number, { role: Role; epoch: number; master: string }>()
@@ -91,7 +93,8 @@ export class Fleet {
       machine.start(seeds)
       return number
     })
-    this.everywhere("become ready", (machine) => this.request(machine, "/readyz").status === 200, added)
+    const isReady = (machine: number): boolean => this.request(machine, "/readyz").status === 200
+    this.everywhere("become ready", isReady, added, this.joinTimeoutMs)
     return added
   }
 

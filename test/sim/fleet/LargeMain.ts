@@ -7,6 +7,7 @@ import { awaitServed, deployEverywhere } from "./Trouble.ts"
 
 const [size = 0, functions = 0] = process.argv.slice(2).map(Number)
 const fleet = new Fleet()
+fleet.joinTimeoutMs += 50 * functions
 
 const step = (name: string, run: () => unknown): void => {
   const began = fleet.world.now
@@ -20,7 +21,7 @@ const awaitCount = (count: number): void =>
   void fleet.everywhere("list every function", (machine) => fleet.functionCount(machine) === count)
 
 step("deploy the functions", () => {
-  fleet.growTo(3)
+  fleet.growTo(1)
   // Sharing one bundle leaves the memory for the records, which every node stores.
   for (let i = 0; i < functions; i++) fleet.deploy(1, `f${i}`, "same")
 })
