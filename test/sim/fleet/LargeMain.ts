@@ -23,7 +23,9 @@ const awaitCount = (count: number): void =>
 step("deploy the functions", () => {
   fleet.growTo(1)
   // Sharing one bundle leaves the memory for the records, which every node stores.
-  for (let i = 0; i < functions; i++) fleet.deploy(1, `f${i}`, "same")
+  for (let i = 0; i < functions; i++) {
+    fleet.until("accept a deploy", () => fleet.tryDeploy(1, `f${i}`, "same").status === 200)
+  }
 })
 step("join", () => {
   fleet.growTo(size)
