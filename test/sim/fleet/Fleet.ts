@@ -121,7 +121,15 @@ export class Fleet {
   }
 
   request(machine: number, path: string, body?: object): Response {
-    const fiber = this.send(machine, path, body)
+    return this.#await(this.send(machine, path, body))
+  }
+
+  /** Sends a request to each machine at once. One after another, a thousand would take minutes of virtual time. */
+  requestAll(machines: ReadonlyArray<number>, path: string): ReadonlyArray<Response> {
+    return machines.map((machine) => this.send(machine, path)).map((fiber) => this.#await(fiber))
+  }
+
+  #await(fiber: Fiber.Fiber<Response> | undefined): Response {
     const exit = fiber && this.world.join(fiber)
     if (exit === undefined) return { status: 0, body: "no response" }
     return Exit.isSuccess(exit) ? exit.value : { status: 500, body: String(exit.cause) }

@@ -7,8 +7,13 @@ export const deployEverywhere = (fleet: Fleet, via: number, text: string, machin
   return awaitServed(fleet, "hello", text, machines)
 }
 
-export const awaitServed = (fleet: Fleet, name: string, text: string, machines = fleet.running): number =>
-  fleet.everywhere(`serve ${name}`, (machine) => fleet.request(machine, `/function/${name}`).body === text, machines)
+export const awaitServed = (fleet: Fleet, name: string, text: string, machines = fleet.running): number => {
+  let left = machines
+  return fleet.until(`serve ${name}`, () => {
+    const responses = fleet.requestAll(left, `/function/${name}`)
+    return (left = left.filter((_, at) => responses[at]?.body !== text)).length === 0
+  })
+}
 
 /** Lets every node run for only a few milliseconds at a time. The pauses grow over the first third of `ms`, up to
  * `maxPauseMs`, as they do when load builds up. */
