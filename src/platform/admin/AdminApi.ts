@@ -510,6 +510,7 @@ export class OffsiteGroup extends HttpApiGroup.make("offsite").add(
 
 const alerts = { success: AlertSchemas.Status, error }
 
+/** Endpoints for the webhook and the heartbeat URL. */
 export class AlertsGroup extends HttpApiGroup.make("alerts").add(
   HttpApiEndpoint.get("status", "/system/alerts", alerts)
     .annotateMerge(summary("Get the state of alerts, without their URLs", { access: ["read", "clusterWide"] })),
