@@ -5,6 +5,7 @@ import * as Fs from "node:fs"
 import * as Http from "node:http"
 import * as Path from "node:path"
 import * as Builds from "../bench/Builds.ts"
+import * as Project from "../platform/bundler/Project.ts"
 import * as Nodes from "../runtime/gateway/Nodes.ts"
 import { bundled } from "../tools/Command.ts"
 import { waitUntil } from "../tools/Waiting.ts"
@@ -70,6 +71,17 @@ describe.each(["0.4.0", "this release"])("%s", (release) => {
       it("resumes a tus upload", async () => expect(await Tus.upload(portOf(), host)).toBe("finished"))
     }
   )
+
+  it("starts a Procfile line that assigns UID", async () => {
+    const [node, app] = [nodes.cluster.node("n1"), Path.join(nodes.cluster.folder, "uid")]
+    Project.write(app, {
+      Procfile: "web: UID=1234; node server.js $UID\n",
+      "server.js": `require("node:http").createServer((_, out) => out.end(process.argv[2])).listen(process.env.PORT)`
+    })
+    const { code, stderr } = await shoal(["deploy", app, "--server", node.http], { entry: old, env: nodes.env })
+    expect(code, stderr).toBe(0)
+    expect((await node.call("/function/uid")).body).toBe("1234")
+  })
 
   it("lets the 0.4.0 CLI restore its own backup", async () => {
     const { folder } = nodes.cluster
