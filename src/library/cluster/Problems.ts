@@ -39,14 +39,14 @@ export const reported = Metric.counter("shoal_problems_total", {
 })
 
 export const active = Metric.gauge("shoal_problems", {
-  description: "Failing checks in the cluster, or this node's own failures if they are more; warnings are not counted"
+  description: "Failing checks in the cluster, or the number of this node's own problems if that is higher"
 })
 
-const measure = (table: Entries): Effect.Effect<void> =>
-  Metric.update(
-    active,
-    Math.max(table.clusterFailures, [...table.values()].filter(({ problem }) => problem.isWarning !== true).length)
-  )
+/** The gauge includes the warnings that components report, but not those of the periodic checks. */
+const measure = (table: Entries): Effect.Effect<void> => {
+  const own = [...table].filter(([key, { problem }]) => !key.startsWith(groupMark) || problem.isWarning !== true)
+  return Metric.update(active, Math.max(table.clusterFailures, own.length))
+}
 
 /** Gives a node its own table. */
 export const layer: Layer.Layer<never> = Layer.effect(Table, Effect.map(Metric.update(active, 0), () => new Entries()))

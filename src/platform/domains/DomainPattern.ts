@@ -8,7 +8,7 @@ const maxHostLength = 253
 const maxPrefixLength = 200
 export const maxSegments = 8
 
-/** A path that the public listeners answer themselves for every domain, so that a check does not call the function. */
+/** The health check path for every domain. The public listeners respond to it without calling the function. */
 export const checkPath = "/.well-known/shoal-check"
 /** The body of that answer, which tells the listener from another server on its port. */
 export const checkAnswer = "shoal"

@@ -95,7 +95,7 @@ export const settings = (
     : [{ check: "settings", isWell: true, text: `the same on ${compared} machines`, remedy: null }]
 }
 
-/** Warns about a cluster of machines that tells nobody of a failure, or could not be restored. */
+/** Warns if a cluster of machines has no alerts or no backups. */
 export const precautions = (
   { hasBackups, hasWebhook }: { readonly hasBackups: boolean; readonly hasWebhook: boolean }
 ): ReadonlyArray<Schemas.Finding> => [
