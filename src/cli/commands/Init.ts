@@ -120,13 +120,6 @@ export const init = Effect.fn("Init.init")(function*(flags: Flags) {
   if (first?.marker === "" && !["google", "netlify", "vercel"].includes(first.id)) {
     return yield* new CommandError({ message: `${directory} has no configuration file for ${first.name}` })
   }
-  const [unread] = first === undefined ? names.filter((file) => /^serverless\.[cm]?[jt]s$/.test(file)) : []
-  if (unread !== undefined) {
-    return yield* new CommandError({
-      message: `${join(directory, unread)} is a program, which \`shoal init\` does not run`,
-      remedy: "Save the output of `serverless print` as serverless.yml, and try again."
-    })
-  }
   // A starter function would be deployed in place of an app that is already there.
   const hasApp = isApp || names.some((file) => appMarkers.test(file))
   const { contents, details, name, summary } = first === undefined

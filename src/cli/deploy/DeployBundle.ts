@@ -110,11 +110,12 @@ const prepare = Effect.fnUntraced(
     const settings = live ? LiveSettings.inherit(live, own, usesProcfile(flags, own), flags.detachVolume) : own
     const { fields } = settings
     const [options, runtime = settings.build?.runtime, type = fields.type] = yield* resolveFlags(flags, settings)
-    const { export: exported, headers, redirects, routes } = fields
+    const { export: exported, headers, independent, redirects, routes } = fields
+    const spa = flags.spa === true || settings.spa
     const build: Bundler.Options = {
       ...settings.build,
       runtime: runtime === "worker" && flags.inspectPort !== undefined ? undefined : runtime,
-      routing: { type, export: exported, routes, redirects, headers, spa: flags.spa === true || settings.spa },
+      routing: { type, export: exported, routes, independent, redirects, headers, spa },
       inspectPort: flags.inspectPort,
       procfile: settings.procfile,
       ...tasksOf(options),

@@ -46,7 +46,13 @@ export class Draft {
   readonly roots = new Set<string>()
   readonly limits: Partial<Record<keyof typeof limits, number>> = {}
   readonly blockers: Array<string> = []
-  readonly fields: { name?: string | undefined; static?: string | undefined; spa?: boolean; environments?: object } = {}
+  readonly fields: {
+    name?: string | undefined
+    static?: string | undefined
+    spa?: boolean
+    independent?: boolean
+    environments?: object
+  } = {}
   readonly #claims = new Set<string>()
 
   constructor(directory: string) {
@@ -189,7 +195,7 @@ export class Draft {
 
   /** Formats the file. The notes become comments, so that they outlast the terminal. */
   format(platform: string, defaultName: string): string {
-    const { environments, name = defaultName, spa, static: directory } = this.fields
+    const { environments, independent, name = defaultName, spa, static: directory } = this.fields
     const types = new Set(this.routes.map(({ type }) => type))
     const [type] = types.size === 1 ? types : []
     const routes = this.routes.map(({ type: own, ...route }) => type === undefined ? { ...route, type: own } : route)
@@ -197,7 +203,7 @@ export class Draft {
     const settings = {
       name,
       blocked: this.blockers.join("; "),
-      ...routes.length === 0 ? site : { type, static: directory, spa, routes },
+      ...routes.length === 0 ? site : { type, static: directory, spa, independent, routes },
       redirects: this.redirects,
       headers: Object.fromEntries(this.headers),
       schedule: this.schedules,

@@ -1,9 +1,10 @@
-/** Translates the `serverless.yml` of the Serverless Framework. */
+/** Translates the configuration of the Serverless Framework. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as FileTree from "../../platform/bundler/FileTree.ts"
 import * as Aws from "./Aws.ts"
 import * as Config from "./Config.ts"
+import * as ConfigProgram from "./ConfigProgram.ts"
 import type { Draft } from "./Draft.ts"
 
 const maxDepth = 16
@@ -146,8 +147,8 @@ const addVariables = (draft: Draft, root: Config.Table, source: string, all: unk
 /** `functions` may be a list of files. */
 const functionsOf = (value: unknown): Config.Table => Object.assign({}, ...Config.list(value).map(Config.table))
 
-export const translate = (draft: Draft, file: string): void => {
-  const root = Config.read(draft.path(file))
+export const translate = async (draft: Draft, file: string): Promise<void> => {
+  const root = /\.[cm]?[jt]s$/.test(file) ? await ConfigProgram.run(draft.path(file)) : Config.read(draft.path(file))
   const { custom: _, ...parts } = root
   const { open, resolve } = makeResolver(draft, root, "all")
   const config = Config.table(resolve(parts))

@@ -1,4 +1,4 @@
-/** Translates another platform's project into a `function.json`. Nothing of the project runs. */
+/** Translates another platform's project into a `function.json`. None of its handlers runs. */
 import { is } from "effect/Schema"
 import * as Fs from "node:fs"
 import { isBuiltin } from "node:module"
@@ -18,7 +18,7 @@ import * as Serverless from "./Serverless.ts"
 import * as Vercel from "./Vercel.ts"
 import * as Wrangler from "./Wrangler.ts"
 
-const translators: Record<Platforms.Id, (draft: Draft, marker: string) => void> = {
+const translators: Record<Platforms.Id, (draft: Draft, marker: string) => void | Promise<void>> = {
   vercel: Vercel.translate,
   netlify: Netlify.translate,
   cloudflare: Wrangler.translate,
@@ -122,16 +122,19 @@ const inspectCode = (draft: Draft): void => {
 }
 
 /** Uses the first of the `found` platforms that has handlers, or else the first one. */
-export const make = (directory: string, found: readonly [Platforms.Found, ...Array<Platforms.Found>]) => {
-  const translate = (platform: Platforms.Found) => {
+export const make = async (directory: string, found: readonly [Platforms.Found, ...Array<Platforms.Found>]) => {
+  const translate = async (platform: Platforms.Found) => {
     const draft = new Draft(Fs.realpathSync(directory))
-    translators[platform.id](draft, platform.marker)
+    await translators[platform.id](draft, platform.marker)
     return { platform, draft }
   }
-  const first = translate(found[0])
-  const { draft, platform } = first.draft.routes.length > 0
-    ? first
-    : found.values().drop(1).map(translate).find((each) => each.draft.routes.length > 0) ?? first
+  let chosen = await translate(found[0])
+  for (const other of found.slice(1)) {
+    if (chosen.draft.routes.length > 0) break
+    const next = await translate(other)
+    if (next.draft.routes.length > 0) chosen = next
+  }
+  const { draft, platform } = chosen
   for (const { id, marker } of found.filter((each) => each !== platform)) {
     draft.note(marker, `is not applied. To translate it instead, delete function.json and pass --from ${id}`)
   }
@@ -143,6 +146,17 @@ export const make = (directory: string, found: readonly [Platforms.Found, ...Arr
   if (draft.routes.length === 0 && /\.(?:toml|jsonc?)$/.test(platform.marker) && platform.id !== "google") {
     draft.excluded.push(platform.marker)
   }
+  const { length } = draft.notes
   inspectCode(draft)
+  // A handler that lacks something may fail to load. On its platform, that would not affect the others.
+  if (
+    draft.notes.length > length && new Set(draft.routes.flatMap(({ blocked, file }) => blocked ? [] : [file])).size > 1
+  ) {
+    draft.fields.independent = true
+    draft.note(
+      "function.json",
+      `"independent" lets a deploy go on when a handler fails to load. Remove it once all do load`
+    )
+  }
   return { draft, platform }
 }

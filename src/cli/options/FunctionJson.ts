@@ -172,6 +172,12 @@ const Settings = Schema.Struct({
   type: field(HandlerType, "The [handler type](routes.md#handler-types).", "type", { text: "detected" }),
   export: field(Text, "The export that holds the handler.", undefined, { text: "depends on `type`" }),
   routes: field(List(Route), "Several handlers, by [method and path](routes.md), in place of `main`."),
+  independent: field(
+    Schema.Boolean,
+    "Runs the other routes when a handler [fails to load](routes.md#handlers-that-fail-to-load).",
+    undefined,
+    false
+  ),
   redirects: field(List(Line), "[Redirects and rewrites](routes.md#redirects-and-headers), as lines of `_redirects`."),
   headers: field(
     Schema.Record(Line, Schema.Record(Line, Line)),

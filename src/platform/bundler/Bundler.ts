@@ -55,6 +55,7 @@ const isValidScript = ({ file, line, message }: Problem): boolean => {
 const packCode = async (entry: string, options: Options): Promise<Bundled> => {
   const setting = (options.tasks && hasTasks) ?? (options.volumes && "it has a volume") ??
     (options.staticDirectory && "it has a static directory") ??
+    (options.generated && options.routing?.independent === true ? "its routes load independently" : undefined) ??
     (options.inspectPort === undefined ? undefined : "it is being debugged")
   const isRequested = options.runtime === "process" || (options.runtime === undefined && setting !== undefined)
   const bundle = await WorkerBundle.make(entry, options).catch((cause: unknown) => {
@@ -243,6 +244,10 @@ const make = async (given: string, settings: Options): Promise<Bundled> => {
   const { command, runtime } = options
   if (options.staticDirectory !== undefined && runtime !== undefined && runtime !== "process") {
     throw fileError(given, `specifies a "static" directory, which the ${runtime} runtime does not support`)
+  }
+  // In a single bundle, a module that failed to load would give its partial exports to the next handler.
+  if (options.routing?.independent === true && runtime === "worker") {
+    throw fileError(given, `specifies "independent", which the worker runtime does not support`)
   }
   if (Routing.isDeclared(options.routing)) {
     if (command === undefined && runtime !== "static") return marked(await packRouted(path, options.routing, options))

@@ -88,6 +88,8 @@ export interface Source {
   readonly text: string
   /** The specifiers that do not name one of the project's own files. */
   readonly packages: ReadonlyArray<string>
+  /** The imported files that are not modules, such as JSON. */
+  readonly data: ReadonlyArray<string>
 }
 
 /** Lists modules and the project's own modules that they import. */
@@ -106,12 +108,14 @@ export const reachedFrom = (files: ReadonlyArray<string>): ReadonlyArray<Source>
     const specifiers = Syntax.imports(Syntax.parse(text, file))
       .filter(({ node }) => node["importKind"] !== "type").map(({ source }) => source.value)
     const packages: Array<string> = []
+    const data: Array<string> = []
     for (const specifier of specifiers) {
       const target = resolve(file, specifier)
       if (target !== undefined) queue.add(target)
       else if (!specifier.startsWith(".")) packages.push(specifier)
+      else data.push(resolver.resolveFileSync(file, specifier).path ?? Path.resolve(Path.dirname(file), specifier))
     }
-    sources.push({ file, text, packages })
+    sources.push({ file, text, packages, data })
   }
   return sources
 }

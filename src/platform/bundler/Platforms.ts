@@ -34,7 +34,10 @@ const platforms: Record<Id, readonly [name: string, ...markers: ReadonlyArray<Ma
     "functions/**/*.{js,ts}",
     /^export\s+(?:const|(?:async\s+)?function)\s+onRequest/m
   ]],
-  serverless: ["the Serverless Framework", ["serverless.{yml,yaml,json}"]],
+  serverless: ["the Serverless Framework", ["serverless.{yml,yaml,json}"], [
+    "serverless.{,c,m}{js,ts}",
+    /\bprovider\b[^]*\bfunctions\b|\bfunctions\b[^]*\bprovider\b/
+  ]],
   sam: ["AWS SAM", ["template.{yml,yaml,json}", /AWS::Serverless/], ["*.{yml,yaml}", /AWS::Serverless/]],
   openfaas: ["OpenFaaS", ["stack.{yml,yaml}", faasProvider], ["*.{yml,yaml}", faasProvider]],
   netlify: ["Netlify", ["netlify.toml"], ["netlify/{,edge-}functions"], [
@@ -87,7 +90,7 @@ export const find = (directory: string, { isApp }: { readonly isApp: boolean }):
  * configuration of a tool that is not translated. */
 export const findOthers = (directory: string): ReadonlyArray<string> => {
   const known =
-    "{wrangler.{json,jsonc,toml},serverless.{yml,yaml},netlify.toml,vercel.json,{template,stack}.{yml,yaml}}"
+    "{wrangler.{json,jsonc,toml},serverless.{yml,yaml,js,ts},netlify.toml,vercel.json,{template,stack}.{yml,yaml}}"
   const exclude = (path: string): boolean => Path.basename(path) === "node_modules"
   return Fs.globSync([`{,*/}${known}`, "{cdk,firebase,host}.json", "sst.config.ts"], { cwd: directory, exclude }).sort()
 }

@@ -4,6 +4,7 @@ import * as Path from "node:path"
 import { fileURLToPath } from "node:url"
 import { ResolverFactory } from "rolldown/experimental"
 import type { Generated, Options, Plan } from "./Bundled.ts"
+import * as Code from "./Code.ts"
 import { type BundleError, displayPath, fileError } from "./Diagnostic.ts"
 import * as Entry from "./Entry.ts"
 import * as FileTree from "./FileTree.ts"
@@ -118,7 +119,11 @@ const adapterOf = (directory: string, source: string, type: Routing.HandlerType)
     ? googleAdapter(directory, source)
     : `Router.${adapterNames[type] ?? type}`
 
-const entryCode = (directory: string, routes: ReadonlyArray<Resolved>, pages: object | undefined): string => {
+const entryCode = (
+  directory: string,
+  routes: ReadonlyArray<Resolved>,
+  { isIndependent, pages }: { readonly isIndependent: boolean; readonly pages: object | undefined }
+): string => {
   const runPaths = Routing.runPaths(routes)
   const lines = routes.map((route, at) => {
     const { binaryTypes, blocked, export: name, file = "", input, label, overridesFiles, path, source, type } = route
@@ -138,7 +143,7 @@ const entryCode = (directory: string, routes: ReadonlyArray<Resolved>, pages: ob
     routes.some(({ type }) => type !== "fetch" && type !== "node") && "Router.restore()",
     "Router.intercept()",
     `const pages = ${pages && `Router.pages({ ...${JSON.stringify(pages)}, directory: ${location} })`}`,
-    `export default await Router.make([\n${lines.join(",\n")}\n], pages)\n`
+    `export default await Router.make([\n${lines.join(",\n")}\n], { pages, isIndependent: ${isIndependent} })\n`
   ].filter((line) => line !== false).join("\n")
 }
 
@@ -156,7 +161,7 @@ export const make = async (path: string, routing: Routing.Routing, options: Opti
     modules,
     aliases: new Map(workers.map((path) => ["cloudflare:workers", path])),
     code: new Map([
-      [entry, entryCode(directory, routes, pages)],
+      [entry, entryCode(directory, routes, { pages, isIndependent: routing.independent === true })],
       [Path.join(directory, routerName), code],
       ...workers.map((path) => [path, workersModule] as const)
     ])
@@ -166,9 +171,12 @@ export const make = async (path: string, routing: Routing.Routing, options: Opti
     routes,
     routing,
     options,
-    // The real build reports any error.
+    // The process runtime can run code that does not bundle, and its imports must stay private too.
     findCode: () =>
-      WorkerBundle.make(entry, { ...options, generated: generate() }).then(({ inputs }) => inputs, () => modules)
+      WorkerBundle.make(entry, { ...options, generated: generate() }).then(
+        ({ inputs }) => inputs,
+        () => Code.reachedFrom(modules).flatMap(({ data, file }) => [file, ...data])
+      )
   })
   const isBuiltIn = routes.some(({ source, type }) => type === "google" && source && lacksFramework(source))
   return {

@@ -42,6 +42,8 @@ export interface Routing extends Rules {
   /** The defaults for the routes. */
   readonly type?: HandlerType | undefined
   readonly export?: string | undefined
+  /** Whether the other routes run when a handler fails to load. */
+  readonly independent?: boolean | undefined
   readonly spa?: boolean | undefined
 }
 

@@ -217,6 +217,41 @@ describe("A project with routes", () => {
     assert.include((await projects.log.find("failed to load")).text, "route ANY /a failed to load a.js")
   })
 
+  it("runs the other routes if they are independent, and keeps a broken handler's imports private", async () => {
+    const routes = ["ok", "first", "second", "unbuilt"].map((name) => ({ path: `/${name}`, file: `${name}.js` }))
+    const guarded = `const { token } = require("./config.js")
+      module.exports = (req, res) => res.end(req.headers.token === token ? "secret" : "denied")`
+    const app = await start({ type: "vercel", static: ".", independent: true, routes }, {
+      "index.html": "home",
+      "ok.js": `module.exports = (req, res) => res.end("ok")`,
+      "config.js": `if (!process.env.TOKEN) throw new Error("no token")\nexports.token = process.env.TOKEN`,
+      "first.js": guarded,
+      "second.js": guarded,
+      "unbuilt.js": `require("./users.json"); require("not-installed")`,
+      "users.json": "[]"
+    })
+    const failed = "500 This route's handler failed to load. See the function's logs."
+    await answers(app, {
+      "/": "200 home",
+      "/ok": "200 ok",
+      "/first": failed,
+      "/second": failed,
+      "/unbuilt": failed,
+      "/config.js": "404 Not Found",
+      "/users.json": "404 Not Found"
+    })
+    assert.include(
+      (await projects.log.find("ANY /second")).text,
+      "shoal: the vercel route ANY /second answers 500, because second.js failed to load: Error: no token"
+    )
+  })
+
+  it("fails to start if none of its independent routes loads", async () => {
+    const routes = [{ path: "/a", file: "a.js" }, { path: "/b", blocked: "no check" }]
+    const started = start({ independent: true, routes }, { "a.js": `throw new Error("no key")` })
+    assert.include(await Projects.failure(started), "no key")
+  })
+
   it("gives a scheduled Netlify function a JSON body", async () => {
     const app = await start({ type: "netlify", routes: [{ schedule: "0 3 * * *", file: "a.js" }] }, {
       "a.js": "export default async (request) => Response.json(await request.json())"

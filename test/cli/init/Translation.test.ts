@@ -453,7 +453,9 @@ describe("shoal init", () => {
         for (let round = 0; round < 4; round++) {
           const config = Object.fromEntries(words.map((word) => [word, valueOf(2)]))
           Fs.writeFileSync(Path.join(directory, "settings.json"), JSON.stringify(config))
-          const { draft } = Translation.make(directory, [{ id, name: id, marker: "settings.json" }])
+          const { draft } = yield* Effect.promise(() =>
+            Translation.make(directory, [{ id, name: id, marker: "settings.json" }])
+          )
           draft.blockers.length = 0
           Fs.writeFileSync(Path.join(directory, "function.json"), draft.format(id, "shop"))
           const { fields } = yield* FunctionSettings.read(directory)
@@ -467,8 +469,7 @@ describe("shoal init", () => {
     ["serverless.yml", "a: 1\n b: [", /serverless\.yml cannot be parsed: .* line 1/],
     ["vercel.json", "{\n\"a\" 1}", /vercel\.json cannot be parsed at line 2/],
     ["vercel.json", "[]", /vercel\.json cannot be used/],
-    ["serverless.yml", "functions: { a: { handler: ../outside.get } }", /nothing to run[^]*functions\.a: is left out/],
-    ["serverless.ts", "", /serverless\.ts is a program/]
+    ["serverless.yml", "functions: { a: { handler: ../outside.get } }", /nothing to run[^]*functions\.a: is left out/]
   ])("writes nothing if %s is %j", async (file, text, message) => {
     const directory = projects.write({ [file]: text, "../outside.js": lambda })
     assert.match(await Projects.failure(projects.init(directory)), message)

@@ -1,4 +1,5 @@
 /** Combines a project's routes into one fetch handler. */
+import { warningPrefix } from "../../functions/Lifecycle.ts"
 import * as ScheduledCall from "../../functions/protocol/ScheduledCall.ts"
 import * as Adapter from "./Adapter.ts"
 import type * as Pages from "./Pages.ts"
@@ -30,36 +31,57 @@ const describeExports = (module: unknown): string => {
   return [...new Set(names)].filter((name) => !/^(?:module\.exports|__esModule)$/.test(name)).slice(0, 10).join(", ")
 }
 
+const failed: Adapter.Handler = async () => text(500, "This route's handler failed to load. See the function's logs.")
+
+const loadHandler = async (route: Route, server: Adapter.Source["server"]): Promise<Adapter.Handler> => {
+  if (route.code === undefined) return blocked
+  const module = await route.code.load()
+  const handler = await route.code.adapter({ route, module, server })
+  if (handler !== undefined) return handler
+  const wanted = route.export === undefined ? "no such handler" : `no such handler named "${route.export}"`
+  throw new Error(
+    `${route.label}: ${route.file} has ${wanted}. It exports ${describeExports(module) || "nothing"}. ` +
+      `Correct "export" or "type" in function.json`
+  )
+}
+
 /** Loads the modules one at a time, so that each server belongs to the module that started it. */
-const load = async (routes: ReadonlyArray<Route>): Promise<ReadonlyArray<Loaded>> => {
+const load = async (routes: ReadonlyArray<Route>, isIndependent: boolean): Promise<ReadonlyArray<Loaded>> => {
   const servers = new Map<string, Adapter.Source["server"]>()
   const loaded: Array<Loaded> = []
+  const failures: Array<{ readonly route: Route; readonly error: unknown }> = []
   for (const route of routes) {
     const server = servers.get(route.file) ?? Servers.watch()
     if (route.code !== undefined) servers.set(route.file, server)
-    const module = await route.code?.load().catch((error: unknown) => {
+    const handler = await loadHandler(route, server).catch((error: unknown) => {
+      failures.push({ route, error })
+      if (isIndependent) return failed
       // The error itself keeps its source location.
       console.error(
         `${route.label} failed to load ${route.file}, and all routes start together. ` +
-          `Fix it, or add "blocked" to that route in function.json to deploy the others`
+          `Fix it, or set "independent" in function.json to deploy the others`
       )
       throw error
     })
-    const handler = route.code === undefined ? blocked : await route.code.adapter({ route, module, server })
-    if (handler === undefined) {
-      const wanted = route.export === undefined ? "no such handler" : `no such handler named "${route.export}"`
-      throw new Error(
-        `${route.label}: ${route.file} has ${wanted}. It exports ${describeExports(module) || "nothing"}. ` +
-          `Correct "export" or "type" in function.json`
-      )
-    }
     loaded.push({ ...route, handler })
+  }
+  const [first] = failures
+  if (first !== undefined && failures.length === routes.filter(({ code }) => code).length) throw first.error
+  for (const { error, route } of failures) {
+    const [cause] = String(error).split("\n")
+    console.warn(`${warningPrefix}${route.label} answers 500, because ${route.file} failed to load: ${cause}`)
   }
   return loaded
 }
 
-export const make = async (routes: ReadonlyArray<Route>, pages?: Pages.Pages) => {
-  const loaded = await load(routes)
+export interface Options {
+  readonly pages?: Pages.Pages | undefined
+  /** Whether the other routes run when a handler fails to load. */
+  readonly isIndependent: boolean
+}
+
+export const make = async (routes: ReadonlyArray<Route>, { isIndependent, pages }: Options) => {
+  const loaded = await load(routes, isIndependent)
   const table = RouteTable.make(loaded)
   const fetch = async (request: Request, env: Adapter.Environment, context: Adapter.Context): Promise<unknown> => {
     const [url, { base }] = [new URL(request.url), context]
