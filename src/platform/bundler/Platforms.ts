@@ -50,7 +50,8 @@ const platforms: Record<Id, readonly [name: string, ...markers: ReadonlyArray<Ma
     ["package.json", /@google-cloud\/functions-framework|gcloud (?:\w+ )?functions deploy/],
     // No other platform calls a listener by a name of the user's choice.
     ["{,src/}{index,function}.{js,mjs,ts}", namedListener],
-    [googleScripts, /gcloud (?:\w+ )?functions deploy|deploy-cloud-functions/]
+    [googleScripts, /gcloud (?:\w+ )?functions deploy|deploy-cloud-functions/],
+    [".gcloudignore"]
   ]
 }
 
@@ -77,13 +78,19 @@ export const describe = (directory: string, id: Id): Found => {
   return { id, name: platforms[id][0], marker }
 }
 
+/** Google's services for whole servers also use `.gcloudignore`. */
+const isGoogleServer = (directory: string): boolean =>
+  Fs.globSync("{app.yaml,Dockerfile,Procfile}", { cwd: directory }).length > 0 ||
+  !matches(Path.join(directory, "package.json"), /^(?![^]*"start"\s*:)/)
+
 /** Many servers keep their own modules in `api` or `functions`, so in an app, those need other evidence. */
 export const find = (directory: string, { isApp }: { readonly isApp: boolean }): ReadonlyArray<Found> =>
   ids.map((id) => describe(directory, id)).filter(({ id, marker }) =>
     marker === "api"
       ? (!isApp || matches(Path.join(directory, "package.json"), vercelTools)) &&
         Fs.globSync("api/**/*.{js,mjs,cjs,ts}", { cwd: directory }).length > 0
-      : marker !== "" && !(isApp && id === "netlify" && marker.startsWith("functions"))
+      : marker !== "" && !(isApp && id === "netlify" && marker.startsWith("functions")) &&
+        !(marker === ".gcloudignore" && isGoogleServer(directory))
   )
 
 /** Lists the files that suggest a function project where `find` recognizes none: a project in a subdirectory, or the

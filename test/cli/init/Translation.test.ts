@@ -294,6 +294,12 @@ Resources:
       "no route: other"
     ],
     [
+      "a Google function that is an app",
+      { "index.js": "const app = express()\nmodule.exports = { app }", "package.json": {}, ".gcloudignore": "" },
+      "/* index.js app",
+      "every route is public"
+    ],
+    [
       "an unbuilt Worker with a global variable",
       {
         "wrangler.json": { main: "dist/worker.mjs" },
