@@ -39,6 +39,7 @@ export interface Options extends Required<Pick<Admin.Options, "leave" | "reigns"
 export type Services =
   | Catalog
   | ClusterManager
+  | Examiner
   | Stats
   | Jobs
   | JobStore

@@ -27,6 +27,7 @@ import { LocalNode } from "../../platform/upgrade/LocalNode.ts"
 import * as Release from "../../platform/upgrade/Release.ts"
 import type { SourceError } from "../../platform/upgrade/ReleaseSource.ts"
 import * as Source from "../../platform/upgrade/sources/Source.ts"
+import type { Examiner } from "../../platform/upgrade/UpgradeGate.ts"
 import * as UpgradeNode from "../../platform/upgrade/UpgradeNode.ts"
 import type { Upgrades } from "../../platform/upgrade/Upgrades.ts"
 import type * as Gateway from "../../runtime/gateway/Gateway.ts"
@@ -163,7 +164,7 @@ const stopTimeoutMs = ({ lingerMs = defaultLingerMs }: NodeConfig): number =>
 
 export type Make = (
   node: RunningNode
-) => Layer.Layer<Upgrades, SourceError, Catalog | ClusterManager | Stats>
+) => Layer.Layer<Upgrades, SourceError, Catalog | ClusterManager | Examiner | Stats>
 
 /** Returns undefined if no release source is configured. */
 export const of = (config: NodeConfig, process: Process): Make | undefined => {

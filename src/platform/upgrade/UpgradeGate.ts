@@ -23,10 +23,8 @@ export interface Examiner {
   ) => Effect.Effect<ReadonlyArray<Baseline.Regression>>
 }
 
-/** Loads the examiner. A simulated node has none, because it runs no functions. */
-export const Examiner = Context.Reference<Effect.Effect<Examiner> | undefined>("shoal/upgrade/Examiner", {
-  defaultValue: () => undefined
-})
+/** Loads the examiner. */
+export const Examiner = Context.Service<Examiner, Effect.Effect<Examiner>>("shoal/upgrade/Examiner")
 
 const Entry = Schema.Struct({ launch: Upgrade.Launch, startedAt: Schema.Finite, baseline: Baseline.Baseline })
 type Entry = typeof Entry.Type
@@ -77,7 +75,7 @@ export const make = Effect.gen(function*() {
   const prepare = Effect.fnUntraced(function*(record: UpgradeRecord.UpgradeRecord, next: UpgradeRecord.UpgradeRecord) {
     const upgrade = guardedOf(next)
     const added = upgrade?.launches.filter(({ id }) => !record.upgrade?.launches.some((each) => each.id === id)) ?? []
-    if (examiner === undefined || upgrade === undefined || added.length === 0) return
+    if (upgrade === undefined || added.length === 0) return
     const [{ record: examine }, known, { startedAt }] = [yield* examiner, yield* read(upgrade), upgrade.release]
     const entries = yield* Effect.forEach(added, (launch) => {
       // A failed attempt has already stopped the node's functions.
@@ -98,7 +96,7 @@ export const make = Effect.gen(function*() {
     function*(record: UpgradeRecord.UpgradeRecord, nodes: ReadonlyArray<Replacement.Node>, at: number) {
       const upgrade = guardedOf(record)
       const verdict = (value: Verdict): Verdict => value
-      if (examiner === undefined || upgrade === undefined) return verdict({ _tag: "Open" })
+      if (upgrade === undefined) return verdict({ _tag: "Open" })
       const known = yield* read(upgrade)
       const ready = known.flatMap((entry) => {
         const launch = upgrade.launches.find(({ id }) => id === entry.launch.id) ??

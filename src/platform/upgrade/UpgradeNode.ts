@@ -14,6 +14,7 @@ import { LocalNode } from "./LocalNode.ts"
 import * as NodeReconciler from "./NodeReconciler.ts"
 import { ReleaseSource } from "./ReleaseSource.ts"
 import * as Upgrade from "./Upgrade.ts"
+import type { Examiner } from "./UpgradeGate.ts"
 import type * as UpgradeRecord from "./UpgradeRecord.ts"
 import { UpgradeRefused, Upgrades } from "./Upgrades.ts"
 import * as UpgradeStore from "./UpgradeStore.ts"
@@ -98,5 +99,8 @@ const make = Effect.fnUntraced(function*(settings: Settings) {
 
 export const layer = (
   settings: Settings
-): Layer.Layer<Upgrades, never, Catalog | ClusterManager | Stats | ReleaseSource | Infrastructure | LocalNode> =>
-  Layer.effect(Upgrades, make(settings))
+): Layer.Layer<
+  Upgrades,
+  never,
+  Catalog | ClusterManager | Examiner | Stats | ReleaseSource | Infrastructure | LocalNode
+> => Layer.effect(Upgrades, make(settings))

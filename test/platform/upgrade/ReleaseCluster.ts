@@ -20,6 +20,7 @@ import * as UpgradeNode from "../../../src/platform/upgrade/UpgradeNode.ts"
 import * as UpgradeRecord from "../../../src/platform/upgrade/UpgradeRecord.ts"
 import { type Status, type UpgradeRefused, Upgrades } from "../../../src/platform/upgrade/Upgrades.ts"
 import { CatalogCluster } from "../catalog/CatalogCluster.ts"
+import * as IdleExaminer from "./IdleExaminer.ts"
 
 export const releaseOf = (version: string): Release.Release => ({
   version,
@@ -251,6 +252,7 @@ export class ReleaseCluster {
       Effect.scoped(Effect.gen({ self: this }, function*() {
         while (node.catalog === undefined) yield* Effect.sleep(1)
         const layer = UpgradeNode.layer(this.settings).pipe(Layer.provide([
+          IdleExaminer.layer,
           Layer.succeed(Stats, this.stats),
           Layer.succeed(Catalog, node.catalog),
           Layer.succeed(ClusterManager, cluster.manager(id)),
