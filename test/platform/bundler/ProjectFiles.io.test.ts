@@ -52,6 +52,25 @@ describe("ProjectFiles", () => {
       }
     }).pipe(Effect.scoped))
 
+  it.live("emits decorator metadata for imported classes and interfaces", () =>
+    Effect.gen(function*() {
+      const folder = yield* Project.of({
+        "tsconfig.json": `{ "compilerOptions": { "experimentalDecorators": true, "emitDecoratorMetadata": true } }`,
+        "index.ts": `import { injectable, Clock as Time, Store, types } from "./lib"
+@injectable class Shop { constructor(store: Store, time: Time) {} }
+export const source = () => require("fs").readFileSync(__dirname + "/lib.ts")
+export default () => types`,
+        "lib.ts": `export interface Store {}
+export class Clock {}
+export const types: Array<string> = []
+export const injectable = () => {}
+Reflect.metadata = (_, all) => () => void types.push(...all.map(({ name }) => name))`
+      })
+      for (const runtime of ["worker", "process"] as const) {
+        assert.deepStrictEqual(yield* Project.run(yield* Bundler.bundle(folder, { runtime })), ["Object", "Clock"])
+      }
+    }).pipe(Effect.scoped))
+
   it.live("runs code that was written for a bundler", () =>
     Effect.gen(function*() {
       const folder = yield* Project.of({
