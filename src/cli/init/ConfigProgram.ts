@@ -8,7 +8,7 @@ import * as Path from "node:path"
 import process from "node:process"
 import { fileError, toBundleError } from "../../platform/bundler/Diagnostic.ts"
 import * as WorkerBundle from "../../platform/bundler/WorkerBundle.ts"
-import type * as Config from "./Config.ts"
+import * as Config from "./Config.ts"
 
 const timeoutMs = 10_000
 
@@ -39,10 +39,12 @@ process.exit()
 const entryCode = (file: string): string =>
   `globalThis.module = { exports: {} }
 const all = await import(${JSON.stringify(`./${Path.basename(file)}`)})
-export default all.default ?? globalThis.module.exports
+export default all.default ?? all.config ?? globalThis.module.exports
 `
 
-export const run = async (file: string): Promise<Config.Table> => {
+/** Reads a configuration in any format. `remedy` says how to do without the program, if it cannot be evaluated. */
+export const read = async (file: string, remedy: string): Promise<Config.Table> => {
+  if (!/\.[cm]?[jt]s$/.test(file)) return Config.read(file)
   const entry = Path.join(Path.dirname(file), ".shoal-configuration.mjs")
   const generated = { code: new Map([[entry, entryCode(file)]]), aliases: new Map(), modules: [] }
   const { code } = await WorkerBundle.make(entry, { generated, keepsLocations: true })
@@ -59,9 +61,5 @@ export const run = async (file: string): Promise<Config.Table> => {
     ? JSON.parse(output[3]?.toString() || `{ "error": "it exited" }`)
     : { error: `it did not finish within ${timeoutMs / 1000} s, or its result is too large` }
   if (Predicate.isObject(result.value)) return result.value
-  throw fileError(
-    file,
-    `cannot be evaluated: ${result.error ?? "it exports no settings"}. ` +
-      "Save the output of `serverless print` as serverless.yml, and try again"
-  )
+  throw fileError(file, `cannot be evaluated: ${result.error ?? "it exports no settings"}. ${remedy}, and try again`)
 }

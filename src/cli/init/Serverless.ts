@@ -148,7 +148,7 @@ const addVariables = (draft: Draft, root: Config.Table, source: string, all: unk
 const functionsOf = (value: unknown): Config.Table => Object.assign({}, ...Config.list(value).map(Config.table))
 
 export const translate = async (draft: Draft, file: string): Promise<void> => {
-  const root = /\.[cm]?[jt]s$/.test(file) ? await ConfigProgram.run(draft.path(file)) : Config.read(draft.path(file))
+  const root = await ConfigProgram.read(draft.path(file), "Save the output of `serverless print` as serverless.yml")
   const { custom: _, ...parts } = root
   const { open, resolve } = makeResolver(draft, root, "all")
   const config = Config.table(resolve(parts))

@@ -44,7 +44,7 @@ const platforms: Record<Id, readonly [name: string, ...markers: ReadonlyArray<Ma
     "functions/*.{js,mjs,ts}",
     /^(?:(?:module\.)?exports\.|export\s+(?:const|(?:async\s+)?function)\s+)handler\b/m
   ]],
-  vercel: ["Vercel", ["{vercel,now}.json"], ["api"]],
+  vercel: ["Vercel", ["{vercel,now}.json"], ["vercel.{,m}{js,ts}", /^export const config\b/m], ["api"]],
   google: [
     "Google Cloud",
     ["package.json", /@google-cloud\/functions-framework|gcloud (?:\w+ )?functions deploy/],

@@ -29,6 +29,14 @@ describe("shoal init", () => {
     })
   })
 
+  it("translates a vercel.ts", async () => {
+    const { settings } = await projects.init(projects.write({
+      "api/index.js": "export default (req, res) => res.end()",
+      "vercel.ts": `export const config: object = { redirects: [{ source: "/old", destination: "/api" }] }`
+    }))
+    assert.deepStrictEqual(settings.redirects, ["/old /api 308!"])
+  })
+
   it.each([
     [`require("fs").readFileSync(".env")`, "it uses files"],
     [`null.name`, "TypeError"],
