@@ -10,6 +10,7 @@ import { BundleError } from "../../platform/bundler/Diagnostic.ts"
 import * as Entry from "../../platform/bundler/Entry.ts"
 import * as Platforms from "../../platform/bundler/Platforms.ts"
 import * as Routing from "../../platform/bundler/Routing.ts"
+import { quote } from "../../platform/functions/Scripts.ts"
 import { defaultServer } from "../client/Client.ts"
 import * as Contexts from "../client/Contexts.ts"
 import * as DeployReport from "../deploy/DeployReport.ts"
@@ -33,8 +34,6 @@ const appMarkers = /^(?:Procfile|index\.html|go\.mod|(?:app|main|manage)\.py|(?:
 
 const hasEntry = (directory: string): boolean =>
   (Entry.startScriptOf(directory) ?? Entry.findIn(directory) ?? Entry.findNested(directory)) !== undefined
-
-const quote = (path: string): string => /^[\w./-]+$/.test(path) ? path : `'${path.replaceAll("'", "'\\''")}'`
 
 interface Flags {
   readonly directory: string | undefined

@@ -6,11 +6,10 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as NativeTarget from "../../library/os/NativeTarget.ts"
 import { warningPrefix } from "../functions/Lifecycle.ts"
+import { quote } from "../functions/Scripts.ts"
 import * as FileTree from "./FileTree.ts"
 
 export const isVirtualEnv = (path: string): boolean => FileTree.isFile(Path.join(path, "pyvenv.cfg"))
-
-const quote = (text: string): string => `'${text.replaceAll("'", "'\\''")}'`
 
 /** Generates `bin/python`. `suffix` is the file suffix of the compiled extensions, which names their platform. */
 const launcher = (version: string, home: string, suffix: string | undefined): string => {
