@@ -311,7 +311,7 @@ const handover = (
   ).pipe(
     Effect.catchTags({
       Busy: () => Effect.flatMap(currentReign(actor), (reign) => Effect.fail(new NoMaster({ reign }))),
-      Unavailable: () => Effect.flatMap(currentReign(actor), (reign) => Effect.fail(new NoMaster({ reign })))
+      Unreachable: () => Effect.flatMap(currentReign(actor), (reign) => Effect.fail(new NoMaster({ reign })))
     })
   )
 

@@ -19,13 +19,7 @@ import type * as HandoverParts from "./HandoverParts.ts"
 import type { Output, Support } from "./state/ClusterMessage.ts"
 import * as Columns from "./state/Columns.ts"
 import { limit, type Reign } from "./state/Reign.ts"
-
-/** The peer is unknown, did not respond in time or closed the connection. The call may have taken effect, but
- * control messages are safe to retry. */
-export class Unavailable extends Schema.TaggedError<Unavailable>()("Unavailable", {
-  id: Schema.String,
-  reason: Schema.String
-}) {}
+import { Unreachable } from "./Unreachable.ts"
 
 export type Client = Peers.Client<RpcGroup.Rpcs<typeof ClusterRpc>>
 
@@ -51,12 +45,12 @@ export interface PeerCalls {
     to: Run,
     within: Duration.Input,
     use: Use<A, E>
-  ) => Effect.Effect<A, E | Unavailable>
+  ) => Effect.Effect<A, E | Unreachable>
   /** Calls a peer without a timeout. */
   readonly reach: <A, E>(
     to: Run,
     use: Use<A, E>
-  ) => Effect.Effect<A, E | Unavailable>
+  ) => Effect.Effect<A, E | Unreachable>
   readonly execute: (output: Message) => Effect.Effect<void>
   readonly clientOf: (peer: Peers.Peer) => ReturnType<Effect.Success<ReturnType<typeof makeClients>>>
   /** Waits for the connection to close, and returns whether the peer's process has exited. */
@@ -89,7 +83,7 @@ const registerTimeout = "2 seconds"
 /** Most announcements need a new connection, and too many handshakes at once would delay a new master's heartbeats. */
 const announceConcurrency = 16
 
-const isUnavailable = Schema.is(Unavailable)
+const isUnreachable = Schema.is(Unreachable)
 const isPeerUnavailable = Schema.is(Peers.PeerUnavailable)
 
 const maxPolls = 5
@@ -112,7 +106,7 @@ export const make = Effect.fnUntraced(function*(directory: Directory) {
   const reach: PeerCalls["reach"] = <A, E>(to: Run, use: Use<A, E>) =>
     Effect.suspend(() => {
       const peer = directory.peerOf(to)
-      if (peer === undefined) return Effect.fail(new Unavailable({ id: to.id, reason: "unknown" }))
+      if (peer === undefined) return unreachable(to, "NoAddress", "no known address")
       const found = held.find(peer)
       const begin = ({ client, connection }: ClientCache.CachedClient<Client>) => use(client, connection)
       return Effect.catchCause(
@@ -123,14 +117,14 @@ export const make = Effect.fnUntraced(function*(directory: Directory) {
   const call: PeerCalls["call"] = (to, within, use) =>
     Effect.timeoutOrElse(reach(to, use), {
       duration: within,
-      orElse: () => new Unavailable({ id: to.id, reason: "timeout" })
+      orElse: () => unreachable(to, "Timeout", "the request timed out")
     })
   const execute = (output: Message): Effect.Effect<void> => {
     switch (output._tag) {
       case "SendHandover":
         return call(output.to, messageTimeout, (client) => client.ClusterHandover({ message: output.message })).pipe(
-          Effect.catchTag("Unavailable", ({ reason }) =>
-            reason === "Refused" || reason === "OtherMember"
+          Effect.catchTag("Unreachable", ({ reason }) =>
+            reason === "Refused"
               ? directory.post({ _tag: "HandoverLost", run: output.to })
               : Effect.void),
           // The state machine resends the message.
@@ -182,19 +176,27 @@ export const make = Effect.fnUntraced(function*(directory: Directory) {
   return calls
 })
 
-/** Maps transport failures and defects to `Unavailable`. */
+/** A dial that reaches another process shows that the peer's own has exited. */
+const dialReasons: Partial<Record<Peers.PeerUnavailable["reason"], Unreachable["reason"]>> = {
+  Refused: "Refused",
+  OtherMember: "Refused",
+  Closed: "Closed"
+}
+
+const unreachable = ({ id }: Run, reason: Unreachable["reason"], detail: string): Effect.Effect<never, Unreachable> =>
+  Effect.fail(new Unreachable({ id, reason, detail }))
+
+/** Maps transport failures and defects to `Unreachable`. */
 const mapFailure = <E>(
   to: Run,
   cause: Cause.Cause<E | Peers.PeerUnavailable | RpcClientError.RpcClientError>
-): Effect.Effect<never, E | Unavailable> => {
-  const unavailable = (reason: string) => Effect.fail(new Unavailable({ id: to.id, reason }))
+): Effect.Effect<never, E | Unreachable> => {
   // A server interrupts pending calls when it shuts down.
-  if (Cause.hasInterruptsOnly(cause)) return unavailable("closed")
-  if (Cause.hasDies(cause)) return Effect.andThen(logDefect(to, cause), unavailable("defect"))
-  return Effect.catch(Effect.failCause(cause), (error): Effect.Effect<never, E | Unavailable> => {
-    if (isUnavailable(error)) return Effect.fail(error)
-    if (isPeerUnavailable(error)) return unavailable(error.reason)
-    return isClientError(error) ? unavailable("broken") : Effect.fail(error)
+  if (Cause.hasInterruptsOnly(cause)) return unreachable(to, "Interrupted", "the call was interrupted")
+  if (Cause.hasDies(cause)) return Effect.andThen(logDefect(to, cause), unreachable(to, "Defect", "an internal error"))
+  return Effect.catch(Effect.failCause(cause), (error): Effect.Effect<never, E | Unreachable> => {
+    if (isPeerUnavailable(error)) return unreachable(to, dialReasons[error.reason] ?? "Dial", error.detail)
+    return isClientError(error) ? unreachable(to, "Closed", "the connection was closed") : Effect.fail(error)
   })
 }
 
@@ -266,13 +268,13 @@ const register = (
     // The RPC client is slow to notice a closed connection. Watch `closed` too, to reach the next master sooner.
     Effect.raceFirst(
       runDetached(client.ClusterRegister(message)),
-      Effect.andThen(closed, new Unavailable({ id: to.id, reason: "closed" }))
+      Effect.andThen(closed, unreachable(to, "Closed", "the connection was closed"))
     )).pipe(
       Effect.matchEffect({
         onSuccess: ({ live }) => directory.post({ _tag: "RegisterAnswered", entries, live }),
         onFailure: (error) => {
           const { reign: known } = isNotMaster(error) ? error : { reign: undefined }
-          const gone = isUnavailable(error) && isEnd(error)
+          const gone = isUnreachable(error) && isEnd(error)
           return Effect.andThen(
             heard(directory, known, to),
             directory.post({ _tag: "RegisterAnswered", entries, live: undefined, gone })
@@ -290,7 +292,7 @@ export const runDetached = <A, E, R>(effect: Effect.Effect<A, E, R>): Effect.Eff
     (fiber) => Effect.onInterrupt(Fiber.join(fiber), () => Effect.sync(() => fiber.interruptUnsafe()))
   )
 
-const isEnd = ({ reason }: Unavailable): boolean => ends.has(reason)
-const ends: ReadonlySet<string> = new Set(["Refused", "OtherMember", "Closed", "closed", "broken"])
+const isEnd = ({ reason }: Unreachable): boolean =>
+  reason === "Refused" || reason === "Closed" || reason === "Interrupted"
 
 const isNotMaster = (error: { readonly _tag: string }): error is NotMaster => error._tag === "NotMaster"

@@ -14,26 +14,9 @@ import * as Peers from "../peers/Peers.ts"
 import { ClusterManager } from "./ClusterManager.ts"
 import * as PeerAddress from "./PeerAddress.ts"
 import type { MemberView } from "./state/ClusterView.ts"
+import { Unreachable } from "./Unreachable.ts"
 
-/** A call ended without a result. After `Timeout`, `Closed`, `Interrupted` or `Defect`, the peer may have processed the
- * request, so only idempotent requests are safe to retry. `Refused` means that the peer's process has exited, and
- * `Unsupported` that its release does not have this RPC. */
-export class Unreachable extends Schema.TaggedError<Unreachable>()("Unreachable", {
-  id: Schema.String,
-  reason: Schema.Literals([
-    "NoAddress",
-    "Refused",
-    "Dial",
-    "Unsupported",
-    "Timeout",
-    "Closed",
-    "Interrupted",
-    "Defect"
-  ]),
-  detail: Schema.String,
-  /** Whether `Dial` failed because the peer did not answer in time. */
-  isDialTimeout: Schema.optionalKey(Schema.Boolean)
-}) {}
+export { Unreachable }
 
 /** Describes a failure in a few words, for reports that list many nodes. */
 export const summarize = ({ detail, reason }: Unreachable): string => {

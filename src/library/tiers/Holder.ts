@@ -14,6 +14,7 @@ import * as Problems from "../cluster/Problems.ts"
 import * as HybridClock from "../cluster/state/HybridClock.ts"
 import * as Version from "../cluster/state/Version.ts"
 import type { Usage } from "../cluster/StateRpc.ts"
+import { Unreachable } from "../cluster/Unreachable.ts"
 import { monotonicMillis } from "../membership/Alarm.ts"
 import type { Run } from "../swim/Member.ts"
 import * as Duty from "./Duty.ts"
@@ -266,8 +267,8 @@ export class Holder {
     const { call, reach } = this.actor.calls
     return Effect.catchIf(
       PeerCalls.runDetached(within === undefined ? reach(to, use) : call(to, within, use)),
-      Schema.is(PeerCalls.Unavailable),
-      ({ reason }) => Effect.fail(this.fail(`is unavailable on ${to.id} (${reason})`, true))
+      Schema.is(Unreachable),
+      ({ detail }) => Effect.fail(this.fail(`is unavailable on ${to.id} (${detail})`, true))
     )
   }
 }

@@ -80,7 +80,7 @@ export const ask = Effect.fnUntraced(
   },
   (reply, _holder, member, _offers?: Version.Version): Effect.Effect<Reply> =>
     Effect.catch(reply, (error) => {
-      const hasExited = error._tag === "Unavailable" && (error.reason === "Refused" || error.reason === "OtherMember")
+      const hasExited = error._tag === "Unreachable" && error.reason === "Refused"
       return Effect.succeed<Reply>({ _tag: hasExited ? "Exited" : "Silent", member })
     })
 )

@@ -367,7 +367,7 @@ describe("supervision", () => {
     const call = calls.call({ id, bootId }, "1 second", () => Effect.die("a bug"))
     const called = sim.run("n2", () => Effect.provide(call, Logger.layer([])))
     const error = Option.getOrUndefined(Exit.isFailure(called) ? Exit.findErrorOption(called) : Option.none())
-    assert.strictEqual(error?._tag, "Unavailable")
+    assert.strictEqual(error?._tag, "Unreachable")
   })
 
   it("restarts the actor with its reign, members and registrations", () => {

@@ -1,6 +1,5 @@
 /** The embedded job store's view of the other nodes, and its implementation over cluster RPC. */
 import * as Effect from "effect/Effect"
-import * as Predicate from "effect/Predicate"
 import type * as Rpc from "effect/rpc/Rpc"
 import type * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
@@ -8,14 +7,12 @@ import * as Stream from "effect/Stream"
 import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import * as PeerClient from "../../../library/cluster/PeerClient.ts"
 import * as FeatureLevel from "../../../library/cluster/state/FeatureLevel.ts"
+import { Unreachable } from "../../../library/cluster/Unreachable.ts"
 import type * as Peers from "../../../library/peers/Peers.ts"
 import * as Member from "../../../library/swim/Member.ts"
 import { JobRpc } from "./JobRpc.ts"
 import type { JobStoreError } from "./JobStore.ts"
 import type { Node } from "./Roster.ts"
-
-/** A peer did not respond, but may have processed the request. `isGone` means that its process has exited. */
-export class Unreachable extends Schema.TaggedError<Unreachable>()("Unreachable", { isGone: Schema.Boolean }) {}
 
 export type Handlers<E = JobStoreError> = {
   readonly [R in RpcGroup.Rpcs<typeof JobRpc> as R["_tag"]]: (
@@ -41,8 +38,10 @@ export const none = (self: string): JobPeers => ({
   bootId: 0,
   nodes: Effect.succeed([]),
   changes: Stream.never,
-  call: () => Effect.fail(new Unreachable({ isGone: true }))
+  call: (id) => Effect.fail(new Unreachable({ id, reason: "Refused", detail: "this node has no peers" }))
 })
+
+const isUnreachable = Schema.is(Unreachable)
 
 export const make: Effect.Effect<JobPeers, never, ClusterManager | Peers.Peers> = Effect.gen(function*() {
   const cluster = yield* ClusterManager
@@ -52,7 +51,7 @@ export const make: Effect.Effect<JobPeers, never, ClusterManager | Peers.Peers> 
     Effect.mapError(
       // A separate connection keeps large jobs from delaying the control plane.
       client.call({ id, lane: "jobs" }, use<unknown>),
-      (error) => new Unreachable({ isGone: Predicate.hasProperty(error, "reason") && error.reason === "Refused" })
+      (error) => isUnreachable(error) ? error : new Unreachable({ id, reason: "Defect", detail: String(error) })
     )
   return {
     self,

@@ -7,11 +7,12 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as FiberSet from "effect/FiberSet"
 import * as Semaphore from "effect/Semaphore"
+import { Unreachable } from "../../../library/cluster/Unreachable.ts"
 import * as Alarm from "../../../library/membership/Alarm.ts"
 import * as Batcher from "./Batcher.ts"
 import type { DiskHealth } from "./DiskHealth.ts"
 import type { JobDisk } from "./JobDisk.ts"
-import { type Handlers, type JobPeers, Unreachable } from "./JobPeers.ts"
+import type { Handlers, JobPeers } from "./JobPeers.ts"
 import * as JobRecord from "./JobRecord.ts"
 import type { JobStoreError } from "./JobStore.ts"
 import type { Merged } from "./Ledger.ts"
@@ -69,10 +70,13 @@ export const make = Effect.fnUntraced(function*({ disk, health, onDamage, onWait
     Effect.suspend(() => {
       const node = nodeOf(id)
       return peers.call(id, use).pipe(
-        Effect.timeoutOrElse({ duration: requestTimeout, orElse: () => new Unreachable({ isGone: false }) }),
-        Effect.tapError(({ isGone }) =>
+        Effect.timeoutOrElse({
+          duration: requestTimeout,
+          orElse: () => new Unreachable({ id, reason: "Timeout", detail: "the request timed out" })
+        }),
+        Effect.tapError(({ reason }) =>
           Effect.sync(() => {
-            roster.failed(node, isGone ? "gone" : "silent", clock.currentTimeMillisUnsafe())
+            roster.failed(node, reason === "Refused" ? "gone" : "silent", clock.currentTimeMillisUnsafe())
             onDamage()
           })
         )
@@ -102,7 +106,7 @@ export const make = Effect.fnUntraced(function*({ disk, health, onDamage, onWait
       overflow: () => {
         roster.failed(nodeOf(id), "silent", clock.currentTimeMillisUnsafe())
         onDamage()
-        return new Unreachable({ isGone: false })
+        return new Unreachable({ id, reason: "Timeout", detail: "too many requests are waiting" })
       },
       fork
     })

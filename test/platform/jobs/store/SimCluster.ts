@@ -13,10 +13,11 @@ import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Problems from "../../../../src/library/cluster/Problems.ts"
 import { alwaysCurrent, Trust } from "../../../../src/library/cluster/Trust.ts"
+import { Unreachable } from "../../../../src/library/cluster/Unreachable.ts"
 import * as Batcher from "../../../../src/platform/jobs/store/Batcher.ts"
 import * as EmbeddedStore from "../../../../src/platform/jobs/store/EmbeddedStore.ts"
 import * as JobDisk from "../../../../src/platform/jobs/store/JobDisk.ts"
-import { type JobPeers, Unreachable } from "../../../../src/platform/jobs/store/JobPeers.ts"
+import type { JobPeers } from "../../../../src/platform/jobs/store/JobPeers.ts"
 import type { JobStoreError, Service } from "../../../../src/platform/jobs/store/JobStore.ts"
 import * as JobTable from "../../../../src/platform/jobs/store/JobTable.ts"
 import type * as Ledger from "../../../../src/platform/jobs/store/Ledger.ts"
@@ -109,13 +110,15 @@ export class SimCluster {
         Effect.callback((resume) => {
           this.requests++
           const target = node.view.get(id)
-          if (target === undefined) return resume(Effect.fail(new Unreachable({ isGone: false })))
+          if (target === undefined) return resume(Effect.fail(new Unreachable({ id, reason: "Dial", detail: "" })))
           deliver(node.id, id, () => {
             if (target.process.state === "ended" || target.embedded === undefined) {
-              return resume(Effect.fail(new Unreachable({ isGone: true })))
+              return resume(Effect.fail(new Unreachable({ id, reason: "Refused", detail: "" })))
             }
             this.#fork(target, use(target.embedded.handlers)).addObserver((exit) =>
-              deliver(id, node.id, () => resume(Effect.mapError(exit, () => new Unreachable({ isGone: false }))))
+              deliver(id, node.id, () =>
+                resume(Effect.mapError(exit, () =>
+                  new Unreachable({ id, reason: "Dial", detail: "" }))))
             )
           })
         })
