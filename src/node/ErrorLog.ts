@@ -80,19 +80,23 @@ export const make = (dataDir: string): ErrorLog => {
     await Fs.rename(file, old)
   }
 
-  const flush = turn.withPermit(Effect.forEach(pending, ([name, part]) => {
+  const flush = Effect.validate(pending, ([name, part]) => {
     const { text } = part
-    return text === "" ? Effect.void : Effect.tryPromise(() => append(name, text)).pipe(
-      Effect.map(() => void (part.text = part.text.slice(text.length))),
-      Problems.track(`log ${name}`, ({ cause }) => ({
-        check: "logs",
-        message: `cannot save the log: ${SystemError.explainFile(cause, folder)}`,
-        remedy: "Check the free space and the permissions of the data directory.",
-        isWarning: true
-      })),
-      Effect.ignore
+    return text === "" ? Effect.void : Effect.map(
+      Effect.tryPromise(() => append(name, text)),
+      () => void (part.text = part.text.slice(text.length))
     )
-  }, { discard: true })).pipe(Effect.uninterruptible)
+  }).pipe(
+    Problems.track("error log", ([{ cause }]) => ({
+      check: "logs",
+      message: `cannot save the log: ${SystemError.explainFile(cause, folder)}`,
+      remedy: "Check the free space and the permissions of the data directory.",
+      isWarning: true
+    })),
+    Effect.ignore,
+    Semaphore.withPermit(turn),
+    Effect.uninterruptible
+  )
 
   /** An earlier release, which saved nothing, may have run in this directory. */
   const markStart = Effect.flatMap(Clock.currentTimeMillis, (now) =>
