@@ -1,7 +1,8 @@
 /** Keeps warnings, errors and failed requests in the data directory, as JSON lines.
  *
  * Each class of line has its own pair of files, so that a scanner's 404s cannot push out errors. Lines are written once
- * a second without `fsync`. Invariants: M5 (the files and the pending lines are bounded). */
+ * a second. Warnings and errors are flushed, so that they can explain a crash of the machine, but requests are not.
+ * Invariants: M5 (the files and the pending lines are bounded). */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
@@ -73,7 +74,7 @@ export const make = (dataDir: string): ErrorLog => {
     const { bavail, bsize } = await Fs.statfs(folder)
     if (bavail * bsize < minFreeBytes) throw Object.assign(new Error("the disk is nearly full"), { code: "ENOSPC" })
     // The first line break ends any line that an earlier write left incomplete.
-    await Fs.appendFile(file, `\n${text}`, { mode: 0o600 })
+    await Fs.appendFile(file, `\n${text}`, { mode: 0o600, flush: name === "errors" || name === "warnings" })
     if ((await Fs.stat(file)).size < maxFileBytes) return
     const deleted = await Fs.stat(old).catch(() => undefined)
     if (deleted !== undefined) await Fs.writeFile(pathOf(name, "since"), `${Math.ceil(deleted.mtimeMs)}`)
