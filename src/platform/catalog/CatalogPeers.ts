@@ -33,15 +33,15 @@ export class CatalogPeers extends Context.Service<CatalogPeers, {
 /** Lists active peers in rank order: the master, replicas, workers, then suspects. Membership-only agents are excluded
  * because they store no data. A master that has been reported lost is also excluded. */
 export const others = (view: ClusterView.ClusterView): ReadonlyArray<Member.MemberId> => {
-  const place = (member: ClusterView.MemberView): number => {
-    if (member.status === "suspect") return Number.MAX_SAFE_INTEGER
-    if (member.id === view.reign?.id) return -1
-    const replica = view.replicas.indexOf(member.id)
-    return replica < 0 ? view.replicas.length : replica
+  const leaders = new Map([view.reign?.id, ...view.replicas].map((id) => [id, false]))
+  const [workers, suspects]: [Array<Member.MemberId>, Array<Member.MemberId>] = [[], []]
+  for (const { id, meta, status } of view.members) {
+    if (!Member.isActive(status) || meta === undefined || id === view.self || id === view.lost) continue
+    if (status === "suspect") suspects.push(id)
+    else if (leaders.has(id)) leaders.set(id, true)
+    else workers.push(id)
   }
-  const counts = (member: ClusterView.MemberView): boolean =>
-    Member.isActive(member.status) && member.meta !== undefined && member.id !== view.self && member.id !== view.lost
-  return view.members.filter(counts).sort((a, b) => place(a) - place(b)).map((member) => member.id)
+  return [...[...leaders].flatMap(([id, isAlive]) => isAlive && id !== undefined ? id : []), ...workers, ...suspects]
 }
 
 /** Like `others`, but a worker node lists its `count` uplinks first. They have every bundle too, and asking them spreads

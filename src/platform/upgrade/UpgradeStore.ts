@@ -77,19 +77,20 @@ export const make = Effect.gen(function*() {
       return after
     }),
     /** The alive and suspect nodes. */
-    nodes: Effect.map(
-      cluster.view,
-      ({ members }) =>
-        members.flatMap(({ bootId, id, meta, status }): ReadonlyArray<Replacement.Node> =>
-          meta === undefined || !Member.isActive(status) ? [] : [{
-            name: id,
-            run: bootId,
-            version: meta.release,
-            eligible: meta.eligible,
-            isAlive: status === "alive"
-          }]
-        )
-    ),
+    nodes: Effect.map(cluster.view, ({ members }): ReadonlyArray<Replacement.Node> => {
+      const nodes: Array<Replacement.Node> = []
+      for (const { bootId, id, meta, status } of members) {
+        if (meta === undefined || !Member.isActive(status)) continue
+        nodes.push({
+          name: id,
+          run: bootId,
+          version: meta.release,
+          eligible: meta.eligible,
+          isAlive: status === "alive"
+        })
+      }
+      return nodes
+    }),
     /** Reads the call and error counts for the current stage. */
     numbersOf: ({ upgrade }: UpgradeRecord.UpgradeRecord) =>
       upgrade === undefined ? Effect.succeed(CanaryAnalysis.none) : Reconcile.numbersOf(stats, upgrade.release),

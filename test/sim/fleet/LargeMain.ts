@@ -43,11 +43,12 @@ step("failover", () => {
   awaitServed(fleet, "hello", "after the failover")
 })
 const [master = 0] = fleet.withRole("master")
-const minority = fleet.running.filter((machine) => machine % 20 === 0)
+// Without the master, so small a side would first have to detect nearly every other node's failure.
+const minority = fleet.running.filter((machine) => machine === master || machine % 20 === 0)
 step("partition", () => {
   fleet.separate(minority, fleet.running.filter((machine) => !minority.includes(machine)))
-  fleet.until("accept a deploy", () => fleet.tryDeploy(master, "majority", "majority").status === 200)
-  fleet.until("elect a second master", () => fleet.withRole("master").length > 1, 600_000)
+  fleet.until("elect a second master", () => fleet.withRole("master").length > 1)
+  fleet.until("accept a deploy", () => fleet.tryDeploy(21, "majority", "majority").status === 200)
   fleet.until("accept a deploy", () => fleet.tryDeploy(20, "minority", "minority").status === 200, 600_000)
 })
 step("heal", () => {

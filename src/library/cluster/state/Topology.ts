@@ -1,5 +1,13 @@
 /** Tracks members with their decoded metadata, rank and role. Membership-only nodes have no role or vote. PURE. */
-import { isActive as isActiveStatus, type Member, type MemberId, type Run, sameBytes } from "../../swim/Member.ts"
+import {
+  compareState,
+  isActive as isActiveStatus,
+  type Member,
+  type MemberId,
+  type Run,
+  sameAddress,
+  sameBytes
+} from "../../swim/Member.ts"
 import type { MemberView } from "./ClusterView.ts"
 import * as NodeMeta from "./NodeMeta.ts"
 import * as Reign from "./Reign.ts"
@@ -85,11 +93,19 @@ export const forget = (self: Topology, run: Run): void => {
   self.stale = true
 }
 
+const isKnown = (self: Topology, member: Member): boolean => {
+  const known = self.nodes.get(member.id)?.member
+  return known?.bootId === member.bootId && known.startedAt === member.startedAt &&
+    compareState(known, member) === 0 && sameAddress(known.address, member.address) &&
+    sameBytes(known.meta, member.meta)
+}
+
 /** Replaces all members with a snapshot. */
 export const replace = (self: Topology, members: ReadonlyArray<Member>): void => {
   const ids = new Set(members.map(({ id }) => id))
   for (const node of self.nodes.values()) if (!ids.has(node.id)) forget(self, node)
-  for (const member of members) update(self, member)
+  // After a long partition, every member that returns causes a snapshot, in which almost nothing has changed.
+  for (const member of members) if (!isKnown(self, member)) update(self, member)
   self.stale = true
 }
 
