@@ -4,7 +4,6 @@ import * as Path from "node:path"
 import * as FileTree from "../../platform/bundler/FileTree.ts"
 import * as Aws from "./Aws.ts"
 import * as Config from "./Config.ts"
-import * as ConfigProgram from "./ConfigProgram.ts"
 import type { Draft } from "./Draft.ts"
 
 const maxDepth = 16
@@ -147,8 +146,7 @@ const addVariables = (draft: Draft, root: Config.Table, source: string, all: unk
 /** `functions` may be a list of files. */
 const functionsOf = (value: unknown): Config.Table => Object.assign({}, ...Config.list(value).map(Config.table))
 
-export const translate = async (draft: Draft, file: string): Promise<void> => {
-  const root = await ConfigProgram.read(draft.path(file), "Save the output of `serverless print` as serverless.yml")
+export const translate = (draft: Draft, file: string, root = Config.read(draft.path(file))): void => {
   const { custom: _, ...parts } = root
   const { open, resolve } = makeResolver(draft, root, "all")
   const config = Config.table(resolve(parts))

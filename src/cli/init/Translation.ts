@@ -4,11 +4,13 @@ import * as Fs from "node:fs"
 import { isBuiltin } from "node:module"
 import * as Path from "node:path"
 import * as Code from "../../platform/bundler/Code.ts"
+import * as ConfigProgram from "../../platform/bundler/ConfigProgram.ts"
 import * as FileTree from "../../platform/bundler/FileTree.ts"
 import * as Packages from "../../platform/bundler/Packages.ts"
 import * as Platforms from "../../platform/bundler/Platforms.ts"
 import * as Syntax from "../../platform/bundler/Syntax.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
+import type * as Config from "./Config.ts"
 import { Draft } from "./Draft.ts"
 import * as Google from "./Google.ts"
 import * as Netlify from "./Netlify.ts"
@@ -18,7 +20,7 @@ import * as Serverless from "./Serverless.ts"
 import * as Vercel from "./Vercel.ts"
 import * as Wrangler from "./Wrangler.ts"
 
-const translators: Record<Platforms.Id, (draft: Draft, marker: string) => void | Promise<void>> = {
+const translators: Record<Platforms.Id, (draft: Draft, marker: string, evaluated?: Config.Table) => void> = {
   vercel: Vercel.translate,
   netlify: Netlify.translate,
   cloudflare: Wrangler.translate,
@@ -121,20 +123,21 @@ const inspectCode = (draft: Draft): void => {
   }
 }
 
-/** Uses the first of the `found` platforms that has handlers, or else the first one. */
-export const make = async (directory: string, found: readonly [Platforms.Found, ...Array<Platforms.Found>]) => {
-  const translate = async (platform: Platforms.Found) => {
-    const draft = new Draft(Fs.realpathSync(directory))
-    await translators[platform.id](draft, platform.marker)
+type Found = readonly [Platforms.Found, ...Array<Platforms.Found>]
+
+/** Uses the first of the `found` platforms that has handlers, or else the first one. `evaluated` is the first one's
+ * configuration, if that is a program. */
+const choose = (directory: string, found: Found, evaluated: Config.Table | undefined) => {
+  const translate = (platform: Platforms.Found, config?: Config.Table) => {
+    const draft = new Draft(directory)
+    translators[platform.id](draft, platform.marker, config)
     return { platform, draft }
   }
-  let chosen = await translate(found[0])
-  for (const other of found.slice(1)) {
-    if (chosen.draft.routes.length > 0) break
-    const next = await translate(other)
-    if (next.draft.routes.length > 0) chosen = next
-  }
-  const { draft, platform } = chosen
+  const first = translate(found[0], evaluated)
+  const others = found.values().drop(1).filter(({ marker }) => !ConfigProgram.isProgram(marker))
+  const { draft, platform } = first.draft.routes.length > 0
+    ? first
+    : others.map((each) => translate(each)).find((each) => each.draft.routes.length > 0) ?? first
   for (const { id, marker } of found.filter((each) => each !== platform)) {
     draft.note(marker, `is not applied. To translate it instead, delete function.json and pass --from ${id}`)
   }
@@ -159,4 +162,10 @@ export const make = async (directory: string, found: readonly [Platforms.Found, 
     )
   }
   return { draft, platform }
+}
+
+export const make = (given: string, found: Found): Promise<ReturnType<typeof choose>> => {
+  const [directory, [{ marker }]] = [Fs.realpathSync(given), found]
+  const evaluation = ConfigProgram.isProgram(marker) ? ConfigProgram.run(Path.join(directory, marker)) : undefined
+  return Promise.resolve(evaluation).then((evaluated) => choose(directory, found, evaluated))
 }

@@ -5,7 +5,6 @@ import * as FileTree from "../../platform/bundler/FileTree.ts"
 import * as Packages from "../../platform/bundler/Packages.ts"
 import * as Routing from "../../platform/bundler/Routing.ts"
 import * as Config from "./Config.ts"
-import * as ConfigProgram from "./ConfigProgram.ts"
 import type { Draft } from "./Draft.ts"
 
 /** The package that identifies a site generator, its output, and whether Vercel gives it a single-page fallback. */
@@ -234,9 +233,9 @@ const addSite = (draft: Draft, file: string, config: Config.Table): void => {
   if (isSpa === true) draft.fields.spa = true
 }
 
-export const translate = async (draft: Draft, marker: string): Promise<void> => {
+export const translate = (draft: Draft, marker: string, evaluated?: Config.Table): void => {
   const file = marker.includes(".") ? marker : "vercel.json"
-  const config = file === marker ? await ConfigProgram.read(draft.path(file), "Save its settings as vercel.json") : {}
+  const config = evaluated ?? (file === marker ? Config.read(draft.path(file)) : {})
   if (Config.isSet(config["builds"])) addBuilds(draft, `${file}: builds`, Config.list(config["builds"]))
   else {
     for (const each of draft.glob("api/**")) if (!/\/[_.]/.test(each)) addFunction(draft, each)

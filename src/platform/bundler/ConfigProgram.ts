@@ -2,13 +2,14 @@
  *
  * The program runs without variables, and Node.js denies it files and processes. Credentials on this
  * computer therefore do not end up in `function.json`. */
+import * as Option from "effect/Option"
 import * as Predicate from "effect/Predicate"
+import * as Schema from "effect/Schema"
 import { spawnSync } from "node:child_process"
 import * as Path from "node:path"
 import process from "node:process"
-import { fileError, toBundleError } from "../../platform/bundler/Diagnostic.ts"
-import * as WorkerBundle from "../../platform/bundler/WorkerBundle.ts"
-import * as Config from "./Config.ts"
+import { fileError, toBundleError } from "./Diagnostic.ts"
+import * as WorkerBundle from "./WorkerBundle.ts"
 
 const timeoutMs = 10_000
 
@@ -38,13 +39,19 @@ process.exit()
 /** In an ES module, `module.exports` needs a module to assign to. */
 const entryCode = (file: string): string =>
   `globalThis.module = { exports: {} }
-const all = await import(${JSON.stringify(`./${Path.basename(file)}`)})
+const all = await import("./${Path.basename(file)}")
 export default all.default ?? all.config ?? globalThis.module.exports
 `
 
-/** Reads a configuration in any format. `remedy` says how to do without the program, if it cannot be evaluated. */
-export const read = async (file: string, remedy: string): Promise<Config.Table> => {
-  if (!/\.[cm]?[jt]s$/.test(file)) return Config.read(file)
+const decodeResult = Schema.decodeOption(
+  Schema.fromJsonString(
+    Schema.Struct({ value: Schema.optional(Schema.Unknown), error: Schema.optional(Schema.String) })
+  )
+)
+
+export const isProgram = (file: string): boolean => /^(?:serverless|vercel)\.[cm]?[jt]s$/.test(file)
+
+export const run = async (file: string): Promise<Readonly<Record<string, unknown>>> => {
   const entry = Path.join(Path.dirname(file), ".shoal-configuration.mjs")
   const generated = { code: new Map([[entry, entryCode(file)]]), aliases: new Map(), modules: [] }
   const { code } = await WorkerBundle.make(entry, { generated, keepsLocations: true })
@@ -57,9 +64,12 @@ export const read = async (file: string, remedy: string): Promise<Config.Table> 
     timeout: timeoutMs,
     killSignal: "SIGKILL"
   })
-  const result: { readonly value?: unknown; readonly error?: string } = error === undefined
-    ? JSON.parse(output[3]?.toString() || `{ "error": "it exited" }`)
+  const result: { readonly value?: unknown; readonly error?: string | undefined } = error === undefined
+    ? Option.getOrElse(decodeResult(output[3]?.toString() ?? ""), () => ({ error: "it exited" }))
     : { error: `it did not finish within ${timeoutMs / 1000} s, or its result is too large` }
   if (Predicate.isObject(result.value)) return result.value
-  throw fileError(file, `cannot be evaluated: ${result.error ?? "it exports no settings"}. ${remedy}, and try again`)
+  throw fileError(
+    file,
+    `cannot be evaluated: ${result.error ?? "it exports no settings"}. Save its result as JSON, and try again`
+  )
 }
