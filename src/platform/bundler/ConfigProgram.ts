@@ -2,12 +2,11 @@
  *
  * The program runs without variables, and Node.js denies it files and processes. Credentials on this
  * computer therefore do not end up in `function.json`. */
-import * as Option from "effect/Option"
 import * as Predicate from "effect/Predicate"
-import * as Schema from "effect/Schema"
 import { spawnSync } from "node:child_process"
 import * as Path from "node:path"
 import process from "node:process"
+import * as JsonText from "../../library/os/JsonText.ts"
 import { fileError, toBundleError } from "./Diagnostic.ts"
 import * as WorkerBundle from "./WorkerBundle.ts"
 
@@ -43,12 +42,6 @@ const all = await import("./${Path.basename(file)}")
 export default all.default ?? all.config ?? globalThis.module.exports
 `
 
-const decodeResult = Schema.decodeOption(
-  Schema.fromJsonString(
-    Schema.Struct({ value: Schema.optional(Schema.Unknown), error: Schema.optional(Schema.String) })
-  )
-)
-
 export const isProgram = (file: string): boolean => /^(?:serverless|vercel)\.[cm]?[jt]s$/.test(file)
 
 export const run = async (file: string): Promise<Readonly<Record<string, unknown>>> => {
@@ -64,12 +57,11 @@ export const run = async (file: string): Promise<Readonly<Record<string, unknown
     timeout: timeoutMs,
     killSignal: "SIGKILL"
   })
-  const result: { readonly value?: unknown; readonly error?: string | undefined } = error === undefined
-    ? Option.getOrElse(decodeResult(output[3]?.toString() ?? ""), () => ({ error: "it exited" }))
-    : { error: `it did not finish within ${timeoutMs / 1000} s, or its result is too large` }
-  if (Predicate.isObject(result.value)) return result.value
-  throw fileError(
-    file,
-    `cannot be evaluated: ${result.error ?? "it exports no settings"}. Save its result as JSON, and try again`
-  )
+  const parsed = JsonText.parse(output[3]?.toString() ?? "")
+  const result = "cause" in parsed || !Predicate.isObject(parsed.value) ? { error: "it exited" } : parsed.value
+  if ("value" in result && Predicate.isObject(result["value"])) return result["value"]
+  const cause = error === undefined
+    ? Predicate.isString(result["error"]) ? result["error"] : "it exports no settings"
+    : `it did not finish within ${timeoutMs / 1000} s, or its result is too large`
+  throw fileError(file, `cannot be evaluated: ${cause}. Save its result as JSON, and try again`)
 }
