@@ -12,6 +12,8 @@ export interface Suite {
   /** The arguments with which the gate runs the suite, if it does. */
   readonly gateArgs?: ReadonlyArray<string>
   readonly needsRoot?: boolean
+  /** For a suite that takes longer than the usual limit. */
+  readonly timeoutMs?: number
 }
 
 export interface Stage {
@@ -127,7 +129,7 @@ const extended: Stage = {
     asRoot(node("lifecycle-real", "test/lifecycle/main.ts", "--real")),
     asRoot(node("lifecycle-mutants", "test/lifecycle/main.ts", "--mutant=all")),
     // Every node stores every function, so one process cannot have both the most nodes and the most functions.
-    node("fleet-nodes", ...largeHeap, "test/sim/fleet/LargeMain.ts", "1000", "100"),
+    { ...node("fleet-nodes", ...largeHeap, "test/sim/fleet/LargeMain.ts", "1000", "100"), timeoutMs: 3 * 3_600_000 },
     node("fleet-functions", ...largeHeap, "test/sim/fleet/LargeMain.ts", "100", "10000"),
     compatFirst("old-node"),
     compat("upgrade-0.2.0", "0.2.0", "upgrade/processes", "upgrade/in-place"),

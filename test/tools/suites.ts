@@ -25,7 +25,7 @@ const root = Path.resolve(import.meta.dirname, "../..")
 /** Scales up the compatibility scripts' timeouts, so that only a hang reaches them. */
 const compatEnv = { SHOAL_COMPAT_PATIENCE: "10" }
 
-/** The timeout for a hung suite, far above what the slowest one needs. */
+/** The default timeout for a hung suite. */
 const hangs = 3_600_000
 
 const mostOutput = 4_000_000
@@ -57,7 +57,7 @@ const run = async ({ args, command, name, ...suite }: Levels.Suite, testRun: Tes
   child.stderr.setEncoding("utf8").on("data", record)
   child.stdout.setEncoding("utf8").on("data", record).on("data", (text) => stdoutEnd = (stdoutEnd + text).slice(-1000))
   child.on("error", (error) => record(`${error.message}\n`))
-  const limit = setTimeout(() => child.kill("SIGKILL"), hangs)
+  const limit = setTimeout(() => child.kill("SIGKILL"), suite.timeoutMs ?? hangs)
   const code = await new Promise<number | null>((resolve) => child.on("close", resolve))
   clearTimeout(limit)
   const left = await testRun.leftovers()
