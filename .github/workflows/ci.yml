@@ -47,7 +47,7 @@ jobs:
   extended:
     if: github.event_name == 'schedule' || github.ref_type == 'tag' || inputs.level == 'extended'
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 360
     steps:
       - uses: actions/checkout@v5
       - uses: mamba-org/setup-micromamba@v2
