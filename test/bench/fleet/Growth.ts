@@ -124,7 +124,14 @@ class Cluster {
   }
 
   kill(node: number): void {
-    for (const pid of ProcessTree.pids(Number(this.nodes.get(node)))) process.kill(pid, "SIGKILL")
+    for (const pid of ProcessTree.pids(Number(this.nodes.get(node)))) {
+      try {
+        process.kill(pid, "SIGKILL")
+      } catch (error) {
+        // A sandbox dies with its parent.
+        if ((error as NodeJS.ErrnoException).code !== "ESRCH") throw error
+      }
+    }
     this.nodes.delete(node)
   }
 
