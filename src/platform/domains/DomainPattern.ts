@@ -8,7 +8,7 @@ const maxHostLength = 253
 const maxPrefixLength = 200
 export const maxSegments = 8
 
-/** The health check path for every domain. The public listeners respond to it without calling the function. */
+/** The path that health checks request. Public listeners serve it directly, so a check never wakes a function. */
 export const checkPath = "/.well-known/shoal-check"
 /** The body of that answer, which tells the listener from another server on its port. */
 export const checkAnswer = "shoal"
