@@ -1,7 +1,8 @@
 /** Keeps warnings, errors and failed requests in the data directory, as JSON lines.
  *
  * Each class of line has its own pair of files, so that a scanner's 404s cannot push out errors. Lines are written once
- * a second. Warnings and errors are flushed, so that they can explain a crash of the machine, but requests are not.
+ * a second, or every five seconds during a series of the node's own warnings. Warnings and errors are flushed, so that they can
+ * explain a crash of the machine, but requests are not.
  * Invariants: M5 (the files and the pending lines are bounded). */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -66,7 +67,7 @@ export const make = (dataDir: string): ErrorLog => {
   /** `CLASS.since` holds the time before which lines have been deleted. */
   const pathOf = (name: Class, suffix: "jsonl" | "old.jsonl" | "since") => Path.join(folder, `${name}.${suffix}`)
   const pending = new Map(classes.map((name) => [name, { text: "", lost: 0 }]))
-  const [hasPending, turn] = [Latch.makeUnsafe(), Semaphore.makeUnsafe(1)]
+  const [hasPending, isUrgent, turn] = [Latch.makeUnsafe(), Latch.makeUnsafe(), Semaphore.makeUnsafe(1)]
 
   const append = async (name: Class, text: string): Promise<void> => {
     const [file, old] = [pathOf(name, "jsonl"), pathOf(name, "old.jsonl")]
@@ -116,6 +117,7 @@ export const make = (dataDir: string): ErrorLog => {
       part.text += `${JSON.stringify(part.lost === 0 ? line : { ...line, lost: part.lost + (line.lost ?? 0) })}\n`
       part.lost = 0
       hasPending.openUnsafe()
+      if (line.function !== undefined || classOf(line) !== "warnings") isUrgent.openUnsafe()
     },
     read: Effect.fnUntraced(function*(filter) {
       const [lists, starts] = [new Array<ReadonlyArray<Line.Line>>(), [0]]
@@ -130,9 +132,15 @@ export const make = (dataDir: string): ErrorLog => {
     layer: Layer.effectDiscard(Effect.all([
       markStart,
       Effect.addFinalizer(() => flush),
-      Effect.forkScoped(
-        Effect.forever(Effect.all([hasPending.await, Effect.sleep("1 second"), hasPending.close, flush]))
-      )
+      Effect.forkScoped(Effect.forever(Effect.all([
+        hasPending.await,
+        Effect.sleep("1 second"),
+        hasPending.close,
+        isUrgent.close,
+        flush,
+        // Every node warns about each suspected member, which happens most when the cluster is already overloaded.
+        Effect.timeoutOption(isUrgent.await, "4 seconds")
+      ])))
     ]))
   }
 }

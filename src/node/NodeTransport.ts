@@ -214,7 +214,13 @@ const dial = (tcp: Tcp.Tcp): Transport["Service"]["dial"] => (to, options) => {
       connection.destroy()
     }
     const onTimeout = () => failed(new Error("Connection timed out"), "Timeout")
-    const cancelTimeout = startTimer(options?.openTimeoutMs ?? 1000, onTimeout)
+    let cancelTimeout = startTimer(options?.openTimeoutMs ?? 1000, onTimeout)
+    connection.prependOnceListener("connect", () => {
+      if (options?.handshake === undefined) return
+      cancelTimeout()
+      cancelTimeout = startTimer(options.handshake.timeoutMs, onTimeout)
+      options.handshake.onStart?.()
+    })
     connection.on("error", failed)
     return Effect.sync(abandon)
   })

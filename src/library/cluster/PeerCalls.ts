@@ -16,6 +16,7 @@ import type { NotMaster } from "./ClusterError.ts"
 import type { Beat, LocalEvent } from "./ClusterMailbox.ts"
 import { ClusterRpc } from "./ClusterRpc.ts"
 import type * as HandoverParts from "./HandoverParts.ts"
+import * as Paced from "./Paced.ts"
 import type { Output, Support } from "./state/ClusterMessage.ts"
 import * as Columns from "./state/Columns.ts"
 import { limit, type Reign } from "./state/Reign.ts"
@@ -80,8 +81,6 @@ export type Message = Extract<
 
 const messageTimeout = "1 second"
 const registerTimeout = "2 seconds"
-/** Most announcements need a new connection, and too many handshakes at once would delay a new master's heartbeats. */
-const announceConcurrency = 16
 
 const isUnreachable = Schema.is(Unreachable)
 const isPeerUnavailable = Schema.is(Peers.PeerUnavailable)
@@ -131,7 +130,7 @@ export const make = Effect.fnUntraced(function*(directory: Directory) {
           Effect.ignore
         )
       case "Announce":
-        return each(
+        return Paced.forEach(
           output.to,
           (to) =>
             call(to, messageTimeout, (client) => client.ClusterAnnounce({ reign: output.reign })).pipe(
@@ -139,8 +138,7 @@ export const make = Effect.fnUntraced(function*(directory: Directory) {
                 onFailure: () => directory.heard(to, output.reign, undefined),
                 onSuccess: (answer) => directory.heard(to, output.reign, answer)
               })
-            ),
-          announceConcurrency
+            )
         )
       case "SendVerdict":
         return each(output.to, (to) => {
@@ -209,8 +207,8 @@ const logDefect = (to: Run, cause: Cause.Cause<unknown>): Effect.Effect<void> =>
 const isClientError = (error: unknown): error is RpcClientError.RpcClientError =>
   typeof error === "object" && error !== null && "_tag" in error && error._tag === "RpcClientError"
 
-const each = (to: ReadonlyArray<Run>, f: (to: Run) => Effect.Effect<void>, concurrency = 64): Effect.Effect<void> =>
-  Effect.forEach(to, f, { concurrency, discard: true })
+const each = (to: ReadonlyArray<Run>, f: (to: Run) => Effect.Effect<void>): Effect.Effect<void> =>
+  Effect.forEach(to, f, { concurrency: 64, discard: true })
 
 const heard = (directory: Directory, reign: Reign | undefined, from: Run): Effect.Effect<void> =>
   reign === undefined ? Effect.void : directory.post({ _tag: "ReignHeard", reign, from })

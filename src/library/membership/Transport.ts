@@ -152,6 +152,9 @@ export interface ListenOptions {
 export interface DialOptions {
   /** The connection timeout in milliseconds. Default: 1,000. */
   readonly openTimeoutMs?: number
+  /** Gives the transport's own handshake a separate timeout, which starts once the peer's machine has accepted the
+   * connection. By default, `openTimeoutMs` covers both. Transports may ignore this option. */
+  readonly handshake?: { readonly timeoutMs: number; readonly onStart?: () => void }
   /** Called as soon as the peer disconnects. Return true to let the transport wait up to 100 ms before it tells the
    * reader. */
   readonly onEnd?: () => boolean

@@ -66,7 +66,8 @@ export interface Refused {
 
 /** TLS delivers one record at a time. */
 const recordBytes = 16 * 1024
-const handshakeTimeout = 3000
+/** An overloaded peer can take several seconds, and closing its connection would only make it try again. */
+const handshakeTimeout = 10_000
 export const lingerMs = 5000
 
 /** External pre-shared keys default to SHA-256, so the cipher suite must use it too (RFC 8446, 4.2.11). */
@@ -93,6 +94,7 @@ export const secured = (options: {
   const { onRefused, ring } = options
   const choice = new KeySelector(ring, options.others)
   const open = new SocketsByKey()
+  const secureContext = Tls.createSecureContext({ ...tlsOptions, ca: [] })
   ring.onRemoved((id) => {
     setTimeout(() => {
       if (ring.get(id) === undefined) open.close(id)
@@ -129,12 +131,11 @@ export const secured = (options: {
     },
     connect: ({ host, port }, onOpen, onRead) => {
       const socket = Tls.connect({
-        ...tlsOptions,
+        secureContext,
         ...reading(recordBytes, onRead),
         host,
         port,
         lookup,
-        ca: [],
         servername: "",
         checkServerIdentity: () => new Error("the peer must authenticate with the cluster key, not a certificate"),
         pskCallback: () => {

@@ -121,7 +121,11 @@ export const serializations: Effect.Effect<ReadonlyArray<Serialization>> = Effec
 
 /** All connections share one liveness timer, so an idle node wakes only once per interval. */
 const livenessInterval = "5 seconds"
-const helloTimeout = "2 seconds"
+/** How long a caller waits for the transport's handshake, and then again for the peer's hello. */
+const callerWaitMs = 1000
+/** How long the attempt itself waits for each handshake. It outlasts its callers, because an overloaded peer would
+ * otherwise spend all its time on handshakes that are abandoned and then repeated. */
+const handshakeTimeoutMs = 10_000
 const idleTimeToLive = "60 seconds"
 /** The maximum number of pooled connections. Further attempts fail with `Closed`. */
 const capacity = 4096
@@ -223,11 +227,18 @@ const protocolOn = (socket: Socket.Socket, { chosen, onEnd, pongs }: {
     Effect.provide(FrameLimit.watched(chosen.layer, { broken: onEnd, pongs }))
   )
 
-const open = Effect.fnUntraced(function*(self: Self, key: string, checks: Set<LivenessCheck>): Effect.fn.Return<
-  Connection,
-  PeerUnavailable,
-  Transport | Scope.Scope
-> {
+/** A connection that is being opened. `securing` means that the peer's machine has accepted it. */
+interface Attempt {
+  stage: "connecting" | "securing" | "greeting"
+  callers: number
+}
+
+const makeAttempt = (): Attempt => ({ stage: "connecting", callers: 0 })
+
+const open = Effect.fnUntraced(function*(self: Self, key: string, { attempt, checks }: {
+  readonly attempt: Attempt
+  readonly checks: Set<LivenessCheck>
+}): Effect.fn.Return<Connection, PeerUnavailable, Transport | Scope.Scope> {
   const peer = fromKey(key)
   const transport = yield* Transport
   const scope = yield* Effect.scope
@@ -246,10 +257,12 @@ const open = Effect.fnUntraced(function*(self: Self, key: string, checks: Set<Li
     return isOpen
   }
   const pongs = new Pongs()
-  const socket = yield* transport.dial(peer.rpc, { onEnd, takes: (bytes) => pongs.takes(bytes) })
+  const handshake = { timeoutMs: handshakeTimeoutMs, onStart: () => void (attempt.stage = "securing") }
+  const socket = yield* transport.dial(peer.rpc, { handshake, onEnd, takes: (bytes) => pongs.takes(bytes) })
   const reading = yield* Scope.fork(scope)
   const reader = yield* Effect.mapError(Scope.provide(socket.reader, reading), fromSocket)
   const writer = yield* socket.writer
+  attempt.stage = "greeting"
   yield* Effect.mapError(writer.write(Hello.toBytes(own)), fromSocket)
   const answer = yield* readHello(reader.pull).pipe(
     Effect.catchTags({
@@ -257,7 +270,7 @@ const open = Effect.fnUntraced(function*(self: Self, key: string, checks: Set<Li
       SocketError: (error) => Effect.fail(fromSocket(error))
     }),
     Effect.timeoutOrElse({
-      duration: helloTimeout,
+      duration: handshakeTimeoutMs,
       orElse: () => Effect.fail(unavailable("Timeout", "no hello"))
     })
   )
@@ -302,6 +315,15 @@ const fromKey = (key: string): Peer => {
   return { id, bootId, rpc: { host, port }, service: service ?? undefined }
 }
 
+/** Fails once a caller has waited long enough for a handshake. Until then, the transport's own timeout applies. */
+const giveUp = Effect.fnUntraced(function*({ id, rpc }: Peer, attempt: Attempt) {
+  do yield* Effect.sleep(callerWaitMs)
+  while (attempt.stage === "connecting")
+  const isGreeting = attempt.stage === "greeting"
+  if (isGreeting) yield* Effect.sleep(callerWaitMs)
+  return yield* new PeerUnavailable({ id, reason: "Timeout", detail: isGreeting ? "no hello" : formatAddress(rpc) })
+})
+
 export const layer = (self: Self): Layer.Layer<Peers, never, Transport> =>
   Layer.effect(
     Peers,
@@ -314,41 +336,56 @@ export const layer = (self: Self): Layer.Layer<Peers, never, Transport> =>
         Effect.forEach([...checks], (check) => Effect.forkIn(check, scope), { discard: true })
       )
       yield* Effect.forkScoped(Effect.forever(Effect.andThen(Effect.sleep(livenessInterval), checkAll)))
+      const attempts = new Map<string, Attempt>()
+      const evict = (key: string): Effect.Effect<void> =>
+        Effect.suspend(() => {
+          attempts.delete(key)
+          return RcMap.invalidate(connections, key)
+        })
       const connections: RcMap.RcMap<string, Connection, PeerUnavailable> = yield* RcMap.make({
-        lookup: (key: string) =>
-          Effect.tap(open(self, key, checks), (connection) =>
-            connection.closed.pipe(
-              Effect.andThen(Effect.suspend(() => RcMap.invalidate(connections, key))),
-              Effect.forkIn(connection.scope)
-            )),
+        lookup: (key: string) => {
+          const attempt = attempts.get(key) ?? makeAttempt()
+          attempts.set(key, attempt)
+          const isCurrent = () => attempts.get(key) === attempt
+          return open(self, key, { attempt, checks }).pipe(
+            // Eviction may interrupt this fiber, so it runs in another.
+            Effect.onError(() =>
+              isCurrent() ? Effect.forkIn(evict(key), scope, { startImmediately: true }) : Effect.void
+            ),
+            Effect.tap((connection) => {
+              if (isCurrent()) attempts.delete(key)
+              return Effect.forkIn(Effect.andThen(connection.closed, evict(key)), connection.scope)
+            })
+          )
+        },
         idleTimeToLive
       })
-      /** The number of callers that are waiting for each connection. */
-      const waiting = new Map<string, number>()
-      // A failed or abandoned attempt is evicted. One that another caller still waits for must stay, or that caller's
-      // next `connect` would return a different connection.
-      const get = (key: string) =>
-        Effect.acquireUseRelease(
-          Effect.sync(() => waiting.set(key, (waiting.get(key) ?? 0) + 1)),
-          () => RcMap.get(connections, key),
-          (_, exit) => {
-            const others = (waiting.get(key) ?? 1) - 1
-            if (others > 0) waiting.set(key, others)
-            else waiting.delete(key)
-            const stays = Exit.isSuccess(exit) || (others > 0 && Exit.hasInterrupts(exit))
-            return stays ? Effect.void : RcMap.invalidate(connections, key)
-          }
-        )
-      const acquire = Effect.fnUntraced(function*(peer: Peer) {
-        const key = toKey(peer, identity())
-        if (peer.unshared === true) return yield* Effect.provideService(open(self, key, checks), Transport, transport)
-        if (!(yield* RcMap.has(connections, key)) && [...(yield* RcMap.keys(connections))].length >= capacity) {
+      const get = Effect.fnUntraced(function*(peer: Peer, key: string) {
+        const isKnown = yield* RcMap.has(connections, key)
+        if (isKnown && !attempts.has(key)) return yield* RcMap.get(connections, key)
+        if (!isKnown && [...(yield* RcMap.keys(connections))].length >= capacity) {
           return yield* new PeerUnavailable({ id: peer.id, reason: "Closed", detail: "too many connections" })
         }
-        const connection = yield* get(key)
-        if (!connection.isClosed()) return connection
-        yield* RcMap.invalidate(connections, key)
-        return yield* get(key)
+        const attempt = attempts.get(key) ?? makeAttempt()
+        attempts.set(key, attempt)
+        // The first packet may have been lost, so an abandoned attempt that has had no response is not worth joining.
+        const leave = () =>
+          --attempt.callers === 0 && attempt.stage === "connecting" && attempts.get(key) === attempt
+            ? evict(key)
+            : Effect.void
+        return yield* Effect.acquireUseRelease(
+          Effect.sync(() => attempt.callers++),
+          () => Effect.raceFirst(RcMap.get(connections, key), giveUp(peer, attempt)),
+          leave
+        )
+      })
+      const acquire = Effect.fnUntraced(function*(peer: Peer) {
+        const key = toKey(peer, identity())
+        if (peer.unshared === true) {
+          return yield* Effect.provideService(open(self, key, { attempt: makeAttempt(), checks }), Transport, transport)
+        }
+        const connection = yield* get(peer, key)
+        return connection.isClosed() ? yield* Effect.andThen(evict(key), get(peer, key)) : connection
       })
       const connect = (peer: Peer) => Effect.tap(acquire(peer), ({ use }) => use)
       const isGone = (peer: Peer) =>

@@ -9,13 +9,13 @@ import * as Fiber from "effect/Fiber"
 import * as Option from "effect/Option"
 import type * as Scope from "effect/Scope"
 import type { AnnounceOutcome } from "../../library/cluster/HandoverParts.ts"
+import * as Paced from "../../library/cluster/Paced.ts"
 import * as Reign from "../../library/cluster/state/Reign.ts"
 import type { Run } from "../../library/swim/Member.ts"
 
 /** How long to wait for all peers. After this timeout, the master proceeds as soon as enough peers have responded to
  * guarantee that it has every acknowledged write. */
 const stragglerTimeout = "100 millis"
-const maxConcurrency = 16
 /** The retry interval when too few peers respond. Each retry also queries the oldest peers again, because they
  * may have received the missing writes since. */
 const retryInterval = "1 second"
@@ -101,10 +101,7 @@ const gather = Effect.fnUntraced(function*<E>(options: Options<E>, round: Round)
     if (heard.size >= ids.length - maxSkippable(round.reign, copies)) yield* Deferred.succeed(enough, undefined)
   })
   yield* options.own
-  const asking = yield* Effect.forkIn(
-    Effect.forEach(ids, (id) => Effect.ignore(ask(id)), { concurrency: maxConcurrency, discard: true }),
-    scope
-  )
+  const asking = yield* Effect.forkIn(Paced.forEach(ids, (id) => Effect.ignore(ask(id))), scope)
   const all = Effect.asVoid(Fiber.await(asking))
   yield* Effect.timeoutOrElse(all, {
     duration: stragglerTimeout,
@@ -121,8 +118,8 @@ const catchUp = Effect.fnUntraced(function*<E>(options: Options<E>, reign: Reign
     if (ids.filter((id) => !heard.has(id)).length <= maxSkippable(reign, copies)) return
     yield* Effect.sleep(retryInterval)
     const ask = (id: string) => Effect.ignore(Effect.tap(pull(id), () => Effect.sync(() => heard.add(id))))
-    const wanted = ids.filter((id, rank) => rank < maxConcurrency || !heard.has(id))
-    yield* Effect.forEach(wanted, ask, { concurrency: maxConcurrency, discard: true })
+    const wanted = ids.filter((id, rank) => rank < Paced.concurrency || !heard.has(id))
+    yield* Paced.forEach(wanted, ask)
   }
 })
 

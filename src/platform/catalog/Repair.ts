@@ -59,9 +59,13 @@ const membersOf = (view: ClusterView, relied: ReadonlySet<string> | undefined): 
  * repair their own copies, so such a node rarely has anything to do. */
 const isSpare = ({ replicas, role }: ClusterView): boolean => role === "worker" && replicas.length >= copies
 
-/** Returns a random delay that keeps the spare nodes from all taking a census at the same moment. */
-const stagger = (view: ClusterView): Effect.Effect<number> =>
-  isSpare(view) ? Random.nextIntBetween(0, Math.min(spareIdleMs, msPerSpare * view.members.length)) : Effect.succeed(0)
+/** Returns a random delay that keeps the spare nodes from all taking a census at the same moment. The more copies the
+ * master and replicas can afford to lose, the longer it may be. */
+const stagger = (view: ClusterView): Effect.Effect<number> => {
+  if (!isSpare(view)) return Effect.succeed(0)
+  const margin = 1 + view.replicas.length - copies
+  return Random.nextIntBetween(0, Math.min(spareIdleMs, msPerSpare * view.members.length * margin))
+}
 
 export class Repair {
   /** The result of the latest census. */

@@ -23,7 +23,7 @@ const maxUplinks = 3
 /** An uplink may respond although it is cut off from the rest, so one round in this many uses a random peer. */
 const randomEvery = 30
 /** The number of consecutive failed rounds that is reported as a problem. This takes up to a minute. */
-const maxFailedRounds = 20
+const maxFailedRounds = 9
 
 /** Sleeps for between half of `ms` and all of it. */
 export const jittered = (ms: number): Effect.Effect<void> =>
@@ -101,7 +101,8 @@ export class SyncRounds {
       yield* Effect.forEach(Uplinks.downlinks(view), (id) => Effect.ignore(prompt(id)), { concurrency: 16 })
     }
     yield* afterRound
-    if (this.failures > 0 || recordStore.pending.length > 0) this.wake()
+    // Once every uplink has failed, the cluster may be overloaded, so the rounds back off.
+    if (this.failures > 0 ? this.failures <= maxUplinks : recordStore.pending.length > 0) this.wake()
   })
 
   readonly run: Effect.Effect<never> = Effect.forever(Effect.gen({ self: this }, function*() {

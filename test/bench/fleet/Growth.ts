@@ -138,10 +138,14 @@ class Cluster {
   /** Kills the first node, which is the master unless it was needlessly replaced. */
   async failOver(): Promise<void> {
     console.log("after killing the master:")
+    // An abandoned claim uses up an epoch, so the epoch may rise by more than one.
+    const countReigns = () => Fleet.metric(this.last, "shoal_cluster_reign_changes_total")
+    const before = await countReigns()
     this.kill(this.#first)
-    this.#epoch++
     await this.exercise("survivor")
-    await this.checkEpoch()
+    const changes = await countReigns() - before
+    console.log(`  ${changes} changes of master, expected 1`)
+    this.isSound &&= changes === 1
   }
 }
 

@@ -10,7 +10,7 @@ import * as Path from "node:path"
 import * as Tls from "node:tls"
 import * as ClusterKey from "../../../src/library/membership/ClusterKey.ts"
 import * as Keyring from "../../../src/library/membership/Keyring.ts"
-import { HandshakeFailed } from "../../../src/library/membership/Transport.ts"
+import { type DialOptions, HandshakeFailed } from "../../../src/library/membership/Transport.ts"
 import * as Tcp from "../../../src/library/os/Tcp.ts"
 import * as NodeCipher from "../../../src/node/NodeCipher.ts"
 import * as NodeTransport from "../../../src/node/NodeTransport.ts"
@@ -171,4 +171,31 @@ describe("Connections with a cluster key", () => {
     const reset = NodeTransport.openFailure(Object.assign(new Error("reset"), { code: "ECONNRESET" }))
     assert.isTrue(isHandshake(reset) && reset.reason === "closed")
   })
+})
+
+describe("A TLS handshake with a stalled peer", () => {
+  const dial = Effect.fnUntraced(
+    function*(options: DialOptions) {
+      const { tcp } = yield* node(1)
+      const { server, sockets } = yield* echo(tcp)
+      const { port } = yield* echo({
+        ...Tcp.plain,
+        createServer: () =>
+          Net.createServer({ pauseOnConnect: true }, (socket) => {
+            setTimeout(() => server.emit("connection", socket), 1500)
+          })
+      })
+      yield* Effect.addFinalizer(() => Effect.sync(() => sockets.forEach((socket) => socket.destroy())))
+      const socket = yield* NodeTransport.make(tcp).dial({ host: "127.0.0.1", port }, options)
+      return yield* Effect.isSuccess(socket.reader)
+    },
+    Effect.scoped,
+    Effect.provide(NodeCipher.layer)
+  )
+
+  it.live("outlasts the connection timeout only if it has a timeout of its own", () =>
+    Effect.gen(function*() {
+      const outcomes = yield* Effect.forEach([{}, { handshake: { timeoutMs: 20_000 } }], dial, { concurrency: 2 })
+      assert.deepStrictEqual(outcomes, [false, true])
+    }))
 })

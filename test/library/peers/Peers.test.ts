@@ -144,3 +144,49 @@ describe("A server that is still starting", () => {
     assert.deepStrictEqual(logs, [])
   })
 })
+
+describe("A peer that is slow to answer the hello", () => {
+  /** Returns the outcome of a `connect` after each pause, and the number of connections that the peer accepted. */
+  const connectAfter = (pauses: ReadonlyArray<number>, delays: ReadonlyArray<number>) => {
+    const world = new World({ seed: 1 })
+    const net = new SimNet(world, { latency: [1, 1] })
+    const server = { id: "b", bootId: 2, label: "", epoch: Effect.succeed(0) }
+    let accepted = 0
+    const serve = Effect.gen(function*() {
+      const listener = yield* (yield* Transport).listen(peer.rpc)
+      return yield* listener.run((socket) =>
+        Effect.gen(function*() {
+          const delay = delays[accepted++] ?? 0
+          yield* Peers.readHello((yield* socket.reader).pull)
+          yield* Effect.sleep(delay)
+          yield* (yield* socket.writer).write(Hello.toBytes(yield* Peers.ownHello(server, "control")))
+          return yield* Effect.never
+        }).pipe(Effect.scoped, Effect.ignore)
+      )
+    })
+    world.fork(Effect.scoped(Effect.provide(serve, net.layer(peer.rpc.host))))
+    const outcomes = Effect.flatMap(
+      Peers.Peers,
+      ({ connect }) =>
+        Effect.forEach(pauses, (pause) =>
+          Effect.scoped(connect(peer)).pipe(
+            Effect.match({ onSuccess: () => "connected", onFailure: ({ reason }) => reason }),
+            Effect.delay(pause)
+          ))
+    )
+    const client = Layer.provide(Peers.layer({ ...server, id: "a", bootId: 1 }), net.layer("10.0.0.1"))
+    const exit = world.join(world.fork(Effect.provide(outcomes, client)), 60_000)
+    return { outcomes: exit?._tag === "Success" ? exit.value : String(exit), accepted }
+  }
+
+  it("gets one handshake, however many callers give up on it", () => {
+    assert.deepStrictEqual(connectAfter([0, 0, 0], [5000]), {
+      outcomes: ["Timeout", "Timeout", "connected"],
+      accepted: 1
+    })
+  })
+
+  it("gets a new handshake after one has failed with no caller waiting", () => {
+    assert.deepStrictEqual(connectAfter([0, 15_000], [50_000]), { outcomes: ["Timeout", "connected"], accepted: 2 })
+  })
+})

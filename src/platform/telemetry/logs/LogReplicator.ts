@@ -11,7 +11,6 @@ import * as PeerClient from "../../../library/cluster/PeerClient.ts"
 import type * as ClusterView from "../../../library/cluster/state/ClusterView.ts"
 import * as Rendezvous from "../../../library/cluster/state/Rendezvous.ts"
 import * as Store from "../../../library/cluster/Store.ts"
-import { monotonicTime } from "../../../library/membership/Alarm.ts"
 import { isActive } from "../../../library/swim/Member.ts"
 import * as Journal from "./Journal.ts"
 import * as Line from "./Line.ts"
@@ -20,10 +19,9 @@ import { LogStore } from "./LogStore.ts"
 
 const copies = 2
 const batchInterval = "1 second"
-/** After this long without lines, sending needs new connections. A change of master or members makes every node log a
- * line, so a large cluster spreads those handshakes over several seconds. */
-const coldMs = 45_000
-const [unspreadMembers, spreadMsPerMember, maxSpreadMs] = [16, 100, 10_000]
+/** Every node logs each change of master or members. A large cluster spreads the copies of such routine lines over
+ * some time, so that they add little to the load of a failover. */
+const [unspreadMembers, spreadMsPerMember, maxSpreadMs] = [16, 300, 30_000]
 /** Saves can be infrequent, because peers already hold the latest lines. */
 const saveEvery = "30 seconds"
 const sendTimeout = "2 seconds"
@@ -92,17 +90,25 @@ export const make = Effect.gen(function*() {
     saved = next
   }, (saving) => Effect.ignore(saving))
 
+  /** Waits until a line that the peers lack is an error, or comes from a function. */
+  const untilUrgent = Effect.gen(function*() {
+    for (let cursor = kept;;) {
+      yield* logStore.grown(cursor)
+      const { lines, next } = logStore.since(cursor, limits)
+      if (lines.some((line) => line.function !== undefined || line.level === "error")) return
+      cursor = next
+    }
+  })
+
   /** Sends pending lines, then waits for more lines or for a membership change. After a membership change, the lines
    * may need to be sent to different peers. */
   const sending = Effect.gen(function*() {
     const view = yield* cluster.view
     yield* sendAll(view)
     const changed = Stream.runHead(Stream.filter(cluster.views, (now) => now !== view))
-    const since = yield* monotonicTime
     yield* Effect.raceFirst(logStore.grown(kept), changed)
     const spreadMs = Math.min(maxSpreadMs, spreadMsPerMember * (view.members.length - unspreadMembers))
-    const isCold = (yield* monotonicTime) - since > coldMs
-    if (isCold && spreadMs > 0) yield* Effect.sleep(yield* Random.nextIntBetween(0, spreadMs))
+    if (spreadMs > 0) yield* Effect.timeoutOption(untilUrgent, yield* Random.nextIntBetween(0, spreadMs))
     yield* Effect.sleep(batchInterval)
   })
   const replicator: LogReplicator = {
