@@ -1,13 +1,13 @@
 /** Runs real node processes on loopback for tests and benchmarks, using only the CLI and HTTP API. Stops only the
  * PIDs it started. Nodes run without root's privileges, as they do for users. */
 import { type ChildProcess, spawn } from "node:child_process"
-import { readFileSync } from "node:fs"
 import { mkdtemp, rm } from "node:fs/promises"
 import * as Http from "node:http"
 import * as Os from "node:os"
 import * as Path from "node:path"
 import * as Directory from "../../src/library/os/Directory.ts"
 import { bundled } from "../tools/Command.ts"
+import * as Isolation from "../tools/Isolation.ts"
 import * as Privileges from "../tools/Privileges.ts"
 import { hangTimeoutMs, waitUntil } from "../tools/Waiting.ts"
 
@@ -15,11 +15,6 @@ export { waitUntil }
 
 /** Node's default compile cache, shared even though each cluster has its own temporary directory. */
 const compiled = Path.join(Os.tmpdir(), "node-compile-cache")
-
-/** With SHOAL_TEST_ISOLATION=1, every node isolates its functions. */
-const isolation = process.env["SHOAL_TEST_ISOLATION"] === "1"
-  ? { SHOAL_ISOLATION: "required", SHOAL_KEY: Buffer.alloc(32, 9).toString("base64"), SHOAL_ADMIN_AUTH: "required" }
-  : undefined
 
 /** A stall on a busy machine must not replace the master of a test that is about something else. Benchmarks, and tests
  * that pass `realFailover`, use the default. */
@@ -86,9 +81,8 @@ export class Node {
       readonly timeoutMs?: number
     } = {}
   ): Promise<Answer> {
-    const token = isolation && path.startsWith("/system/") &&
-      readFileSync(Path.join(this.dataDir, "admin-token"), "utf8")
-    const headers = { ...token && { authorization: `Bearer ${token.trim()}` }, ...this.headers, ...options.headers }
+    const token = path.startsWith("/system/") ? Isolation.headersFor(this.dataDir) : {}
+    const headers = { ...token, ...this.headers, ...options.headers }
     return request(`${this.http}${path}`, { ...options, headers, agent: this.agent })
   }
 
@@ -258,7 +252,7 @@ export class LocalCluster {
       env: {
         NODE_COMPILE_CACHE: compiled,
         SHOAL_LINGER: "1s", // Most tests have no load balancer to wait for.
-        ...isolation,
+        ...Isolation.env,
         ...this.options.realFailover !== true && patience,
         ...process.env,
         ...home !== undefined && { HOME: home },

@@ -4,6 +4,7 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
+import * as Isolation from "../../tools/Isolation.ts"
 import type { Target } from "./Client.ts"
 import * as ProcessTree from "./ProcessTree.ts"
 
@@ -43,10 +44,10 @@ const until = async (target: Target, child: ChildProcess): Promise<void> => {
   }
 }
 
-const deploy = async (port: number): Promise<void> => {
+const deploy = async (folder: string, port: number): Promise<void> => {
   const response = await fetch(`http://127.0.0.1:${port}/system/functions`, {
     method: "POST",
-    headers: { "content-type": "application/json" },
+    headers: { "content-type": "application/json", ...Isolation.headersFor(Path.join(folder, "data")) },
     body: JSON.stringify({ service: "hello", bundle: Fs.readFileSync(functionFile).toString("base64") })
   })
   if (response.status !== 200) throw new Error(`the function was not deployed: ${await response.text()}`)
@@ -71,7 +72,7 @@ export const start = async ({ main, name }: Contestant, folder: string, port: nu
   const home = Path.join(folder, "home")
   const isFirst = !Fs.existsSync(home)
   Fs.mkdirSync(home, { recursive: true })
-  const env = { PATH: process.env["PATH"], HOME: home, TMPDIR: home, NODE_ENV: "production" }
+  const env = { PATH: process.env["PATH"], HOME: home, TMPDIR: home, NODE_ENV: "production", ...Isolation.env }
   const began = performance.now()
   const child = spawn(
     process.execPath,
@@ -102,7 +103,7 @@ export const start = async ({ main, name }: Contestant, folder: string, port: nu
   try {
     if (main !== undefined && isFirst) {
       await until({ port, path: "/readyz" }, child)
-      await deploy(port)
+      await deploy(folder, port)
     }
     await until(target, child)
     return { ...target, name, pid, startMs: performance.now() - began, stop, leave }

@@ -11,6 +11,7 @@ import * as Path from "node:path"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 import { parseArgs } from "node:util"
+import * as Isolation from "../../tools/Isolation.ts"
 import * as Builds from "../Builds.ts"
 import { machine, median } from "../Row.ts"
 import * as Client from "./Client.ts"
@@ -126,7 +127,8 @@ const freePort = (): Promise<number> =>
 
 const contestants = (folder: string): ReadonlyArray<Contestant.Contestant> => {
   const found: Array<Contestant.Contestant> = [{ name: "node:http", main: undefined }]
-  if (Fs.existsSync(release)) {
+  if (Isolation.env !== undefined) note("skipping release 0.1.0: it has no isolation")
+  else if (Fs.existsSync(release)) {
     execFileSync("tar", ["xzf", release, "-C", folder])
     found.push({ name: "0.1.0", main: Path.join(folder, "package/cli/main.js") })
   } else note("skipping release 0.1.0: not found")

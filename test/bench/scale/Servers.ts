@@ -6,6 +6,7 @@ import * as Path from "node:path"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 import type * as Manifest from "../../../src/platform/functions/Manifest.ts"
+import * as Isolation from "../../tools/Isolation.ts"
 import * as Builds from "../Builds.ts"
 import * as ProcessTree from "../functions/ProcessTree.ts"
 
@@ -47,7 +48,7 @@ export class Servers implements Disposable {
     const bundle = Fs.readFileSync(Path.join(import.meta.dirname, "work.js")).toString("base64")
     const response = await fetch(`http://127.0.0.1:${this.ports[0]}/system/functions`, {
       method: "POST",
-      headers: { "content-type": "application/json" },
+      headers: { "content-type": "application/json", ...Isolation.headersFor(Path.join(this.#folder, "0")) },
       body: JSON.stringify({ service, bundle, limits: { idleMs: 5000, ...limits } })
     })
     if (!response.ok) throw new Error(`the deploy failed: ${await response.text()}`)
@@ -57,7 +58,7 @@ export class Servers implements Disposable {
 
   async #spawn(port: number, [command = "", ...args]: ReadonlyArray<string>): Promise<void> {
     const env = { PATH: process.env["PATH"], HOME: this.#folder, TMPDIR: this.#folder, NODE_ENV: "production" }
-    const child = spawn(command, args, { env, stdio: ["ignore", "ignore", "inherit"] })
+    const child = spawn(command, args, { env: { ...env, ...Isolation.env }, stdio: ["ignore", "ignore", "inherit"] })
     if (child.pid !== undefined) this.#pids.push(child.pid)
     this.ports.push(port)
     const deadline = performance.now() + 60_000
