@@ -97,7 +97,8 @@ const settings = async (): Promise<void> => {
     await refused("machine set --keep-alive 70s", /m3 is down/)
     await refused("machine add admin@10.0.0.1 --keep-alive 70s", /m3 is down/)
     assert.deepEqual(await processes(), before)
-    assert.match(await shoal("machine set --keep-alive 70s --force"), /restart m3\nrestart m1\nrestart m2/)
+    const output = await shoal("machine set --keep-alive 70s --force")
+    assert.deepEqual(output.match(/^restart .*/gm), ["restart m3", "restart m1", "restart m2"])
     await assertSetting(all, "keep-alive", "70s")
   })
 }
@@ -136,7 +137,10 @@ const upgrade = async (): Promise<void> => {
       assert.match(await shoal("status --node m4 --json", teammate), /"self": "m4"/)
       assert.deepEqual((await shoal("machine list", teammate)).match(/^m\d/gm), ["m2", "m3", "m4"])
     }))
-  assert.match(await healthy(), /warn +isolation[^]*no checks failed on m2, m3, m4, with 1 warning\n/)
+  assert.match(
+    await healthy(),
+    /warn +isolation[^]*warn +backups[^]*warn +alerts[^]*no checks failed on m2, m3, m4, with 3 warnings\n/
+  )
 }
 
 const single = async (): Promise<void> => {
