@@ -17,6 +17,8 @@ interface Lease {
   readonly until: number
   /** Set during the grace period. */
   readonly last?: true
+  /** Set once the holder has shown that it is starting the version itself. */
+  readonly isRenewed?: true
 }
 
 export type Leases = Map<string, Lease>
@@ -56,12 +58,12 @@ export const acquire = (
 }
 
 /** Renews a lease and returns whether that succeeded. Even if the renewal fails, the holder continues to start the
- * version. */
+ * version. A lease that was never renewed can be taken over, because its holder may have passed the start on. */
 export const renew = (self: Leases, version: string, holder: Run, now: number, duration = ttl): boolean => {
   const lease = self.get(version)
-  if (lease !== undefined && lease.until > now && !sameRun(lease.holder, holder)) return false
+  if (lease?.isRenewed === true && lease.until > now && !sameRun(lease.holder, holder)) return false
   if (lease === undefined && self.size >= maxLeases) return false
-  self.set(version, { holder, until: now + duration })
+  self.set(version, { holder, until: now + duration, isRenewed: true })
   return true
 }
 

@@ -40,7 +40,8 @@ export class RouteLookup {
         if (each.dispatchState.entry) this.#lifecycle.step(each, { _tag: "Located", lease: response })
         else this.#lifecycle.step(each, DispatchState.begin(this.#lifecycle.draining))
       }
-      this.#releaseUnused(pool, response)
+      // A peer that was asked to start the version takes the lease over. Until then, it keeps other nodes waiting.
+      if (!waiting.some(({ dispatchState }) => dispatchState.isOverflow)) this.#releaseUnused(pool, response)
     })
   }
 

@@ -23,7 +23,14 @@ describe("Leases", () => {
     assert.strictEqual(Leases.acquire(leases, "f", b, 700, alive)._tag, "Wait")
     assert.strictEqual(Leases.acquire(leases, "f", b, 799, alive)._tag, "Wait")
     assert.strictEqual(Leases.acquire(leases, "f", b, 800, alive)._tag, "Granted")
-    assert.isFalse(Leases.renew(leases, "f", a, 810))
+  })
+
+  it("passes a lease to the first node that renews it", () => {
+    const leases = Leases.make()
+    Leases.acquire(leases, "f", a, 0, alive)
+    assert.isTrue(Leases.renew(leases, "f", b, 100))
+    assert.isFalse(Leases.renew(leases, "f", a, 110))
+    assert.deepStrictEqual(Leases.acquire(leases, "f", a, 399, alive), { _tag: "Wait", holder: b })
   })
 
   it("skips the grace period for a long-expired lease", () => {
