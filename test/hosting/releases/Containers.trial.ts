@@ -17,7 +17,8 @@ describe("a cluster in containers that finds a newer release", () => {
     await using machine = await Machine.start(folder)
     await using podman = await Podman.start(folder)
     const images = await Images.build(podman, machine)
-    await images.push("first", "registry.example/team/shoal:0.4.0")
+    const nodes = Trial.documented("operations/upgrade-drivers.md", "docker run")
+    await images.push("first", /registry\.example\/team\/shoal:\S+/.exec(nodes)?.[0] ?? "")
 
     const engine = ["--root", Path.join(folder, "engine"), "--runroot", "/run/engine", "--runtime", "runc"]
     const options = [...engine, "--network-config-dir", Path.join(folder, "networks")]
@@ -32,7 +33,6 @@ exec podman ${options.join(" ")} "$@"
       machine.run("sh", "-euc", `PATH='${folder}':$PATH; export SHOAL_KEY='${key}'; ${commands}`)
     // Match Docker's socket permissions.
     await waitUntil("the engine", () => sh("chmod 660 /run/docker.sock && docker version"))
-    const nodes = Trial.documented("operations/upgrade-drivers.md", "docker run")
     await sh(nodes.replace("--env SHOAL_KEY", `--env SHOAL_KEY ${Trial.quick.replace(/\S+/g, "--env $&")}`))
     // Use the engine's DNS server, as a container on this network would.
     const names = (await sh("docker exec shoal-1 cat /etc/resolv.conf")).match(/^nameserver .*$/m)?.[0] ?? ""
