@@ -17,10 +17,11 @@ const answer = /JSON\.stringify\(\{status:(\w+),headers:(\w+)\}\)/g
 export const named = (name: string): Changes => [
   [answer, `JSON.stringify({status:$1,headers:[...$2,["x-release","${name}"]]})`]
 ]
-/** Makes 20% of calls fail. */
-export const failing: Changes = [
-  [answer, "JSON.stringify({status:(globalThis.calls=(globalThis.calls??0)+1)%5===0?500:$1,headers:$2})"]
-]
+/** Makes 20% of calls fail. Serialized heads are cached, so this changes the function that looks them up. */
+export const failing: Changes = [[
+  /\bheadOf=(\w+)=>\{(?=let\{headers:\w+,status:\w+\}=\1;)/g,
+  "$&if((globalThis.calls=(globalThis.calls??0)+1)%5===0)return JSON.stringify({status:500,headers:[]});"
+]]
 export const broken: Changes = [[/^const fail = /m, "throw new Error(\"this release is broken\")\nconst fail = "]]
 /** Crashes at startup once `file` exists. */
 export const brokenBy = (file: string): Changes => [[
