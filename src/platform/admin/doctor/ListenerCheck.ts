@@ -104,6 +104,8 @@ const describe = (verdict: Verdict, group: ReadonlyArray<{ visit: Visit; error: 
 export const make = Effect.gen(function*() {
   const [store, { public: plain, publicTls: tls }] = [yield* Store, yield* Listeners]
   const listeners = [plain && { ...plain, isSecure: false }, tls && { ...tls, isSecure: true }].filter((_) => !!_)
+    // A node that will inherit its sockets knows only the configured ports, and port 0 cannot be requested.
+    .filter(({ port }) => port !== 0)
   let turn = 0
   /** Domains that failed are requested again until they answer. */
   let failing: ReadonlyArray<string> = []
