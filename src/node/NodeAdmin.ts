@@ -32,7 +32,7 @@ import * as NodeDoctor from "./NodeDoctor.ts"
 
 export interface Options extends Required<Pick<Admin.Options, "leave" | "reigns" | "rollouts" | "upgrades">> {
   readonly https?: Certificates.Options
-  readonly listeners?: DomainUrls.Listeners
+  readonly listeners?: () => DomainUrls.Listeners
   readonly requiresToken?: boolean | undefined
 }
 
@@ -55,7 +55,7 @@ export type Services =
 const loadOffsite = Effect.promise(() => import("./offsite/OffsiteRunner.ts"))
 
 export const make = Effect.fnUntraced(function*(
-  { https = {}, listeners = {}, requiresToken, ...options }: Options
+  { https = {}, listeners = () => ({}), requiresToken, ...options }: Options
 ): Effect.fn.Return<AdminHandler["Service"], never, Services> {
   const [jobs, keys, membership] = [yield* JobStore, yield* Keys, yield* Membership]
   const { certificates, secrets, tokens } = yield* NodeDoctor.services(https)
@@ -71,7 +71,7 @@ export const make = Effect.fnUntraced(function*(
     secrets,
     tokens,
     certificates,
-    urls: (domains) => Effect.map(certificates.list, (all) => DomainUrls.of(domains, listeners, all)),
+    urls: (domains) => Effect.map(certificates.list, (all) => DomainUrls.of(domains, listeners(), all)),
     sealed: yield* Effect.provide(
       SealedBackup.make([SealedBackup.secrets, ...CertificateBackup.sections]),
       NodeCipher.layer

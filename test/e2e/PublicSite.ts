@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as TestCertificates from "../platform/certificates/TestCertificates.ts"
-import { LocalCluster, shoal, type StartOptions, waitUntil } from "./LocalCluster.ts"
+import { LocalCluster, request, shoal, type StartOptions, waitUntil } from "./LocalCluster.ts"
 
 export const host = "shop.test"
 
@@ -30,10 +30,15 @@ export const start = async (source: string, { args = [], ...options }: StartOpti
     Fs.writeFileSync(files.key, key)
     await run(["cert", "add", files.chain, files.key, "--server", node.http], env)
     const body = JSON.stringify({ service: "shop", bundle: Buffer.from(source).toString("base64"), domains: [host] })
-    const deployed = await node.call("/system/functions", { method: "POST", body })
-    if (deployed.status !== 200) throw new Error(deployed.body)
+    const deploy = async () => {
+      const deployed = await request(`${node.http}/system/functions`, { method: "POST", headers, body })
+      if (deployed.status !== 200) throw new Error(deployed.body)
+      return JSON.parse(deployed.body)
+    }
+    await deploy()
     const portOf = (address: string): number => Number(address.split(":")[1])
-    return { cluster, node, headers, chain, files, port: portOf(ready.public), tlsPort: portOf(ready.publicTls) }
+    const ports = { port: portOf(ready.public), tlsPort: portOf(ready.publicTls) }
+    return { cluster, node, headers, chain, files, deploy, ...ports }
   } catch (error) {
     await cluster.stop()
     throw error

@@ -82,5 +82,6 @@ describe("the public listeners", () => {
       await Promise.all(clients.map(({ done }) => done))
     }
     expect(losses).toEqual([])
+    expect((await site.deploy()).urls).toEqual([`https://${host}:${site.tlsPort}/`])
   })
 })

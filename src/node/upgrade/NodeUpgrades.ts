@@ -181,8 +181,8 @@ const infrastructure = (
   const { infrastructure: kind = isWatched ? "in-place" : "processes" } = config.releases
   const sockets = () => ({
     http: gateway.served().descriptor,
-    public: gateway.publicListeners.public?.descriptor,
-    publicTls: gateway.publicListeners.publicTls?.descriptor
+    public: gateway.publicListeners().public?.descriptor,
+    publicTls: gateway.publicListeners().publicTls?.descriptor
   })
   const own = { config, home, gossip, sockets }
   return kind === "in-place"

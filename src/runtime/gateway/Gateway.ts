@@ -114,7 +114,8 @@ export interface Options {
 export interface Gateway {
   /** The bound addresses, including any ports that the OS assigned. */
   readonly addresses: { readonly http: Address; readonly data: Address }
-  readonly publicListeners: Public
+  /** Returns the public listeners. An inherited socket has its configured address until `takeAddress`. */
+  readonly publicListeners: () => Public
   /** Returns the listener that clients connect to. After `takeAddress`, this is the shared socket. Except on Windows,
    * the listener's file descriptor can be passed to a child process. */
   readonly served: () => Listener
@@ -429,7 +430,7 @@ const startServing = (parts: Parts, { bound, data, http, publicListeners }: Open
   let closed: Promise<void> | undefined
   return {
     addresses: { http: { host: http.host, port: http.port }, data: { host: data.host, port: data.port } },
-    publicListeners,
+    publicListeners: () => publicListeners,
     served: () => served,
     takeAddress: async (descriptor) => serve(await listeners.take(descriptor)),
     yieldAddress: () => listeners.yield(),

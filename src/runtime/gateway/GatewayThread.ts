@@ -85,14 +85,16 @@ export class GatewayThread {
     const opened = await thread.ask("open", { ...settings, keys: ring && KeyringMirror.of(ring) })
     if (opened === undefined || "error" in opened) throw new Error(opened?.error ?? this.#cause)
     const drained = Promise.withResolvers<void>()
-    let { served } = opened
+    let sockets = opened
     return {
-      ...opened,
-      served: () => served,
+      addresses: opened.addresses,
+      publicListeners: () => sockets.publicListeners,
+      served: () => sockets.served,
       takeAddress: async (descriptor) => {
         const taken = await thread.ask("takeAddress", { descriptor }) ?? { error: "the gateway thread has exited" }
         if ("error" in taken) throw new Error(taken.error)
-        return served = taken
+        sockets = taken
+        return taken.served
       },
       yieldAddress: () => thread.notify("yieldAddress", undefined),
       drain: (lingerMs = 0) => {

@@ -19,7 +19,7 @@ import * as ExecutorPool from "../executor/pool/ExecutorPool.ts"
 import { SocketDirectoryError } from "../executor/pool/SocketDirectory.ts"
 import type { Sandboxes } from "../executor/sandbox/Sandboxes.ts"
 import * as Gateway from "./Gateway.ts"
-import { type Listener, ListenError } from "./http/Listeners.ts"
+import { type Listener, ListenError, type Public } from "./http/Listeners.ts"
 import { type KeyCopy, KeyringMirror } from "./KeyringMirror.ts"
 import type { Log } from "./Log.ts"
 import type { Telemetry } from "./metrics/Telemetry.ts"
@@ -39,7 +39,17 @@ export interface Settings extends Pick<Gateway.Options, "http" | "public" | "dat
   readonly telemetry?: Otel.Settings | undefined
 }
 
-type Opened = Pick<Gateway.Gateway, "addresses" | "publicListeners"> & { readonly served: Listener }
+interface Sockets {
+  readonly addresses: Gateway.Gateway["addresses"]
+  readonly publicListeners: Public
+  readonly served: Listener
+}
+
+const socketsOf = ({ addresses, publicListeners, served }: Gateway.Gateway): Sockets => ({
+  addresses,
+  publicListeners: publicListeners(),
+  served: served()
+})
 
 /** The methods that manage the thread. `link` carries the messages of `LinkApi`, which keeps the two in order. */
 export interface ThreadApi {
@@ -47,11 +57,11 @@ export interface ThreadApi {
   readonly prepare: Notification
   /** Makes the executor run every function in a sandbox. It must precede `open`. */
   readonly isolate: Request<Isolation, true | Link.Failure>
-  readonly open: Request<Settings, Opened | Link.Failure>
+  readonly open: Request<Settings, Sockets | Link.Failure>
   readonly keys: Notification<ReadonlyArray<KeyCopy>>
   readonly link: Notification<Message>
   readonly drain: Request<{ readonly lingerMs: number }, true>
-  readonly takeAddress: Request<{ readonly descriptor: number }, Listener | Link.Failure>
+  readonly takeAddress: Request<{ readonly descriptor: number }, Sockets | Link.Failure>
   readonly yieldAddress: Notification
   readonly close: Notification
 }
@@ -96,8 +106,11 @@ class ThreadServer {
     keys: (keys) => this.#keys?.update(keys),
     link: this.#link.receive,
     drain: ({ lingerMs }, reply) => void Promise.resolve(this.#gateway?.drain(lingerMs)).then(() => reply.end(true)),
-    takeAddress: ({ descriptor }, { end }) =>
-      void this.#gateway?.takeAddress(descriptor).then(end, (error: Error) => end({ error: error.message })),
+    takeAddress: ({ descriptor }, { end }) => {
+      const gateway = this.#gateway
+      void gateway?.takeAddress(descriptor)
+        .then(() => end(socketsOf(gateway)), (error: Error) => end({ error: error.message }))
+    },
     yieldAddress: () => this.#gateway?.yieldAddress(),
     close: () => void this.#close()
   }
@@ -131,7 +144,7 @@ class ThreadServer {
 
   async #open(
     { clients, data, developmentKeys, http, keys, self, spares, telemetry, ...rest }: Settings
-  ): Promise<Opened | Link.Failure> {
+  ): Promise<Sockets | Link.Failure> {
     const ring = keys === undefined ? undefined : new KeyringMirror(keys)
     this.#keys = ring
     try {
@@ -155,8 +168,7 @@ class ThreadServer {
           ? Tcp.plain
           : Tcp.secured({ ring, onRefused: (refused) => this.#parent.notify("refused", refused) })
       })
-      const { addresses, publicListeners } = this.#gateway
-      return { addresses, publicListeners, served: this.#gateway.served() }
+      return socketsOf(this.#gateway)
     } catch (error) {
       // Unexpected errors crash the thread, and the main thread reports them.
       if (!(error instanceof ListenError || error instanceof SocketDirectoryError)) throw error

@@ -102,10 +102,13 @@ const describe = (verdict: Verdict, group: ReadonlyArray<{ visit: Visit; error: 
 }
 
 export const make = Effect.gen(function*() {
-  const [store, { public: plain, publicTls: tls }] = [yield* Store, yield* Listeners]
-  const listeners = [plain && { ...plain, isSecure: false }, tls && { ...tls, isSecure: true }].filter((_) => !!_)
-    // A node that will inherit its sockets knows only the configured ports, and port 0 cannot be requested.
-    .filter(({ port }) => port !== 0)
+  const [store, bound] = [yield* Store, yield* Listeners]
+  /** An inherited socket can have port 0 until this node takes it over. Its previous owner checks it until then. */
+  const listeners = () => {
+    const { public: plain, publicTls: tls } = bound()
+    return [plain && { ...plain, isSecure: false }, tls && { ...tls, isSecure: true }]
+      .filter((_) => _ !== undefined).filter(({ port }) => port !== 0)
+  }
   let turn = 0
   /** Domains that failed are requested again until they answer. */
   let failing: ReadonlyArray<string> = []
@@ -113,7 +116,7 @@ export const make = Effect.gen(function*() {
   const plan = Effect.fnUntraced(function*({ addresses, isThorough }: Options) {
     const { certificates, wanted } = yield* Inventory.read(undefined)
     turn++
-    return listeners.flatMap(({ host, isSecure, port }) => {
+    return listeners().flatMap(({ host, isSecure, port }) => {
       const all = [...wanted].filter((domain) => !isSecure || HostName.lookup(certificates, domain) !== undefined)
       const next = isThorough ? all : all.slice(turn % all.length).slice(0, 1)
       return Arr.dedupe([...failing.filter((domain) => all.includes(domain)), ...next]).slice(0, maxHosts)
@@ -127,14 +130,14 @@ export const make = Effect.gen(function*() {
   )
 
   return Effect.fnUntraced(function*(options: Options) {
-    const visits = listeners.length === 0 ? [] : yield* plan(options)
+    const visits = listeners().length === 0 ? [] : yield* plan(options)
     if (visits.length === 0) return { problems: [], outcomes: [] } satisfies Result
     const [seen, reached] = [yield* askOthers(visits, options.witnesses), yield* readReached]
     const [doubtful, answered] = [
       visits.filter((_) => seen.get(_) !== null),
       visits.filter((_) => seen.get(_) === null)
     ]
-    const isBound = ({ address }: Visit) => listeners.some(({ host }) => host === address)
+    const isBound = ({ address }: Visit) => listeners().some(({ host }) => host === address)
     const own = yield* requestAll(doubtful.map((_) => isBound(_) ? _ : { ..._, address: "127.0.0.1" }))
     const faults = doubtful.flatMap((visit, at): ReadonlyArray<{ visit: Visit; verdict: Verdict; error: string }> => {
       const [here, there] = [own[at], seen.get(visit)]

@@ -27,10 +27,10 @@ export const Settings = Context.Reference<Readonly<Record<string, string>>>("sho
 
 type Listener = { readonly host: string; readonly port: number } | undefined
 
-/** This node's public listeners, with the ports that they are bound to. */
-export const Listeners = Context.Reference<{ readonly public?: Listener; readonly publicTls?: Listener }>(
+/** Returns this node's public listeners, with the ports that they are bound to. */
+export const Listeners = Context.Reference<() => { readonly public?: Listener; readonly publicTls?: Listener }>(
   "shoal/admin/doctor/Listeners",
-  { defaultValue: () => ({}) }
+  { defaultValue: () => () => ({}) }
 )
 
 /** A request for a domain at one address of a public listener. */

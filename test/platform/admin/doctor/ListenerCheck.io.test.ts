@@ -32,7 +32,7 @@ const setUp = Effect.gen(function*() {
       })).pipe(
         Effect.map(({ problems }) => problems.map(({ isWarning }) => isWarning ? "warning" : "failure").join()),
         Effect.provideService(Store.Store, Store.makeMemory(files)),
-        Effect.provideService(Listeners, listeners),
+        Effect.provideService(Listeners, () => listeners),
         Effect.provide(catalog)
       )
   return { server, examine }

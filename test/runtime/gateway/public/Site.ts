@@ -75,7 +75,7 @@ export const start = async (
     control.push()
   }
   if (options.isReady !== false) sync()
-  const [port, tlsPort] = [gateway.publicListeners.public?.port ?? 0, gateway.publicListeners.publicTls?.port ?? 0]
+  const [port, tlsPort] = [gateway.publicListeners().public?.port ?? 0, gateway.publicListeners().publicTls?.port ?? 0]
   const agents = { http: new Http.Agent({ keepAlive: true }), https: new Https.Agent({ keepAlive: true, ca: cert }) }
   const connect = (servername: string, ALPNProtocols = ["h2", "http/1.1"]): Tls.TLSSocket =>
     Tls.connect({ host: "127.0.0.1", port: tlsPort, servername, ca: cert, ALPNProtocols })
