@@ -19,8 +19,7 @@ import { LogStore } from "./LogStore.ts"
 
 const copies = 2
 const batchInterval = "1 second"
-/** Every node logs each change of master or members. A large cluster spreads the copies of such routine lines over
- * some time, so that they add little to the load of a failover. */
+/** A large cluster spreads the copies of shared lines over time, so that they add little to the load of a failover. */
 const [unspreadMembers, spreadMsPerMember, maxSpreadMs] = [16, 300, 30_000]
 /** Saves can be infrequent, because peers already hold the latest lines. */
 const saveEvery = "30 seconds"
@@ -28,6 +27,10 @@ const sendTimeout = "2 seconds"
 const limits: Line.Limits = { most: Journal.maxLines, size: 512 * 1024 }
 const savedLimits: Line.Limits = { most: 5000, size: 1024 * 1024 }
 const path = "logs/recent"
+
+/** Whether a line reports a change of master or members. Every node logs these, so a crash cannot lose the event. */
+const isShared = ({ fields = {}, level }: Line.Line): boolean =>
+  level !== "error" && ("master" in fields || "incarnation" in fields)
 
 const Saved = Schema.fromJsonString(Schema.Array(Line.Line))
 const encode = Schema.encodeEffect(Schema.fromJsonString(Schema.Unknown))
@@ -90,12 +93,12 @@ export const make = Effect.gen(function*() {
     saved = next
   }, (saving) => Effect.ignore(saving))
 
-  /** Waits until a line that the peers lack is an error, or comes from a function. */
+  /** Waits until the peers lack a line that only this node has. */
   const untilUrgent = Effect.gen(function*() {
     for (let cursor = kept;;) {
       yield* logStore.grown(cursor)
       const { lines, next } = logStore.since(cursor, limits)
-      if (lines.some((line) => line.function !== undefined || line.level === "error")) return
+      if (!lines.every(isShared)) return
       cursor = next
     }
   })

@@ -32,16 +32,20 @@ const secondsUntilCopied = Effect.fnUntraced(function*(size: number, lines: Read
 const tenNodes = (size: number, lines: ReadonlyArray<Partial<Line.Draft>>) =>
   Random.withSeed(Effect.replicateEffect(secondsUntilCopied(size, lines), 10), "logs")
 
+const suspected = { text: "member suspected", fields: { member: "n1", incarnation: "1" } }
+const elected = { text: "accepted a new master or epoch", fields: { master: "n2" } }
+
 describe("LogReplicator", () => {
-  it.effect("spreads the copies of routine lines only in a large cluster", () =>
+  it.effect("spreads the copies of lines that every node logs only in a large cluster", () =>
     Effect.gen(function*() {
-      assert.isAtMost(Math.max(...yield* tenNodes(10, [{}])), 1.5)
-      assert.closeTo(Math.max(...yield* tenNodes(100, [{}])), 20, 7)
+      assert.isAtMost(Math.max(...yield* tenNodes(10, [suspected, elected])), 1.5)
+      assert.closeTo(Math.max(...yield* tenNodes(100, [suspected, elected])), 20, 7)
     }))
 
-  it.effect("does not delay an error or a function's line", () =>
+  it.effect("does not delay any other line", () =>
     Effect.gen(function*() {
-      assert.isAtMost(Math.max(...yield* tenNodes(100, [{}, { level: "error" }])), 2)
-      assert.isAtMost(Math.max(...yield* tenNodes(100, [{}, { function: "shop" }])), 2)
+      for (const line of [{}, { level: "info" }, { ...suspected, level: "error" }, { function: "shop" }] as const) {
+        assert.isAtMost(Math.max(...yield* tenNodes(100, [suspected, line])), 2)
+      }
     }))
 })
