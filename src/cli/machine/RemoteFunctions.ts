@@ -3,8 +3,8 @@
 /* oxlint-disable effecttsgo/global-timers, effecttsgo/new-promise */
 import type Process from "node:process"
 import type { Endpoint } from "../../platform/config/Endpoint.ts"
+import { quote } from "../../platform/functions/Scripts.ts"
 import { configFile } from "../service/SystemdUnits.ts"
-import { quote } from "./SshText.ts"
 
 type RemoteFunction<Input> = (input: Input, process: typeof Process) => void
 

@@ -1,7 +1,7 @@
 /** The shell scripts that `shoal machine` runs as root on a machine. Each one can be repeated after an interruption.
  * PURE. */
+import { quote } from "../../platform/functions/Scripts.ts"
 import { configFile, keyFile, service } from "../service/SystemdUnits.ts"
-import { quote } from "./SshText.ts"
 
 export const root = "/opt/shoal"
 /** The release source that `shoal machine upgrade` sets up. */

@@ -11,9 +11,6 @@ export const isDestination = (text: string): boolean =>
   /^(?:(?:\w[\w.-]*@)?(?:\w[\w.-]*|[\da-f]*:[\da-f]*:[\da-f:.]+)|ssh:\/\/(?:\w[\w.-]*@)?(?:\w[\w.-]*|\[[\da-f:.]+\])(?::\d{1,5})?)$/i
     .test(text)
 
-/** Quotes a word for `sh`. */
-export const quote = (word: string): string => `'${word.replaceAll("'", `'\\''`)}'`
-
 /** Precedes the output of every command, because a login script may print text of its own. */
 export const marker = "shoal-output:"
 

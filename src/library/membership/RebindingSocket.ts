@@ -5,7 +5,7 @@
 import type { NonEmptyReadonlyArray } from "effect/Array"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
-import * as Random from "effect/Random"
+import * as Schedule from "effect/Schedule"
 import * as Scope from "effect/Scope"
 import type { Address } from "../swim/Member.ts"
 import {
@@ -17,8 +17,7 @@ import {
   type TransportError
 } from "./Transport.ts"
 
-const initialBackoffMs = 100
-const maxBackoffMs = 5000
+const backoff = Schedule.jittered(Schedule.min([Schedule.exponential("80 millis"), Schedule.spaced("4 seconds")]))
 
 export interface RebindingSocket extends Datagrams {
   /** How many times the socket has been reopened. */
@@ -40,13 +39,9 @@ export const open = Effect.fnUntraced(function*(
   const tryAgain = Effect.gen(function*() {
     inner = yield* Scope.fork(outer)
     const exit = yield* Effect.exit(Scope.provide(transport.datagrams(address), inner))
-    if (Exit.isFailure(exit)) {
-      yield* Scope.close(inner, exit)
-      return false
-    }
+    if (Exit.isFailure(exit)) return yield* Scope.close(inner, exit)
     socket = exit.value
     reopened++
-    return true
   })
   const reopen = Effect.fnUntraced(function*(error: TransportError) {
     const at = { address: formatAddress(address) }
@@ -54,10 +49,7 @@ export const open = Effect.fnUntraced(function*(
     droppedBefore += socket?.dropped() ?? 0
     socket = undefined
     yield* Scope.close(inner, Exit.void)
-    for (let pause = initialBackoffMs;; pause = Math.min(2 * pause, maxBackoffMs)) {
-      yield* Effect.sleep(pause * (0.5 + (yield* Random.next) / 2))
-      if (yield* tryAgain) break
-    }
+    yield* Effect.schedule(tryAgain, Schedule.while(backoff, () => socket === undefined))
     yield* Effect.annotateLogs(Effect.logInfo("reopened the datagram socket"), at)
   })
 

@@ -29,6 +29,7 @@ export const replacedTools: Words = ["cross-env", "nodemon", "ts-node", "ts-node
 export const maxDepth = 32
 const maxCommands = 1000
 
+/** Quotes a word for `sh`, if it needs quotes. */
 export const quote = (word: string): string =>
   /^[\w@%+:,./-][\w@%+:,./=-]*$/.test(word) && !/^\w+=/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`
 

@@ -7,6 +7,7 @@ import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Metric from "effect/Metric"
+import * as Schedule from "effect/Schedule"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import type * as Types from "effect/Types"
@@ -21,6 +22,7 @@ import type { TaskPeers } from "./TaskPeers.ts"
 import type { Copy, Restarted } from "./TaskStatus.ts"
 
 const pollMs = 250
+const turnPolling = Schedule.min([Schedule.exponential(pollMs), Schedule.spaced("1 second")])
 const maxBackoffMs = 30_000
 /** A copy that has run this long is healthy again, and its backoff is reset. */
 const healthyMs = 30_000
@@ -47,14 +49,11 @@ interface Slot {
   readonly fiber: Fiber.Fiber<never>
 }
 
-const awaitTurn = Effect.fnUntraced(function*({ gateway, peers }: Parts, { name, options }: Link.Version, copy: Copy) {
+const hasTurn = Effect.fnUntraced(function*({ gateway, peers }: Parts, { name, options }: Link.Version, copy: Copy) {
   const count = options?.processes?.[copy.process]?.count ?? 0
-  for (let pauseMs = pollMs;; pauseMs = Math.min(2 * pauseMs, 1000)) {
-    const remote = (yield* peers.others(name)).flatMap(({ status }) => status?.copies ?? [])
-    const others = [...remote, ...gateway.tasks.status(name).copies]
-    if (others.filter(({ process, state }) => process === copy.process && state !== "waiting").length < count) return
-    yield* Effect.sleep(pauseMs)
-  }
+  const remote = (yield* peers.others(name)).flatMap(({ status }) => status?.copies ?? [])
+  const others = [...remote, ...gateway.tasks.status(name).copies]
+  return others.filter(({ process, state }) => process === copy.process && state !== "waiting").length < count
 })
 
 /** Runs one copy until it is interrupted. */
@@ -69,7 +68,7 @@ const keep = Effect.fnUntraced(function*(parts: Parts, manifest: Link.Version, c
       return Metric.update(Metric.withAttributes(running, { function: name }), count)
     })
   yield* Effect.addFinalizer(() => Effect.andThen(enter("stopping"), Problems.resolve(key)))
-  yield* awaitTurn(parts, manifest, copy)
+  yield* Effect.repeat(hasTurn(parts, manifest, copy), { schedule: turnPolling, until: (isTurn) => isTurn })
   const command = options?.processes?.[process]?.command
   const request = { _tag: "Run", manifest, command, label: process, isStreamed: false } as const
   let failures = 0

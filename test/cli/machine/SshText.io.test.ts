@@ -1,12 +1,13 @@
 import { spawnSync } from "node:child_process"
 import { expect, it } from "vitest"
 import * as SshText from "../../../src/cli/machine/SshText.ts"
+import { quote } from "../../../src/platform/functions/Scripts.ts"
 
 const remote = (input: string) => spawnSync("sh", ["-c", SshText.scriptCommand(true)], { input, encoding: "utf8" })
 
 it("passes any text through a real shell unchanged, and leaves the rest of stdin to the script", () => {
   const text = `'"; echo no \\' $(echo no) \`echo no\` \n * %s é ''`
-  const { stdout } = remote(`${SshText.frame(`printf %s ${SshText.quote(text)}; cat`)}rest`)
+  const { stdout } = remote(`${SshText.frame(`printf %s ${quote(text)}; cat`)}rest`)
   expect(stdout).toBe(`${SshText.marker}${text}rest`)
 })
 
