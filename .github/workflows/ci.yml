@@ -48,9 +48,13 @@ jobs:
     if: github.event_name == 'schedule' || github.ref_type == 'tag' || inputs.level == 'extended'
     runs-on: ubuntu-24.04
     timeout-minutes: 360
+    strategy:
+      fail-fast: false
+      matrix:
+        stages: [extended, sweeps]
     steps:
       - uses: actions/checkout@v5
       - uses: mamba-org/setup-micromamba@v2
       - uses: ./.github/actions/ci
         with:
-          arguments: --extended
+          arguments: --extended ${{ matrix.stages }}

@@ -115,26 +115,37 @@ const regular: ReadonlyArray<Stage> = [
   }
 ]
 
-const largeHeap = ["--max-old-space-size=16000", "--max-semi-space-size=128"]
+const slow = (suite: Suite): Suite => ({ ...suite, timeoutMs: 3 * 3_600_000 })
 
 const extended: Stage = {
   name: "extended",
   lanes: 1,
   suites: [
-    ...[1, 2, 3].map((shard) => asRoot({ ...vitest("extended", `--shard=${shard}/3`), name: `extended-${shard}` })),
+    ...[1, 2, 3].map((shard) =>
+      asRoot(slow({ ...vitest("extended", `--shard=${shard}/3`), name: `extended-${shard}` }))
+    ),
     asRoot(vitest("hosting")),
     vitest("packages"),
     vitest("apps"),
     node("install-extended", "test/install/main.ts", "--extended"),
     asRoot(node("lifecycle-real", "test/lifecycle/main.ts", "--real")),
-    asRoot(node("lifecycle-mutants", "test/lifecycle/main.ts", "--mutant=all")),
-    // Every node stores every function, so one process cannot have both the most nodes and the most functions.
-    { ...node("fleet-nodes", ...largeHeap, "test/sim/fleet/LargeMain.ts", "1000", "100"), timeoutMs: 3 * 3_600_000 },
-    node("fleet-functions", ...largeHeap, "test/sim/fleet/LargeMain.ts", "100", "10000"),
     compatFirst("old-node"),
     compat("upgrade-0.2.0", "0.2.0", "upgrade/processes", "upgrade/in-place"),
     compat("upgrade-0.3.0", "0.3.0", "upgrade/processes", "upgrade/in-place"),
     compat("upgrade-0.4.0", "0.4.0", "upgrade")
+  ]
+}
+
+const largeHeap = ["--max-old-space-size=16000", "--max-semi-space-size=128"]
+
+const sweeps: Stage = {
+  name: "sweeps",
+  lanes: 1,
+  suites: [
+    asRoot(slow(node("lifecycle-mutants", "test/lifecycle/main.ts", "--mutant=all"))),
+    // Every node stores every function, so one process cannot have both the most nodes and the most functions.
+    slow(node("fleet-nodes", ...largeHeap, "test/sim/fleet/LargeMain.ts", "1000", "100")),
+    node("fleet-functions", ...largeHeap, "test/sim/fleet/LargeMain.ts", "100", "10000")
   ]
 }
 
@@ -144,5 +155,5 @@ export const stages: Readonly<Record<Level, ReadonlyArray<Stage>>> = {
     suites: stage.suites.flatMap((suite) => suite.gateArgs === undefined ? [] : [{ ...suite, args: suite.gateArgs }])
   })),
   full: regular,
-  extended: [extended]
+  extended: [extended, sweeps]
 }
