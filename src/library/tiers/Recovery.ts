@@ -67,6 +67,10 @@ export class Recovery {
       const [began, { replaced, served }] = [holder.now(), holder.state]
       let mayBeFound = served === undefined && (yield* Grace.MayHaveRestarted)
       let replies = yield* this.askAll
+      // The request may have shared a connection attempt that began before a partition healed.
+      if (replies.some(({ _tag, member }) => _tag === "Silent" && member.bootId === replaced)) {
+        replies = yield* this.askAll
+      }
       const isInDoubt = duty.isReclaimed ||
         (replaced !== undefined &&
           !replies.some((reply) => reply.member.bootId === replaced && Survey.hasResponded(reply)))

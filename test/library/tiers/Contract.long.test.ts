@@ -20,6 +20,9 @@ describe("the contract of replicated state", () => {
   it.live("reports no loss when a master leaves before its successor has recovered", () =>
     holds([147], { only: ["leave"] }))
 
+  it.live("reports no loss when a connection attempt to the replaced master fails after a partition has healed", () =>
+    holds([1914], {}))
+
   it.live("holds through a rolling deploy from 0.4.0, and back", () =>
     Effect.gen(function*() {
       const old = yield* Effect.promise(() => Previous.load("0.4.0"))
