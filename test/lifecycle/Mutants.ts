@@ -54,7 +54,7 @@ export const all: ReadonlyArray<Mutant> = [
       original: "(isKeeper ? keep(",
       replacement: "(false ? keep("
     },
-    violates: "available",
+    violates: "safety",
     args: ["--only=volumes", "--seeds=20"]
   },
   {
