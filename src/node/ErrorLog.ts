@@ -1,8 +1,8 @@
 /** Keeps warnings, errors and failed requests in the data directory, as JSON lines.
  *
  * Each class of line has its own pair of files, so that a scanner's 404s cannot push out errors. Lines are written once
- * a second, or every five seconds during a series of the node's own warnings. Warnings and errors are flushed, so that they can
- * explain a crash of the machine, but requests are not.
+ * a second, or every five seconds during a series of the node's own warnings. Warnings and errors are flushed, so
+ * that they can explain a crash of the machine, but requests are not.
  * Invariants: M5 (the files and the pending lines are bounded). */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -95,7 +95,8 @@ export const make = (dataDir: string): ErrorLog => {
       remedy: "Check the free space and the permissions of the data directory.",
       isWarning: true
     })),
-    Effect.ignore,
+    // The lines are still pending, so the next round retries them.
+    Effect.catch(() => Effect.asVoid(hasPending.open)),
     Semaphore.withPermit(turn),
     Effect.uninterruptible
   )

@@ -1,8 +1,10 @@
 import { assert, describe, it } from "@effect/vitest"
 import { Effect, Stream } from "effect"
+import { TestClock } from "effect/testing"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
+import * as Problems from "../../src/library/cluster/Problems.ts"
 import * as ErrorLog from "../../src/node/ErrorLog.ts"
 import type * as Line from "../../src/platform/telemetry/logs/Line.ts"
 import * as LogStore from "../../src/platform/telemetry/logs/LogStore.ts"
@@ -67,6 +69,30 @@ describe("ErrorLog", () => {
       yield* run(dir, 2, (store) => Effect.sync(() => store.write(request(503, "b"))))
       assert.deepStrictEqual((yield* run(dir, 3, (store) => search(store, { status: "5" }))).found, [500, 503])
     }))
+
+  it.effect("saves its lines and resolves the problem once the disk works again, without another line", () =>
+    Effect.gen(function*() {
+      const dir = yield* folder
+      const file = Path.join(dir, "logs/errors.jsonl")
+      const untilProblems = (count: number) =>
+        Effect.all([TestClock.adjust("1 second"), TestClock.withLive(Effect.sleep(10))]).pipe(
+          Effect.andThen(Problems.list),
+          Effect.repeat({ until: (problems) => problems.length === count, times: 1000 }),
+          Effect.map((problems) => assert.lengthOf(problems, count))
+        )
+      Fs.mkdirSync(file, { recursive: true })
+      yield* run(
+        dir,
+        1,
+        Effect.fnUntraced(function*(store) {
+          store.write(line("error", "boom"))
+          yield* untilProblems(1)
+          Fs.rmdirSync(file)
+          yield* untilProblems(0)
+          assert.include(Fs.readFileSync(file, "utf8"), "boom")
+        })
+      )
+    }).pipe(Effect.provide(Problems.layer)))
 
   it.live("limits each class on its own, and says when a search reaches beyond it", () =>
     Effect.flatMap(folder, (dir) =>
