@@ -36,12 +36,15 @@ export const all: Readonly<Record<string, Mutant<Contract.Name, Trial.Property>>
     "const discoveryTime = 3000",
     "const discoveryTime = 0"
   ),
+  // Two guards prevent this, the discovery time and the wait for a rival, so the mutant bypasses both.
   "seed-trusts-first-copy": mutant(
     "half-found-seed",
     "graceful",
     "tiers/Recovery",
     "if (!isEarly && (isLoaded ||",
-    "if (isLoaded || !isEarly && ("
+    `const [first] = Survey.copiesOf(replies)
+    if (isEarly && first !== undefined && (yield* Effect.isSuccess(this.take(first, duty.hasServed)))) break
+    if (!isEarly && (isLoaded ||`
   ),
   "empty-side-wins": mutant(
     "lone-seed",
