@@ -106,7 +106,8 @@ export const steps = {
     const services = yield* trial.member(master).run(Effect.context<Trial.Log>())
     const kept = yield* newest(trial, [master])
     yield* restart(trial, [master])
-    yield* refusesWrites(master, Context.get(services, Trial.Log).append(0))
+    // Nothing runs on a stopped member, so a write that it does not reject at once would wait forever.
+    yield* refusesWrites(master, Effect.raceFirst(Context.get(services, Trial.Log).append(0), Effect.yieldNow))
     yield* trial.settle
     for (const name of rest) yield* restart(trial, [name])
     return kept

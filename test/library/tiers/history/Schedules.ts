@@ -16,6 +16,8 @@ const pick = ({ below }: Shop.Shop, names: ReadonlyArray<string>) => names[below
 const together = <E>(names: ReadonlyArray<string>, f: (name: string) => Effect.Effect<unknown, E>) =>
   Effect.forEach(names, f, { concurrency: "unbounded", discard: true })
 const rolesOf = (shop: Shop.Shop, name: string) => shop.member(name).run(Roles.Roles.use(({ current }) => current))
+const workersOf = (shop: Shop.Shop) =>
+  Effect.filter(all(shop), (name) => Effect.map(rolesOf(shop, name), ({ role }) => role === "worker"))
 const get = (key: string) => Stock.use(({ get }) => Effect.map(get(key), Option.getOrUndefined))
 const set = (key: string, value: Shop.Value) => Stock.use(({ set }) => set(key, value))
 const copy = Stock.use(({ copy }) => copy)
@@ -111,8 +113,12 @@ export const steps = {
     yield* shop.member(name).run(Effect.ignore(set("resumed", { n: 1 })))
     return false
   }),
-  /** Traffic stops in one direction, or in both, between two members. */
+  /** Traffic stops in one direction, or in both, between two members. Or a worker reaches only the other workers. */
   link: Effect.fnUntraced(function*(shop, master) {
+    const [worker, ...peers] = yield* workersOf(shop)
+    if (worker !== undefined && peers.length > 0 && shop.below(2) === 0) {
+      yield* shop.cluster.partition([shop.member(worker)], others(shop, worker, ...peers).map(shop.member))
+    }
     const from = pick(shop, [master, master, pick(shop, all(shop))])
     const ends = [from, pick(shop, others(shop, from))].map(shop.member)
     for (const [a, b] of [[ends], [ends.toReversed()], [ends, ends.toReversed()]][shop.below(3)] ?? []) {
@@ -127,8 +133,11 @@ export const steps = {
     const first = pick(shop, all(shop))
     const side = [first, ...others(shop, first).slice(1).filter(() => shop.below(3) === 0)]
     const sides = [side, others(shop, ...side)]
+    const workers = yield* workersOf(shop)
     yield* split(shop, side)
-    yield* pass(shop, 2000 + shop.below(2) * 8000)
+    // Workers on their own must first find that every other member has failed, and then wait for a copy.
+    const longMs = side.every((name) => workers.includes(name)) ? 25_000 : 8000
+    yield* pass(shop, 2000 + shop.below(2) * longMs)
     const key = `contested ${shop.load.last}`
     const accepted: Array<number> = []
     for (const [n, members] of sides.entries()) {
