@@ -76,7 +76,15 @@ const startGreen = Effect.fnUntraced(function*(shop: Shop.Shop, isRelease: boole
 export const steps = {
   rolling: (shop) => roll(shop, {}),
   /** The older release cannot decode one value, and does not know a field of another. */
-  rollback: (shop) => roll(shop, { schema: "narrow" }),
+  rollback: Effect.fnUntraced(function*(shop) {
+    yield* roll(shop, { schema: "narrow" })
+    // Only the newer release can tell whether its field has survived.
+    const name = pick(shop, all(shop))
+    yield* shop.stop(name)
+    yield* shop.start(name, { schema: "wide" })
+    yield* awaitReady(shop, name)
+    return true
+  }),
   "add-map": Effect.fnUntraced(function*(shop) {
     const name = pick(shop, all(shop))
     yield* shop.stop(name)
