@@ -147,7 +147,7 @@ describe("shoal machine add", { concurrent: false }, () => {
       ...Fs.existsSync(own.path("install.script")) ? [member("web-2", "10.0.0.2:7946", "0.5.0")] : []
     ]
     expect(await adding("root@new")).toMatchObject({ name: "web-2", release: "0.5.0", members: 2 })
-    expect(web.read("pack.script")).toContain("/var/lib/shoal/programs/0.5.0-ab'")
+    expect(web.read("pack.script")).toContain("-C /var/lib/shoal/programs/0.5.0-ab .")
     expect(own.read("install.script")).toContain(`'${key(2)}\n${key(1)}'`)
     expect(own.read("install.script")).toContain("/opt/shoal/releases/0.5.0/cli/main.js")
     expect(web.read("seeds.script")).toContain(`"add":["10.0.0.2:7946"]`)
