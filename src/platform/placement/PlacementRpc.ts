@@ -34,7 +34,8 @@ const NodeLoad = Schema.Struct({
     queued: Schema.Int,
     utilization: Schema.Finite,
     queueMs: Schema.Finite,
-    isActive: Schema.Boolean
+    isActive: Schema.Boolean,
+    outdated: Schema.optionalKey(Schema.Int)
   }))
 })
 

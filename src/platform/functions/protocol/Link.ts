@@ -125,6 +125,8 @@ export interface PoolLoad {
   readonly queueMs: number
   /** Whether the instances are reserved or were called recently. */
   readonly isActive: boolean
+  /** The instances that still serve calls with the previous value of a secret. Absent if there are none. */
+  readonly outdated?: number
 }
 
 /** A node's spare capacity and the versions that it runs. */
