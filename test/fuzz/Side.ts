@@ -14,6 +14,8 @@ import type * as FastParser from "../../src/runtime/gateway/http/FastParser.ts"
 import { Spool } from "../../src/runtime/gateway/http/Spool.ts"
 import { GatewayMetrics } from "../../src/runtime/gateway/metrics/GatewayMetrics.ts"
 import { Router } from "../../src/runtime/gateway/Router.ts"
+import { Unsealer } from "../../src/runtime/gateway/Unsealer.ts"
+import { ValueFeed } from "../../src/runtime/gateway/ValueFeed.ts"
 import * as Fakes from "../runtime/gateway/Fakes.ts"
 
 export type Read = typeof FastParser.read
@@ -76,7 +78,7 @@ const streamOf = (onEnd: (body: string) => void): Mux.MuxStream => {
   }
 }
 
-const makeDispatcher = (link: ControlLink, metrics: GatewayMetrics): Dispatcher => {
+const makeDispatcher = (link: ControlLink, metrics: GatewayMetrics, values: ValueFeed): Dispatcher => {
   const now = () => 0
   const times = {
     setTimer: Clock.system.setTimer,
@@ -93,6 +95,9 @@ const makeDispatcher = (link: ControlLink, metrics: GatewayMetrics): Dispatcher 
   }
   return new Dispatcher({
     ...times,
+    values,
+    unsealer: new Unsealer(values, undefined),
+    masks: undefined,
     self: "n1",
     executor: new Fakes.FakeExecutor("n1", () => {}),
     link,
@@ -127,7 +132,8 @@ export class Side {
   constructor(read: Read | undefined) {
     const link = linkOf()
     const metrics = new GatewayMetrics()
-    this.#dispatcher = makeDispatcher(link, metrics)
+    const values = new ValueFeed()
+    this.#dispatcher = makeDispatcher(link, metrics, values)
     this.#dispatcher.begin = (call) => this.#begin(call)
     // Deferred calls would outlast the turns that a comparison waits for.
     this.#dispatcher.admission.admit = () => true
@@ -136,6 +142,7 @@ export class Side {
       bootId: 1,
       bound: new Set(),
       dispatcher: this.#dispatcher,
+      values,
       link,
       metrics,
       adminMs: 1,

@@ -12,7 +12,6 @@ import * as Hello from "../../library/peers/Hello.ts"
 import type { ControlLink, GatewayApi } from "../../platform/functions/LinkApi.ts"
 import type * as Executor from "../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../platform/functions/protocol/Link.ts"
-import type * as Volume from "../../platform/functions/protocol/Volume.ts"
 import * as Canaries from "./dispatch/Canaries.ts"
 import { Capacity, measurePools } from "./dispatch/Capacity.ts"
 import { Dispatcher } from "./dispatch/Dispatcher.ts"
@@ -33,9 +32,9 @@ import type { Telemetry } from "./metrics/Telemetry.ts"
 import type * as PublicListeners from "./public/PublicListeners.ts"
 import * as Router from "./Router.ts"
 import type { LogMasks } from "./secrets/LogMasks.ts"
-import { SecretInjector } from "./secrets/SecretInjector.ts"
 import type { TaskRelay } from "./tasks/TaskRelay.ts"
 import * as Unsealer from "./Unsealer.ts"
+import { ValueFeed } from "./ValueFeed.ts"
 
 /** Internal timeouts and limits. See `tuning` for the defaults. */
 export interface Tuning {
@@ -137,11 +136,7 @@ export interface Gateway {
 export const makeGateway = async (options: Options): Promise<Gateway> => {
   const bound = new Set([options.http.host])
   const parts = assemble(options, bound)
-  const { dispatcher: { local, pools }, router, listener, listeners, unsealer } = parts
-  local.routes = router.values.view("domain")
-  parts.dispatcher.stopped = router.values.view("stopped")
-  router.values.subscribe<Volume.Location>("volume", (name, location) => local.volumes.update(name, location))
-  local.secrets = new SecretInjector({ values: router.values, unsealer, pools, masks: options.masks, clock: parts })
+  const { listener, listeners } = parts
   const http = await listeners.open(options.http)
   bound.add(http.host)
   try {
@@ -189,8 +184,13 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
   const onSilent = (node: string): void => dispatcher.forwarder.rerouteFrom(node)
   const { hello, peers, warn } = makePeers(options, { clock, known, metrics, onSilent, tuned })
   const routes = RouteCache.make({ capacity: tuned.routes, freshMs: tuned.freshMs })
-  const dispatcher = new Dispatcher({
+  const values = new ValueFeed()
+  const unsealer = new Unsealer.Unsealer(values, options.sealingKeys)
+  const dispatcher: Dispatcher = new Dispatcher({
     ...tuned,
+    values,
+    unsealer,
+    masks: options.masks,
     self: self.id,
     executor,
     link,
@@ -222,6 +222,7 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
     self: self.id,
     bootId: self.bootId,
     bound,
+    values,
     keyTokens: options.keyTokens,
     masks: options.masks,
     dispatcher,
@@ -241,7 +242,6 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
   const prewarm = new Prewarm({ self: self.id, dispatcher, peers, now })
   const parts = { ...clock, router, connectionLimit, metrics, listener, listeners, dispatcher, peers, link, log }
   const sweeper: Sweeper = makeSweeper(parts, tuned.sweepMs)
-  const unsealer = new Unsealer.Unsealer(router.values, options.sealingKeys)
   return { ...parts, known, prewarm, sweeper, unsealer, masks: options.masks }
 }
 
@@ -336,8 +336,8 @@ const makeHandlers = ({ dispatcher, known, masks, peers, prewarm, router }: Part
       known.rejection = change.rejection
       if (!change.whole) return
       known.catalog = true
-      capacity.markReplaced(known.members.length)
-      dispatcher.retire(router.directory.versions)
+      capacity.expectHandlers(known.members.length)
+      dispatcher.updateStages()
     },
     draining: () => {
       dispatcher.draining = true

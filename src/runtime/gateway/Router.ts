@@ -31,7 +31,7 @@ import * as LazyJobs from "./jobs/LazyJobs.ts"
 import type { GatewayMetrics } from "./metrics/GatewayMetrics.ts"
 import { type Options as RequestLogOptions, RequestLog } from "./metrics/RequestLog.ts"
 import type { Tracing } from "./metrics/Telemetry.ts"
-import { ValueFeed } from "./ValueFeed.ts"
+import type { ValueFeed } from "./ValueFeed.ts"
 
 /** Operator settings for the HTTP listener. */
 export interface Settings extends AdminAccess.Settings {
@@ -54,6 +54,7 @@ export interface Options
   readonly metrics: GatewayMetrics
   readonly bootId: number
   readonly dispatcher: Dispatcher
+  readonly values: ValueFeed
   readonly tracing?: Tracing | undefined
   readonly gauges: () => Parameters<GatewayMetrics["text"]>[0]
   /** Explains why the node is not ready, or returns undefined if it is. */
@@ -80,7 +81,7 @@ const unknownSite = { message: "no domain matches this host" }
 export class Router {
   readonly server: HttpServer.Server
   readonly directory: FunctionIndex.FunctionIndex
-  readonly values = new ValueFeed()
+  readonly values: ValueFeed
   readonly routes = new RouteTable()
   readonly withJobs: LazyJobs.LazyJobs
   readonly requests: RequestLog
@@ -95,6 +96,7 @@ export class Router {
   constructor(options: Options) {
     this.#options = options
     this.directory = options.dispatcher.directory
+    this.values = options.values
     this.withJobs = LazyJobs.make(options)
     this.#admin = new AdminRelay({
       ...options,

@@ -61,9 +61,8 @@ export class Capacity {
     }
   }
 
-  /** Marks the versions that no longer receive regular traffic, and tells the executor whether it needs spare workers.
-   * Call this when the catalog changes. */
-  markReplaced(nodes: number): void {
+  /** Tells the executor whether it needs spare workers. Call this when the catalog changes. */
+  expectHandlers(nodes: number): void {
     const isHandler = ({ options }: Link.Version) => options?.runtime === undefined && options?.static === undefined
     const update = (): void => {
       this.#isWaiting = false
@@ -76,10 +75,6 @@ export class Capacity {
       this.#dispatcher.setTimer(Math.random() * Math.min(maxStaggerMs, staggerMsPerNode * nodes), update, {
         ref: false
       })
-    }
-    for (const [version, pool] of this.#dispatcher.pools) {
-      const { aliases = {}, split } = this.#index.entries.get(pool.manifest.name)?.function ?? {}
-      pool.isReplaced = split?.to !== version && !Object.values(aliases).includes(version)
     }
   }
 

@@ -59,7 +59,7 @@ export class Dispatcher implements CallLifecycle {
   readonly uploads: Uploads
   draining = false
   /** The message for the visitors of each function that is stopped. */
-  stopped: ReadonlyMap<string, string> = new Map()
+  readonly stopped: ReadonlyMap<string, string>
   readonly #sticky: StickyRouting
   readonly #lookup: RouteLookup
   readonly #options: Options
@@ -70,6 +70,7 @@ export class Dispatcher implements CallLifecycle {
     this.#options = options
     this.now = options.now
     this.setTimer = options.setTimer
+    this.stopped = options.values.view("stopped")
     this.forwarder = new Forwarder(options, this)
     this.eviction = new Eviction(options, { pools: this.pools, overflow: this.forwarder.overflow })
     this.local = new LocalDispatch(options, this, this.eviction)
@@ -199,7 +200,7 @@ export class Dispatcher implements CallLifecycle {
     // The handler may be stuck in a loop, so check the instance at the call's deadline.
     if (call.slot !== undefined) {
       const checkAt = call.connection === "open" ? this.now() + call.pool.manifest.limits.timeoutMs : call.deadline
-      call.slot.checkAt = Math.min(call.slot.checkAt, checkAt)
+      call.slot.scheduleCheck(checkAt)
     }
     this.settle(call, "aborted")
   }
@@ -224,10 +225,10 @@ export class Dispatcher implements CallLifecycle {
       pool.sweep(now, late)
       if (pool.slots.length === 0 && pool.queue.size > 0 && !pool.isSticky) this.#bypassColdStart(pool, now)
       if (pool.policy.isHot && !pool.isPinned) this.#rebalance(pool, now)
-      if (!this.draining && !pool.retired && !pool.isPinned) pool.balancer.sweep(now)
+      if (!this.draining && pool.stage !== "removed" && !pool.isPinned) pool.balancer.sweep(now)
       if (pool.queue.size > 0) this.#shed(pool, now)
       const { limits, version } = pool.manifest
-      if (pool.isIdle && (pool.retired || now - pool.usedAt > limits.idleMs)) this.pools.delete(version)
+      if (pool.isIdle && (pool.stage === "removed" || now - pool.usedAt > limits.idleMs)) this.pools.delete(version)
     }
   }
 
@@ -267,7 +268,7 @@ export class Dispatcher implements CallLifecycle {
 
   #pressureOn({ info, isFlushing, pool, slot }: Call): Lifetime.Pressure {
     if (this.draining || pool.isStopped) return "closing"
-    const isReplaced = slot?.outdated === true ||
+    const isReplaced = slot?.use === "withdrawn" ||
       (info.entry && !isFlushing && !FunctionIndex.selects(this.directory, pool.manifest, info.ref))
     return isReplaced ? "replaced" : "none"
   }
@@ -318,9 +319,9 @@ export class Dispatcher implements CallLifecycle {
     this.#lookup.ifCold(pool, () => void pool.balancer.prewarm())
   }
 
-  /** Marks versions that were removed from the catalog. Their instances are stopped once idle. */
-  retire(kept: Pick<ReadonlySet<string>, "has">): void {
-    for (const [version, pool] of this.pools) pool.retired = !kept.has(version)
+  /** Applies a change in the catalog. The instances of a removed version are stopped once idle. */
+  updateStages(): void {
+    for (const pool of this.pools.values()) pool.stage = FunctionIndex.stageOf(this.directory, pool.manifest)
   }
 
   step(call: Call, event: DispatchState.Event): void {

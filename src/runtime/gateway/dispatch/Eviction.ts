@@ -183,7 +183,7 @@ export class Eviction {
       usage: pool.usage,
       sizeMb: slot.instance.memoryMb ?? Executor.guessMemoryMb(pool.manifest),
       isExpired: slot.isLingering,
-      isLast: pool.slots.length === 1 && !pool.isReplaced && !pool.retired
+      isLast: pool.slots.length === 1 && pool.stage === "current"
     }
   }
 
@@ -260,7 +260,7 @@ export class Eviction {
     if (isFull && this.#logThrottle.due("eviction", now())) {
       log("warn", "node is at capacity; evicting idle instances", { instances: max, cause, remedy })
     }
-    if (pool.retired || pool.isReplaced || pool.slots.length > 0) return true
+    if (pool.stage !== "current" || pool.slots.length > 0) return true
     this.#thrashing.evicted(name, sizeMb, now())
     if (!pool.isPinned && this.#cluster.overflow.pick(version, [])) link.notify("evicted", { name, version })
     return true

@@ -78,6 +78,17 @@ export const selects = (self: FunctionIndex, { name, version }: Link.Version, re
   resolve(self, name, ref)?.version === version
   || (ref === undefined && self.entries.get(name)?.next?.version === version)
 
+/** - `current`: an alias or a rollout refers to the version.
+ * - `replaced`: only calls that name the version reach it.
+ * - `removed`: it is not in the catalog. */
+export type Stage = "current" | "replaced" | "removed"
+
+export const stageOf = (self: FunctionIndex, { name, version }: Link.Version): Stage => {
+  if (!self.versions.has(version)) return "removed"
+  const { aliases = {}, split } = self.entries.get(name)?.function ?? {}
+  return split?.to === version || Object.values(aliases).includes(version) ? "current" : "replaced"
+}
+
 /** Minimum length of a version prefix. */
 const shortest = 6
 

@@ -10,8 +10,8 @@ import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import { ResponseHeadCache } from "../http/ResponseHeadCache.ts"
 import { Balancer, type Options as BalancerOptions } from "./Balancer.ts"
 import type * as DispatchState from "./DispatchState.ts"
-import { InstanceSet, maxBackoffMs, type Owner as SetOwner, workMs } from "./InstanceSet.ts"
-import * as KeepWarm from "./KeepWarm.ts"
+import * as IdlePolicy from "./IdlePolicy.ts"
+import { InstanceSet, maxBackoffMs, type Owner as SetOwner } from "./InstanceSet.ts"
 import * as Lifetime from "./Lifetime.ts"
 import { Locality } from "./Locality.ts"
 import * as ScalingPolicy from "./ScalingPolicy.ts"
@@ -53,7 +53,7 @@ export interface Owner<Call> extends SetOwner {
   readonly onStartFailed: (call: Call, error: Executor.StartError) => void
 }
 
-export class InstancePool<Call extends QueuedCall> extends InstanceSet {
+export class InstancePool<Call extends QueuedCall> extends InstanceSet implements IdlePolicy.PoolView {
   readonly routing: DispatchState.RoutingView
   readonly policy: ScalingPolicy.ScalingPolicy
   readonly rules: Lifetime.Rules
@@ -130,8 +130,12 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
       && this.slots.every(({ inflight }) => inflight >= this.#concurrency)
   }
 
-  get #idleMs(): number {
-    return Math.min(this.manifest.limits.idleMs, this.isReplaced ? replacedIdleMs : Infinity)
+  get idleMs(): number {
+    return Math.min(this.manifest.limits.idleMs, this.stage === "current" ? Infinity : replacedIdleMs)
+  }
+
+  get isFinished(): boolean {
+    return this.stage === "removed" || this.isStopped
   }
 
   /** Whether the deploy left it to the node to decide when an instance runs. */
@@ -139,11 +143,9 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
     return this.manifest.limits.idleMs === defaultIdleMs && this.manifest.limits.maxIdleMs === undefined
   }
 
-  /** Whether the last instance may outlive the idle timeout. */
-  get #mayLinger(): boolean {
+  get mayLinger(): boolean {
     return this.#owner.eviction.allowsLingering && this.hasDefaultIdle && this.slots.length === 1 &&
-      this.manifest.options?.runtime === undefined &&
-      !(this.isPinned || this.isReplaced || this.retired || this.isStopped)
+      this.manifest.options?.runtime === undefined && this.stage === "current" && !this.isPinned && !this.isStopped
   }
 
   /** How long a call may wait for an instance. At a concurrency of 1, a queue is normal and does not imply overload. */
@@ -157,7 +159,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
   }
 
   get #floor(): number {
-    return this.retired || this.isStandby || this.isStopped ? 0 : this.minimum
+    return this.isFinished || this.isStandby ? 0 : this.minimum
   }
 
   get isIdle(): boolean {
@@ -167,8 +169,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
 
   /** Whether a start, a queued call or a health check is pending. */
   get isBusy(): boolean {
-    return this.starting > 0 || this.queue.size > 0 ||
-      this.slots.some(({ pingedAt, checkAt }) => pingedAt !== 0 || checkAt !== Infinity)
+    return this.starting > 0 || this.queue.size > 0 || this.slots.some(({ isWatched }) => isWatched)
   }
 
   /** Whether only the idle timeout can change the pool, so that an occasional sweep is enough. */
@@ -176,7 +177,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
     const [slot, another] = this.slots
     return now - this.usedAt > restAfterMs && now - this.balancer.calledAt > restAfterMs && another === undefined &&
       this.starting + this.queue.size + this.minimum + this.connections === 0 && !this.isPinned && !this.policy.isHot &&
-      (slot === undefined || (slot.inflight === 0 && slot.pingedAt === 0 && slot.checkAt === Infinity))
+      (slot === undefined || (slot.inflight === 0 && !slot.isWatched))
   }
 
   local(): DispatchState.Local {
@@ -185,7 +186,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
     if (this.policy.isOverloaded && ScalingPolicy.sheds(this.policy, this.load)) return "overloaded"
     if (this.queue.size < this.#countPendingCapacity()) return "starting"
     if (this.slots.length + this.starting >= this.limit) {
-      const behind = this.slots.reduce((sum, slot) => slot.stuck ? sum + concurrency - slot.inflight : sum, 0)
+      const behind = this.slots.reduce((sum, slot) => slot.isStuck ? sum + concurrency - slot.inflight : sum, 0)
       if (this.queue.size < behind) return "stuck"
       // Under heavy load, the balancer has already looked for a faster peer, so queue the call instead of trying each
       // peer.
@@ -210,9 +211,9 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
       if (only !== undefined && slot !== only) continue
       const { backlog = 0, costMs = 0, isClosed = false } = slot.instance
       const load = backlog + slot.inflight / concurrency
-      if (slot.inflight >= concurrency || slot.surplus || isClosed || load >= least) continue
+      if (slot.inflight >= concurrency || slot.use === "surplus" || isClosed || load >= least) continue
       if (backlog >= ScalingPolicy.backlogLimit(costMs || this.#costMs)) continue
-      if (slot.pingedAt !== 0 && !slot.takes(this.#owner.now())) continue
+      if (slot.health._tag !== "Responsive" && !slot.takes(this.#owner.now())) continue
       best = slot
       least = load
     }
@@ -246,10 +247,10 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
 
   /** Stops sending calls to up to `count` instances, and returns them. Each stops once it is idle. */
   shrink(count: number): ReadonlyArray<Slot> {
-    const active = this.slots.filter(({ surplus }) => !surplus)
+    const active = this.slots.filter(({ use }) => use === "serving")
       .sort((a, b) => b.connections - a.connections || b.inflight - a.inflight)
     const extra = active.slice(Math.max(1, this.#floor, active.length - count))
-    for (const slot of extra) slot.surplus = true
+    for (const slot of extra) slot.changeUse("surplus")
     return extra
   }
 
@@ -286,8 +287,10 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
     if (now - this.crashedAt < maxBackoffMs) this.policy.isSaturated = false
     else if (change > 0) void this.warmTo(count + change)
     // An instance that may hold sessions stops only after its idle timeout.
-    if (change < 0 && !this.isSticky && this.heldUntil <= now) this.shrink(-change)
-    if (count + this.starting < this.#floor && now - this.crashedAt >= workMs) void this.warmTo(this.#floor, true)
+    if (change < 0 && !this.isSticky && !this.isHeld(now)) this.shrink(-change)
+    if (count + this.starting < this.#floor && now - this.crashedAt >= IdlePolicy.workMs) {
+      void this.warmTo(this.#floor, true)
+    }
   }
 
   /** A server whose queue is not visible may handle one call at a time, so it gets more copies for as long as they fit. */
@@ -303,7 +306,8 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
     const { concurrency } = this.manifest.limits
     let places = this.starting * (this.slots.length === 0 ? this.#concurrency : concurrency)
     for (const slot of this.slots) {
-      if (!slot.stuck && !slot.surplus) places += Math.max(0, Math.min(concurrency, this.#concurrency - slot.inflight))
+      if (slot.isStuck || slot.use === "surplus") continue
+      places += Math.max(0, Math.min(concurrency, this.#concurrency - slot.inflight))
     }
     return places
   }
@@ -324,45 +328,30 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
   /** Scales the pool and detects blocked instances. `late` is true if the gateway's event loop stalled. */
   sweep(now: number, late: boolean): void {
     if (this.slots.length > 0 || this.minimum > 0 || this.policy.isHot) this.#scale(now)
-    let spare = this.slots.filter(({ workingUntil }) => workingUntil !== Infinity).length - this.#floor
+    let aboveFloor = this.slots.filter(({ work }) => work._tag !== "Checking").length - this.#floor
     for (const slot of this.slots.slice()) {
-      if (this.queue.size > 0 && (slot.instance.backlog ?? 0) > 0 && slot.isQuiet(now)) void this.ping(slot, now)
-      if (late) slot.resetPingTimeout(now)
-      if (slot.checkAt <= now) {
-        slot.checkAt = Infinity
-        this.check(slot)
-      }
-      if (slot.seemsDead(now)) {
-        void this.kill(slot)
-        continue
-      }
-      if (!slot.stuck && slot.seemsStuck(now)) {
-        slot.stuck = true
-        if (!slot.noted) {
-          this.#owner.log("warn", "instance is blocking its event loop; rerouting new calls", this.fields(slot))
-        }
-        slot.noted = true
-        this.#owner.stuck(slot)
-      }
-      const idle = slot.inflight === 0 && this.queue.size === 0 && this.heldUntil <= now && slot.workingUntil <= now
-      if (slot.connections > 0 && !slot.surplus) continue
-      if (slot.surplus) this.#sweepSurplus(slot, now)
-      else if (idle && (this.retired || this.isStopped || now - slot.idleSince >= this.#idleMs) && spare-- > 0) {
-        if (!this.#mayLinger || now - slot.idleSince >= KeepWarm.lingerMs) void this.stopIfIdle(slot, "idle")
-        else if (!slot.isLingering) void this.lingerOrStop(slot)
-      }
+      this.#checkHealth(slot, now, late)
+      const action = slot.hasEnded ? "keep" : IdlePolicy.decide(this, slot, now)
+      if (action === "keep") continue
+      if (action === "resume") slot.changeUse("serving")
+      else if (slot.use === "surplus") void this.stopIfIdle(slot, "no longer needed")
+      else if (aboveFloor-- > 0) void (action === "stop" ? this.stopIfIdle(slot, "idle") : this.lingerOrStop(slot))
     }
     if (this.queue.size > 0) this.#drainQueue()
     if (this.#needsInstance() && this.failedUntil <= now && this.fullUntil <= now) void this.start()
   }
 
-  #sweepSurplus(slot: Slot, now: number): void {
-    if (slot.inflight + slot.connections === 0 && slot.workingUntil <= now) {
-      void this.stopIfIdle(slot, "no longer needed")
-    } else if (this.queue.size > 0 && now - slot.idleSince > workMs) {
-      // A long call or background task is keeping the instance alive, so resume sending it calls.
-      slot.surplus = false
+  #checkHealth(slot: Slot, now: number, late: boolean): void {
+    if (this.queue.size > 0 && (slot.instance.backlog ?? 0) > 0 && slot.isQuiet(now)) this.ping(slot, now)
+    if (late) slot.resetPingTimeout(now)
+    if (slot.takeDueCheck(now)) this.check(slot)
+    const action = slot.diagnose(now)
+    if (action === "kill") void this.kill(slot)
+    if (action !== "reroute") return
+    if (slot.markStuck()) {
+      this.#owner.log("warn", "instance is blocking its event loop; rerouting new calls", this.fields(slot))
     }
+    this.#owner.stuck(slot)
   }
 
   /** Records that an instance is responsive and resumes queued calls. */
@@ -374,11 +363,10 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet {
   /** Returns the instances that may be evicted, longest idle first. */
   listEvictable(): ReadonlyArray<Slot> {
     // Never evict an instance during its startup check.
-    if (this.queue.size > 0 || this.heldUntil === Infinity || this.slots.length <= this.#floor) return []
+    if (this.queue.size > 0 || this.isBeingChecked || this.slots.length <= this.#floor) return []
     const now = this.#owner.now()
-    return this.slots.filter(({ connections, inflight, workingUntil }) =>
-      inflight + connections === 0 && workingUntil <= now
-    ).sort((a, b) => a.idleSince - b.idleSince).slice(0, this.slots.length - this.#floor)
+    return this.slots.filter((slot) => slot.inflight + slot.connections === 0 && !slot.mayBeWorking(now))
+      .sort((a, b) => a.idleSince - b.idleSince).slice(0, this.slots.length - this.#floor)
   }
 
   #drainQueue(): void {

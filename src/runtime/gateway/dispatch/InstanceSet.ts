@@ -7,6 +7,8 @@ import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as Volume from "../../../platform/functions/protocol/Volume.ts"
+import type { Stage } from "./FunctionIndex.ts"
+import { workMs } from "./IdlePolicy.ts"
 import * as InstanceStart from "./InstanceStart.ts"
 import * as KeepWarm from "./KeepWarm.ts"
 import type { LeaseRenewal } from "./LeaseRenewal.ts"
@@ -17,8 +19,6 @@ const minBackoffMs = 200
 /** Timeout for an instance's idle check. */
 const idleWithinMs = 100
 const dormantWithinMs = 2000
-/** Delay before repeating the idle check on a busy instance. */
-export const workMs = 1000
 export const maxBackoffMs = 5000
 /** Stands in for the deadline of a start that no call is waiting for. */
 const deployPatienceMs = 10_000
@@ -40,6 +40,9 @@ export interface Owner extends InstanceStart.Resources {
   readonly log: (level: "info" | "warn" | "error", message: string, fields: Readonly<Record<string, unknown>>) => void
 }
 
+/** Keeps idle instances while their version is being deployed: during its startup check, and for a while afterward. */
+type Hold = { readonly _tag: "Checking" } | { readonly _tag: "Until"; readonly at: number }
+
 export abstract class InstanceSet {
   readonly manifest: Link.Version
   /** The maximum number of instances. */
@@ -55,16 +58,12 @@ export abstract class InstanceSet {
   /** True while `shoal stop` keeps the function offline. */
   isStopped = false
   readonly slots: Array<Slot> = []
-  /** True if the version was removed from the catalog. */
-  retired = false
-  /** True if no alias or rollout refers to the version any longer. */
-  isReplaced = false
+  stage: Stage = "current"
   usedAt = 0
   readonly usage: KeepWarm.Usage
-  /** Idle instances are kept until this time because the version is being deployed. */
-  heldUntil = 0
+  #hold: Hold | undefined
   /** The domains that the latest deploy gave the function. */
-  domains: ReadonlyArray<string> = []
+  #domains: ReadonlyArray<string> = []
   readonly #owner: Owner
   protected crashedAt = -Infinity
   starting = 0
@@ -97,9 +96,27 @@ export abstract class InstanceSet {
   /** Called when a start has failed and no other instance is running or starting. */
   protected abstract onUnavailable(error: Executor.StartError): void
 
+  get isBeingChecked(): boolean {
+    return this.#hold?._tag === "Checking"
+  }
+
+  isHeld(now: number): boolean {
+    return this.#hold !== undefined && (this.#hold._tag === "Checking" || this.#hold.at > now)
+  }
+
+  beginCheck(domains: ReadonlyArray<string>): void {
+    this.#hold = { _tag: "Checking" }
+    this.#domains = domains
+  }
+
+  /** Ends the startup check, but keeps idle instances for another `holdMs`. */
+  endCheck(holdMs = 0): void {
+    this.#hold = { _tag: "Until", at: this.#owner.now() + holdMs }
+  }
+
   /** Returns a running or starting instance, or starts one if there is none. */
   async warm(hooks: InstanceStart.Hooks): Promise<Executor.Instance | Executor.StartError> {
-    const slot = this.slots.find(({ outdated }) => !outdated)
+    const slot = this.slots.find(({ use }) => use !== "outdated")
     if (slot !== undefined) return slot.instance
     return this.starting > 0 && this.#newest !== undefined ? this.#newest : this.start(hooks)
   }
@@ -123,7 +140,7 @@ export abstract class InstanceSet {
       // `VolumeGate` withdraws an instance as soon as that holds up no visitor.
       servesMs: Volume.isExclusive(this.manifest) ? timeoutMs : this.isSingle ? 0 : Replacement.overlapMs,
       timeoutMs,
-      start: async () => this.retired || this.isStandby ? undefined : this.start(),
+      start: async () => this.stage === "removed" || this.isStandby ? undefined : this.start(),
       remove: (slot) => this.#remove(slot)
     })
   }
@@ -132,7 +149,6 @@ export abstract class InstanceSet {
   async replace(slot: Slot): Promise<Executor.StartError | undefined> {
     const started = await this.start()
     if (Executor.isStartError(started)) return started
-    slot.outdated = true
     this.#remove(slot)
     const { timeoutMs } = this.manifest.limits
     // A slow transfer may keep the old instance running for much longer than a restart should take.
@@ -143,10 +159,7 @@ export abstract class InstanceSet {
 
   /** Stops sending calls to the running instances. The caller must stop them. */
   withdraw(): void {
-    for (const slot of this.slots.slice()) {
-      slot.outdated = true
-      this.#remove(slot)
-    }
+    for (const slot of this.slots.slice()) this.#remove(slot)
   }
 
   protected canStart(evicts = false): boolean {
@@ -157,25 +170,23 @@ export abstract class InstanceSet {
 
   /** Pings an instance, and marks it to be killed if it does not respond. */
   check(slot: Slot): void {
-    if (slot.ended !== undefined) return
-    slot.doomed = true
-    if (slot.pingedAt === 0) void this.ping(slot, this.#owner.now())
+    this.ping(slot, this.#owner.now(), true)
   }
 
-  async ping(slot: Slot, now: number): Promise<void> {
-    slot.pingedAt = now
-    const alive = await slot.instance.ping()
-    if (!alive || slot.ended !== undefined || slot.killed) return
-    slot.pingedAt = 0
-    slot.doomed = false
-    this.heard(slot, this.#owner.now())
+  ping(slot: Slot, now: number, isDoomed = false): void {
+    if (!slot.expectAnswer(now, isDoomed)) return
+    void slot.instance.ping().then((isAlive) => {
+      if (!isAlive || slot.hasEnded) return
+      slot.answered()
+      this.heard(slot, this.#owner.now())
+    })
   }
 
   /** Stops an idle instance unless it still has background work. */
   async stopIfIdle(slot: Slot, reason: string): Promise<boolean> {
-    slot.workingUntil = Infinity
+    slot.recordWork({ _tag: "Checking" })
     const idle = await slot.instance.isIdle(idleWithinMs)
-    slot.workingUntil = this.#owner.now() + workMs
+    slot.recordWork({ _tag: "Working", until: this.#owner.now() + workMs })
     // The instance may have received a call or exited during the check.
     if (!idle || slot.inflight + slot.connections > 0 || !this.slots.includes(slot)) return false
     await this.stop(slot, reason)
@@ -185,11 +196,11 @@ export abstract class InstanceSet {
   /** Lets an idle instance outlive its idle timeout if only a call can make it run code, and stops it otherwise. */
   protected async lingerOrStop(slot: Slot): Promise<void> {
     const { idleSince } = slot
-    slot.workingUntil = Infinity
+    slot.recordWork({ _tag: "Checking" })
     const isDormant = await slot.instance.isDormant?.(dormantWithinMs)
-    slot.workingUntil = 0
+    slot.recordWork({ _tag: "Unknown" })
     if (slot.idleSince !== idleSince || slot.inflight > 0) return
-    if (isDormant === true) slot.dormantSince = idleSince
+    if (isDormant === true) slot.recordWork({ _tag: "Dormant", idleSince })
     else await this.stopIfIdle(slot, "idle")
   }
 
@@ -198,7 +209,7 @@ export abstract class InstanceSet {
   }
 
   protected async kill(slot: Slot): Promise<void> {
-    slot.killed = true
+    slot.markKilled()
     this.#remove(slot)
     this.#owner.log("warn", "killed an unresponsive instance", this.fields(slot))
     await slot.instance.stop("spinning")
@@ -213,7 +224,8 @@ export abstract class InstanceSet {
     const at = this.slots.indexOf(slot)
     if (at === -1) return
     this.slots.splice(at, 1)
-    if (!slot.surplus) { for (const other of this.slots) other.surplus = false }
+    if (slot.use !== "surplus") { for (const other of this.slots) other.changeUse("serving") }
+    slot.changeUse("withdrawn")
     if (this.slots.length === 0) this.#owner.link.notify("stopped", this.manifest.version)
   }
 
@@ -237,7 +249,7 @@ export abstract class InstanceSet {
     }
     const stopRenewing = this.#owner.leases.add(room)
     try {
-      const instance = await InstanceStart.run(this.#owner, this.manifest, { hooks, room, domains: this.domains })
+      const instance = await InstanceStart.run(this.#owner, this.manifest, { hooks, room, domains: this.#domains })
       this.#onStarted(instance)
       return instance
     } catch (cause) {
@@ -263,7 +275,7 @@ export abstract class InstanceSet {
   }
 
   #onExit(slot: Slot, reason: Executor.ExitReason): void {
-    slot.ended = reason
+    slot.markEnded(reason)
     this.#remove(slot)
     this.#noteUnsaved(slot.instance.discarded ?? [], true)
     if (reason.kind !== "stopped") {
@@ -283,7 +295,7 @@ export abstract class InstanceSet {
 
   #noteCrash(reason: Executor.StartReason): void {
     // A deploy reports its own failures.
-    if (this.heldUntil === Infinity || this.retired || this.isReplaced || InstanceStart.isInterrupted(reason)) return
+    if (this.isBeingChecked || this.stage !== "current" || InstanceStart.isInterrupted(reason)) return
     this.#owner.link.notify("crashed", { name: this.manifest.name, reason })
   }
 

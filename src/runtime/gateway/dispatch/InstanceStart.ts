@@ -13,8 +13,8 @@ export interface Resources extends Clock.Clock {
   readonly executor: Executor.Executor
   /** Environment variables added to every function. */
   readonly env: Readonly<Record<string, string>>
-  readonly secrets?: Pick<SecretInjector, "start"> | undefined
-  readonly volumes?: {
+  readonly secrets: Pick<SecretInjector, "start">
+  readonly volumes: {
     use<A extends Executor.Instance>(
       manifest: Link.Version,
       kind: "instance",
@@ -22,7 +22,7 @@ export interface Resources extends Clock.Clock {
     ): Promise<A>
   }
   /** The domains in the catalog. */
-  readonly routes?: ReadonlyMap<string, Route> | undefined
+  readonly routes: ReadonlyMap<string, Route>
   readonly bundle: (manifest: Link.Version) => Promise<string>
   readonly eviction: {
     /** Resolves to true if the start should try again. Nothing is evicted if that could not free `missingMb`. */
@@ -85,12 +85,12 @@ export const run = async (
   const { limits, name, options, version } = manifest
   const env = { ...resources.env, ...manifest.env }
   const bundlePath = await resources.bundle(manifest)
-  const routes = options?.health === undefined ? [] : [...resources.routes?.values() ?? []]
+  const routes = options?.health === undefined ? [] : [...resources.routes.values()]
   const domains = [...deployed, ...routes.filter((route) => route.function === name).map(({ domain }) => domain)]
   const isScaleUp = room.need() === "optional"
   const spec = { version, name, bundlePath, env, limits, options, domains, isScaleUp, waiting: room.waiting, ...hooks }
   const launch = (spec: Executor.StartSpec): Promise<Executor.Instance> =>
-    options?.volumes === undefined || resources.volumes === undefined
+    options?.volumes === undefined
       ? launchWithRoom(spec)
       : resources.volumes.use(manifest, "instance", (volume) => launchWithRoom({ ...spec, volume }))
   const launchWithRoom = async (spec: Executor.StartSpec): Promise<Executor.Instance> => {
@@ -104,9 +104,10 @@ export const run = async (
       }
     }
   }
-  const secrets = options?.secrets && resources.secrets
   const start = () =>
-    secrets?.start(manifest, (values) => launch({ ...spec, env: { ...env, ...values } })) ?? launch(spec)
+    options?.secrets === undefined
+      ? launch(spec)
+      : resources.secrets.start(manifest, (values) => launch({ ...spec, env: { ...env, ...values } }))
   try {
     return await start()
   } catch (error) {

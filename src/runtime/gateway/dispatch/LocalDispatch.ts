@@ -5,10 +5,12 @@ import { young } from "../../../library/os/Closures.ts"
 import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import type * as Volume from "../../../platform/functions/protocol/Volume.ts"
 import * as Hop from "../forward/Hop.ts"
 import * as ServerProbe from "../http/ServerProbe.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import type { Tracing } from "../metrics/Telemetry.ts"
+import { type Options as SecretOptions, SecretInjector } from "../secrets/SecretInjector.ts"
 import type { Call } from "./Call.ts"
 import * as CallError from "./CallError.ts"
 import type { CallLifecycle } from "./CallLifecycle.ts"
@@ -20,7 +22,7 @@ import * as SessionTag from "./SessionTag.ts"
 import type { Slot } from "./Slot.ts"
 import { VolumeGate } from "./VolumeGate.ts"
 
-export interface Options extends Clock.Clock {
+export interface Options extends Clock.Clock, Pick<SecretOptions, "masks" | "unsealer" | "values"> {
   readonly self: string
   readonly executor: Executor.Executor
   readonly link: ControlLink
@@ -39,8 +41,8 @@ export class LocalDispatch implements Owner<Call> {
   readonly setTimer: Options["setTimer"]
   readonly log: Options["log"]
   env: Readonly<Record<string, string>> = {}
-  secrets: Owner<Call>["secrets"]
-  routes: Owner<Call>["routes"]
+  readonly secrets: SecretInjector
+  readonly routes: Owner<Call>["routes"]
   readonly volumes: VolumeGate
   readonly eviction: Eviction
   readonly leases: LeaseRenewal
@@ -59,7 +61,16 @@ export class LocalDispatch implements Owner<Call> {
     this.now = options.now
     this.setTimer = options.setTimer
     this.log = options.log
+    this.secrets = new SecretInjector({
+      ...options,
+      clock: options,
+      onChange: (isUser) => {
+        for (const pool of lifecycle.pools.values()) if (isUser(pool.manifest)) void pool.replaceInstances()
+      }
+    })
+    this.routes = options.values.view("domain")
     this.volumes = new VolumeGate(options, lifecycle)
+    options.values.subscribe<Volume.Location>("volume", (name, location) => this.volumes.update(name, location))
     const { memory } = this.executor
     if (memory === undefined) return
     memory.listener = { evict: () => eviction.relieve(), report: (event) => this.link.notify("shortage", event) }
@@ -72,7 +83,7 @@ export class LocalDispatch implements Owner<Call> {
 
   run(call: Call, slot: Slot): void {
     const now = this.now()
-    if (slot.isQuiet(now)) void call.pool.ping(slot, now)
+    if (slot.isQuiet(now)) call.pool.ping(slot, now)
     slot.inflight++
     call.slot = slot
     call.isOnCanary = call.info.canaries?.isHere === true
@@ -160,10 +171,11 @@ export class LocalDispatch implements Owner<Call> {
     }
     if (error.code === "head-too-large") return this.#lifecycle.fail(call, "bad-reply")
     if (error.code === "capacity") return this.#lifecycle.fail(call, "no-capacity")
-    const unread = slot.killed && slot.ignored(call.startedAt)
-    if (!call.replied && (unread || (slot.killed && call.dispatchState.idempotent))) return this.#retry(call)
+    const { health } = slot
+    const isRepeatable = slot.ignored(call.startedAt) || call.dispatchState.idempotent
+    if (health._tag === "Killed" && !call.replied && isRepeatable) return this.#retry(call)
     if (CallError.isReason(error.code)) return this.#lifecycle.fail(call, error.code)
-    if (slot.ended !== undefined) return this.#onExit(call, slot.ended)
+    if (health._tag === "Ended") return this.#onExit(call, health.reason)
     const cancel = this.setTimer(exitReasonMs, () => this.#lifecycle.fail(call, "crashed"))
     void slot.instance.exited.then((reason) => {
       cancel()

@@ -24,17 +24,17 @@ export interface Options {
 export const drain = async (clock: Clock.Clock, slot: Slot, timeoutMs: number): Promise<void> => {
   const pause = () => Clock.sleep(clock, pollMs, { ref: false })
   // Calls and connections have their own deadlines.
-  while (slot.ended === undefined && slot.inflight + slot.connections > 0) await pause()
+  while (!slot.hasEnded && slot.inflight + slot.connections > 0) await pause()
   const deadline = clock.now() + timeoutMs
-  while (slot.ended === undefined && clock.now() < deadline && !await slot.instance.isIdle(pollMs)) await pause()
-  if (slot.ended === undefined) await slot.instance.stop("replaced")
+  while (!slot.hasEnded && clock.now() < deadline && !await slot.instance.isIdle(pollMs)) await pause()
+  if (!slot.hasEnded) await slot.instance.stop("replaced")
 }
 
 export const run = async ({ clock, remove, servesMs, slots, start, timeoutMs }: Options): Promise<void> => {
-  const outdated = slots.filter((slot) => !slot.outdated)
+  const outdated = slots.filter((slot) => slot.use !== "outdated")
   await Promise.all(outdated.map(async (slot) => {
-    slot.outdated = true
-    const started = slot.surplus ? undefined : start()
+    slot.changeUse("outdated")
+    const started = slot.use === "surplus" ? undefined : start()
     if (servesMs > 0) await Promise.race([started, Clock.sleep(clock, servesMs, { ref: false })])
     remove(slot)
     await drain(clock, slot, timeoutMs)

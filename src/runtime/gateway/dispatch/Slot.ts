@@ -1,4 +1,5 @@
-/** Tracks the load and responsiveness of one instance.
+/** The state of one instance: its load, its health, its use and its background work. Only the methods of this class
+ * change the last three.
  *
  * A function may block its thread until the call times out. To detect this, the pool pings a busy instance before
  * sending it another call. The instance reads messages in order, so until it answers the ping, it cannot have read any
@@ -14,6 +15,29 @@ export const stuckMs = 250
 /** When a ping is unanswered for this long and a call has timed out, the instance is killed. */
 export const deadMs = 1000
 
+export type Health =
+  | { readonly _tag: "Responsive" }
+  /** A ping is pending. After a call has timed out, the instance `isDoomed`: it must answer or be killed. */
+  | { readonly _tag: "Pinged" | "Stuck"; readonly pingedAt: number; readonly isDoomed: boolean }
+  | { readonly _tag: "Killed"; readonly pingedAt: number }
+  | { readonly _tag: "Ended"; readonly reason: Executor.ExitReason }
+
+/** - `serving`: the instance takes calls.
+ * - `outdated`: it takes calls until its successor does.
+ * - `surplus`: the pool has shrunk, so it stops once it is idle, unless it is needed again.
+ * - `withdrawn`: it has left its pool, and only finishes its calls. */
+export type Use = "serving" | "outdated" | "surplus" | "withdrawn"
+
+/** What is known about the instance's work outside of calls. */
+export type Work =
+  | { readonly _tag: "Unknown" | "Checking" }
+  /** It was working, and is not asked again before `until`. */
+  | { readonly _tag: "Working"; readonly until: number }
+  /** Only a call can make it run code. That holds for as long as `idleSince` is unchanged. */
+  | { readonly _tag: "Dormant"; readonly idleSince: number }
+
+const responsive: Health = { _tag: "Responsive" }
+
 export class Slot {
   readonly instance: Executor.Instance
   /** Identifies the instance in session tags. It is not a secret. */
@@ -23,37 +47,49 @@ export class Slot {
   /** Open WebSockets, long-lived streams and slow uploads, which `inflight` excludes. */
   connections = 0
   idleSince: number
-  /** The value of `idleSince` when the instance was last found to have no work of its own. */
-  dormantSince: number | undefined
+  #health = responsive
+  #use: Use = "serving"
+  #work: Work = { _tag: "Unknown" }
   /** When the instance last responded. */
-  heardAt: number
-  /** When the pending ping was sent, or 0 if there is none. */
-  pingedAt = 0
-  /** Earliest time for the next idle check. */
-  workingUntil = 0
-  /** When to check whether an abandoned call is still blocking the instance. Infinity if no check is due. */
-  checkAt = Infinity
-  /** True if a call timed out, so the instance must answer a ping or be killed. */
-  doomed = false
-  stuck = false
-  /** True if the instance is being drained before it is stopped. */
-  surplus = false
-  /** True if the instance is being replaced because of a restart or a changed secret. */
-  outdated = false
-  /** True once the gateway has logged that the instance's event loop is blocked. */
-  noted = false
-  /** True if the instance is being killed for not responding. */
-  killed = false
-  ended: Executor.ExitReason | undefined
+  #heardAt: number
+  /** When to check whether an abandoned call is still blocking the instance. */
+  #checkAt: number | undefined
+  #wasStuck = false
 
   constructor(instance: Executor.Instance, now: number) {
     this.instance = instance
-    this.startedAt = this.idleSince = this.heardAt = now
+    this.startedAt = this.idleSince = this.#heardAt = now
+  }
+
+  get health(): Health {
+    return this.#health
+  }
+
+  get use(): Use {
+    return this.#use
+  }
+
+  get work(): Work {
+    return this.#work
+  }
+
+  get isStuck(): boolean {
+    return this.#health._tag === "Stuck"
+  }
+
+  get hasEnded(): boolean {
+    return this.#health._tag === "Ended" || this.#health._tag === "Killed"
+  }
+
+  /** Whether a ping or a check is pending. */
+  get isWatched(): boolean {
+    return this.#health !== responsive || this.#checkAt !== undefined
   }
 
   /** Whether the instance has outlived its idle timeout, and stays only while nothing needs its room. */
   get isLingering(): boolean {
-    return this.dormantSince === this.idleSince && this.inflight + this.connections === 0
+    return this.#work._tag === "Dormant" && this.#work.idleSince === this.idleSince &&
+      this.inflight + this.connections === 0
   }
 
   /** Whether the instance is a handler or a Node.js app, as opposed to a server that is called on its port. */
@@ -61,40 +97,98 @@ export class Slot {
     return this.instance.backlog !== undefined
   }
 
+  /** Whether the instance is known to have background work, or is being asked about it. */
+  mayBeWorking(now: number): boolean {
+    return this.#work._tag === "Checking" || (this.#work._tag === "Working" && this.#work.until > now)
+  }
+
   /** Whether the instance is responsive enough to receive calls. */
   takes(now: number): boolean {
-    return this.pingedAt === 0 || this.#silence(now) <= doubtMs
+    return this.#silence(now) <= doubtMs
   }
 
   /** Whether the instance must be pinged before its next call. */
   isQuiet(now: number): boolean {
-    return this.inflight > 0 && this.pingedAt === 0 && now - this.heardAt > quietMs
-  }
-
-  seemsStuck(now: number): boolean {
-    return this.pingedAt !== 0 && this.#silence(now) >= stuckMs
-  }
-
-  seemsDead(now: number): boolean {
-    return this.doomed && this.pingedAt !== 0 && this.#silence(now) >= deadMs
+    return this.inflight > 0 && this.#health === responsive && now - this.#heardAt > quietMs
   }
 
   /** Whether the instance has definitely not read a call that was sent at `sentAt`. */
   ignored(sentAt: number): boolean {
-    return this.pingedAt !== 0 && sentAt >= this.pingedAt
+    return "pingedAt" in this.#health && sentAt >= this.#health.pingedAt
+  }
+
+  /** Returns what the instance's silence calls for. */
+  diagnose(now: number): "none" | "reroute" | "kill" {
+    const health = this.#health
+    if (health._tag !== "Pinged" && health._tag !== "Stuck") return "none"
+    if (health.isDoomed && this.#silence(now) >= deadMs) return "kill"
+    return health._tag === "Pinged" && this.#silence(now) >= stuckMs ? "reroute" : "none"
+  }
+
+  /** Records that the instance must answer a ping. Returns true if none is pending, so that one has to be sent. */
+  expectAnswer(now: number, isDoomed: boolean): boolean {
+    const health = this.#health
+    if (health === responsive) this.#health = { _tag: "Pinged", pingedAt: now, isDoomed }
+    else if (isDoomed && "isDoomed" in health) this.#health = { ...health, isDoomed }
+    return health === responsive
+  }
+
+  /** Records the answer to a ping. */
+  answered(): void {
+    if (!this.hasEnded) this.#health = responsive
+  }
+
+  /** Records a response of any kind. */
+  heard(now: number): void {
+    this.#heardAt = now
+    if (this.#health._tag === "Stuck") this.#health = { ...this.#health, _tag: "Pinged" }
   }
 
   /** Restarts the ping timeout after the gateway's event loop has stalled. */
   resetPingTimeout(now: number): void {
-    if (this.pingedAt !== 0) this.heardAt = now
+    if (this.#health !== responsive) this.#heardAt = now
   }
 
-  heard(now: number): void {
-    this.heardAt = now
-    this.stuck = false
+  /** Returns true the first time that the instance is stuck. */
+  markStuck(): boolean {
+    const isFirst = !this.#wasStuck
+    this.#wasStuck = true
+    if (this.#health._tag === "Pinged") this.#health = { ...this.#health, _tag: "Stuck" }
+    return isFirst
+  }
+
+  markKilled(): void {
+    if ("isDoomed" in this.#health) this.#health = { _tag: "Killed", pingedAt: this.#health.pingedAt }
+  }
+
+  /** A killed instance stays `Killed`, because that decides which of its calls are retried. */
+  markEnded(reason: Executor.ExitReason): void {
+    if (this.#health._tag !== "Killed") this.#health = { _tag: "Ended", reason }
+  }
+
+  scheduleCheck(at: number): void {
+    this.#checkAt = Math.min(this.#checkAt ?? at, at)
+  }
+
+  /** Returns true once for each scheduled check, when it is due. */
+  takeDueCheck(now: number): boolean {
+    if (this.#checkAt === undefined || this.#checkAt > now) return false
+    this.#checkAt = undefined
+    return true
+  }
+
+  /** Applies a change of use, if it is allowed. Only a surplus instance returns to service. */
+  changeUse(next: Use): void {
+    const isAllowed = next === "withdrawn" || this.#use === (next === "serving" ? "surplus" : "serving")
+    if (isAllowed) this.#use = next
+  }
+
+  recordWork(work: Work): void {
+    this.#work = work
   }
 
   #silence(now: number): number {
-    return now - Math.max(this.pingedAt, this.heardAt)
+    const health = this.#health
+    return health._tag === "Responsive" || health._tag === "Ended" ? 0 : now - Math.max(health.pingedAt, this.#heardAt)
   }
 }

@@ -74,9 +74,9 @@ export class StartupProbe {
     if (version === undefined || this.#isOpen(version)) return
     this.#outputs.delete(version)
     if (pool === undefined) return
-    pool.heldUntil = live ? dispatcher.now() + graceMs : 0
+    pool.endCheck(live ? graceMs : 0)
     if (live) return
-    pool.retired = !isKnown(version)
+    if (!isKnown(version)) pool.stage = "removed"
     if (pool.queue.size === 0) this.#starts.get(version)?.abort()
   }
 
@@ -116,8 +116,7 @@ export class StartupProbe {
     const { dispatcher, isKnown } = this.#options
     if (dispatcher.draining) return refused("closed", "the node is shutting down")
     const pool = dispatcher.pool(manifest)
-    pool.heldUntil = Infinity
-    pool.domains = domains
+    pool.beginCheck(domains)
     const output = this.#outputs.get(manifest.version) ?? { lines: [], warnings: new Set() }
     if (this.#isOpen(manifest.version)) this.#outputs.set(manifest.version, output)
     const { lines, warnings } = output
@@ -144,7 +143,7 @@ export class StartupProbe {
       const last = [...lines.filter((line) => !notes.includes(line)), ...notes].slice(-maxLines)
       return { ...refused(reason, message), exitCode, lines: last, tookMs: Math.round(dispatcher.now() - began) }
     }
-    const wasRunning = pool.slots.some(({ outdated }) => !outdated)
+    const wasRunning = pool.slots.some(({ use }) => use !== "outdated")
     let started = await pool.warm(hooks)
     // Retry once, because another function may have crashed the host process, or a concurrent deploy of the same
     // version may have canceled the startup.

@@ -124,9 +124,9 @@ export class StickyRouting {
       : this.#findHolder(pool.manifest.name)
     pool.isStandby = owner !== undefined && owner.id !== this.#options.self
     const [slot] = pool.slots
-    if (slot === undefined || pool.heldUntil === Infinity) return
+    if (slot === undefined || pool.isBeingChecked) return
     if (pool.isStandby && slot.connections > 0) connections.closeLocal(pool)
-    if (slot.inflight + slot.connections + pool.queue.size > 0 || slot.workingUntil > now) return
+    if (slot.inflight + slot.connections + pool.queue.size > 0 || slot.mayBeWorking(now)) return
     if (pool.isStandby) void pool.stopIfIdle(slot, "replaced by another instance")
   }
 

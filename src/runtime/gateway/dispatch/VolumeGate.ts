@@ -58,7 +58,7 @@ export class VolumeGate {
     if (!Volume.isExclusive(manifest)) return false
     const live = this.#lifecycle.directory.entries.get(manifest.name)?.live?.version
     const checked = this.#poolsOf(manifest.name)
-      .filter((pool) => pool.manifest.version !== live && pool.heldUntil > this.#options.now())
+      .filter((pool) => pool.manifest.version !== live && pool.isHeld(this.#options.now()))
     return manifest.version === live
       ? checked.length > 0
       : !checked.some((_) => _.manifest.version === manifest.version)
@@ -90,7 +90,7 @@ export class VolumeGate {
       if (isAlone) await this.#cutOver(manifest, () => true)
       if (kind === "instance" && Volume.isExclusive(manifest)) {
         if (this.isDisplaced(manifest)) throw refuse(`another version of ${name} is using the volume`)
-        for (const pool of this.#poolsOf(name)) if (pool.manifest.version !== manifest.version) pool.heldUntil = 0
+        for (const pool of this.#poolsOf(name)) if (pool.manifest.version !== manifest.version) pool.endCheck()
         await this.#cutOver(manifest, (user) => "isIdle" in user, () => this.isDisplaced(manifest))
         if (this.isDisplaced(manifest)) throw refuse(`another version of ${name} is using the volume`)
       }

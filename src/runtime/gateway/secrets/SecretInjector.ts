@@ -20,7 +20,8 @@ export interface Options {
   readonly values: ValueFeed
   readonly unsealer: Unsealer
   readonly masks: LogMasks | undefined
-  readonly pools: ReadonlyMap<string, { readonly manifest: Link.Version; replaceInstances(): Promise<void> }>
+  /** Replaces the instances of the versions that use a changed secret. */
+  readonly onChange: (isUser: (manifest: Link.Version) => boolean) => void
 }
 
 const referencesOf = ({ options }: Link.Version) => Object.entries(options?.secrets ?? {})
@@ -86,9 +87,7 @@ export class SecretInjector {
     else this.#sealed.set(name, sealed)
     if (before === this.#read(name)) return
     for (const watcher of this.#watchers) watcher()
-    for (const pool of this.#options.pools.values()) {
-      if (referencesOf(pool.manifest).some(([, used]) => used === name)) void pool.replaceInstances()
-    }
+    this.#options.onChange((manifest) => referencesOf(manifest).some(([, used]) => used === name))
   }
 
   async #resolve(manifest: Link.Version): Promise<Environment> {

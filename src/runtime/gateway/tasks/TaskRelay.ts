@@ -108,19 +108,19 @@ export class TaskRelay {
     const { env, secrets, volumes } = this.#dispatcher.local
     const use = (values: Environment) =>
       volumes.use(manifest, kind, (volume) => start({ volume, env: { ...env, ...manifest.env, ...values } }, values))
-    return secrets?.start(manifest, use, onChange) ?? use({})
+    return secrets.start(manifest, use, onChange)
   }
 
   async #replace(name: string, reply: Reply): Promise<TaskLink.Exit> {
     for (const pool of this.#dispatcher.pools.values()) {
       const slots = [...pool.slots]
-      if (pool.manifest.name !== name || slots.length === 0 || pool.retired || pool.isReplaced || pool.isStandby) {
+      if (pool.manifest.name !== name || slots.length === 0 || pool.stage !== "current" || pool.isStandby) {
         continue
       }
       if (!await this.#isStable(pool.manifest)) return TaskLink.failed("a new instance did not start and keep running")
       for (const slot of slots) {
         if (reply.isCanceled) return TaskLink.stopped
-        if (slot.outdated || !pool.slots.includes(slot)) continue
+        if (slot.use === "outdated" || slot.use === "withdrawn") continue
         const error = await pool.replace(slot)
         if (error !== undefined) return TaskLink.failed(`a new instance did not start (${error.reason})`)
         reply.write({ _tag: "Started" })

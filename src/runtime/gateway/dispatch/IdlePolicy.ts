@@ -1,0 +1,38 @@
+/** Decides what becomes of an instance that gets no calls. PURE. */
+import * as KeepWarm from "./KeepWarm.ts"
+import type { Slot } from "./Slot.ts"
+
+/** Delay before repeating the idle check on a busy instance. */
+export const workMs = 1000
+
+export interface PoolView {
+  /** True if the version gets no more calls, so that its instances need not wait for their idle timeout. */
+  readonly isFinished: boolean
+  readonly idleMs: number
+  /** Whether the last instance may outlive the idle timeout. */
+  readonly mayLinger: boolean
+  readonly queue: { readonly size: number }
+  /** Whether a deploy needs the idle instances. */
+  isHeld(now: number): boolean
+}
+
+export type SlotView = Pick<Slot, "connections" | "idleSince" | "inflight" | "isLingering" | "mayBeWorking" | "use">
+
+/** - `stop`: stop the instance, unless it has background work.
+ * - `linger`: keep it if it is dormant, and otherwise stop it.
+ * - `resume`: send calls to a surplus instance again. */
+export type Action = "keep" | "stop" | "linger" | "resume"
+
+export const decide = (pool: PoolView, slot: SlotView, now: number): Action => {
+  const isIdle = slot.inflight + slot.connections === 0 && !slot.mayBeWorking(now)
+  const idleMs = now - slot.idleSince
+  if (slot.use === "surplus") {
+    if (isIdle) return "stop"
+    // A long call or background task is keeping the instance alive, so it may as well help with the queue.
+    return pool.queue.size > 0 && idleMs > workMs ? "resume" : "keep"
+  }
+  if (!isIdle || pool.queue.size > 0 || pool.isHeld(now)) return "keep"
+  if (!pool.isFinished && idleMs < pool.idleMs) return "keep"
+  if (!pool.mayLinger || idleMs >= KeepWarm.lingerMs) return "stop"
+  return slot.isLingering ? "keep" : "linger"
+}
