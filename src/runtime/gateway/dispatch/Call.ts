@@ -74,6 +74,8 @@ export abstract class Call implements Lifetime.View {
   initMs = 0
   /** How long the call waited for an instance to start, whether or not it caused the start. */
   startWaitMs = 0
+  /** Explains the failure of a start that the call waited for. */
+  startFailure: string | undefined
   /** When the call was queued, run or forwarded. */
   placedAt = 0
   startedAt = 0

@@ -5,6 +5,7 @@
  * start the version locally, or wait for another node to start it. A node without room offers the start to peers that
  * have some, and evicts an instance only if they all refuse. If it cannot evict one, it asks a peer to do so.
  * While the first local instance is starting, calls go to a warm peer as soon as there is one.
+ * After a failed start, here or on a peer, the call fails only if no other node has a running instance.
  * A forwarded call is never forwarded again, so exceeding the hop limit indicates a bug.
  *
  * A call is retried only if its body can be replayed. It must also be idempotent, or be known not to have started.
@@ -69,6 +70,9 @@ export interface DispatchState {
   offloaded: boolean
   /** True once any peer has refused the call. */
   refused: boolean
+  /** `failed`: a start has failed, so only a running instance can take the call. `searched`: and the call has looked
+   * for one since. */
+  start: "possible" | "failed" | "searched"
 }
 
 export const make = (options: {
@@ -91,7 +95,8 @@ export const make = (options: {
   delegated: false,
   isOverflow: false,
   offloaded: false,
-  refused: false
+  refused: false,
+  start: "possible"
 })
 
 export const isIdempotent = (method: string): boolean =>
@@ -147,6 +152,8 @@ export type Event =
   | { readonly _tag: "InstanceLost"; readonly replayable: boolean }
   /** The node had no capacity to start an instance for the queued call. */
   | { readonly _tag: "NoRoom"; readonly replayable: boolean }
+  /** The instance that the queued call was waiting for failed to start. */
+  | { readonly _tag: "StartFailed" }
 
 const run: Action = { _tag: "Run" }
 const join: Action = { _tag: "Join" }
@@ -199,6 +206,8 @@ export const step = (self: DispatchState, event: Event, routing: RoutingView): A
     case "NoRoom":
       if (!self.entry) return refusals.busy
       return event.replayable ? delegate(self, routing) : fail("no-capacity")
+    case "StartFailed":
+      return self.entry ? findWarm(self, routing) : fail("start-failed")
   }
 }
 
@@ -214,6 +223,8 @@ export const findStickyFailure = (self: DispatchState, event: Event): CallError.
       return !event.replayable || ++self.losses > maxLosses ? "crashed" : undefined
     case "NoRoom":
       return "no-capacity"
+    case "StartFailed":
+      return "start-failed"
     default:
       return undefined
   }
@@ -276,6 +287,7 @@ const place = (self: DispatchState, routing: RoutingView): Action => {
   const peer = mayOffload(self) ? routing.offload?.() : undefined
   if (peer !== undefined) return offload(self, peer)
   const local = routing.local()
+  if (cannotStart(self, local)) return findWarm(self, routing)
   const here = runHere(local)
   if (here !== undefined) return (here === join ? bypass(self, routing, self.tried) : undefined) ?? here
   const there = forward(self, routing)
@@ -285,6 +297,17 @@ const place = (self: DispatchState, routing: RoutingView): Action => {
     return local === "full" || local === "stuck" || local === "unable" ? locateToForward : locateToStart
   }
   return fallBack(self, local, routing)
+}
+
+const cannotStart = ({ start }: DispatchState, local: Local): boolean =>
+  local === "failing" || (start !== "possible" && (local === "none" || local === "unable"))
+
+/** Forwards a call whose version does not start. An instance that is already running may still work. */
+const findWarm = (self: DispatchState, routing: RoutingView): Action => {
+  const hasSearched = self.start === "searched"
+  const there = forward(self, routing)
+  self.start = hasSearched || there === undefined ? "searched" : "failed"
+  return there ?? (hasSearched ? fail("start-failed") : locateToForward)
 }
 
 /** Offers a cold start to a peer, so that this node need not evict an instance. Each offer follows a lookup, so
@@ -327,8 +350,6 @@ const runHere = (local: Local): Action | undefined => {
       return join
     case "overloaded":
       return fail("concurrency")
-    case "failing":
-      return fail("start-failed")
     default:
       return undefined
   }
@@ -345,6 +366,7 @@ const forward = (self: DispatchState, routing: RoutingView): Action | undefined 
 
 const onLocated = (self: DispatchState, lease: Link.Lease, routing: RoutingView): Action => {
   const local = routing.local()
+  if (cannotStart(self, local)) return findWarm(self, routing)
   const here = runHere(local)
   if (here !== undefined) return here
   if (lease === "granted" && local === "none") return overflow(self, routing) ?? start
@@ -362,12 +384,14 @@ const onLocated = (self: DispatchState, lease: Link.Lease, routing: RoutingView)
 
 const onRefused = (self: DispatchState, event: Event & { readonly _tag: "Refused" }, routing: RoutingView): Action => {
   self.refused = true
-  if (!event.replayable) return fail("no-capacity")
-  if (self.wantsCanary || (self.offloaded && event.refusal === "failing")) {
+  if (!event.replayable) return fail(event.refusal === "failing" ? "start-failed" : "no-capacity")
+  if (event.refusal === "failing" && !self.wantsCanary && !self.offloaded && self.start === "possible") {
+    self.start = "failed"
+  }
+  if (self.wantsCanary || event.refusal === "failing" || self.start !== "possible") {
     self.tried.push(event.node)
     return place(self, routing)
   }
-  if (event.refusal === "failing") return fail("start-failed")
   if (self.delegated) {
     self.tried.push(event.node)
     return delegate(self, routing)

@@ -356,6 +356,8 @@ export class Dispatcher implements CallLifecycle {
         return this.fail(call, action.reason, {
           message: event._tag === "PeerLost"
             ? `the connection to ${event.node} was lost during the call`
+            : action.reason === "start-failed"
+            ? call.startFailure
             : undefined
         })
     }

@@ -177,10 +177,8 @@ export class Forwarder {
       case "Failed":
         // The peer shut down during the call, which is equivalent to a lost connection.
         if (outcome.reason === "draining") return this.#onPeerLost(call, node, { sent: true })
-        // The canary never ran the call, so it is safe to retry on another node.
-        if (outcome.reason === "start-failed" && call.dispatchState.wantsCanary) {
-          return this.#onRefused(call, node, "failing")
-        }
+        // The peer never ran the call, so it is safe to retry on another node.
+        if (outcome.reason === "start-failed") return this.#onRefused(call, node, "failing")
         return this.#lifecycle.fail(call, CallError.isReason(outcome.reason) ? outcome.reason : "peer-lost", {
           path: outcome.reason === "loop" ? error.message.split(" ").slice(0, 16) : undefined,
           message: outcome.reason === "unavailable" && error.message !== "" ? error.message : undefined
@@ -193,7 +191,9 @@ export class Forwarder {
   #onRefused(call: Call, node: Link.NodeRef, refusal: DispatchState.Refusal): void {
     if (refusal !== "busy" && call.report !== undefined) call.report.load = undefined
     if (call.dispatchState.isOverflow) this.overflow.markFull(node.id)
-    if (refusal === "not-warm") RouteCache.forget(this.#options.routes, call.pool.manifest.version, node.id)
+    if (refusal === "not-warm" || refusal === "failing") {
+      RouteCache.forget(this.#options.routes, call.pool.manifest.version, node.id)
+    }
     const { replayable } = call
     this.#retry(call, { _tag: "Refused", node: node.id, refusal, replayable }, refusal === "failing")
   }

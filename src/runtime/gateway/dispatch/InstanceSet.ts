@@ -91,7 +91,7 @@ export abstract class InstanceSet {
   abstract readonly queue: ReadonlySet<{ readonly deadline: number }>
   /** Called when a new instance can take calls. */
   protected abstract onReady(instance: Executor.Instance): void
-  /** Called after an instance has exited. */
+  /** Called after an instance has exited, or a start was canceled. */
   protected abstract refill(): void
   /** Called when a start has failed and no other instance is running or starting. */
   protected abstract onUnavailable(error: Executor.StartError): void
@@ -254,8 +254,12 @@ export abstract class InstanceSet {
       return instance
     } catch (cause) {
       const error = InstanceStart.asStartError(cause)
+      if (error.reason === "stopped" && hooks?.signal?.aborted === true) this.#onCanceled()
       // A deploy reports the failure to its client, and an interrupted start is not a fault.
-      this.#onStartFailed(error, hooks === undefined && !InstanceStart.isInterrupted(error.reason) ? "error" : "info")
+      else {this.#onStartFailed(
+          error,
+          this.isBeingChecked || InstanceStart.isInterrupted(error.reason) ? "info" : "error"
+        )}
       return error
     } finally {
       stopRenewing()
@@ -297,6 +301,13 @@ export abstract class InstanceSet {
     // A deploy reports its own failures.
     if (this.isBeingChecked || this.stage !== "current" || InstanceStart.isInterrupted(reason)) return
     this.#owner.link.notify("crashed", { name: this.manifest.name, reason })
+  }
+
+  /** A canceled start says nothing about the version, so the calls that have queued behind it get another. */
+  #onCanceled(): void {
+    this.starting--
+    this.refill()
+    if (this.slots.length + this.starting === 0) this.#owner.link.notify("leaseEnd", this.manifest.version)
   }
 
   #onStartFailed(error: Executor.StartError, level: "info" | "error"): void {

@@ -202,8 +202,10 @@ export class LocalDispatch implements Owner<Call> {
       this.#lifecycle.release(call)
       return this.#lifecycle.step(call, { _tag: "NoRoom", replayable })
     }
-    const message = `the function failed to start (${error.reason}); see the logs on ${this.#options.self} for details`
-    this.#lifecycle.fail(call, "start-failed", { message })
+    call.startFailure =
+      `the function failed to start (${error.reason}); see the logs on ${this.#options.self} for details`
+    this.#lifecycle.release(call)
+    this.#lifecycle.step(call, { _tag: "StartFailed" })
   }
 
   onColdStart({ name }: Link.Version): void {

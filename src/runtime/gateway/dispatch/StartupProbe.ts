@@ -50,7 +50,8 @@ export class StartupProbe {
 
   async begin(request: Link.StartupRequest, check: Check): Promise<void> {
     const { domains = [], instances = 1, isPrewarm = false, manifest } = request
-    check.onCancel = (reason) => this.#end(check, reason === "live")
+    // A version that has passed its check is about to be called, so its start outlives the request.
+    check.onCancel = (reason) => this.#end(check, reason === "live" ? "live" : isPrewarm ? "abandoned" : "failed")
     this.#open.set(check, manifest.version)
     // An app may take minutes to start, and must not hold up other deploys.
     const isLimited = manifest.options?.runtime === undefined
@@ -64,7 +65,7 @@ export class StartupProbe {
     check.write(this.#options.masks?.startupResult(outcome) ?? outcome)
   }
 
-  #end(check: Check, live: boolean): void {
+  #end(check: Check, outcome: "live" | "abandoned" | "failed"): void {
     const { isKnown, dispatcher } = this.#options
     const version = this.#open.get(check)
     this.#open.delete(check)
@@ -74,10 +75,10 @@ export class StartupProbe {
     if (version === undefined || this.#isOpen(version)) return
     this.#outputs.delete(version)
     if (pool === undefined) return
-    pool.endCheck(live ? graceMs : 0)
-    if (live) return
+    pool.endCheck(outcome === "failed" ? 0 : graceMs)
+    if (outcome === "live") return
     if (!isKnown(version)) pool.stage = "removed"
-    if (pool.queue.size === 0) this.#starts.get(version)?.abort()
+    if (outcome === "failed" && pool.queue.size === 0) this.#starts.get(version)?.abort()
   }
 
   #isOpen(version: string): boolean {
@@ -147,7 +148,9 @@ export class StartupProbe {
     let started = await pool.warm(hooks)
     // Retry once, because another function may have crashed the host process, or a concurrent deploy of the same
     // version may have canceled the startup.
-    if (Executor.isStartError(started) && retryableReasons.has(started.reason)) started = await pool.warm(hooks)
+    if (Executor.isStartError(started) && retryableReasons.has(started.reason) && !ending.signal.aborted) {
+      started = await pool.warm(hooks)
+    }
     if (this.#starts.get(manifest.version) === ending) this.#starts.delete(manifest.version)
     if (Executor.isStartError(started)) return failed(started.reason, started.message, started.exitCode)
     // The instance may have been running before this deploy.

@@ -277,7 +277,9 @@ describe("Dispatcher", () => {
       assert.strictEqual(answer.status, 502)
       assert.strictEqual(Nodes.errorOf(answer)["reason"], "start-failed")
     }
-    assert.strictEqual(control.count("leaseEnd"), 1)
+    await nodes.clock.advance(0)
+    assert.isEmpty(nodes.cluster.leases)
+    assert.include(answers[0].text, "the function failed to start (import-failed); see the logs on n1")
     assert.strictEqual((await Nodes.call(nodes.first, path)).status, 502)
     assert.strictEqual(control.count("bundle"), 1)
     executor.failure = undefined
