@@ -131,7 +131,8 @@ export const secrets: Section = section({
   kind: SecretRecord.kind,
   nameOf: ({ name }) => name,
   sealedOf: ({ sealed }) => sealed,
-  withSealed: (record, sealed) => ({ ...record, sealed })
+  // A restore is never gradual.
+  withSealed: ({ immediateAt: _, ...record }, sealed) => ({ ...record, sealed })
 })
 
 export const make = (sections: ReadonlyArray<Section>): Effect.Effect<SealedBackup, never, Dependencies> =>

@@ -17,8 +17,8 @@ import { CatalogNode } from "../catalog/CatalogNode.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import { isName, nameRule } from "../functions/options/Secrets.ts"
-import { type Sealed, type SealError, Sealing } from "./Sealing.ts"
-import { kind } from "./SecretRecord.ts"
+import { type SealError, Sealing } from "./Sealing.ts"
+import { kind, next, type Write } from "./SecretRecord.ts"
 import type { Changed, Listed } from "./SecretSchemas.ts"
 import * as SecretValue from "./SecretValue.ts"
 
@@ -36,7 +36,13 @@ export class SecretError extends Schema.TaggedError<SecretError>()("SecretError"
 }) {}
 
 export class Secrets extends Context.Service<Secrets, {
-  readonly set: (name: string, value: Redacted.Redacted<string>) => Effect.Effect<Changed, Invalid | SealError>
+  /** With `gradual`, each instance keeps the old value until its successor is ready. The caller must check that the
+   * cluster is at feature level 5. */
+  readonly set: (
+    name: string,
+    value: Redacted.Redacted<string>,
+    options?: { readonly gradual: boolean }
+  ) => Effect.Effect<Changed, Invalid | SealError>
   /** Fails if a live, aliased or canary version uses the secret, unless `force` is set. */
   readonly remove: (
     name: string,
@@ -75,25 +81,23 @@ const checkName = (name: string): Effect.Effect<void, Invalid> =>
   isName(name) ? Effect.void : Effect.fail(new Invalid({ detail: `a secret's name must be ${nameRule}` }))
 
 /** Stores a value, or a tombstone if `sealed` is undefined, and waits for the gateways to receive it. */
-const write = Effect.fnUntraced(function*(name: string, sealed: Sealed | undefined) {
+const write = Effect.fnUntraced(function*(change: Omit<Write, "now">) {
+  const { isGradual, name, sealed } = change
   const catalog = yield* Catalog
   // Record names must be DNS labels, so use a hash of the secret's name.
   const digest = yield* (yield* Digest.Digest).digestHex(Digest.sha256, new TextEncoder().encode(name))
   const id = Manifest.FunctionName.make(digest.slice(0, 32))
-  const updatedAt = yield* Clock.currentTimeMillis
-  yield* catalog.update(
-    kind,
-    id,
-    () => Result.succeed({ name, updatedAt, ...(sealed === undefined ? {} : { sealed }) })
-  )
+  const now = yield* Clock.currentTimeMillis
+  yield* catalog.update(kind, id, (previous) => Result.succeed(next(previous, { ...change, now })))
   yield* Metric.update(changes, 1)
   yield* Effect.annotateLogs(Effect.logInfo(sealed === undefined ? "a secret was removed" : "a secret was set"), {
-    name
+    name,
+    ...(isGradual && { gradual: true })
   })
   return { name, pending: yield* catalog.follow(id), usedBy: yield* usersOf(name) }
 })
 
-const set = Effect.fn("Secrets.set")(function*(name: string, value: Redacted.Redacted<string>) {
+const set = Effect.fn("Secrets.set")(function*(name: string, value: Redacted.Redacted<string>, isGradual: boolean) {
   yield* checkName(name)
   const problem = SecretValue.findProblem(Redacted.value(value))
   if (problem !== undefined) return yield* new Invalid({ detail: problem })
@@ -103,7 +107,7 @@ const set = Effect.fn("Secrets.set")(function*(name: string, value: Redacted.Red
       detail: `the cluster has reached its limit of ${maxSecrets} secrets: remove one first`
     })
   }
-  return yield* write(name, yield* (yield* Sealing).seal(value))
+  return yield* write({ name, sealed: yield* (yield* Sealing).seal(value), isGradual })
 })
 
 const remove = Effect.fn("Secrets.remove")(function*(name: string, force: boolean) {
@@ -113,7 +117,7 @@ const remove = Effect.fn("Secrets.remove")(function*(name: string, force: boolea
     return yield* new SecretError({ reason: "no-secret", message: `no secret ${name}; see \`shoal secret list\`` })
   }
   const users = yield* usersOf(name)
-  if (users.length === 0 || force) return yield* write(name, undefined)
+  if (users.length === 0 || force) return yield* write({ name, sealed: undefined, isGradual: false })
   const listed = users.slice(0, 5).join(", ") + (users.length > 5 ? ` and ${users.length - 5} more` : "")
   return yield* new SecretError({
     reason: "secret-in-use",
@@ -159,7 +163,7 @@ export type Dependencies = Catalog | CatalogNode | Sealing | Digest.Digest
 export const layer: Layer.Layer<Secrets, never, Dependencies> = Layer.effect(Secrets)(
   Effect.map(Effect.context<Dependencies>(), (context) =>
     Secrets.of({
-      set: (name, value) => Effect.provideContext(set(name, value), context),
+      set: (name, value, options) => Effect.provideContext(set(name, value, options?.gradual ?? false), context),
       remove: (name, { force }) => Effect.provideContext(remove(name, force), context),
       list: Effect.provideContext(list, context),
       require: (names) => Effect.provideContext(requireAll(names), context)

@@ -138,6 +138,20 @@ describe("sealed secrets", () => {
     assert.deepStrictEqual(current.values(), { TOKEN: "saved" })
   })
 
+  it("are restored as an immediate change after a gradual rotation", () => {
+    const source = start("a")
+    const origin = boot(source, "a", 1)
+    origin.set("TOKEN", "old")
+    source.get(origin.secrets.set("TOKEN", Redacted.make("new"), { gradual: true }))
+    const [saved] = source.get(origin.backup.save(undefined))
+    assert.isDefined(saved)
+    assert.notProperty(JSON.parse(saved.record), "immediateAt")
+    const target = start("a")
+    const restored = boot(target, "a", 1)
+    target.get(restored.backup.restore({ saved }))
+    assert.deepStrictEqual(restored.values(), { TOKEN: "new" })
+  })
+
   it("require a key, a valid value and an upgraded cluster", () => {
     const cluster = start("a", "b")
     const a = boot(cluster, "a", 1)
