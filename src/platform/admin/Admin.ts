@@ -76,7 +76,7 @@ export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalo
       ...DomainRoutes.handlers,
       ...FunctionRoutes.make(options),
       ...(options.gossip && GossipRoutes.make(options.gossip)),
-      ...(options.secrets && SecretRoutes.make(options.secrets, sealed)),
+      ...(options.secrets && SecretRoutes.make(options.secrets, sealed, options.placer?.survey)),
       ...(options.tokens && TokenRoutes.make(options.tokens)),
       ...(keys && KeyRoutes.make(keys)),
       ...(certificates && CertificateRoutes.make(certificates)),

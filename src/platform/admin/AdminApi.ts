@@ -27,6 +27,7 @@ import * as JobSchemas from "./JobSchemas.ts"
 import { Machine } from "./MachineSchemas.ts"
 import * as ScheduleSchemas from "./ScheduleSchemas.ts"
 import * as Schemas from "./Schemas.ts"
+import { SecretsGroup } from "./SecretsGroup.ts"
 import * as TaskSchemas from "./TaskSchemas.ts"
 import * as VolumeSchemas from "./VolumeSchemas.ts"
 
@@ -397,34 +398,7 @@ export class SchedulesGroup extends HttpApiGroup.make("schedules").add(
   }))
 ) {}
 
-/** Endpoints for managing secrets. They never return a secret's value. */
-export class SecretsGroup extends HttpApiGroup.make("secrets").add(
-  HttpApiEndpoint.get("list", "/system/secrets", { success: Schema.Array(SecretSchemas.Listed), error })
-    .annotateMerge(summary("List secrets and the functions that use them", { access: ["read", "inHandler"] })),
-  HttpApiEndpoint.put("set", "/system/secrets/:name", {
-    params: name,
-    payload: SecretSchemas.SetSecret,
-    success: SecretSchemas.Changed,
-    error
-  }).annotateMerge(summary("Create or rotate a secret", {
-    access: ["deploy", "secretInPath"],
-    redactedError: `expected JSON such as { "value": "TEXT" }`
-  })),
-  HttpApiEndpoint.delete("remove", "/system/secrets/:name", {
-    params: name,
-    query: { force: Schema.optionalKey(Schema.Boolean) },
-    success: SecretSchemas.Changed,
-    error
-  }).annotateMerge(summary("Remove a secret", { access: ["deploy", "secretInPath"] })),
-  HttpApiEndpoint.post("restore", "/system/restore/secrets", {
-    payload: SecretSchemas.Restore,
-    success: SecretSchemas.Restored,
-    error
-  }).annotateMerge(summary("Restore one secret from a backup", {
-    idempotent: true,
-    redactedError: `expected JSON such as { "saved": ENTRY }, where ENTRY is a file under secrets/ in a backup`
-  }))
-) {}
+export { SecretsGroup }
 
 /** Endpoints for managing access tokens. */
 export class TokensGroup extends HttpApiGroup.make("tokens").add(

@@ -151,7 +151,9 @@ export const Described = Struct({
     queued: Finite,
     /** Recent utilization, from 0 to 1. */
     utilization: Finite,
-    queueMs: Finite
+    queueMs: Finite,
+    /** The instances that still use a previous value of a secret. Absent if there are none. */
+    outdated: optionalKey(Finite)
   }))),
   /** The copies of the function's background processes, on the nodes that responded. */
   processes: optionalKey(Array(Struct({ node: String, ...Copy.fields }))),

@@ -1,14 +1,19 @@
 /** The admin routes for secrets. No response contains a secret's value. */
 import * as Effect from "effect/Effect"
 import * as Redacted from "effect/Redacted"
+import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import { Catalog } from "../catalog/Catalog.ts"
+import * as FeatureCheck from "../catalog/FeatureCheck.ts"
 import type { Options } from "../functions/options/Options.ts"
 import * as Grant from "../functions/protocol/Grant.ts"
 import type { SealedBackup } from "../secrets/SealedBackup.ts"
 import type { SecretError, Secrets } from "../secrets/Secrets.ts"
+import type { Rotation } from "../secrets/SecretSchemas.ts"
 import { type AdminError, badRequest } from "./AdminError.ts"
 import type { Handlers } from "./AdminRouter.ts"
 import * as Permissions from "./Permissions.ts"
+import * as SecretRotations from "./SecretRotations.ts"
 
 /** Rejects a deploy if it refers to a missing secret, or if it sets the same variable both from a secret and in plain
  * text. */
@@ -46,14 +51,37 @@ const requireUsers = Effect.fnUntraced(
   }
 )
 
-export const make = (secrets: Secrets["Service"], backup: SealedBackup | undefined): Handlers<Catalog> => ({
-  "secrets.list": ({ grant }) =>
-    Effect.map(
-      secrets.list,
-      (all) => all.filter(({ name }) => Grant.covers(grant, "secrets", name)).map(hideUsers(grant))
-    ),
-  "secrets.set": ({ grant, params: { name }, payload }) =>
-    Effect.andThen(requireUsers(secrets, grant, name), () => secrets.set(name, Redacted.make(payload.value))),
+const hideOutdated = (grant: Grant.Grant | undefined, rotation: Rotation): Rotation => ({
+  ...rotation,
+  outdated: rotation.outdated.filter((pool) => Grant.covers(grant, "functions", pool.function))
+})
+
+const ensureGradual = FeatureCheck.ensure(FeatureLevel.v5, "a gradual rotation")
+
+export const make = (
+  secrets: Secrets["Service"],
+  backup: SealedBackup | undefined,
+  survey: SecretRotations.Survey = Effect.succeed([])
+): Handlers<Catalog | ClusterManager> => ({
+  "secrets.list": Effect.fnUntraced(function*({ grant, query }) {
+    const rotations = query.get("rotations") === "true"
+      ? yield* SecretRotations.unfinished(survey)
+      : undefined
+    return (yield* secrets.list).filter(({ name }) => Grant.covers(grant, "secrets", name)).map((secret) => {
+      const rotation = rotations?.get(secret.name)
+      return { ...hideUsers(grant)(secret), ...(rotation && { rotation: hideOutdated(grant, rotation) }) }
+    })
+  }),
+  // Older nodes do not report outdated instances. The CLI also relies on this check, because they ignore `gradual`.
+  "secrets.rotation": Effect.fnUntraced(function*({ grant, params: { name } }) {
+    yield* ensureGradual
+    return hideOutdated(grant, yield* SecretRotations.get(survey, name))
+  }),
+  "secrets.set": Effect.fnUntraced(function*({ grant, params: { name }, payload: { gradual = false, value } }) {
+    yield* requireUsers(secrets, grant, name)
+    if (gradual) yield* ensureGradual
+    return yield* secrets.set(name, Redacted.make(value), { gradual })
+  }),
   "secrets.remove": Effect.fnUntraced(function*({ grant, params: { name }, query }) {
     yield* requireUsers(secrets, grant, name)
     return yield* secrets.remove(name, { force: query.get("force") === "true" })

@@ -3,16 +3,42 @@ import * as Schema from "effect/Schema"
 import * as Kind from "../catalog/Kind.ts"
 import * as Manifest from "../functions/Manifest.ts"
 
+/** One node's instances of a version that still serve calls with a previous value of one of their secrets. */
+const Outdated = Schema.Struct({
+  function: Schema.String,
+  version: Schema.String,
+  node: Schema.String,
+  instances: Schema.Finite,
+  /** How long a successor may take to start. */
+  startupMs: Schema.Finite
+})
+export type Outdated = typeof Outdated.Type
+
+export const Rotation = Schema.Struct({
+  /** Whether no instance takes new calls with a previous value. It also covers functions that the token cannot see. */
+  isFinished: Schema.Boolean,
+  outdated: Schema.Array(Outdated),
+  /** The nodes that did not respond, or have not received the current value. */
+  unconfirmed: Schema.Array(Schema.String)
+})
+export type Rotation = typeof Rotation.Type
+
 export const Listed = Schema.Struct({
   name: Schema.String,
   /** `missing`: a function uses the secret, but it is not set. `unreadable`: this node lacks the key to decrypt it. */
   status: Schema.Literals(["set", "missing", "unreadable"]),
   updatedAt: Schema.NullOr(Schema.Finite),
-  usedBy: Schema.Array(Schema.String)
+  usedBy: Schema.Array(Schema.String),
+  /** Present only with `?rotations=true`, while a gradual rotation is unfinished. */
+  rotation: Schema.optionalKey(Rotation)
 })
 export type Listed = typeof Listed.Type
 
-export const SetSecret = Schema.Struct({ value: Schema.String })
+export const SetSecret = Schema.Struct({
+  value: Schema.String,
+  /** Keeps each instance serving with the old value until its successor is ready. */
+  gradual: Schema.optionalKey(Schema.Boolean)
+})
 
 export const Changed = Schema.Struct({
   name: Schema.String,

@@ -16,6 +16,7 @@ import type { Grant } from "../../../src/platform/functions/protocol/Grant.ts"
 import { JobStore } from "../../../src/platform/jobs/store/JobStore.ts"
 import * as RolloutController from "../../../src/platform/rollout/RolloutController.ts"
 import * as RolloutRecord from "../../../src/platform/rollout/RolloutRecord.ts"
+import * as SecretRecord from "../../../src/platform/secrets/SecretRecord.ts"
 import { Secrets } from "../../../src/platform/secrets/Secrets.ts"
 import type { Logs } from "../../../src/platform/telemetry/logs/Logs.ts"
 import { Stats } from "../../../src/platform/telemetry/stats/CallStats.ts"
@@ -81,7 +82,8 @@ const whole = (body: Uint8Array | Stream.Stream<Uint8Array>): Effect.Effect<Uint
     : Effect.map(Stream.runCollect(body), (parts) => Buffer.concat(parts))
 
 export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"], overrides: Partial<Admin.Options> = {}) => {
-  const cluster = new CatalogCluster({ seed: 1, ids, kinds: [DomainRecord.kind, RolloutRecord.kind, TokenRecord.kind] })
+  const kinds = [DomainRecord.kind, RolloutRecord.kind, SecretRecord.kind, TokenRecord.kind]
+  const cluster = new CatalogCluster({ seed: 1, ids, kinds })
   const { upgrades } = MemoryUpgrades.make()
   let left = 0
   cluster.world.runFor(100)

@@ -30,6 +30,7 @@ const expected: Readonly<Record<string, readonly [Scope, Limited]>> = {
   "GET /system/schedules": ["read", "always"],
   "POST /system/schedules/:name/run": ["deploy", "own"],
   "GET /system/secrets": ["read", "always"],
+  "GET /system/secrets/:name/rotation": ["read", "own"],
   "GET /system/queues": ["read", "always"],
   "GET /system/jobs": ["read", "never"],
   "GET /system/jobs/:id": ["deploy", "always"],

@@ -134,7 +134,7 @@ export class CatalogCluster {
   /** Nodes that run a release without asset support. */
   readonly old = new Set<string>()
   /** Metadata overrides by node. */
-  readonly metas = new Map<string, { readonly release: string; readonly eligible: boolean }>()
+  readonly metas = new Map<string, { readonly release: string; readonly eligible: boolean; readonly level?: number }>()
   /** Extracted assets by node, directory and path. */
   readonly folders = new Map<string, Map<string, Map<string, Uint8Array>>>()
   /** The value kinds given to newly started nodes. */

@@ -1,0 +1,161 @@
+import * as NodeCrypto from "@effect/platform-node/NodeCrypto"
+import { describe, expect, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Redacted from "effect/Redacted"
+import * as Schema from "effect/Schema"
+import { Catalog } from "../../../src/platform/catalog/Catalog.ts"
+import { CatalogNode } from "../../../src/platform/catalog/CatalogNode.ts"
+import type { Grant } from "../../../src/platform/functions/protocol/Grant.ts"
+import type * as Placement from "../../../src/platform/placement/Placement.ts"
+import type { Placer } from "../../../src/platform/placement/Placer.ts"
+import { Sealing } from "../../../src/platform/secrets/Sealing.ts"
+import * as SecretRecord from "../../../src/platform/secrets/SecretRecord.ts"
+import * as Secrets from "../../../src/platform/secrets/Secrets.ts"
+import * as FakeSealed from "../secrets/FakeSealed.ts"
+import { started } from "./AdminWorld.ts"
+
+const sealing = Layer.mock(Sealing)({
+  seal: (value) => Effect.succeed(FakeSealed.seal(Redacted.value(value))),
+  open: (sealed) => Effect.succeed(Redacted.make(sealed))
+})
+
+const emptyNode = {
+  spareCores: 1,
+  freeMb: 500,
+  totalMb: 500,
+  instances: 0,
+  maxInstances: 9,
+  isFull: false,
+  reserved: []
+}
+const idlePool = { instances: 2, inflight: 0, queued: 0, utilization: 0, queueMs: 0, isActive: false }
+
+/** A cluster in which `shop` and `bank` use the secret KEY, and `blog` uses OTHER. */
+const setUp = () => {
+  const versions = new Map<string, string>()
+  /** The outdated instances by function, for each node that answers the survey. */
+  const load: Record<string, Record<string, number>> = { a: {}, b: {}, c: {} }
+  const surveys = { count: 0 }
+  const survey = Effect.sync(() => {
+    surveys.count++
+    return Object.entries(load).map(([id, pools]): Placement.Node => ({
+      ...emptyNode,
+      id,
+      pools: Object.entries(pools).map(([name, outdated]) => ({
+        ...idlePool,
+        name,
+        outdated,
+        version: versions.get(name) ?? ""
+      }))
+    }))
+  })
+  const placer: Partial<Placer["Service"]> = { survey, warnings: () => Effect.succeed([]) }
+  const options: Parameters<typeof started>[1] & { secrets?: Secrets.Secrets["Service"] } = {
+    placer: placer as Placer["Service"]
+  }
+  const { ask, cluster } = started(undefined, options)
+  const node = [Layer.succeed(Catalog, cluster.catalog("b")), Layer.succeed(CatalogNode, cluster.partsOf("b"))] as const
+  const layer = Layer.provide(Secrets.layer, [...node, sealing, NodeCrypto.layerDigest])
+  options.secrets = cluster.get(Effect.provide(Secrets.Secrets, layer))
+  const set = (name: string, body: object) => ask("b", "PUT", `/system/secrets/${name}`, body)
+  for (const [service, secret] of [["shop", "KEY"], ["bank", "KEY"], ["blog", "OTHER"]] as const) {
+    set(secret, { value: "old" })
+    const options = { secrets: { VALUE: secret } }
+    const { body } = ask("b", "POST", "/system/functions", { service, bundle: btoa(`// ${service}`), options })
+    versions.set(service, Schema.decodeUnknownSync(Schema.Struct({ version: Schema.String }))(body).version)
+  }
+  const get = (path: string, grant?: Grant) => ask("b", "GET", `/system/secrets${path}`, undefined, grant)
+  const stored = () =>
+    cluster.get(cluster.catalog("c").values(SecretRecord.kind)).find(([, { name }]) => name === "KEY")?.[1]
+  return { cluster, get, load, set, stored, surveys, versions }
+}
+
+const gradual = { value: "new", gradual: true }
+
+describe("a gradual rotation", () => {
+  it("is recorded only on request", () => {
+    const { set, stored } = setUp()
+    const before = stored()
+    expect(set("KEY", gradual).body).toEqual({ name: "KEY", usedBy: ["bank", "shop"], pending: [] })
+    expect(stored()).toMatchObject({ sealed: FakeSealed.seal("new"), immediateAt: before?.updatedAt })
+    for (const body of [{ value: "new" }, { value: "new", gradual: false }]) {
+      set("KEY", body)
+      expect(stored()).not.toHaveProperty("immediateAt")
+    }
+    expect(set("KEY", { value: "new", gradual: "yes" }).status).toBe(400)
+  })
+
+  it("changes nothing while a node is below level 5", () => {
+    const { cluster, get, set, stored } = setUp()
+    const before = stored()
+    cluster.metas.set("c", { release: "0.6.0", eligible: true, level: 4 })
+    cluster.tellMembers()
+    cluster.world.runFor(10)
+    for (const { body } of [set("KEY", gradual), get("/KEY/rotation")]) {
+      expect(body).toMatchObject({
+        reason: "not-ready",
+        requires: "0.7.0",
+        message: expect.stringMatching(/upgrade c/)
+      })
+    }
+    expect(stored()).toEqual(before)
+    expect(set("KEY", { value: "new" }).status).toBe(200)
+  })
+
+  it("lists the outdated instances that use the secret, until none is left", () => {
+    const { get, load, set, versions } = setUp()
+    set("KEY", gradual)
+    load["a"] = { shop: 2, bank: 0, blog: 1 }
+    const outdated = [{ function: "shop", version: versions.get("shop"), node: "a", instances: 2, startupMs: 10_000 }]
+    const rotation = { isFinished: false, outdated, unconfirmed: [] }
+    expect(get("/KEY/rotation").body).toEqual(rotation)
+    expect(get("?rotations=true").body).toEqual([
+      expect.objectContaining({ name: "KEY", status: "set", rotation }),
+      expect.not.objectContaining({ rotation: expect.anything() })
+    ])
+    load["a"] = { blog: 1 }
+    expect(get("/KEY/rotation").body).toEqual({ isFinished: true, outdated: [], unconfirmed: [] })
+    expect(get("?rotations=true").body).toEqual(get("").body)
+  })
+
+  it("is unfinished while a node does not answer the survey, even if it has failed", () => {
+    const { cluster, get, load, set } = setUp()
+    set("KEY", gradual)
+    delete load["c"]
+    const rotation = { isFinished: false, outdated: [], unconfirmed: ["c"] }
+    expect(get("/KEY/rotation").body).toEqual(rotation)
+    cluster.tellGone(["a", "b"], ["c"])
+    cluster.world.runFor(10)
+    expect(get("/KEY/rotation").body).toEqual(rotation)
+  })
+
+  it("is unfinished while a node that reports no outdated instances has not confirmed the value", () => {
+    const { cluster, get, set } = setUp()
+    set("KEY", gradual)
+    cluster.kill("c")
+    expect(get("/KEY/rotation").body).toEqual({ isFinished: false, outdated: [], unconfirmed: ["c"] })
+  })
+
+  it("hides other functions from a limited token, without reporting success", () => {
+    const { get, load, set } = setUp()
+    const grant: Grant = { id: "1", name: "ci", scope: "read", functions: ["shop"], secrets: ["KEY"] }
+    set("KEY", gradual)
+    load["a"] = { bank: 1 }
+    const rotation = { isFinished: false, outdated: [], unconfirmed: [] }
+    expect(get("/KEY/rotation", grant).body).toEqual(rotation)
+    expect(get("?rotations=true", grant).body).toMatchObject([{ name: "KEY", usedBy: ["shop"], rotation }])
+  })
+
+  it("costs a listing no survey unless it is requested and a secret was set gradually", () => {
+    const { get, set, surveys } = setUp()
+    surveys.count = 0
+    get("?rotations=true")
+    set("KEY", gradual)
+    set("OTHER", gradual)
+    get("")
+    expect(surveys.count).toBe(0)
+    get("?rotations=true")
+    expect(surveys.count).toBe(1)
+  })
+})
