@@ -1,11 +1,13 @@
 /** `shoal secret set`, `shoal secret list` and `shoal secret remove`. */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import type { Route } from "../../platform/admin/AdminRequest.ts"
 import { isName, nameRule } from "../../platform/functions/options/Secrets.ts"
-import { Changed, Listed } from "../../platform/secrets/SecretSchemas.ts"
+import { Changed, Listed, Rotation, type SetSecret } from "../../platform/secrets/SecretSchemas.ts"
 import { minMaskedLength } from "../../platform/secrets/SecretValue.ts"
 import * as AdminClient from "../client/AdminClient.ts"
+import * as OldNodes from "../client/OldNodes.ts"
 import * as PlainHttp from "../client/PlainHttp.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as SecretInput from "../input/SecretInput.ts"
@@ -13,6 +15,7 @@ import * as Report from "../output/Report.ts"
 import * as Table from "../output/Table.ts"
 import { Session } from "../Session.ts"
 import * as Inspect from "./Inspect.ts"
+import * as SecretRotation from "./SecretRotation.ts"
 
 interface Flags extends Inspect.Flags {
   readonly name: string
@@ -47,27 +50,66 @@ const report = Effect.fnUntraced(function*(flags: Inspect.Flags, changed: Change
   )
 })
 
-export const store = (server: URL, { name, value }: { readonly name: string; readonly value: string }) =>
-  call(server, "PUT /system/secrets/:name", { params: { name }, payload: { value }, reads: Changed })
+const describeSet = ({ name, usedBy }: Changed): string =>
+  usedBy.length === 0
+    ? `set ${name}; use it with \`shoal deploy --secret ${name}\``
+    : `set ${name} for ${usedBy.join(", ")}`
 
-export const set = Effect.fn("Secret.set")(function*({ name, ...flags }: Flags) {
-  const { printError } = yield* Session
-  yield* checkName(name)
-  const server = yield* AdminClient.server(flags)
-  yield* PlainHttp.warn(server, "the secret")
-  const value = yield* SecretInput.read(`Value of ${name}`)
-  if (value.length < minMaskedLength) {
-    yield* printError(`shoal: warning: values shorter than ${minMaskedLength} characters are not masked in logs\n`)
+export const store = (server: URL, { name, ...payload }: { readonly name: string } & typeof SetSecret.Type) =>
+  call(server, "PUT /system/secrets/:name", { params: { name }, payload, reads: Changed })
+
+const fetchRotation = (server: URL, name: string): Effect.Effect<Rotation, CommandError> =>
+  AdminClient.call(server, "GET /system/secrets/:name/rotation", { params: { name }, reads: Rotation, timeout: 30_000 })
+
+/** Older nodes ignore `gradual` and would rotate at once. The rotation route succeeds only if the cluster has none. */
+const checkGradual = (server: URL, name: string): Effect.Effect<void, CommandError> =>
+  Effect.catchIf(
+    Effect.asVoid(fetchRotation(server, name)),
+    (error) => error.answer?.["reason"] === "not-found",
+    () =>
+      Effect.andThen(
+        OldNodes.reject(server, "a gradual rotation", FeatureLevel.v5),
+        new CommandError({
+          reason: "unsupported",
+          message: "this node does not support gradual rotation; nothing was changed",
+          remedy: `Upgrade the cluster to Shoal ${FeatureLevel.v5.since} or later, or omit --gradual.`
+        })
+      )
+  )
+
+const awaitRotation = Effect.fnUntraced(function*({ json }: Inspect.Flags, server: URL, changed: Changed) {
+  const { print } = yield* Session
+  const { name, usedBy } = changed
+  if (!json) {
+    yield* print(`${describeSet(changed)}\n`)
+    if (usedBy.length > 0) yield* print("replacing instances gradually; Ctrl-C stops watching, but not the rotation\n")
   }
-  if (value !== value.trim()) {
-    yield* printError("shoal: warning: the value has leading or trailing whitespace, which will not be trimmed\n")
-  }
-  const changed = yield* store(server, { name, value })
-  const detail = changed.usedBy.length === 0
-    ? `; use it with \`shoal deploy --secret ${name}\``
-    : ` for ${changed.usedBy.join(", ")}`
-  yield* report(flags, changed, `set ${name}${detail}`)
+  const rotation = yield* SecretRotation.watch({ name, json, fetch: fetchRotation(server, name) })
+  yield* Inspect.report(
+    { json },
+    { ...changed, pending: rotation.unconfirmed, rotation },
+    `every instance uses the new value of ${name}; revoke the old credential once running calls and WebSockets end`
+  )
 })
+
+export const set = Effect.fn("Secret.set")(
+  function*({ gradual, name, ...flags }: Flags & { readonly gradual: boolean }) {
+    const { printError } = yield* Session
+    yield* checkName(name)
+    const server = yield* AdminClient.server(flags)
+    yield* PlainHttp.warn(server, "the secret")
+    if (gradual) yield* checkGradual(server, name)
+    const value = yield* SecretInput.read(`Value of ${name}`)
+    if (value.length < minMaskedLength) {
+      yield* printError(`shoal: warning: values shorter than ${minMaskedLength} characters are not masked in logs\n`)
+    }
+    if (value !== value.trim()) {
+      yield* printError("shoal: warning: the value has leading or trailing whitespace, which will not be trimmed\n")
+    }
+    const changed = yield* store(server, { name, value, ...(gradual && { gradual }) })
+    yield* gradual ? awaitRotation(flags, server, changed) : report(flags, changed, describeSet(changed))
+  }
+)
 
 export const remove = Effect.fn("Secret.remove")(
   function*({ force, name, ...flags }: Flags & { readonly force: boolean }) {
@@ -86,14 +128,22 @@ export const remove = Effect.fn("Secret.remove")(
 export const list = Effect.fn("Secret.list")(function*(flags: Inspect.Flags) {
   const session = yield* Session
   const server = yield* AdminClient.server(flags)
-  const secrets = yield* call(server, "GET /system/secrets", { reads: Schema.Array(Listed) })
+  const secrets = yield* call(server, "GET /system/secrets", {
+    query: { rotations: true },
+    reads: Schema.Array(Listed)
+  })
   if (flags.json) return yield* Inspect.printJson(secrets)
   if (secrets.length === 0) return yield* session.print("no secrets; create one with `shoal secret set NAME`\n")
-  const rows = secrets.map(({ name, status, updatedAt, usedBy }): ReadonlyArray<Table.Cell> => [
+  const rows = secrets.map(({ name, rotation, status, updatedAt, usedBy }): ReadonlyArray<Table.Cell> => [
     name,
-    { text: status, color: status === "set" ? "green" : "red" },
+    status === "set" && rotation !== undefined
+      ? { text: "rotating", color: "yellow" }
+      : { text: status, color: status === "set" ? "green" : "red" },
     updatedAt === null ? "-" : Report.time(updatedAt),
     usedBy.join(", ") || "-"
   ])
   yield* session.print(`${Table.render(["NAME", "STATUS", "UPDATED", "USED BY"], rows, Inspect.style(session))}\n`)
+  for (const { name, rotation } of secrets) {
+    if (rotation !== undefined) yield* session.print(`\n${name}: ${Table.clean(SecretRotation.describe(rotation))}\n`)
+  }
 })

@@ -6,12 +6,15 @@ const name = Argument.String("name").pipe(Argument.withDescription("Name of the 
 
 const load = () => import("../commands/Secret.ts")
 
-const set = Command.make("set", { name, ...client }, (flags) => runClient(flags, load, (_) => _.set(flags))).pipe(
-  Command.withDescription("Create or rotate a secret, reading its value from stdin or a prompt"),
-  Command.withExamples([{ command: "shoal secret set DATABASE_URL" }, {
-    command: "shoal secret set SIGNING_KEY < key.pem"
-  }])
-)
+const gradual = toggle("gradual", "Keep each instance until its successor is ready, and wait for the last one")
+
+const set = Command.make("set", { name, gradual, ...client }, (flags) => runClient(flags, load, (_) => _.set(flags)))
+  .pipe(
+    Command.withDescription("Create or rotate a secret, reading its value from stdin or a prompt"),
+    Command.withExamples([{ command: "shoal secret set DATABASE_URL" }, {
+      command: "shoal secret set SIGNING_KEY < key.pem"
+    }, { command: "shoal secret set DATABASE_URL --gradual" }])
+  )
 
 const list = Command.make("list", client, (flags) => runClient(flags, load, (_) => _.list(flags))).pipe(
   Command.withDescription("List secrets and the functions that use them")
