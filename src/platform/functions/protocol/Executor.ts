@@ -79,6 +79,8 @@ export interface StartSpec {
   readonly signal?: AbortSignal | undefined
   /** True if the instance adds capacity to a function that is already running somewhere. */
   readonly isScaleUp?: boolean
+  /** True if the start goes last, and gives way to any other, for as long as no call is waiting for it. */
+  readonly isBackground?: boolean
   /** Counts the calls that are waiting for this start. Queued starts with more waiting calls go first. Default: 1. */
   readonly waiting?: (() => number) | undefined
 }
@@ -103,6 +105,11 @@ export interface Memory {
   readonly freeMb: number
   /** The memory that another instance is expected to need, in MiB. */
   sizeOf(spec: Sized): number
+  /** Records the size that another node has measured, unless this node knows it. */
+  expect(spec: Sized, mb: number): void
+  /** Whether another node runs on this machine, and uses the same memory. */
+  readonly isShared: boolean
+  share(isShared: boolean): void
   /** Whether another instance would fit, according to the latest measurement. */
   fits(spec: Sized): boolean
   /** The measured size of each function's instances, in MiB. */
@@ -199,7 +206,9 @@ export interface Instance {
 }
 
 /** A command to run in a private copy of an app's files. */
-export interface TaskSpec extends Omit<StartSpec, "onLog" | "signal" | "isScaleUp" | "waiting">, TaskLink.Invocation {
+export interface TaskSpec
+  extends Omit<StartSpec, "onLog" | "signal" | "isBackground" | "isScaleUp" | "waiting">, TaskLink.Invocation
+{
   readonly onStarted: () => void
   /** Receives all of the output. The next chunk of a pipe is read once the promise has resolved. */
   readonly onOutput: ((output: TaskLink.Output) => Promise<void>) | undefined

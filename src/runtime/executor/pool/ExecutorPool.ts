@@ -25,7 +25,7 @@ import * as NodeCheck from "./NodeCheck.ts"
 import { Quarantine } from "./Quarantine.ts"
 import { Spares } from "./Spares.ts"
 import { addSyntaxLocation, closedError, isReason, sandboxFailure, startError } from "./StartFailure.ts"
-import { type Slot, StartQueue } from "./StartQueue.ts"
+import { demandOf, type Slot, StartQueue } from "./StartQueue.ts"
 
 export interface Options {
   /** The number of prewarmed workers. Default: 1, or 2 while instances are starting in quick succession, but none if
@@ -208,7 +208,7 @@ export class ExecutorPool implements Executor.Executor {
     { began, slot, track }: { readonly began: number; readonly slot: Slot; readonly track: Track }
   ): Promise<Executor.Instance> {
     if (!isApp(spec)) {
-      this.#spares.noteStart(spec)
+      if (demandOf(spec) >= 0) this.#spares.noteStart(spec)
       slot.measure = () => booting
     }
     const warnings = new Set<string>()
@@ -271,14 +271,16 @@ export class ExecutorPool implements Executor.Executor {
     const sandboxes = this.#sandboxes
     const locate = (path: string) => sandboxes === undefined ? path : sandboxes.locate(spec.name, path)
     const env = HostEnvironment.resolve(spec.env, (text) => warnings.add(text), locate)
-    const boot = { nice: this.#queue.length > 0 ? this.#settings.nice : 0, isWarm: false }
+    const isBackground = demandOf(spec) < 0
+    const boot = { nice: isBackground || this.#queue.length > 0 ? this.#settings.nice : 0, isWarm: false }
     try {
       if (isApp(spec)) return { worker: await this.#spawnApp(spec, env), start: "cold" }
       if (sandboxes === undefined ? this.#quarantine.has(spec.version) : !this.#fitsSpare(spec, env)) {
         return { worker: await this.#hosts.spawnAlone(memoryMb, boot, { env, spec }), start: "cold" }
       }
       if (env !== undefined) return { worker: await this.#hosts.spawnWith(env, memoryMb, boot), start: "cold" }
-      if (memoryMb > this.#settings.spareMemoryMb) {
+      // A background start leaves the spares to the starts that calls wait for.
+      if (memoryMb > this.#settings.spareMemoryMb || isBackground) {
         return { worker: await this.#hosts.spawn(memoryMb, boot), start: "cold" }
       }
       return await this.#spares.take()

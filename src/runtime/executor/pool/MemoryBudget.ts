@@ -62,6 +62,7 @@ export class MemoryBudget implements Executor.Memory {
   listener: Executor.Memory["listener"]
   /** As of the latest measurement. */
   freeMb = Infinity
+  isShared = false
   readonly #clock: Clock.Clock
   readonly #read: () => Memory.Reading
   readonly #claims = new Set<Claim>()
@@ -112,7 +113,16 @@ export class MemoryBudget implements Executor.Memory {
   }
 
   fits(spec: Executor.Sized): boolean {
-    return this.#claims.size === 0 || this.sizeOf(spec) <= this.freeMb
+    return (this.#claims.size === 0 && !this.isShared) || this.sizeOf(spec) <= this.freeMb
+  }
+
+  expect(spec: Executor.Sized, mb: number): void {
+    if (this.#measuredSize(spec) !== undefined || mb <= 0) return
+    Bounded.set(this.#versions, spec.version, { mb: Math.ceil(mb), isLowerBound: false }, maxSizes)
+  }
+
+  share(isShared: boolean): void {
+    this.isShared = isShared
   }
 
   /** Calls `start` once the instance fits, or rejects with a `capacity` error that says how much memory is missing.
@@ -208,10 +218,10 @@ export class MemoryBudget implements Executor.Memory {
     return this.#claims.values().reduce((total, claim) => total + mbOf(claim), 0)
   }
 
-  /** A node that runs nothing else may use its margin, unless the version has already failed for lack of memory. */
+  /** The margin may be used if the machine runs nothing else, unless the version has already failed for lack of memory. */
   #findMissing(spec: Executor.Sized): number {
     const missingMb = this.sizeOf(spec) - this.freeMb
-    if (this.#versions.get(spec.version)?.isLowerBound === true) return missingMb
+    if (this.isShared || this.#versions.get(spec.version)?.isLowerBound === true) return missingMb
     return Math.min(missingMb, this.#total((claim) => usedBy(claim) || claim.expectedMb))
   }
 

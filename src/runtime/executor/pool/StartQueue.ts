@@ -18,7 +18,7 @@ const MinLength = 256
 /** Calls would time out behind more starts than this, so they are refused while they can still go elsewhere. */
 const AwaitedPerSlot = 128
 
-export type Request = Pick<Executor.StartSpec, "signal" | "waiting">
+export type Request = Pick<Executor.StartSpec, "isBackground" | "signal" | "waiting">
 
 export interface Options {
   readonly clock: Clock.Clock
@@ -37,14 +37,16 @@ interface Entry {
   readonly settle: (outcome: Slot | Executor.StartError) => void
 }
 
-export const demandOf = ({ waiting }: Pick<Request, "waiting">): number => waiting?.() ?? 1
+/** Negative for a background start that no call is waiting for. */
+export const demandOf = ({ isBackground, waiting }: Request): number =>
+  (waiting?.() ?? 1) || (isBackground === true ? -1 : 0)
 
 export class StartQueue {
   readonly #options: Options
   readonly #entries = new Set<Entry>()
   /** The starts that are under way, including those that wait for memory before they take a slot. */
   readonly #pending = new Set<{ readonly request: Request }>()
-  #running = 0
+  readonly #running = new Map<Slot, Request>()
   #isClosed = false
 
   constructor(options: Options) {
@@ -70,7 +72,7 @@ export class StartQueue {
   /** Waits for a slot, which the caller must release. Rejects with `StartError`. */
   async take(request: Request): Promise<Slot> {
     if (this.#isClosed) throw closedError()
-    if (this.#running < this.#options.slots) return this.#occupy()
+    if (this.#running.size < this.#options.slots) return this.#occupy(request)
     const { promise, reject, resolve } = Promise.withResolvers<Slot>()
     const cancel = (): void => entry.settle(startError("stopped", "the instance's startup was canceled"))
     const entry: Entry = {
@@ -85,6 +87,7 @@ export class StartQueue {
     this.#entries.add(entry)
     request.signal?.addEventListener("abort", cancel)
     if (request.signal?.aborted === true) cancel()
+    else this.#preempt()
     return promise
   }
 
@@ -102,24 +105,31 @@ export class StartQueue {
     return demand > 0 && ahead.length >= AwaitedPerSlot * slots
   }
 
-  #occupy(): Slot {
+  /** Passes the slot of a background start on to a start that is needed. The former continues without it. */
+  #preempt(): void {
+    const slot = this.#running.entries().find(([, request]) => demandOf(request) < 0)?.[0]
+    const next = slot && this.#next()
+    if (next !== undefined && demandOf(next.request) >= 0) slot?.release()
+  }
+
+  #occupy(request: Request): Slot {
     const { clock } = this.#options
-    let isHeld = true
     const slot: Slot = {
       measure: () => undefined,
       release: () => {
-        if (!isHeld) return
-        isHeld = false
+        if (!this.#running.delete(slot)) return
         stopSampling()
-        this.#running--
-        this.#next()?.settle(this.#occupy())
+        const next = this.#next()
+        next?.settle(this.#occupy(next.request))
       }
     }
     const isOver = watchSlice(clock)
     const stopSampling = Clock.repeat(clock, SampleMs, () => {
-      if (this.length > 0 && isOver(slot.measure())) slot.release()
+      if (this.length === 0) return
+      if (isOver(slot.measure())) slot.release()
+      else this.#preempt() // A call may have joined a queued start.
     })
-    this.#running++
+    this.#running.set(slot, request)
     return slot
   }
 
