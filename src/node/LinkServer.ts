@@ -142,8 +142,10 @@ const makeHandlers = (
     const handled = Effect.suspend(() => administration.handle(request, starter))
     fork("admin", Effect.flatMap(handled, (response) => ResponseStreams.send(reply, response, leaving)))
   },
-  started: (version) => enqueue("started", Effect.suspend(() => cluster.register(version))),
-  stopped: (version) => enqueue("stopped", Effect.suspend(() => cluster.deregister(version))),
+  started: (version) =>
+    enqueue("started", Effect.andThen(gateway.warmSetChanged.open, () => cluster.register(version))),
+  stopped: (version) =>
+    enqueue("stopped", Effect.andThen(gateway.warmSetChanged.open, () => cluster.deregister(version))),
   // These two begin in order, but then wait for another node, which must not delay registrations.
   leaseRenew: (version) => enqueue("leaseRenew", Effect.sync(() => fork("leaseRenew", cluster.renewLease(version)))),
   leaseEnd: (version) => enqueue("leaseEnd", Effect.sync(() => fork("leaseEnd", cluster.endLease(version)))),
@@ -177,7 +179,7 @@ const serve = Effect.fnUntraced(function*(services: Services, link: GatewayLink)
     requestLease: cluster.locate
   })
   link.handle(makeHandlers(services, runner, checks, record))
-  gateway.link = { channel: link, checks }
+  gateway.connect(link, checks)
   yield* gateway.tasks.connect(link)
   return yield* Effect.raceAllFirst([
     Stream.runForEach(cluster.views, (view) => Effect.sync(() => link.notify("view", toView(view)))),

@@ -26,8 +26,11 @@ export interface Image {
   readonly version: string
   readonly key: string
   /** Makes a simulated node report its load, and place and check the versions that it deploys. It has room for an
-   * instance unless `isFull` returns true. */
-  readonly placement?: { readonly isFull: () => boolean }
+   * instance unless `isFull` returns true, and moves a version to another node with `startOn`. */
+  readonly placement?: {
+    readonly isFull: () => boolean
+    readonly startOn: (node: string, name: string, version: string) => void
+  }
 }
 
 export type DiskCondition = "healthy" | "nearly-full" | "full" | "read-only"

@@ -25,6 +25,7 @@ import { StatsStore } from "../../src/platform/telemetry/stats/StatsRpc.ts"
 import type { Credential } from "../../src/platform/tokens/TokenRecord.ts"
 import * as TokenText from "../../src/platform/tokens/TokenText.ts"
 import { ValueFeed } from "../../src/runtime/gateway/ValueFeed.ts"
+import { warmOf } from "../runtime/gateway/Fakes.ts"
 import type { Image, Request, Response } from "./Driver.ts"
 import * as SimVolumes from "./SimVolumes.ts"
 
@@ -70,8 +71,15 @@ export class SimGateway {
         startupCheck: ({ manifest }, { write }) => {
           this.#start(manifest)
           write({ _tag: "Started", tookMs: 1 })
+        },
+        move: ({ to, warm: { name, version } }, { end }) => {
+          if (this.#warm.delete(version)) this.#link.notify("stopped", version)
+          placement.startOn(to, name, version)
+          end("warm")
         }
       },
+      warmSet: (_, { end }) =>
+        end(placement ? Array.from(this.#warm, ([version, name]) => warmOf({ name, version })) : []),
       view: () => this.#hasView = true,
       draining: () => this.#isDraining = true,
       catalog: (change) => this.#update(change),
@@ -113,6 +121,10 @@ export class SimGateway {
     if (path.startsWith("/volume/")) return this.#app.call(path.slice("/volume/".length), request.body ?? "")
     if (path === "/reserved") return Effect.succeed({ status: 200, body: this.#reserved.join() })
     if (path.startsWith("/evict/")) return this.#evict(path.slice("/evict/".length))
+    if (path.startsWith("/start/")) {
+      const [name = "", version = ""] = path.split("/").slice(2)
+      return Effect.as(Effect.sync(() => this.#start({ name, version })), { status: 200, body: "" })
+    }
     if (path === "/function-count") return Effect.succeed({ status: 200, body: `${this.#splits.size}` })
     if (path === "/readyz") return Effect.succeed({ status: this.isReady ? 200 : 503, body: "" })
     if (host !== undefined) {
@@ -166,7 +178,7 @@ export class SimGateway {
       if (name !== evicted) continue
       this.#warm.delete(version)
       this.#link.notify("stopped", version)
-      this.#link.notify("evicted", { name, version })
+      this.#link.notify("evicted", warmOf({ name, version }))
     }
     return Effect.succeed({ status: 200, body: "" })
   }

@@ -66,6 +66,8 @@ export interface RunningNode {
    * may no longer be enough to rejoin after a reboot. */
   readonly saveMembers: Effect.Effect<void>
   readonly adoptJobs: (dataDir: string) => Effect.Effect<void>
+  /** Moves the node's functions to other nodes while it keeps serving. */
+  readonly evacuate: Effect.Effect<void>
   readonly askToLeave: Effect.Effect<void>
 }
 
@@ -153,6 +155,7 @@ const makeLocalNode = (
     }),
     leave: Effect.gen(function*() {
       if (isCandidate) successor.failure = yield* joinFailure(node)
+      else yield* node.evacuate
       yield* leave(node, successor, external)
     })
   })

@@ -5,6 +5,7 @@ import type * as Executor from "./protocol/Executor.ts"
 import type * as JobLink from "./protocol/JobLink.ts"
 import type * as Link from "./protocol/Link.ts"
 import type * as TaskLink from "./protocol/TaskLink.ts"
+import type * as Warm from "./protocol/Warm.ts"
 import type { UnsavedData } from "./UnsavedData.ts"
 
 /** `LinkServer` handles these methods, except that `Jobs` handles `offerJob`. */
@@ -38,7 +39,7 @@ export interface ControlApi {
   /** Removes this node's route after a version's last instance stops. */
   readonly stopped: Notification<string>
   /** The version's last instance on this node was stopped to make room for another function. */
-  readonly evicted: Notification<{ readonly name: string; readonly version: string }>
+  readonly evicted: Notification<Warm.Version>
   /** An instance of a deployed version crashed or failed to start. */
   readonly crashed: Notification<{ readonly name: string; readonly reason: Executor.StartReason }>
   /** An instance has data outside its volume. Once the instance has stopped, that data `isLost`. */
@@ -71,6 +72,10 @@ export interface GatewayApi {
   readonly reserve: Notification<Link.NodeLoad["reserved"]>
   /** Starts a version somewhere in the cluster, because it is about to be called. */
   readonly prewarm: Notification<Link.Version>
+  /** Lists the versions that are warm on this node. After `isLeaving`, the node accepts no more moves. */
+  readonly warmSet: Request<{ readonly isLeaving: boolean }, ReadonlyArray<Warm.Version>>
+  /** The move continues even if the request is canceled. */
+  readonly move: Request<Warm.Move, Warm.Outcome>
   /** The node is leaving: fail `/readyz`, close connections after their responses, and finish in-flight calls. */
   readonly draining: Notification
   /** `attempt` starts at 1. */

@@ -9,10 +9,12 @@ import type { GatewayLink } from "../functions/LinkApi.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import type * as Link from "../functions/protocol/Link.ts"
 import * as Volume from "../functions/protocol/Volume.ts"
+import type * as Warm from "../functions/protocol/Warm.ts"
 import { type StartupChecks, unavailable } from "../functions/StartupCheck.ts"
 import { LocalTasks } from "./LocalTasks.ts"
 
 const maxEvicted = 64
+const warmSetMs = 2000
 
 export class Connection {
   /** Undefined before the gateway connects and after the node starts leaving the cluster. */
@@ -20,9 +22,8 @@ export class Connection {
   /** The live versions that set `minInstances`, by function name. */
   readonly minimums = new Map<string, Link.Version>()
   readonly hasMinimums = Latch.makeUnsafe()
-  /** Versions that this node has evicted and that may be restarted on another node. Maps each version to its function's
-   * name. */
-  readonly evicted = new Map<string, string>()
+  /** The versions that this node has evicted, and that may be restarted on another node. */
+  readonly evicted = new Map<string, Warm.Version>()
   readonly hasEvicted = Latch.makeUnsafe()
   readonly tasks = new LocalTasks()
   /** The live versions that have background processes, by function name. */
@@ -33,8 +34,17 @@ export class Connection {
   readonly volumes = new Map<string, Volume.Location>()
   /** The functions that `shoal stop` has taken offline. */
   readonly stopped = new Set<string>()
-  isUpgrading = false
-  #isSynced = false
+  /** Opens when a version gains its first instance on this node, or loses its last. */
+  readonly warmSetChanged = Latch.makeUnsafe()
+  /** Set while an upgrade divides the nodes. */
+  canaries: Link.Canaries | undefined
+  readonly hasNoUpgrade = Latch.makeUnsafe(true)
+  /** Opens once the gateway has the whole catalog. */
+  readonly isSynced = Latch.makeUnsafe()
+  hasFunctions = false
+  /** Outlives `link`, so that a node that is leaving can still move its functions. */
+  #channel: GatewayLink | undefined
+  #isLeaving = false
 
   /** The node's current load, or null if the node is not accepting new instances. Callers must apply a timeout. */
   readonly load: Effect.Effect<Link.NodeLoad | null> = Effect.callback((resume) => {
@@ -43,8 +53,37 @@ export class Connection {
     return Effect.sync(() => call.cancel())
   })
 
-  onEvicted({ name, version }: { readonly name: string; readonly version: string }): void {
-    if (this.evicted.size < maxEvicted) this.evicted.set(version, name)
+  /** The versions that are warm on this node, or undefined if the gateway does not respond. */
+  readonly warmSet: Effect.Effect<ReadonlyArray<Warm.Version> | undefined> = Effect.callback<
+    ReadonlyArray<Warm.Version> | undefined
+  >((resume) => {
+    if (this.#channel === undefined) return resume(Effect.undefined)
+    const call = this.#channel.request("warmSet", { isLeaving: this.#isLeaving }, {}, (_) => resume(Effect.succeed(_)))
+    return Effect.sync(() => call.cancel())
+  }).pipe(Effect.timeoutOrElse({ duration: warmSetMs, orElse: () => Effect.undefined }))
+
+  connect(channel: GatewayLink, checks: StartupChecks): void {
+    this.#channel = channel
+    this.link = { channel, checks }
+  }
+
+  /** Stops new instances from being placed on this node. */
+  leave(): void {
+    this.link = undefined
+    this.#isLeaving = true
+  }
+
+  /** The gateway limits how long a move takes. */
+  move(move: Warm.Move): Effect.Effect<Warm.Outcome> {
+    return Effect.callback((resume) => {
+      if (this.#channel === undefined) return resume(Effect.succeed("refused"))
+      const call = this.#channel.request("move", move, {}, (outcome) => resume(Effect.succeed(outcome ?? "refused")))
+      return Effect.sync(() => call.cancel())
+    })
+  }
+
+  onEvicted(warm: Warm.Version): void {
+    if (this.evicted.size < maxEvicted) this.evicted.set(warm.version, warm)
     this.hasEvicted.openUnsafe()
   }
 
@@ -60,7 +99,10 @@ export class Connection {
       else if (kind === "volume" && value === undefined) this.volumes.delete(name)
       else if (kind === "volume") this.volumes.set(name, value as Volume.Location)
     }
-    this.isUpgrading = canaries !== undefined
+    this.canaries = canaries
+    if (canaries === undefined) this.hasNoUpgrade.openUnsafe()
+    else this.hasNoUpgrade.closeUnsafe()
+    this.hasFunctions ||= functions.length > 0
     const hadProcesses = this.withProcesses.size > 0
     for (const name of removed) {
       this.minimums.delete(name)
@@ -73,8 +115,8 @@ export class Connection {
       if (live?.options?.processes === undefined) this.withProcesses.delete(name)
       else this.withProcesses.set(name, live)
     }
-    this.#isSynced ||= whole
-    if (this.#isSynced && (hadProcesses || this.withProcesses.size > 0)) this.processesChanged.openUnsafe()
+    if (whole) this.isSynced.openUnsafe()
+    if (this.isSynced.isOpen() && (hadProcesses || this.withProcesses.size > 0)) this.processesChanged.openUnsafe()
     if (this.minimums.size > 0) this.hasMinimums.openUnsafe()
     else this.hasMinimums.closeUnsafe()
   }

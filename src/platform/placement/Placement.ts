@@ -48,7 +48,8 @@ export const hasRoom = (nodes: ReadonlyArray<Node>, manifest: Version): boolean 
   return nodes.some((node) => !node.isFull && node.freeMb >= sizeMb && node.instances < node.maxInstances)
 }
 
-const cost = (node: Node, sizeMb: number, added = 0): number =>
+/** The instances per unit of headroom that a node would have with another one. */
+export const cost = (node: Node, sizeMb = -Infinity, added = 0): number =>
   (node.instances + added + 1) / Math.max(0.01, Math.min(node.spareCores, node.freeMb / mbPerCore)) *
   (node.freeMb < sizeMb ? 1000 : 1)
 
@@ -83,43 +84,6 @@ export const increment = (counts: Map<string, number>, key: string, by = 1): voi
   const count = (counts.get(key) ?? 0) + by
   if (count === 0) counts.delete(key)
   else counts.set(key, count)
-}
-
-/** Finds a node to take over `count` instances, and adds them to `pending`. Nodes that do not run the version yet are
- * preferred. Returns the node's ID and the total number of instances that it should run. */
-export const replace = (
-  nodes: ReadonlyArray<Node>,
-  manifest: Version,
-  count: number,
-  pending: Map<string, number>
-): { readonly id: string; readonly instances: number } | undefined => {
-  const cold = nodes.filter((node) => poolOf(node, manifest.version) === undefined)
-  const node = choose(cold, manifest, pending) ?? choose(nodes, manifest, pending)
-  if (node === undefined) return undefined
-  increment(pending, node.id, count)
-  return { id: node.id, instances: count + (poolOf(node, manifest.version)?.instances ?? 0) }
-}
-
-/** The share of a node's memory that a relocation must leave free. A full node always has the little room that its last
- * eviction freed, and a start that counted on it would evict in turn, so full nodes would pass versions around forever. */
-const relocationHeadroom = 0.1
-
-/** Finds a node with spare capacity for an evicted version, and updates `pending`. Returns undefined if no node has
- * room, or if the version is already running somewhere. */
-export const relocate = (
-  nodes: ReadonlyArray<Node>,
-  manifest: Version,
-  pending: Map<string, number>,
-  from?: string
-): string | undefined => {
-  const others = nodes.filter(({ id }) => id !== from)
-  if (others.some((node) => poolOf(node, manifest.version) !== undefined)) return undefined
-  const sizeMb = sizeOf(nodes, manifest)
-  const withRoom = others.filter(({ freeMb, id, instances, maxInstances, totalMb }) => {
-    const added = pending.get(id) ?? 0
-    return instances + added < maxInstances && freeMb - (added + 1) * sizeMb >= totalMb * relocationHeadroom
-  })
-  return replace(withRoom, manifest, 1, pending)?.id
 }
 
 export interface Reservations {

@@ -13,6 +13,7 @@ import { startReasons } from "../functions/protocol/Executor.ts"
 import * as TaskLink from "../functions/protocol/TaskLink.ts"
 import { unavailable } from "../functions/StartupCheck.ts"
 import * as LocalGateway from "./LocalGateway.ts"
+import { Mover } from "./Mover.ts"
 import * as TaskStatus from "./TaskStatus.ts"
 
 const Reserved = Schema.Array(Schema.Tuple([Schema.String, Schema.Int]))
@@ -20,6 +21,7 @@ const Reserved = Schema.Array(Schema.Tuple([Schema.String, Schema.Int]))
 const NodeLoad = Schema.Struct({
   spareCores: Schema.Finite,
   freeMb: Schema.Finite,
+  spareMb: Schema.optionalKey(Schema.Finite),
   totalMb: Schema.Finite,
   instances: Schema.Int,
   maxInstances: Schema.Int,
@@ -80,6 +82,9 @@ export class PlacementRpc extends RpcGroup.make(
   }),
   /** Sets how many instances of each function the node must keep running, replacing its previous reservations. */
   Rpc.make("PlacementReserve", { payload: { reserved: Reserved } }),
+  /** Asks the node to move a few of its functions to `receiver`, and returns how many it has moved. Requires feature
+   * level 5. */
+  Rpc.make("PlacementDonate", { payload: { receiver: Schema.String, joinedMs: Schema.Finite }, success: Schema.Int }),
   /** Whether the node has extracted a bundle that has many files. Requires feature level 2. */
   Rpc.make("PlacementHasFiles", { payload: { bundle: Schema.String }, success: Schema.Boolean }),
   /** Reports a function's tasks on the node. Requires feature level 2, as does `PlacementRestart`. */
@@ -103,31 +108,34 @@ export class PlacementRpc extends RpcGroup.make(
   Rpc.make("PlacementInput", { payload: { input: Schema.String, data: Schema.Uint8Array }, success: Schema.Boolean })
 ) {}
 
-export const layer: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof PlacementRpc>>, never, CatalogNode> = PlacementRpc
-  .toLayer(Effect.gen(function*() {
-    const { assets, bundles } = yield* CatalogNode
-    const gateway = yield* LocalGateway.current
-    return PlacementRpc.of({
-      PlacementLoad: () => gateway.load,
-      // Fetch the code first, so that a full disk or an unsupported platform is not blamed on the function.
-      PlacementStart: ({ domains = [], holder, instances, isPrewarm, manifest }) =>
-        Effect.matchEffect(Effect.andThen(bundles.ensure(manifest.bundle, holder), assets.open(manifest.bundle)), {
-          onSuccess: () => gateway.start({ manifest, instances, isPrewarm: isPrewarm ?? false, domains }),
-          onFailure: ({ detail }) => Effect.succeed(unavailable(detail))
-        }),
-      PlacementReserve: ({ reserved }) => gateway.reserve(reserved),
-      PlacementHasFiles: ({ bundle }) => Effect.sync(() => assets.hasLarge(bundle)),
-      PlacementTasks: ({ name }) => Effect.sync(() => gateway.tasks.status(name)),
-      PlacementRestart: ({ name }) => gateway.tasks.restart(name),
-      PlacementRun: ({ holder, ...run }) =>
-        Stream.callback<typeof TaskUpdate.Type>((updates) =>
-          bundles.ensure(run.manifest.bundle, holder).pipe(
-            Effect.andThen(gateway.tasks.run({ _tag: "Run", ...run }, (_) => Effect.asVoid(Queue.offer(updates, _)))),
-            Effect.catch(({ detail }) => Effect.succeed(TaskLink.failed(`could not start: ${detail}`))),
-            Effect.flatMap((exit) => Queue.offer(updates, { _tag: "Exit", ...exit })),
-            Effect.andThen(Queue.end(updates)),
-            Effect.forkScoped
-          ), { bufferSize: 4 }),
-      PlacementInput: (input) => gateway.tasks.write(input)
-    })
-  }))
+export const layer: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof PlacementRpc>>, never, CatalogNode | Mover> =
+  PlacementRpc
+    .toLayer(Effect.gen(function*() {
+      const { assets, bundles } = yield* CatalogNode
+      const gateway = yield* LocalGateway.current
+      const { donate } = yield* Mover
+      return PlacementRpc.of({
+        PlacementLoad: () => gateway.load,
+        // Fetch the code first, so that a full disk or an unsupported platform is not blamed on the function.
+        PlacementStart: ({ domains = [], holder, instances, isPrewarm, manifest }) =>
+          Effect.matchEffect(Effect.andThen(bundles.ensure(manifest.bundle, holder), assets.open(manifest.bundle)), {
+            onSuccess: () => gateway.start({ manifest, instances, isPrewarm: isPrewarm ?? false, domains }),
+            onFailure: ({ detail }) => Effect.succeed(unavailable(detail))
+          }),
+        PlacementReserve: ({ reserved }) => gateway.reserve(reserved),
+        PlacementDonate: donate,
+        PlacementHasFiles: ({ bundle }) => Effect.sync(() => assets.hasLarge(bundle)),
+        PlacementTasks: ({ name }) => Effect.sync(() => gateway.tasks.status(name)),
+        PlacementRestart: ({ name }) => gateway.tasks.restart(name),
+        PlacementRun: ({ holder, ...run }) =>
+          Stream.callback<typeof TaskUpdate.Type>((updates) =>
+            bundles.ensure(run.manifest.bundle, holder).pipe(
+              Effect.andThen(gateway.tasks.run({ _tag: "Run", ...run }, (_) => Effect.asVoid(Queue.offer(updates, _)))),
+              Effect.catch(({ detail }) => Effect.succeed(TaskLink.failed(`could not start: ${detail}`))),
+              Effect.flatMap((exit) => Queue.offer(updates, { _tag: "Exit", ...exit })),
+              Effect.andThen(Queue.end(updates)),
+              Effect.forkScoped
+            ), { bufferSize: 4 }),
+        PlacementInput: (input) => gateway.tasks.write(input)
+      })
+    }))

@@ -1,17 +1,18 @@
-/** Carries out `Placement` decisions. It starts newly deployed versions on the best node and pre-warms replacement
- * instances. On the master, it also maintains `minInstances`.
+/** Carries out `Placement` decisions. It starts newly deployed versions on the best node, and runs the node's `Mover`.
+ * On the master, it also maintains `minInstances`.
  *
  * Invariants: M5 (every request has a timeout). */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
-import * as Random from "effect/Random"
+import * as Stream from "effect/Stream"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as PeerClient from "../../library/cluster/PeerClient.ts"
 import * as Relay from "../../library/cluster/Relay.ts"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
-import type { Trust } from "../../library/cluster/Trust.ts"
+import { Store } from "../../library/cluster/Store.ts"
+import { Trust } from "../../library/cluster/Trust.ts"
 import type * as Peers from "../../library/peers/Peers.ts"
 import * as Member from "../../library/swim/Member.ts"
 import { Catalog } from "../catalog/Catalog.ts"
@@ -24,6 +25,7 @@ import type { Starter } from "../functions/StartupCheck.ts"
 import { Connection, LocalGateway } from "./LocalGateway.ts"
 import type { LocalTasks } from "./LocalTasks.ts"
 import * as Minimums from "./Minimums.ts"
+import * as Mover from "./Mover.ts"
 import * as Placement from "./Placement.ts"
 import { PlacementRpc } from "./PlacementRpc.ts"
 import * as Survey from "./Survey.ts"
@@ -44,7 +46,7 @@ export class Placer extends Context.Service<Placer, {
   readonly spread: (starter: Starter, options: DeployOptions) => Starter
   /** Returns a warning if the cluster lacks the capacity for the version's `minInstances`. */
   readonly warnings: (manifest: Link.Version) => Effect.Effect<ReadonlyArray<string>>
-  /** Stops new instances from being placed on this node, pre-warms its active functions on other nodes, and stops its
+  /** Stops new instances from being placed on this node, moves its warm functions to other nodes, and stops its
    * background processes. */
   readonly handOver: Effect.Effect<void>
   readonly tasks: LocalTasks
@@ -56,13 +58,15 @@ const loadMs = 500
 const statusMs = 1000
 /** A restart waits for in-flight calls, which may take up to an hour. */
 const restartMs = 2 * Manifest.longestCallMs
-/** The maximum time by which pre-warming may delay a deploy or a node's departure. */
+/** The maximum time by which pre-warming may delay a deploy. */
 const prewarmMs = 7000
-/** Pausing between relocations limits how often a node polls its peers for load statistics. */
-export const relocatePauseMs = 1000
-export const fullClusterPauseMs = 10_000
-/** How many nodes a full node asks for room at a time. It asks different ones after the pause. */
-const maxRelocationSample = 32
+/** A node that does not report its load gets no function, so moves wait longer for it than deploys do. */
+const moveLoadMs = 1500
+/** A donor serves one node at a time, and its functions may be slow to start. */
+const donateMs = 300_000
+/** How long a node that has joined waits for a master, and then for the routing table. */
+const masterMs = 10_000
+const routesMs = 1000
 
 const attempt = <A, E>(request: Effect.Effect<A, E>, withinMs: number): Effect.Effect<A | undefined> =>
   Effect.matchCause(Effect.timeout(request, withinMs), { onSuccess: (value) => value, onFailure: () => undefined })
@@ -76,9 +80,11 @@ const connect = Effect.gen(function*() {
   type Client = Effect.Success<ReturnType<typeof remote.connect>>
   const call = <A, E>(id: string, within: number, request: (client: Client) => Effect.Effect<A, E>) =>
     Effect.orElseSucceed(remote.call({ id, within }, request), () => undefined)
-  const load = (id: string): Effect.Effect<Link.NodeLoad | null | undefined> =>
-    id === self ? attempt(gateway.load, loadMs) : call(id, loadMs, (client) => client.PlacementLoad())
-  const survey = Survey.make({ cluster, gateway, load })
+  const surveyWithin = (withinMs: number): Survey.Survey => {
+    const load = (id: string): Effect.Effect<Link.NodeLoad | null | undefined> =>
+      id === self ? attempt(gateway.load, withinMs) : call(id, withinMs, (client) => client.PlacementLoad())
+    return Survey.make({ cluster, gateway, load })
+  }
   const peers: TaskPeers = {
     others: (name) =>
       Effect.flatMap(cluster.view, ({ members }) =>
@@ -100,8 +106,9 @@ const connect = Effect.gen(function*() {
     catalog: yield* Catalog,
     /** The number of deploys in progress on each node. */
     pending: new Map<string, number>(),
-    load,
-    survey,
+    call,
+    surveyWithin,
+    survey: surveyWithin(loadMs),
     hasFiles: (id: string, bundle: string): Effect.Effect<boolean> =>
       id === self
         ? Effect.sync(() => assets.hasLarge(bundle))
@@ -178,70 +185,39 @@ const spread = (parts: Parts, starter: Starter, options: DeployOptions): Starter
     return started
   })
 
-const findManifest = ({ catalog }: Parts, name: string, version: string): Effect.Effect<Link.Version | undefined> =>
-  Effect.map(
-    catalog.describe(name),
-    (record) => Option.isSome(record) ? CatalogState.manifestOf(record.value, version) : undefined
-  )
-
-const handOver = Effect.fnUntraced(function*(parts: Parts) {
-  const { gateway, load, self, start, survey } = parts
-  const active = (yield* load(self))?.pools.filter((pool) => pool.isActive) ?? []
-  gateway.link = undefined
-  // During an upgrade, the gateway pre-warms its functions on the upgraded nodes instead.
-  if (active.length === 0 || gateway.isUpgrading) return
-  // Ask about one node for each instance, so that the instances can be spread out.
-  const needed = active.reduce((sum, { instances }) => sum + instances, 0)
-  const isEnough = (nodes: Survey.Nodes): boolean => nodes.filter(({ isFull }) => !isFull).length >= needed
-  const nodes = yield* survey.sample({ key: self, isEnough })
-  const pending = new Map<string, number>()
-  const move = Effect.fnUntraced(function*({ instances, name, version }: Link.PoolLoad) {
-    const manifest = yield* findManifest(parts, name, version)
-    if (manifest === undefined || Placement.isPinned(manifest)) return
-    const target = Placement.replace(nodes, manifest, instances, pending)
-    if (target !== undefined) yield* start(target.id, manifest, target.instances)
+const makeMover = Effect.gen(function*() {
+  const { call, cluster, gateway, surveyWithin } = yield* connect
+  const trust = yield* Trust
+  const ready = Effect.all([
+    gateway.isSynced.await,
+    Stream.runHead(Stream.filter(trust.changes, (standing) => standing !== "starting" && standing !== "rejected")),
+    Effect.timeoutOption(Stream.runHead(Stream.filter(cluster.views, ({ reign }) => reign !== undefined)), masterMs),
+    Effect.sleep(routesMs)
+  ], { discard: true })
+  return yield* Mover.make({
+    gateway,
+    ready,
+    view: cluster.view,
+    store: yield* Store,
+    survey: surveyWithin(moveLoadMs),
+    askDonor: Effect.fnUntraced(function*(id, request) {
+      const meta = (yield* cluster.view).members.find((member) => member.id === id)?.meta
+      if (!FeatureLevel.supports(meta, FeatureLevel.v5)) return 0
+      return (yield* call(id, donateMs, (client) => client.PlacementDonate(request))) ?? 0
+    })
   })
-  yield* Effect.forEach(active.sort((a, b) => b.utilization - a.utilization), move, { concurrency: 8 })
-})
-
-/** When this node evicts a version, restarts that version on a node with spare capacity. Otherwise, a full node would
- * keep evicting functions and causing cold starts while other nodes sat idle. */
-const relocateEvicted = Effect.fnUntraced(function*(parts: Parts) {
-  const { gateway, self, start, survey } = parts
-  let key: string = self
-  while (true) {
-    yield* gateway.hasEvicted.await
-    const evicted = gateway.isUpgrading || gateway.link === undefined ? [] : [...gateway.evicted]
-    gateway.evicted.clear()
-    gateway.hasEvicted.closeUnsafe()
-    const found = yield* Effect.forEach(evicted, ([version, name]) => findManifest(parts, name, version))
-    const manifests = found.filter((manifest) => manifest !== undefined)
-    const hosts = yield* Effect.forEach(manifests, (each) => survey.hostsOf(each, each.version), { concurrency: 8 })
-    const isEnough = (nodes: Survey.Nodes): boolean =>
-      manifests.every((manifest) => Placement.hasRoom(nodes.filter(({ id }) => id !== self), manifest))
-    const nodes = yield* survey.sample({ key, include: hosts.flat(), isEnough, limit: maxRelocationSample })
-    // Keep a sample for as long as it has room, because its connections are open.
-    if (!isEnough(nodes)) key = `${self} ${yield* Random.nextInt}`
-    const others = nodes.filter(({ id }) => id !== self)
-    const pending = new Map<string, number>()
-    yield* Effect.forEach(manifests, (manifest) => {
-      const id = Placement.relocate(nodes, manifest, pending, self)
-      return id === undefined ? Effect.void : start(id, manifest, 1)
-    }, { concurrency: 8, discard: true })
-    yield* Effect.sleep(others.every(({ isFull }) => isFull) ? fullClusterPauseMs : relocatePauseMs)
-  }
 })
 
 export const layer: Layer.Layer<
-  Placer | LocalGateway,
+  Placer | LocalGateway | Mover.Mover,
   never,
-  Catalog | CatalogNode | ClusterManager | Peers.Peers | Trust
+  Catalog | CatalogNode | ClusterManager | Peers.Peers | Store | Trust
 > = Layer.effect(
   Placer,
   Effect.gen(function*() {
     const parts = yield* connect
     yield* Effect.forkScoped(Minimums.maintain(parts))
-    yield* Effect.forkScoped(relocateEvicted(parts))
+    const mover = yield* Mover.Mover
     const { gateway, gateway: { tasks }, peers } = parts
     yield* gateway.processesChanged.await.pipe(
       Effect.andThen(Effect.promise(() => import("./Background.ts"))),
@@ -255,7 +231,10 @@ export const layer: Layer.Layer<
       survey: parts.survey.all,
       spread: (starter, options) => spread(parts, starter, options),
       warnings: (manifest) => Minimums.warnings(parts, manifest),
-      handOver: Effect.andThen(attempt(handOver(parts), prewarmMs), () => tasks.background?.stop ?? Effect.void)
+      handOver: Effect.andThen(mover.handOver, () => tasks.background?.stop ?? Effect.void)
     })
   })
-).pipe(Layer.provideMerge(Layer.sync(LocalGateway, () => new Connection())))
+).pipe(
+  Layer.provideMerge(Layer.effect(Mover.Mover, makeMover)),
+  Layer.provideMerge(Layer.sync(LocalGateway, () => new Connection()))
+)

@@ -33,8 +33,10 @@ export interface Survey {
   /** Asks every available node. */
   readonly all: Effect.Effect<Nodes>
   readonly sample: (sample: Sample) => Effect.Effect<Nodes>
-  /** Lists the nodes that run a version or that it is pinned to. Small clusters are surveyed whole, so they skip the
-   * route lookup. */
+  readonly only: (ids: ReadonlyArray<string>) => Effect.Effect<Nodes>
+  /** Lists the nodes that run a version. Small clusters are surveyed whole, so they skip the route lookup. */
+  readonly locate: (version: string) => Effect.Effect<ReadonlyArray<string>>
+  /** Like `locate`, but adds the nodes that the version is pinned to. */
   readonly hostsOf: (manifest: Link.Version, version?: string) => Effect.Effect<ReadonlyArray<string | undefined>>
 }
 
@@ -49,7 +51,7 @@ const oldestOf = ({ members }: ClusterView): string | undefined =>
     .sort((a, b) => a.startedAt - b.startedAt)[0]?.id
 
 export const make = ({ cluster, gateway, load }: {
-  readonly cluster: ClusterManager["Service"]
+  readonly cluster: Pick<ClusterManager["Service"], "endLease" | "locate" | "view">
   readonly gateway: Connection
   readonly load: (id: string) => Effect.Effect<Link.NodeLoad | null | undefined>
 }): Survey => {
@@ -79,13 +81,16 @@ export const make = ({ cluster, gateway, load }: {
       if (size >= Math.min(order.length, limit) || isEnough(nodes)) return nodes.sort((a, b) => a.id < b.id ? -1 : 1)
     }
   })
+  const locate = Effect.fnUntraced(function*(version: string) {
+    if (available(yield* cluster.view).length <= sampleSize) return []
+    const { lease, nodes } = yield* cluster.locate(version)
+    if (lease === "granted") yield* cluster.endLease(version)
+    return nodes.map(({ id }) => id)
+  })
   const hostsOf = Effect.fnUntraced(function*(manifest: Link.Version, version?: string) {
     const view = yield* cluster.view
     const pinned = Placement.isPinned(manifest) ? [oldestOf(view), gateway.holderOf(view, manifest.name)] : []
-    if (version === undefined || available(view).length <= sampleSize) return pinned
-    const { lease, nodes } = yield* cluster.locate(version)
-    if (lease === "granted") yield* cluster.endLease(version)
-    return [...pinned, ...nodes.map(({ id }) => id)]
+    return version === undefined ? pinned : [...pinned, ...yield* locate(version)]
   })
-  return { all: ask(() => true), sample, hostsOf }
+  return { all: ask(() => true), sample, only: (ids) => ask((id) => ids.includes(id)), locate, hostsOf }
 }

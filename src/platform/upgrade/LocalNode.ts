@@ -34,6 +34,6 @@ export class LocalNode extends Context.Service<LocalNode, {
   readonly takeAddress: Effect.Effect<void>
   /** Broadcasts an upgrade step to all members as an event. */
   readonly announce: (step: Announcement) => Effect.Effect<void>
-  /** Drains in-flight calls, leaves the cluster and exits. */
+  /** Moves the warm functions away, drains in-flight calls, leaves the cluster and exits. */
   readonly leave: Effect.Effect<void>
 }>()("shoal/upgrade/LocalNode") {}

@@ -7,7 +7,6 @@
  * Invariants: F3 (no accepted call is lost). */
 import * as Clock from "../../library/os/Clock.ts"
 import type { Dispatcher } from "./dispatch/Dispatcher.ts"
-import type { Prewarm } from "./dispatch/Prewarm.ts"
 import type { PeerListener } from "./forward/PeerListener.ts"
 import type { PeerPool } from "./forward/PeerPool.ts"
 import type { ConnectionLimit } from "./http/ConnectionLimit.ts"
@@ -22,8 +21,8 @@ const idleMs = 1000
 /** Grace period for idle connections after another process has taken over the socket. It is longer than the advertised
  * keep-alive timeout, so clients stop reusing a connection before it is closed. */
 const handoverIdleMs = 2 * advertisedKeepAliveMs
-/** How long to wait for replacement nodes to pre-warm this node's functions. */
-const warmMs = 5000
+/** How long to wait for pinned instances to exit, so that their next node can start them. */
+const vacateMs = 5000
 /** How long clients have to read their responses after the last call ends. */
 export const responsesMs = 30_000
 const pollMs = 20
@@ -34,13 +33,11 @@ export interface Parts extends Clock.Clock {
   readonly peers: PeerPool
   readonly listener: PeerListener
   readonly connectionLimit: ConnectionLimit
-  readonly prewarm: Prewarm
   readonly log: Log
 }
 
 export const run = async (parts: Parts, lingerMs: number): Promise<void> => {
   const { connectionLimit, listeners, peers, dispatcher } = parts
-  await Promise.race([parts.prewarm.idle, Clock.sleep(parts, warmMs)])
   dispatcher.draining = true
   await peers.announceLeave(announceMs)
   // This closes no connections. It only starts measuring how long each has been idle.
@@ -55,6 +52,8 @@ export const run = async (parts: Parts, lingerMs: number): Promise<void> => {
   // On a shared socket, new connections stay queued for the next process.
   const sharedMs = listeners.isYielded ? handoverIdleMs : idleMs
   await awaitResponses(parts, listeners.isShared ? sharedMs : Math.min(lingerMs, idleMs))
+  dispatcher.sweep()
+  await Promise.race([dispatcher.moves.awaitVacated(), Clock.sleep(parts, vacateMs, { ref: false })])
 }
 
 /** Keeps serving for `lingerMs`. If another process has taken over the socket, stops as soon as the last client

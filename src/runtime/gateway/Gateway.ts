@@ -12,11 +12,11 @@ import * as Hello from "../../library/peers/Hello.ts"
 import type { ControlLink, GatewayApi } from "../../platform/functions/LinkApi.ts"
 import type * as Executor from "../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../platform/functions/protocol/Link.ts"
+import * as Volume from "../../platform/functions/protocol/Volume.ts"
 import * as Canaries from "./dispatch/Canaries.ts"
 import { Capacity, measurePools } from "./dispatch/Capacity.ts"
 import { Dispatcher } from "./dispatch/Dispatcher.ts"
 import * as FunctionIndex from "./dispatch/FunctionIndex.ts"
-import { Prewarm } from "./dispatch/Prewarm.ts"
 import * as RouteCache from "./dispatch/RouteCache.ts"
 import { StartupProbe } from "./dispatch/StartupProbe.ts"
 import { Sweeper } from "./dispatch/Sweeper.ts"
@@ -166,6 +166,7 @@ const openPublic = async (options: Options, parts: Parts): Promise<Public> => {
 }
 
 interface Parts extends Drain.Parts {
+  readonly self: string
   readonly router: Router.Router
   readonly link: ControlLink
   readonly metrics: GatewayMetrics
@@ -239,10 +240,9 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
   const admit = (server: Net.Server) => connectionLimit.admit(server)
   const listeners = new Listeners({ server: router.server, admit, listen: options.listen })
   options.telemetry?.measure(() => metrics.families(read()))
-  const prewarm = new Prewarm({ self: self.id, dispatcher, peers, now })
   const parts = { ...clock, router, connectionLimit, metrics, listener, listeners, dispatcher, peers, link, log }
   const sweeper: Sweeper = makeSweeper(parts, tuned.sweepMs)
-  return { ...parts, known, prewarm, sweeper, unsealer, masks: options.masks }
+  return { ...parts, self: self.id, known, sweeper, unsealer, masks: options.masks }
 }
 
 /** Creates the peer pool and the handshake that identifies this gateway. */
@@ -297,7 +297,8 @@ interface ControlState {
   canaries?: Link.Canaries | undefined
 }
 
-const makeHandlers = ({ dispatcher, known, masks, peers, prewarm, router }: Parts): Channel.Handlers<GatewayApi> => {
+const makeHandlers = ({ dispatcher, known, masks, peers, router, self }: Parts): Channel.Handlers<GatewayApi> => {
+  const { local: { executor: { memory } }, moves } = dispatcher
   const isKnown = (version: string) => router.directory.versions.has(version)
   const startupProbe = new StartupProbe({ dispatcher, masks, isKnown })
   const capacity = new Capacity(dispatcher, router.directory)
@@ -306,13 +307,15 @@ const makeHandlers = ({ dispatcher, known, masks, peers, prewarm, router }: Part
   const updateCanaries = () => {
     peers.pingsIdlePeers = known.canaries?.share === Canaries.whole
     dispatcher.forwarder.updateCanaries(known.canaries, known.members)
-    prewarm.follow()
+    for (const id of known.canaries?.nodes ?? []) moves.makeRoomFor(id, "canary")
   }
   return {
     sync: (_, reply) => reply.end(true),
     measure: (_, reply) => reply.end(capacity.measure()),
     reserve: (reserved) => capacity.reserve(reserved),
     prewarm: (manifest) => dispatcher.prewarm(manifest),
+    warmSet: ({ isLeaving }, { end }) => end(moves.list(isLeaving)),
+    move: (move, { end }) => void moves.move(move).then(end),
     startupCheck: (request, reply) => void startupProbe.begin(request, reply),
     deliverJob: ({ attempt, job }, { end }) =>
       router.withJobs((jobs) => jobs.delivery.deliver({ job, attempt, report: end })),
@@ -323,6 +326,7 @@ const makeHandlers = ({ dispatcher, known, masks, peers, prewarm, router }: Part
       known.epoch = view.epoch
       peers.update(view.members)
       known.members = view.members
+      memory?.share(Volume.findTwin(view.members, self) !== undefined)
       if (known.canaries !== undefined) updateCanaries()
     },
     catalog: (change) => {
@@ -365,7 +369,7 @@ const explainNotReady = (
 /** How often call statistics are sent to the control plane. */
 const reportMs = 1000
 
-const makeSweeper = (parts: Omit<Parts, "known" | "prewarm" | "sweeper" | "unsealer">, everyMs: number): Sweeper => {
+const makeSweeper = (parts: Omit<Parts, "known" | "self" | "sweeper" | "unsealer">, everyMs: number): Sweeper => {
   const { connectionLimit, dispatcher, link, metrics, now, peers, setTimer } = parts
   let reportedAt = now()
   const report = (at: number): void => {

@@ -3,11 +3,12 @@
  * The model has no network: load reports and failure detection are instant, and only instance limits bound CPU use. */
 import * as Prng from "../../../src/library/swim/Prng.ts"
 import type * as Link from "../../../src/platform/functions/protocol/Link.ts"
+import * as MovePlanner from "../../../src/platform/placement/MovePlanner.ts"
+import * as Mover from "../../../src/platform/placement/Mover.ts"
 import * as Placement from "../../../src/platform/placement/Placement.ts"
-import * as Placer from "../../../src/platform/placement/Placer.ts"
 import { maxNodes } from "../../../src/runtime/gateway/dispatch/RouteCache.ts"
 import * as ScalingPolicy from "../../../src/runtime/gateway/dispatch/ScalingPolicy.ts"
-import { idleLoad, manifestOf } from "../../runtime/gateway/Fakes.ts"
+import { idleLoad, manifestOf, warmOf } from "../../runtime/gateway/Fakes.ts"
 
 const functionCount = 1000
 /** Also the time that an instance takes to start. */
@@ -199,32 +200,35 @@ class Model {
     for (const host of cold.sort((a, b) => rank(b) - rank(a)).slice(0, count)) this.#warm(host, deployment, instances)
   }
 
-  /** Restarts a node's evicted functions elsewhere, as `Placer` does. */
+  /** Restarts a node's evicted functions elsewhere, as `Mover` does. */
   relocate(host: Host): void {
     if (host.evicted.size === 0 || this.now < host.relocatesAt) return
-    const [others, pending] = [this.#survey().filter(({ id }) => id !== host.id), new Map<string, number>()]
-    for (const deployment of host.evicted) {
-      const target = Placement.relocate(others, deployment.manifest, pending)
-      this.#warm(this.hosts.find(({ id }) => id === target), deployment, 1)
-    }
+    const others = this.#survey().filter(({ id }) => id !== host.id)
+    this.#move(MovePlanner.relocate, host, new Map([...host.evicted].map((deployment) => [deployment, 0])))
     host.evicted.clear()
     const isFull = others.every((node) => node.isFull)
-    host.relocatesAt = this.now + (isFull ? Placer.fullClusterPauseMs : Placer.relocatePauseMs)
+    host.relocatesAt = this.now + (isFull ? Mover.fullClusterPauseMs : Mover.relocatePauseMs)
+  }
+
+  /** Plans and starts the moves of some functions, each with the instances that its load needs. */
+  #move(plan: typeof MovePlanner.relocate, from: Host, moving: ReadonlyMap<Deployment, number>): void {
+    const nodes = this.#survey().map((node) => ({ ...node, standing: "staying" as const }))
+    const warm = new Map([...moving].map(([each, instances]) => [warmOf(each.manifest, { instances }), each]))
+    for (const move of plan({ self: from.id, nodes, warm: [...warm.keys()], tried: new Map() })) {
+      const deployment = warm.get(move.warm)
+      if (deployment !== undefined) this.#warm(this.hosts.find(({ id }) => id === move.to), deployment, move.instances)
+    }
   }
 
   /** Replaces a random node with an empty one. */
   replace(isPlanned: boolean): void {
     const old = this.#pick(this.hosts)
     this.hosts[this.hosts.indexOf(old)] = this.#join()
-    const [nodes, pending] = [this.#survey(), new Map<string, number>()]
-    for (const pool of old.pools.values()) {
-      this.#stop(pool)
-      if (!isPlanned || this.now - pool.usedAt >= 5000) continue
-      const target = Placement.replace(nodes, pool.deployment.manifest, pool.instances, pending)
-      if (target !== undefined) {
-        this.#warm(this.hosts.find(({ id }) => id === target.id), pool.deployment, target.instances)
-      }
-    }
+    const pools = [...old.pools.values()]
+    for (const pool of pools) this.#stop(pool)
+    if (!isPlanned) return
+    const needed = (pool: (typeof pools)[number]) => this.now - pool.usedAt < 5000 ? pool.instances : 0
+    this.#move(MovePlanner.handOver, old, new Map(pools.map((pool) => [pool.deployment, needed(pool)])))
   }
 }
 

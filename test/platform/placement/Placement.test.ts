@@ -88,26 +88,3 @@ describe("Placement", () => {
     assert.include(mutant({ totalMb: Infinity }), "over budget")
   })
 })
-
-describe("Placement.relocate", () => {
-  it("does not count on the little room that a full node has", () => {
-    const manifest = manifestOf("f")
-    const sizes = [["f", 14]] as const
-    assert.isUndefined(Placement.relocate(cluster({ freeMb: 40, totalMb: 850, sizes }), manifest, new Map()))
-    assert.strictEqual(Placement.relocate(cluster({ freeMb: 140, totalMb: 850, sizes }), manifest, new Map()), "n1")
-  })
-
-  const manifest = manifestOf("f")
-
-  it("fills the free places and no more", () => {
-    const nodes = cluster({ instances: 64, isFull: true }, { instances: 63 }, { freeMb: 1 })
-    const pending = new Map<string, number>()
-    assert.strictEqual(Placement.relocate(nodes, manifest, pending), "n2")
-    assert.isUndefined(Placement.relocate(nodes, manifestOf("g"), pending))
-  })
-
-  it("skips a version that still runs somewhere", () => {
-    const pool = { ...manifest, instances: 1, inflight: 0, queued: 0, utilization: 0, queueMs: 0, isActive: false }
-    assert.isUndefined(Placement.relocate(cluster({ pools: [pool] }, {}), manifest, new Map()))
-  })
-})

@@ -1,5 +1,6 @@
 /** Traffic splitting during an upgrade. `n1` and `n2` run the baseline release. */
 import { assert, describe, it } from "@effect/vitest"
+import * as Clock from "../../../src/library/os/Clock.ts"
 import * as CallHistogram from "../../../src/platform/functions/protocol/CallHistogram.ts"
 import * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
 import type * as Link from "../../../src/platform/functions/protocol/Link.ts"
@@ -60,12 +61,48 @@ describe("Calls during a canary upgrade", () => {
     await using nodes = await start()
     assert.deepStrictEqual(await nodes.called(10), { n1: 10 })
     nodes.divide()
+    assert.deepStrictEqual(await nodes.called(5), { n1: 5 })
+    await nodes.clock.advance(10)
     assert.deepStrictEqual(await nodes.called(100), { n1: 80, n3: 20 })
     assert.strictEqual(nodes.third.executor.started.length, 1)
-    assert.deepStrictEqual(await nodes.counted(100), { "s/former": [80, 0], "s/next": [20, 0] })
+    assert.deepStrictEqual(await nodes.counted(105), { "s/former": [85, 0], "s/next": [20, 0] })
     nodes.cluster.canaries = undefined
     nodes.push()
     assert.deepStrictEqual(await nodes.called(10), { n1: 10 })
+  })
+
+  it("run on the baseline while the canary starts its copy", async () => {
+    await using nodes = await start()
+    await Nodes.call(nodes.second, path)
+    nodes.third.executor.boot = () => Clock.sleep(nodes.clock, 3000)
+    nodes.divide({ share: 5000 })
+    const began = nodes.clock.now()
+    assert.deepStrictEqual(await nodes.called(10), { n2: 10 })
+    assert.isBelow(nodes.clock.now() - began, 100)
+    await nodes.clock.advance(3100)
+    assert.deepStrictEqual(await nodes.called(10), { n2: 5, n3: 5 })
+  })
+
+  it("start on the canary if they would be cold anywhere", async () => {
+    await using nodes = await start()
+    nodes.divide({ share: 9999 })
+    const withKey = () => ({ headers: { "x-shoal-version-key": "customer" } })
+    assert.deepStrictEqual(await nodes.called(1, withKey), { n3: 1 })
+  })
+
+  it("evict nothing on a full canary, and then count for neither release", async () => {
+    const other = Fakes.manifestOf("other")
+    await using nodes = await start({ functions: [hello, other] })
+    await Nodes.call(nodes.third, "/function/other")
+    await nodes.called(1)
+    nodes.third.executor.places = 1
+    nodes.divide({ share: 5000 })
+    await nodes.called(2)
+    await nodes.clock.advance(10)
+    assert.deepStrictEqual(await nodes.called(20), { n1: 20 })
+    await nodes.clock.advance(2000)
+    assert.deepStrictEqual(await nodes.counted(2), { "s/former": [2, 0] })
+    assert.deepStrictEqual(nodes.third.executor.started.map(({ stopped }) => stopped), [undefined])
   })
 
   it("avoid canaries unless assigned to them, even if only a canary is warm", async () => {
@@ -100,6 +137,8 @@ describe("Calls during a canary upgrade", () => {
   it("fall back to the baseline when the canary dies", async () => {
     await using nodes = await start()
     nodes.divide({ share: 5000 })
+    await nodes.called(2)
+    await nodes.clock.advance(10)
     assert.deepStrictEqual(await nodes.called(10), { n1: 5, n3: 5 })
     nodes.third.kill()
     assert.deepStrictEqual(await nodes.called(10), { n1: 10 })
@@ -121,12 +160,13 @@ describe("Calls during a canary upgrade", () => {
       handler: (_head, stream, { id }) => id.startsWith("n3") ? void held++ : Fakes.reply(stream, id)
     })
     nodes.divide({ share: 9999 })
-    assert.deepStrictEqual(await nodes.called(1), { n1: 1 })
+    assert.deepStrictEqual(await nodes.called(2), { n1: 2 })
+    await nodes.clock.advance(10)
     const calling = nodes.called(1, () => ({ method: "GET" }))
     await nodes.clock.until(() => held === 1)
     nodes.third.freeze(true)
     assert.deepStrictEqual(await calling, { n1: 1 })
-    assert.deepStrictEqual(await nodes.counted(2), { "s/former": [2, 0] })
+    assert.deepStrictEqual(await nodes.counted(3), { "s/former": [3, 0] })
   })
 
   it("fall back to the baseline when the canary leaves", async () => {
@@ -187,18 +227,22 @@ describe("Functions after an upgrade is promoted", () => {
     assert.deepStrictEqual(nodes.nodes.map(startsOf), [0, 0, 4])
   })
 
-  it("are pre-warmed before the old nodes leave", async () => {
-    await using nodes = await start({ functions: [...functions, Fakes.manifestOf("unused")] })
-    for (const name of names) await Nodes.call(nodes.first, `/function/${name}`)
-    assert.deepStrictEqual(nodes.nodes.map(startsOf), [4, 0, 0])
-    nodes.divide({ share: 100, isPromoted: true })
-    await Promise.all([nodes.first.gateway.drain(), nodes.second.gateway.drain()])
-    assert.deepStrictEqual(nodes.nodes.map(startsOf), [4, 0, 4])
-    const starts = new Set<unknown>()
-    for (const name of names) {
-      starts.add((await Nodes.call(nodes.third, `/function/${name}`)).headers["x-shoal-start"])
+  it("start on an old node if the upgraded ones have no room", async () => {
+    await using nodes = await start({ functions })
+    nodes.third.executor.places = 1
+    nodes.divide({ nodes: [], share: 0, isPromoted: true })
+    for (const name of names) assert.strictEqual((await Nodes.call(nodes.first, `/function/${name}`)).status, 200)
+    assert.deepStrictEqual(nodes.nodes.map(startsOf), [3, 0, 1])
+  })
+
+  it("keep their warm instances until their node is replaced", async () => {
+    await using nodes = await start({ functions })
+    for (const name of names) await Nodes.call(nodes.second, `/function/${name}`)
+    nodes.divide({ nodes: [], share: 5000, isPromoted: true })
+    for (const name of [...names, ...names]) {
+      assert.strictEqual((await Nodes.call(nodes.first, `/function/${name}`)).headers["x-shoal-node"], "n2")
     }
-    assert.deepStrictEqual([...starts], ["warm"])
-    assert.strictEqual(startsOf(nodes.third), 4)
+    await nodes.clock.advance(1000)
+    assert.deepStrictEqual(nodes.nodes.map(startsOf), [0, 4, 0])
   })
 })

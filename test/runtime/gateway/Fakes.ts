@@ -7,6 +7,7 @@ import * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
 import * as HeaderBlock from "../../../src/platform/functions/protocol/HeaderBlock.ts"
 import type * as Link from "../../../src/platform/functions/protocol/Link.ts"
 import * as Mux from "../../../src/platform/functions/protocol/Mux.ts"
+import type * as Warm from "../../../src/platform/functions/protocol/Warm.ts"
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
@@ -196,6 +197,20 @@ export const idleLoad: Link.NodeLoad = {
   reserved: [],
   pools: []
 }
+
+export const warmOf = (
+  { name, version }: Pick<Link.Version, "version"> & { readonly name: string },
+  { sizeMb = 20, ...fields }: Partial<Warm.Version> & { readonly sizeMb?: number } = {}
+): Warm.Version => ({
+  name,
+  version,
+  history: { idleMs: 0, sinceUseMs: 0, uses: 1, gapMs: 600_000, deviationMs: 0, startMs: 2, sizeMb },
+  priority: 1,
+  instances: 0,
+  isExpired: false,
+  mobility: "free",
+  ...fields
+})
 
 export const functionOf = (manifest: Link.Version): Link.Function => ({
   name: manifest.name,

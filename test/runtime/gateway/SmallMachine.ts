@@ -16,15 +16,28 @@ export interface App {
 export interface Options {
   readonly totalMb: number
   readonly apps: Readonly<Record<string, App>>
+  /** The memory that each node on the machine uses, if it has several. */
+  readonly users?: Set<() => number>
 }
 
 const nodeMb = 120
 const tickMs = 100
 
-export const install = (executor: Fakes.FakeExecutor, clock: Clock.Clock, { apps, totalMb }: Options) => {
+export const install = (
+  executor: Fakes.FakeExecutor,
+  clock: Clock.Clock,
+  { apps, totalMb, users = new Set() }: Options
+) => {
   const running = new Set<ReturnType<typeof spawn>>()
-  const machine = { kernelKills: [] as Array<string>, aborted: [] as Array<string> }
-  const availableMb = () => running.values().reduce((left, { size }) => left - size(), totalMb - nodeMb)
+  const usedMb = () => running.values().reduce((used, { size }) => used + size(), nodeMb)
+  const exit = () => {
+    users.delete(usedMb)
+    stopTicking()
+    for (const each of running) each.end({ kind: "stopped", message: "the node has exited" })
+  }
+  const machine = { kernelKills: [] as Array<string>, aborted: [] as Array<string>, exit }
+  const availableMb = () => users.values().reduce((left, used) => left - used(), totalMb)
+  users.add(usedMb)
   const read = () => ({ totalMb, availableMb: availableMb() })
   const memory = new MemoryBudget(clock, read, () => machine.kernelKills.length)
 
@@ -51,11 +64,11 @@ export const install = (executor: Fakes.FakeExecutor, clock: Clock.Clock, { apps
     return self
   }
 
-  Clock.repeat(clock, tickMs, () => {
+  const stopTicking = Clock.repeat(clock, tickMs, () => {
     for (const each of running) each.memoryMb = each.size()
     if (availableMb() >= 0) return
     const [largest] = [...running].sort((a, b) => b.size() - a.size())
-    assert.ok(largest)
+    if (largest === undefined) return
     machine.kernelKills.push(largest.name)
     largest.end({ kind: "out-of-memory", message: "the kernel killed it", lacksRoom: true })
   })
@@ -66,9 +79,13 @@ export const install = (executor: Fakes.FakeExecutor, clock: Clock.Clock, { apps
       const process = spawn(spec.name)
       running.add(process)
       track(process)
+      spec.signal?.addEventListener("abort", () => process.end({ kind: "stopped", message: "canceled" }))
       const early = await Promise.race([process.exited, Clock.sleep(clock, process.bootMs)])
       if (early !== undefined) throw new Executor.StartError({ reason: early.kind, message: early.message })
-      const instance = await boot(spec) as Fakes.FakeInstance
+      const instance = await boot(spec).catch((error) => {
+        process.end({ kind: "crashed", message: error.message })
+        throw error
+      }) as Fakes.FakeInstance
       void instance.exited.then(process.end)
       void process.exited.then((reason) => instance.end(reason))
       return Object.assign(Object.defineProperty(instance, "memoryMb", { get: () => process.memoryMb }), { backlog: 0 })

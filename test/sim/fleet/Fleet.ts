@@ -87,7 +87,13 @@ export class Fleet {
     const seeds = this.running.slice(0, 3)
     const added = Array.from({ length: count }, () => {
       const number = this.machines.size + 1
-      const image = { version: initialVersion, key: key.text, placement: { isFull: () => this.isFull(number) } }
+      const startOn = (node: string, name: string, version: string) =>
+        void this.send(Number(node.slice(1)), `/start/${name}/${version}`)
+      const image = {
+        version: initialVersion,
+        key: key.text,
+        placement: { isFull: () => this.isFull(number), startOn }
+      }
       const machine = new SimMachine(number, image, this.#environment)
       this.machines.set(number, machine)
       machine.start(seeds)

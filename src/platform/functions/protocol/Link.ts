@@ -133,6 +133,8 @@ export interface PoolLoad {
 export interface NodeLoad {
   readonly spareCores: number
   readonly freeMb: number
+  /** The part of `freeMb` that an instance can use without causing another to stop. Not sent by nodes before 0.7.0. */
+  readonly spareMb?: number
   readonly totalMb: number
   readonly instances: number
   readonly maxInstances: number

@@ -89,7 +89,8 @@ export const state: ReadonlyArray<string> = [
   "records",
   "running",
   "values",
-  "values-prepared"
+  "values-prepared",
+  "warm-set"
 ]
 
 /** Erases the node state in a locked slot. */

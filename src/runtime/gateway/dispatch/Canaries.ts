@@ -11,6 +11,8 @@ export interface Canaries {
   readonly nodes: ReadonlySet<string>
   /** True if this node is a canary, in which case it does not split its own traffic. */
   readonly isHere: boolean
+  /** True in a rollback, when no other node may run a call, even if that costs a cold start. */
+  readonly isExclusive: boolean
   /** Whether normal routing must skip a node. */
   readonly avoids: (id: string) => boolean
   /** Statistics keys for the baseline (`former`) and the canaries (`next`). */
@@ -36,6 +38,7 @@ export const make = (
     config,
     nodes: isPromoted ? all : new Set(nodes),
     isHere,
+    isExclusive: share === whole,
     avoids: isHere
       ? share < whole ? none : (id) => !all.has(id)
       : isPromoted
@@ -47,15 +50,13 @@ export const make = (
   }
 }
 
-/** Decides whether a call goes to the canaries. Once the release is promoted, they also get every call that would need
- * a new local instance. */
+/** Decides whether a call prefers the canaries. Once the release is promoted, so does every call that has no local
+ * instance. A warm instance on another node still wins over a cold start on a canary. */
 export const takes = (self: Canaries, key: string | undefined, local: () => Local): boolean => {
   const { isPromoted, release, share } = self.config
   if (self.isHere) return false
   if (key === undefined ? isOwed(self, share) : hash(`${release} ${key}`) % whole < share) return true
-  if (!isPromoted) return false
-  const state = local()
-  return state === "none" || state === "grow"
+  return isPromoted && local() === "none"
 }
 
 const isOwed = (self: Canaries, share: number): boolean => {

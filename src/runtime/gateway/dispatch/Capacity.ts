@@ -18,7 +18,18 @@ export const measurePools = ({ now, pools }: Dispatcher): ReadonlyArray<Link.Poo
     // `usedAt` is also set when the pool is created. It implies a call only if it was set after an instance started.
     const wasCalled = now() - usedAt < activeMs && slots.some(({ idleSince }) => idleSince <= usedAt)
     const isActive = inflight > 0 || wasCalled || pool.minimum > 0
-    return { name, version, instances: slots.length, inflight, queued: queue.size, utilization, queueMs, isActive }
+    const load = {
+      name,
+      version,
+      instances: slots.length,
+      inflight,
+      queued: queue.size,
+      utilization,
+      queueMs,
+      isActive
+    }
+    const outdated = slots.length - pool.countCurrent()
+    return outdated === 0 ? load : { ...load, outdated }
   })
 
 export class Capacity {
@@ -35,9 +46,9 @@ export class Capacity {
   }
 
   /** Both CPU and memory figures respect container limits. Instances that have outlived their idle timeout count as
-   * free room. */
+   * free room, and those that are about to move here as running. */
   measure(): Link.NodeLoad {
-    const { draining, local } = this.#dispatcher
+    const { draining, local, moves: { warmer: { promised } } } = this.#dispatcher
     const pools = measurePools(this.#dispatcher)
     const cores = Os.availableParallelism()
     const busy = pools.reduce((sum, pool) => sum + pool.instances * pool.utilization, 0)
@@ -47,13 +58,14 @@ export class Capacity {
     const { memory } = local.executor
     const { freeMb, totalMb } = memory?.measure() ??
       { freeMb: Os.freemem() / 2 ** 20, totalMb: Os.totalmem() / 2 ** 20 }
-    const { expired } = local.eviction
+    const { expired, spareMb = freeMb } = local.eviction
     return {
       spareCores: Math.max(cores / 10, cores - busy) / contention,
-      freeMb: Math.max(0, freeMb + expired.mb),
+      freeMb: Math.max(0, freeMb + expired.mb - promised.mb),
+      spareMb: Math.max(0, spareMb - promised.mb),
       totalMb,
       sizes: memory?.sizes ?? [],
-      instances: pools.reduce((sum, pool) => sum + pool.instances, -expired.instances),
+      instances: pools.reduce((sum, pool) => sum + pool.instances, promised.instances - expired.instances),
       maxInstances: local.executor.limit.max,
       isFull: draining || (local.executor.isFull && expired.instances === 0) || local.isExecutorDown,
       reserved: this.#reserved,

@@ -48,8 +48,12 @@ export interface DispatchState {
   readonly idempotent: boolean
   /** True if the node that forwarded the call allows this node to start an instance for it. */
   readonly starts: boolean
-  /** True while the call should go to a canary node. */
-  wantsCanary: boolean
+  /** True if the call should go to a canary node, unless it would wait for a start there and not elsewhere. */
+  readonly wantsCanary: boolean
+  /** True if it should go there even then. */
+  readonly needsCanary: boolean
+  /** True while the call is on its way to a canary node. */
+  triesCanary: boolean
   /** Number of attempts on canary nodes. */
   canaryAttempts: number
   /** Nodes to skip on the next attempt. */
@@ -80,11 +84,14 @@ export const make = (options: {
   readonly method: string
   readonly starts?: boolean | undefined
   readonly wantsCanary?: boolean | undefined
+  readonly canaries?: { readonly isExclusive: boolean } | undefined
 }): DispatchState => ({
   entry: options.entry,
   idempotent: isIdempotent(options.method),
   starts: options.starts === true,
   wantsCanary: options.wantsCanary === true,
+  needsCanary: options.canaries?.isExclusive === true,
+  triesCanary: false,
   canaryAttempts: 0,
   tried: [],
   forwards: 0,
@@ -118,8 +125,10 @@ export interface RoutingView {
   readonly pickAny: (tried: ReadonlyArray<string>) => Link.NodeRef | undefined
   /** Picks a peer that may have room for an instance, unless this node has room itself. */
   readonly overflow?: (tried: ReadonlyArray<string>) => Link.NodeRef | undefined
-  /** Picks a canary node, warm or not. */
-  readonly canary: (tried: ReadonlyArray<string>) => Link.NodeRef | undefined
+  /** Picks a canary node that is known to have a running instance. */
+  readonly warmCanary: (tried: ReadonlyArray<string>) => Link.NodeRef | undefined
+  /** Picks the canary node that should start an instance. */
+  readonly coldCanary: (tried: ReadonlyArray<string>) => Link.NodeRef | undefined
 }
 
 export type Refusal = "busy" | "not-warm" | "draining" | "failing"
@@ -184,14 +193,18 @@ export const detectLoop = (call: {
   call.hops > maxHops || call.depth > maxDepth || call.path.includes(call.self) ? "loop" : undefined
 
 export const step = (self: DispatchState, event: Event, routing: RoutingView): Action => {
-  const wasOverflow = self.isOverflow
-  self.isOverflow = false
+  const { isOverflow: wasOverflow, triesCanary: triedCanary } = self
+  self.isOverflow = self.triesCanary = false
   switch (event._tag) {
     case "Begin":
       return self.entry ? place(self, routing) : acceptFromPeer(self, routing.local(), event.draining)
     case "Located":
       return onLocated(self, event.lease, routing)
     case "Refused":
+      if (triedCanary && event.replayable) {
+        self.tried.push(event.node)
+        return place(self, routing)
+      }
       return wasOverflow && event.replayable && event.refusal !== "failing"
         ? place(self, routing)
         : onRefused(self, event, routing)
@@ -252,13 +265,17 @@ const acceptFromPeer = (self: DispatchState, local: Local, draining: boolean): A
   }
 }
 
-/** Forwards to a canary node, or returns undefined to fall back to normal routing. */
-const forwardToCanary = (self: DispatchState, routing: RoutingView): Action | undefined => {
-  const node = self.canaryAttempts < maxCanaryAttempts ? routing.canary(self.tried) : undefined
-  self.wantsCanary = node !== undefined
+/** Forwards to a canary node, or returns undefined to fall back to normal routing. `isCold` means that the version runs
+ * nowhere, so that a canary with room may as well start it. */
+const forwardToCanary = (self: DispatchState, routing: RoutingView, isCold = false): Action | undefined => {
+  if (!self.wantsCanary || self.canaryAttempts >= maxCanaryAttempts) return undefined
+  const starts = isCold || self.needsCanary
+  const node = routing.warmCanary(self.tried) ?? (starts ? routing.coldCanary(self.tried) : undefined)
   if (node === undefined) return undefined
   self.canaryAttempts++
-  return { _tag: "Forward", node, starts: true }
+  self.triesCanary = true
+  self.isOverflow = isCold && !self.needsCanary
+  return { _tag: "Forward", node, starts }
 }
 
 export const mayOffload = (self: DispatchState): boolean => self.entry && self.forwards === 0 && self.losses === 0
@@ -282,7 +299,7 @@ export const bypass = (
 
 /** Routes a client's call, preferring a local instance to a warm peer. */
 const place = (self: DispatchState, routing: RoutingView): Action => {
-  const canary = self.wantsCanary ? forwardToCanary(self, routing) : undefined
+  const canary = forwardToCanary(self, routing)
   if (canary !== undefined) return canary
   const peer = mayOffload(self) ? routing.offload?.() : undefined
   if (peer !== undefined) return offload(self, peer)
@@ -304,10 +321,13 @@ const cannotStart = ({ start }: DispatchState, local: Local): boolean =>
 
 /** Forwards a call whose version does not start. An instance that is already running may still work. */
 const findWarm = (self: DispatchState, routing: RoutingView): Action => {
-  const hasSearched = self.start === "searched"
+  if (self.start === "possible") self.start = "failed"
   const there = forward(self, routing)
-  self.start = hasSearched || there === undefined ? "searched" : "failed"
-  return there ?? (hasSearched ? fail("start-failed") : locateToForward)
+  if (there !== undefined) return there
+  if (self.start === "searched" || self.lookups >= maxLookups) return fail("start-failed")
+  self.start = "searched"
+  self.lookups++
+  return locateToForward
 }
 
 /** Offers a cold start to a peer, so that this node need not evict an instance. Each offer follows a lookup, so
@@ -369,7 +389,9 @@ const onLocated = (self: DispatchState, lease: Link.Lease, routing: RoutingView)
   if (cannotStart(self, local)) return findWarm(self, routing)
   const here = runHere(local)
   if (here !== undefined) return here
-  if (lease === "granted" && local === "none") return overflow(self, routing) ?? start
+  if (lease === "granted" && local === "none") {
+    return forwardToCanary(self, routing, true) ?? overflow(self, routing) ?? start
+  }
   self.awaiting = lease === "wait"
   if (self.awaiting) self.lookups = Math.max(0, self.lookups - 1)
   // The lease holder may not know yet that it has the lease, so wait before forwarding to it again.
@@ -377,7 +399,7 @@ const onLocated = (self: DispatchState, lease: Link.Lease, routing: RoutingView)
     self.missed = false
     return wait
   }
-  const there = forward(self, routing)
+  const there = (lease === "none" ? forwardToCanary(self, routing) : undefined) ?? forward(self, routing)
   if (there !== undefined) return there
   return lease === "wait" && (local === "none" || local === "unable") ? wait : fallBack(self, local, routing)
 }
@@ -385,10 +407,8 @@ const onLocated = (self: DispatchState, lease: Link.Lease, routing: RoutingView)
 const onRefused = (self: DispatchState, event: Event & { readonly _tag: "Refused" }, routing: RoutingView): Action => {
   self.refused = true
   if (!event.replayable) return fail(event.refusal === "failing" ? "start-failed" : "no-capacity")
-  if (event.refusal === "failing" && !self.wantsCanary && !self.offloaded && self.start === "possible") {
-    self.start = "failed"
-  }
-  if (self.wantsCanary || event.refusal === "failing" || self.start !== "possible") {
+  if (event.refusal === "failing" && !self.offloaded && self.start === "possible") self.start = "failed"
+  if (event.refusal === "failing" || self.start !== "possible") {
     self.tried.push(event.node)
     return place(self, routing)
   }

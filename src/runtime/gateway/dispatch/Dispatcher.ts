@@ -9,6 +9,7 @@ import { Admission } from "../http/Admission.ts"
 import type { Spool } from "../http/Spool.ts"
 import type { Options as UploadOptions } from "../http/Upload.ts"
 import { Uploads } from "../http/Uploads.ts"
+import { Moves } from "../moves/Moves.ts"
 import type { Call, Pool } from "./Call.ts"
 import type * as CallError from "./CallError.ts"
 import type { CallLifecycle } from "./CallLifecycle.ts"
@@ -53,6 +54,8 @@ export class Dispatcher implements CallLifecycle {
   readonly eviction: Eviction
   readonly local: LocalDispatch
   readonly forwarder: Forwarder
+  readonly sticky: StickyRouting
+  readonly moves: Moves
   readonly rejections: RejectionLog
   readonly admission: Admission
   readonly spool: Spool
@@ -60,7 +63,6 @@ export class Dispatcher implements CallLifecycle {
   draining = false
   /** The message for the visitors of each function that is stopped. */
   readonly stopped: ReadonlyMap<string, string>
-  readonly #sticky: StickyRouting
   readonly #lookup: RouteLookup
   readonly #options: Options
   #sweptAt = 0
@@ -78,7 +80,8 @@ export class Dispatcher implements CallLifecycle {
     this.admission = new Admission(options, options.maxCalls)
     this.spool = options.spool
     this.uploads = new Uploads(this)
-    this.#sticky = new StickyRouting(options, this, this.local.volumes)
+    this.sticky = new StickyRouting(options, this, this.local.volumes)
+    this.moves = new Moves({ ...options, dispatcher: this })
     this.#lookup = new RouteLookup(options, this)
   }
 
@@ -180,7 +183,10 @@ export class Dispatcher implements CallLifecycle {
       (outcome !== "ok" && outcome !== "aborted" && outcome !== "request-timeout")
     metrics.functions.count(call.pool.manifest.name, ms, isError)
     if (counted !== undefined) metrics.functions.count(counted, ms, isError)
-    const side = call.isOnCanary ? canaries?.next : canaries?.former
+    if (canaries === undefined) return
+    const { canaryCopies } = this.moves
+    if (call.dispatchState.wantsCanary && call.dispatchState.canaryAttempts === 0) canaryCopies.onMissed(call)
+    const side = call.isOnCanary ? canaries.next : canaryCopies.isExcluded(call.pool) ? undefined : canaries.former
     if (side !== undefined) metrics.functions.count(side, ms, isError)
   }
 
@@ -216,12 +222,14 @@ export class Dispatcher implements CallLifecycle {
     if (sweepsAll) {
       this.#sweptAllAt = now
       this.connections.forEach((call) => this.#sweepCall(call, now))
-      if (this.eviction.allowsLingering) this.eviction.restoreHeadroom()
+      // Successors need the headroom only until their predecessors have stopped.
+      const isOverlapping = this.moves.warmer.isOverlapping || this.local.executor.memory?.isShared === true
+      if (this.eviction.allowsLingering && !isOverlapping) this.eviction.restoreHeadroom()
     }
     for (const pool of this.pools.values()) {
       if (!sweepsAll && pool.isResting(now)) continue
       pool.isStopped = this.stopped.has(pool.manifest.name)
-      if (pool.isPinned) this.#sticky.sweep(pool, this.connections, now)
+      if (pool.isPinned) this.sticky.sweep(pool, this, now)
       pool.sweep(now, late)
       if (pool.slots.length === 0 && pool.queue.size > 0 && !pool.isSticky) this.#bypassColdStart(pool, now)
       if (pool.policy.isHot && !pool.isPinned) this.#rebalance(pool, now)
@@ -326,7 +334,7 @@ export class Dispatcher implements CallLifecycle {
 
   step(call: Call, event: DispatchState.Event): void {
     if (call.done) return
-    const sticky = call.pool.isSticky ? this.#sticky.step(call, event) : undefined
+    const sticky = call.pool.isSticky ? this.sticky.step(call, event) : undefined
     if (sticky === "parked") return
     const { pool } = call
     const action = sticky ?? DispatchState.step(call.dispatchState, event, pool.routing)

@@ -12,9 +12,10 @@ import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
+import * as WarmSet from "../moves/WarmSet.ts"
 import type { Pool } from "./Call.ts"
 import type { Owner } from "./InstanceSet.ts"
-import type { RoomRequest } from "./InstanceStart.ts"
+import type { Room, RoomRequest } from "./InstanceStart.ts"
 import * as KeepWarm from "./KeepWarm.ts"
 import type { Overflow } from "./Overflow.ts"
 import type { Slot } from "./Slot.ts"
@@ -30,6 +31,8 @@ const maxWaitMs = 15_000
 const pollMs = 50
 /** How many starts may wait for room, for each instance that the node runs. */
 const waitersPerInstance = 4
+/** The part of its instances' memory that a node frees for the node that replaces it on the same machine. */
+const successorShare = 0.1
 const maxHistories = 20_000
 const thrashingReportMs = 10_000
 
@@ -86,12 +89,24 @@ export class Eviction {
     return { instances: expired.length, mb: totalMb(expired) }
   }
 
-  /** Whether an instance fits, once expired ones have stopped. */
-  fits(manifest: Link.Version): boolean {
-    const { isFull, memory } = this.#options.executor
-    if (!isFull && memory?.fits(manifest) !== false) return true
+  /** The free memory beyond the headroom, in MiB. */
+  get spareMb(): number | undefined {
+    const { instances, mb } = this.#findExcess(0)
+    return this.#options.executor.memory && (instances < 0 ? Math.max(0, -mb) : 0)
+  }
+
+  get hasWaitingStarts(): boolean {
+    return this.#waiting.size > 0
+  }
+
+  /** Whether an instance fits in the given kind of room. */
+  offers(room: Room, manifest: Link.Version): boolean {
+    const { memory } = this.#options.executor
+    const sizeMb = memory?.sizeOf(manifest) ?? 0
+    if (this.#fitsNow(manifest)) return room !== "spare" || sizeMb <= (this.spareMb ?? 0)
+    if (room !== "reclaimable") return false
     const { instances, mb } = this.expired
-    return instances > 0 && (memory === undefined || memory.sizeOf(manifest) <= memory.freeMb + mb)
+    return instances > 0 && (memory === undefined || sizeMb <= memory.freeMb + mb)
   }
 
   /** Whether an instance fits without stopping any other, now or to restore the headroom. */
@@ -109,6 +124,7 @@ export class Eviction {
     // Its calls may end, or move to a node where the version is warm.
     while (!hadCalls || request.waiting() > 0) {
       const need = request.need()
+      if (need === "first" && await this.#cancelBackgroundStarts()) return true
       const idle = mustQueue && need === "first"
         ? undefined
         : this.#listIdle().filter((candidate) => this.#mayTake(candidate, need, missingMb))
@@ -138,6 +154,16 @@ export class Eviction {
     for (const candidate of idle) if (await this.#evict(candidate)) return
   }
 
+  /** Evicts the least valuable instances until a share of their memory is free, and at least that of the largest. */
+  async freeShare(): Promise<void> {
+    const { memory } = this.#options.executor
+    if (memory === undefined) return
+    const idle = this.#listIdle()
+    const wantedMb = Math.max(totalMb(idle) * successorShare, ...idle.map(({ sizeMb }) => sizeMb))
+    let missingMb = wantedMb - memory.measure().freeMb
+    for (const candidate of idle) if (missingMb > 0 && await this.#evict(candidate)) missingMb -= candidate.sizeMb
+  }
+
   /** Stops expired instances until the node has its headroom again. */
   restoreHeadroom(): void {
     let { instances, mb } = this.#findExcess(0)
@@ -157,6 +183,14 @@ export class Eviction {
     this.#reportedAt = now()
     const running = this.#cluster.pools.values().filter(({ slots }) => slots.length > 0).map((_) => _.manifest.name)
     link.notify("thrashing", { ...this.#thrashing.report(new Set(running), now()), limit: isFull ? limit : undefined })
+  }
+
+  /** Resolves to false if there were none. */
+  async #cancelBackgroundStarts(): Promise<boolean> {
+    const starts = [...this.#cluster.pools.values()].flatMap((pool) => pool.cancelBackgroundStarts())
+    if (starts.length === 0) return false
+    await Promise.race([Promise.all(starts), Clock.sleep(this.#options, reclaimMs, { ref: false })])
+    return true
   }
 
   #fitsNow(manifest: Link.Version): boolean {
@@ -194,6 +228,7 @@ export class Eviction {
   }
 
   #mayTake(candidate: Candidate, need: ReturnType<RoomRequest["need"]>, missingMb: number): boolean {
+    if (need === "free" || need === "spare") return false
     if (need === "first" || candidate.isExpired) return true
     const now = this.#options.now()
     return need === "more" && !KeepWarm.isProtected(candidate, now) &&
@@ -253,6 +288,7 @@ export class Eviction {
   async #evict({ isExpired, pool, sizeMb, slot }: Candidate): Promise<boolean> {
     const { executor: { isFull, limit: { cause, max, remedy } }, link, log, metrics, now } = this.#options
     if (isExpired) return pool.stopIfIdle(slot, "idle")
+    const warm = WarmSet.describe(pool, now())
     if (!await pool.stopIfIdle(slot, "evicted to make room for another function")) return false
     this.#evictedAt = now()
     const { name, version } = pool.manifest
@@ -262,7 +298,7 @@ export class Eviction {
     }
     if (pool.stage !== "current" || pool.slots.length > 0) return true
     this.#thrashing.evicted(name, sizeMb, now())
-    if (!pool.isPinned && this.#cluster.overflow.pick(version, [])) link.notify("evicted", { name, version })
+    if (!pool.isPinned && this.#cluster.overflow.pick(version, [])) link.notify("evicted", warm)
     return true
   }
 

@@ -49,7 +49,8 @@ export class Forwarder {
       routes,
       self,
       load: (node) => this.#load(node),
-      canary: (tried) => this.#pickCanary(version, tried),
+      warmCanary: (tried) => this.#pickWarmCanary(version, tried),
+      coldCanary: (tried) => this.#pickCanary(version, tried),
       overflow: (tried) => hasRoom() ? undefined : this.overflow.pick(version, tried)
     }
   }
@@ -67,16 +68,16 @@ export class Forwarder {
     if (canaries !== undefined) canaries.owed = before?.owed ?? 0
   }
 
+  #pickWarmCanary(version: string, tried: ReadonlyArray<string>): Link.NodeRef | undefined {
+    const { peers, routes } = this.#options
+    const load: RouteCache.Load = (node) => this.canaries?.nodes.has(node.id) === true ? peers.load(node) : -1
+    return RouteCache.pick(routes, version, { load, tried })
+  }
+
   #pickCanary(version: string, tried: ReadonlyArray<string>): Link.NodeRef | undefined {
     const { canaries } = this
     if (canaries === undefined) return undefined
-    const { peers, routes } = this.#options
-    // Prefer a warm canary to avoid a cold start.
-    const warm = RouteCache.pick(routes, version, {
-      load: (node) => canaries.nodes.has(node.id) ? peers.load(node) : -1,
-      tried
-    })
-    if (warm !== undefined) return warm
+    const { peers } = this.#options
     const load = (id: string): number => {
       const node = peers.find(id)
       return node === undefined ? -1 : peers.load(node)

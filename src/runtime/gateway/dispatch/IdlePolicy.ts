@@ -1,9 +1,10 @@
 /** Decides what becomes of an instance that gets no calls. PURE. */
 import * as KeepWarm from "./KeepWarm.ts"
-import type { Slot } from "./Slot.ts"
 
 /** Delay before repeating the idle check on a busy instance. */
 export const workMs = 1000
+/** A moved instance may be past its idle timeout from the start. Its top-level code gets this long to close its sockets. */
+const settleMs = 30_000
 
 export interface PoolView {
   /** True if the version gets no more calls, so that its instances need not wait for their idle timeout. */
@@ -16,7 +17,16 @@ export interface PoolView {
   isHeld(now: number): boolean
 }
 
-export type SlotView = Pick<Slot, "connections" | "idleSince" | "inflight" | "isLingering" | "mayBeWorking" | "use">
+/** See `Slot`. */
+export interface SlotView {
+  readonly use: "serving" | "outdated" | "surplus" | "withdrawn"
+  readonly inflight: number
+  readonly connections: number
+  readonly startedAt: number
+  readonly idleSince: number
+  readonly isLingering: boolean
+  mayBeWorking(now: number): boolean
+}
 
 /** - `stop`: stop the instance, unless it has background work.
  * - `linger`: keep it if it is dormant, and otherwise stop it.
@@ -34,5 +44,5 @@ export const decide = (pool: PoolView, slot: SlotView, now: number): Action => {
   if (!isIdle || pool.queue.size > 0 || pool.isHeld(now)) return "keep"
   if (!pool.isFinished && idleMs < pool.idleMs) return "keep"
   if (!pool.mayLinger || idleMs >= KeepWarm.lingerMs) return "stop"
-  return slot.isLingering ? "keep" : "linger"
+  return slot.isLingering || now - slot.startedAt < settleMs ? "keep" : "linger"
 }

@@ -25,7 +25,9 @@ const restAfterMs = 3000
 /** Duplicates a value in `Manifest.defaults`, because importing `Manifest` would slow down this thread's startup. */
 const defaultIdleMs = 300_000
 
-export type Peers = BalancerOptions & Required<Pick<DispatchState.RoutingView, "canary" | "overflow">>
+export type Peers =
+  & BalancerOptions
+  & Required<Pick<DispatchState.RoutingView, "warmCanary" | "coldCanary" | "overflow">>
 
 interface QueuedCall {
   readonly arrivedAt: number
@@ -105,7 +107,8 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
       bypass: (tried) => this.slots.length > 0 || this.isLeased ? undefined : this.balancer.pickHealthy(tried),
       pick: (tried) => this.balancer.pick(tried),
       pickAny: (tried) => peers.peers.pickAny(tried),
-      canary: peers.canary,
+      warmCanary: peers.warmCanary,
+      coldCanary: peers.coldCanary,
       overflow: peers.overflow
     }
   }
@@ -143,9 +146,14 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     return this.manifest.limits.idleMs === defaultIdleMs && this.manifest.limits.maxIdleMs === undefined
   }
 
+  /** Whether the version's last instance may outlive the idle timeout. */
+  get allowsLingering(): boolean {
+    return this.#owner.eviction.allowsLingering && this.hasDefaultIdle && !this.isPinned &&
+      this.manifest.options?.runtime === undefined
+  }
+
   get mayLinger(): boolean {
-    return this.#owner.eviction.allowsLingering && this.hasDefaultIdle && this.slots.length === 1 &&
-      this.manifest.options?.runtime === undefined && this.stage === "current" && !this.isPinned && !this.isStopped
+    return this.allowsLingering && this.slots.length === 1 && this.stage === "current" && !this.isStopped
   }
 
   /** How long a call may wait for an instance. At a concurrency of 1, a queue is normal and does not imply overload. */
@@ -297,7 +305,8 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
   #updateConcurrency(): void {
     const { limits } = this.manifest
     const prefersCopies = this.slots.some(({ hasEventLoop }) => !hasEventLoop) &&
-      (this.#owner.executor.memory?.fits(this.manifest) !== false || this.#owner.eviction.fits(this.manifest))
+      (this.#owner.executor.memory?.fits(this.manifest) !== false ||
+        this.#owner.eviction.offers("reclaimable", this.manifest))
     this.#concurrency = prefersCopies ? limits.concurrency : ScalingPolicy.concurrencyLimit(limits, this.#busy)
   }
 

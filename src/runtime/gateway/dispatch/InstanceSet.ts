@@ -12,7 +12,6 @@ import { workMs } from "./IdlePolicy.ts"
 import * as InstanceStart from "./InstanceStart.ts"
 import * as KeepWarm from "./KeepWarm.ts"
 import type { LeaseRenewal } from "./LeaseRenewal.ts"
-import * as Replacement from "./Replacement.ts"
 import { Slot } from "./Slot.ts"
 
 const minBackoffMs = 200
@@ -23,6 +22,7 @@ export const maxBackoffMs = 5000
 /** Stands in for the deadline of a start that no call is waiting for. */
 const deployPatienceMs = 10_000
 const restartPatienceMs = 60_000
+const drainPollMs = 100
 const cores = availableParallelism()
 
 export interface Owner extends InstanceStart.Resources {
@@ -32,7 +32,6 @@ export interface Owner extends InstanceStart.Resources {
   readonly leases: LeaseRenewal
   readonly eviction: InstanceStart.Resources["eviction"] & {
     readonly allowsLingering: boolean
-    fits(manifest: Link.Version): boolean
     usageOf(name: string): KeepWarm.Usage
   }
   /** Called when a start fails because the node is at capacity. `isFirst` means that no instance is running. */
@@ -42,6 +41,16 @@ export interface Owner extends InstanceStart.Resources {
 
 /** Keeps idle instances while their version is being deployed: during its startup check, and for a while afterward. */
 type Hold = { readonly _tag: "Checking" } | { readonly _tag: "Until"; readonly at: number }
+
+interface StartOptions {
+  readonly hooks?: InstanceStart.Hooks | undefined
+  /** Limits the start to this room. By default, it may evict. */
+  readonly room?: InstanceStart.Room | undefined
+  /** Cancels a start that gives way to those that calls are waiting for. */
+  readonly background?: AbortController
+}
+
+type Started = Executor.Instance | Executor.StartError
 
 export abstract class InstanceSet {
   readonly manifest: Link.Version
@@ -60,14 +69,15 @@ export abstract class InstanceSet {
   readonly slots: Array<Slot> = []
   stage: Stage = "current"
   usedAt = 0
+  /** When this node was chosen for the version. Undefined if it only took the version in; see `Warm.Version`. */
+  settledAt: number | undefined
   readonly usage: KeepWarm.Usage
   #hold: Hold | undefined
   /** The domains that the latest deploy gave the function. */
   #domains: ReadonlyArray<string> = []
   readonly #owner: Owner
   protected crashedAt = -Infinity
-  starting = 0
-  #newest: Promise<Executor.Instance | Executor.StartError> | undefined
+  readonly #starts = new Map<StartOptions, Promise<Started>>()
   #failures = 0
   protected failedUntil = 0
   /** When the backoff after a capacity error ends. */
@@ -96,6 +106,23 @@ export abstract class InstanceSet {
   /** Called when a start has failed and no other instance is running or starting. */
   protected abstract onUnavailable(error: Executor.StartError): void
 
+  get starting(): number {
+    return this.#starts.size
+  }
+
+  /** Counts the instances that are not waiting for a successor. */
+  countCurrent(): number {
+    return this.slots.filter(({ use }) => use !== "outdated").length
+  }
+
+  isFailing(now: number): boolean {
+    return this.failedUntil > now
+  }
+
+  resetBackoff(): void {
+    this.failedUntil = 0
+  }
+
   get isBeingChecked(): boolean {
     return this.#hold?._tag === "Checking"
   }
@@ -115,46 +142,66 @@ export abstract class InstanceSet {
   }
 
   /** Returns a running or starting instance, or starts one if there is none. */
-  async warm(hooks: InstanceStart.Hooks): Promise<Executor.Instance | Executor.StartError> {
+  async warm(hooks: InstanceStart.Hooks): Promise<Started> {
     const slot = this.slots.find(({ use }) => use !== "outdated")
-    if (slot !== undefined) return slot.instance
-    return this.starting > 0 && this.#newest !== undefined ? this.#newest : this.start(hooks)
+    return slot?.instance ?? [...this.#starts.values()].at(-1) ?? this.start({ hooks })
   }
 
   /** Starts instances until `count` are running, subject to limits and backoff. */
   async warmTo(count: number, evicts = false): Promise<void> {
-    const starts = [Promise.resolve(this.#newest)]
     const missing = this.canStart(evicts) ? Math.min(count, this.limit) - this.slots.length - this.starting : 0
     if (missing <= 0 && this.slots.length >= count) return
-    for (let i = 0; i < missing; i++) starts.push(this.start(undefined, evicts))
-    await Promise.all(starts)
+    for (let i = 0; i < missing; i++) void this.start({ room: evicts ? undefined : "reclaimable" })
+    await Promise.all(this.#starts.values())
   }
 
-  /** Replaces every instance, so that the function picks up a changed secret. */
-  replaceInstances(): Promise<void> {
-    this.failedUntil = 0 // The new value may fix a failing start.
-    const { timeoutMs } = this.manifest.limits
-    return Replacement.run({
-      clock: this.#owner,
-      slots: this.slots,
-      // `VolumeGate` withdraws an instance as soon as that holds up no visitor.
-      servesMs: Volume.isExclusive(this.manifest) ? timeoutMs : this.isSingle ? 0 : Replacement.overlapMs,
-      timeoutMs,
-      start: async () => this.stage === "removed" || this.isStandby ? undefined : this.start(),
-      remove: (slot) => this.#remove(slot)
+  /** Starts instances until `count` are running, apart from outdated ones. Returns the errors. */
+  async startInBackground(count: number, room: InstanceStart.Room): Promise<ReadonlyArray<Executor.StartError>> {
+    const missing = Math.min(count, this.limit) - this.countCurrent() - this.starting
+    for (let i = 0; i < missing; i++) void this.start({ room, background: new AbortController() })
+    return (await Promise.all(this.#starts.values())).filter(Executor.isStartError)
+  }
+
+  /** Cancels the background starts that no call has joined, and returns them. */
+  cancelBackgroundStarts(): ReadonlyArray<Promise<unknown>> {
+    if (this.queue.size > 0) return []
+    return [...this.#starts].flatMap(([{ background }, started]) => {
+      if (background?.signal.aborted !== false) return []
+      background.abort()
+      return [started]
     })
+  }
+
+  /** Continues the idle time of an instance that this pool has taken over from, so that a move does not reset it. The
+   * instances that have started since `requestedAt` have none of their own. */
+  inheritIdleTime(idleSince: number, requestedAt: number): void {
+    for (const slot of this.slots) {
+      const isNew = slot.startedAt >= requestedAt && slot.idleSince === slot.startedAt && slot.inflight === 0
+      if (slot.use === "serving" && (isNew || idleSince > slot.idleSince)) slot.idleSince = idleSince
+    }
+    if (this.slots.length > 0) this.usedAt = Math.max(...this.slots.map((slot) => slot.idleSince))
   }
 
   /** Replaces one instance once its successor is ready. If the successor fails to start, the instance keeps serving. */
   async replace(slot: Slot): Promise<Executor.StartError | undefined> {
     const started = await this.start()
     if (Executor.isStartError(started)) return started
-    this.#remove(slot)
-    const { timeoutMs } = this.manifest.limits
     // A slow transfer may keep the old instance running for much longer than a restart should take.
-    const patience = Clock.sleep(this.#owner, timeoutMs + restartPatienceMs, { ref: false })
-    await Promise.race([Replacement.drain(this.#owner, slot, timeoutMs), patience])
+    const patience = Clock.sleep(this.#owner, this.manifest.limits.timeoutMs + restartPatienceMs, { ref: false })
+    await Promise.race([this.retire(slot, "replaced"), patience])
     return undefined
+  }
+
+  /** Stops sending calls to an instance, and stops it once its calls and its background work have finished. */
+  async retire(slot: Slot, reason: string): Promise<void> {
+    const { now } = this.#owner
+    const pause = () => Clock.sleep(this.#owner, drainPollMs, { ref: false })
+    this.#remove(slot)
+    // Calls and connections have their own deadlines.
+    while (!slot.hasEnded && slot.inflight + slot.connections > 0) await pause()
+    const deadline = now() + this.manifest.limits.timeoutMs
+    while (!slot.hasEnded && now() < deadline && !await slot.instance.isIdle(drainPollMs)) await pause()
+    if (!slot.hasEnded) await slot.instance.stop(reason)
   }
 
   /** Stops sending calls to the running instances. The caller must stop them. */
@@ -165,7 +212,7 @@ export abstract class InstanceSet {
   protected canStart(evicts = false): boolean {
     const { eviction, isExecutorDown, now } = this.#owner
     return !isExecutorDown && Math.max(this.failedUntil, this.fullUntil) <= now() &&
-      (evicts || eviction.fits(this.manifest))
+      (evicts || eviction.offers("reclaimable", this.manifest))
   }
 
   /** Pings an instance, and marks it to be killed if it does not respond. */
@@ -229,37 +276,39 @@ export abstract class InstanceSet {
     if (this.slots.length === 0) this.#owner.link.notify("stopped", this.manifest.version)
   }
 
-  protected start(hooks?: InstanceStart.Hooks, evicts = true): Promise<Executor.Instance | Executor.StartError> {
-    this.starting++
-    return this.#newest = this.#begin(hooks, evicts)
+  start(options: StartOptions = {}): Promise<Started> {
+    const started = this.#begin(options)
+    this.#starts.set(options, started)
+    return started
   }
 
-  async #begin(
-    hooks: InstanceStart.Hooks | undefined,
-    evicts: boolean
-  ): Promise<Executor.Instance | Executor.StartError> {
+  async #begin(options: StartOptions): Promise<Started> {
+    const { background, hooks = background && { signal: background.signal } } = options
     const since = this.#owner.now()
     const room: InstanceStart.RoomRequest = {
       manifest: this.manifest,
       since,
-      need: () => !evicts ? "optional" : this.slots.length === 0 ? "first" : "more",
+      need: () => {
+        const isAwaited = background !== undefined && this.slots.length === 0 && this.queue.size > 0
+        return (isAwaited ? undefined : options.room) ?? (this.slots.length === 0 ? "first" : "more")
+      },
       waiting: () => this.queue.size,
       // Leave the oldest call half of its time to run, here or on another node.
       patienceMs: () => ((this.queue.values().next().value?.deadline ?? since + deployPatienceMs) - since) / 2
     }
     const stopRenewing = this.#owner.leases.add(room)
     try {
-      const instance = await InstanceStart.run(this.#owner, this.manifest, { hooks, room, domains: this.#domains })
+      const how = { hooks, room, domains: this.#domains, isBackground: background !== undefined }
+      const instance = await InstanceStart.run(this.#owner, this.manifest, how)
+      this.#starts.delete(options)
       this.#onStarted(instance)
       return instance
     } catch (cause) {
       const error = InstanceStart.asStartError(cause)
-      if (error.reason === "stopped" && hooks?.signal?.aborted === true) this.#onCanceled()
-      // A deploy reports the failure to its client, and an interrupted start is not a fault.
-      else {this.#onStartFailed(
-          error,
-          this.isBeingChecked || InstanceStart.isInterrupted(error.reason) ? "info" : "error"
-        )}
+      const isCanceled = error.reason === "stopped" && hooks?.signal?.aborted === true
+      this.#starts.delete(options)
+      if (isCanceled || (background !== undefined && InstanceStart.isCapacity(error))) this.#onGivenUp()
+      else this.#onStartFailed(error)
       return error
     } finally {
       stopRenewing()
@@ -267,7 +316,7 @@ export abstract class InstanceSet {
   }
 
   #onStarted(instance: Executor.Instance): void {
-    this.starting--
+    if (this.slots.length === 0) this.settledAt = this.#owner.now()
     this.#failures = 0
     KeepWarm.recordStart(this.usage, instance.initMs)
     const slot = new Slot(instance, this.#owner.now())
@@ -303,29 +352,29 @@ export abstract class InstanceSet {
     this.#owner.link.notify("crashed", { name: this.manifest.name, reason })
   }
 
-  /** A canceled start says nothing about the version, so the calls that have queued behind it get another. */
-  #onCanceled(): void {
-    this.starting--
+  /** A start that was canceled or gave way says nothing about the version, so the calls behind it get another. */
+  #onGivenUp(): void {
     this.refill()
     if (this.slots.length + this.starting === 0) this.#owner.link.notify("leaseEnd", this.manifest.version)
   }
 
-  #onStartFailed(error: Executor.StartError, level: "info" | "error"): void {
-    this.starting--
+  #onStartFailed(error: Executor.StartError): void {
     // The control plane reports what is wrong with a volume.
     if (error.reason === "no-volume") this.fullUntil = this.#owner.now() + minBackoffMs
     else if (InstanceStart.isCapacity(error)) {
       this.fullUntil = this.#owner.now() + minBackoffMs
       this.#owner.onCapacityError(error, this.slots.length === 0)
-    } else this.#backOff(error, level)
+    } else this.#backOff(error)
     if (this.slots.length > 0 || this.starting > 0) return
     this.#owner.link.notify("leaseEnd", this.manifest.version)
     this.onUnavailable(error)
   }
 
   /** Logs a failed start and backs off exponentially. */
-  #backOff({ message, reason }: Executor.StartError, level: "info" | "error"): void {
+  #backOff({ message, reason }: Executor.StartError): void {
     const { name, version } = this.manifest
+    // A deploy reports the failure to its client, and an interrupted start is not a fault.
+    const level = this.isBeingChecked || InstanceStart.isInterrupted(reason) ? "info" : "error"
     this.#failures++
     this.#noteCrash(reason)
     this.failedUntil = this.#owner.now() + Math.min(maxBackoffMs, minBackoffMs * 2 ** (this.#failures - 1))

@@ -27,18 +27,24 @@ export interface Resources extends Clock.Clock {
   readonly eviction: {
     /** Resolves to true if the start should try again. Nothing is evicted if that could not free `missingMb`. */
     makeRoom(request: RoomRequest, missingMb?: number): Promise<boolean>
+    offers(room: Room, manifest: Link.Version): boolean
   }
   /** Resolves to true if the bundle was corrupt and has been restored. */
   readonly repair: (manifest: Link.Version) => Promise<boolean>
 }
 
+/** The room that a start may use if no call is waiting for it.
+ * - `reclaimable`: free memory, and that of instances that have outlived their idle timeout.
+ * - `free`: only free memory.
+ * - `spare`: only free memory beyond the headroom, so that no instance stops later either. */
+export type Room = "reclaimable" | "free" | "spare"
+
 /** A start's claim on the room that other instances use. */
 export interface RoomRequest {
   readonly manifest: Link.Version
   readonly since: number
-  /** `first`: the version has no instance. `more`: its instances cannot take all of its calls. `optional`: the start
-   * may replace only instances that have outlived their idle timeout. */
-  readonly need: () => "first" | "more" | "optional"
+  /** `first`: the version has no instance. `more`: its instances cannot take all of its calls. Both may evict. */
+  readonly need: () => "first" | "more" | Room
   /** Counts the calls that are waiting for the start. */
   readonly waiting: () => number
   /** How long the start may wait for room, counted from `since`. */
@@ -50,6 +56,8 @@ export interface Options {
   readonly room: RoomRequest
   /** Domains that may not be in the catalog yet. */
   readonly domains: ReadonlyArray<string>
+  /** See `Executor.StartSpec`. */
+  readonly isBackground: boolean
 }
 
 export const isCapacity = (error: unknown): error is Executor.StartError =>
@@ -79,7 +87,7 @@ export const asStartError = (error: unknown): Executor.StartError =>
 export const run = async (
   resources: Resources,
   manifest: Link.Version,
-  { domains: deployed, hooks, room }: Options
+  { domains: deployed, hooks, isBackground, room }: Options
 ): Promise<Executor.Instance> => {
   const { executor } = resources
   const { limits, name, options, version } = manifest
@@ -87,14 +95,19 @@ export const run = async (
   const bundlePath = await resources.bundle(manifest)
   const routes = options?.health === undefined ? [] : [...resources.routes.values()]
   const domains = [...deployed, ...routes.filter((route) => route.function === name).map(({ domain }) => domain)]
-  const isScaleUp = room.need() === "optional"
-  const spec = { version, name, bundlePath, env, limits, options, domains, isScaleUp, waiting: room.waiting, ...hooks }
+  const urgency = { isBackground, isScaleUp: room.need() === "reclaimable", waiting: room.waiting }
+  const spec = { version, name, bundlePath, env, limits, options, domains, ...urgency, ...hooks }
   const launch = (spec: Executor.StartSpec): Promise<Executor.Instance> =>
     options?.volumes === undefined
       ? launchWithRoom(spec)
       : resources.volumes.use(manifest, "instance", (volume) => launchWithRoom({ ...spec, volume }))
   const launchWithRoom = async (spec: Executor.StartSpec): Promise<Executor.Instance> => {
     while (true) {
+      const need = room.need()
+      // Concurrent starts may have taken the room since this one was admitted.
+      if ((need === "free" || need === "spare") && !resources.eviction.offers(need, manifest)) {
+        throw new Executor.StartError({ reason: "capacity", message: "the node has no spare room" })
+      }
       try {
         return await executor.start(spec)
       } catch (error) {

@@ -51,6 +51,13 @@ export const recordStart = (self: Usage, initMs: number): void => {
   self.startMs = Math.min(self.startMs || Infinity, initMs)
 }
 
+/** Combines the histories of two nodes. The one that has seen more calls knows the pattern better. */
+export const merge = (self: Usage, other: Usage): void => {
+  const usedAt = self.uses === 0 ? other.usedAt : other.uses === 0 ? self.usedAt : Math.max(self.usedAt, other.usedAt)
+  const startMs = self.startMs || other.startMs
+  Object.assign(self, other.uses > self.uses ? other : self, { usedAt, startMs })
+}
+
 /** The expected time until the next call. It falls as a periodic function's next call approaches. For any other
  * function, silence suggests more silence. */
 export const expectedMs = ({ deviationMs, gapMs, usedAt, uses }: Usage, now: number): number => {
@@ -75,13 +82,17 @@ export interface Candidate {
 export const isProtected = ({ isExpired, isLast, usage }: Candidate, now: number): boolean =>
   isLast && !isExpired && isBusy(usage, now)
 
-/** Sorts instances in the order of eviction: expired ones first, protected ones last, and otherwise by value. */
+/** Ranks an instance: expired ones below 1, protected ones from 2, and otherwise by value. */
+export const priorityOf = (candidate: Candidate, now: number): number => {
+  const { isExpired, sizeMb, usage } = candidate
+  const value = (overheadMs + usage.startMs) / Math.max(1, sizeMb) / expectedMs(usage, now)
+  return (isExpired ? 0 : isProtected(candidate, now) ? 2 : 1) + value / (1 + value)
+}
+
+/** Sorts instances in the order of eviction. */
 export const order = <A extends Candidate>(candidates: ReadonlyArray<A>, now: number): ReadonlyArray<A> =>
-  candidates.map((candidate) => ({
-    candidate,
-    tier: candidate.isExpired ? 0 : isProtected(candidate, now) ? 2 : 1,
-    value: (overheadMs + candidate.usage.startMs) / Math.max(1, candidate.sizeMb) / expectedMs(candidate.usage, now)
-  })).sort((a, b) => a.tier - b.tier || a.value - b.value).map(({ candidate }) => candidate)
+  candidates.map((candidate) => ({ candidate, priority: priorityOf(candidate, now) }))
+    .sort((a, b) => a.priority - b.priority).map(({ candidate }) => candidate)
 
 /** Whether a start should wait for a rarely called function to finish, rather than evict a busy one. Rarely called
  * functions may use a quarter of the node's instances, and share those during a burst. */

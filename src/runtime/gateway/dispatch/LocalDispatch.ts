@@ -64,8 +64,8 @@ export class LocalDispatch implements Owner<Call> {
     this.secrets = new SecretInjector({
       ...options,
       clock: options,
-      onChange: (isUser) => {
-        for (const pool of lifecycle.pools.values()) if (isUser(pool.manifest)) void pool.replaceInstances()
+      onChange: (change, isUser) => {
+        for (const pool of lifecycle.pools.values()) if (isUser(pool.manifest)) lifecycle.moves.rotate(pool, change)
       }
     })
     this.routes = options.values.view("domain")

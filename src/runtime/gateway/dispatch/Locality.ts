@@ -1,7 +1,7 @@
 /** Decides when a version's visitors have paid for a slow hop long enough to get an instance near them. PURE. */
 
 /** A shorter round trip does not justify the memory of another instance. */
-const slowHopMs = 20
+export const slowHopMs = 20
 const periodMs = 10_000
 /** Two consecutive periods must each have this many calls, so that one page load does not start an instance. */
 const minCalls = 10

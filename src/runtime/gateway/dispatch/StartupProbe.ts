@@ -153,6 +153,8 @@ export class StartupProbe {
     }
     if (this.#starts.get(manifest.version) === ending) this.#starts.delete(manifest.version)
     if (Executor.isStartError(started)) return failed(started.reason, started.message, started.exitCode)
+    // The check after a restart starts functions that may also run elsewhere by now.
+    if (isPrewarm && !wasRunning && isKnown(manifest.version)) pool.settledAt = undefined
     // The instance may have been running before this deploy.
     const tookMs = Math.round(wasRunning ? dispatcher.now() - began : started.initMs)
     await Promise.race([started.ping(aliveMs), started.exited])

@@ -31,6 +31,11 @@ interface Options extends Clock.Clock {
   readonly peers: PeerPool
 }
 
+interface Parts {
+  readonly connections: OpenConnections
+  readonly moves: { vacate(pool: Pool, slot: Slot, to: string): void }
+}
+
 /** `parked` means that the call will be retried shortly, or has been rejected. Undefined means that it can run anywhere. */
 type Decision = DispatchState.Action | "parked" | undefined
 
@@ -117,17 +122,20 @@ export class StickyRouting {
     return found ?? (this.#volumes.isHere(name) ? { id: this.#options.self, bootId: 0 } : undefined)
   }
 
-  /** If a version should now run on another node, stops the local instance once its calls finish. */
-  sweep(pool: Pool, connections: OpenConnections, now: number): void {
-    const owner = pool.manifest.options?.volumes === undefined
-      ? this.#findOwner()
-      : this.#findHolder(pool.manifest.name)
+  /** Returns the node that a pinned version runs on. */
+  ownerOf({ manifest }: Pool): Link.NodeRef | undefined {
+    return manifest.options?.volumes === undefined ? this.#findOwner() : this.#findHolder(manifest.name)
+  }
+
+  /** If a version should now run on another node, moves it there once the local instance's calls have finished. */
+  sweep(pool: Pool, { connections, moves }: Parts, now: number): void {
+    const owner = this.ownerOf(pool)
     pool.isStandby = owner !== undefined && owner.id !== this.#options.self
     const [slot] = pool.slots
-    if (slot === undefined || pool.isBeingChecked) return
-    if (pool.isStandby && slot.connections > 0) connections.closeLocal(pool)
+    if (owner === undefined || !pool.isStandby || slot === undefined || pool.isBeingChecked) return
+    if (slot.connections > 0) connections.closeLocal(pool)
     if (slot.inflight + slot.connections + pool.queue.size > 0 || slot.mayBeWorking(now)) return
-    if (pool.isStandby) void pool.stopIfIdle(slot, "replaced by another instance")
+    moves.vacate(pool, slot, owner.id)
   }
 
   #listNodes(): ReadonlyArray<Link.Member> {

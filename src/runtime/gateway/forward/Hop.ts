@@ -4,6 +4,7 @@
  * verbatim, so only the entry node parses it. */
 import * as Bytes from "../../../library/wire/Bytes.ts"
 import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.ts"
+import * as Warm from "../../../platform/functions/protocol/Warm.ts"
 import type { Load } from "../dispatch/ScalingPolicy.ts"
 
 export interface Request {
@@ -213,15 +214,41 @@ export const leaving = encoder.encode("{\"leaving\":true}")
 
 export const isLeaving = (bytes: Uint8Array): boolean => parse(bytes)?.["leaving"] === true
 
+/** Makes a request to pre-warm a version part of a move. Nodes before 0.7.0 ignore it. */
+interface Move {
+  readonly reason: Warm.Reason
+  readonly history: Warm.History
+}
+
 /** Encodes a request for a peer to pre-warm a version. The peer ends the stream once the version has started. Nodes
  * on 0.2.0 ignore `count` and start one instance, and nodes on 0.1.0 respond with an error. */
-export const encodePrewarm = (version: string, count?: number): Uint8Array =>
-  encoder.encode(JSON.stringify({ warm: version, count }))
+export const encodePrewarm = (version: string, count?: number, move?: Move): Uint8Array =>
+  encoder.encode(JSON.stringify({ warm: version, count, move }))
 
-export const decodePrewarm = (bytes: Uint8Array): { readonly version: string; readonly count: number } | undefined => {
-  const { count, warm } = parse(bytes) ?? {}
-  return isText(warm, 128) ? { version: warm, count: isCount(count) ? count : 1 } : undefined
+const readMove = (value: unknown): Move | undefined => {
+  if (!isRecord(value) || !isRecord(value["history"])) return undefined
+  const reason = Warm.reasons.find((each) => each === value["reason"])
+  const { deviationMs, gapMs, idleMs, sinceUseMs, sizeMb, startMs, uses } = value["history"]
+  const history = { deviationMs, gapMs, idleMs, sinceUseMs, sizeMb, startMs, uses }
+  const isHistory = (fields: typeof history): fields is Warm.History =>
+    Object.values(fields).every((field) => typeof field === "number" && field >= 0 && field <= Number.MAX_SAFE_INTEGER)
+  return reason !== undefined && isHistory(history) ? { reason, history } : undefined
 }
+
+export const decodePrewarm = (
+  bytes: Uint8Array
+): { readonly version: string; readonly count: number; readonly move?: Move } | undefined => {
+  const { count, move: fields, warm } = parse(bytes) ?? {}
+  const move = readMove(fields)
+  return isText(warm, 128) ? { version: warm, count: isCount(count) ? count : 1, ...move && { move } } : undefined
+}
+
+const prewarmCodes = { skipped: "refused:unneeded", refused: "refused:not-warm", failed: "refused:failing" } as const
+
+export const prewarmCode = (outcome: keyof typeof prewarmCodes): string => prewarmCodes[outcome]
+
+export const readPrewarmCode = (code: string): Warm.Outcome =>
+  code === prewarmCodes.skipped ? "skipped" : code === prewarmCodes.failed ? "failed" : "refused"
 
 /** Tells the forwarding node to send the large request body that it has withheld. */
 export const accepted = encoder.encode("{\"accepted\":true}")

@@ -10,6 +10,7 @@ import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"
 import * as DispatchState from "../dispatch/DispatchState.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
+import type { Request as MoveRequest } from "../moves/Warmer.ts"
 import * as DataSocket from "./DataSocket.ts"
 import * as Hop from "./Hop.ts"
 import { PeerCall } from "./PeerCall.ts"
@@ -84,9 +85,22 @@ export class PeerListener {
     const pool = manifest === undefined || dispatcher.draining ? undefined : dispatcher.pool(manifest)
     // Start a single instance first, so that a slow or broken version wastes only one start.
     await pool?.warmTo(1)
-    if (pool === undefined || pool.slots.length === 0) return stream.error(Hop.refusedCode("not-warm"), "")
+    if (pool === undefined || pool.slots.length === 0) return stream.error(Hop.prewarmCode("refused"), "")
     stream.end()
     await pool.warmTo(count)
+  }
+
+  /** Takes over a version from a peer. The start goes ahead even if the peer exits. */
+  async #takeOver(stream: Mux.MuxStream, version: string, request: Omit<MoveRequest, "manifest">, from: Link.NodeRef) {
+    const { dispatcher, versionOf } = this.#options
+    const manifest = versionOf(version)
+    let isAbandoned = false
+    stream.onError = stream.onCancel = () => isAbandoned = true
+    const outcome = manifest === undefined
+      ? "refused"
+      : await dispatcher.moves.receive({ ...request, manifest, isAbandoned: () => isAbandoned }, from)
+    if (outcome === "warm") stream.end()
+    else stream.error(Hop.prewarmCode(outcome), "")
   }
 
   #refused(kind: string, reason: string, from: string): void {
@@ -101,6 +115,9 @@ export class PeerListener {
     if (request === undefined) {
       if (onLeaving !== undefined && Hop.isLeaving(head)) return onLeaving(from, () => stream.end())
       const warm = Hop.decodePrewarm(head)
+      if (warm?.move !== undefined) {
+        return void this.#takeOver(stream, warm.version, { ...warm.move, instances: Math.max(1, warm.count) }, from)
+      }
       if (warm !== undefined) return void this.#warm(stream, warm.version, warm.count)
       metrics.reject("call-head")
       return stream.error(Hop.failedCode("bad-request"), "")

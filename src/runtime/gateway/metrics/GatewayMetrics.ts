@@ -3,6 +3,7 @@
 
 import * as CallHistogram from "../../../platform/functions/protocol/CallHistogram.ts"
 import type { PoolLoad } from "../../../platform/functions/protocol/Link.ts"
+import type * as Warm from "../../../platform/functions/protocol/Warm.ts"
 
 const bounds = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30]
 
@@ -42,6 +43,7 @@ export class GatewayMetrics {
   #shortest = Infinity
   #longest = 0
   readonly #connectionsClosed = new Map<string, number>()
+  readonly #moves = new Map<string, { readonly labels: Readonly<Record<string, string>>; value: number }>()
   connectionsOpened = 0
   startWaits = 0
   forwarded = 0
@@ -87,6 +89,12 @@ export class GatewayMetrics {
     const key = counts.has(name) || counts.size < maxFunctions ? name : ""
     counts.set(key, (counts.get(key) ?? 0) + 1)
     this.functions.countEvent(name, event)
+  }
+
+  move(reason: Warm.Reason, outcome: Warm.Outcome): void {
+    const count = this.#moves.get(`${reason} ${outcome}`) ?? { labels: { reason, outcome }, value: 0 }
+    count.value++
+    this.#moves.set(`${reason} ${outcome}`, count)
   }
 
   /** Records the end of a WebSocket or long-lived stream. */
@@ -188,7 +196,12 @@ export class GatewayMetrics {
         "First instances that calls waited for, by function",
         each("coldStarts")
       ),
-      counter("shoal_function_evictions_total", "Instances stopped early to make room, by function", each("evictions"))
+      counter("shoal_function_evictions_total", "Instances stopped early to make room, by function", each("evictions")),
+      counter(
+        "shoal_gateway_moves_total",
+        "Attempts to start a warm function on another node, or again on this one, by reason and outcome",
+        [...this.#moves.values()]
+      )
     ]
   }
 

@@ -15,13 +15,26 @@ const lateOutputMs = 30_000
 
 type Environment = Readonly<Record<string, string>>
 
+interface Secret {
+  readonly name: string
+  readonly sealed: string
+  /** The time of the latest write that was not gradual. */
+  readonly immediateAt?: number
+}
+
+export interface Change {
+  readonly isGradual: boolean
+  /** False if the secret was set to the value that it had, which only ends an earlier gradual rotation. */
+  readonly isNewValue: boolean
+}
+
 export interface Options {
   readonly clock: Clock.Clock
   readonly values: ValueFeed
   readonly unsealer: Unsealer
   readonly masks: LogMasks | undefined
   /** Replaces the instances of the versions that use a changed secret. */
-  readonly onChange: (isUser: (manifest: Link.Version) => boolean) => void
+  readonly onChange: (change: Change, isUser: (manifest: Link.Version) => boolean) => void
 }
 
 const referencesOf = ({ options }: Link.Version) => Object.entries(options?.secrets ?? {})
@@ -31,16 +44,16 @@ export class SecretInjector {
   /** Maps catalog record names to secret names. */
   readonly #names = new Map<string, string>()
   /** Encrypted values by secret name. They are decrypted only when needed. */
-  readonly #sealed = new Map<string, string>()
+  readonly #secrets = new Map<string, Secret>()
   readonly #watchers = new Set<() => unknown>()
 
   constructor(options: Options) {
     this.#options = options
-    options.values.subscribe<{ readonly name: string; readonly sealed: string }>("secret", (id, secret) => {
+    options.values.subscribe<Secret>("secret", (id, secret) => {
       const name = secret?.name ?? this.#names.get(id)
       if (secret === undefined) this.#names.delete(id)
       else this.#names.set(id, secret.name)
-      if (name !== undefined) this.#update(name, secret?.sealed)
+      if (name !== undefined) this.#update(name, secret)
     })
   }
 
@@ -77,17 +90,21 @@ export class SecretInjector {
   }
 
   #read(name: string): string | undefined {
-    const sealed = this.#sealed.get(name)
+    const sealed = this.#secrets.get(name)?.sealed
     return sealed === undefined ? undefined : this.#options.unsealer.open(sealed)
   }
 
-  #update(name: string, sealed: string | undefined): void {
+  #update(name: string, secret: Secret | undefined): void {
     const before = this.#read(name)
-    if (sealed === undefined) this.#sealed.delete(name)
-    else this.#sealed.set(name, sealed)
-    if (before === this.#read(name)) return
+    // A node that has missed an immediate rotation must not apply the gradual one after it gradually.
+    const isGradual = secret?.immediateAt !== undefined && secret.immediateAt === this.#secrets.get(name)?.immediateAt
+    if (secret === undefined) this.#secrets.delete(name)
+    else this.#secrets.set(name, secret)
+    const isNewValue = before !== this.#read(name)
+    if (isGradual && !isNewValue) return
     for (const watcher of this.#watchers) watcher()
-    this.#options.onChange((manifest) => referencesOf(manifest).some(([, used]) => used === name))
+    const isUser = (manifest: Link.Version) => referencesOf(manifest).some(([, used]) => used === name)
+    this.#options.onChange({ isGradual, isNewValue }, isUser)
   }
 
   async #resolve(manifest: Link.Version): Promise<Environment> {
@@ -106,7 +123,7 @@ export class SecretInjector {
   }
 
   #explain(name: string): Executor.StartError {
-    const problem = this.#sealed.has(name) ? "cannot be decrypted with this node's keys" : "is not set"
+    const problem = this.#secrets.has(name) ? "cannot be decrypted with this node's keys" : "is not set"
     const message = `the secret ${name} ${problem}: run \`shoal secret set ${name}\``
     return new Executor.StartError({ reason: "missing-secret", message })
   }

@@ -44,10 +44,10 @@ describe("Canaries", () => {
     }
   })
 
-  it("receive all cold starts after promotion", () => {
+  it("are preferred for all cold starts after promotion", () => {
     const takes = (isPromoted: boolean, local: "none" | "grow" | "starting" | "ready") =>
       Canaries.takes(divided({ isPromoted, share: 0 }), "key", () => local)
-    assert.deepStrictEqual([takes(true, "none"), takes(true, "grow")], [true, true])
+    assert.deepStrictEqual([takes(true, "none"), takes(true, "grow")], [true, false])
     assert.deepStrictEqual([takes(true, "ready"), takes(true, "starting")], [false, false])
     assert.deepStrictEqual([takes(false, "none"), takes(false, "grow")], [false, false])
   })

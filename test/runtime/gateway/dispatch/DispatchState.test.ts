@@ -13,7 +13,8 @@ const routing = (
   local: () => local,
   pick: (tried) => nodes.filter((id) => !tried.includes(id)).map(node)[0],
   pickAny: (tried) => others.filter((id) => !tried.includes(id)).map(node)[0],
-  canary: (tried) => canaries.filter((id) => !tried.includes(id)).map(node)[0]
+  warmCanary: () => undefined,
+  coldCanary: (tried) => canaries.filter((id) => !tried.includes(id)).map(node)[0]
 })
 
 const entry = (method = "POST") => DispatchState.make({ entry: true, method })
@@ -237,8 +238,8 @@ describe("DispatchState", () => {
     lost: Schema.Boolean
   }))
 
-  it("sends canary calls to canary nodes and falls back to normal routing", () => {
-    const call = DispatchState.make({ entry: true, method: "POST", wantsCanary: true })
+  it("sends the calls of a rollback to cold canary nodes, and falls back to normal routing", () => {
+    const call = DispatchState.make({ entry: true, method: "POST", wantsCanary: true, canaries: { isExclusive: true } })
     const surroundings = routing("ready", ["b"], [], ["x", "y", "z"])
     const ahead = (id: string): DispatchState.Action => ({ _tag: "Forward", node: node(id), starts: true })
     assert.deepStrictEqual(DispatchState.step(call, begin, surroundings), ahead("x"))
@@ -268,7 +269,8 @@ describe("DispatchState", () => {
       local: () => now,
       pick: (tried) => ["b", "c", "d", "e", "f", "g"].filter((id) => !tried.includes(id)).map(node)[0],
       pickAny: (tried) => ["b", "c", "d", "e", "f", "g", "h"].filter((id) => !tried.includes(id)).map(node)[0],
-      canary: (tried) => ["x", "y", "z"].filter((id) => !tried.includes(id)).map(node)[0]
+      warmCanary: (tried) => tried.includes("x") ? undefined : node("x"),
+      coldCanary: (tried) => ["x", "y", "z"].filter((id) => !tried.includes(id)).map(node)[0]
     }
     let action = DispatchState.step(call, begin, surroundings)
     for (const answer of answers) {

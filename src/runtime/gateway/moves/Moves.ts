@@ -1,0 +1,206 @@
+/** Moves functions from this node to others: starts the successor, switches the calls, and then stops the old instance.
+ * The control plane's `Mover` decides what moves where, and the target's `Warmer` decides when it starts.
+ *
+ * Invariants: F3 (an old instance finishes its calls), M5 (every wait is bounded). */
+import * as Clock from "../../../library/os/Clock.ts"
+import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
+import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import * as Volume from "../../../platform/functions/protocol/Volume.ts"
+import type * as Warm from "../../../platform/functions/protocol/Warm.ts"
+import type { Pool } from "../dispatch/Call.ts"
+import * as FunctionIndex from "../dispatch/FunctionIndex.ts"
+import { slowHopMs } from "../dispatch/Locality.ts"
+import * as RouteCache from "../dispatch/RouteCache.ts"
+import type { Slot } from "../dispatch/Slot.ts"
+import * as Hop from "../forward/Hop.ts"
+import type { PeerPool } from "../forward/PeerPool.ts"
+import type { Change as SecretChange } from "../secrets/SecretInjector.ts"
+import { CanaryCopies } from "./CanaryCopies.ts"
+import * as Rotation from "./Rotation.ts"
+import { type Options as WarmerOptions, type Request, Warmer } from "./Warmer.ts"
+import * as WarmSet from "./WarmSet.ts"
+
+const pollMs = 100
+/** How long a successor's route may take to reach the routing table, and an old instance to become idle. */
+const switchMs = 3000
+/** The master sends each change to all replicas within this time. */
+const replicationMs = 200
+/** How long a request may wait in the target's queue. */
+const queueMs = 120_000
+/** A function that a client has called through this node within this time has visitors nearby. */
+const visitedMs = 60_000
+/** How long a leaving node waits for the requests to start its pinned functions to be delivered. */
+const deliveryMs = 200
+
+export interface Options extends WarmerOptions {
+  readonly peers: PeerPool
+  readonly routes: RouteCache.RouteCache
+}
+
+export class Moves {
+  readonly warmer: Warmer
+  readonly canaryCopies: CanaryCopies
+  readonly #options: Options
+  /** The moves whose old instances may stop, by version. */
+  readonly #departures = new Map<string, Warm.Move>()
+  /** The pinned instances that are stopping. */
+  readonly #vacating = new Set<Promise<void>>()
+  /** Identifies the last call to `makeRoomFor` that had an effect. */
+  #roomMadeFor: string | undefined
+
+  constructor(options: Options) {
+    this.#options = options
+    this.warmer = new Warmer(options)
+    this.canaryCopies = new CanaryCopies(options, (to, request) => this.send(to, request))
+  }
+
+  /** Lists the versions that run here or are about to. A leaving node accepts no further moves. */
+  list(isLeaving: boolean): ReadonlyArray<Warm.Version> {
+    const { dispatcher: { pools }, now } = this.#options
+    const running = [...pools.values()].filter((pool) => pool.slots.length > 0 && pool.stage === "current")
+    const orphans = this.warmer.orphans.filter(({ version }) => (pools.get(version)?.slots.length ?? 0) === 0)
+    if (isLeaving) this.warmer.close()
+    return [...running.map((pool) => WarmSet.describe(pool, now())), ...orphans]
+  }
+
+  /** Accepts a move from a peer. */
+  receive(request: Request, from: Link.NodeRef): Promise<Warm.Outcome> {
+    const { now, routes } = this.#options
+    const { manifest: { version }, reason } = request
+    // Two nodes that send each other the same version must not both stop it.
+    this.#departures.delete(version)
+    // Calls that arrive during the start go to the old instance at once.
+    if (reason === "handover" || reason === "balance") RouteCache.add(routes, version, from, now())
+    return this.warmer.warm({ ...request, from: from.id })
+  }
+
+  async move(move: Warm.Move): Promise<Warm.Outcome> {
+    const { dispatcher, metrics } = this.#options
+    const manifest = dispatcher.directory.versions.get(move.warm.version)
+    const isCurrent = manifest !== undefined && FunctionIndex.stageOf(dispatcher.directory, manifest) === "current"
+    if (!isCurrent) return "skipped"
+    this.#departures.set(manifest.version, move)
+    const outcome = await this.#move(dispatcher.pool(manifest), move)
+    if (this.#departures.get(manifest.version) === move) this.#departures.delete(manifest.version)
+    metrics.move(move.reason, outcome)
+    return outcome
+  }
+
+  async #move(pool: Pool, move: Warm.Move): Promise<Warm.Outcome> {
+    const { dispatcher, now } = this.#options
+    const { instances, reason } = move
+    const to = pool.isPinned ? dispatcher.sticky.ownerOf(pool)?.id : move.to
+    if (to === undefined || (reason === "balance" && !await this.#isFree(pool, to))) return "skipped"
+    const history = pool.slots.length > 0 ? WarmSet.historyOf(pool, now()) : move.warm.history
+    if (reason === "handover") this.makeRoomFor(to, reason)
+    const outcome = await this.send(to, { manifest: pool.manifest, instances, reason, history })
+    if (reason === "balance") pool.settledAt = now() // Whatever the outcome, it is not tried again.
+    if (outcome !== "warm" || pool.slots.length === 0 || reason === "restore") return outcome
+    const isRegistered = await this.#poll(() => this.#isRegistered(pool, to))
+    await Clock.sleep(this.#options, replicationMs)
+    // Sessions and reservations would start another instance here, so theirs run until the node drains.
+    const mayStop = isRegistered && !pool.isSticky && pool.minimum === 0 &&
+      await this.#poll(async () => reason === "balance" ? this.#isFree(pool, to) : pool.queue.size === 0)
+    if (!this.#isReachable(to)) return "refused"
+    if (!mayStop || this.#departures.get(pool.manifest.version) !== move) {
+      return reason === "balance"
+        ? "skipped"
+        : outcome
+    }
+    for (const slot of pool.slots.slice()) void pool.retire(slot, `moved to ${to}`)
+    return outcome
+  }
+
+  /** Replaces a pool's instances, because a secret has changed. */
+  rotate(pool: Pool, change: SecretChange): void {
+    void Rotation.run(this.#options, this.warmer, pool, change)
+  }
+
+  /** Asks a node to start a version, and resolves once it has. */
+  send(to: string, request: Request): Promise<Warm.Outcome> {
+    const { now, peers, routes, self, setTimer } = this.#options
+    const { history, instances, manifest: { options, version }, reason } = request
+    if (to === self || reason === "rotation") return this.warmer.warm(request)
+    const node = peers.find(to)
+    if (node === undefined) return Promise.resolve("refused")
+    return new Promise((done) =>
+      peers.open(node, Hop.encodePrewarm(version, instances, { reason, history }), (stream) => {
+        if (stream === undefined) return done("refused")
+        const cancelTimer = setTimer(queueMs + Lifecycle.checkMs(options), () => {
+          stream.cancel()
+          done("refused")
+        }, { ref: false })
+        const settle = (outcome: Warm.Outcome): void => {
+          cancelTimer()
+          if (outcome === "warm") RouteCache.add(routes, version, node, now())
+          done(outcome)
+        }
+        stream.onEnd = () => settle("warm")
+        stream.onError = (code) => settle(Hop.readPrewarmCode(code))
+        stream.onCancel = () => settle("refused")
+        stream.end()
+      })
+    )
+  }
+
+  /** Frees some memory for a node that replaces this one on the same machine, and has no instance to evict. */
+  makeRoomFor(node: string, reason: Warm.Reason): void {
+    const { dispatcher, peers, self } = this.#options
+    const key = `${peers.find(node)?.bootId} ${reason}`
+    if (this.#roomMadeFor === key || node === self || Volume.machineOf(node) !== Volume.machineOf(self)) return
+    this.#roomMadeFor = key
+    void dispatcher.eviction.freeShare()
+  }
+
+  /** Stops a pinned instance whose function now belongs on the node `to`, and then starts it there. */
+  vacate(pool: Pool, slot: Slot, to: string): void {
+    const { metrics, now } = this.#options
+    const history = WarmSet.historyOf(pool, now())
+    const vacating = pool.stopIfIdle(slot, "replaced by another instance").then(async (hasStopped) => {
+      if (!hasStopped || pool.slots.length > 0) return
+      const sent = this.send(to, { manifest: pool.manifest, instances: 1, reason: "handover", history })
+      void sent.then((outcome) => metrics.move("handover", outcome))
+      await Promise.race([sent, Clock.sleep(this.#options, deliveryMs)])
+    })
+    this.#vacating.add(vacating)
+    void vacating.then(() => this.#vacating.delete(vacating))
+  }
+
+  /** Resolves once the pinned instances that are stopping have been handed over. */
+  async awaitVacated(): Promise<void> {
+    await Promise.all(this.#vacating)
+  }
+
+  /** Whether a move for the sake of balance would cost nothing. */
+  async #isFree(pool: Pool, to: string): Promise<boolean> {
+    const { now, peers } = this.#options
+    const isNearVisitors = peers.distanceMs(to) >= slowHopMs && now() - pool.balancer.calledAt < visitedMs
+    const isUnused = () => !WarmSet.isAttached(pool) && pool.queue.size + pool.starting === 0 && !pool.isHeld(now())
+    if (pool.slots.length === 0 || isNearVisitors || !isUnused()) return false
+    const idle = await Promise.all(pool.slots.map(({ instance }) => instance.isIdle(switchMs)))
+    return !idle.includes(false) && isUnused()
+  }
+
+  /** Once the routing table lists the successor, no lookup can find the version without an instance. */
+  async #isRegistered({ manifest: { version } }: Pool, to: string): Promise<boolean> {
+    const { dispatcher: { local: { link } }, locateMs } = this.#options
+    const found = await link.ask("locate", version, locateMs)
+    if (found?.lease === "granted") link.notify("leaseEnd", version)
+    return found?.lease === "none" && found.nodes.some(({ id }) => id === to)
+  }
+
+  #isReachable(id: string): boolean {
+    const { peers } = this.#options
+    const node = peers.find(id)
+    return node !== undefined && peers.load(node) >= 0
+  }
+
+  async #poll(holds: () => Promise<boolean>): Promise<boolean> {
+    const deadline = this.#options.now() + switchMs
+    while (!await holds()) {
+      if (this.#options.now() >= deadline) return false
+      await Clock.sleep(this.#options, pollMs)
+    }
+    return true
+  }
+}
