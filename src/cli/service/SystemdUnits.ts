@@ -98,6 +98,8 @@ KillMode=mixed
 LimitNOFILE=65536
 # Each isolated instance has about ten processes and threads. The default is 15% of the system's limit.
 TasksMax=50%
+# This is the default weight. Setting it gives the service a CPU cgroup, in which the node always comes before its functions.
+CPUWeight=100
 
 # Functions can still use the network, a private /tmp, child processes and threads.
 CapabilityBoundingSet=
