@@ -11,8 +11,10 @@ import * as IdleHeap from "../../library/os/IdleHeap.ts"
 import * as OpenFiles from "../../library/os/OpenFiles.ts"
 import * as ProcessStat from "../../library/os/ProcessStat.ts"
 import * as Control from "./channel/Control.ts"
+import * as Autogroup from "./host/Autogroup.ts"
 import * as Limits from "./host/Limits.ts"
 import * as MemoryWatch from "./host/MemoryWatch.ts"
+import * as Priority from "./host/Priority.ts"
 import * as WorkerSource from "./host/WorkerSource.ts"
 
 /** The memory sampling interval while all instances are idle. */
@@ -134,10 +136,17 @@ const endProcess = (pid: number): void => {
   }
 }
 
+/** A child process inherits the priority of the function's thread, but a session that it leads does not. */
+const lowerSession = (id: number, pid: number): void => {
+  const warn = (text: string): void => send({ _tag: "Line", id, line: Control.warning(text) })
+  if (isChild(pid)) Autogroup.lower(pid, Priority.get(pid), warn)
+}
+
 const fromWorker = (id: number, value: unknown): void => {
   const [entry, message] = [workers.get(id), Control.parse(value)]
   if (entry === undefined || message === undefined) return
   if (message._tag === "Ready") entry.isReady = true
+  if (message._tag === "Child" && message.runs) lowerSession(id, message.pid)
   if (message._tag === "Graceful") entry.isGraceful = true
   else if (message._tag === "Child") Control.trackChild(entry.children, message)
   else send({ ...message, id })

@@ -104,6 +104,9 @@ export interface Line {
   readonly dropped: number
 }
 
+/** A line that Shoal adds to a function's log. */
+export const warning = (text: string): Line => ({ callId: undefined, level: "warn", text, at: Date.now(), dropped: 0 })
+
 /** Sent by a host to the node process. */
 export type ToAgent =
   /** `thread` is the kernel's ID for a handler's thread. */
@@ -169,6 +172,8 @@ export type FromSandbox =
   /** Answers `commands.measure`, in bytes. */
   | { readonly _tag: "Heap"; readonly heap: number; readonly buffers: number }
   | { readonly _tag: "Exiting"; readonly code: number }
+  /** The function has started a child process. */
+  | { readonly _tag: "Spawned" }
 
 /** The bytes that the node sends to a sandboxed handler. */
 export const commands = { measure: "m", terminate: "t" } as const

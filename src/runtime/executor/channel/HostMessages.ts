@@ -19,7 +19,9 @@ export const limit = (): <M extends Message>(message: M | undefined) => M | unde
   let filledAt = performance.now()
   let dropped = 0
   return (message) => {
-    if (message === undefined || message._tag === "Child" || message._tag === "Heap") return message
+    if (message === undefined || message._tag === "Child" || message._tag === "Spawned" || message._tag === "Heap") {
+      return message
+    }
     if (message._tag !== "Line") {
       if (seen.has(message._tag)) return undefined
       seen.add(message._tag)
@@ -45,7 +47,7 @@ const parse = (value: unknown): Control.FromSandbox | undefined => {
   if (_tag === "Heap" && isSize(heap) && isSize(buffers)) return { _tag, heap, buffers }
   if (_tag === "Exiting" && typeof code === "number") return { _tag, code }
   // Process and thread IDs mean nothing outside their sandbox.
-  if (_tag === "Ready") return { _tag }
+  if (_tag === "Ready" || _tag === "Spawned") return { _tag }
   return _tag === "Child" ? undefined : Control.parse(value)
 }
 

@@ -4,6 +4,7 @@ import { writeSync } from "node:fs"
 import { Socket } from "node:net"
 import process from "node:process"
 import * as Control from "../channel/Control.ts"
+import * as ChildProcesses from "./ChildProcesses.ts"
 import * as HandlerRuntime from "./HandlerRuntime.ts"
 import * as WorkerDisguise from "./WorkerDisguise.ts"
 
@@ -35,6 +36,7 @@ export const start = (data: Control.SandboxData): Promise<void> => {
   }
   new Socket({ fd: Control.messageDescriptor, writable: false }).on("data", obey).on("error", () => {}).unref()
   WorkerDisguise.install()
+  ChildProcesses.install(({ runs }) => void (runs && post({ _tag: "Spawned" })))
   process.title = "shoal executor host"
   process.on("exit", (code) => post({ _tag: "Exiting", code: Number(code) }))
   return HandlerRuntime.start({

@@ -10,7 +10,7 @@ import * as Memory from "../../../library/os/Memory.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as TaskLink from "../../../platform/functions/protocol/TaskLink.ts"
-import type * as Control from "../channel/Control.ts"
+import * as Control from "../channel/Control.ts"
 import * as HostMessages from "../channel/HostMessages.ts"
 import * as ProcessGroup from "../process/ProcessGroup.ts"
 import { ExecutorWorker, type Host, lost } from "./ExecutorWorker.ts"
@@ -187,6 +187,12 @@ export class ExecutorHost implements Host {
   /** Starts enforcing a worker's memory limit. */
   assign(id: number, memoryMb: number): void {
     this.#send({ _tag: "Assign", id, memoryMb })
+  }
+
+  /** Call it before a worker loads its function. The worker lowers only its own thread. */
+  lowerPriority(worker: ExecutorWorker, nice: number): void {
+    const warn = (text: string): void => this.#options.onLine(worker, Control.warning(text))
+    if (this.pid !== undefined && !this.#gone) this.launcher.lowerPriority?.(this.pid, nice, warn)
   }
 
   /** Tells the supervisor that an app has started. */

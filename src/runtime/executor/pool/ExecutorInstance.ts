@@ -107,6 +107,7 @@ export class ExecutorInstance implements Executor.Instance {
     const { promise, reject, resolve } = Promise.withResolvers<Uint8Array | undefined>()
     const fail = (reason: Executor.StartReason, message: string, exitCode = this.#worker.reason?.exitCode): void =>
       reject(new Executor.StartError({ reason, message, exitCode }))
+    this.#worker.host.lowerPriority(this.#worker, nice)
     const stream = this.#worker.mux.open(Buffer.from(JSON.stringify(head)))
     if (stream === undefined) {
       const ended = this.#worker.reason

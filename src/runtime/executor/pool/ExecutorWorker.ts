@@ -16,6 +16,7 @@ export interface Host {
   /** If a worker outlives its grace period by this long, its whole host is killed. */
   readonly killMarginMs: number
   assign(id: number, memoryMb: number): void
+  lowerPriority(worker: ExecutorWorker, nice: number): void
   serve(id: number): void
   measure(id: number, started: number): void
   activityOf(worker: ExecutorWorker): Activity | undefined

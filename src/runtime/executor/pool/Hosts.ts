@@ -56,7 +56,7 @@ export class Hosts {
     if (this.#closed) throw closedError()
     let launcher: Launcher.Launcher | undefined
     try {
-      launcher = this.#sandboxes?.handler(this.#folder, { memoryMb, boot, spec })
+      launcher = this.#sandboxes?.handler(this.#folder, { memoryMb, boot, spec }) ?? Launcher.dedicated(this.#folder)
       return spawnDedicated(this.#host(env, "worker", launcher), memoryMb, boot)
     } catch (error) {
       await launcher?.close?.()
@@ -83,7 +83,7 @@ export class Hosts {
     const key = JSON.stringify(env)
     const known = this.#hostsByEnv.get(key)
     if (known?.alive === true) return known
-    const host = this.#host(env)
+    const host = this.#host(env, "worker", Launcher.dedicated(this.#folder))
     this.#hostsByEnv.set(key, host)
     void host.exited.then(() => {
       if (this.#hostsByEnv.get(key) === host) this.#hostsByEnv.delete(key)

@@ -6,6 +6,7 @@ import process from "node:process"
 import { fileURLToPath } from "node:url"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Control from "../channel/Control.ts"
+import * as Autogroup from "../host/Autogroup.ts"
 import type { SocketDirectory } from "./SocketDirectory.ts"
 
 export type Environment = Readonly<Record<string, string>>
@@ -31,6 +32,8 @@ export interface Launcher {
   /** Returns the path on which a new worker is to listen. */
   socketPath(): string
   connect(socket: Net.Socket, path: string): void
+  /** Lowers the CPU priority of the whole host, which is about to load a function. */
+  lowerPriority?(pid: number, nice: number, warn: Autogroup.Warn): void
   /** Makes a bundle and its assets available to the host, and returns the path at which the host finds it. */
   provide?(bundlePath: string): string
   /** Returns what is known about the host's exit besides its status. */
@@ -55,3 +58,7 @@ export const plain = (folder: SocketDirectory, args: ReadonlyArray<string> = [])
   socketPath: () => Path.join(folder.path, `${++sockets}.s`),
   connect: (socket, path) => void socket.connect(path)
 })
+
+/** Like `plain`, for a host that serves particular functions. There can be many, so their sessions yield to the node's. The
+ * shared host keeps its priority, because all of its functions together get only one session's share. */
+export const dedicated = (folder: SocketDirectory): Launcher => ({ ...plain(folder), lowerPriority: Autogroup.lower })

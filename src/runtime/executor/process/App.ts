@@ -223,6 +223,7 @@ export class App {
       env: { PATH: process.env["PATH"], ...this.#data?.environment(env) ?? env },
       memoryMb,
       nice,
+      warn: this.#warn,
       sandbox: this.#options.sandbox,
       isNode: this.#kind !== "command",
       hasMessagePipe: this.#kind === "entry",

@@ -84,7 +84,7 @@ const readMark = (pid: number): string | undefined => {
   return entry && Buffer.from(entry.slice(markVariable.length + 1), "latin1").toString()
 }
 
-let scan = { at: -Infinity, groups: new Map<number, Array<number>>() }
+let scan = { at: -Infinity, groups: new Map<number, Array<number>>(), sessions: new Map<number, number>() }
 
 /** Lists a group's running processes. All groups share one scan of the process table. */
 export const membersOf = (leader: number, maxAgeMs = 2000): ReadonlyArray<number> => {
@@ -100,10 +100,13 @@ export const membersOf = (leader: number, maxAgeMs = 2000): ReadonlyArray<number
     }
     const table = trees.size > 0 ? indexTrees(stats) : undefined
     if (table !== undefined) { for (const [group, tree] of trees) groups.set(group, ProcessTree.update(tree, table)) }
-    scan = { at: performance.now(), groups }
+    scan = { at: performance.now(), groups, sessions: new Map([...stats].map(([pid, { session }]) => [pid, session])) }
   }
   return scan.groups.get(leader) ?? []
 }
+
+/** Returns the session that a process had when `membersOf` last listed it. */
+export const sessionOf = (pid: number): number | undefined => scan.sessions.get(pid)
 
 const withLeader = (leader: number): ReadonlyArray<number> => [...new Set([leader, ...membersOf(leader)])]
 

@@ -1,4 +1,4 @@
-/** Runs a program in its own process group, and enforces the memory limit of all that it starts.
+/** Runs a program in its own process group, and enforces the memory limit and CPU priority of all that it starts.
  *
  * Invariants: F2 (no process of the group is left once `ended` or `stop` has resolved). */
 import { type ChildProcess, spawn } from "node:child_process"
@@ -7,6 +7,7 @@ import * as Memory from "../../../library/os/Memory.ts"
 import * as Pipes from "../../../library/os/Pipes.ts"
 import * as SystemError from "../../../library/os/SystemError.ts"
 import * as Control from "../channel/Control.ts"
+import * as Autogroup from "../host/Autogroup.ts"
 import * as MemoryWatch from "../host/MemoryWatch.ts"
 import * as Priority from "../host/Priority.ts"
 import type { Sandbox } from "../sandbox/Sandbox.ts"
@@ -29,6 +30,7 @@ export interface Options {
   /** The `stdio` entry for standard input, which is empty by default. */
   readonly stdin?: number | "pipe" | undefined
   readonly sandbox?: Confinement | undefined
+  readonly warn: Autogroup.Warn
   /** Called when the group's memory use has changed. */
   readonly onMemory?: (mb: number) => void
 }
@@ -65,12 +67,14 @@ export class Supervised {
   /** Descendants that may lead process groups of their own. */
   readonly #children = new Set<number>()
   readonly #sandbox: Confinement | undefined
+  /** The session that each member had when its priority was lowered. */
+  #lowered = new Map<number, number | undefined>()
   #stopping: Promise<"exited" | "killed"> | undefined
   #memoryError: string | undefined
   #isRunning = true
 
   constructor(options: Options) {
-    const { args: [program = "", ...args], cwd, env, hasMessagePipe, nice } = options
+    const { args: [program = "", ...args], cwd, env, hasMessagePipe, nice, warn } = options
     this.#sandbox = options.sandbox
     const child = this.child = Pipes.attach((stdout, stderr) => {
       const stdio = [
@@ -94,8 +98,9 @@ export class Supervised {
     if (pid === undefined) return
     if (options.sandbox === undefined) ProcessGroup.follow(pid, env)
     Priority.lower(nice, pid)
+    Autogroup.lower(pid, nice, warn)
     Memory.preferToKill(pid, 1000)
-    void this.#watchMemory(pid, options)
+    void this.#watch(pid, options)
   }
 
   get cpuMs(): number {
@@ -142,11 +147,25 @@ export class Supervised {
     return { kind: "exited", code, signal, message }
   }
 
-  async #watchMemory(pid: number, { isNode = true, memoryMb, onMemory }: Options): Promise<void> {
+  /** Covers the members that did not inherit the leader's priority: those that have started a session, as `script` does
+   * for a terminal, and the threads and processes that were created before the leader was lowered. */
+  #lowerMembers(leader: number, { nice, warn }: Options): void {
+    const members = new Map(ProcessGroup.membersOf(leader).map((pid) => [pid, ProcessGroup.sessionOf(pid)]))
+    for (const [pid, session] of members) {
+      if (this.#lowered.get(pid) === session) continue
+      Priority.lowerThreads(nice, pid)
+      if (session !== leader) Autogroup.lower(pid, nice, warn)
+    }
+    this.#lowered = members
+  }
+
+  async #watch(pid: number, options: Options): Promise<void> {
+    const { isNode = true, memoryMb, onMemory } = options
     const watch = MemoryWatch.make(memoryMb * MiB)
     const [began, sharing] = [performance.now(), ProcessGroup.makeSharing()]
     for (await sleep(WatchMs); this.#isRunning && this.#stopping === undefined; await sleep(WatchMs)) {
       if (performance.now() - began < YoungMs) ProcessGroup.membersOf(pid, WatchMs / 2) // Refreshes the list.
+      this.#lowerMembers(pid, options)
       const bytes = await ProcessGroup.memoryBytes(pid, watch.limit, sharing)
       const mb = MemoryWatch.noteSize(watch, bytes)
       if (mb !== undefined) onMemory?.(mb)

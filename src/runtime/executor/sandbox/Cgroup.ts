@@ -13,7 +13,9 @@ const slackMb = 256
 const nodeLeaf = "node"
 
 /** Enables the controllers in the node's cgroup, and returns its directory. The kernel allows that only in a cgroup with
- * no processes of its own, so they move to a child. After an upgrade, the node is already in that child. */
+ * no processes of its own, so they move to a child. After an upgrade, the node is already in that child.
+ *
+ * The CPU controller stays off, because it would give each sandbox the same share as the node, whatever its `nice` level. */
 export const claim = (): string => {
   const own = /^0::(.*)$/m.exec(Fs.readFileSync("/proc/self/cgroup", "utf8"))?.[1] ?? "/"
   const root = Path.join("/sys/fs/cgroup", Path.basename(own) === nodeLeaf ? Path.dirname(own) : own)

@@ -3,9 +3,12 @@
 import type { ChildProcess } from "node:child_process"
 import type { Duplex } from "node:stream"
 import { setTimeout as sleep } from "node:timers/promises"
+import * as KernelFiles from "../../../library/os/KernelFiles.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as Control from "../channel/Control.ts"
 import * as HostMessages from "../channel/HostMessages.ts"
+import * as Autogroup from "../host/Autogroup.ts"
+import * as Priority from "../host/Priority.ts"
 import * as Output from "../process/Output.ts"
 import { MemoryMonitor } from "./MemoryMonitor.ts"
 import type { Sandbox } from "./Sandbox.ts"
@@ -14,6 +17,9 @@ import type { Sandbox } from "./Sandbox.ts"
 const DrainMs = 1000
 /** The exit code of Node.js when an `uncaughtException` listener throws. */
 const listenerFailed = 7
+/** These limit the work that a function can cause by reporting child processes. */
+const childrenMs = 100
+const maxChildren = 64
 
 type Verdict = Partial<Executor.ExitReason>
 
@@ -28,6 +34,9 @@ export class HandlerProcess {
   #monitor: MemoryMonitor | undefined
   #isGraceful = false
   #graceTimer: NodeJS.Timeout | undefined
+  #childrenTimer: NodeJS.Timeout | undefined
+  /** Set once the process has a function. */
+  #priority: { readonly nice: number; readonly warn: Autogroup.Warn } | undefined
   /** The latest output on standard error, where bubblewrap and Node.js explain a failure. */
   #errors = ""
   #verdict: Verdict | undefined
@@ -42,6 +51,7 @@ export class HandlerProcess {
     child.once("exit", () => {
       this.#monitor?.close()
       clearTimeout(this.#graceTimer)
+      clearTimeout(this.#childrenTimer)
     })
     child.stderr?.on("error", () => {}).setEncoding("utf8").on("data", (text: string) => {
       this.#errors = (this.#errors + text).slice(-2 * Control.MaxMessage)
@@ -68,6 +78,12 @@ export class HandlerProcess {
   }
 
   readonly drain = (): Promise<unknown> => Promise.race([this.#closed, sleep(DrainMs, undefined, { ref: false })])
+
+  /** A process that booted at full priority has threads besides the function's, such as those of libuv's pool. */
+  lowerPriority(nice: number, warn: Autogroup.Warn): void {
+    this.#priority = { nice, warn }
+    if (this.#pid !== undefined && Priority.get(this.#pid) < nice) Priority.lowerThreads(nice, this.#pid)
+  }
 
   explainExit(): Verdict {
     if (this.#verdict !== undefined) return this.#verdict
@@ -98,12 +114,23 @@ export class HandlerProcess {
       case "Exiting":
         this.#verdict ??= { kind: "crashed", message: `it exited with code ${message.code}`, exitCode: message.code }
         return undefined
+      case "Spawned":
+        return void (this.#childrenTimer ??= setTimeout(() => this.#lowerChildren(), childrenMs).unref())
       case "Child":
         return undefined // Child processes end with the sandbox.
       case "Line":
       case "Retired":
         return this.#report({ ...message, id: this.#id })
     }
+  }
+
+  /** Lowers the sessions that the newest child processes lead, as a browser does under Puppeteer. */
+  #lowerChildren(): void {
+    this.#childrenTimer = undefined
+    if (this.#priority === undefined) return
+    const { nice, warn } = this.#priority
+    const children = KernelFiles.read(`/proc/${this.#pid}/task/${this.#pid}/children`).match(/\d+/g) ?? []
+    for (const child of children.slice(-maxChildren)) Autogroup.lower(Number(child), nice, warn)
   }
 
   #assign(limitMb: number): void {

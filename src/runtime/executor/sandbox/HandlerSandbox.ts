@@ -9,6 +9,7 @@ import { fileURLToPath } from "node:url"
 import * as KernelFiles from "../../../library/os/KernelFiles.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Control from "../channel/Control.ts"
+import * as Autogroup from "../host/Autogroup.ts"
 import * as Limits from "../host/Limits.ts"
 import * as Priority from "../host/Priority.ts"
 import type * as Launcher from "../pool/Launcher.ts"
@@ -112,9 +113,15 @@ export class HandlerSandbox implements Launcher.Launcher {
     })
     if (child.pid === undefined) return { child, send: () => {} }
     // bubblewrap is still waiting for its arguments, so every process in the sandbox inherits this.
-    if (boot.nice > 0) Priority.lower(boot.nice, child.pid)
+    Priority.lower(boot.nice, child.pid)
+    Autogroup.lower(child.pid, boot.nice, () => {}) // There is no log yet. `lowerPriority` tries again, and reports.
     const { drain, send } = this.#process = new HandlerProcess(this.#sandbox, child, onMessage)
     return { child, drain, send }
+  }
+
+  lowerPriority(leader: number, nice: number, warn: Autogroup.Warn): void {
+    Autogroup.lower(leader, nice, warn)
+    this.#process?.lowerPriority(nice, warn)
   }
 
   provide(bundlePath: string): string {

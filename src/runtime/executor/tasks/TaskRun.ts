@@ -78,6 +78,8 @@ export class TaskRun {
     else stdin.write(data, written)
   }
 
+  readonly #warn = (text: string): void => this.#output.writer.line("warn", text)
+
   async #run(profile: Profile | undefined): Promise<TaskLink.Exit> {
     const directories = new WorkDirectories()
     // An overlay would lose its files, because the cache keeps a version only while it has instances.
@@ -86,7 +88,7 @@ export class TaskRun {
     const root = await (sandbox ?? directories).take(this.#spec.source, this.#spec.name)
     try {
       const { isStreamed, source, volume } = this.#spec
-      const warn = (text: string): void => this.#output.writer.line("warn", text)
+      const warn = this.#warn
       const data = new AppData({ root, source, volume, sandbox, warn })
       sandbox?.share(data.shared)
       const explain = (paths: ReadonlyArray<string>): string =>
@@ -121,6 +123,7 @@ export class TaskRun {
       env: data.environment(prepared.env),
       memoryMb,
       nice,
+      warn: this.#warn,
       sandbox,
       stdin: hasInput ? input?.reader ?? "pipe" : undefined,
       onMemory: (mb) => this.#send({ _tag: "Memory", id, mb })
