@@ -95,7 +95,8 @@ const regular: ReadonlyArray<Stage> = [
       compatEarlier("0.3.0", "cli", "jobs/embedded", "backup"),
       asRoot(compat("compat-0.3.0-postgres", "0.3.0", "jobs/postgres")),
       compatEarlier("0.4.0", "cli", "backup"),
-      gate(compat("compat-0.5.0", "0.5.0", "api", "cli", "data", "backup"))
+      compatEarlier("0.5.0", "cli", "backup"),
+      gate(compat("compat-0.6.0", "0.6.0", "api", "members", "cli", "data", "backup"))
     ]
   },
   {
@@ -110,7 +111,7 @@ const regular: ReadonlyArray<Stage> = [
         name: "packages-isolated",
         env: { SHOAL_TEST_ISOLATION: "1" }
       },
-      gate(compat("upgrade-0.5.0", "0.5.0", "upgrade"))
+      gate(compat("upgrade-0.6.0", "0.6.0", "upgrade"))
     ]
   }
 ]
@@ -132,7 +133,8 @@ const extended: Stage = {
     compatFirst("old-node"),
     compat("upgrade-0.2.0", "0.2.0", "upgrade/processes", "upgrade/in-place"),
     compat("upgrade-0.3.0", "0.3.0", "upgrade/processes", "upgrade/in-place"),
-    compat("upgrade-0.4.0", "0.4.0", "upgrade")
+    compat("upgrade-0.4.0", "0.4.0", "upgrade"),
+    compat("upgrade-0.5.0", "0.5.0", "upgrade")
   ]
 }
 
