@@ -14,6 +14,8 @@ export const long: ReadonlyArray<string> = [
   "platform/upgrade/Releases",
   "sim/fleet/Costs",
   "sim/Scenarios",
+  "sim/warm/Moves",
+  "sim/warm/Rotation",
   "testing/simulator/Invariants",
   "testing/simulator/Scene"
 ].map((name) => `test/${name}.long.test.ts`)

@@ -108,8 +108,13 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "cannot write the catalog",
       "could not save the current master and epoch to disk",
       "cannot save the member list",
+      "cannot save the list of warm functions",
       "cannot write the members file",
       "Free disk space or fix permissions. The node keeps serving in the meantime."
+    ],
+    [
+      "cannot use the saved list of warm functions",
+      "No action is needed. Each function starts on its next call, and the node writes a new list."
     ],
     [
       "corrupt catalog file",
@@ -174,6 +179,11 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "The data is still on this node's disk. Keep the disk until the node has returned, or the volume has been moved."
     ],
     ["an off-site backup failed", "Fix the logged cause, and run `shoal offsite run`. No good backup was deleted."],
+    [
+      "an instance still uses the previous value of a secret",
+      "A [gradual rotation](../functions/secrets.md#gradual-rotation) is stuck. Read `shoal logs NAME` or add memory. To "
+      + "end it at once, set the secret again without `--gradual`."
+    ],
     [
       "a function failed",
       "could not start an instance",

@@ -51,13 +51,14 @@ export class Mover extends Context.Service<Mover, {
   readonly handOver: Effect.Effect<void>
   /** Like `handOver`, but waits for slow starts, because the node is still serving calls. */
   readonly evacuate: Effect.Effect<void>
-  /** Sends a few functions to a node that has less than its share. Returns how many have moved. */
+  /** Sends a few functions to a node that has less than its share. Returns how many it has tried to move. */
   readonly donate: (request: Rebalancing.Request) => Effect.Effect<number>
 }>()("shoal/placement/Mover") {}
 
 /** What the fibers of one node share. */
 interface State extends Parts {
-  /** The versions that should be warm, but that this node has found no room for yet, and when each was described. */
+  /** The versions that belong to the warm set but do not run here, because they are not restored yet or have been handed
+   * over, and when each was described. */
   readonly cold: Map<string, { readonly warm: Warm.Version; readonly at: number }>
   /** The versions that this node has handed over. */
   readonly handedOver: Set<string>
@@ -79,7 +80,7 @@ const carryOut = Effect.fnUntraced(function*(
     readonly plan: Plan
     readonly key: string
     readonly include?: Survey.Sample["include"]
-    readonly onEnd: (warm: Warm.Version, outcome: Warm.Outcome) => void
+    readonly onEnd?: (warm: Warm.Version, outcome: Warm.Outcome) => void
   }
 ) {
   const { include = [], key, onEnd, plan } = options
@@ -110,7 +111,7 @@ const carryOut = Effect.fnUntraced(function*(
       tried.set(move.warm.version, targets)
       // A version that does not load on two nodes is unlikely to load on a third.
       const isOver = outcome === "warm" || outcome === "skipped" || (outcome === "failed" && targets.length > 1)
-      if (isOver) onEnd(move.warm, outcome)
+      if (isOver) onEnd?.(move.warm, outcome)
       return isOver || targets.length >= maxTargets ? [] : [move.warm]
     })
   }
@@ -195,19 +196,16 @@ const keepSaved = Effect.fnUntraced(function*(state: State) {
 /** Starts the functions that this node evicts on nodes with room. Otherwise, a full node would keep evicting functions
  * and causing cold starts while other nodes sat idle. */
 const relocateEvicted = Effect.fnUntraced(function*(state: State) {
-  const { cold, gateway, survey } = state
+  const { gateway, survey } = state
   let key: string = (yield* state.view).self
   while (true) {
     yield* gateway.hasEvicted.await
     const warm = [...gateway.evicted.values()]
     gateway.evicted.clear()
     gateway.hasEvicted.closeUnsafe()
-    const { members, self } = yield* state.view
-    // The machine has its memory back once this node has been replaced.
-    if (Volume.findTwin(members, self) !== undefined) yield* remember(state, warm)
+    const { self } = yield* state.view
     const hosts = yield* Effect.forEach(warm, ({ version }) => survey.locate(version), { concurrency: 8 })
-    const onEnd = ({ version }: Warm.Version): void => void cold.delete(version)
-    const nodes = yield* carryOut(state, warm, { plan: MovePlanner.relocate, key, include: hosts.flat(), onEnd })
+    const nodes = yield* carryOut(state, warm, { plan: MovePlanner.relocate, key, include: hosts.flat() })
     const others = nodes.filter(({ id }) => id !== self)
     // Keep a sample for as long as it has room, because its connections are open.
     if (!MovePlanner.isEnough(others, warm)) key = `${self} ${yield* Random.nextInt}`

@@ -82,8 +82,8 @@ export class PlacementRpc extends RpcGroup.make(
   }),
   /** Sets how many instances of each function the node must keep running, replacing its previous reservations. */
   Rpc.make("PlacementReserve", { payload: { reserved: Reserved } }),
-  /** Asks the node to move a few of its functions to `receiver`, and returns how many it has moved. Requires feature
-   * level 5. */
+  /** Asks the node to move a few of its functions to `receiver`, and returns how many it has tried to move. Requires
+   * feature level 5. */
   Rpc.make("PlacementDonate", { payload: { receiver: Schema.String, joinedMs: Schema.Finite }, success: Schema.Int }),
   /** Whether the node has extracted a bundle that has many files. Requires feature level 2. */
   Rpc.make("PlacementHasFiles", { payload: { bundle: Schema.String }, success: Schema.Boolean }),

@@ -34,8 +34,8 @@ export const donate = Effect.fnUntraced(function*(
   const receiver = nodes.find((node) => node.id === id)
   if (donor === undefined || receiver === undefined) return 0
   const moves = MovePlanner.donate({ donor, receiver, joinedMs, warm: (yield* gateway.warmSet) ?? [] })
-  const outcomes = yield* Effect.forEach(moves, (move) => gateway.move(move), { concurrency: "unbounded" })
-  return outcomes.filter((outcome) => outcome === "warm").length
+  yield* Effect.forEach(moves, (move) => gateway.move(move), { concurrency: "unbounded", discard: true })
+  return moves.length
 })
 
 /** Surveys a sample, and the nodes that also run the functions which this node has merely taken in. */
@@ -52,7 +52,7 @@ const look = Effect.fnUntraced(function*({ gateway, survey, view }: Parts, key: 
   return nodes.filter(({ id }) => isPeer(id))
 })
 
-/** Runs rounds until the sample has nothing more to move. Returns the number of moves. */
+/** Runs rounds until the sample has nothing more to move. Returns the number of attempted moves. */
 const settle = Effect.fnUntraced(function*(parts: Parts, key: string, joinedMs: Effect.Effect<number>) {
   const { self } = yield* parts.view
   const exhausted = new Set<string>()
@@ -93,5 +93,5 @@ export const run = Effect.fnUntraced(function*(parts: Parts, ready: Effect.Effec
     total += moved
     quiet = moved > 0 || gateway.canaries !== undefined ? 0 : quiet + 1
   }
-  if (total > 0) yield* Effect.annotateLogs(Effect.logInfo("finished rebalancing functions"), { moves: total })
+  if (total > 0) yield* Effect.annotateLogs(Effect.logInfo("finished rebalancing functions"), { attempts: total })
 })

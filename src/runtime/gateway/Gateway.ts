@@ -12,7 +12,6 @@ import * as Hello from "../../library/peers/Hello.ts"
 import type { ControlLink, GatewayApi } from "../../platform/functions/LinkApi.ts"
 import type * as Executor from "../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../platform/functions/protocol/Link.ts"
-import * as Volume from "../../platform/functions/protocol/Volume.ts"
 import * as Canaries from "./dispatch/Canaries.ts"
 import { Capacity, measurePools } from "./dispatch/Capacity.ts"
 import { Dispatcher } from "./dispatch/Dispatcher.ts"
@@ -166,7 +165,6 @@ const openPublic = async (options: Options, parts: Parts): Promise<Public> => {
 }
 
 interface Parts extends Drain.Parts {
-  readonly self: string
   readonly router: Router.Router
   readonly link: ControlLink
   readonly metrics: GatewayMetrics
@@ -242,7 +240,7 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
   options.telemetry?.measure(() => metrics.families(read()))
   const parts = { ...clock, router, connectionLimit, metrics, listener, listeners, dispatcher, peers, link, log }
   const sweeper: Sweeper = makeSweeper(parts, tuned.sweepMs)
-  return { ...parts, self: self.id, known, sweeper, unsealer, masks: options.masks }
+  return { ...parts, known, sweeper, unsealer, masks: options.masks }
 }
 
 /** Creates the peer pool and the handshake that identifies this gateway. */
@@ -297,8 +295,8 @@ interface ControlState {
   canaries?: Link.Canaries | undefined
 }
 
-const makeHandlers = ({ dispatcher, known, masks, peers, router, self }: Parts): Channel.Handlers<GatewayApi> => {
-  const { local: { executor: { memory } }, moves } = dispatcher
+const makeHandlers = ({ dispatcher, known, masks, peers, router }: Parts): Channel.Handlers<GatewayApi> => {
+  const { moves } = dispatcher
   const isKnown = (version: string) => router.directory.versions.has(version)
   const startupProbe = new StartupProbe({ dispatcher, masks, isKnown })
   const capacity = new Capacity(dispatcher, router.directory)
@@ -326,7 +324,7 @@ const makeHandlers = ({ dispatcher, known, masks, peers, router, self }: Parts):
       known.epoch = view.epoch
       peers.update(view.members)
       known.members = view.members
-      memory?.share(Volume.findTwin(view.members, self) !== undefined)
+      moves.onMembers(view.members)
       if (known.canaries !== undefined) updateCanaries()
     },
     catalog: (change) => {
@@ -369,7 +367,7 @@ const explainNotReady = (
 /** How often call statistics are sent to the control plane. */
 const reportMs = 1000
 
-const makeSweeper = (parts: Omit<Parts, "known" | "self" | "sweeper" | "unsealer">, everyMs: number): Sweeper => {
+const makeSweeper = (parts: Omit<Parts, "known" | "sweeper" | "unsealer">, everyMs: number): Sweeper => {
   const { connectionLimit, dispatcher, link, metrics, now, peers, setTimer } = parts
   let reportedAt = now()
   const report = (at: number): void => {

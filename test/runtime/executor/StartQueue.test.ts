@@ -27,6 +27,26 @@ it("serves the start with the most waiting calls first, and then the oldest", as
   expect(served).toEqual(["popular", "old", "young", "none"])
 })
 
+it("serves background starts last, unless a call is waiting for them", async () => {
+  const { add, first, served } = await setup()
+  const background = (calls: number) => ({ isBackground: true, waiting: () => calls })
+  const all = [add("move", background(0)), add("deploy", { waiting: () => 0 }), add("joined", background(1))]
+  first.release()
+  await Promise.all(all)
+  expect(served).toEqual(["joined", "deploy", "move"])
+})
+
+it("passes the slot of a background start to a start that a call is waiting for", async () => {
+  const { add, clock, first, queue, served } = await setup()
+  const background = { isBackground: true, waiting: () => 0 }
+  first.release()
+  await queue.take(background)
+  void add("another move", background)
+  await clock.advance(100)
+  expect(served).toEqual([])
+  expect(await add("visitor")).toBe("served")
+})
+
 it.each<[string, (nowMs: number) => ReturnType<Slot["measure"]>, number]>([
   ["waits for I/O", () => ({ cpuMs: 10, isRunnable: false }), 100],
   ["gets a tenth of a CPU", (nowMs) => ({ cpuMs: nowMs / 10, isRunnable: true }), 10_000],

@@ -32,6 +32,7 @@ export const reply = (
 export class FakeInstance implements Executor.Instance {
   readonly id: string
   readonly version: string
+  readonly env: Executor.StartSpec["env"]
   readonly start = "prewarmed"
   readonly initMs = 2
   readonly exited: Promise<Executor.ExitReason>
@@ -46,6 +47,7 @@ export class FakeInstance implements Executor.Instance {
   constructor(spec: Executor.StartSpec, id: string, handler: Handler) {
     this.id = id
     this.version = spec.version
+    this.env = spec.env
     if (spec.env["EVENT_LOOP"] !== undefined) Object.assign(this, { backlog: 0 })
     this.exited = new Promise((done) => {
       this.#exit = done

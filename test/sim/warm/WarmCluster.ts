@@ -12,6 +12,7 @@ import * as Http from "node:http"
 import type { ClusterView } from "../../../src/library/cluster/state/ClusterView.ts"
 import * as FeatureLevel from "../../../src/library/cluster/state/FeatureLevel.ts"
 import * as Store from "../../../src/library/cluster/Store.ts"
+import * as AesGcm from "../../../src/library/os/AesGcm.ts"
 import type * as Member from "../../../src/library/swim/Member.ts"
 import type * as Link from "../../../src/platform/functions/protocol/Link.ts"
 import { machineOf } from "../../../src/platform/functions/protocol/Volume.ts"
@@ -19,6 +20,7 @@ import { StartupChecks } from "../../../src/platform/functions/StartupCheck.ts"
 import { Connection } from "../../../src/platform/placement/LocalGateway.ts"
 import * as Mover from "../../../src/platform/placement/Mover.ts"
 import * as Survey from "../../../src/platform/placement/Survey.ts"
+import { KeyChain } from "../../../src/platform/secrets/KeyChain.ts"
 import * as Gateway from "../../../src/runtime/gateway/Gateway.ts"
 import * as Fakes from "../../runtime/gateway/Fakes.ts"
 import { MemoryNetwork } from "../../runtime/gateway/MemoryNetwork.ts"
@@ -31,7 +33,6 @@ export interface Options {
   /** By default, a function takes 18 MB and starts in half a second. */
   readonly apps?: Readonly<Record<string, SmallMachine.App>>
   readonly totalMb?: number
-  readonly handler?: Fakes.Handler
 }
 
 export interface Node {
@@ -51,6 +52,8 @@ export interface Node {
 
 const registrationMs = 100
 const lingerMs = 200
+const keyId = "0".repeat(16)
+const sealingKey = new Uint8Array(32)
 
 const runOf = (id: string, bootId: number) => ({ id: id as Member.MemberId, bootId: bootId as Member.BootId })
 
@@ -127,6 +130,15 @@ export class WarmCluster implements AsyncDisposable {
     connection.onCatalog({ canaries, functions, removed: [], whole: true })
   }
 
+  /** Sets the secret `TOKEN` on every node. A gradual write keeps the `immediateAt` of the one before. */
+  setSecret(text: string, immediateAt: number): void {
+    const chain = new KeyChain(AesGcm)
+    chain.addKey(keyId, sealingKey)
+    const value = { name: "TOKEN", sealed: chain.seal({ key: keyId, text }), immediateAt }
+    const change = { functions: [], removed: [], whole: true, values: [{ kind: "secret", name: "token", value }] }
+    for (const { control } of this.nodes.values()) control.link.notify("catalog", change)
+  }
+
   #setMember(member: Link.Member): void {
     const { members } = this.state
     const at = members.findIndex(({ id }) => id === member.id)
@@ -165,13 +177,14 @@ export class WarmCluster implements AsyncDisposable {
 
   async join(id: string, release = "1.0.0"): Promise<Node> {
     const { clock, network, state } = this
-    const { apps, functions, handler, totalMb = 850 } = this.#options
+    const { apps, functions, totalMb = 850 } = this.#options
     const bootId = ++this.#boots
     const host = `${id} ${bootId}`
     const member: Link.Member = { id, bootId, status: "alive", data: undefined, level: FeatureLevel.current, release }
     const names = new Map(functions.map(({ name, version }) => [version, name]))
-    const respond: Fakes.Handler = (_, stream, { version }) => Fakes.reply(stream, names.get(version) ?? "")
-    const executor = new Fakes.FakeExecutor(id, handler ?? respond)
+    const respond: Fakes.Handler = (_, stream, { env, version }) =>
+      Fakes.reply(stream, names.get(version) ?? "", { headers: [["x-token", env["TOKEN"] ?? ""]] })
+    const executor = new Fakes.FakeExecutor(id, respond)
     executor.boot = async () => void this.starts++
     const users = this.#memoryUsers.get(machineOf(id)) ?? new Set()
     this.#memoryUsers.set(machineOf(id), users)
@@ -186,6 +199,7 @@ export class WarmCluster implements AsyncDisposable {
       self: { id, bootId, label: "test" },
       executor,
       link: control.gateway,
+      sealingKeys: { onSealingKey: (add) => add(keyId, sealingKey) },
       log: ({ level, message }) => void (level === "info" || this.warnings.push(message))
     })
     const connection = this.#connect(control)

@@ -92,11 +92,16 @@ export class Dispatcher implements CallLifecycle {
   pool(manifest: Link.Version): Pool {
     const known = this.pools.get(manifest.version)
     if (known !== undefined) return known
-    const peers = this.forwarder.makePeers(manifest.version, () => this.eviction.hasRoom(manifest))
+    const peers = this.forwarder.makePeers(manifest.version, () => this.hasRoom(manifest))
     const pool = new InstancePool<Call>(manifest, this.local, peers)
     pool.usedAt = this.now()
     this.pools.set(manifest.version, pool)
     return pool
+  }
+
+  /** Whether a cold start is better here than on a peer with room. */
+  hasRoom(manifest: Link.Version): boolean {
+    return !this.moves.warmer.isClosed && this.eviction.hasRoom(manifest)
   }
 
   /** Whether any call or instance has a pending timeout. */

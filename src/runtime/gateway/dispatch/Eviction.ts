@@ -11,6 +11,7 @@ import * as Clock from "../../../library/os/Clock.ts"
 import type { ControlLink } from "../../../platform/functions/LinkApi.ts"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Link from "../../../platform/functions/protocol/Link.ts"
+import * as Warm from "../../../platform/functions/protocol/Warm.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import * as WarmSet from "../moves/WarmSet.ts"
 import type { Pool } from "./Call.ts"
@@ -34,6 +35,7 @@ const waitersPerInstance = 4
 /** The part of its instances' memory that a node frees for the node that replaces it on the same machine. */
 const successorShare = 0.1
 const maxHistories = 20_000
+const maxDisplaced = 1024
 const thrashingReportMs = 10_000
 
 export interface Options extends Clock.Clock {
@@ -63,6 +65,8 @@ export class Eviction {
   readonly #histories = new Map<string, KeepWarm.Usage>()
   /** The starts that are waiting for room, with the functions that give them their turn. */
   readonly #waiting = new Map<RoomRequest, (hasTurn: boolean) => void>()
+  /** The latest versions that have lost an instance to make room, and when. */
+  readonly #displaced = new Map<string, { readonly warm: Warm.Version; readonly at: number }>()
   readonly #thrashing = new Thrashing()
   readonly #logThrottle = new LogThrottle()
   #isPolling = false
@@ -87,6 +91,12 @@ export class Eviction {
   get expired(): { readonly instances: number; readonly mb: number } {
     const expired = this.#listIdle().filter(({ isExpired }) => isExpired)
     return { instances: expired.length, mb: totalMb(expired) }
+  }
+
+  listDisplaced(since: number): ReadonlyArray<Warm.Version> {
+    const now = this.#options.now()
+    return [...this.#displaced.values()].filter(({ at }) => at >= since)
+      .map(({ at, warm }) => ({ ...warm, history: Warm.age(warm.history, now - at) }))
   }
 
   /** The free memory beyond the headroom, in MiB. */
@@ -287,9 +297,10 @@ export class Eviction {
   /** Resolves to false if the instance turns out to be working. */
   async #evict({ isExpired, pool, sizeMb, slot }: Candidate): Promise<boolean> {
     const { executor: { isFull, limit: { cause, max, remedy } }, link, log, metrics, now } = this.#options
-    if (isExpired) return pool.stopIfIdle(slot, "idle")
     const warm = WarmSet.describe(pool, now())
-    if (!await pool.stopIfIdle(slot, "evicted to make room for another function")) return false
+    if (!await pool.stopIfIdle(slot, isExpired ? "idle" : "evicted to make room for another function")) return false
+    Bounded.set(this.#displaced, warm.version, { warm, at: now() }, maxDisplaced)
+    if (isExpired) return true
     this.#evictedAt = now()
     const { name, version } = pool.manifest
     metrics.instanceEvent(name, "evictions")

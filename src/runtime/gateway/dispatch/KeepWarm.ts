@@ -82,11 +82,13 @@ export interface Candidate {
 export const isProtected = ({ isExpired, isLast, usage }: Candidate, now: number): boolean =>
   isLast && !isExpired && isBusy(usage, now)
 
-/** Ranks an instance: expired ones below 1, protected ones from 2, and otherwise by value. */
+export const protectedPriority = 2
+
+/** Ranks an instance: expired ones below 1, protected ones from `protectedPriority`, and otherwise by value. */
 export const priorityOf = (candidate: Candidate, now: number): number => {
   const { isExpired, sizeMb, usage } = candidate
   const value = (overheadMs + usage.startMs) / Math.max(1, sizeMb) / expectedMs(usage, now)
-  return (isExpired ? 0 : isProtected(candidate, now) ? 2 : 1) + value / (1 + value)
+  return (isExpired ? 0 : isProtected(candidate, now) ? protectedPriority : 1) + value / (1 + value)
 }
 
 /** Sorts instances in the order of eviction. */

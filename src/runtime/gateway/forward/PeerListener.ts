@@ -128,7 +128,7 @@ export class PeerListener {
     const manifest = request.starts === true ? versionOf(request.version) : undefined
     const pool = manifest === undefined ? dispatcher.pools.get(request.version) : dispatcher.pool(manifest)
     const lacksRoom = request.needsRoom === true && pool?.local() === "none" &&
-      !dispatcher.eviction.hasRoom(pool.manifest)
+      !dispatcher.hasRoom(pool.manifest)
     if (pool === undefined || dispatcher.isFull || lacksRoom) {
       metrics.refused++
       return stream.error(Hop.refusedCode(pool === undefined ? "not-warm" : "busy"), "")

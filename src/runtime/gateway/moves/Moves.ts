@@ -23,12 +23,16 @@ import * as WarmSet from "./WarmSet.ts"
 const pollMs = 100
 /** How long a successor's route may take to reach the routing table, and an old instance to become idle. */
 const switchMs = 3000
+/** How long a move for the sake of balance waits for a pause between calls before it begins. */
+const pauseMs = 500
 /** The master sends each change to all replicas within this time. */
 const replicationMs = 200
 /** How long a request may wait in the target's queue. */
 const queueMs = 120_000
 /** A function that a client has called through this node within this time has visitors nearby. */
 const visitedMs = 60_000
+/** A node uses memory for up to this long before it joins. */
+const bootMs = 30_000
 /** How long a leaving node waits for the requests to start its pinned functions to be delivered. */
 const deliveryMs = 200
 
@@ -45,6 +49,8 @@ export class Moves {
   readonly #departures = new Map<string, Warm.Move>()
   /** The pinned instances that are stopping. */
   readonly #vacating = new Set<Promise<void>>()
+  /** When another node appeared on this machine. */
+  #sharedAt: number | undefined
   /** Identifies the last call to `makeRoomFor` that had an effect. */
   #roomMadeFor: string | undefined
 
@@ -54,13 +60,23 @@ export class Moves {
     this.canaryCopies = new CanaryCopies(options, (to, request) => this.send(to, request))
   }
 
-  /** Lists the versions that run here or are about to. A leaving node accepts no further moves. */
+  /** Call it when the members change. */
+  onMembers(members: ReadonlyArray<Link.Member>): void {
+    const { dispatcher, now, self } = this.#options
+    const isShared = Volume.findTwin(members, self) !== undefined
+    this.#sharedAt = isShared ? this.#sharedAt ?? now() : undefined
+    dispatcher.local.executor.memory?.share(isShared)
+  }
+
+  /** Lists the versions that run here or are about to. A leaving node accepts no further moves. It also lists what it
+   * has evicted for its successor on this machine, which will have the memory for that. */
   list(isLeaving: boolean): ReadonlyArray<Warm.Version> {
-    const { dispatcher: { pools }, now } = this.#options
+    const { dispatcher: { eviction, pools }, now } = this.#options
     const running = [...pools.values()].filter((pool) => pool.slots.length > 0 && pool.stage === "current")
-    const orphans = this.warmer.orphans.filter(({ version }) => (pools.get(version)?.slots.length ?? 0) === 0)
+    const displaced = isLeaving && this.#sharedAt !== undefined ? eviction.listDisplaced(this.#sharedAt - bootMs) : []
+    const all = [...displaced, ...this.warmer.orphans, ...running.map((pool) => WarmSet.describe(pool, now()))]
     if (isLeaving) this.warmer.close()
-    return [...running.map((pool) => WarmSet.describe(pool, now())), ...orphans]
+    return [...new Map(all.map((warm) => [warm.version, warm])).values()]
   }
 
   /** Accepts a move from a peer. */
@@ -90,11 +106,12 @@ export class Moves {
     const { dispatcher, now } = this.#options
     const { instances, reason } = move
     const to = pool.isPinned ? dispatcher.sticky.ownerOf(pool)?.id : move.to
-    if (to === undefined || (reason === "balance" && !await this.#isFree(pool, to))) return "skipped"
+    if (reason === "balance") pool.settledAt = now() // Whatever the outcome, it is not tried again.
+    if (to === undefined) return "skipped"
+    if (reason === "balance" && !await this.#poll(() => this.#isFree(pool, to), pauseMs)) return "skipped"
     const history = pool.slots.length > 0 ? WarmSet.historyOf(pool, now()) : move.warm.history
     if (reason === "handover") this.makeRoomFor(to, reason)
     const outcome = await this.send(to, { manifest: pool.manifest, instances, reason, history })
-    if (reason === "balance") pool.settledAt = now() // Whatever the outcome, it is not tried again.
     if (outcome !== "warm" || pool.slots.length === 0 || reason === "restore") return outcome
     const isRegistered = await this.#poll(() => this.#isRegistered(pool, to))
     await Clock.sleep(this.#options, replicationMs)
@@ -195,8 +212,8 @@ export class Moves {
     return node !== undefined && peers.load(node) >= 0
   }
 
-  async #poll(holds: () => Promise<boolean>): Promise<boolean> {
-    const deadline = this.#options.now() + switchMs
+  async #poll(holds: () => Promise<boolean>, withinMs = switchMs): Promise<boolean> {
+    const deadline = this.#options.now() + withinMs
     while (!await holds()) {
       if (this.#options.now() >= deadline) return false
       await Clock.sleep(this.#options, pollMs)

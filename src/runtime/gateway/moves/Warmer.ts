@@ -26,6 +26,8 @@ const maxRequests = 8192
 const pollMs = 250
 /** How long to pause after a call has needed the room of a start. */
 const yieldMs = 1000
+/** If room is scarce, functions that are not busy wait this long, in case another node is stopping too. */
+const collectMs = 1000
 /** Requests that expect their room to be freed give up once nothing has started for this long. */
 const patienceMs = 20_000
 /** How long a predecessor may take to free its memory. */
@@ -81,6 +83,10 @@ export class Warmer {
     this.#options = options
   }
 
+  get isClosed(): boolean {
+    return this.#isClosed
+  }
+
   /** The instances that have been promised, but use no memory yet. */
   get promised(): { readonly instances: number; readonly mb: number } {
     const queued = this.#entries.filter(({ state }) => state !== "starting")
@@ -134,11 +140,15 @@ export class Warmer {
     this.#isScheduled = false
     const starting = new Set(this.#entries.filter(({ state }) => state === "starting").map((_) => _.manifest.version))
     const canStart = () => starting.size < maxStarts && now() >= this.#pausedUntil && !eviction.hasWaitingStarts
-    if (this.#entries.length > 0) local.executor.memory?.measure()
+    if (this.#entries.length === 0) return
+    const isScarce = 2 * this.promised.mb > (local.executor.memory?.measure().freeMb ?? Infinity)
+    const mayWait = (entry: Entry) =>
+      isScarce && entry.reason === "handover" && !this.#replacesNeighbor(entry) &&
+      entry.warm.priority < KeepWarm.protectedPriority && now() - entry.queuedAt < collectMs
     let blocked = this.#entries.filter(({ state }) => state === "blocked").length
     for (const entry of this.#entries.slice()) {
       if (!canStart() || blocked >= maxStarts) break
-      if (entry.state !== "queued" || starting.has(entry.manifest.version)) continue
+      if (entry.state !== "queued" || starting.has(entry.manifest.version) || mayWait(entry)) continue
       const verdict = this.#admit(entry)
       if (verdict === "start") {
         starting.add(entry.manifest.version)

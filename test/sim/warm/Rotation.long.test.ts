@@ -1,0 +1,92 @@
+/** Secret rotations on a node with many functions. */
+import { assert, describe, it } from "@effect/vitest"
+import * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
+import * as Fakes from "../../runtime/gateway/Fakes.ts"
+import { WarmCluster } from "./WarmCluster.ts"
+
+/** The node has room for 35 functions, and each takes four seconds to start. */
+const start = async (count: number) => {
+  const names = Array.from({ length: count }, (_, at) => `f${at}`)
+  const functions = names.map((name) => ({ ...Fakes.manifestOf(name), options: { secrets: { TOKEN: "TOKEN" } } }))
+  const apps = Object.fromEntries(names.map((name) => [name, { mb: 18, bootMs: 4000 }]))
+  const cluster = await WarmCluster.start(1, { functions, apps })
+  cluster.setSecret("old", 1)
+  for (const manifest of functions) await cluster.deploy(manifest, "n1")
+  const { control, executor } = cluster.node("n1")
+  return {
+    cluster,
+    names,
+    executor,
+    values: () => executor.started.filter(({ isClosed }) => !isClosed).map(({ env }) => env["TOKEN"]),
+    tokenOf: async (name: string) => (await cluster.call(name)).headers["x-token"],
+    outdated: async () => (await control.link.ask("measure", undefined))?.pools.filter((pool) => pool.outdated).length,
+    [Symbol.asyncDispose]: () => cluster[Symbol.asyncDispose]()
+  }
+}
+
+describe.runIf(process.platform === "linux")("A rotation", () => {
+  it.for([20, 35])("stops all %d old instances within two seconds, and then warms them up again", async (count) => {
+    await using node = await start(count)
+    const { cluster } = node
+    cluster.setSecret("new", 2)
+    await cluster.clock.advance(2000)
+    assert.notInclude(node.values(), "old")
+    assert.strictEqual(await node.tokenOf(node.names.at(-1) ?? ""), "new")
+    await cluster.clock.advance(40_000)
+    assert.deepStrictEqual(node.values(), Array(count).fill("new"))
+    assert.deepStrictEqual([cluster.failures, cluster.warnings, cluster.kernelKills], [[], [], 0])
+  })
+
+  it("keeps the functions that have outlived their idle timeout", async () => {
+    await using node = await start(28)
+    await node.cluster.clock.advance(400_000)
+    node.cluster.setSecret("new", 1)
+    await node.cluster.clock.advance(120_000)
+    assert.deepStrictEqual(node.values(), Array(28).fill("new"))
+  })
+})
+
+describe.runIf(process.platform === "linux")("A gradual rotation", () => {
+  it.for([20, 35])("replaces %d instances, busiest first, and no busy function waits", async (count) => {
+    await using node = await start(count)
+    const { cluster, names } = node
+    const busy = names.slice(-4)
+    const stopVisits = cluster.visit(busy, 1000)
+    await cluster.clock.advance(15_000)
+    cluster.setSecret("new", 1)
+    await cluster.clock.advance(1000)
+    assert.deepStrictEqual([await node.tokenOf(busy[0] ?? ""), await node.outdated()], ["old", count])
+    await cluster.clock.until(() => node.values().filter((value) => value === "new").length >= busy.length)
+    await cluster.clock.advance(10)
+    for (const name of busy) assert.strictEqual(await node.tokenOf(name), "new")
+    await cluster.clock.advance(180_000)
+    await stopVisits()
+    assert.deepStrictEqual([node.values(), await node.outdated()], [Array(count).fill("new"), 0])
+    assert.deepStrictEqual([cluster.failures, [...cluster.waited], cluster.warnings], [[], [], []])
+  })
+
+  it("keeps the old instance while its successor fails, and retries", async () => {
+    await using node = await start(1)
+    node.executor.failure = new Executor.StartError({ reason: "import-failed", message: "wrong password" })
+    node.cluster.setSecret("new", 1)
+    await node.cluster.clock.advance(60_000)
+    assert.strictEqual(await node.tokenOf("f0"), "old")
+    assert.include(node.cluster.warnings, "an instance still uses the previous value of a secret")
+    assert.isAtMost(node.cluster.starts, 6)
+    node.executor.failure = undefined
+    await node.cluster.clock.advance(60_000)
+    assert.deepStrictEqual(node.values(), ["new"])
+  })
+
+  it.for(["new", "newer"])("ends within two seconds if the secret is set to %s without the option", async (value) => {
+    await using node = await start(20)
+    node.cluster.setSecret("new", 1)
+    await node.cluster.clock.advance(5000)
+    assert.includeMembers(node.values(), ["old", "new"])
+    node.cluster.setSecret(value, 2)
+    await node.cluster.clock.advance(2000)
+    assert.isEmpty(node.values().filter((each) => each !== value))
+    await node.cluster.clock.advance(40_000)
+    assert.deepStrictEqual(node.values(), Array(20).fill(value))
+  })
+})
