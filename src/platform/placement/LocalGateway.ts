@@ -44,11 +44,11 @@ export class Connection {
   hasFunctions = false
   /** Outlives `link`, so that a node that is leaving can still move its functions. */
   #channel: GatewayLink | undefined
-  #isLeaving = false
+  #isClosed = false
 
   /** The node's current load, or null if the node is not accepting new instances. Callers must apply a timeout. */
   readonly load: Effect.Effect<Link.NodeLoad | null> = Effect.callback((resume) => {
-    if (this.link === undefined) return resume(Effect.succeed(null))
+    if (this.link === undefined || this.#isClosed) return resume(Effect.succeed(null))
     const call = this.link.channel.request("measure", undefined, {}, (load) => resume(Effect.succeed(load ?? null)))
     return Effect.sync(() => call.cancel())
   })
@@ -58,7 +58,7 @@ export class Connection {
     ReadonlyArray<Warm.Version> | undefined
   >((resume) => {
     if (this.#channel === undefined) return resume(Effect.undefined)
-    const call = this.#channel.request("warmSet", { isLeaving: this.#isLeaving }, {}, (_) => resume(Effect.succeed(_)))
+    const call = this.#channel.request("warmSet", { isLeaving: this.#isClosed }, {}, (_) => resume(Effect.succeed(_)))
     return Effect.sync(() => call.cancel())
   }).pipe(Effect.timeoutOrElse({ duration: warmSetMs, orElse: () => Effect.undefined }))
 
@@ -68,9 +68,8 @@ export class Connection {
   }
 
   /** Stops new instances from being placed on this node. */
-  leave(): void {
-    this.link = undefined
-    this.#isLeaving = true
+  close(): void {
+    this.#isClosed = true
   }
 
   /** The gateway limits how long a move takes. */

@@ -62,6 +62,8 @@ interface State extends Parts {
   readonly cold: Map<string, { readonly warm: Warm.Version; readonly at: number }>
   /** The versions that this node has handed over. */
   readonly handedOver: Set<string>
+  /** Whether the saved set lists any version. */
+  hasSaved: boolean
 }
 
 type Plan = (request: MovePlanner.Request) => ReadonlyArray<Warm.Move>
@@ -135,9 +137,16 @@ const list = Effect.fnUntraced(function*({ cold, gateway }: State) {
   return [...running, ...waiting]
 })
 
+const save = Effect.fnUntraced(function*(state: State, versions: ReadonlyArray<Warm.Version>) {
+  const isNeeded = state.hasSaved || versions.length > 0
+  state.hasSaved = true // The write may be interrupted.
+  if (isNeeded) yield* SavedWarmSet.save(state.store, versions)
+  state.hasSaved = versions.length > 0
+})
+
 const handOver = Effect.fnUntraced(function*(state: State, withinMs: number) {
-  const { gateway, handedOver, store } = state
-  gateway.leave()
+  const { gateway, handedOver } = state
+  gateway.close()
   const all = yield* list(state)
   if (all === undefined) return
   // The saved set must also have what an earlier call has moved away, in case the other nodes stop too.
@@ -153,7 +162,7 @@ const handOver = Effect.fnUntraced(function*(state: State, withinMs: number) {
   const moving = warm.length > 0 && hasPeers
     ? Effect.timeoutOption(carryOut(state, warm, { plan: MovePlanner.handOver, key: self, onEnd }), withinMs)
     : Effect.void
-  yield* Effect.all([SavedWarmSet.save(store, all), moving], { concurrency: 2 })
+  yield* Effect.all([save(state, all), moving], { concurrency: 2 })
   if (warm.length === 0 || !hasPeers) return
   yield* Effect.annotateLogs(Effect.logInfo("handed over warm functions"), { functions: warm.length, ready: moved })
 })
@@ -162,6 +171,7 @@ const restore = Effect.fnUntraced(function*(state: State) {
   const { cold, store } = state
   // A stop at this point must not overwrite the file with an empty set.
   const saved = yield* Effect.uninterruptible(Effect.tap(SavedWarmSet.load(store), (_) => remember(state, _)))
+  state.hasSaved = saved.length > 0
   yield* state.ready
   const { members, self } = yield* state.view
   // A node that replaces another on the same machine inherits that one's functions instead.
@@ -177,19 +187,17 @@ const restore = Effect.fnUntraced(function*(state: State) {
 
 /** Saves the warm set soon after it changes. A node without instances has no timer. */
 const keepSaved = Effect.fnUntraced(function*(state: State) {
-  const { gateway: { warmSetChanged }, store } = state
-  let isEmpty = true
+  const { warmSetChanged } = state.gateway
   let saved: string | undefined
   while (true) {
-    yield* isEmpty ? warmSetChanged.await : Effect.timeoutOption(warmSetChanged.await, refreshMs)
+    yield* state.hasSaved ? Effect.timeoutOption(warmSetChanged.await, refreshMs) : warmSetChanged.await
     yield* Effect.sleep(saveDelayMs)
     warmSetChanged.closeUnsafe()
     const all = yield* list(state)
     const summary = all?.map(({ history, isExpired, version }) => `${version} ${history.uses} ${isExpired}`).join()
     if (all === undefined || summary === saved) continue
-    yield* SavedWarmSet.save(store, all)
+    yield* save(state, all)
     saved = summary
-    isEmpty = all.length === 0
   }
 })
 
@@ -214,7 +222,7 @@ const relocateEvicted = Effect.fnUntraced(function*(state: State) {
 })
 
 export const make = Effect.fnUntraced(function*(parts: Parts): Effect.fn.Return<Mover["Service"], never, Scope.Scope> {
-  const state: State = { ...parts, cold: new Map(), handedOver: new Set() }
+  const state: State = { ...parts, cold: new Map(), handedOver: new Set(), hasSaved: false }
   const donating = yield* Semaphore.make(1)
   const donate: Mover["Service"]["donate"] = (request) => donating.withPermit(Rebalancing.donate(parts, request))
   const hasRestored = Latch.makeUnsafe()

@@ -231,7 +231,10 @@ export const layer: Layer.Layer<
       survey: parts.survey.all,
       spread: (starter, options) => spread(parts, starter, options),
       warnings: (manifest) => Minimums.warnings(parts, manifest),
-      handOver: Effect.andThen(mover.handOver, () => tasks.background?.stop ?? Effect.void)
+      handOver: Effect.suspend(() => {
+        gateway.link = undefined
+        return Effect.andThen(mover.handOver, () => tasks.background?.stop ?? Effect.void)
+      })
     })
   })
 ).pipe(

@@ -50,13 +50,13 @@ const write = (store: Store.Store["Service"], file: typeof File.Type): Effect.Ef
 export const save = (store: Store.Store["Service"], versions: ReadonlyArray<Warm.Version>): Effect.Effect<void> =>
   Effect.flatMap(Clock.currentTimeMillis, (savedAt) => write(store, { savedAt, attempts: 0, versions }))
 
-const skip = (cause: string): Effect.Effect<ReadonlyArray<Warm.Version>> =>
-  Effect.as(
-    Effect.annotateLogs(Effect.logWarning("cannot use the saved list of warm functions; they start when called"), {
-      cause
-    }),
-    []
-  )
+/** Replaces a file that cannot be used, so that the next start does not report it again. */
+const discard = Effect.fnUntraced(function*(store: Store.Store["Service"], cause: string) {
+  const message = Effect.logWarning("cannot use the saved list of warm functions; they start when called")
+  yield* Effect.annotateLogs(message, { cause })
+  yield* save(store, [])
+  return []
+})
 
 /** Reads the saved set, as it is after the time that has passed, and records that a restore has begun. */
 export const load = (store: Store.Store["Service"]): Effect.Effect<ReadonlyArray<Warm.Version>> =>
@@ -66,10 +66,12 @@ export const load = (store: Store.Store["Service"]): Effect.Effect<ReadonlyArray
     const file = Option.getOrUndefined(
       Option.flatMap(Store.unseal(sealed.value), (bytes) => decode(new TextDecoder().decode(bytes)))
     )
-    if (file === undefined) return yield* skip("the file is damaged")
+    if (file === undefined) return yield* discard(store, "the file is damaged")
     if (file.versions.length === 0) return []
-    if (file.attempts >= maxAttempts) return yield* skip(`the node crashed during its last ${maxAttempts} attempts`)
+    if (file.attempts >= maxAttempts) {
+      return yield* discard(store, `the node crashed during its last ${maxAttempts} attempts`)
+    }
     yield* write(store, { ...file, attempts: file.attempts + 1 })
     const elapsedMs = Math.max(0, (yield* Clock.currentTimeMillis) - file.savedAt)
     return file.versions.map((saved) => ({ ...saved, instances: 0, history: Warm.age(saved.history, elapsedMs) }))
-  }).pipe(Effect.catch(({ message }) => skip(message)))
+  }).pipe(Effect.catch(({ message }) => discard(store, message)))

@@ -190,7 +190,8 @@ export class Dispatcher implements CallLifecycle {
     if (counted !== undefined) metrics.functions.count(counted, ms, isError)
     if (canaries === undefined) return
     const { canaryCopies } = this.moves
-    if (call.dispatchState.wantsCanary && call.dispatchState.canaryAttempts === 0) canaryCopies.onMissed(call)
+    const { canaryAttempts, wantsCanary } = call.dispatchState
+    if (wantsCanary && canaryAttempts === 0 && call.startedAt > 0) canaryCopies.onMissed(call)
     const side = call.isOnCanary ? canaries.next : canaryCopies.isExcluded(call.pool) ? undefined : canaries.former
     if (side !== undefined) metrics.functions.count(side, ms, isError)
   }

@@ -23,6 +23,8 @@ import * as WarmSet from "./WarmSet.ts"
 /** The executor lets only a few of them use the CPU at a time. The others are waiting for I/O. */
 const maxStarts = 8
 const maxRequests = 8192
+/** Each refusal looks at every instance, so a long queue is refused over several turns of the event loop. */
+const refusalsPerTurn = 16
 const pollMs = 250
 /** How long to pause after a call has needed the room of a start. */
 const yieldMs = 1000
@@ -118,8 +120,7 @@ export class Warmer {
     this.#entries.splice(this.#entries.findLastIndex((each) => each.warm.priority >= warm.priority) + 1, 0, entry)
     this.#progressAt = now()
     // Requests arrive in batches, which must be complete before the most valuable one can be picked.
-    if (!this.#isScheduled) setImmediate(() => this.#next())
-    this.#isScheduled = true
+    this.#schedule()
     return promise
   }
 
@@ -135,6 +136,11 @@ export class Warmer {
     entry.settle(outcome)
   }
 
+  #schedule(): void {
+    if (!this.#isScheduled) setImmediate(() => this.#next())
+    this.#isScheduled = true
+  }
+
   #next(): void {
     const { dispatcher: { eviction, local }, now } = this.#options
     this.#isScheduled = false
@@ -146,6 +152,7 @@ export class Warmer {
       isScarce && entry.reason === "handover" && !this.#replacesNeighbor(entry) &&
       entry.warm.priority < KeepWarm.protectedPriority && now() - entry.queuedAt < collectMs
     let blocked = this.#entries.filter(({ state }) => state === "blocked").length
+    let refusals = 0
     for (const entry of this.#entries.slice()) {
       if (!canStart() || blocked >= maxStarts) break
       if (entry.state !== "queued" || starting.has(entry.manifest.version) || mayWait(entry)) continue
@@ -154,6 +161,7 @@ export class Warmer {
         starting.add(entry.manifest.version)
         void this.#start(entry)
       } else if (this.#conclude(entry, verdict)) blocked++
+      else if (++refusals === refusalsPerTurn) return this.#schedule()
     }
     if (this.#entries.some(({ state }) => state !== "starting")) this.#poll()
   }
