@@ -147,7 +147,8 @@ const sweeps: Stage = {
     asRoot(slow(node("lifecycle-mutants", "test/lifecycle/main.ts", "--mutant=all"))),
     // Every node stores every function, so one process cannot have both the most nodes and the most functions.
     slow(node("fleet-nodes", ...largeHeap, "test/sim/fleet/LargeMain.ts", "1000", "100")),
-    node("fleet-functions", ...largeHeap, "test/sim/fleet/LargeMain.ts", "100", "10000")
+    node("fleet-functions", ...largeHeap, "test/sim/fleet/LargeMain.ts", "100", "10000"),
+    node("warm-set", "test/sim/warm/ChangesMain.ts")
   ]
 }
 
