@@ -6,11 +6,22 @@ import * as Http from "node:http"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 import * as KernelFiles from "../../../src/library/os/KernelFiles.ts"
+import * as ProcessStat from "../../../src/library/os/ProcessStat.ts"
+import * as Privileges from "../../tools/Privileges.ts"
+import { waitUntil } from "../../tools/Waiting.ts"
 import * as ProcessTree from "../functions/ProcessTree.ts"
 import { sum } from "./Figures.ts"
 
-const { CGROUP: cgroup, CLI: cli = "", FLAGS: flags = "", MEMORY_MB: memoryMb } = process.env
+const { CGROUP: cgroup, FLAGS: extraFlags = "", MEMORY_MB: memoryMb } = process.env
+export const cli = process.env["CLI"] ?? ""
 export const scratch = process.env["SCRATCH"] ?? ""
+/** Marks a node's processes, including those that replace it in an upgrade. Functions do not inherit it. */
+const nodeVariable = "FLEET_NODE"
+
+/** The next port stays free for a replacement process. */
+export const gossipPortOf = (node: number): number => 7000 + 2 * node
+
+export const urlOf = (node: number): string => `http://127.0.0.1:${9000 + node}`
 
 export interface Reply {
   /** Zero if the response was not complete. */
@@ -19,6 +30,10 @@ export interface Reply {
   readonly body: string
   readonly ms: number
 }
+
+/** Describes a failed call without the details that differ between calls. */
+export const describe = ({ body, status }: Reply): string =>
+  `${status} ${body.replace(/"callId":"[^"]*",|\d+/g, "").slice(0, 170)}`
 
 const agent = new Http.Agent({ keepAlive: true, timeout: 4000 })
 
@@ -41,11 +56,20 @@ export const request = (
     }).on("error", failed).end(body)
   })
 
-/** Starts or restarts a node, and waits until it is ready. The others join `seed`. `entry` selects another release. */
+export interface StartOptions {
+  /** Selects another release. */
+  readonly entry?: string
+  /** The node that the others join. */
+  readonly seed?: number
+  readonly flags?: ReadonlyArray<string>
+  readonly isRoot?: boolean
+}
+
+/** Starts or restarts a node, and waits until it is ready. */
 export const start = async (
   node: number,
   isolation = "required",
-  { entry = cli, seed = 0 }: { readonly entry?: string; readonly seed?: number } = {}
+  { entry = cli, flags = [], isRoot = true, seed = 0 }: StartOptions = {}
 ): Promise<ChildProcess> => {
   const [keyFile, logFile, group] = [`${scratch}/key`, `${scratch}/n${node}.log`, `${cgroup}/n${node}`]
   if (!Fs.existsSync(keyFile)) Fs.writeFileSync(keyFile, randomBytes(32).toString("base64"), { mode: 0o600 })
@@ -54,14 +78,19 @@ export const start = async (
     Fs.writeFileSync(`${group}/memory.limit_in_bytes`, `${memoryMb}M`)
   }
   const args = [
-    `up --name n${node} --bind 127.0.0.1:${7000 + node} --http 127.0.0.1:${9000 + node}`.split(" "),
+    `up --name n${node} --bind 127.0.0.1:${gossipPortOf(node)} --http 127.0.0.1:${9000 + node}`.split(" "),
     ["--data-dir", `${scratch}/n${node}`, "--key-file", keyFile, "--isolation", isolation],
-    flags.match(/\S+/g) ?? [],
-    node === seed ? [] : ["--join", `127.0.0.1:${7000 + seed}`]
+    flags,
+    extraFlags.match(/\S+/g) ?? [],
+    node === seed ? [] : ["--join", `127.0.0.1:${gossipPortOf(seed)}`]
   ].flat()
   const script = `${cgroup === undefined ? "" : `echo $$ >"$0/cgroup.procs"; `}exec "$@"`
   const log = Fs.openSync(logFile, "a")
-  const child = spawn("sh", ["-ec", script, group, process.execPath, entry, ...args], { stdio: ["ignore", log, log] })
+  const command: Privileges.CommandLine = [process.execPath, entry, ...args]
+  const child = spawn("sh", ["-ec", script, group, ...isRoot ? command : Privileges.drop(command)], {
+    env: { ...process.env, [nodeVariable]: String(node) },
+    stdio: ["ignore", log, log]
+  })
   Fs.closeSync(log)
   const deadline = performance.now() + 90_000
   while ((await request(node, "/readyz")).status !== 200) {
@@ -70,10 +99,30 @@ export const start = async (
     }
     await sleep(100)
   }
+  if (!isRoot) Privileges.assertDropped(child.pid)
   return child
 }
 
-const admin = (node: number, path: string, body?: string): Promise<Reply> => {
+/** Finds a node's main process, which is not the one that `start` returned after an upgrade with `processes`. */
+export const pidsOf = (node: number): ReadonlyArray<number> => {
+  const marked = processes().filter((pid) =>
+    KernelFiles.read(`/proc/${pid}/environ`).split("\0").includes(`${nodeVariable}=${node}`)
+  )
+  return marked.filter((pid) => !marked.includes(ProcessStat.read(pid).parent))
+}
+
+export const isRunning = (pid: number): boolean => !["", "Z"].includes(ProcessStat.read(pid).state)
+
+/** Stops a node gracefully, and waits until it has exited. */
+export const stop = async (node: number): Promise<void> => {
+  const pids = pidsOf(node)
+  if (pids.length === 0) throw new Error(`n${node} is not running`)
+  for (const pid of pids) process.kill(pid)
+  await waitUntil(`n${node} exits`, () => !pids.some(isRunning))
+}
+
+/** The token stays in the node's first data directory, even after an upgrade has moved its data. */
+export const admin = (node: number, path: string, body?: string): Promise<Reply> => {
   const file = `${scratch}/n${node}/admin-token`
   const token = Fs.existsSync(file) ? { authorization: `Bearer ${Fs.readFileSync(file, "utf8").trim()}` } : {}
   return request(node, path, body, { "content-type": "application/json", ...token })
@@ -82,6 +131,12 @@ const admin = (node: number, path: string, body?: string): Promise<Reply> => {
 /** Deploys through the admin API, which saves a CLI start and a build for each function. */
 export const deploy = (node: number, service: string, code: string): Promise<Reply> =>
   admin(node, "/system/functions", JSON.stringify({ service, bundle: Buffer.from(code).toString("base64") }))
+
+/** Deploys through the first node, and throws if that fails. */
+export const mustDeploy = async (service: string, code: string): Promise<void> => {
+  const { body, status } = await deploy(0, service, code)
+  if (status !== 200) throw new Error(`the deploy of ${service} failed: ${status} ${body}`)
+}
 
 export const hello = (text: string | number): string => `export default () => new Response("${text}")`
 

@@ -1,7 +1,9 @@
 /** Runs `SCENARIO name=value...` in the namespaces of `run.sh`. Exits with code 1 if the scenario misses its goal. */
 import { execFileSync } from "node:child_process"
 import process from "node:process"
+import * as Changes from "./Changes.ts"
 import * as Growth from "./Growth.ts"
+import * as Hogs from "./Hogs.ts"
 import * as Policy from "./Policy.ts"
 import * as Starts from "./Starts.ts"
 import * as Trace from "./Trace.ts"
@@ -9,7 +11,7 @@ import * as Trace from "./Trace.ts"
 const [name, ...pairs] = process.argv.slice(2)
 
 const usage = (problem: string): never => {
-  console.error(`${problem}\nusage: npm run bench:fleet -- trace|policy|starts|growth [name=value...]`)
+  console.error(`${problem}\nusage: npm run bench:fleet -- trace|policy|starts|growth|changes|hogs [name=value...]`)
   return process.exit(2)
 }
 
@@ -18,6 +20,10 @@ const formats: Readonly<Record<string, RegExp>> = {
   timers: /^(aligned|random)$/,
   sizes: /^[1-9]\d*(,[1-9]\d*)*$/,
   nodes: /^[1-9]\d*$/,
+  steps: /^(?!.*upgrade.*upgrade)(restart|add|upgrade)(,(restart|add|upgrade))*$/,
+  driver: /^(in-place|processes)$/,
+  kind: /^(handler|app|command)$/,
+  root: /^[01]$/,
   file: /./
 }
 
@@ -33,7 +39,9 @@ const scenarios = new Map([
   ["trace", () => Trace.run(parse(Trace.defaults))],
   ["policy", async () => Policy.run(parse(Policy.defaults))],
   ["starts", () => Starts.run(parse(Starts.defaults))],
-  ["growth", () => Growth.run(parse(Growth.defaults))]
+  ["growth", () => Growth.run(parse(Growth.defaults))],
+  ["changes", () => Changes.run(parse(Changes.defaults))],
+  ["hogs", () => Hogs.run(parse(Hogs.defaults))]
 ])
 const run = scenarios.get(name ?? "") ?? usage("unknown scenario")
 if (process.env["SCRATCH"] === undefined) usage("the scenarios need their own namespaces")

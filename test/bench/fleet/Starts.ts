@@ -77,17 +77,11 @@ export const run = async ({ file, functions, idle, isolation, settle }: typeof d
     const text = `${cpu.toFixed(0)} ms of CPU (${exact.toFixed(0)} without rounding) and ${mb.toFixed(1)} MB each`
     return { cpu, exact, results, text }
   }
-  const node = await Fleet.start(0, isolation)
+  await Fleet.start(0, isolation)
   for (const name of [...names, ...singles]) {
-    const { body, status } = await Fleet.deploy(
-      0,
-      name,
-      code === undefined ? Fleet.hello(name) : `/* ${name} */${code}`
-    )
-    if (status !== 200) throw new Error(`the deploy failed: ${status} ${body}`)
+    await Fleet.mustDeploy(name, code === undefined ? Fleet.hello(name) : `/* ${name} */${code}`)
   }
-  node.kill()
-  await once(node, "exit")
+  await Fleet.stop(0)
   await Fleet.start(0, isolation)
   await sleep(3000)
   const emptyRate = await measureRate(idle)

@@ -43,9 +43,6 @@ const waitOf = (results: ReadonlyArray<Result>): number =>
 const spread = (values: ReadonlyArray<number>): string =>
   [0.5, 0.9, 0.99, 1].map((q) => quantile(values, q).toFixed(0)).join(" / ")
 
-const describe = ({ body, status }: Result): string =>
-  `${status} ${body.replace(/"callId":"[^"]*",|\d+/g, "").slice(0, 170)}`
-
 const isBusy = ({ calls }: Workload.Target): boolean => calls.every((count) => count >= 10)
 
 const report = (results: ReadonlyArray<Result>, fits: boolean, busyStarts: number): boolean => {
@@ -66,7 +63,7 @@ const report = (results: ReadonlyArray<Result>, fits: boolean, busyStarts: numbe
     }`,
     `functions that are called at least ten times in every minute, whose calls' delay is ${spread(delays(busy))}`
   )
-  if (failed.length > 0) console.log(tally(failed.map(describe)))
+  if (failed.length > 0) console.log(tally(failed.map(Fleet.describe)))
   console.log(
     `${failed.length} of ${results.length} calls failed; ${cold.length} cold;`,
     `the 90th percentile function waits ${quantile(waits, 0.9).toFixed(0)} ms`

@@ -1,10 +1,17 @@
 #!/bin/bash
 # Runs one scenario. See README.md.
+if [[ "${1:-}" == changes || "${1:-}" == hogs ]]; then export MEMORY_MB=${MEMORY_MB-850}; fi
 . "$(dirname "$0")/../../conditions/namespaces.sh"
 
 # A handler's packages must be installed before the network is cut off.
 if [[ "$*" == starts*file=* ]]; then
   "$node" -e 'import(process.argv[1]).then(({ modules }) => modules())' "$rig/../packages/Corpus.ts" || exit 2
+fi
+
+# The next release is made from the checkout's package, even if CLI names another.
+if [[ "${1:-}" == changes ]]; then
+  SHOAL_TEST_INSTALLATION=$("$node" -e 'import(process.argv[1]).then(({ get }) => console.log(get().prefix))' "$rig/../tools/Installed.ts") || exit 2
+  export SHOAL_TEST_INSTALLATION
 fi
 
 LIMIT_S=${LIMIT_S:-1500} run_scenario "$(dirname "$0")/FleetMain.ts" "$@"
