@@ -152,6 +152,38 @@ while (!existsSync(${JSON.stringify(gate)})) await new Promise((done) => setTime
     await serves("slow", third)
   })
 
+  it("rotate gradually, and keep the old instance for as long as its successor cannot start", async () => {
+    const refusing = Path.join(cluster.folder, "refusing")
+    const bundle = btoa(`${handler}
+if (existsSync(${JSON.stringify(refusing)})) throw new Error("the new key is not active yet")`)
+    await admin("PUT", "/system/secrets/GRADUAL", { value: first })
+    await admin("POST", "/system/functions", { service: "calm", bundle, options: { secrets: { TOKEN: "GRADUAL" } } })
+    await serves("calm", first)
+    const callAll = () => Promise.all(cluster.alive.map(async (node) => (await node.call("/function/calm")).body))
+    const everywhere = (value: string) => cluster.alive.map(() => hash("sha256", value))
+
+    write("refusing", "")
+    const rotating = shoal(["secret", "set", "GRADUAL", "--gradual"], { input: second, at: "n2" })
+    await logged("the new key is not active yet")
+    // This outlasts the two seconds of a default rotation.
+    for (const end = performance.now() + 2500; performance.now() < end;) {
+      assert.deepStrictEqual(await callAll(), everywhere(first))
+    }
+    assert.match(await shoal(["secret", "list"]), /GRADUAL +rotating.*calm \(on n\d/s)
+    Fs.rmSync(refusing)
+    assert.include(await rotating, "revoke the old credential")
+    assert.deepStrictEqual(await callAll(), everywhere(second))
+
+    write("refusing", "")
+    await admin("PUT", "/system/secrets/GRADUAL", { value: third, gradual: true })
+    assert.include(await admin("GET", "/system/secrets/GRADUAL/rotation"), `"isFinished":false`)
+    await admin("PUT", "/system/secrets/GRADUAL", { value: third })
+    await waitUntil("the old instance stops", async () => !(await callAll()).includes(hash("sha256", second)))
+    Fs.rmSync(refusing)
+    await serves("calm", third)
+    assert.notInclude(await shoal(["secret", "list"]), "rotating")
+  })
+
   it("are masked in errors", async () => {
     await admin("GET", "/function/hook?throw", undefined, 500)
     await logged("rejected [secret]")
