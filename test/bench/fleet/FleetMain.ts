@@ -5,22 +5,27 @@ import * as Changes from "./Changes.ts"
 import * as Growth from "./Growth.ts"
 import * as Hogs from "./Hogs.ts"
 import * as Policy from "./Policy.ts"
+import * as Realistic from "./realistic/Realistic.ts"
 import * as Starts from "./Starts.ts"
 import * as Trace from "./Trace.ts"
 
 const [name, ...pairs] = process.argv.slice(2)
 
 const usage = (problem: string): never => {
-  console.error(`${problem}\nusage: npm run bench:fleet -- trace|policy|starts|growth|changes|hogs [name=value...]`)
+  console.error(
+    `${problem}\nusage: npm run bench:fleet -- trace|policy|starts|growth|changes|realistic|hogs [name=value...]`
+  )
   return process.exit(2)
 }
+
+const step = name === "realistic" ? "(gradual|rotate|restart|add|upgrade)" : "(restart|add|upgrade)"
 
 const formats: Readonly<Record<string, RegExp>> = {
   isolation: /^(required|off)$/,
   timers: /^(aligned|random)$/,
   sizes: /^[1-9]\d*(,[1-9]\d*)*$/,
   nodes: /^[1-9]\d*$/,
-  steps: /^(?!.*upgrade.*upgrade)(restart|add|upgrade)(,(restart|add|upgrade))*$/,
+  steps: new RegExp(`^(?!.*upgrade.*upgrade)${step}(,${step})*$`),
   driver: /^(in-place|processes)$/,
   kind: /^(handler|app|command)$/,
   root: /^[01]$/,
@@ -41,6 +46,7 @@ const scenarios = new Map([
   ["starts", () => Starts.run(parse(Starts.defaults))],
   ["growth", () => Growth.run(parse(Growth.defaults))],
   ["changes", () => Changes.run(parse(Changes.defaults))],
+  ["realistic", () => Realistic.run(parse(Realistic.defaults))],
   ["hogs", () => Hogs.run(parse(Hogs.defaults))]
 ])
 const run = scenarios.get(name ?? "") ?? usage("unknown scenario")

@@ -1,15 +1,15 @@
 #!/bin/bash
 # Runs one scenario. See README.md.
-if [[ "${1:-}" == changes || "${1:-}" == hogs ]]; then export MEMORY_MB=${MEMORY_MB-850}; fi
+if [[ "${1:-}" =~ ^(changes|realistic|hogs)$ ]]; then export MEMORY_MB=${MEMORY_MB-850}; fi
 . "$(dirname "$0")/../../conditions/namespaces.sh"
 
 # A handler's packages must be installed before the network is cut off.
-if [[ "$*" == starts*file=* ]]; then
+if [[ "$*" == starts*file=* || "${1:-}" == realistic ]]; then
   "$node" -e 'import(process.argv[1]).then(({ modules }) => modules())' "$rig/../packages/Corpus.ts" || exit 2
 fi
 
 # The next release is made from the checkout's package, even if CLI names another.
-if [[ "${1:-}" == changes ]]; then
+if [[ "${1:-}" == changes || "${1:-}" == realistic ]]; then
   SHOAL_TEST_INSTALLATION=$("$node" -e 'import(process.argv[1]).then(({ get }) => console.log(get().prefix))' "$rig/../tools/Installed.ts") || exit 2
   export SHOAL_TEST_INSTALLATION
 fi

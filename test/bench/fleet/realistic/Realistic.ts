@@ -1,0 +1,112 @@
+/** Takes functions with real dependencies through secret rotations and planned changes to the cluster, under traffic. */
+import { setTimeout as sleep } from "node:timers/promises"
+import { Cluster } from "../Cluster.ts"
+import { sum, tally } from "../Figures.ts"
+import * as Fleet from "../Fleet.ts"
+import { Backends } from "./Backends.ts"
+import * as Evictions from "./Evictions.ts"
+import * as Project from "./Project.ts"
+import { type Call, checkOrders, Traffic } from "./Traffic.ts"
+
+/** The traffic runs for `warmup` seconds before the first step, and for `settle` seconds after each. */
+export const defaults = {
+  steps: "gradual,rotate,restart,add,upgrade",
+  nodes: 3,
+  functions: 50,
+  warmup: 60,
+  settle: 30,
+  driver: "in-place",
+  isolation: "required",
+  root: 0
+}
+
+/** After a default rotation, old instances may take calls for this long. */
+const rotationMs = 2000
+
+interface Parts {
+  readonly backends: Backends
+  readonly cluster: Cluster
+  readonly traffic: Traffic
+}
+
+const setKey = ({ backends, traffic }: Parts, flags: ReadonlyArray<string> = []): Promise<void> => {
+  const key = backends.issueKey()
+  traffic.acceptKey(key)
+  return Project.shoal(["secret", "set", Project.secret, ...flags], key)
+}
+
+const perform = async (parts: Parts, step: string): Promise<void> => {
+  const { cluster, traffic } = parts
+  if (step === "gradual") await setKey(parts, ["--gradual"])
+  if (step === "rotate") await setKey(parts).then(() => sleep(rotationMs))
+  if (step === "restart") await cluster.restart()
+  if (step === "add") await cluster.add()
+  if (step === "upgrade") await cluster.upgrade()
+  traffic.revokeOldKeys()
+}
+
+const countWarm = async (): Promise<number> => {
+  const { body, status } = await Fleet.admin(0, "/system/functions")
+  if (status !== 200) throw new Error(`cannot list the functions: ${status} ${body.slice(0, 200)}`)
+  const listed: ReadonlyArray<{ readonly warm: ReadonlyArray<string> }> = JSON.parse(body)
+  return listed.filter(({ warm }) => warm.length > 0).length
+}
+
+/** Runs a step and reports it. Returns its calls. */
+const measure = async (parts: Parts, step: string, settleMs: number): Promise<ReadonlyArray<Call>> => {
+  const { backends, cluster, traffic } = parts
+  const countKills = (): number => sum(cluster.nodes.map(Fleet.kernelKills))
+  const killsBefore = countKills()
+  const began = performance.now()
+  let title = step
+  const evictions = await Evictions.during(cluster, async () => {
+    await perform(parts, step)
+    if (step !== "warmup") title += ` (${((performance.now() - began) / 1000).toFixed(0)} s)`
+    await sleep(settleMs)
+  })
+  const warm = await countWarm()
+  const instances = await cluster.countInstances()
+  // Rarely called functions would otherwise wait for their start in a later step.
+  await traffic.callAll()
+  const calls = checkOrders(await traffic.take(), await backends.orders())
+  const failures = calls.flatMap(({ name, problem }) => problem === undefined ? [] : [`${name}: ${problem}`])
+  const waited = new Set(calls.filter(({ hasWaited }) => hasWaited).map(({ name }) => name))
+  console.log(
+    `${title}: ${failures.length} of ${calls.length} calls failed; ${waited.size} functions waited for a start;`,
+    `${warm} warm; instances ${instances.join(" ")}; evictions ${evictions}; kernel kills ${countKills() - killsBefore}`
+  )
+  if (failures.length > 0) console.log(`  failed: ${tally(failures)}`)
+  if (waited.size > 0) console.log(`  waited: ${[...waited].join(" ")}`)
+  return calls
+}
+
+export const run = async (options: typeof defaults): Promise<boolean> => {
+  const steps = options.steps.split(",")
+  const members = Project.plan(options.functions)
+  const backends = new Backends()
+  try {
+    await backends.start()
+    Project.create()
+    const cluster = await Cluster.start(options)
+    const parts = { backends, cluster, traffic: new Traffic(cluster, members) }
+    await setKey(parts)
+    await Project.shoal(["secret", "set", "DATABASE_URL"], backends.databaseUrl)
+    await Fleet.inTurn(members, (member) => Project.deploy(member, backends.env))
+    console.log(`deployed ${tally(members.map(({ kind }) => kind))}`)
+    parts.traffic.start()
+    const warmup = await measure(parts, "warmup", 1000 * options.warmup)
+    // Spreading is gradual, so a new node gets twice as long.
+    const measured = await Fleet.inTurn(
+      steps,
+      (step) => measure(parts, step, (step === "add" ? 2000 : 1000) * options.settle)
+    )
+    // A POST may run again after its step was reported.
+    const calls = checkOrders([...warmup, ...measured.flat()], await backends.orders())
+    const failed = calls.filter(({ problem }) => problem !== undefined).length
+    const posts = calls.filter(({ order }) => order !== undefined).length
+    console.log(`of ${members.length} functions, ${failed} of ${calls.length} calls failed (${posts} were POSTs)`)
+    return failed === 0
+  } finally {
+    await backends.stop()
+  }
+}
