@@ -137,10 +137,10 @@ const list = Effect.fnUntraced(function*({ cold, gateway }: State) {
   return [...running, ...waiting]
 })
 
-const save = Effect.fnUntraced(function*(state: State, versions: ReadonlyArray<Warm.Version>) {
+const save = Effect.fnUntraced(function*(state: State, versions: ReadonlyArray<Warm.Version>, lagMs = 0) {
   const isNeeded = state.hasSaved || versions.length > 0
   state.hasSaved = true // The write may be interrupted.
-  if (isNeeded) yield* SavedWarmSet.save(state.store, versions)
+  if (isNeeded) yield* SavedWarmSet.save(state.store, versions, lagMs)
   state.hasSaved = versions.length > 0
 })
 
@@ -196,7 +196,7 @@ const keepSaved = Effect.fnUntraced(function*(state: State) {
     const all = yield* list(state)
     const summary = all?.map(({ history, isExpired, version }) => `${version} ${history.uses} ${isExpired}`).join()
     if (all === undefined || summary === saved) continue
-    yield* save(state, all)
+    yield* save(state, all, refreshMs + saveDelayMs)
     saved = summary
   }
 })

@@ -16,6 +16,8 @@ const Amount = Schema.Finite.check(Schema.isGreaterThanOrEqualTo(0))
 
 const File = Schema.fromJsonString(Schema.Struct({
   savedAt: Schema.Finite,
+  /** How long the node may have kept serving after it saved the set. */
+  lagMs: Amount,
   /** How many restores have begun since the set was saved. */
   attempts: Schema.Int,
   versions: Schema.Array(Schema.Struct({
@@ -47,8 +49,12 @@ const write = (store: Store.Store["Service"], file: typeof File.Type): Effect.Ef
     )
   )
 
-export const save = (store: Store.Store["Service"], versions: ReadonlyArray<Warm.Version>): Effect.Effect<void> =>
-  Effect.flatMap(Clock.currentTimeMillis, (savedAt) => write(store, { savedAt, attempts: 0, versions }))
+export const save = (
+  store: Store.Store["Service"],
+  versions: ReadonlyArray<Warm.Version>,
+  lagMs = 0
+): Effect.Effect<void> =>
+  Effect.flatMap(Clock.currentTimeMillis, (savedAt) => write(store, { savedAt, lagMs, attempts: 0, versions }))
 
 /** Replaces a file that cannot be used, so that the next start does not report it again. */
 const discard = Effect.fnUntraced(function*(store: Store.Store["Service"], cause: string) {
@@ -73,5 +79,9 @@ export const load = (store: Store.Store["Service"]): Effect.Effect<ReadonlyArray
     }
     yield* write(store, { ...file, attempts: file.attempts + 1 })
     const elapsedMs = Math.max(0, (yield* Clock.currentTimeMillis) - file.savedAt)
-    return file.versions.map((saved) => ({ ...saved, instances: 0, history: Warm.age(saved.history, elapsedMs) }))
+    return file.versions.map((saved) => {
+      // A busy function was probably called right up to a crash.
+      const idleMs = saved.priority >= Warm.busyPriority ? Math.max(0, elapsedMs - file.lagMs) : elapsedMs
+      return { ...saved, instances: 0, history: Warm.age(saved.history, idleMs) }
+    })
   }).pipe(Effect.catch(({ message }) => discard(store, message)))

@@ -6,6 +6,7 @@
  *
  * Invariants: F3 (no accepted call is lost). */
 import * as Clock from "../../library/os/Clock.ts"
+import * as Lifecycle from "../../platform/functions/Lifecycle.ts"
 import type { Dispatcher } from "./dispatch/Dispatcher.ts"
 import type { PeerListener } from "./forward/PeerListener.ts"
 import type { PeerPool } from "./forward/PeerPool.ts"
@@ -21,8 +22,9 @@ const idleMs = 1000
 /** Grace period for idle connections after another process has taken over the socket. It is longer than the advertised
  * keep-alive timeout, so clients stop reusing a connection before it is closed. */
 const handoverIdleMs = 2 * advertisedKeepAliveMs
-/** How long to wait for pinned instances to exit, so that their next node can start them. */
-const vacateMs = 5000
+/** How long to wait for pinned instances to exit, so that their next node can start them. The node would wait for their
+ * exit anyway. */
+const vacateMs = Lifecycle.maxGraceMs + 5000
 /** How long clients have to read their responses after the last call ends. */
 export const responsesMs = 30_000
 const pollMs = 20

@@ -144,6 +144,17 @@ describe.runIf(process.platform === "linux")("A node that returns", () => {
     assert.sameMembers([...cluster.runningOn("n1")], names)
   })
 
+  it("warms up a busy function whose idle timeout is shorter than the interval between saves", async () => {
+    await using cluster = await start([[Fakes.manifestOf("short", { idleMs: 15_000 })]])
+    const stopVisits = cluster.visit(["short"], 300)
+    await cluster.clock.advance(55_000)
+    await stopVisits()
+    await cluster.crash("n1")
+    await cluster.join("n1")
+    await cluster.clock.advance(3000)
+    assert.deepStrictEqual(cluster.runningOn("n1"), ["short"])
+  })
+
   it("starts only what is still cold, current, and within its idle timeout", async () => {
     const short = Fakes.manifestOf("short", { idleMs: minute })
     await using cluster = await start([[], ["cold", "called", "removed", short]])

@@ -37,6 +37,18 @@ describe.runIf(process.platform === "linux")("A rotation", () => {
     assert.deepStrictEqual([cluster.failures, cluster.warnings, cluster.kernelKills], [[], [], 0])
   })
 
+  it("warms up the functions that a wrong value has stopped, once it is corrected", async () => {
+    await using node = await start(6)
+    node.executor.failure = new Executor.StartError({ reason: "import-failed", message: "wrong password" })
+    node.cluster.setSecret("typo", 2)
+    await node.cluster.clock.advance(30_000)
+    assert.isEmpty(node.values())
+    node.executor.failure = undefined
+    node.cluster.setSecret("new", 3)
+    await node.cluster.clock.advance(5000)
+    assert.deepStrictEqual(node.values(), Array(6).fill("new"))
+  })
+
   it("keeps the functions that have outlived their idle timeout", async () => {
     await using node = await start(28)
     await node.cluster.clock.advance(400_000)

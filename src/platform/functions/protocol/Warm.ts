@@ -21,6 +21,9 @@ export const age = (history: History, ms: number): History => ({
   sinceUseMs: history.sinceUseMs + ms
 })
 
+/** The lowest priority of a function that is called every few seconds. */
+export const busyPriority = 2
+
 /** A version that is warm on a node, or was until recently. */
 export interface Version {
   readonly name: string

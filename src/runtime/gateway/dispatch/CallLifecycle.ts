@@ -12,7 +12,7 @@ export interface CallLifecycle {
   readonly pools: ReadonlyMap<string, Pool>
   readonly directory: FunctionIndex
   readonly draining: boolean
-  readonly moves: { rotate(pool: Pool, change: SecretChange): void }
+  readonly moves: { readonly rotations: { run(pool: Pool, change: SecretChange): Promise<void> } }
   pool(manifest: Pool["manifest"]): Pool
   /** Feeds an event to the call's state machine and carries out the resulting action. */
   step(call: Call, event: DispatchState.Event): void

@@ -307,6 +307,7 @@ export abstract class InstanceSet {
       const error = InstanceStart.asStartError(cause)
       const isCanceled = error.reason === "stopped" && hooks?.signal?.aborted === true
       this.#starts.delete(options)
+      if (isCanceled && background === undefined) this.#logFailure("info", error)
       if (isCanceled || (background !== undefined && InstanceStart.isCapacity(error))) this.#onGivenUp()
       else this.#onStartFailed(error)
       return error
@@ -371,13 +372,18 @@ export abstract class InstanceSet {
   }
 
   /** Logs a failed start and backs off exponentially. */
-  #backOff({ message, reason }: Executor.StartError): void {
-    const { name, version } = this.manifest
+  #backOff(error: Executor.StartError): void {
+    const { reason } = error
     // A deploy reports the failure to its client, and an interrupted start is not a fault.
     const level = this.isBeingChecked || InstanceStart.isInterrupted(reason) ? "info" : "error"
     this.#failures++
     this.#noteCrash(reason)
     this.failedUntil = this.#owner.now() + Math.min(maxBackoffMs, minBackoffMs * 2 ** (this.#failures - 1))
+    this.#logFailure(level, error)
+  }
+
+  #logFailure(level: "info" | "error", { message, reason }: Executor.StartError): void {
+    const { name, version } = this.manifest
     this.#owner.log(level, "could not start an instance", { function: name, version, reason, cause: message })
   }
 }

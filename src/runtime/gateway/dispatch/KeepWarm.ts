@@ -3,6 +3,7 @@
  * An instance's value is the start time that it saves, per MiB and per unit of time until its expected next call. The
  * least valuable one is evicted first. A function's history outlives its instances, so a busy function that was evicted
  * or redeployed does not have to prove itself again. */
+import { busyPriority } from "../../../platform/functions/protocol/Warm.ts"
 
 /** Calls this close together count as one use, because a single start would serve them all. */
 const burstMs = 1000
@@ -82,13 +83,11 @@ export interface Candidate {
 export const isProtected = ({ isExpired, isLast, usage }: Candidate, now: number): boolean =>
   isLast && !isExpired && isBusy(usage, now)
 
-export const protectedPriority = 2
-
-/** Ranks an instance: expired ones below 1, protected ones from `protectedPriority`, and otherwise by value. */
+/** Ranks an instance: expired ones below 1, protected ones from `busyPriority`, and otherwise by value. */
 export const priorityOf = (candidate: Candidate, now: number): number => {
   const { isExpired, sizeMb, usage } = candidate
   const value = (overheadMs + usage.startMs) / Math.max(1, sizeMb) / expectedMs(usage, now)
-  return (isExpired ? 0 : isProtected(candidate, now) ? protectedPriority : 1) + value / (1 + value)
+  return (isExpired ? 0 : isProtected(candidate, now) ? busyPriority : 1) + value / (1 + value)
 }
 
 /** Sorts instances in the order of eviction. */

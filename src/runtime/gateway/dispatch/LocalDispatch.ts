@@ -65,7 +65,9 @@ export class LocalDispatch implements Owner<Call> {
       ...options,
       clock: options,
       onChange: (change, isUser) => {
-        for (const pool of lifecycle.pools.values()) if (isUser(pool.manifest)) lifecycle.moves.rotate(pool, change)
+        for (const pool of lifecycle.pools.values()) {
+          if (isUser(pool.manifest)) void lifecycle.moves.rotations.run(pool, change)
+        }
       }
     })
     this.routes = options.values.view("domain")

@@ -14,9 +14,8 @@ import * as RouteCache from "../dispatch/RouteCache.ts"
 import type { Slot } from "../dispatch/Slot.ts"
 import * as Hop from "../forward/Hop.ts"
 import type { PeerPool } from "../forward/PeerPool.ts"
-import type { Change as SecretChange } from "../secrets/SecretInjector.ts"
 import { CanaryCopies } from "./CanaryCopies.ts"
-import * as Rotation from "./Rotation.ts"
+import { Rotations } from "./Rotations.ts"
 import { type Options as WarmerOptions, type Request, Warmer } from "./Warmer.ts"
 import * as WarmSet from "./WarmSet.ts"
 
@@ -44,6 +43,7 @@ export interface Options extends WarmerOptions {
 export class Moves {
   readonly warmer: Warmer
   readonly canaryCopies: CanaryCopies
+  readonly rotations: Rotations
   readonly #options: Options
   /** The moves whose old instances may stop, by version. */
   readonly #departures = new Map<string, Warm.Move>()
@@ -57,6 +57,7 @@ export class Moves {
   constructor(options: Options) {
     this.#options = options
     this.warmer = new Warmer(options)
+    this.rotations = new Rotations(options, this.warmer)
     this.canaryCopies = new CanaryCopies(options, (to, request) => this.send(to, request))
   }
 
@@ -128,11 +129,6 @@ export class Moves {
     return outcome
   }
 
-  /** Replaces a pool's instances, because a secret has changed. */
-  rotate(pool: Pool, change: SecretChange): void {
-    void Rotation.run(this.#options, this.warmer, pool, change)
-  }
-
   /** Asks a node to start a version, and resolves once it has. */
   send(to: string, request: Request): Promise<Warm.Outcome> {
     const { now, peers, routes, self, setTimer } = this.#options
@@ -171,10 +167,14 @@ export class Moves {
 
   /** Stops a pinned instance whose function now belongs on the node `to`, and then starts it there. */
   vacate(pool: Pool, slot: Slot, to: string): void {
-    const { metrics, now } = this.#options
+    const { dispatcher, metrics, now } = this.#options
     const history = WarmSet.historyOf(pool, now())
     const vacating = pool.stopIfIdle(slot, "replaced by another instance").then(async (hasStopped) => {
       if (!hasStopped || pool.slots.length > 0) return
+      dispatcher.local.log("info", "moving a function to the node that it is pinned to", {
+        function: pool.manifest.name,
+        node: to
+      })
       const sent = this.send(to, { manifest: pool.manifest, instances: 1, reason: "handover", history })
       void sent.then((outcome) => metrics.move("handover", outcome))
       await Promise.race([sent, Clock.sleep(this.#options, deliveryMs)])

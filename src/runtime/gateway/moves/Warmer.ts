@@ -150,7 +150,7 @@ export class Warmer {
     const isScarce = 2 * this.promised.mb > (local.executor.memory?.measure().freeMb ?? Infinity)
     const mayWait = (entry: Entry) =>
       isScarce && entry.reason === "handover" && !this.#replacesNeighbor(entry) &&
-      entry.warm.priority < KeepWarm.protectedPriority && now() - entry.queuedAt < collectMs
+      entry.warm.priority < Warm.busyPriority && now() - entry.queuedAt < collectMs
     let blocked = this.#entries.filter(({ state }) => state === "blocked").length
     let refusals = 0
     for (const entry of this.#entries.slice()) {

@@ -40,7 +40,7 @@ describe("A canceled start", () => {
     const answers = await Promise.all([post(nodes.first), post(nodes.first)])
     assert.deepStrictEqual(answers.map(({ status }) => status), [200, 200])
     assert.isAtMost(nodes.clock.now() - began, 1400)
-    assert.deepStrictEqual([control.count("crashed"), nodes.first.log], [0, []])
+    assert.deepStrictEqual([control.count("crashed"), nodes.first.log.map(({ level }) => level)], [0, ["info"]])
   })
 })
 
