@@ -180,7 +180,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     ],
     ["an off-site backup failed", "Fix the logged cause, and run `shoal offsite run`. No good backup was deleted."],
     [
-      "an instance still uses the previous value of a secret",
+      "a function has not started with the new value of a secret",
       "A [gradual rotation](../functions/secrets.md#gradual-rotation) is stuck. Read `shoal logs NAME` or add memory. To "
       + "end it at once, set the secret again without `--gradual`."
     ],

@@ -25,21 +25,25 @@ const abridge = (items: ReadonlyArray<string>): string =>
 
 /** Summarizes the remaining work of an unfinished rotation. */
 const summarize = ({ outdated, unconfirmed }: Rotation): string => {
-  const count = outdated.reduce((sum, { instances }) => sum + instances, 0)
+  const count = outdated.reduce((sum, { instances }) => sum + Math.max(1, instances), 0)
   return [
     ...count > 0 ? [`${count} ${count === 1 ? "instance" : "instances"} left`] : [],
     ...unconfirmed.length > 0 ? [`waiting for ${abridge(unconfirmed)}`] : []
   ].join(", ") || "other functions' instances left"
 }
 
-/** Names the functions and nodes that may still use the old value. */
+/** Names the functions and nodes that have not switched to the new value. */
 export const describe = ({ outdated, unconfirmed }: Rotation): string => {
-  const users = Array.from(
-    Map.groupBy(outdated, (pool) => pool.function),
-    ([name, pools]) => `${name} (on ${abridge([...new Set(pools.map(({ node }) => node))])})`
-  )
+  const list = (pools: Rotation["outdated"]): ReadonlyArray<string> =>
+    Array.from(
+      Map.groupBy(pools, (pool) => pool.function),
+      ([name, own]) => `${name} (on ${abridge([...new Set(own.map(({ node }) => node))])})`
+    )
+  const users = list(outdated.filter(({ instances }) => instances > 0))
+  const unstarted = list(outdated.filter(({ instances }) => instances === 0))
   return [
     ...users.length > 0 ? [`the old value is still used by ${abridge(users)}`] : [],
+    ...unstarted.length > 0 ? [`${abridge(unstarted)} stopped, and did not start with the new value`] : [],
     ...unconfirmed.length > 0 ? [`${abridge(unconfirmed)} did not respond and may still use the old value`] : []
   ].join("; ") || "the old value is still used by a function that this token cannot access"
 }
@@ -55,7 +59,7 @@ const patienceMs = (rotation: Rotation | undefined): number =>
  * whose count goes up and down, or that answers only at times, therefore cannot keep the command waiting forever. */
 const recordProgress = (fewest: Map<string, number>, { outdated, unconfirmed }: Rotation): boolean => {
   const counts = new Map(Array.from(fewest.keys(), (node) => [node, 0]))
-  for (const { instances, node } of outdated) counts.set(node, (counts.get(node) ?? 0) + instances)
+  for (const { instances, node } of outdated) counts.set(node, (counts.get(node) ?? 0) + Math.max(1, instances))
   const improved = [...counts].filter(([node, count]) =>
     !unconfirmed.includes(node) && count < (fewest.get(node) ?? Infinity)
   )

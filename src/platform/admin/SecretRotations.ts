@@ -1,6 +1,7 @@
 /** Reports the progress of secret rotations, so that an operator knows when to revoke the old credential.
  *
- * A rotation is finished only if every node has received the current value and reports no outdated instance. A failed
+ * A rotation is finished only if every node has received the current value and has replaced each instance with one that
+ * started with it. A failed
  * node counts until it is forgotten, because it may still be serving behind a partition. */
 import * as Arr from "effect/Array"
 import * as Effect from "effect/Effect"
@@ -37,9 +38,12 @@ interface OutdatedPool {
 const findOutdated = Effect.fnUntraced(function*(nodes: ReadonlyArray<Placement.Node>) {
   const catalog = yield* Catalog
   const found: Array<OutdatedPool> = []
-  for (const { id, pools } of nodes) {
-    for (const { name, outdated = 0, version } of pools) {
-      if (outdated === 0) continue
+  for (const { id, pools, unstarted = [] } of nodes) {
+    const unfinished = [
+      ...pools.filter((pool) => (pool.outdated ?? 0) > 0),
+      ...unstarted.map((_) => ({ ..._, outdated: 0 }))
+    ]
+    for (const { name, outdated = 0, version } of unfinished) {
       const record = Option.getOrUndefined(yield* catalog.describe(name))
       const manifest = record && CatalogState.manifestOf(record, version)
       const startupMs = Lifecycle.startupMs(manifest?.options)

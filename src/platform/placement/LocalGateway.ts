@@ -34,7 +34,7 @@ export class Connection {
   readonly volumes = new Map<string, Volume.Location>()
   /** The functions that `shoal stop` has taken offline. */
   readonly stopped = new Set<string>()
-  /** Opens when a version gains its first instance on this node, or loses its last. */
+  /** Opens when a version gains its first instance on this node or loses its last, and when a function changes. */
   readonly warmSetChanged = Latch.makeUnsafe()
   /** Set while an upgrade divides the nodes. */
   canaries: Link.Canaries | undefined
@@ -102,6 +102,7 @@ export class Connection {
     if (canaries === undefined) this.hasNoUpgrade.openUnsafe()
     else this.hasNoUpgrade.closeUnsafe()
     this.hasFunctions ||= functions.length > 0
+    if (functions.length > 0) this.warmSetChanged.openUnsafe()
     const hadProcesses = this.withProcesses.size > 0
     for (const name of removed) {
       this.minimums.delete(name)

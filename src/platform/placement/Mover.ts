@@ -39,11 +39,13 @@ export const fullClusterPauseMs = 10_000
 const saveDelayMs = 3000
 const refreshMs = 30_000
 const maxCold = 4096
+const maxNamed = 10
 
 export interface Parts extends Omit<Rebalancing.Parts, "donate"> {
   readonly store: Store["Service"]
-  /** Completes once the node knows its functions, and where they run. */
-  readonly ready: Effect.Effect<void>
+  /** Completes once the node knows its functions, and where they run. It `isCutOff` if it has given up waiting for its
+   * former peers. */
+  readonly ready: Effect.Effect<{ readonly isCutOff: boolean }>
 }
 
 export class Mover extends Context.Service<Mover, {
@@ -60,11 +62,13 @@ interface State extends Parts {
   /** The versions that belong to the warm set but do not run here, because they are not restored yet or have been handed
    * over, and when each was described. */
   readonly cold: Map<string, { readonly warm: Warm.Version; readonly at: number }>
-  /** The versions that this node has handed over. */
-  readonly handedOver: Set<string>
+  /** How far this node has got with handing over each version. */
+  readonly handedOver: Outcomes
   /** Whether the saved set lists any version. */
   hasSaved: boolean
 }
+
+type Outcomes = Map<string, Warm.Outcome | "pending">
 
 type Plan = (request: MovePlanner.Request) => ReadonlyArray<Warm.Move>
 
@@ -73,8 +77,8 @@ const rank = (view: ClusterView, gateway: Connection, nodes: Survey.Nodes): Read
   return nodes.map((node) => ({ ...node, standing: MovePlanner.standingOf(releases.get(node.id), gateway.canaries) }))
 }
 
-/** Carries out a plan, and plans again for the versions that a node has refused. Calls `onEnd` for each version that
- * needs no further move, and returns the nodes that it has surveyed last. */
+/** Carries out a plan, and plans again for the versions that a node has refused. Returns the nodes that it has surveyed
+ * last. */
 const carryOut = Effect.fnUntraced(function*(
   { gateway, survey, view }: Parts,
   warm: ReadonlyArray<Warm.Version>,
@@ -82,10 +86,11 @@ const carryOut = Effect.fnUntraced(function*(
     readonly plan: Plan
     readonly key: string
     readonly include?: Survey.Sample["include"]
-    readonly onEnd?: (warm: Warm.Version, outcome: Warm.Outcome) => void
+    /** Receives each version's latest outcome, or `pending` once it has been offered to a node. */
+    readonly outcomes?: Outcomes
   }
 ) {
-  const { include = [], key, onEnd, plan } = options
+  const { include = [], key, outcomes, plan } = options
   const results = yield* Queue.bounded<{ readonly move: Warm.Move; readonly outcome: Warm.Outcome }>(warm.length)
   const tried = new Map<string, ReadonlyArray<string>>()
   let nodes: Survey.Nodes = []
@@ -99,6 +104,7 @@ const carryOut = Effect.fnUntraced(function*(
       nodes = yield* survey.sample({ key, include: [twin, ...include], isEnough, limit: maxSample })
       for (const move of plan({ self, nodes: rank(current, gateway, nodes), warm: todo, tried })) {
         pending++
+        outcomes?.set(move.warm.version, "pending")
         const report = (outcome: Warm.Outcome) => Queue.offer(results, { move, outcome })
         yield* Effect.forkChild(Effect.flatMap(gateway.move(move), report), { startImmediately: true })
       }
@@ -113,7 +119,7 @@ const carryOut = Effect.fnUntraced(function*(
       tried.set(move.warm.version, targets)
       // A version that does not load on two nodes is unlikely to load on a third.
       const isOver = outcome === "warm" || outcome === "skipped" || (outcome === "failed" && targets.length > 1)
-      if (isOver) onEnd?.(move.warm, outcome)
+      outcomes?.set(move.warm.version, outcome)
       return isOver || targets.length >= maxTargets ? [] : [move.warm]
     })
   }
@@ -144,6 +150,24 @@ const save = Effect.fnUntraced(function*(state: State, versions: ReadonlyArray<W
   state.hasSaved = versions.length > 0
 })
 
+/** Logs the result of a plan, and names some of the functions that stay cold. */
+const report = (message: string, warm: ReadonlyArray<Warm.Version>, outcomes: Outcomes): Effect.Effect<void> => {
+  const { failed = [], pending = [], refused = [], warm: ready = [] } = Object.groupBy(
+    warm,
+    ({ version }) => outcomes.get(version) ?? "refused"
+  )
+  const name = (some: ReadonlyArray<Warm.Version>) =>
+    some.slice(0, maxNamed).map((each) => each.name).join(", ") +
+    (some.length > maxNamed ? ` and ${some.length - maxNamed} more` : "")
+  return Effect.annotateLogs(Effect.logInfo(message), {
+    functions: warm.length,
+    ready: ready.length,
+    ...pending.length > 0 && { stillStarting: pending.length },
+    ...refused.length > 0 && { noRoom: name(refused) },
+    ...failed.length > 0 && { failedToStart: name(failed) }
+  })
+}
+
 const handOver = Effect.fnUntraced(function*(state: State, withinMs: number) {
   const { gateway, handedOver } = state
   gateway.close()
@@ -151,20 +175,18 @@ const handOver = Effect.fnUntraced(function*(state: State, withinMs: number) {
   if (all === undefined) return
   // The saved set must also have what an earlier call has moved away, in case the other nodes stop too.
   yield* remember(state, all)
-  const warm = all.filter(({ mobility, version }) => mobility !== "pinned" && !handedOver.has(version))
-  let moved = 0
-  const onEnd = ({ version }: Warm.Version, outcome: Warm.Outcome): void => {
-    handedOver.add(version)
-    if (outcome === "warm") moved++
-  }
+  const isDone = (version: string) => handedOver.get(version) === "warm" || handedOver.get(version) === "skipped"
+  const warm = all.filter(({ mobility, version }) => mobility !== "pinned" && !isDone(version))
   const { members, self } = yield* state.view
   const hasPeers = members.some(({ id, status }) => id !== self && status === "alive")
   const moving = warm.length > 0 && hasPeers
-    ? Effect.timeoutOption(carryOut(state, warm, { plan: MovePlanner.handOver, key: self, onEnd }), withinMs)
+    ? Effect.timeoutOption(
+      carryOut(state, warm, { plan: MovePlanner.handOver, key: self, outcomes: handedOver }),
+      withinMs
+    )
     : Effect.void
   yield* Effect.all([save(state, all), moving], { concurrency: 2 })
-  if (warm.length === 0 || !hasPeers) return
-  yield* Effect.annotateLogs(Effect.logInfo("handed over warm functions"), { functions: warm.length, ready: moved })
+  if (warm.length > 0 && hasPeers) yield* report("handed over warm functions", warm, handedOver)
 })
 
 const restore = Effect.fnUntraced(function*(state: State) {
@@ -172,16 +194,17 @@ const restore = Effect.fnUntraced(function*(state: State) {
   // A stop at this point must not overwrite the file with an empty set.
   const saved = yield* Effect.uninterruptible(Effect.tap(SavedWarmSet.load(store), (_) => remember(state, _)))
   state.hasSaved = saved.length > 0
-  yield* state.ready
+  const { isCutOff } = yield* state.ready
   const { members, self } = yield* state.view
   // A node that replaces another on the same machine inherits that one's functions instead.
   if (Volume.findTwin(members, self) !== undefined) cold.clear()
-  const warm = ((yield* list(state)) ?? []).filter(({ version }) => cold.has(version))
-  let started = 0
-  const onEnd = (_: Warm.Version, outcome: Warm.Outcome): void => void (outcome === "warm" && started++)
-  if (warm.length > 0) yield* carryOut(state, warm, { plan: MovePlanner.restore, key: self, onEnd })
+  // The only instance of a pinned function may be running on a peer that this node cannot reach.
+  const warm = ((yield* list(state)) ?? []).filter((_) => cold.has(_.version) && !(isCutOff && _.mobility === "pinned"))
+  const outcomes: Outcomes = new Map()
+  if (warm.length > 0) yield* carryOut(state, warm, { plan: MovePlanner.restore, key: self, outcomes })
   cold.clear()
-  if (started > 0) yield* Effect.annotateLogs(Effect.logInfo("warmed up functions after a restart"), { started })
+  const offered = warm.filter(({ version }) => outcomes.has(version) && outcomes.get(version) !== "skipped")
+  if (offered.length > 0) yield* report("warmed up functions after a restart", offered, outcomes)
   if (saved.length > 0) state.gateway.warmSetChanged.openUnsafe()
 })
 
@@ -222,7 +245,7 @@ const relocateEvicted = Effect.fnUntraced(function*(state: State) {
 })
 
 export const make = Effect.fnUntraced(function*(parts: Parts): Effect.fn.Return<Mover["Service"], never, Scope.Scope> {
-  const state: State = { ...parts, cold: new Map(), handedOver: new Set(), hasSaved: false }
+  const state: State = { ...parts, cold: new Map(), handedOver: new Map(), hasSaved: false }
   const donating = yield* Semaphore.make(1)
   const donate: Mover["Service"]["donate"] = (request) => donating.withPermit(Rebalancing.donate(parts, request))
   const hasRestored = Latch.makeUnsafe()

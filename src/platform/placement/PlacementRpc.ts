@@ -28,6 +28,7 @@ const NodeLoad = Schema.Struct({
   isFull: Schema.Boolean,
   reserved: Reserved,
   sizes: Schema.optionalKey(Schema.Array(Schema.Tuple([Schema.String, Schema.Finite]))),
+  unstarted: Schema.optionalKey(Schema.Array(Schema.Struct({ name: Schema.String, version: Schema.String }))),
   pools: Schema.Array(Schema.Struct({
     name: Schema.String,
     version: Schema.String,

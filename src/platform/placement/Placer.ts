@@ -193,7 +193,7 @@ const makeMover = Effect.gen(function*() {
     Stream.runHead(Stream.filter(trust.changes, (standing) => standing !== "starting" && standing !== "rejected")),
     Effect.timeoutOption(Stream.runHead(Stream.filter(cluster.views, ({ reign }) => reign !== undefined)), masterMs),
     Effect.sleep(routesMs)
-  ], { discard: true })
+  ]).pipe(Effect.andThen(trust.standing), Effect.map((standing) => ({ isCutOff: standing !== "current" })))
   return yield* Mover.make({
     gateway,
     ready,

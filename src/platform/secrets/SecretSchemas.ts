@@ -3,11 +3,12 @@ import * as Schema from "effect/Schema"
 import * as Kind from "../catalog/Kind.ts"
 import * as Manifest from "../functions/Manifest.ts"
 
-/** One node's instances of a version that still serve calls with a previous value of one of their secrets. */
+/** A version that has not started on a node since one of its secrets changed. */
 const Outdated = Schema.Struct({
   function: Schema.String,
   version: Schema.String,
   node: Schema.String,
+  /** The instances that still serve calls with the previous value. Zero if they have already stopped. */
   instances: Schema.Finite,
   /** How long a successor may take to start. */
   startupMs: Schema.Finite
@@ -15,7 +16,7 @@ const Outdated = Schema.Struct({
 export type Outdated = typeof Outdated.Type
 
 export const Rotation = Schema.Struct({
-  /** Whether no instance takes new calls with a previous value. It also covers functions that the token cannot see. */
+  /** Whether every function that was warm has started with the current value. It also covers functions that the token cannot see. */
   isFinished: Schema.Boolean,
   outdated: Schema.Array(Outdated),
   /** The nodes that did not respond, or have not received the current value. */

@@ -36,6 +36,13 @@ const watch = Effect.fnUntraced(function*(at: (seconds: number) => Rotation | Fa
 })
 
 describe("watching a gradual rotation", () => {
+  it.effect("fails if a function has stopped and does not start with the new value", () =>
+    Effect.gen(function*() {
+      const outdated = left(1).outdated.map((pool) => ({ ...pool, instances: 0 }))
+      const { outcome } = yield* watch(() => ({ ...left(1), outdated }))
+      assert.match(outcome, /shop \(on n1\) stopped, and did not start with the new value.*Do not revoke/s)
+    }))
+
   it.effect("continues for as long as instances are replaced, and shows how many are left", () =>
     Effect.gen(function*() {
       const { outcome, stdout, took } = yield* watch((seconds) => left(5 - Math.floor(seconds / 30)))

@@ -36,12 +36,15 @@ const setUp = () => {
   const versions = new Map<string, string>()
   /** The outdated instances by function, for each node that answers the survey. */
   const load: Record<string, Record<string, number>> = { a: {}, b: {}, c: {} }
+  /** The functions that have stopped on the node `b`, and not started again. */
+  const unstarted: Array<string> = []
   const surveys = { count: 0 }
   const survey = Effect.sync(() => {
     surveys.count++
     return Object.entries(load).map(([id, pools]): Placement.Node => ({
       ...emptyNode,
       id,
+      unstarted: id === "b" ? unstarted.map((name) => ({ name, version: versions.get(name) ?? "" })) : [],
       pools: Object.entries(pools).map(([name, outdated]) => ({
         ...idlePool,
         name,
@@ -68,7 +71,7 @@ const setUp = () => {
   const get = (path: string, grant?: Grant) => ask("b", "GET", `/system/secrets${path}`, undefined, grant)
   const stored = () =>
     cluster.get(cluster.catalog("c").values(SecretRecord.kind)).find(([, { name }]) => name === "KEY")?.[1]
-  return { cluster, get, load, set, stored, surveys, versions }
+  return { cluster, get, load, set, stored, surveys, unstarted, versions }
 }
 
 const gradual = { value: "new", gradual: true }
@@ -117,6 +120,14 @@ describe("a gradual rotation", () => {
     load["a"] = { blog: 1 }
     expect(get("/KEY/rotation").body).toEqual({ isFinished: true, outdated: [], unconfirmed: [] })
     expect(get("?rotations=true").body).toEqual(get("").body)
+  })
+
+  it("is unfinished while a function has not started with the new value", () => {
+    const { get, set, unstarted, versions } = setUp()
+    set("KEY", gradual)
+    unstarted.push("shop", "blog")
+    const outdated = [{ function: "shop", version: versions.get("shop"), node: "b", instances: 0, startupMs: 10_000 }]
+    expect(get("/KEY/rotation").body).toEqual({ isFinished: false, outdated, unconfirmed: [] })
   })
 
   it("is unfinished while a node does not answer the survey, even if it has failed", () => {

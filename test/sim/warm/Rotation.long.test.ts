@@ -5,9 +5,12 @@ import * as Fakes from "../../runtime/gateway/Fakes.ts"
 import { WarmCluster } from "./WarmCluster.ts"
 
 /** The node has room for 35 functions, and each takes four seconds to start. */
-const start = async (count: number) => {
+const start = async (count: number, limits = {}, options = {}) => {
   const names = Array.from({ length: count }, (_, at) => `f${at}`)
-  const functions = names.map((name) => ({ ...Fakes.manifestOf(name), options: { secrets: { TOKEN: "TOKEN" } } }))
+  const functions = names.map((name) => ({
+    ...Fakes.manifestOf(name, limits),
+    options: { ...options, secrets: { TOKEN: "TOKEN" } }
+  }))
   const apps = Object.fromEntries(names.map((name) => [name, { mb: 18, bootMs: 4000 }]))
   const cluster = await WarmCluster.start(1, { functions, apps })
   cluster.setSecret("old", 1)
@@ -20,6 +23,7 @@ const start = async (count: number) => {
     values: () => executor.started.filter(({ isClosed }) => !isClosed).map(({ env }) => env["TOKEN"]),
     tokenOf: async (name: string) => (await cluster.call(name)).headers["x-token"],
     outdated: async () => (await control.link.ask("measure", undefined))?.pools.filter((pool) => pool.outdated).length,
+    unstarted: async () => (await control.link.ask("measure", undefined))?.unstarted?.map(({ name }) => name),
     [Symbol.asyncDispose]: () => cluster[Symbol.asyncDispose]()
   }
 }
@@ -83,10 +87,34 @@ describe.runIf(process.platform === "linux")("A gradual rotation", () => {
     node.cluster.setSecret("new", 1)
     await node.cluster.clock.advance(60_000)
     assert.strictEqual(await node.tokenOf("f0"), "old")
-    assert.include(node.cluster.warnings, "an instance still uses the previous value of a secret")
+    assert.include(node.cluster.warnings, "a function has not started with the new value of a secret")
     assert.isAtMost(node.cluster.starts, 6)
     node.executor.failure = undefined
     await node.cluster.clock.advance(60_000)
+    assert.deepStrictEqual(node.values(), ["new"])
+  })
+
+  it("is unfinished until the function has started, even after its old instance has stopped", async () => {
+    await using node = await start(1, { idleMs: 8000 })
+    node.executor.failure = new Executor.StartError({ reason: "import-failed", message: "wrong password" })
+    node.cluster.setSecret("typo", 1)
+    await node.cluster.clock.advance(60_000)
+    assert.deepStrictEqual([node.values(), await node.unstarted()], [[], ["f0"]])
+    node.cluster.setSecret("another typo", 1)
+    await node.cluster.clock.advance(60_000)
+    assert.deepStrictEqual(await node.unstarted(), ["f0"])
+    node.executor.failure = undefined
+    node.cluster.setSecret("new", 1)
+    await node.cluster.clock.advance(5000)
+    assert.deepStrictEqual([node.values(), await node.unstarted()], [["new"], undefined])
+  })
+
+  it("keeps a single instance until its successor is ready", async () => {
+    await using node = await start(1, {}, { singleInstance: true })
+    node.cluster.setSecret("new", 1)
+    await node.cluster.clock.advance(3000)
+    assert.strictEqual(await node.tokenOf("f0"), "old")
+    await node.cluster.clock.advance(2000)
     assert.deepStrictEqual(node.values(), ["new"])
   })
 

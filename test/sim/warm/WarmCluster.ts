@@ -261,7 +261,7 @@ export class WarmCluster implements AsyncDisposable {
       view,
       store: Store.makeMemory(disk),
       survey: Survey.make({ cluster, gateway, load }),
-      ready: Effect.andThen(gateway.isSynced.await, Effect.sleep(1000)),
+      ready: Effect.andThen(gateway.isSynced.await, Effect.delay(Effect.succeed({ isCutOff: false }), 1000)),
       askDonor: (donor, request) => this.nodes.get(donor)?.mover.donate(request) ?? Effect.succeed(0)
     })
   }

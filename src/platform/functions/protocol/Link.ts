@@ -143,6 +143,8 @@ export interface NodeLoad {
   /** The node's share of each function's `minInstances`. */
   readonly reserved: ReadonlyArray<readonly [name: string, count: number]>
   readonly pools: ReadonlyArray<PoolLoad>
+  /** The versions whose instances a secret rotation has stopped, and that have not started since. */
+  readonly unstarted?: ReadonlyArray<{ readonly name: string; readonly version: string }>
   /** The measured size of each function's instances, in MiB. Not sent by nodes before 0.5.0. */
   readonly sizes?: ReadonlyArray<readonly [name: string, mb: number]>
 }

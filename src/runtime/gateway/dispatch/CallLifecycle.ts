@@ -1,5 +1,5 @@
 /** The operations through which `LocalDispatch`, `RouteLookup` and `Forwarder` report back to the `Dispatcher`. */
-import type { Change as SecretChange } from "../secrets/SecretInjector.ts"
+import type { Options as SecretOptions } from "../secrets/SecretInjector.ts"
 import type { Call, Pool } from "./Call.ts"
 import type * as CallError from "./CallError.ts"
 import type * as DispatchState from "./DispatchState.ts"
@@ -12,7 +12,7 @@ export interface CallLifecycle {
   readonly pools: ReadonlyMap<string, Pool>
   readonly directory: FunctionIndex
   readonly draining: boolean
-  readonly moves: { readonly rotations: { run(pool: Pool, change: SecretChange): Promise<void> } }
+  readonly moves: { readonly rotations: Pick<SecretOptions, "onChange"> }
   pool(manifest: Pool["manifest"]): Pool
   /** Feeds an event to the call's state machine and carries out the resulting action. */
   step(call: Call, event: DispatchState.Event): void

@@ -48,7 +48,7 @@ export class Capacity {
   /** Both CPU and memory figures respect container limits. Instances that have outlived their idle timeout count as
    * free room, and those that are about to move here as running. */
   measure(): Link.NodeLoad {
-    const { draining, local, moves: { warmer: { promised } } } = this.#dispatcher
+    const { draining, local, moves: { rotations, warmer: { promised } } } = this.#dispatcher
     const pools = measurePools(this.#dispatcher)
     const cores = Os.availableParallelism()
     const busy = pools.reduce((sum, pool) => sum + pool.instances * pool.utilization, 0)
@@ -58,6 +58,7 @@ export class Capacity {
     const { memory } = local.executor
     const { freeMb, totalMb } = memory?.measure() ??
       { freeMb: Os.freemem() / 2 ** 20, totalMb: Os.totalmem() / 2 ** 20 }
+    const unstarted = rotations.listUnstarted()
     const { expired, spareMb = freeMb } = local.eviction
     return {
       spareCores: Math.max(cores / 10, cores - busy) / contention,
@@ -69,7 +70,8 @@ export class Capacity {
       maxInstances: local.executor.limit.max,
       isFull: draining || (local.executor.isFull && expired.instances === 0) || local.isExecutorDown,
       reserved: this.#reserved,
-      pools
+      pools,
+      ...unstarted.length > 0 && { unstarted }
     }
   }
 

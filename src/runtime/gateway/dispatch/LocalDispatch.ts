@@ -64,11 +64,7 @@ export class LocalDispatch implements Owner<Call> {
     this.secrets = new SecretInjector({
       ...options,
       clock: options,
-      onChange: (change, isUser) => {
-        for (const pool of lifecycle.pools.values()) {
-          if (isUser(pool.manifest)) void lifecycle.moves.rotations.run(pool, change)
-        }
-      }
+      onChange: (change, isUser) => lifecycle.moves.rotations.onChange(change, isUser)
     })
     this.routes = options.values.view("domain")
     this.volumes = new VolumeGate(options, lifecycle)

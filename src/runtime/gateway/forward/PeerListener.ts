@@ -80,9 +80,11 @@ export class PeerListener {
 
   /** Pre-warms a version, unless doing so would require evicting another instance. */
   async #warm(stream: Mux.MuxStream, version: string, count: number): Promise<void> {
-    const { dispatcher, versionOf } = this.#options
+    const { dispatcher, self, versionOf } = this.#options
     const manifest = versionOf(version)
-    const pool = manifest === undefined || dispatcher.draining ? undefined : dispatcher.pool(manifest)
+    const found = manifest === undefined || dispatcher.draining ? undefined : dispatcher.pool(manifest)
+    // During an upgrade, nodes before 0.7.0 also ask for versions that are pinned to another node.
+    const pool = found?.isPinned === true && dispatcher.sticky.ownerOf(found)?.id !== self ? undefined : found
     // Start a single instance first, so that a slow or broken version wastes only one start.
     await pool?.warmTo(1)
     if (pool === undefined || pool.slots.length === 0) return stream.error(Hop.prewarmCode("refused"), "")

@@ -16,7 +16,7 @@ import * as Hop from "../forward/Hop.ts"
 import type { PeerPool } from "../forward/PeerPool.ts"
 import { CanaryCopies } from "./CanaryCopies.ts"
 import { Rotations } from "./Rotations.ts"
-import { type Options as WarmerOptions, type Request, Warmer } from "./Warmer.ts"
+import { type Options as WarmerOptions, patienceMs, type Request, Warmer } from "./Warmer.ts"
 import * as WarmSet from "./WarmSet.ts"
 
 const pollMs = 100
@@ -32,7 +32,7 @@ const queueMs = 120_000
 const visitedMs = 60_000
 /** A node uses memory for up to this long before it joins. */
 const bootMs = 30_000
-/** How long a leaving node waits for the requests to start its pinned functions to be delivered. */
+/** How long a leaving node gives a request to be delivered, if it does not wait for the response. */
 const deliveryMs = 200
 
 export interface Options extends WarmerOptions {
@@ -51,6 +51,7 @@ export class Moves {
   readonly #vacating = new Set<Promise<void>>()
   /** When another node appeared on this machine. */
   #sharedAt: number | undefined
+  #twinProgressAt = -Infinity
   /** Identifies the last call to `makeRoomFor` that had an effect. */
   #roomMadeFor: string | undefined
 
@@ -112,7 +113,8 @@ export class Moves {
     if (reason === "balance" && !await this.#poll(() => this.#isFree(pool, to), pauseMs)) return "skipped"
     const history = pool.slots.length > 0 ? WarmSet.historyOf(pool, now()) : move.warm.history
     if (reason === "handover") this.makeRoomFor(to, reason)
-    const outcome = await this.send(to, { manifest: pool.manifest, instances, reason, history })
+    const sent = this.send(to, { manifest: pool.manifest, instances, reason, history })
+    const outcome = await (this.#isTwin(to) ? this.#awaitTwin(pool, sent) : sent)
     if (outcome !== "warm" || pool.slots.length === 0 || reason === "restore") return outcome
     const isRegistered = await this.#poll(() => this.#isRegistered(pool, to))
     await Clock.sleep(this.#options, replicationMs)
@@ -158,9 +160,9 @@ export class Moves {
 
   /** Frees some memory for a node that replaces this one on the same machine, and has no instance to evict. */
   makeRoomFor(node: string, reason: Warm.Reason): void {
-    const { dispatcher, peers, self } = this.#options
+    const { dispatcher, peers } = this.#options
     const key = `${peers.find(node)?.bootId} ${reason}`
-    if (this.#roomMadeFor === key || node === self || Volume.machineOf(node) !== Volume.machineOf(self)) return
+    if (this.#roomMadeFor === key || !this.#isTwin(node)) return
     this.#roomMadeFor = key
     void dispatcher.eviction.freeShare()
   }
@@ -186,6 +188,25 @@ export class Moves {
   /** Resolves once the pinned instances that are stopping have been handed over. */
   async awaitVacated(): Promise<void> {
     await Promise.all(this.#vacating)
+  }
+
+  #isTwin(node: string): boolean {
+    const { self } = this.#options
+    return node !== self && Volume.machineOf(node) === Volume.machineOf(self)
+  }
+
+  /** A successor on this machine may lack the memory until this node has exited, and keeps the request until then. So this
+   * node waits only while it has an instance to serve calls with, and its successor makes progress. */
+  async #awaitTwin(pool: Pool, sent: Promise<Warm.Outcome>): Promise<Warm.Outcome> {
+    const { now } = this.#options
+    const stallMs = patienceMs + Lifecycle.startupMs(pool.manifest.options)
+    this.#twinProgressAt = now()
+    do {
+      const outcome = await Promise.race([sent, Clock.sleep(this.#options, deliveryMs)])
+      if (outcome === "warm") this.#twinProgressAt = now()
+      if (outcome !== undefined) return outcome
+    } while (pool.slots.length > 0 && now() - this.#twinProgressAt < stallMs)
+    return "skipped"
   }
 
   /** Whether a move for the sake of balance would cost nothing. */

@@ -1,13 +1,16 @@
-/** Replaces a pool's instances after one of its secrets has changed.
+/** Replaces instances after one of their secrets has changed.
  *
  * By default, the old instances stop taking calls within `overlapMs`, even if their successors are not ready or fail to
- * start. In a gradual rotation, they keep serving until a successor is ready.
+ * start. In a gradual rotation, they keep serving until a successor is ready. Either way, a version's rotation is
+ * unfinished until it has started with the new value, because only that shows that the old one can be revoked.
  *
- * Invariants: F3, M5 (retries back off, and end with the old instances). */
+ * Invariants: F3, M5 (one entry per version in the catalog, and a limited number of retries). */
 import * as Clock from "../../../library/os/Clock.ts"
+import type * as Link from "../../../platform/functions/protocol/Link.ts"
 import * as Volume from "../../../platform/functions/protocol/Volume.ts"
 import * as Warm from "../../../platform/functions/protocol/Warm.ts"
 import type { Pool } from "../dispatch/Call.ts"
+import * as FunctionIndex from "../dispatch/FunctionIndex.ts"
 import type { Slot } from "../dispatch/Slot.ts"
 import type { Change } from "../secrets/SecretInjector.ts"
 import type { Options, Warmer } from "./Warmer.ts"
@@ -16,6 +19,14 @@ import * as WarmSet from "./WarmSet.ts"
 const overlapMs = 1500
 const minRetryMs = 5000
 const maxRetryMs = 300_000
+/** About a day. */
+const maxRetries = 300
+
+interface Rotation {
+  readonly manifest: Link.Version
+  readonly history: Warm.History
+  readonly at: number
+}
 
 const retire = (pool: Pool, slots: ReadonlyArray<Slot>): void => {
   for (const slot of slots) if (slot.use !== "withdrawn") void pool.retire(slot, "replaced")
@@ -24,59 +35,76 @@ const retire = (pool: Pool, slots: ReadonlyArray<Slot>): void => {
 export class Rotations {
   readonly #options: Options
   readonly #warmer: Warmer
-  /** The pools whose successors have not started. Their next value may be the right one. */
-  readonly #failed = new WeakMap<Pool, { readonly history: Warm.History; readonly at: number }>()
+  /** By version. */
+  readonly #unfinished = new Map<string, Rotation>()
 
   constructor(options: Options, warmer: Warmer) {
     this.#options = options
     this.#warmer = warmer
   }
 
-  async run(pool: Pool, { isGradual, isNewValue }: Change): Promise<void> {
+  /** Lists the versions that have lost their instances to a rotation, and have not started since. */
+  listUnstarted(): ReadonlyArray<{ readonly name: string; readonly version: string }> {
+    const { directory, pools, stopped } = this.#options.dispatcher
+    return [...this.#unfinished.values()].flatMap(({ manifest, manifest: { name, version } }) => {
+      if ((pools.get(version)?.slots.length ?? 0) > 0) return []
+      if (FunctionIndex.stageOf(directory, manifest) === "current" && !stopped.has(name)) return [{ name, version }]
+      this.#unfinished.delete(version)
+      return []
+    })
+  }
+
+  onChange(change: Change, isUser: (manifest: Link.Version) => boolean): void {
+    const { dispatcher } = this.#options
+    // This value may be the right one for the versions that did not start with the last.
+    const unstarted = this.listUnstarted().flatMap(({ version }) => dispatcher.directory.versions.get(version) ?? [])
+    const pools = new Set([...dispatcher.pools.values(), ...unstarted.map((manifest) => dispatcher.pool(manifest))])
+    for (const pool of pools) if (isUser(pool.manifest)) this.#begin(pool, change)
+  }
+
+  #begin(pool: Pool, { isGradual, isNewValue }: Change): void {
     const { now, setTimer } = this.#options
-    const old = pool.slots.filter(({ use }) => isNewValue || use === "outdated")
-    const instances = old.filter(({ use }) => use !== "surplus").length
-    const isServing = (): boolean => old.some(({ use }) => use !== "withdrawn")
-    if (isNewValue) pool.resetBackoff() // The new value may fix a failing start.
-    if (old.length === 0) return this.#retryFailed(pool)
-    for (const slot of old) slot.changeUse("outdated")
-    retire(pool, old.filter(({ use }) => use === "surplus"))
-    if (pool.isSingle) return this.#replaceSingle(pool, old)
-    if (!isGradual) setTimer(overlapMs, () => retire(pool, old), { ref: false })
-    for (let retryMs = minRetryMs; isServing(); retryMs = Math.min(2 * retryMs, maxRetryMs)) {
-      const outcome = await this.#warm(pool, instances, WarmSet.historyOf(pool, now()))
-      if (outcome === "warm" || outcome === "skipped") return retire(pool, old)
-      if (!isGradual || !isServing()) return
-      this.#options.dispatcher.local.log("warn", "an instance still uses the previous value of a secret", {
-        function: pool.manifest.name,
-        version: pool.manifest.version,
-        cause: outcome === "failed" ? "its successor did not start" : "the node has no room for its successor"
-      })
-      await Clock.sleep(this.#options, retryMs, { ref: false })
-    }
-  }
-
-  async #warm(pool: Pool, instances: number, history: Warm.History): Promise<Warm.Outcome> {
-    const at = this.#options.now()
-    const outcome = await this.#warmer.warm({ manifest: pool.manifest, instances, reason: "rotation", history })
-    if (outcome === "failed") this.#failed.set(pool, { history, at })
-    else this.#failed.delete(pool)
-    return outcome
-  }
-
-  async #retryFailed(pool: Pool): Promise<void> {
-    const failed = this.#failed.get(pool)
-    if (failed !== undefined) await this.#warm(pool, 1, Warm.age(failed.history, this.#options.now() - failed.at))
-  }
-
-  /** A single instance takes no more calls once its successor is starting. `VolumeGate` withdraws the user of a volume as
-   * soon as that holds up no visitor. */
-  async #replaceSingle(pool: Pool, old: ReadonlyArray<Slot>): Promise<void> {
     const { manifest } = pool
-    const started = pool.stage === "removed" || pool.isStandby ? undefined : pool.start()
-    if (Volume.isExclusive(manifest)) {
-      await Promise.race([started, Clock.sleep(this.#options, manifest.limits.timeoutMs, { ref: false })])
+    const old = pool.slots.filter(({ use }) => isNewValue || use === "outdated")
+    const earlier = pool.slots.length === 0 ? this.#unfinished.get(manifest.version) : undefined
+    if (isNewValue) pool.resetBackoff()
+    if (old.length === 0 && earlier === undefined) return
+    const rotation = earlier ? { ...earlier } : { manifest, history: WarmSet.historyOf(pool, now()), at: now() }
+    this.#unfinished.set(manifest.version, rotation)
+    for (const slot of old) slot.changeUse("outdated")
+    const [surplus, serving] = [old.filter(({ use }) => use === "surplus"), old.filter(({ use }) => use === "outdated")]
+    retire(pool, surplus)
+    // `VolumeGate` withdraws the user of a volume when its successor begins to start, as soon as that holds up no visitor.
+    const isExclusive = Volume.isExclusive(manifest)
+    if (serving.length > 0 && (isExclusive || (pool.isSingle && !isGradual))) {
+      if (pool.stage !== "removed" && !pool.isStandby) void pool.start()
+      if (isExclusive) setTimer(manifest.limits.timeoutMs, () => retire(pool, serving), { ref: false })
+      else retire(pool, serving)
+    } else if (!isGradual) setTimer(overlapMs, () => retire(pool, serving), { ref: false })
+    void this.#finish(rotation, serving, isGradual)
+  }
+
+  async #finish(rotation: Rotation, old: ReadonlyArray<Slot>, isGradual: boolean): Promise<void> {
+    const { dispatcher, now } = this.#options
+    const { at, manifest, manifest: { name, version } } = rotation
+    for (let retries = 0; this.#unfinished.get(version) === rotation; retries++) {
+      const pool = dispatcher.pool(manifest)
+      // A gradual rotation has to try the new value, even if the function's idle timeout has passed in the meantime.
+      const history = pool.slots.length > 0
+        ? WarmSet.historyOf(pool, now())
+        : Warm.age(rotation.history, isGradual ? 0 : now() - at)
+      const outcome = await this.#warmer.warm({ manifest, instances: old.length || 1, reason: "rotation", history })
+      if (outcome === "warm" || outcome === "skipped") {
+        if (this.#unfinished.get(version) === rotation) this.#unfinished.delete(version)
+        return retire(pool, old)
+      }
+      if (!isGradual || retries === maxRetries || this.#warmer.isClosed) return
+      dispatcher.local.log("warn", "a function has not started with the new value of a secret", {
+        function: name,
+        version,
+        cause: outcome === "failed" ? "its start failed" : "the node has no room for it"
+      })
+      await Clock.sleep(this.#options, Math.min(minRetryMs * 2 ** retries, maxRetryMs), { ref: false })
     }
-    retire(pool, old)
   }
 }

@@ -30,8 +30,10 @@ const pollMs = 250
 const yieldMs = 1000
 /** If room is scarce, functions that are not busy wait this long, in case another node is stopping too. */
 const collectMs = 1000
-/** Requests that expect their room to be freed give up once nothing has started for this long. */
-const patienceMs = 20_000
+/** Requests that expect their room to be freed give up once nothing has started for this long. If their predecessor is
+ * another node on this machine, they wait for its exit first, for at most `maxExitMs`. */
+export const patienceMs = 20_000
+const maxExitMs = 900_000
 /** How long a predecessor may take to free its memory. */
 const exitMs = 2000
 
@@ -76,6 +78,8 @@ export class Warmer {
   readonly #entries: Array<Entry> = []
   /** When a request last arrived or succeeded. */
   #progressAt = -Infinity
+  /** When a request last found its predecessor on this machine still running. */
+  #exitingAt = -Infinity
   #pausedUntil = 0
   #isPolling = false
   #isScheduled = false
@@ -211,7 +215,11 @@ export class Warmer {
   /** Ends a request that did not start, or returns true if it waits for another try. */
   #conclude(entry: Entry, verdict: "unready" | Warm.Outcome): boolean {
     const isPatient = this.#replacesNeighbor(entry) || (entry.warm.mobility === "pinned" && entry.reason === "handover")
-    const waits = verdict === "unready" && isPatient && this.#options.now() - this.#progressAt < patienceMs
+    const now = this.#options.now()
+    const isExiting = this.#replacesNeighbor(entry) && entry.isAbandoned?.() === false &&
+      now - entry.queuedAt < maxExitMs
+    if (isExiting) this.#exitingAt = now
+    const waits = verdict === "unready" && isPatient && now - Math.max(this.#progressAt, this.#exitingAt) < patienceMs
     if (waits) entry.state = "blocked"
     else this.#settle(entry, verdict === "unready" ? "refused" : verdict)
     return waits
