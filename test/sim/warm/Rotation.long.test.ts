@@ -109,6 +109,17 @@ describe.runIf(process.platform === "linux")("A gradual rotation", () => {
     assert.deepStrictEqual([node.values(), await node.unstarted()], [["new"], undefined])
   })
 
+  it("loses only one of a full node's functions to a wrong value", async () => {
+    await using node = await start(35)
+    const stopVisits = node.cluster.visit(node.names, 2000)
+    await node.cluster.clock.advance(15_000)
+    node.executor.failure = new Executor.StartError({ reason: "import-failed", message: "wrong password" })
+    node.cluster.setSecret("typo", 1)
+    await node.cluster.clock.advance(90_000)
+    await stopVisits()
+    assert.lengthOf(node.values(), 34)
+  })
+
   it("keeps a single instance until its successor is ready", async () => {
     await using node = await start(1, {}, { singleInstance: true })
     node.cluster.setSecret("new", 1)

@@ -74,7 +74,11 @@ export class Dispatcher implements CallLifecycle {
     this.setTimer = options.setTimer
     this.stopped = options.values.view("stopped")
     this.forwarder = new Forwarder(options, this)
-    this.eviction = new Eviction(options, { pools: this.pools, overflow: this.forwarder.overflow })
+    this.eviction = new Eviction(options, {
+      pools: this.pools,
+      overflow: this.forwarder.overflow,
+      isDoubtful: (manifest) => this.moves.rotations.isDoubtful(manifest)
+    })
     this.local = new LocalDispatch(options, this, this.eviction)
     this.rejections = new RejectionLog(options)
     this.admission = new Admission(options, options.maxCalls)

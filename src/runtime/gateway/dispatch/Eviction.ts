@@ -48,6 +48,8 @@ export interface Options extends Clock.Clock {
 interface Cluster {
   readonly pools: ReadonlyMap<string, Pool>
   readonly overflow: Pick<Overflow, "pick">
+  /** See `Rotations.isDoubtful`. */
+  readonly isDoubtful: (manifest: Link.Version) => boolean
 }
 
 interface Candidate extends KeepWarm.Candidate {
@@ -135,9 +137,11 @@ export class Eviction {
     while (!hadCalls || request.waiting() > 0) {
       const need = request.need()
       if (need === "first" && await this.#cancelBackgroundStarts()) return true
-      const idle = mustQueue && need === "first"
-        ? undefined
-        : this.#listIdle().filter((candidate) => this.#mayTake(candidate, need, missingMb))
+      // A start that will probably fail must not stop an instance that could not be started again.
+      const isDoubtful = this.#cluster.isDoubtful(request.manifest)
+      const mayTake = (candidate: Candidate): boolean =>
+        !(isDoubtful && candidate.slot.use === "outdated") && this.#mayTake(candidate, need, missingMb)
+      const idle = mustQueue && need === "first" ? undefined : this.#listIdle().filter(mayTake)
       const victim = idle === undefined || totalMb(idle) < missingMb ? undefined : idle[0]
       mustQueue = false
       if (idle === undefined || (need === "first" && this.#shouldWait(request, victim, missingMb))) {

@@ -119,7 +119,13 @@ export abstract class InstanceSet {
     return this.failedUntil > now
   }
 
+  /** Whether the latest start failed. */
+  get hasFailedStart(): boolean {
+    return this.#failures > 0
+  }
+
   resetBackoff(): void {
+    this.#failures = 0
     this.failedUntil = 0
   }
 

@@ -54,6 +54,17 @@ export class Rotations {
     })
   }
 
+  /** Whether a version shares a secret with one that has failed to start with its new value. An outdated instance that
+   * stops might then have no successor. */
+  isDoubtful(manifest: Link.Version): boolean {
+    const secretsOf = ({ options }: Link.Version) => Object.values(options?.secrets ?? {})
+    const own = secretsOf(manifest)
+    return this.#unfinished.values().some(({ manifest: other }) =>
+      this.#options.dispatcher.pools.get(other.version)?.hasFailedStart === true &&
+      secretsOf(other).some((name) => own.includes(name))
+    )
+  }
+
   onChange(change: Change, isUser: (manifest: Link.Version) => boolean): void {
     const { dispatcher } = this.#options
     // This value may be the right one for the versions that did not start with the last.

@@ -61,6 +61,7 @@ interface Dispatcher extends Pick<CallLifecycle, "directory" | "draining" | "poo
   readonly eviction: Eviction
   readonly forwarder: Forwarder
   readonly local: LocalDispatch
+  readonly moves: { readonly rotations: { isDoubtful(manifest: Link.Version): boolean } }
   readonly sticky: StickyRouting
   readonly stopped: ReadonlyMap<string, string>
 }
@@ -185,11 +186,12 @@ export class Warmer {
   /** A full node cannot start any successor, so its least valuable outdated instance stops first. */
   #dropOutdated(): void {
     const { dispatcher, now } = this.#options
-    if (now() - this.#progressAt < exitMs || this.#entries.some(({ state }) => state === "starting")) return
+    // A start that is under way may yet free its room, or show that the new value is wrong.
+    if (now() - this.#progressAt < exitMs || dispatcher.pools.values().some(({ starting }) => starting > 0)) return
     for (const { manifest, reason } of this.#entries.toReversed()) {
       const pool = reason === "rotation" ? dispatcher.pools.get(manifest.version) : undefined
       const slot = pool?.listEvictable().find(({ use }) => use === "outdated")
-      if (pool === undefined || slot === undefined) continue
+      if (pool === undefined || slot === undefined || dispatcher.moves.rotations.isDoubtful(manifest)) continue
       this.#progressAt = now()
       return void pool.stopIfIdle(slot, "its successor needs its memory")
     }
