@@ -84,7 +84,12 @@ const awaitRotation = Effect.fnUntraced(function*({ json }: Inspect.Flags, serve
     yield* print(`${describeSet(changed)}\n`)
     if (usedBy.length > 0) yield* print("replacing instances gradually; Ctrl-C stops watching, but not the rotation\n")
   }
-  const rotation = yield* SecretRotation.watch({ name, json, fetch: fetchRotation(server, name) })
+  const rotation = yield* SecretRotation.watch({
+    name,
+    json,
+    updatedAt: changed.updatedAt,
+    fetch: fetchRotation(server, name)
+  })
   yield* Inspect.report(
     { json },
     { ...changed, pending: rotation.unconfirmed, rotation },

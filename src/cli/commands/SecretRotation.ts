@@ -4,7 +4,7 @@ import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as Lifecycle from "../../platform/functions/Lifecycle.ts"
-import type { Rotation } from "../../platform/secrets/SecretSchemas.ts"
+import type { Outdated, Rotation } from "../../platform/secrets/SecretSchemas.ts"
 import { CommandError } from "../Failure.ts"
 import * as Progress from "../output/Progress.ts"
 import type { Session } from "../Session.ts"
@@ -17,6 +17,8 @@ const maxListed = 10
 export interface Options {
   readonly name: string
   readonly json: boolean
+  /** Identifies the value that the command has set. */
+  readonly updatedAt?: number | undefined
   readonly fetch: Effect.Effect<Rotation, CommandError>
 }
 
@@ -85,6 +87,26 @@ const stalled = (name: string, rotation: Rotation, waitedMs: number): CommandErr
   })
 }
 
+const superseded = (name: string): CommandError =>
+  new CommandError({
+    reason: "incomplete",
+    message: `${name} was changed again before its rotation had finished`,
+    remedy: "Do not revoke a credential until you know which value the secret has now."
+  })
+
+/** Nodes forget a function that is stopped or whose node stops, so absence does not show that it has started. `unproven`
+ * holds the functions that have been seen to need a successor, until they are seen with one. */
+const requireStarts = (unproven: Map<string, Outdated>, rotation: Rotation): Rotation => {
+  for (const pool of rotation.outdated) unproven.set(pool.function, { ...pool, instances: 0 })
+  for (const name of rotation.started ?? []) unproven.delete(name)
+  const forgotten = [...unproven.values()].filter((pool) =>
+    !rotation.outdated.some((_) => _.function === pool.function)
+  )
+  return forgotten.length === 0
+    ? rotation
+    : { ...rotation, isFinished: false, outdated: [...rotation.outdated, ...forgotten] }
+}
+
 const lostTrack = (name: string, cause: CommandError): CommandError =>
   new CommandError({
     reason: "incomplete",
@@ -94,23 +116,25 @@ const lostTrack = (name: string, cause: CommandError): CommandError =>
 
 /** Waits until the rotation is finished. Fails if it makes no progress for a while. A failed request counts as a lack
  * of progress, so that the command survives a restart of the node that it talks to. */
-export const watch = ({ fetch, json, name }: Options): Effect.Effect<Rotation, CommandError, Session> =>
+export const watch = ({ fetch, json, name, updatedAt }: Options): Effect.Effect<Rotation, CommandError, Session> =>
   Effect.suspend(() => {
     let latest: Rotation | undefined
     const polling = Effect.gen(function*() {
       const fewest = new Map<string, number>()
+      const unproven = new Map<string, Outdated>()
       let progressAt = yield* Clock.currentTimeMillis
       while (true) {
         const result = yield* Effect.result(fetch)
         const now = yield* Clock.currentTimeMillis
         if (Result.isSuccess(result)) {
-          latest = result.success
+          if (updatedAt !== undefined && (result.success.updatedAt ?? 0) > updatedAt) return yield* superseded(name)
+          latest = requireStarts(unproven, result.success)
           if (latest.isFinished) return latest
           if (recordProgress(fewest, latest)) progressAt = now
         }
         if (now - progressAt >= patienceMs(latest)) {
           return yield* Result.isSuccess(result)
-            ? stalled(name, result.success, now - progressAt)
+            ? stalled(name, latest ?? result.success, now - progressAt)
             : lostTrack(name, result.failure)
         }
         yield* Effect.sleep(pollMs)

@@ -56,7 +56,7 @@ const findOutdated = Effect.fnUntraced(function*(nodes: ReadonlyArray<Placement.
   return found
 })
 
-/** Surveys the cluster once, and returns a function that gives the rotation of each of these records. */
+/** Surveys the cluster once, for the rotations of these records. */
 const inspect = Effect.fnUntraced(function*(survey: Survey, ids: ReadonlyArray<string>) {
   // A node that lacks the new value has no outdated instances yet, so its report counts only after it has confirmed.
   const pending = new Set(yield* confirm(ids))
@@ -66,18 +66,33 @@ const inspect = Effect.fnUntraced(function*(survey: Survey, ids: ReadonlyArray<s
     .filter(({ id, meta, status }) => status !== "left" && meta !== undefined && !answered.has(id))
     .map(({ id }) => id)
   const pools = yield* findOutdated(nodes)
-  return (name: string): Rotation => {
+  const started = nodes.filter(({ id }) => answered.has(id)).flatMap(({ pools, rotated = [] }) => [
+    ...pools.filter(({ instances, outdated = 0 }) => instances > outdated).map(({ name }) => name),
+    ...rotated
+  ])
+  const rotationOf = (name: string): Rotation => {
     const outdated = pools.filter(({ secrets }) => secrets?.includes(name) ?? true).map((pool) => pool.outdated)
     return { isFinished: outdated.length === 0 && unconfirmed.length === 0, outdated, unconfirmed }
   }
+  return { rotationOf, started: new Set(started) }
 })
 
 const readRecords = Catalog.use((catalog) => Effect.andThen(catalog.refresh, catalog.values(SecretRecord.kind)))
 
 export const get = Effect.fn("SecretRotations.get")(
-  function*(survey: Survey, name: string): Effect.fn.Return<Rotation, never, Catalog | ClusterManager> {
-    const ids = (yield* readRecords).filter(([, record]) => record.name === name).map(([id]) => id)
-    return (yield* inspect(survey, ids))(name)
+  function*(
+    survey: Survey,
+    name: string,
+    users: ReadonlyArray<string>
+  ): Effect.fn.Return<Rotation, never, Catalog | ClusterManager> {
+    const records = (yield* readRecords).filter(([, record]) => record.name === name)
+    const { rotationOf, started } = yield* inspect(survey, records.map(([id]) => id))
+    const updatedAt = records[0]?.[1].updatedAt
+    return {
+      ...rotationOf(name),
+      started: users.filter((user) => started.has(user)),
+      ...updatedAt !== undefined && { updatedAt }
+    }
   }
 )
 
@@ -87,7 +102,7 @@ export const unfinished = Effect.fn("SecretRotations.unfinished")(
   function*(survey: Survey): Effect.fn.Return<ReadonlyMap<string, Rotation>, never, Catalog | ClusterManager> {
     const gradual = (yield* readRecords).filter(([, { immediateAt }]) => immediateAt !== undefined)
     if (gradual.length === 0) return new Map()
-    const rotationOf = yield* inspect(survey, gradual.map(([id]) => id))
+    const { rotationOf } = yield* inspect(survey, gradual.map(([id]) => id))
     const rotations = gradual.map(([, { name }]) => [name, rotationOf(name)] as const)
     return new Map(rotations.filter(([, { isFinished }]) => !isFinished))
   }

@@ -75,7 +75,8 @@ export const make = (
   // Older nodes do not report outdated instances. The CLI also relies on this check, because they ignore `gradual`.
   "secrets.rotation": Effect.fnUntraced(function*({ grant, params: { name } }) {
     yield* ensureGradual
-    return hideOutdated(grant, yield* SecretRotations.get(survey, name))
+    const secret = (yield* secrets.list).find((each) => each.name === name)
+    return hideOutdated(grant, yield* SecretRotations.get(survey, name, secret ? hideUsers(grant)(secret).usedBy : []))
   }),
   "secrets.set": Effect.fnUntraced(function*({ grant, params: { name }, payload: { gradual = false, value } }) {
     yield* requireUsers(secrets, grant, name)

@@ -29,6 +29,7 @@ const NodeLoad = Schema.Struct({
   reserved: Reserved,
   sizes: Schema.optionalKey(Schema.Array(Schema.Tuple([Schema.String, Schema.Finite]))),
   unstarted: Schema.optionalKey(Schema.Array(Schema.Struct({ name: Schema.String, version: Schema.String }))),
+  rotated: Schema.optionalKey(Schema.Array(Schema.String)),
   pools: Schema.Array(Schema.Struct({
     name: Schema.String,
     version: Schema.String,

@@ -20,7 +20,11 @@ export const Rotation = Schema.Struct({
   isFinished: Schema.Boolean,
   outdated: Schema.Array(Outdated),
   /** The nodes that did not respond, or have not received the current value. */
-  unconfirmed: Schema.Array(Schema.String)
+  unconfirmed: Schema.Array(Schema.String),
+  /** The functions that run with the current value, or just did. Absent from listings, as is `updatedAt`. */
+  started: Schema.optionalKey(Schema.Array(Schema.String)),
+  /** Identifies the current value. */
+  updatedAt: Schema.optionalKey(Schema.Finite)
 })
 export type Rotation = typeof Rotation.Type
 
@@ -45,7 +49,9 @@ export const Changed = Schema.Struct({
   name: Schema.String,
   usedBy: Schema.Array(Schema.String),
   /** The nodes that did not confirm the change in time. They apply it once they are reachable. */
-  pending: Schema.Array(Schema.String)
+  pending: Schema.Array(Schema.String),
+  /** Identifies the value in a `Rotation`. Present only after a gradual write. */
+  updatedAt: Schema.optionalKey(Schema.Finite)
 })
 export type Changed = typeof Changed.Type
 

@@ -88,13 +88,17 @@ const write = Effect.fnUntraced(function*(change: Omit<Write, "now">) {
   const digest = yield* (yield* Digest.Digest).digestHex(Digest.sha256, new TextEncoder().encode(name))
   const id = Manifest.FunctionName.make(digest.slice(0, 32))
   const now = yield* Clock.currentTimeMillis
-  yield* catalog.update(kind, id, (previous) => Result.succeed(next(previous, { ...change, now })))
+  const { updatedAt } = yield* catalog.update(
+    kind,
+    id,
+    (previous) => Result.succeed(next(previous, { ...change, now }))
+  )
   yield* Metric.update(changes, 1)
   yield* Effect.annotateLogs(Effect.logInfo(sealed === undefined ? "a secret was removed" : "a secret was set"), {
     name,
     ...(isGradual && { gradual: true })
   })
-  return { name, pending: yield* catalog.follow(id), usedBy: yield* usersOf(name) }
+  return { name, pending: yield* catalog.follow(id), usedBy: yield* usersOf(name), ...isGradual && { updatedAt } }
 })
 
 const set = Effect.fn("Secrets.set")(function*(name: string, value: Redacted.Redacted<string>, isGradual: boolean) {

@@ -38,7 +38,7 @@ const failure = (status: number, reason: string, message: string): Answer => ({
   body: { component: "admin", reason, callId: "", retryable: false, message }
 })
 const changed = { name: "KEY", usedBy: ["shop"], pending: [] }
-const finished = { isFinished: true, outdated: [], unconfirmed: [] }
+const finished = { isFinished: true, outdated: [], unconfirmed: [], started: ["shop"] }
 const unfinished = {
   isFinished: false,
   outdated: [{ function: "shop", version: "v", node: "n1", instances: 1, startupMs: 10_000 }],

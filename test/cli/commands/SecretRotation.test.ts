@@ -12,7 +12,9 @@ import * as Sessions from "../fixtures/Sessions.ts"
 const left = (instances: number, { startupMs = 10_000, unconfirmed = [] as Array<string> } = {}): Rotation => ({
   isFinished: instances <= 0 && unconfirmed.length === 0,
   outdated: instances <= 0 ? [] : [{ function: "shop", version: "v", node: "n1", instances, startupMs }],
-  unconfirmed
+  unconfirmed,
+  started: instances <= 0 ? ["shop"] : [],
+  updatedAt: 1
 })
 const refused = new Failure.CommandError({ message: "connection refused" })
 
@@ -24,7 +26,7 @@ const watch = Effect.fnUntraced(function*(at: (seconds: number) => Rotation | Fa
     const state = at(yield* seconds)
     return "_tag" in state ? yield* state : state
   })
-  const fiber = yield* SecretRotation.watch({ name: "KEY", json: false, fetch }).pipe(
+  const fiber = yield* SecretRotation.watch({ name: "KEY", json: false, updatedAt: 1, fetch }).pipe(
     Effect.match({ onSuccess: () => "finished", onFailure: Failure.render }),
     Effect.zip(seconds),
     Effect.provideService(Session, { ...session, terminal: { ...session.terminal, interactive: true } }),
@@ -36,6 +38,19 @@ const watch = Effect.fnUntraced(function*(at: (seconds: number) => Rotation | Fa
 })
 
 describe("watching a gradual rotation", () => {
+  it.effect("fails if the nodes forget a function that never started, as when its node stops", () =>
+    Effect.gen(function*() {
+      const { outcome } = yield* watch((seconds) => seconds < 5 ? left(1) : { ...left(0), started: [] })
+      assert.match(outcome, /shop \(on n1\) stopped, and did not start with the new value/)
+    }))
+
+  it.effect("fails if another value replaces its own", () =>
+    Effect.gen(function*() {
+      const { outcome, took } = yield* watch((seconds) => seconds < 5 ? left(1) : { ...left(0), updatedAt: 2 })
+      assert.match(outcome, /KEY was changed again/)
+      assert.strictEqual(took, 5)
+    }))
+
   it.effect("fails if a function has stopped and does not start with the new value", () =>
     Effect.gen(function*() {
       const outdated = left(1).outdated.map((pool) => ({ ...pool, instances: 0 }))

@@ -80,7 +80,8 @@ describe("a gradual rotation", () => {
   it("is recorded only on request", () => {
     const { set, stored } = setUp()
     const before = stored()
-    expect(set("KEY", gradual).body).toEqual({ name: "KEY", usedBy: ["bank", "shop"], pending: [] })
+    const { body: changed } = set("KEY", gradual)
+    expect(changed).toEqual({ name: "KEY", usedBy: ["bank", "shop"], pending: [], updatedAt: stored()?.updatedAt })
     expect(stored()).toMatchObject({ sealed: FakeSealed.seal("new"), immediateAt: before?.updatedAt })
     for (const body of [{ value: "new" }, { value: "new", gradual: false }]) {
       set("KEY", body)
@@ -107,18 +108,18 @@ describe("a gradual rotation", () => {
   })
 
   it("lists the outdated instances that use the secret, until none is left", () => {
-    const { get, load, set, versions } = setUp()
+    const { get, load, set, stored, versions } = setUp()
     set("KEY", gradual)
     load["a"] = { shop: 2, bank: 0, blog: 1 }
     const outdated = [{ function: "shop", version: versions.get("shop"), node: "a", instances: 2, startupMs: 10_000 }]
     const rotation = { isFinished: false, outdated, unconfirmed: [] }
-    expect(get("/KEY/rotation").body).toEqual(rotation)
+    expect(get("/KEY/rotation").body).toEqual({ ...rotation, started: ["bank"], updatedAt: stored()?.updatedAt })
     expect(get("?rotations=true").body).toEqual([
       expect.objectContaining({ name: "KEY", status: "set", rotation }),
       expect.not.objectContaining({ rotation: expect.anything() })
     ])
     load["a"] = { blog: 1 }
-    expect(get("/KEY/rotation").body).toEqual({ isFinished: true, outdated: [], unconfirmed: [] })
+    expect(get("/KEY/rotation").body).toMatchObject({ isFinished: true, outdated: [], unconfirmed: [] })
     expect(get("?rotations=true").body).toEqual(get("").body)
   })
 
@@ -127,7 +128,7 @@ describe("a gradual rotation", () => {
     set("KEY", gradual)
     unstarted.push("shop", "blog")
     const outdated = [{ function: "shop", version: versions.get("shop"), node: "b", instances: 0, startupMs: 10_000 }]
-    expect(get("/KEY/rotation").body).toEqual({ isFinished: false, outdated, unconfirmed: [] })
+    expect(get("/KEY/rotation").body).toMatchObject({ isFinished: false, outdated, unconfirmed: [] })
   })
 
   it("is unfinished while a node does not answer the survey, even if it has failed", () => {
@@ -135,17 +136,17 @@ describe("a gradual rotation", () => {
     set("KEY", gradual)
     delete load["c"]
     const rotation = { isFinished: false, outdated: [], unconfirmed: ["c"] }
-    expect(get("/KEY/rotation").body).toEqual(rotation)
+    expect(get("/KEY/rotation").body).toMatchObject(rotation)
     cluster.tellGone(["a", "b"], ["c"])
     cluster.world.runFor(10)
-    expect(get("/KEY/rotation").body).toEqual(rotation)
+    expect(get("/KEY/rotation").body).toMatchObject(rotation)
   })
 
   it("is unfinished while a node that reports no outdated instances has not confirmed the value", () => {
     const { cluster, get, set } = setUp()
     set("KEY", gradual)
     cluster.kill("c")
-    expect(get("/KEY/rotation").body).toEqual({ isFinished: false, outdated: [], unconfirmed: ["c"] })
+    expect(get("/KEY/rotation").body).toMatchObject({ isFinished: false, outdated: [], unconfirmed: ["c"] })
   })
 
   it("hides other functions from a limited token, without reporting success", () => {
@@ -154,7 +155,7 @@ describe("a gradual rotation", () => {
     set("KEY", gradual)
     load["a"] = { bank: 1 }
     const rotation = { isFinished: false, outdated: [], unconfirmed: [] }
-    expect(get("/KEY/rotation", grant).body).toEqual(rotation)
+    expect(get("/KEY/rotation", grant).body).toMatchObject({ ...rotation, started: [] })
     expect(get("?rotations=true", grant).body).toMatchObject([{ name: "KEY", usedBy: ["shop"], rotation }])
   })
 

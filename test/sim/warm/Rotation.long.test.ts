@@ -5,13 +5,13 @@ import * as Fakes from "../../runtime/gateway/Fakes.ts"
 import { WarmCluster } from "./WarmCluster.ts"
 
 /** The node has room for 35 functions, and each takes four seconds to start. */
-const start = async (count: number, limits = {}, options = {}) => {
+const start = async (count: number, limits = {}, options = {}, mb = 18) => {
   const names = Array.from({ length: count }, (_, at) => `f${at}`)
   const functions = names.map((name) => ({
     ...Fakes.manifestOf(name, limits),
     options: { ...options, secrets: { TOKEN: "TOKEN" } }
   }))
-  const apps = Object.fromEntries(names.map((name) => [name, { mb: 18, bootMs: 4000 }]))
+  const apps = Object.fromEntries(names.map((name) => [name, { mb, bootMs: 4000 }]))
   const cluster = await WarmCluster.start(1, { functions, apps })
   cluster.setSecret("old", 1)
   for (const manifest of functions) await cluster.deploy(manifest, "n1")
@@ -109,7 +109,7 @@ describe.runIf(process.platform === "linux")("A gradual rotation", () => {
     assert.deepStrictEqual([node.values(), await node.unstarted()], [["new"], undefined])
   })
 
-  it("loses only one of a full node's functions to a wrong value", async () => {
+  it("loses none of a full node's functions to a wrong value", async () => {
     await using node = await start(35)
     const stopVisits = node.cluster.visit(node.names, 2000)
     await node.cluster.clock.advance(15_000)
@@ -117,7 +117,22 @@ describe.runIf(process.platform === "linux")("A gradual rotation", () => {
     node.cluster.setSecret("typo", 1)
     await node.cluster.clock.advance(90_000)
     await stopVisits()
-    assert.lengthOf(node.values(), 34)
+    assert.deepStrictEqual([node.values(), node.cluster.failures], [Array(35).fill("old"), []])
+  })
+
+  it("stops an idle function to make room for large successors, but never a busy one", async () => {
+    await using node = await start(6, {}, {}, 105)
+    const { cluster, names } = node
+    const [stopIdle, stopBusy] = [cluster.visit(names.slice(0, 1), 2000), cluster.visit(names.slice(1), 2000)]
+    await cluster.clock.advance(15_000)
+    cluster.setSecret("new", 1)
+    await cluster.clock.advance(30_000)
+    assert.deepStrictEqual(node.values(), Array(6).fill("old"))
+    assert.include(cluster.warnings, "a function has not started with the new value of a secret")
+    await stopIdle()
+    await cluster.clock.advance(180_000)
+    await stopBusy()
+    assert.deepStrictEqual([node.values(), cluster.failures, [...cluster.waited]], [Array(6).fill("new"), [], []])
   })
 
   it("keeps a single instance until its successor is ready", async () => {

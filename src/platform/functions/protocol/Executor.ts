@@ -81,6 +81,8 @@ export interface StartSpec {
   readonly isScaleUp?: boolean
   /** True if the start goes last, and gives way to any other, for as long as no call is waiting for it. */
   readonly isBackground?: boolean
+  /** True if an instance on this node stops once this one is ready, so that it may use `Memory.overdraftMb`. */
+  readonly isSuccessor?: boolean
   /** Counts the calls that are waiting for this start. Queued starts with more waiting calls go first. Default: 1. */
   readonly waiting?: (() => number) | undefined
 }
@@ -103,6 +105,8 @@ export interface Memory {
   measure(): { readonly totalMb: number; readonly freeMb: number }
   /** The latest measurement, less the needs of the starts since then. Reading it costs nothing. */
   readonly freeMb: number
+  /** The part of the safety margin that may be used for a moment. */
+  readonly overdraftMb: number
   /** The memory that another instance is expected to need, in MiB. */
   sizeOf(spec: Sized): number
   /** Records the size that another node has measured, unless this node knows it. */
@@ -207,7 +211,9 @@ export interface Instance {
 
 /** A command to run in a private copy of an app's files. */
 export interface TaskSpec
-  extends Omit<StartSpec, "onLog" | "signal" | "isBackground" | "isScaleUp" | "waiting">, TaskLink.Invocation
+  extends
+    Omit<StartSpec, "onLog" | "signal" | "isBackground" | "isScaleUp" | "isSuccessor" | "waiting">,
+    TaskLink.Invocation
 {
   readonly onStarted: () => void
   /** Receives all of the output. The next chunk of a pipe is read once the promise has resolved. */

@@ -145,6 +145,8 @@ export interface NodeLoad {
   readonly pools: ReadonlyArray<PoolLoad>
   /** The versions whose instances a secret rotation has stopped, and that have not started since. */
   readonly unstarted?: ReadonlyArray<{ readonly name: string; readonly version: string }>
+  /** The functions that have recently started with the new value of a secret. */
+  readonly rotated?: ReadonlyArray<string>
   /** The measured size of each function's instances, in MiB. Not sent by nodes before 0.5.0. */
   readonly sizes?: ReadonlyArray<readonly [name: string, mb: number]>
 }

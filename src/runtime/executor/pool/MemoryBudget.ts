@@ -34,6 +34,8 @@ export interface Resident {
   abort(reason: Executor.ExitReason): void
 }
 
+type Admitted = Executor.Sized & Pick<Executor.StartSpec, "isSuccessor">
+
 interface Claim {
   readonly spec: Executor.Sized
   /** Zero for a command. */
@@ -62,6 +64,7 @@ export class MemoryBudget implements Executor.Memory {
   listener: Executor.Memory["listener"]
   /** As of the latest measurement. */
   freeMb = Infinity
+  overdraftMb = 0
   isShared = false
   readonly #clock: Clock.Clock
   readonly #read: () => Memory.Reading
@@ -99,6 +102,8 @@ export class MemoryBudget implements Executor.Memory {
   measure(): Memory.Reading & { readonly freeMb: number } {
     const [reading, now] = [this.#read(), this.#clock.now()]
     this.freeMb = reading.availableMb - marginOf(reading.totalMb)
+    // Instances are evicted once half of the margin is gone.
+    this.overdraftMb = Math.floor(0.4 * marginOf(reading.totalMb))
     for (const claim of this.#claims) {
       const ageMs = now - claim.readyAt
       if (ageMs >= settledMs) continue
@@ -128,7 +133,7 @@ export class MemoryBudget implements Executor.Memory {
   /** Calls `start` once the instance fits, or rejects with a `capacity` error that says how much memory is missing.
    * `start` must pass the instance to `track` as soon as it exists. */
   async admit<A>(
-    spec: Executor.Sized & Request,
+    spec: Admitted & Request,
     start: (track: (resident: Resident) => void) => Promise<A>
   ): Promise<A> {
     const deadline = this.#clock.now() + waitMs
@@ -219,8 +224,8 @@ export class MemoryBudget implements Executor.Memory {
   }
 
   /** The margin may be used if the machine runs nothing else, unless the version has already failed for lack of memory. */
-  #findMissing(spec: Executor.Sized): number {
-    const missingMb = this.sizeOf(spec) - this.freeMb
+  #findMissing(spec: Admitted): number {
+    const missingMb = this.sizeOf(spec) - this.freeMb - (spec.isSuccessor === true ? this.overdraftMb : 0)
     if (this.isShared || this.#versions.get(spec.version)?.isLowerBound === true) return missingMb
     return Math.min(missingMb, this.#total((claim) => usedBy(claim) || claim.expectedMb))
   }

@@ -59,6 +59,7 @@ export class Capacity {
     const { freeMb, totalMb } = memory?.measure() ??
       { freeMb: Os.freemem() / 2 ** 20, totalMb: Os.totalmem() / 2 ** 20 }
     const unstarted = rotations.listUnstarted()
+    const rotated = rotations.listRotated()
     const { expired, spareMb = freeMb } = local.eviction
     return {
       spareCores: Math.max(cores / 10, cores - busy) / contention,
@@ -71,7 +72,8 @@ export class Capacity {
       isFull: draining || (local.executor.isFull && expired.instances === 0) || local.isExecutorDown,
       reserved: this.#reserved,
       pools,
-      ...unstarted.length > 0 && { unstarted }
+      ...unstarted.length > 0 && { unstarted },
+      ...rotated.length > 0 && { rotated }
     }
   }
 

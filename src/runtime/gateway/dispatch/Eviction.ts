@@ -16,7 +16,7 @@ import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import * as WarmSet from "../moves/WarmSet.ts"
 import type { Pool } from "./Call.ts"
 import type { Owner } from "./InstanceSet.ts"
-import type { Room, RoomRequest } from "./InstanceStart.ts"
+import { type Room, type RoomRequest, takesNothing } from "./InstanceStart.ts"
 import * as KeepWarm from "./KeepWarm.ts"
 import type { Overflow } from "./Overflow.ts"
 import type { Slot } from "./Slot.ts"
@@ -113,9 +113,10 @@ export class Eviction {
 
   /** Whether an instance fits in the given kind of room. */
   offers(room: Room, manifest: Link.Version): boolean {
-    const { memory } = this.#options.executor
+    const { isFull, memory } = this.#options.executor
     const sizeMb = memory?.sizeOf(manifest) ?? 0
     if (this.#fitsNow(manifest)) return room !== "spare" || sizeMb <= (this.spareMb ?? 0)
+    if (room === "overdraft") return !isFull && memory !== undefined && sizeMb <= memory.freeMb + memory.overdraftMb
     if (room !== "reclaimable") return false
     const { instances, mb } = this.expired
     return instances > 0 && (memory === undefined || sizeMb <= memory.freeMb + mb)
@@ -242,7 +243,7 @@ export class Eviction {
   }
 
   #mayTake(candidate: Candidate, need: ReturnType<RoomRequest["need"]>, missingMb: number): boolean {
-    if (need === "free" || need === "spare") return false
+    if (takesNothing(need)) return false
     if (need === "first" || candidate.isExpired) return true
     const now = this.#options.now()
     return need === "more" && !KeepWarm.isProtected(candidate, now) &&

@@ -35,9 +35,13 @@ export interface Resources extends Clock.Clock {
 
 /** The room that a start may use if no call is waiting for it.
  * - `reclaimable`: free memory, and that of instances that have outlived their idle timeout.
+ * - `overdraft`: free memory and a part of the safety margin, because the start will let another instance stop.
  * - `free`: only free memory.
  * - `spare`: only free memory beyond the headroom, so that no instance stops later either. */
-export type Room = "reclaimable" | "free" | "spare"
+export type Room = "reclaimable" | "overdraft" | "free" | "spare"
+
+export const takesNothing = (need: ReturnType<RoomRequest["need"]>): need is Exclude<Room, "reclaimable"> =>
+  need === "overdraft" || need === "free" || need === "spare"
 
 /** A start's claim on the room that other instances use. */
 export interface RoomRequest {
@@ -105,11 +109,11 @@ export const run = async (
     while (true) {
       const need = room.need()
       // Concurrent starts may have taken the room since this one was admitted.
-      if ((need === "free" || need === "spare") && !resources.eviction.offers(need, manifest)) {
+      if (takesNothing(need) && !resources.eviction.offers(need, manifest)) {
         throw new Executor.StartError({ reason: "capacity", message: "the node has no spare room" })
       }
       try {
-        return await executor.start(spec)
+        return await executor.start({ ...spec, isSuccessor: need === "overdraft" })
       } catch (error) {
         // Keep trying, because a concurrent start may take the freed capacity.
         if (!isCapacity(error) || !(executor.isFull || error.missingMb !== undefined)) throw error

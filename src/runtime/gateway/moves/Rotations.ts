@@ -21,6 +21,8 @@ const minRetryMs = 5000
 const maxRetryMs = 300_000
 /** About a day. */
 const maxRetries = 300
+/** How long a success is reported, because the successor may soon stop for being idle. */
+const successMs = 60_000
 
 interface Rotation {
   readonly manifest: Link.Version
@@ -37,6 +39,8 @@ export class Rotations {
   readonly #warmer: Warmer
   /** By version. */
   readonly #unfinished = new Map<string, Rotation>()
+  /** When each function last finished a rotation, since the latest change. */
+  readonly #succeeded = new Map<string, number>()
 
   constructor(options: Options, warmer: Warmer) {
     this.#options = options
@@ -54,6 +58,12 @@ export class Rotations {
     })
   }
 
+  /** Lists the functions that have recently started with the new value of a secret. */
+  listRotated(): ReadonlyArray<string> {
+    for (const [name, at] of this.#succeeded) if (this.#options.now() - at > successMs) this.#succeeded.delete(name)
+    return [...this.#succeeded.keys()]
+  }
+
   /** Whether a version shares a secret with one that has failed to start with its new value. An outdated instance that
    * stops might then have no successor. */
   isDoubtful(manifest: Link.Version): boolean {
@@ -67,6 +77,7 @@ export class Rotations {
 
   onChange(change: Change, isUser: (manifest: Link.Version) => boolean): void {
     const { dispatcher } = this.#options
+    this.#succeeded.clear()
     // This value may be the right one for the versions that did not start with the last.
     const unstarted = this.listUnstarted().flatMap(({ version }) => dispatcher.directory.versions.get(version) ?? [])
     const pools = new Set([...dispatcher.pools.values(), ...unstarted.map((manifest) => dispatcher.pool(manifest))])
@@ -106,7 +117,9 @@ export class Rotations {
         : Warm.age(rotation.history, isGradual ? 0 : now() - at)
       const outcome = await this.#warmer.warm({ manifest, instances: old.length || 1, reason: "rotation", history })
       if (outcome === "warm" || outcome === "skipped") {
-        if (this.#unfinished.get(version) === rotation) this.#unfinished.delete(version)
+        const isLatest = this.#unfinished.get(version) === rotation
+        if (isLatest) this.#unfinished.delete(version)
+        if (isLatest && outcome === "warm") this.#succeeded.set(name, now())
         return retire(pool, old)
       }
       if (!isGradual || retries === maxRetries || this.#warmer.isClosed) return

@@ -183,15 +183,17 @@ export class Warmer {
     }, { ref: false })
   }
 
-  /** A full node cannot start any successor, so its least valuable outdated instance stops first. */
+  /** A full node cannot start any successor, so its least valuable outdated instance stops first. A busy one never does,
+   * because its calls would evict others. */
   #dropOutdated(): void {
     const { dispatcher, now } = this.#options
     // A start that is under way may yet free its room, or show that the new value is wrong.
     if (now() - this.#progressAt < exitMs || dispatcher.pools.values().some(({ starting }) => starting > 0)) return
     for (const { manifest, reason } of this.#entries.toReversed()) {
       const pool = reason === "rotation" ? dispatcher.pools.get(manifest.version) : undefined
-      const slot = pool?.listEvictable().find(({ use }) => use === "outdated")
-      if (pool === undefined || slot === undefined || dispatcher.moves.rotations.isDoubtful(manifest)) continue
+      if (pool === undefined || KeepWarm.isBusy(pool.usage, now())) continue
+      const slot = pool.listEvictable().find(({ use }) => use === "outdated")
+      if (slot === undefined || dispatcher.moves.rotations.isDoubtful(manifest)) continue
       this.#progressAt = now()
       return void pool.stopIfIdle(slot, "its successor needs its memory")
     }
@@ -211,7 +213,7 @@ export class Warmer {
     if (pool.starting + pool.countCurrent() >= entry.instances) return "start"
     // A request for a canary's copy may come from a node that has never measured the version.
     if (entry.reason !== "canary") dispatcher.local.executor.memory?.expect(pool.manifest, entry.history.sizeMb)
-    return dispatcher.eviction.offers(this.#roomOf(entry), pool.manifest) ? "start" : "unready"
+    return dispatcher.eviction.offers(this.#roomOf(entry, pool), pool.manifest) ? "start" : "unready"
   }
 
   /** Ends a request that did not start, or returns true if it waits for another try. */
@@ -233,7 +235,8 @@ export class Warmer {
       (reason === "handover" && from !== undefined && Volume.machineOf(from) === Volume.machineOf(this.#options.self))
   }
 
-  #roomOf(entry: Entry): Room {
+  #roomOf(entry: Entry, pool: Pool): Room {
+    if (entry.reason === "rotation" && pool.slots.length > pool.countCurrent()) return "overdraft"
     if (entry.reason === "canary" || this.#replacesNeighbor(entry)) return "free"
     return entry.reason === "balance" || entry.warm.isExpired ? "spare" : "reclaimable"
   }
@@ -250,7 +253,7 @@ export class Warmer {
     const isCovered = isOrphan(entry) && await this.#runsElsewhere(entry)
     const pool = dispatcher.pool(entry.manifest)
     const wasCold = pool.slots.length + pool.starting === 0
-    const errors = isCovered ? [] : await pool.startInBackground(entry.instances, this.#roomOf(entry))
+    const errors = isCovered ? [] : await pool.startInBackground(entry.instances, this.#roomOf(entry, pool))
     if (isCovered) this.#settle(entry, "skipped")
     else if (pool.countCurrent() > 0) {
       this.#progressAt = now()
