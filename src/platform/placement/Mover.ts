@@ -152,7 +152,7 @@ const save = Effect.fnUntraced(function*(state: State, versions: ReadonlyArray<W
 
 /** Logs the result of a plan, and names some of the functions that stay cold. */
 const report = (message: string, warm: ReadonlyArray<Warm.Version>, outcomes: Outcomes): Effect.Effect<void> => {
-  const { failed = [], pending = [], refused = [], warm: ready = [] } = Object.groupBy(
+  const { failed = [], pending = [], refused = [], skipped = [], warm: ready = [] } = Object.groupBy(
     warm,
     ({ version }) => outcomes.get(version) ?? "refused"
   )
@@ -163,6 +163,7 @@ const report = (message: string, warm: ReadonlyArray<Warm.Version>, outcomes: Ou
     functions: warm.length,
     ready: ready.length,
     ...pending.length > 0 && { stillStarting: pending.length },
+    ...skipped.length > 0 && { notAwaited: skipped.length },
     ...refused.length > 0 && { noRoom: name(refused) },
     ...failed.length > 0 && { failedToStart: name(failed) }
   })

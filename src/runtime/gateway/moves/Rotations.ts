@@ -1,7 +1,7 @@
 /** Replaces instances after one of their secrets has changed.
  *
  * By default, the old instances stop taking calls within `overlapMs`, even if their successors are not ready or fail to
- * start. In a gradual rotation, they keep serving until a successor is ready. Either way, a version's rotation is
+ * start. In a gradual rotation, they keep serving until a successor is ready. A version's gradual rotation is
  * unfinished until it has started with the new value, because only that shows that the old one can be revoked.
  *
  * Invariants: F3, M5 (one entry per version in the catalog, and a limited number of retries). */
@@ -28,6 +28,7 @@ interface Rotation {
   readonly manifest: Link.Version
   readonly history: Warm.History
   readonly at: number
+  readonly isGradual: boolean
 }
 
 const retire = (pool: Pool, slots: ReadonlyArray<Slot>): void => {
@@ -47,14 +48,23 @@ export class Rotations {
     this.#warmer = warmer
   }
 
-  /** Lists the versions that have lost their instances to a rotation, and have not started since. */
+  /** Lists the versions that have lost their instances to a gradual rotation, and have not started since. */
   listUnstarted(): ReadonlyArray<{ readonly name: string; readonly version: string }> {
+    return this.#listCold().filter(({ isGradual }) => isGradual).map(({ manifest: { name, version } }) => ({
+      name,
+      version
+    }))
+  }
+
+  #listCold(): ReadonlyArray<Rotation> {
     const { directory, pools, stopped } = this.#options.dispatcher
-    return [...this.#unfinished.values()].flatMap(({ manifest, manifest: { name, version } }) => {
-      if ((pools.get(version)?.slots.length ?? 0) > 0) return []
-      if (FunctionIndex.stageOf(directory, manifest) === "current" && !stopped.has(name)) return [{ name, version }]
-      this.#unfinished.delete(version)
-      return []
+    const cold = [...this.#unfinished.values()].filter(({ manifest }) =>
+      (pools.get(manifest.version)?.slots.length ?? 0) === 0
+    )
+    return cold.filter(({ manifest }) => {
+      const isWanted = FunctionIndex.stageOf(directory, manifest) === "current" && !stopped.has(manifest.name)
+      if (!isWanted) this.#unfinished.delete(manifest.version)
+      return isWanted
     })
   }
 
@@ -79,8 +89,8 @@ export class Rotations {
     const { dispatcher } = this.#options
     this.#succeeded.clear()
     // This value may be the right one for the versions that did not start with the last.
-    const unstarted = this.listUnstarted().flatMap(({ version }) => dispatcher.directory.versions.get(version) ?? [])
-    const pools = new Set([...dispatcher.pools.values(), ...unstarted.map((manifest) => dispatcher.pool(manifest))])
+    const cold = this.#listCold().map(({ manifest }) => dispatcher.pool(manifest))
+    const pools = new Set([...dispatcher.pools.values(), ...cold])
     for (const pool of pools) if (isUser(pool.manifest)) this.#begin(pool, change)
   }
 
@@ -91,7 +101,7 @@ export class Rotations {
     const earlier = pool.slots.length === 0 ? this.#unfinished.get(manifest.version) : undefined
     if (isNewValue) pool.resetBackoff()
     if (old.length === 0 && earlier === undefined) return
-    const rotation = earlier ? { ...earlier } : { manifest, history: WarmSet.historyOf(pool, now()), at: now() }
+    const rotation = { manifest, history: WarmSet.historyOf(pool, now()), at: now(), ...earlier, isGradual }
     this.#unfinished.set(manifest.version, rotation)
     for (const slot of old) slot.changeUse("outdated")
     const [surplus, serving] = [old.filter(({ use }) => use === "surplus"), old.filter(({ use }) => use === "outdated")]
@@ -103,12 +113,12 @@ export class Rotations {
       if (isExclusive) setTimer(manifest.limits.timeoutMs, () => retire(pool, serving), { ref: false })
       else retire(pool, serving)
     } else if (!isGradual) setTimer(overlapMs, () => retire(pool, serving), { ref: false })
-    void this.#finish(rotation, serving, isGradual)
+    void this.#finish(rotation, serving)
   }
 
-  async #finish(rotation: Rotation, old: ReadonlyArray<Slot>, isGradual: boolean): Promise<void> {
+  async #finish(rotation: Rotation, old: ReadonlyArray<Slot>): Promise<void> {
     const { dispatcher, now } = this.#options
-    const { at, manifest, manifest: { name, version } } = rotation
+    const { at, isGradual, manifest, manifest: { name, version } } = rotation
     for (let retries = 0; this.#unfinished.get(version) === rotation; retries++) {
       const pool = dispatcher.pool(manifest)
       // A gradual rotation has to try the new value, even if the function's idle timeout has passed in the meantime.
