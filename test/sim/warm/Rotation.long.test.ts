@@ -53,6 +53,16 @@ describe.runIf(process.platform === "linux")("A rotation", () => {
     assert.deepStrictEqual(node.values(), Array(6).fill("new"))
   })
 
+  it("does not start a function again that a call has started on another node", async () => {
+    await using node = await start(20)
+    await node.cluster.join("n2")
+    node.cluster.setSecret("new", 2)
+    await node.cluster.clock.advance(2000)
+    await node.cluster.call("f0", "n2")
+    await node.cluster.clock.advance(12_000)
+    assert.deepStrictEqual(node.cluster.hostsOf("f0"), ["n2"])
+  })
+
   it("keeps the functions that have outlived their idle timeout", async () => {
     await using node = await start(28)
     await node.cluster.clock.advance(400_000)

@@ -250,7 +250,10 @@ export class Warmer {
   async #start(entry: Entry): Promise<void> {
     const { dispatcher, now } = this.#options
     entry.state = "starting"
-    const isCovered = isOrphan(entry) && await this.#runsElsewhere(entry)
+    // Once a rotation has stopped the old instance, a call may start the function on any node.
+    const isInterrupted = entry.reason === "rotation" && entry.instances === 1 && entry.warm.mobility !== "pinned" &&
+      dispatcher.pool(entry.manifest).slots.length === 0
+    const isCovered = (isOrphan(entry) || isInterrupted) && await this.#runsElsewhere(entry)
     const pool = dispatcher.pool(entry.manifest)
     const wasCold = pool.slots.length + pool.starting === 0
     const errors = isCovered ? [] : await pool.startInBackground(entry.instances, this.#roomOf(entry, pool))
