@@ -54,6 +54,8 @@ export const originOf = (
 
 /** How a worker boots. */
 export interface Boot {
+  /** True if no call is waiting for the worker, so that its session boots at a lower priority too. */
+  readonly isBackground?: boolean
   /** Its `nice` level until it gets a function. */
   readonly nice: number
   /** Whether to spend time and memory on making its first call faster. */

@@ -272,7 +272,7 @@ export class ExecutorPool implements Executor.Executor {
     const locate = (path: string) => sandboxes === undefined ? path : sandboxes.locate(spec.name, path)
     const env = HostEnvironment.resolve(spec.env, (text) => warnings.add(text), locate)
     const isBackground = demandOf(spec) < 0
-    const boot = { nice: isBackground || this.#queue.length > 0 ? this.#settings.nice : 0, isWarm: false }
+    const boot = { nice: isBackground || this.#queue.length > 0 ? this.#settings.nice : 0, isWarm: false, isBackground }
     try {
       if (isApp(spec)) return { worker: await this.#spawnApp(spec, env), start: "cold" }
       if (sandboxes === undefined ? this.#quarantine.has(spec.version) : !this.#fitsSpare(spec, env)) {

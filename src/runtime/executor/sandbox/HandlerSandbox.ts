@@ -114,7 +114,9 @@ export class HandlerSandbox implements Launcher.Launcher {
     if (child.pid === undefined) return { child, send: () => {} }
     // bubblewrap is still waiting for its arguments, so every process in the sandbox inherits this.
     Priority.lower(boot.nice, child.pid)
-    Autogroup.lower(child.pid, boot.nice, () => {}) // There is no log yet. `lowerPriority` tries again, and reports.
+    // The start queue limits how many sandboxes boot at once, so those that calls wait for keep their session's share until
+    // they load their function. There is no log for a failure yet, but `lowerPriority` tries again and reports it.
+    if (boot.isBackground === true) Autogroup.lower(child.pid, boot.nice, () => {})
     const { drain, send } = this.#process = new HandlerProcess(this.#sandbox, child, onMessage)
     return { child, drain, send }
   }
