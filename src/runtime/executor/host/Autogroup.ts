@@ -29,6 +29,8 @@ const intervalMs = 105
 /** How many attempts in a row may lose to other processes on the machine. */
 const maxRefusals = 600
 const maxWaiting = 4096
+/** How a write fails if the process has exited. */
+const exitErrors: ReadonlySet<unknown> = new Set(["EACCES", "ENOENT", "ESRCH"])
 
 /** The changes that wait for their turn, by autogroup name. */
 const waiting = new Map<string, Change>()
@@ -53,8 +55,10 @@ const apply = (name: string, { nice, pid, warn }: Change): boolean => {
   } catch (error) {
     const code: unknown = Reflect.get(Object(error), "code")
     if (code === "EAGAIN" && ++refusals < maxRefusals) return false
-    // The files of a process that has exited belong to root until they disappear.
-    if (KernelFiles.read(`/proc/${pid}/cmdline`) !== "") warn(explain(String(code)))
+    // The files of a process that has exited belong to root until they disappear. An empty command line alone proves
+    // nothing: it is also empty for a moment after `exec`.
+    const hasExited = exitErrors.has(code) && KernelFiles.read(`/proc/${pid}/cmdline`) === ""
+    if (!hasExited) warn(explain(String(code)))
   }
   refusals = 0
   return true
