@@ -9,7 +9,7 @@ import { machineOf } from "../functions/protocol/Volume.ts"
 import type * as Warm from "../functions/protocol/Warm.ts"
 import * as Placement from "./Placement.ts"
 
-/** What an upgrade makes of a node. An `outgoing` node will be replaced, and most calls avoid an `avoided` one. */
+/** A node's role in an upgrade. An `outgoing` node will be replaced, and most calls avoid an `avoided` one. */
 export type Standing = "staying" | "outgoing" | "avoided"
 
 export interface Node extends Placement.Node {

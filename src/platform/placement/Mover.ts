@@ -57,7 +57,7 @@ export class Mover extends Context.Service<Mover, {
   readonly donate: (request: Rebalancing.Request) => Effect.Effect<number>
 }>()("shoal/placement/Mover") {}
 
-/** What the fibers of one node share. */
+/** State shared by the mover's fibers. */
 interface State extends Parts {
   /** The versions that belong to the warm set but do not run here, because they are not restored yet or have been handed
    * over, and when each was described. */

@@ -1,6 +1,6 @@
 /** Describes warm functions and their moves between nodes, for the gateway and the control plane. PURE. */
 
-/** What a node has learned about a function. It travels with the function, so its times are relative. */
+/** A function's usage history. Times are relative, because it is sent to other nodes when the function moves. */
 export interface History {
   /** The time since an instance last finished a call, or started. */
   readonly idleMs: number

@@ -28,7 +28,7 @@ export type Health =
  * - `withdrawn`: it has left its pool, and only finishes its calls. */
 export type Use = "serving" | "outdated" | "surplus" | "withdrawn"
 
-/** What is known about the instance's work outside of calls. */
+/** The last known state of the instance's background work. */
 export type Work =
   | { readonly _tag: "Unknown" | "Checking" }
   /** It was working, and is not asked again before `until`. */
