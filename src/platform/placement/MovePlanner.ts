@@ -146,9 +146,9 @@ const tolerance = 1.1
 
 /** The pause after a round that has moved something. */
 export const roundPauseMs = 500
-/** The pauses after consecutive rounds that have moved nothing. Rebalancing then ends. Other nodes may still be
- * restoring their functions in the meantime. */
-export const quietPausesMs: ReadonlyArray<number> = [2000, 5000, 10_000, 20_000]
+/** The pause before each pass, which runs rounds against one sample until they move nothing. Later passes catch the nodes
+ * that were still restoring their functions. Their number is fixed, because a new sample nearly always has some gap. */
+export const passPausesMs: ReadonlyArray<number> = [2000, 5000, 10_000, 20_000]
 
 /** Whether the receiver would still be no more loaded than the donor after taking one instance from it. */
 const narrowsGap = (donor: Placement.Node, receiver: Placement.Node, sizeMb: number): boolean =>

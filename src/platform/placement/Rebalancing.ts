@@ -1,5 +1,5 @@
 /** Spreads functions onto a node that has just joined or restarted. The new node asks for them, so that a large cluster
- * does not descend on it all at once, and it stops asking for good once a few rounds have moved nothing.
+ * does not descend on it all at once, and it stops asking for good after a fixed number of passes.
  *
  * Invariants: M5 (a round surveys one sample, and each function moves at most once). */
 import * as Clock from "effect/Clock"
@@ -86,12 +86,14 @@ export const run = Effect.fnUntraced(function*(parts: Parts, ready: Effect.Effec
   if (!gateway.hasFunctions) return
   const { bootId } = yield* parts.view
   let total = 0
-  for (let [round, quiet] = [0, 0]; quiet < MovePlanner.quietPausesMs.length; round++) {
-    yield* Effect.sleep(MovePlanner.quietPausesMs[quiet] ?? 0)
+  let pass = 0
+  while (pass < MovePlanner.passPausesMs.length) {
+    yield* Effect.sleep(MovePlanner.passPausesMs[pass] ?? 0)
+    const wasUpgrading = gateway.canaries !== undefined
     yield* gateway.hasNoUpgrade.await
-    const moved = yield* settle(parts, `${bootId} ${round}`, joinedMs)
-    total += moved
-    quiet = moved > 0 || gateway.canaries !== undefined ? 0 : quiet + 1
+    if (wasUpgrading) pass = 0
+    total += yield* settle(parts, `${bootId} ${pass}`, joinedMs)
+    pass = gateway.canaries === undefined ? pass + 1 : 0
   }
   if (total > 0) yield* Effect.annotateLogs(Effect.logInfo("finished rebalancing functions"), { attempts: total })
 })

@@ -11,7 +11,7 @@ export interface Options {
   readonly steps: number
 }
 
-/** Longer than a new node keeps asking for functions after its last move. */
+/** Longer than a new node keeps asking for functions. */
 const settleMs = 60_000
 
 type Step = (cluster: WarmCluster, pick: (count: number) => ReadonlyArray<string>, round: number) => Promise<unknown>
