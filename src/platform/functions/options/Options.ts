@@ -29,6 +29,13 @@ const Health = Schema.String.check(
   Schema.isPattern(/^\/[!-~]{0,1023}$/, { message: "expected a URL path without spaces, such as /healthz" })
 )
 
+/** The name of a group, whose handlers share an instance. */
+export const Group = Schema.String.check(
+  Schema.isPattern(/^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/, {
+    message: "expected 1 to 63 lowercase letters, digits and hyphens, with no leading or trailing hyphen"
+  })
+)
+
 /** A slash-separated path that stays inside the function's files. */
 const Directory = Schema.String.check(
   Schema.makeFilter((path: string) =>
@@ -69,6 +76,8 @@ export const Options = Schema.Struct({
   /** How to tell which session a call belongs to: `cookie`, or `header:` followed by a header name. */
   affinity: Schema.optionalKey(Affinity),
   singleInstance: Schema.optionalKey(Schema.Literal(true)),
+  /** Handlers with the same group share an instance on each node. */
+  group: Schema.optionalKey(Group),
   /** The path that an instance must answer with a 2xx or 3xx status. */
   health: Schema.optionalKey(Health),
   /** How long an instance may take to start and pass its health check. */

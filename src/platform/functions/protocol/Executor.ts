@@ -5,6 +5,7 @@
  *
  * Invariants: F1 (every call's stream ends, even if its instance or host process dies), F2. */
 import type { Options } from "../options/Options.ts"
+import type * as Group from "./Group.ts"
 import type { HeaderBlock } from "./HeaderBlock.ts"
 import type * as Mux from "./Mux.ts"
 import type * as TaskLink from "./TaskLink.ts"
@@ -247,6 +248,8 @@ export interface Executor {
   /** Whether the instance limit has been reached, counting instances that are still starting. */
   readonly isFull: boolean
   readonly memory?: Memory
+  /** The versions that run outside their group. */
+  readonly separations?: ReadonlyArray<Group.Separation>
   /** Stops all instances and host processes and cleans up after them. */
   close(): Promise<void>
 }

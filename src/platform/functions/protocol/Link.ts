@@ -2,6 +2,7 @@
 import type * as Manifest from "../Manifest.ts"
 import type * as Executor from "./Executor.ts"
 import type { Grant } from "./Grant.ts"
+import type * as Group from "./Group.ts"
 
 export type Version = Manifest.Manifest
 
@@ -147,6 +148,8 @@ export interface NodeLoad {
   readonly unstarted?: ReadonlyArray<{ readonly name: string; readonly version: string }>
   /** The functions that have recently started with the new value of a secret. */
   readonly rotated?: ReadonlyArray<string>
+  /** The versions that run outside their group on this node. Absent if there are none. */
+  readonly separations?: ReadonlyArray<Group.Separation>
   /** The measured size of each function's instances, in MiB. Not sent by nodes before 0.5.0. */
   readonly sizes?: ReadonlyArray<readonly [name: string, mb: number]>
 }

@@ -55,7 +55,7 @@ export class Capacity {
     this.#hostCores ??= Os.cpus().length || cores
     // Reduce the spare capacity if the machine is overloaded, for example by other programs.
     const contention = Math.max(1, (Os.loadavg()[0] ?? 0) / this.#hostCores)
-    const { memory } = local.executor
+    const { memory, separations = [] } = local.executor
     const { freeMb, totalMb } = memory?.measure() ??
       { freeMb: Os.freemem() / 2 ** 20, totalMb: Os.totalmem() / 2 ** 20 }
     const unstarted = rotations.listUnstarted()
@@ -73,7 +73,8 @@ export class Capacity {
       reserved: this.#reserved,
       pools,
       ...unstarted.length > 0 && { unstarted },
-      ...rotated.length > 0 && { rotated }
+      ...rotated.length > 0 && { rotated },
+      ...separations.length > 0 && { separations }
     }
   }
 
