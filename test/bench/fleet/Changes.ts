@@ -10,6 +10,7 @@ export const defaults = {
   steps: "restart,add,upgrade",
   nodes: 3,
   functions: 45,
+  group: "",
   loadMs: 500,
   settle: 30,
   driver: "in-place",
@@ -44,12 +45,12 @@ const report = (step: string, results: ReadonlyArray<Result>, counts: ReadonlyAr
 }
 
 export const run = async (options: typeof defaults): Promise<boolean> => {
-  const { functions, loadMs, settle } = options
+  const { functions, group, loadMs, settle } = options
   const steps = options.steps.split(",")
   const cluster = await Cluster.start(options)
   const names = Array.from({ length: functions }, (_, index) => `f${index}`)
   const load = `await new Promise((resolve) => setTimeout(resolve, ${loadMs}))`
-  await Fleet.inTurn(names, (name) => Fleet.mustDeploy(name, `${load}\n${Fleet.hello(name)}`))
+  await Fleet.inTurn(names, (name) => Fleet.mustDeploy(name, `${load}\n${Fleet.hello(name)}`, { group }))
 
   const callAll = (): Promise<ReadonlyArray<Result>> => Fleet.inTurn(names, (name) => cluster.call(name))
   const busy = Math.ceil(functions / 3)

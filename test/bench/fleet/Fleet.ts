@@ -128,14 +128,34 @@ export const admin = (node: number, path: string, body?: string): Promise<Reply>
   return request(node, path, body, { "content-type": "application/json", ...token })
 }
 
-/** Deploys through the admin API, which saves a CLI start and a build for each function. */
-export const deploy = (node: number, service: string, code: string): Promise<Reply> =>
-  admin(node, "/system/functions", JSON.stringify({ service, bundle: Buffer.from(code).toString("base64") }))
+export interface DeployOptions {
+  /** An empty string means no group. */
+  readonly group?: string
+  readonly node?: number
+}
 
-/** Deploys through the first node, and throws if that fails. */
-export const mustDeploy = async (service: string, code: string): Promise<void> => {
-  const { body, status } = await deploy(0, service, code)
+/** Deploys through the admin API, which saves a CLI start and a build for each function. */
+export const deploy = (service: string, code: string, { group = "", node = 0 }: DeployOptions = {}): Promise<Reply> => {
+  const bundle = Buffer.from(code).toString("base64")
+  return admin(
+    node,
+    "/system/functions",
+    JSON.stringify({ service, bundle, ...group !== "" && { options: { group } } })
+  )
+}
+
+/** Deploys, and throws if that fails. */
+export const mustDeploy = async (service: string, code: string, options?: DeployOptions): Promise<void> => {
+  const { body, status } = await deploy(service, code, options)
   if (status !== 200) throw new Error(`the deploy of ${service} failed: ${status} ${body}`)
+}
+
+/** Counts the functions that have an instance on any node. */
+export const countWarm = async (): Promise<number> => {
+  const { body, status } = await admin(0, "/system/functions")
+  if (status !== 200) throw new Error(`cannot list the functions: ${status} ${body.slice(0, 200)}`)
+  const listed: ReadonlyArray<{ readonly warm: ReadonlyArray<string> }> = JSON.parse(body)
+  return listed.filter(({ warm }) => warm.length > 0).length
 }
 
 export const hello = (text: string | number): string => `export default () => new Response("${text}")`

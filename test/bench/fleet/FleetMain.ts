@@ -2,10 +2,12 @@
 import { execFileSync } from "node:child_process"
 import process from "node:process"
 import * as Changes from "./Changes.ts"
+import * as Density from "./Density.ts"
 import * as Growth from "./Growth.ts"
 import * as Hogs from "./Hogs.ts"
 import * as Policy from "./Policy.ts"
 import * as Realistic from "./realistic/Realistic.ts"
+import * as Spread from "./Spread.ts"
 import * as Starts from "./Starts.ts"
 import * as Trace from "./Trace.ts"
 
@@ -13,7 +15,7 @@ const [name, ...pairs] = process.argv.slice(2)
 
 const usage = (problem: string): never => {
   console.error(
-    `${problem}\nusage: npm run bench:fleet -- trace|policy|starts|growth|changes|realistic|hogs [name=value...]`
+    `${problem}\nusage: npm run bench:fleet -- SCENARIO [name=value...]`
   )
   return process.exit(2)
 }
@@ -29,7 +31,10 @@ const formats: Readonly<Record<string, RegExp>> = {
   driver: /^(in-place|processes)$/,
   kind: /^(handler|app|command)$/,
   root: /^[01]$/,
-  file: /./
+  handler: /^(trivial|hono)$/,
+  group: /./,
+  file: /./,
+  ...name === "spread" && { beside: /./, rounds: /^[1-9]\d*$/ }
 }
 
 const parse = <A extends Record<string, string | number>>(defaults: A): A =>
@@ -44,12 +49,14 @@ const scenarios = new Map([
   ["trace", () => Trace.run(parse(Trace.defaults))],
   ["policy", async () => Policy.run(parse(Policy.defaults))],
   ["starts", () => Starts.run(parse(Starts.defaults))],
+  ["spread", () => Spread.run(parse(Spread.defaults))],
+  ["density", () => Density.run(parse(Density.defaults))],
   ["growth", () => Growth.run(parse(Growth.defaults))],
   ["changes", () => Changes.run(parse(Changes.defaults))],
   ["realistic", () => Realistic.run(parse(Realistic.defaults))],
   ["hogs", () => Hogs.run(parse(Hogs.defaults))]
 ])
-const run = scenarios.get(name ?? "") ?? usage("unknown scenario")
+const run = scenarios.get(name ?? "") ?? usage(`unknown scenario; use ${[...scenarios.keys()].join(", ")}`)
 if (process.env["SCRATCH"] === undefined) usage("the scenarios need their own namespaces")
 execFileSync("ip", ["link", "set", "lo", "up"])
 process.exit(await run() ? 0 : 1)

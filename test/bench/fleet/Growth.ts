@@ -108,7 +108,11 @@ class Cluster {
   }
 
   async exercise(name: string): Promise<void> {
-    await this.send("three deploys", [0, 1, 2], (version) => Fleet.deploy(this.last, name, Fleet.hello(version)))
+    await this.send(
+      "three deploys",
+      [0, 1, 2],
+      (version) => Fleet.deploy(name, Fleet.hello(version), { node: this.last })
+    )
     const path = `/function/${name}`
     const calls = await this.send("a call through each node", this.nodes.keys(), (node) => Fleet.request(node, path))
     const stale = calls.filter((reply) => isOk(reply) && reply.body !== "2").length
@@ -155,7 +159,7 @@ const runSize = async (cluster: Cluster, size: number, { functions, idle, jobs, 
   const [isFirst, name] = [cluster.nodes.size === 0, `hello${size}`]
   await cluster.growTo(size)
   if (isFirst && functions > 0) {
-    const deploy = (index: number) => Fleet.deploy(cluster.last, `idle${index}`, Fleet.hello(index))
+    const deploy = (index: number) => Fleet.deploy(`idle${index}`, Fleet.hello(index), { node: cluster.last })
     await cluster.send("idle functions", Array(functions).keys(), deploy)
   }
   await sleep(settle * 1000)

@@ -9,6 +9,7 @@ export const defaults = {
   file: "",
   seed: 1,
   nodes: 3,
+  group: "",
   from: 2,
   minutes: 5,
   warmup: 1,
@@ -72,7 +73,7 @@ const report = (results: ReadonlyArray<Result>, fits: boolean, busyStarts: numbe
 }
 
 export const run = async (options: typeof defaults): Promise<boolean> => {
-  const { every, file, from, isolation, seed, timers, warmup } = options
+  const { every, file, from, group, isolation, seed, timers, warmup } = options
   const minutes = warmup + options.minutes
   const targets = Workload.select(file === "" ? Workload.generate(seed) : Workload.read(file), { every, from, minutes })
   if (targets.length === 0) throw new Error("no function is called in this window; change from, minutes or every")
@@ -83,7 +84,7 @@ export const run = async (options: typeof defaults): Promise<boolean> => {
 
   console.log(`deploying ${targets.length} functions from ${file || `seed ${seed}`} on ${nodes.length} nodes`)
   await Fleet.inTurn(nodes, (node) => Fleet.start(node, isolation))
-  const deploys = await Fleet.inTurn(targets, (target) => Fleet.deploy(0, target.name, handler(target)))
+  const deploys = await Fleet.inTurn(targets, (target) => Fleet.deploy(target.name, handler(target), { group }))
   console.log(`deploys ${summarize(deploys)}; instances ${await instances()}; replaying ${minutes} min`)
 
   const busy = targets.filter(isBusy).map(({ name }) => name)

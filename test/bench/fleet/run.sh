@@ -1,11 +1,14 @@
 #!/bin/bash
 # Runs one scenario. See README.md.
-if [[ "${1:-}" =~ ^(changes|realistic|hogs)$ ]]; then export MEMORY_MB=${MEMORY_MB-850}; fi
+if [[ "${1:-}" =~ ^(changes|density|realistic|hogs)$ ]]; then export MEMORY_MB=${MEMORY_MB-850}; fi
 . "$(dirname "$0")/../../conditions/namespaces.sh"
 
-# A handler's packages must be installed before the network is cut off.
-if [[ "$*" == starts*file=* || "${1:-}" == realistic ]]; then
+# A handler's packages and workerd must be installed before the network is cut off.
+if [[ "$*" == starts*file=* || "$*" == *handler=hono* || "${1:-}" == realistic ]]; then
   "$node" -e 'import(process.argv[1]).then(({ modules }) => modules())' "$rig/../packages/Corpus.ts" || exit 2
+fi
+if [[ "${1:-}" == spread ]]; then
+  "$node" -e 'import(process.argv[1]).then(({ install }) => install())' "$rig/../bench/fleet/Workerd.ts" || exit 2
 fi
 
 # The next release is made from the checkout's package, even if CLI names another.

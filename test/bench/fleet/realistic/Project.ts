@@ -42,12 +42,17 @@ export const shoal = async (args: ReadonlyArray<string>, input = ""): Promise<vo
   await running
 }
 
-export const deploy = ({ hasSecret, kind, name }: Member, env: Readonly<Record<string, string>>): Promise<void> =>
+export const deploy = (
+  { hasSecret, kind, name }: Member,
+  env: Readonly<Record<string, string>>,
+  group: string
+): Promise<void> =>
   shoal([
     "deploy",
     `${kind}.js`,
     `--name=${name}`,
     ...Object.entries({ ...env, NAME: name }).flatMap((variable) => ["--env", variable.join("=")]),
+    ...group === "" ? [] : ["--group", group],
     ...hasSecret ? ["--secret", secret] : [],
     ...kind === "postgres" ? ["--secret", "DATABASE_URL"] : []
   ])

@@ -13,6 +13,7 @@ export const defaults = {
   steps: "gradual,rotate,restart,add,upgrade",
   nodes: 3,
   functions: 50,
+  group: "",
   warmup: 60,
   settle: 30,
   driver: "in-place",
@@ -45,13 +46,6 @@ const perform = async (parts: Parts, step: string): Promise<void> => {
   traffic.revokeOldKeys()
 }
 
-const countWarm = async (): Promise<number> => {
-  const { body, status } = await Fleet.admin(0, "/system/functions")
-  if (status !== 200) throw new Error(`cannot list the functions: ${status} ${body.slice(0, 200)}`)
-  const listed: ReadonlyArray<{ readonly warm: ReadonlyArray<string> }> = JSON.parse(body)
-  return listed.filter(({ warm }) => warm.length > 0).length
-}
-
 /** Runs a step and reports it. Returns its calls. */
 const measure = async (parts: Parts, step: string, settleMs: number): Promise<ReadonlyArray<Call>> => {
   const { backends, cluster, traffic } = parts
@@ -64,7 +58,7 @@ const measure = async (parts: Parts, step: string, settleMs: number): Promise<Re
     if (step !== "warmup") title += ` (${((performance.now() - began) / 1000).toFixed(0)} s)`
     await sleep(settleMs)
   })
-  const warm = await countWarm()
+  const warm = await Fleet.countWarm()
   const instances = await cluster.countInstances()
   // Rarely called functions would otherwise wait for their start in a later step.
   await traffic.callAll()
@@ -91,7 +85,7 @@ export const run = async (options: typeof defaults): Promise<boolean> => {
     const parts = { backends, cluster, traffic: new Traffic(cluster, members) }
     await setKey(parts)
     await Project.shoal(["secret", "set", "DATABASE_URL"], backends.databaseUrl)
-    await Fleet.inTurn(members, (member) => Project.deploy(member, backends.env))
+    await Fleet.inTurn(members, (member) => Project.deploy(member, backends.env, options.group))
     console.log(`deployed ${tally(members.map(({ kind }) => kind))}`)
     parts.traffic.start()
     const warmup = await measure(parts, "warmup", 1000 * options.warmup)

@@ -1,0 +1,163 @@
+/** Saturates many warm functions through a round-robin load balancer, and compares the CPU time per call with that of
+ * one function and of workerd. The contestants take turns, so background noise affects them equally. */
+import { execFile } from "node:child_process"
+import * as Fs from "node:fs"
+import { promisify } from "node:util"
+import * as ProcessTree from "../functions/ProcessTree.ts"
+import { quantile, sum, tally } from "./Figures.ts"
+import * as Fleet from "./Fleet.ts"
+import * as Handlers from "./Handlers.ts"
+import * as Workerd from "./Workerd.ts"
+
+/** `beside` is the entry point of another release, which runs the same functions without a group. */
+export const defaults = {
+  functions: 200,
+  nodes: 1,
+  group: "",
+  handler: "trivial",
+  isolation: "required",
+  beside: "",
+  connections: 48,
+  warmup: 20,
+  seconds: 5,
+  rounds: 3
+}
+
+type Options = typeof defaults
+
+/** The goals for the CPU time per call, relative to workerd's. */
+const goals = { grouped: 0.67, separate: 1.8 }
+
+interface Contestant {
+  readonly name: string
+  readonly nodes: ReadonlyArray<number>
+  /** The main process of each node. */
+  readonly pids: ReadonlyArray<number>
+  /** The memory that was in use before the first deploy. */
+  readonly emptyMb: number
+}
+
+interface Sample {
+  readonly contestant: Contestant
+  readonly functions: number
+  readonly perSecond: number
+  readonly failed: number
+  /** The CPU time per call, in all processes and in the nodes alone. */
+  readonly micros: number
+  readonly nodeMicros: number
+}
+
+const total = (pids: ReadonlyArray<number>, read: (pid: number) => number): number => sum(pids.map(read))
+
+const startCluster = async (
+  name: string,
+  functions: ReadonlyMap<string, string>,
+  options: Pick<Options, "group" | "isolation" | "nodes"> & { readonly entry: string; readonly seed: number }
+): Promise<Contestant> => {
+  const { entry, group, isolation, seed } = options
+  const nodes = Array.from({ length: options.nodes }, (_, index) => seed + index)
+  await Fleet.inTurn(nodes, (node) => Fleet.start(node, isolation, { entry, seed }))
+  const pids = nodes.flatMap(Fleet.pidsOf)
+  const emptyMb = total(pids, ProcessTree.memory)
+  await Fleet.inTurn(functions, ([service, code]) => Fleet.mustDeploy(service, code, { group, node: seed }))
+  return { name, nodes, pids, emptyMb }
+}
+
+/** Calls every function once, and returns the number of failed or wrong calls. */
+const verify = async ({ name, nodes }: Contestant, names: ReadonlyArray<string>): Promise<number> => {
+  const results = await Fleet.inTurn(
+    names.entries(),
+    ([index, service]) => Handlers.call(nodes[index % nodes.length] ?? 0, service)
+  )
+  const wrong = results.filter(({ isRight }) => !isRight)
+  if (wrong.length > 0) console.log(`${name}: ${tally(wrong.map(Fleet.describe))}`)
+  return wrong.length
+}
+
+const load = async (
+  contestant: Contestant,
+  { connections, functions, seconds }: Pick<Options, "connections" | "functions" | "seconds">
+): Promise<Sample> => {
+  const { nodes, pids } = contestant
+  const script = `${Fleet.scratch}/load.lua`
+  Fs.writeFileSync(
+    script,
+    `local all = {}
+    function init()
+      for i = 1, ${functions} do
+        all[i] = wrk.format("GET", "/function/f" .. (i - 1) .. "?q=1", { ["User-Agent"] = "wrk" })
+      end
+    end
+    function request() return all[math.random(#all)] end`
+  )
+  const flags = ["-t1", `-c${Math.ceil(connections / nodes.length)}`, `-d${seconds}s`, "--timeout=60s", "-s", script]
+  const before = { all: total(pids, ProcessTree.processTime), nodes: total(pids, ProcessTree.timeOf) }
+  const outputs = await Promise.all(nodes.map((node) => promisify(execFile)("wrk", [...flags, Fleet.urlOf(node)])))
+  const count = (pattern: RegExp): number =>
+    sum(outputs.flatMap(({ stdout }) => Array.from(stdout.matchAll(pattern), ([, digits]) => Number(digits))))
+  const calls = count(/(\d+) requests in/g)
+  if (calls === 0) throw new Error(`${contestant.name} answered no call in ${seconds} s`)
+  return {
+    contestant,
+    functions,
+    perSecond: calls / seconds,
+    failed: count(/(?:3xx responses:|connect|, read|, write|, timeout) (\d+)/g),
+    micros: 1000 * (total(pids, ProcessTree.processTime) - before.all) / calls,
+    nodeMicros: 1000 * (total(pids, ProcessTree.timeOf) - before.nodes) / calls
+  }
+}
+
+export const run = async (options: Options): Promise<boolean> => {
+  const { beside, functions, group, nodes } = options
+  const codes = await Handlers.generate(options.handler, functions)
+  const names = [...codes.keys()]
+  const shoal = await startCluster("Shoal", codes, { ...options, entry: Fleet.cli, seed: 0 })
+  const workerd = { name: "workerd", nodes: [nodes], pids: [await Workerd.start(nodes, codes)], emptyMb: 0 }
+  const baselines = beside === "" ? [workerd] : [
+    workerd,
+    await startCluster("the other release", codes, { ...options, entry: beside, group: "", seed: nodes + 1 })
+  ]
+  const contestants = [shoal, ...baselines]
+  const verifyAll = async (): Promise<number> => sum(await Fleet.inTurn(contestants, (one) => verify(one, names)))
+  const measureMemory = ({ emptyMb, pids }: Contestant): string =>
+    ((total(pids, ProcessTree.memory) - emptyMb) / functions).toFixed(1)
+
+  if (await verifyAll() > 0) return false
+  const atRest = new Map(contestants.map((contestant) => [contestant, measureMemory(contestant)]))
+  const warmups = await Fleet.inTurn(contestants, (one) => load(one, { ...options, seconds: options.warmup }))
+  const samples: Array<Sample> = []
+  for (let round = 0; round < options.rounds; round++) {
+    for (const count of new Set([1, functions])) {
+      samples.push(...await Fleet.inTurn(contestants, (one) => load(one, { ...options, functions: count })))
+    }
+  }
+
+  const median = (contestant: Contestant, count: number, key: "micros" | "nodeMicros" | "perSecond"): number =>
+    quantile(
+      samples.filter((one) => one.contestant === contestant && one.functions === count).map((one) => one[key]),
+      0.5
+    )
+  const describe = (contestant: Contestant, count: number): string =>
+    `${median(contestant, count, "micros").toFixed(0)} µs of CPU per call` +
+    (contestant === workerd ? "" : ` (${median(contestant, count, "nodeMicros").toFixed(0)} in the nodes)`) +
+    ` at ${median(contestant, count, "perSecond").toFixed(0)} calls/s`
+  const compare = (baseline: Contestant, count: number): string =>
+    (median(shoal, count, "micros") / median(baseline, count, "micros")).toFixed(2)
+  for (const one of contestants) {
+    console.log(`${one.name}: one function ${describe(one, 1)}; ${functions} functions ${describe(one, functions)}`)
+    console.log(`  ${atRest.get(one)} MB per function at rest, and ${measureMemory(one)} MB after the load`)
+  }
+  for (const one of baselines) {
+    console.log(
+      `relative to ${one.name}, a call costs ${compare(one, 1)} with one function,`,
+      `and ${compare(one, functions)} with ${functions}`
+    )
+  }
+  const failed = sum([...warmups, ...samples].map((sample) => sample.failed)) + await verifyAll()
+  console.log(
+    `the goal is ${group === "" ? goals.separate : goals.grouped} of workerd with all functions;`,
+    `${await Fleet.countWarm()} functions are warm; ${failed} calls failed;`,
+    `kernel kills ${sum(shoal.nodes.map(Fleet.kernelKills))}`
+  )
+  return failed === 0
+}

@@ -1,0 +1,50 @@
+/** Runs functions in workerd, as a baseline. Each is an isolate behind a routing worker, and all share one thread. */
+import { execFileSync, spawn } from "node:child_process"
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import process from "node:process"
+import { waitUntil } from "../../tools/Waiting.ts"
+import * as Fleet from "./Fleet.ts"
+import * as Handlers from "./Handlers.ts"
+
+const version = "1.20261211.1"
+const compatibilityDate = "2026-11-01"
+
+/** The package `workerd` selects this one in an install script. */
+const packageName = `@cloudflare/workerd-linux-${process.arch === "x64" ? "64" : process.arch}`
+const folder = Path.resolve(import.meta.dirname, `../../../node_modules/.cache/workerd-${version}`)
+const binary = Path.join(folder, "node_modules", packageName, "bin/workerd")
+
+const router = `export default {
+  fetch: (request, env) => env[new URL(request.url).pathname.split("/")[2]].fetch(request)
+}`
+
+/** Installs workerd outside the source tree, unless it is already there. */
+export const install = (): void => {
+  if (Fs.existsSync(binary)) return
+  const flags = ["--prefix", folder, "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline"]
+  execFileSync("npm", ["install", ...flags, `${packageName}@${version}`], { stdio: ["ignore", "inherit", "inherit"] })
+}
+
+const toService = (name: string, targets: ReadonlyArray<string> = []): string =>
+  `(name = "${name}", worker = (
+    modules = [(name = "main", esModule = embed "${name}.js")],
+    compatibilityDate = "${compatibilityDate}",
+    bindings = [${targets.map((target) => `(name = "${target}", service = "${target}")`).join(", ")}]))`
+
+/** Serves the functions on the port of the node with the index `node`, and returns the process ID. */
+export const start = async (node: number, functions: ReadonlyMap<string, string>): Promise<number> => {
+  const directory = Path.join(Fleet.scratch, "workerd")
+  const names = [...functions.keys()]
+  const config = `using Workerd = import "/workerd/workerd.capnp";
+    const config :Workerd.Config = (
+      sockets = [(name = "http", address = "${new URL(Fleet.urlOf(node)).host}", http = (), service = "router")],
+      services = [${[...names.map((name) => toService(name)), toService("router", names)].join(", ")}]);`
+  Fs.mkdirSync(directory)
+  for (const [name, code] of new Map(functions).set("router", router)) Fs.writeFileSync(`${directory}/${name}.js`, code)
+  Fs.writeFileSync(`${directory}/config.capnp`, config)
+  const { pid } = spawn(binary, ["serve", "config.capnp"], { cwd: directory, stdio: "inherit" })
+  if (pid === undefined) throw new Error(`cannot start ${binary}`)
+  await waitUntil("workerd listens", async () => (await Handlers.call(node, names[0] ?? "")).status !== 0)
+  return pid
+}
