@@ -28,6 +28,7 @@ const load = Effect.promise(() =>
 const deploy = Effect.fn("Catalog.deploy")(
   function*(
     gateway: Effect.Success<typeof LocalGateway.current>,
+    granted: ReadonlyArray<string>,
     { alias, bundle, env, limits, name, options }: Deployment
   ) {
     yield* Effect.annotateCurrentSpan("function", name)
@@ -40,6 +41,7 @@ const deploy = Effect.fn("Catalog.deploy")(
     )
     const [Deployer, AdminError, StartupError, { layer, Secrets }] = yield* load
     const deployer = Deployer.make({
+      granted,
       rollouts: undefined,
       placer: yield* Placer,
       secrets: Context.get(yield* Layer.build(Layer.fresh(layer)), Secrets)
@@ -60,13 +62,15 @@ const deploy = Effect.fn("Catalog.deploy")(
   Effect.scoped
 )
 
-export const layer: Layer.Layer<Catalog, never, Services> = Layer.effect(Catalog)(
-  Effect.gen(function*() {
-    const gateway = yield* LocalGateway.current
-    const services = Context.pick(Catalog, CatalogNode, ClusterManager, Digest.Digest, Placer, Sealing)
-    const provide = Effect.provideContext(
-      Context.add(services(yield* Effect.context<Services>()), Volumes.Loader, yield* Volumes.Loader)
-    )
-    return Catalog.of({ ...yield* Catalog, deploy: (deployment) => provide(deploy(gateway, deployment)) })
-  })
-)
+/** `granted` lists the functions that have a grant on this node. */
+export const layer = (granted: ReadonlyArray<string>): Layer.Layer<Catalog, never, Services> =>
+  Layer.effect(Catalog)(
+    Effect.gen(function*() {
+      const gateway = yield* LocalGateway.current
+      const services = Context.pick(Catalog, CatalogNode, ClusterManager, Digest.Digest, Placer, Sealing)
+      const provide = Effect.provideContext(
+        Context.add(services(yield* Effect.context<Services>()), Volumes.Loader, yield* Volumes.Loader)
+      )
+      return Catalog.of({ ...yield* Catalog, deploy: (deployment) => provide(deploy(gateway, granted, deployment)) })
+    })
+  )

@@ -152,7 +152,8 @@ const makeHandlers = (
   evicted: (evicted) => enqueue("evicted", Effect.sync(() => gateway.onEvicted(evicted))),
   crashed: (crash) => enqueue("crashed", record.crash(crash)),
   shortage: (shortage) => enqueue("shortage", record.memory.shortage(shortage)),
-  thrashing: (thrashing) => enqueue("thrashing", record.memory.thrashing(thrashing)),
+  thrashing: (thrashing) =>
+    enqueue("thrashing", Effect.flatMap(catalog.list, (all) => record.memory.thrashing(thrashing, all))),
   discarded: (discarded) => enqueue("discarded", record.discarded(discarded)),
   counted: (histograms) => enqueue("counted", Effect.sync(() => histograms.forEach((each) => stats.add(each)))),
   drained: () => enqueue("drained", Effect.logInfo("all in-flight calls have finished"))

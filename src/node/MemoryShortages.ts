@@ -3,6 +3,10 @@ import * as Effect from "effect/Effect"
 import * as FiberMap from "effect/FiberMap"
 import type * as Scope from "effect/Scope"
 import * as Problems from "../library/cluster/Problems.ts"
+import type { FunctionRecord } from "../platform/catalog/Catalog.ts"
+import * as CatalogState from "../platform/catalog/CatalogState.ts"
+import * as Manifest from "../platform/functions/Manifest.ts"
+import * as Sharing from "../platform/functions/options/Sharing.ts"
 import type { Shortage } from "../platform/functions/protocol/Executor.ts"
 import type { Thrashing } from "../platform/functions/protocol/Link.ts"
 
@@ -10,7 +14,8 @@ const lastsMs = 300_000
 
 export interface Recorder {
   readonly shortage: (shortage: Shortage) => Effect.Effect<unknown>
-  readonly thrashing: (thrashing: Thrashing) => Effect.Effect<unknown>
+  /** `records` are the cluster's functions. */
+  readonly thrashing: (thrashing: Thrashing, records: ReadonlyArray<FunctionRecord>) => Effect.Effect<unknown>
 }
 
 const describeShortage = ({ isKill, message }: Shortage): Problems.Report => ({
@@ -23,12 +28,28 @@ const describeShortage = ({ isKill, message }: Shortage): Problems.Report => ({
     : ["not enough memory to start a function"]
 })
 
-const describeThrashing = ({ coldStarts, functions, limit, missingMb }: Thrashing): Problems.Report => ({
+/** Suggests a group if most of the functions that have their own instances could share one. */
+const suggestGroup = (records: ReadonlyArray<FunctionRecord>): string => {
+  const alone = records.flatMap((record) => {
+    const live = CatalogState.manifestOf(record, CatalogState.current(record, Manifest.live)?.version ?? "")
+    return live === undefined || (live.options?.group ?? live.options?.static) !== undefined ? [] : [live]
+  })
+  const handlers = alone.filter(({ options }) => Sharing.findObstacle(options) === undefined).length
+  return handlers < 2 || 2 * handlers < alone.length
+    ? ""
+    : " Or let handlers that trust each other share an instance, with `shoal update NAME... --group GROUP`."
+}
+
+const describeThrashing = (
+  { coldStarts, functions, limit, missingMb }: Thrashing,
+  advice: string
+): Problems.Report => ({
   check: "memory",
   message: `the node is thrashing: evictions caused ${coldStarts} cold starts in the last 5 minutes`,
-  remedy: limit === undefined
+  remedy: (limit === undefined
     ? `Add about ${missingMb} MiB of memory, to this node or as another node. \`shoal functions\` shows the evictions.`
-    : `The node needs ${functions} more instances than its limit of ${limit.max}. To run them, ${limit.remedy}.`,
+    : `The node needs ${functions} more instances than its limit of ${limit.max}. To run them, ${limit.remedy}.`) +
+    advice,
   isWarning: true,
   logAs: ["evicted functions keep being started again"]
 })
@@ -41,6 +62,6 @@ export const make: Effect.Effect<Recorder, never, Scope.Scope> = Effect.map(Fibe
     )
   return {
     shortage: (shortage) => report(shortage.isKill ? "memory/killed" : "memory/refused", describeShortage(shortage)),
-    thrashing: (thrashing) => report("memory/thrashing", describeThrashing(thrashing))
+    thrashing: (thrashing, records) => report("memory/thrashing", describeThrashing(thrashing, suggestGroup(records)))
   }
 })

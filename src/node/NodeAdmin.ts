@@ -30,7 +30,9 @@ import { Examiner } from "../platform/upgrade/UpgradeGate.ts"
 import * as NodeCipher from "./NodeCipher.ts"
 import * as NodeDoctor from "./NodeDoctor.ts"
 
-export interface Options extends Required<Pick<Admin.Options, "leave" | "reigns" | "rollouts" | "upgrades">> {
+export interface Options
+  extends Required<Pick<Admin.Options, "granted" | "leave" | "reigns" | "rollouts" | "upgrades">>
+{
   readonly https?: Certificates.Options
   readonly listeners?: () => DomainUrls.Listeners
   readonly requiresToken?: boolean | undefined
@@ -57,9 +59,20 @@ const loadOffsite = Effect.promise(() => import("./offsite/OffsiteRunner.ts"))
 export const make = Effect.fnUntraced(function*(
   { https = {}, listeners = () => ({}), requiresToken, ...options }: Options
 ): Effect.fn.Return<AdminHandler["Service"], never, Services> {
-  const [jobs, keys, membership] = [yield* JobStore, yield* Keys, yield* Membership]
+  const [jobs, keys, membership, placer] = [yield* JobStore, yield* Keys, yield* Membership, yield* Placer]
   const { certificates, secrets, tokens } = yield* NodeDoctor.services(https)
   const context = yield* Effect.context<ClusterManager | Secrets.Dependencies>()
+  const doctor = yield* Doctor.make({
+    ...options,
+    certificates,
+    jobs,
+    secrets,
+    tokens,
+    keys,
+    membership,
+    placer,
+    requiresToken
+  })
   // Tests may omit services, but a real node must have them all.
   const services: Required<Omit<Admin.Options, "afterForget">> = {
     ...options,
@@ -82,9 +95,8 @@ export const make = Effect.fnUntraced(function*(
     examiner: yield* Examiner,
     membership,
     gossip: membership,
-    doctor: (yield* Doctor.make({ ...options, certificates, jobs, secrets, tokens, keys, membership, requiresToken }))
-      .checkup,
-    placer: yield* Placer,
+    doctor: doctor.checkup,
+    placer,
     logs: yield* Logs,
     stats: yield* Stats
   }

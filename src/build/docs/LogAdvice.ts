@@ -207,7 +207,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     ],
     [
       "evicted functions keep being started again",
-      "Add the memory that the message names. See [Eviction](../functions/scaling.md#eviction)."
+      "Add the memory that the message names, or put handlers in a [group](../functions/groups.md). See [Eviction](../functions/scaling.md#eviction)."
     ],
     [
       "not enough memory to start a function",

@@ -112,7 +112,8 @@ const sendBundle = Effect.fnUntraced(function*(server: URL, wanted: DeployReques
   const { fallback, runtime = "worker" } = wanted.bundle
   if (wanted.keepEnv === true) yield* OldNodes.reject(server, "--keep-env")
   const { options } = wanted.bundle
-  if (Options.needsV3(options).length > 0) yield* OldNodes.reject(server, Options.describe(options), FeatureLevel.v3)
+  const needed = Options.levelOf(options)
+  if (needed.level >= FeatureLevel.v3.level) yield* OldNodes.reject(server, Options.describe(options), needed)
   if (wanted.bundle.needsScripts === true) yield* OldNodes.reject(server, "running a start script", FeatureLevel.v2)
   if (runtime === "worker") return yield* post(server, wanted)
   const sending = Effect.andThen(

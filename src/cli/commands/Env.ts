@@ -8,7 +8,7 @@ import { UsageError } from "../Failure.ts"
 import * as Table from "../output/Table.ts"
 import { Session } from "../Session.ts"
 import * as Inspect from "./Inspect.ts"
-import * as Tasks from "./Tasks.ts"
+import * as Update from "./Update.ts"
 import * as Versions from "./Versions.ts"
 
 const connect = (flags: Inspect.Flags) =>
@@ -30,7 +30,7 @@ export const list = Effect.fn("Env.list")(function*(flags: Inspect.Flags & { rea
   yield* Inspect.report(flags, json, rows.length === 0 ? `${flags.name} has no variables` : table)
 })
 
-type Flags = Inspect.Flags & Partial<Tasks.UpdateFlags> & { readonly name: string }
+type Flags = Inspect.Flags & Partial<Update.Flags> & { readonly name: string }
 
 const none = { env: [], envFile: [], unset: [], reset: [] }
 
@@ -39,7 +39,7 @@ export const set = Effect.fn("Env.set")(function*(flags: Flags) {
     return yield* new UsageError({ message: "nothing to set: pass NAME=VALUE, --env-file or --secret" })
   }
   yield* connect(flags)
-  yield* Tasks.update({ ...none, ...flags, persist: true })
+  yield* Update.update({ ...none, ...flags, names: [flags.name], persist: true })
 })
 
-export const unset = (flags: Flags) => Tasks.update({ ...none, ...flags })
+export const unset = (flags: Flags) => Update.update({ ...none, ...flags, names: [flags.name] })

@@ -23,7 +23,7 @@ export interface Flags extends Inspect.Flags {
 
 const FunctionDetails = Schema.Struct({
   ...pick(Schemas.Described, "name", "aliases", "previous").fields,
-  versions: Schema.Array(pick(Schemas.Described.fields.versions.value, "version", "createdAt", "warm")),
+  versions: Schema.Array(pick(Schemas.Described.fields.versions.value, "version", "createdAt", "warm", "options")),
   history: Schema.optionalKey(Schemas.Described.fields.history)
 })
 type FunctionDetails = typeof FunctionDetails.Type
@@ -46,14 +46,23 @@ const render = (described: FunctionDetails, running: ActiveRollout | undefined, 
   const moves = Object.values(described.history ?? {}).flat().sort((a, b) => a.at < b.at ? -1 : 1)
   const authorOf = (version: string) => moves.find((move) => move.version === version)?.by?.name ?? "-"
   const showsTokens = moves.some(({ by }) => by !== undefined)
+  const showsGroups = versions.some(({ options }) => options?.group !== undefined)
   const table = Table.render(
-    ["VERSION", "DEPLOYED", ...(showsTokens ? ["BY TOKEN"] : []), "IN USE", "WARM ON"],
-    [...versions].sort((a, b) => a.createdAt < b.createdAt ? 1 : -1).map(({ createdAt, version, warm }) => {
+    [
+      "VERSION",
+      "DEPLOYED",
+      ...(showsTokens ? ["BY TOKEN"] : []),
+      ...(showsGroups ? ["GROUP"] : []),
+      "IN USE",
+      "WARM ON"
+    ],
+    [...versions].sort((a, b) => a.createdAt < b.createdAt ? 1 : -1).map(({ createdAt, options, version, warm }) => {
       const users = usersOf(version)
       return [
         Report.shortVersion(version),
         Report.time(createdAt),
         ...(showsTokens ? [authorOf(version)] : []),
+        ...(showsGroups ? [options?.group ?? "-"] : []),
         users.length === 0 ? "-" : { text: users.join(", "), color: users.includes("live") ? "green" : undefined },
         warm.length === 0 ? { text: "nowhere", color: "dim" } : warm.toSorted().join(", ")
       ]

@@ -100,6 +100,7 @@ export const dev = Command.make("dev", {
     metavar: "NAME",
     description: "Use one of the environments in function.json"
   }),
+  group: text({ flag: "group", metavar: "NAME", description: "Run the functions in this group, as for deploy" }),
   upgrade: toggle("upgrade", "Demonstrate a cluster upgrade under load and count failed calls"),
   ...keyFlags,
   json: toggle("json", "Print JSON, one object per line")

@@ -9,22 +9,24 @@ const load = () => import("../commands/Tasks.ts")
 const { procfile: _, ...optionFlags } = OptionFlags.flags
 
 export const update = Command.make("update", {
-  name: functionName,
+  names: Argument.String("name").pipe(Argument.withDescription("Function name; repeatable"), Argument.atLeast(1)),
   ...envFlags,
   unset: texts({ flag: "unset", metavar: "NAME", description: "Variable or secret to remove; repeatable" }),
   reset: texts({
     flag: "reset",
     metavar: "SETTING",
-    description: "Setting to remove or reset, such as schedules, memoryMb or processes.worker; repeatable"
+    description: "Setting to remove or reset, such as group, schedules, memoryMb or processes.worker; repeatable"
   }),
   ...OptionFlags.limits,
   ...optionFlags,
   ...client
-}, (flags) => runClient(flags, load, (_) => _.update(flags))).pipe(
-  Command.withDescription("Change a function's variables or settings, and keep everything else"),
+}, (flags) => runClient(flags, () => import("../commands/Update.ts"), (_) => _.update(flags))).pipe(
+  Command.withDescription("Change the variables or settings of functions, and keep everything else"),
   Command.withExamples([
     { command: "shoal update shop --env LOG_LEVEL=debug" },
-    { command: "shoal update shop --memory 1GiB --scale worker=3" }
+    { command: "shoal update shop --memory 1GiB --scale worker=3" },
+    { command: "shoal update cart search mail --group shop", description: "Let three handlers share an instance" },
+    { command: "shoal update cart search --reset group", description: "Move two of them out again" }
   ])
 )
 

@@ -10,6 +10,7 @@ import * as Routing from "../../platform/bundler/Routing.ts"
 import * as WebSocketHint from "../../platform/bundler/WebSocketHint.ts"
 import * as Manifest from "../../platform/functions/Manifest.ts"
 import type * as Options from "../../platform/functions/options/Options.ts"
+import * as Sharing from "../../platform/functions/options/Sharing.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as DeployOption from "../options/DeployOption.ts"
 import * as DeployOptions from "../options/DeployOptions.ts"
@@ -181,6 +182,26 @@ const build: (recipe: Recipe) => Effect.Effect<Bundle, CommandError, Session> = 
   }
 )
 
+/** Fails if the function cannot join its group. A debugger needs a process, so a debugged function leaves instead. */
+const checkGroup = (bundle: Bundle, { inspectPort }: Flags): Effect.Effect<Bundle, CommandError> => {
+  const { name, notices = [], options: { group, ...options }, reason, worksInWorker } = bundle
+  const found = Sharing.findObstacle(options)
+  if (group === undefined || found === undefined) return Effect.succeed(bundle)
+  const isProcess = found === Sharing.runsAsProcess
+  if (isProcess && inspectPort !== undefined) {
+    const notice = `${name} runs outside the group ${group} while it is being debugged`
+    return Effect.succeed({ ...bundle, options, notices: [...notices, notice] })
+  }
+  const message = Sharing.explain({
+    name,
+    group,
+    obstacle: isProcess ? `${found} because ${reason}` : found,
+    alternative: isProcess && worksInWorker === true ? "Deploy it with --runtime worker" : undefined
+  })
+  const inherited = bundle.live?.options?.group === group ? `, and run \`shoal update ${name} --reset group\`` : ""
+  return Effect.fail(new CommandError({ message: message + inherited, reason: "not-bundled" }))
+}
+
 /** Bundles a file or directory. Compile errors include `file:line:column`. */
 export const make = Effect.fn("DeployBundle.make")(function*(path: string, flags: Flags = {}) {
   const own = yield* FunctionSettings.read(path, flags.environment)
@@ -189,7 +210,7 @@ export const make = Effect.fn("DeployBundle.make")(function*(path: string, flags
   const bundle = yield* build({ ...yield* prepare(path, flags, own, expected), name })
   // A build is named after its project, which only the bundler finds. That name may have another live version.
   const isSettled = flags.inheritFrom === undefined || bundle.name === expected
-  return isSettled ? bundle : yield* build(yield* prepare(path, flags, own, bundle.name))
+  return yield* checkGroup(isSettled ? bundle : yield* build(yield* prepare(path, flags, own, bundle.name)), flags)
 })
 
 /** Returns the flags for one of several functions. */

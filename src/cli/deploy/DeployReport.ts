@@ -53,6 +53,7 @@ export const runtime = (name: string, { command, options, plan = {}, reason, run
   const lines = [
     `${name} runs as a ${kind} because ${reason}`,
     ...typeof command === "string" ? [`command: ${command}`] : [],
+    ...options.group === undefined ? [] : [`group: ${options.group}`],
     ...plan.handler === undefined ? [] : [`handler: ${plan.handler}`],
     ...describeRoutes(plan.routes ?? []),
     ...plan.public === undefined ? [] : [describePublic(plan.public)]

@@ -49,6 +49,7 @@ export interface DevFlags extends KeyOption.Flags {
   readonly inspectPort?: string | undefined
   readonly type?: string | undefined
   readonly environment?: string | undefined
+  readonly group?: string | undefined
   readonly json: boolean
 }
 
@@ -139,7 +140,7 @@ const optionsOf = (flags: DevFlags) =>
       const refused = yield* checkPort((inspectPort ?? 0) + at)
       if (refused !== undefined) return yield* new CommandError({ message: `--inspect-port: ${refused}` })
     }
-    const build = { inspectPort, type: flags.type, environment: flags.environment }
+    const build = { inspectPort, type: flags.type, environment: flags.environment, group: flags.group }
     const port = yield* parseInteger("--port", flags.port ?? "8080", 0, 65_535)
     const logLevel = NodeSettings.logLevels.find((level) => level === (flags.logLevel ?? "warn"))
     if (logLevel === undefined) {

@@ -104,6 +104,7 @@ export const Direct = Schema.Struct(
       "singleInstance",
       false
     ),
+    group: field(stored.group, "Shares an instance with the other handlers in this [group](groups.md).", "group"),
     jobs: field(Jobs, "The settings of [background jobs](jobs.md#retries-and-dead-letters)."),
     keepPrefix: field(
       Schema.Boolean,

@@ -52,6 +52,7 @@ export const flags = {
   buffering: one("buffering on|off", "Buffer request and response bodies for slow clients", "all but live streams"),
   affinity: one("affinity KIND", "Pin each session to one instance: cookie or header:NAME"),
   singleInstance: toggle("single-instance", "Run a single instance across the cluster"),
+  group: one("group NAME", "Share an instance with the other handlers in this group, which must trust each other"),
   jobAttempts: one("job-attempts N", "Maximum attempts before a job is marked as dead", "10"),
   jobBackoff: one("job-backoff DURATION", "Delay before a job's first retry; it doubles after each failure", "1s"),
   jobConcurrency: one("job-concurrency N", "Maximum concurrent jobs across the cluster", "up to 64 per node"),

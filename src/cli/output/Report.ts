@@ -29,7 +29,7 @@ export const Status = Schema.Struct({
 })
 export type Status = typeof Status.Type
 
-export const Function = pick(Schemas.Listed, "name", "version", "warm", "stopped", "calls")
+export const Function = pick(Schemas.Listed, "name", "version", "warm", "stopped", "calls", "options")
 export type Function = typeof Function.Type
 export const Functions = Schema.Array(Function)
 
@@ -91,11 +91,13 @@ export const status = (value: Status, style: Table.Style): string => {
 export const functions = (list: ReadonlyArray<Function>, style: Table.Style): string => {
   // Nodes older than 0.6.0 do not count these events.
   const hasEvents = list.some(({ calls }) => calls?.coldStarts !== undefined)
+  const hasGroups = list.some(({ options }) => options?.group !== undefined)
   return list.length === 0 ? "no functions; deploy one with `shoal deploy FILE`" : Table.render(
-    ["FUNCTION", "VERSION", "WARM ON", ...hasEvents ? ["COLD STARTS", "EVICTIONS"] : []],
+    ["FUNCTION", "VERSION", ...hasGroups ? ["GROUP"] : [], "WARM ON", ...hasEvents ? ["COLD STARTS", "EVICTIONS"] : []],
     [...list].sort((a, b) => a.name < b.name ? -1 : 1).map((fn) => [
       fn.name,
       shortVersion(fn.version ?? "-"),
+      ...hasGroups ? [fn.options?.group ?? "-"] : [],
       fn.stopped === true
         ? { text: "stopped", color: "yellow" }
         : fn.warm.length === 0
@@ -165,10 +167,14 @@ const processes = ({ options, processes = [], version }: typeof Load.Type, style
   return [...(rows.length === 0 ? [] : [Table.render(header, rows, style)]), ...counts].join("\n")
 }
 
+const membership = ({ name, options }: typeof Load.Type): string =>
+  options?.group === undefined ? "" : Table.clean(`${name} is in the group ${options.group}`)
+
 export const load = (value: typeof Load.Type, style: Table.Style): string =>
   value.stopped === true
     ? `${Table.clean(value.name)} is stopped; \`shoal start ${Table.clean(value.name)}\` brings it back`
-    : `${value.options?.web === false ? "" : instances(value, style)}\n\n${processes(value, style)}`.trim()
+    : `${value.options?.web === false ? "" : instances(value, style)}\n\n${processes(value, style)}${membership(value)}`
+      .trim()
 
 export const shortVersion = (version: string): string => version.slice(0, 12)
 

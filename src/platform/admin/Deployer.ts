@@ -16,6 +16,7 @@ import type { Secrets } from "../secrets/Secrets.ts"
 import * as AdminError from "./AdminError.ts"
 import * as DeployEnvironment from "./DeployEnvironment.ts"
 import * as DomainRoutes from "./DomainRoutes.ts"
+import * as GroupDeploy from "./GroupDeploy.ts"
 import * as LazySchedules from "./LazySchedules.ts"
 import * as Permissions from "./Permissions.ts"
 import * as RolloutRoutes from "./RolloutRoutes.ts"
@@ -31,6 +32,8 @@ export interface Services {
   readonly rollouts: RolloutController["Service"] | undefined
   readonly placer: Placer["Service"] | undefined
   readonly secrets: Secrets["Service"] | undefined
+  /** The functions that have a `--grant` on this node. */
+  readonly granted: ReadonlyArray<string>
 }
 
 export interface Request
@@ -87,7 +90,7 @@ const deploy = Effect.fn("Deployer.deploy")(function*(
   requested: Request,
   starter: StartupCheck.Starter | undefined
 ) {
-  const { placer, secrets } = services
+  const { granted, placer, secrets } = services
   const { grant, isEmbedded = false, name, over } = requested
   const warnings: Array<string> = []
   const tolerate = <A, E extends AdminError.Failure, R>(check: Effect.Effect<A, E, R>) =>
@@ -100,8 +103,10 @@ const deploy = Effect.fn("Deployer.deploy")(function*(
   // Validate the request.
   yield* Permissions.require(grant, "functions", [name])
   const { request: withVariables, warnings: overridden } = yield* DeployEnvironment.resolve(requested)
+  yield* GroupDeploy.validate(withVariables, granted)
   const request = yield* VolumeDeploy.resolve(withVariables)
   yield* Permissions.require(grant, "secrets", Object.values(request.options?.secrets ?? {}))
+  yield* GroupDeploy.authorize(grant, request)
   if (secrets !== undefined) yield* tolerate(SecretRoutes.checkDeploy(secrets, request))
   yield* TaskRoutes.validate(request)
   const nextRuns = yield* tolerate(LazySchedules.prepare(request.options))
@@ -112,6 +117,9 @@ const deploy = Effect.fn("Deployer.deploy")(function*(
   const staged = yield* (yield* Catalog).stage({ ...request, env, alias })
 
   const publish = Effect.fnUntraced(function*(started: Result["started"] | undefined) {
+    // The group may have gained a member during the startup check.
+    yield* GroupDeploy.authorize(grant, request)
+    warnings.push(...yield* GroupDeploy.warnings(grant, [request]))
     const lost = over === undefined ? yield* DeployEnvironment.lost(request, staged.manifest) : []
     const manifest = yield* over === undefined ? staged.publish : UpdateRequest.publish(staged.manifest, over)
     const result = {

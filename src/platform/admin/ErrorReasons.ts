@@ -52,6 +52,7 @@ export const reasons = {
   "start-failed": [422, ["executor"], false, "The version failed its startup check, so nothing was changed."],
   "token-exists": [409, ["admin"], false, "An active access token already has this name."],
   "too-large": [413, ["admin"], false, "The payload, tags or volume exceed the size limit."],
+  unshareable: [400, ["admin"], false, "The function [cannot join a group](../functions/groups.md#what-cannot-join)."],
   unavailable: [503, ["catalog"], true, "The job store, a peer, or the function's record or code is unavailable."],
   "unknown-key": [404, ["admin"], false, "The key is not in the keyring."],
   "volume-down": [409, ["admin"], false, "The node that has the function's volume is not running."],

@@ -15,6 +15,7 @@ import type { Handlers, RouteRequest } from "./AdminRouter.ts"
 import * as CompressedBundle from "./CompressedBundle.ts"
 import * as DeployEnvironment from "./DeployEnvironment.ts"
 import * as Deployer from "./Deployer.ts"
+import * as GroupDeploy from "./GroupDeploy.ts"
 import * as Listings from "./Listings.ts"
 import * as Permissions from "./Permissions.ts"
 import * as RolloutRoutes from "./RolloutRoutes.ts"
@@ -154,10 +155,12 @@ export const make = (options: Options): Handlers<Catalog | ClusterManager> => {
     "functions.sendBundle": ({ params: { digest }, payload }) =>
       Catalog.use((catalog) => Effect.as(catalog.backup.receive(digest, payload), { digest })),
     "functions.erase": ({ params }) => RolloutRoutes.erase(params),
-    "functions.rollback": Effect.fnUntraced(function*({ params: { name }, payload: { version }, starter: local }) {
+    "functions.rollback": Effect.fnUntraced(function*({ grant, params: { name }, payload, starter: local }) {
       const starter = local && (placer?.spread(local, { goesLive: true }) ?? local)
+      const check = (target: Manifest.Manifest) =>
+        Effect.andThen(VolumeDeploy.checkRollback(target), GroupDeploy.checkStored(grant, target))
       const { former, manifest, unconfirmed } = yield* Effect.catchTag(
-        Rollback.rollback({ name, version, starter, rollouts, check: VolumeDeploy.checkRollback }),
+        Rollback.rollback({ name, version: payload.version, starter, rollouts, check }),
         "NotStarted",
         (error) => rejectFailedStart(error, Manifest.live)
       )

@@ -4,11 +4,15 @@ import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import { Catalog } from "../catalog/Catalog.ts"
+import * as CatalogState from "../catalog/CatalogState.ts"
+import type { Grant } from "../functions/protocol/Grant.ts"
 import type { RolloutController, RolloutStatus } from "../rollout/RolloutController.ts"
+import * as RolloutRecord from "../rollout/RolloutRecord.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
 import * as AdminError from "./AdminError.ts"
 import { badRequest } from "./AdminError.ts"
 import type { Handlers } from "./AdminRouter.ts"
+import * as GroupDeploy from "./GroupDeploy.ts"
 import { perPercent, toStepwise } from "./RolloutView.ts"
 import type * as Schemas from "./Schemas.ts"
 
@@ -44,7 +48,18 @@ export const toRollout = (name: string, { numbers, release }: RolloutStatus): Sc
 /** Fails if the function does not exist, so that the error says "not found" instead of "no rollout". */
 const ensureExists = (name: string) => Effect.flatMap(Catalog, (catalog) => catalog.resolve(name, undefined))
 
-export const make = (rollouts: RolloutController["Service"]): Handlers<Catalog> => ({
+/** Checks the group of a canary that is about to get more traffic. */
+const checkCanary = Effect.fnUntraced(function*(grant: Grant | undefined, name: string) {
+  const catalog = yield* Catalog
+  yield* catalog.refresh
+  const release = Option.getOrUndefined(yield* catalog.value(RolloutRecord.kind, name))
+  const record = Option.getOrUndefined(yield* catalog.describe(name))
+  if (release === undefined || record === undefined || RolloutState.isOver(release)) return
+  const canary = CatalogState.manifestOf(record, release.to)
+  if (canary !== undefined) yield* GroupDeploy.checkStored(grant, canary)
+})
+
+export const make = (rollouts: RolloutController["Service"]): Handlers<Catalog | ClusterManager> => ({
   "functions.rollout": Effect.fnUntraced(function*({ params: { name } }) {
     const current = yield* rollouts.read(name)
     if (Option.isSome(current)) return toRollout(name, current.value)
@@ -52,13 +67,14 @@ export const make = (rollouts: RolloutController["Service"]): Handlers<Catalog> 
     const advice = "start one with `shoal deploy --share 10%`"
     return yield* AdminError.of("no-rollout", `${name.slice(0, 100)} has no rollout: ${advice}`)
   }),
-  "functions.changeRollout": Effect.fnUntraced(function*({ params: { name }, payload: { action, share } }) {
+  "functions.changeRollout": Effect.fnUntraced(function*({ grant, params: { name }, payload: { action, share } }) {
     if (share !== undefined && action !== "promote") {
       return yield* badRequest("share: only valid with `promote`")
     }
     if (share !== undefined && !(share > 0 && share <= 100)) {
       return yield* badRequest("the traffic share must be greater than 0% and at most 100%")
     }
+    if (action === "promote" || action === "resume") yield* checkCanary(grant, name)
     const command: RolloutState.Command = action === "promote"
       ? { _tag: action, share: share === undefined ? undefined : fromPercent(share) }
       : { _tag: action }

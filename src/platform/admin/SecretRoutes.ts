@@ -12,6 +12,7 @@ import type { SecretError, Secrets } from "../secrets/Secrets.ts"
 import type { Rotation } from "../secrets/SecretSchemas.ts"
 import { type AdminError, badRequest } from "./AdminError.ts"
 import type { Handlers } from "./AdminRouter.ts"
+import * as GroupDeploy from "./GroupDeploy.ts"
 import * as Permissions from "./Permissions.ts"
 import * as SecretRotations from "./SecretRotations.ts"
 
@@ -80,6 +81,7 @@ export const make = (
   }),
   "secrets.set": Effect.fnUntraced(function*({ grant, params: { name }, payload: { gradual = false, value } }) {
     yield* requireUsers(secrets, grant, name)
+    yield* GroupDeploy.authorizeSecret(grant, name)
     if (gradual) yield* ensureGradual
     return yield* secrets.set(name, Redacted.make(value), { gradual })
   }),

@@ -373,15 +373,7 @@ const resolveOptions = Effect.fnUntraced(function*(node: CatalogNode["Service"],
   const { hashedAssets: _, ...explicit } = given ?? {}
   const field = Options.toField(isOpen(cluster, FeatureLevel.v2) ? given : explicit)
   if (field.options === undefined) return field
-  const gate = checkFeature(
-    cluster,
-    Options.needsV3(field.options).length > 0
-      ? FeatureLevel.v3
-      : Options.needsV2(field.options).length > 0
-      ? FeatureLevel.v2
-      : FeatureLevel.v1,
-    Options.describe(field.options)
-  )
+  const gate = checkFeature(cluster, Options.levelOf(field.options), Options.describe(field.options))
   return gate._tag === "Failure" ? yield* new Invalid({ detail: gate.failure.message }) : field
 })
 
@@ -487,10 +479,12 @@ const make = Effect.gen(function*() {
       ),
     stage: (deployment) => stage(node, cluster, deployment),
     point: ({ alias = Manifest.live, manifest: { createdAt: _, version: __, ...draft }, ...only }) =>
-      Effect.flatMap(
-        Effect.zip(node.peers.view, authorField),
-        ([{ self }, author]) => publish(node, cluster, { draft, alias, holder: self, ...only, ...author })
-      ),
+      Effect.gen(function*() {
+        // An older master would drop the group. A conditional move completes an update or a rollout that was checked.
+        if (draft.options?.group !== undefined && only.over === undefined) yield* resolveOptions(node, draft.options)
+        const { self } = yield* node.peers.view
+        return yield* publish(node, cluster, { draft, alias, holder: self, ...only, ...yield* authorField })
+      }),
     follow: (name) => Delivery.follow(node, name),
     refresh: refresh(node, manager),
     value: (kind, name) => Effect.sync(() => valueIn(kind, recordStore.get(`${kind.name}/${name}`))),

@@ -227,10 +227,12 @@ const restore = Effect.fnUntraced(function*(node: Node, cluster: Cluster, given:
     if ((draft.options ?? minInstances ?? maxInstances ?? maxConcurrency ?? maxIdleMs ?? maxTimeoutMs) !== undefined) {
       const current = { view: yield* peers.view, state: node.recordStore.state }
       const settings = draft.options === undefined ? "instance limits" : "options"
-      const needsV3 = maxConcurrency !== undefined || Options.needsV3(draft.options ?? {}).length > 0
-      const level = (maxIdleMs ?? maxTimeoutMs) !== undefined
+      const { level: needed } = Options.levelOf(draft.options ?? {})
+      const level = needed >= FeatureLevel.v5.level
+        ? FeatureLevel.v5
+        : (maxIdleMs ?? maxTimeoutMs) !== undefined
         ? FeatureLevel.v4
-        : needsV3
+        : maxConcurrency !== undefined || needed >= FeatureLevel.v3.level
         ? FeatureLevel.v3
         : FeatureLevel.v1
       yield* Effect.fromResult(checkFeature(current, level, `restoring the ${settings} of ${name}`))

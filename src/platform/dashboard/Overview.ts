@@ -111,6 +111,7 @@ export const view = ({ domains = [], limits, name, options = {}, stopped = false
       "dl",
       {},
       fact("Runtime", h("li", {}, runtime)),
+      options.group !== undefined && fact("Group", h("li", {}, options.group)),
       (stopped || (!options.static && options.web !== false)) && fact("Health", h("li", {}, health)),
       fact("Processes", ...(state.described?.processes ?? []).map(renderProcess)),
       fact("Domains", ...domains.map(renderDomain)),

@@ -10,6 +10,7 @@ import * as Stream from "effect/Stream"
 import { CatalogNode } from "../catalog/CatalogNode.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import { startReasons } from "../functions/protocol/Executor.ts"
+import * as Group from "../functions/protocol/Group.ts"
 import * as TaskLink from "../functions/protocol/TaskLink.ts"
 import { unavailable } from "../functions/StartupCheck.ts"
 import * as LocalGateway from "./LocalGateway.ts"
@@ -30,6 +31,13 @@ const NodeLoad = Schema.Struct({
   sizes: Schema.optionalKey(Schema.Array(Schema.Tuple([Schema.String, Schema.Finite]))),
   unstarted: Schema.optionalKey(Schema.Array(Schema.Struct({ name: Schema.String, version: Schema.String }))),
   rotated: Schema.optionalKey(Schema.Array(Schema.String)),
+  separations: Schema.optionalKey(Schema.Array(Schema.Struct({
+    name: Schema.String,
+    version: Schema.String,
+    group: Schema.String,
+    cause: Schema.Literals(Group.causes),
+    detail: Schema.String
+  }))),
   pools: Schema.Array(Schema.Struct({
     name: Schema.String,
     version: Schema.String,

@@ -74,13 +74,13 @@ const current = Effect.fnUntraced(function*(name: string) {
 /** Rolls back to the version whose ID starts with `version`, or to the previous version by default. The startup check
  * is skipped if there is no `starter` or the node has no spare capacity. This is acceptable because the target version
  * has run before. */
-export const rollback = Effect.fn("Rollback.rollback")(function*<E = never>(options: {
+export const rollback = Effect.fn("Rollback.rollback")(function*<E = never, R = never>(options: {
   readonly name: string
   readonly version?: string | undefined
   readonly starter?: Starter | undefined
   readonly rollouts?: RolloutController["Service"] | undefined
-  /** Can reject the target version. */
-  readonly check?: (manifest: Manifest.Manifest) => Effect.Effect<void, E, Catalog>
+  /** Can reject the target version, unless it is already live. */
+  readonly check?: (manifest: Manifest.Manifest) => Effect.Effect<void, E, R>
 }) {
   const { name, rollouts, starter, version } = options
   const catalog = yield* Catalog
@@ -91,7 +91,7 @@ export const rollback = Effect.fn("Rollback.rollback")(function*<E = never>(opti
   const manifest = yield* Effect.fromResult(
     targetOf(record, next === undefined || version !== undefined ? version : live)
   )
-  yield* options.check?.(manifest) ?? Effect.void
+  if (manifest.version !== live) yield* options.check?.(manifest) ?? Effect.void
   const former = next !== undefined && manifest.version === live ? next : live
   const dismissesConflict = version !== undefined && Conflicts.of(record).length > 0
   // If a promotion is pending, move the alias even though the target is already live. The promotion's compare-and-swap

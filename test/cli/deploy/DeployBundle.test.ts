@@ -190,3 +190,44 @@ describe("A deploy from a Mac", () => {
     assert.strictEqual(/pip install .* tool==1\.2`/.test(printed), isNeeded)
   })
 })
+
+describe("A group", () => {
+  const grouped = (files: Projects.Files, settings: object = {}) => ({
+    ...files,
+    "function.json": { group: "main", ...settings }
+  })
+
+  it("comes from function.json or the flag, and leaves the function in the worker runtime", async () => {
+    const files = grouped({ "index.js": handler })
+    const { options, printed, runtime } = await bundle(files)
+    assert.deepStrictEqual([options, runtime], [{ group: "main" }, "worker"])
+    assert.include(printed, "group: main")
+    assert.deepStrictEqual((await bundle(files, { group: "other" })).options, { group: "other" })
+    assert.include(await Projects.failure(bundle(files, { group: "Main" })), "--group: expected")
+  })
+
+  it("is refused with the bundler's reason, and with --runtime worker as the fix if that works", async () => {
+    const files = grouped({ "index.js": `console.log(import.meta.dirname)\n${handler}` })
+    assert.match(await Projects.failure(bundle(files)), /process because .*index\.js uses .*--runtime worker/)
+    assert.strictEqual((await bundle(files, { runtime: "worker" })).options.group, "main")
+    const refusals: ReadonlyArray<readonly [Projects.Files, RegExp]> = [
+      [grouped({ "index.js": `await import(process.env.NAME)\n${handler}` }), /loads modules at runtime/],
+      [grouped({ "index.html": "<p>" }), /static site/],
+      [grouped({ "index.js": handler }, { volumes: ["data"] }), /has a volume/],
+      [grouped({ "index.js": handler }, { release: "true" }), /release command/],
+      [grouped({ "serve.sh": "" }, { command: "sh serve.sh" }), /runs as a process because/]
+    ]
+    for (const [project, cause] of refusals) {
+      const message = await Projects.failure(bundle(project))
+      assert.match(message, /shop cannot join the group main/)
+      assert.match(message, cause)
+      assert.notInclude(message, "--runtime worker")
+    }
+  })
+
+  it("is left with a notice while the function is debugged", async () => {
+    const { options, printed } = await bundle(grouped({ "index.js": handler }), { inspectPort: 9229 })
+    assert.deepStrictEqual(options, { runtime: "process" })
+    assert.include(printed, "outside the group main while it is being debugged")
+  })
+})

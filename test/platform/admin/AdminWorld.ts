@@ -100,6 +100,7 @@ export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"], overrides:
           logs,
           rollouts,
           placer: undefined,
+          granted: [],
           secrets,
           tokens,
           jobs,

@@ -149,7 +149,7 @@ describe("deploying through the admin API", () => {
     cluster.world.runFor(100)
     const deploy = (code: string, starter: Starter, alias?: string): Readonly<Record<string, unknown>> => {
       const services = { rollouts: undefined, placer: undefined, secrets: undefined }
-      const admin = Admin.layer({ ...services, leave: Effect.void }).pipe(
+      const admin = Admin.layer({ ...services, granted: [], leave: Effect.void }).pipe(
         Layer.provide(Layer.succeed(Catalog.Catalog, cluster.catalog("c"))),
         Layer.provide(Layer.succeed(ClusterManager, cluster.manager("c")))
       )

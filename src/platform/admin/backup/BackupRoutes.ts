@@ -27,6 +27,7 @@ import { unavailable } from "../AdminError.ts"
 import * as AdminResponse from "../AdminResponse.ts"
 import type { RouteRequest } from "../AdminRouter.ts"
 import * as DomainRoutes from "../DomainRoutes.ts"
+import * as GroupDeploy from "../GroupDeploy.ts"
 import * as TaskRoutes from "../TaskRoutes.ts"
 import * as Archive from "./Archive.ts"
 import { problemsOf, type Restore, type Restored, type SavedFunction, warningsOf } from "./BackupSchemas.ts"
@@ -138,8 +139,11 @@ export const restore = Effect.fnUntraced(function*(request: Restore) {
     const detail = `${name} has a rollout in progress: run \`shoal rollout ${name} abort\` first`
     return yield* new RolloutRefused({ reason: "running", detail })
   }
+  const exposed = yield* GroupDeploy.warnings(undefined, snapshot.versions)
   const finish = Effect.fnUntraced(function*(restored: Restored) {
-    const warnings = restored.outcome === "conflict" ? [] : yield* DomainRoutes.restore(name, domains, dryRun)
+    const warnings = restored.outcome === "conflict"
+      ? []
+      : [...yield* DomainRoutes.restore(name, domains, dryRun), ...exposed]
     return warnings.length === 0 ? restored : { ...restored, warnings }
   })
   if (dryRun) return yield* finish({ name, outcome: expected, missing })

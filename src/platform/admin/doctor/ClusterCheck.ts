@@ -18,6 +18,7 @@ import * as CertificateCheck from "./CertificateCheck.ts"
 import * as ConflictCheck from "./ConflictCheck.ts"
 import * as DomainCheck from "./DomainCheck.ts"
 import type * as Facts from "./Facts.ts"
+import * as GroupCheck from "./GroupCheck.ts"
 import * as IsolationCheck from "./IsolationCheck.ts"
 import * as MachineCheck from "./MachineCheck.ts"
 import * as SecretCheck from "./SecretCheck.ts"
@@ -54,6 +55,7 @@ export const examine = Effect.fnUntraced(function*(
 ) {
   const hosts = CertificateCheck.isAcmeOff(nodes) ? certificates?.listWithoutOrders : certificates?.list
   const listed = tokens ? yield* tokens.list : []
+  const records = yield* (yield* Catalog).list
   const [now, backups, { webhook }] = [
     yield* Clock.currentTimeMillis,
     yield* OffsiteRoutes.examine,
@@ -65,10 +67,11 @@ export const examine = Effect.fnUntraced(function*(
     ...MachineCheck.settings(nodes, machines),
     ...MachineCheck.runtimes(nodes, machines),
     ...upgrades ? UpgradeCheck.examine(yield* upgrades.status, now) : [],
-    yield* Effect.flatMap((yield* Catalog).list, ConflictCheck.examine),
+    yield* ConflictCheck.examine(records),
     ...CertificateCheck.examine(hosts ? yield* hosts : []),
     ...SecretCheck.examine(secrets ? yield* secrets.list : []),
     ...TokenCheck.examine(listed, now),
+    ...GroupCheck.tokens(records, listed),
     ...IsolationCheck.examine(nodes, listed),
     ...yield* DomainCheck.examine,
     ...yield* VolumeCheck.examine,

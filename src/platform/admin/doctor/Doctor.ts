@@ -7,16 +7,19 @@ import * as Problems from "../../../library/cluster/Problems.ts"
 import type { Membership } from "../../../library/membership/Membership.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
 import type { JobStore } from "../../jobs/store/JobStore.ts"
+import type { Placer } from "../../placement/Placer.ts"
 import type * as Schemas from "../Schemas.ts"
 import * as ClusterCheck from "./ClusterCheck.ts"
 import type * as Facts from "./Facts.ts"
 import * as Findings from "./Findings.ts"
+import * as GroupCheck from "./GroupCheck.ts"
 import * as JobCheck from "./JobCheck.ts"
 import * as LinkProbe from "./LinkProbe.ts"
 import * as PeerProbe from "./PeerProbe.ts"
 import { Exposure, maxTargets, Settings } from "./ProbeRpc.ts"
 import * as ProblemCheck from "./ProblemCheck.ts"
 import { SelfCheck } from "./SelfCheck.ts"
+import * as Separations from "./Separations.ts"
 
 export type { Probes } from "./LinkProbe.ts"
 
@@ -24,10 +27,13 @@ export interface Options extends ClusterCheck.Options {
   readonly membership: Membership["Service"]
   readonly keys: Keys["Service"]
   readonly jobs?: JobStore["Service"]
+  readonly placer?: Placer["Service"] | undefined
   readonly requiresToken?: boolean | undefined
 }
 
-export const make = Effect.fnUntraced(function*({ jobs, keys, membership, requiresToken, ...options }: Options) {
+export const make = Effect.fnUntraced(function*(
+  { jobs, keys, membership, placer, requiresToken, ...options }: Options
+) {
   const [catalog, { examine }, ask] = [yield* Catalog, yield* SelfCheck, yield* PeerProbe.make]
   const context = yield* Effect.context<Catalog | ClusterManager>()
 
@@ -59,6 +65,9 @@ export const make = Effect.fnUntraced(function*({ jobs, keys, membership, requir
       },
       ...reports.filter(({ id }) => !silent.has(id))
     ]
+    const separated = (placer ? yield* placer.survey : []).flatMap(({ id, separations = [] }) =>
+      separations.map((separation) => ({ ...separation, node: id }))
+    )
     const listeners = own.outcomes.length === 0 ? [] : [
       { check: "public", isWell: true, text: "the domains answer on the public listeners", remedy: null }
     ]
@@ -68,6 +77,7 @@ export const make = Effect.fnUntraced(function*({ jobs, keys, membership, requir
       findings: ProblemCheck.merge([
         ...Findings.of({ ...facts, keys: Option.getOrUndefined(held) }),
         ...yield* ClusterCheck.examine(options, roster, nodes),
+        ...GroupCheck.separations(yield* Separations.inUse(separated)),
         ...jobs ? yield* JobCheck.examine(jobs) : [],
         ...listeners
       ], nodes)

@@ -17,6 +17,7 @@ import type { Catalog } from "../../catalog/Catalog.ts"
 import { CatalogNode } from "../../catalog/CatalogNode.ts"
 import * as CatalogState from "../../catalog/CatalogState.ts"
 import * as Manifest from "../../functions/Manifest.ts"
+import * as Group from "../../functions/protocol/Group.ts"
 import { machineOf } from "../../functions/protocol/Volume.ts"
 import * as LocalGateway from "../../placement/LocalGateway.ts"
 import { StatsStore } from "../../telemetry/stats/StatsRpc.ts"
@@ -27,6 +28,7 @@ import * as Findings from "./Findings.ts"
 import * as LinkProbe from "./LinkProbe.ts"
 import * as ListenerCheck from "./ListenerCheck.ts"
 import { ProbeRpc } from "./ProbeRpc.ts"
+import * as Separations from "./Separations.ts"
 
 export interface Examination {
   /** `Findings` judges these measurements. */
@@ -44,6 +46,10 @@ export class SelfCheck extends Context.Service<SelfCheck, {
 }>()("shoal/admin/doctor/SelfCheck") {}
 
 export const freeDisk = Metric.gauge("shoal_disk_free_bytes", { description: "Free space in the data directory" })
+
+export const separatedMembers = Metric.gauge("shoal_group_separated_members", {
+  description: "Versions in use that this node runs outside their group, by cause"
+})
 
 /** The machine and the listeners are examined every second round, and the link to the uplink in one of this many. */
 const linkRounds = 20
@@ -90,11 +96,27 @@ const watchCalls = Effect.gen(function*() {
   }
 })
 
+/** Updates `separatedMembers`, which has no series until a member first moves out. */
+const watchGroups = Effect.map(LocalGateway.current, (gateway) => {
+  let hasSeries = false
+  return Effect.gen(function*() {
+    const load = Option.getOrNull(yield* Effect.timeoutOption(gateway.load, "1 second"))
+    if (load === null) return
+    const separations = yield* Separations.inUse(load.separations ?? [])
+    hasSeries ||= separations.length > 0
+    for (const cause of hasSeries ? Group.causes : []) {
+      const { length } = separations.filter((each) => each.cause === cause)
+      yield* Metric.update(Metric.withAttributes(separatedMembers, { cause }), length)
+    }
+  })
+})
+
 export const make = Effect.fnUntraced(function*(probes: LinkProbe.Probes) {
   const [cluster, { call }] = [yield* ClusterManager, yield* PeerClient.make(ProbeRpc)]
   const measure = yield* LinkProbe.make(yield* Membership, probes)
   const [checkListeners, checkName, checkCalls] = [yield* ListenerCheck.make, yield* watchName, yield* watchCalls]
   const provide = Effect.provideContext(yield* Effect.context<Catalog>())
+  const countSeparated = provide(yield* watchGroups)
   /** The nodes whose links failed their last test. */
   let suspects: ReadonlyArray<string> = []
 
@@ -147,6 +169,7 @@ export const make = Effect.fnUntraced(function*(probes: LinkProbe.Probes) {
     routine: Effect.fnUntraced(function*(round) {
       yield* checkCounters
       if (round % 2 === 1) return
+      yield* countSeparated
       const due = round % linkRounds === 2 ? neighborsOf(yield* cluster.view).slice(0, 1).map(({ id }) => id) : []
       yield* Effect.all([checkMachine([...suspects.slice(0, maxRetested), ...due]), checkPublic(false)], {
         concurrency: 2

@@ -1,0 +1,27 @@
+/** Decides which functions can join a group. Only a handler in the worker runtime can share an instance. PURE. */
+import type { Options } from "./Options.ts"
+
+/** Says why a version cannot share an instance, as in "it has a volume". Returns undefined if it can. */
+export const findObstacle = (options: Options = {}): string | undefined => {
+  if (options.static !== undefined) return "it is a static site, which needs no instance"
+  if (options.volumes !== undefined) return "it has a volume, which only its own process may use"
+  if (options.processes !== undefined) return "it has background processes"
+  if (options.release !== undefined) return "it has a release command"
+  if (options.schedules?.some(({ command }) => command !== undefined) === true) return "it has a scheduled command"
+  return options.runtime === "process" ? runsAsProcess : undefined
+}
+
+export const runsAsProcess = "it runs as a process"
+
+/** Formats the error for a function that cannot join its group. `alternative` is a way to make it fit. */
+export const explain = (
+  { alternative, group, name, obstacle }: {
+    readonly name: string
+    readonly group: string
+    readonly obstacle: string
+    readonly alternative?: string | undefined
+  }
+): string =>
+  `${name} cannot join the group ${group}: ${obstacle}. ${
+    alternative === undefined ? "Only handlers in the worker runtime can share an instance, so" : `${alternative}, or`
+  } leave out --group and the "group" setting`
