@@ -3,6 +3,7 @@ import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import type * as Schemas from "../../src/platform/admin/Schemas.ts"
+import * as Spawned from "../cli/fixtures/Spawned.ts"
 import { LocalCluster, shoal } from "./LocalCluster.ts"
 
 let cluster: LocalCluster
@@ -49,5 +50,18 @@ describe("groups", () => {
   it("moves functions out", async () => {
     assert.include((await succeed("update", "cart", "mail", "--reset", "group")).stdout, "1 updated, 1 unchanged")
     assert.isUndefined(await groupOf("mail"))
+  })
+
+  it("runs the functions of shoal dev in a group", async () => {
+    const args = ["dev", "--json", "--port", "0", "--nodes", "1", "--group", "shop", write("cart")]
+    const dev = Spawned.start(args, { entry: Spawned.realEntry })
+    try {
+      const [, url = ""] = await dev.until(/"urls":\["(.*?)"/)
+      const described = await fetch(new URL("/system/functions/cart", url))
+      assert.deepInclude(await described.json(), { options: { group: "shop" } })
+    } finally {
+      dev.child.kill("SIGTERM")
+      await dev.ended
+    }
   })
 })

@@ -1,5 +1,6 @@
 /** The checks for requests that put code or variables into a group. `GroupTrust` has the rules for tokens. */
 import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as FeatureCheck from "../catalog/FeatureCheck.ts"
@@ -67,11 +68,19 @@ export const checkStored = Effect.fnUntraced(function*(grant: Grant | undefined,
   yield* FeatureCheck.ensure(FeatureLevel.v5, `using "group"`)
 })
 
+/** Whether the function is already in the version's group with the version's secrets, as in most deploys. */
+const addsNothing = Effect.fnUntraced(function*(version: GroupTrust.Version) {
+  const group = version.options?.group
+  if (group === undefined) return true
+  const own = GroupTrust.byGroup(Option.toArray(yield* (yield* Catalog).describe(version.name))).get(group)
+  return own !== undefined && GroupTrust.membersOf([version]).secrets.isSubsetOf(own.secrets)
+})
+
 /** Warns about the limited tokens whose code can reach more once these versions are stored. The text does not depend on
  * the function, so that a client that moves many can show it once. */
 export const warnings = Effect.fnUntraced(
   function*(grant: Grant | undefined, versions: ReadonlyArray<GroupTrust.Version>) {
-    if (versions.every(({ options }) => options?.group === undefined)) return []
+    if ((yield* Effect.forEach(versions, addsNothing)).every(Boolean)) return []
     const tokens = GroupTrust.limitedAmong(yield* Tokens.list)
     if (tokens.length === 0) return []
     const existing = yield* groups

@@ -6,6 +6,7 @@ import * as SystemError from "../../library/os/SystemError.ts"
 import * as Bundler from "../bundler/Bundler.ts"
 import { Catalog, type Deployment, Invalid, type NotDurable } from "../catalog/Catalog.ts"
 import * as Manifest from "../functions/Manifest.ts"
+import * as Sharing from "../functions/options/Sharing.ts"
 
 /** The file could not be read or compiled. Nothing was deployed. `message` gives the file, line and column. */
 export class NotBundled extends Schema.TaggedError<NotBundled>()("NotBundled", { message: Schema.String }) {}
@@ -53,9 +54,15 @@ export const file: (
       yield* Effect.annotateLogs(Effect.logWarning("the bundler reported a warning"), { path, notice })
     }
     const isProcess = bundled.runtime === "process"
+    const functionName = name ?? bundled.name ?? Bundler.nameOf(path)
+    const group = deployment.options?.group
+    if (isProcess && group !== undefined) {
+      const obstacle = `${Sharing.runsAsProcess} because ${bundled.reason}`
+      return yield* new Invalid({ detail: Sharing.explain({ name: functionName, group, obstacle }) })
+    }
     return yield* (yield* Catalog).deploy({
       ...deployment,
-      name: name ?? bundled.name ?? Bundler.nameOf(path),
+      name: functionName,
       bundle: bundled.assets === undefined ? bundled.code : yield* upload(bundled.assets),
       env: { ...bundled.defaultEnv, ...deployment.env },
       limits: { ...isProcess && { memoryMb: Manifest.processMemoryMb }, ...deployment.limits },

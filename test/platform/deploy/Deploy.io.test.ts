@@ -63,6 +63,12 @@ it.live("deploys only code that starts, from bytes or from a file", () =>
     yield* Deploy.file(write("greet.ts", reads))
     assert.strictEqual(yield* call("greet"), "from a file")
 
+    const shared = { options: { group: "main" } }
+    const unshareable = yield* Effect.flip(Deploy.file(write("greet.ts", reads), shared))
+    assert.match(unshareable.message, /cannot join the group main: it runs as a process because .*text\.txt/)
+    const member = yield* Deploy.file(write("member.ts", `export default () => new Response("member")`), shared)
+    assert.deepStrictEqual([member.options, yield* call("member")], [shared.options, "member"])
+
     const options = { runtime: "process", release: { command: "exit 3" } } as const
     const unreleased = yield* Effect.flip(
       Deploy.file(write("greet.ts", `export default () => new Response("v3")`), { options })
