@@ -4,7 +4,7 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import type * as Schemas from "../../src/platform/admin/Schemas.ts"
 import * as Spawned from "../cli/fixtures/Spawned.ts"
-import { LocalCluster, shoal } from "./LocalCluster.ts"
+import { LocalCluster, shoal, waitUntil } from "./LocalCluster.ts"
 
 let cluster: LocalCluster
 const cli = (command: string, ...args: ReadonlyArray<string>) =>
@@ -50,6 +50,25 @@ describe("groups", () => {
   it("moves functions out", async () => {
     assert.include((await succeed("update", "cart", "mail", "--reset", "group")).stdout, "1 updated, 1 unchanged")
     assert.isUndefined(await groupOf("mail"))
+  })
+
+  it("names a member that moved out in every node's doctor and in a gauge, until it is replaced", async () => {
+    await succeed("deploy", write("quits", "export default () => process.exit(1)"), "--group", "shop")
+    const findings = async (node: string) =>
+      (await cluster.node(node).json<Schemas.Checkup>("/system/doctor")).findings.filter((_) => _.check === "groups")
+    await waitUntil("the member moves out", async () => {
+      await cluster.node("n1").call("/function/quits")
+      return (await findings("n1")).length > 0
+    })
+    for (const node of ["n1", "n2"]) {
+      const [finding] = await findings(node)
+      assert.match(finding?.text ?? "", /^quits@\w+ runs outside the group shop on n.* \(exit\)/)
+      assert.deepStrictEqual([finding?.isWell, typeof finding?.remedy], [true, "string"])
+    }
+    const metrics = await Promise.all(cluster.alive.map(async (node) => (await node.call("/metrics")).body))
+    assert.include(metrics.join(), `shoal_group_separated_members{cause="exit"} 1`)
+    await succeed("deploy", write("quits"), "--group", "shop")
+    assert.isEmpty(await findings("n1"))
   })
 
   it("runs the functions of shoal dev in a group", async () => {

@@ -163,7 +163,7 @@ export const make = Effect.fnUntraced(function*(probes: LinkProbe.Probes) {
   return SelfCheck.of({
     examine: (targets) =>
       Effect.map(
-        Effect.all([checkMachine(targets), checkPublic(true), checkCounters], { concurrency: 2 }),
+        Effect.all([checkMachine(targets), checkPublic(true), checkCounters, countSeparated], { concurrency: 2 }),
         ([facts, { outcomes, problems }, counted]) => ({ facts, outcomes, problems: [...problems, ...counted] })
       ),
     routine: Effect.fnUntraced(function*(round) {
