@@ -16,7 +16,8 @@ export const executor = [
   "src/runtime/executor/ProcessMain.ts",
   "src/runtime/executor/PreloadMain.ts",
   "src/runtime/executor/ScriptMain.ts",
-  "src/runtime/executor/ScanMain.ts"
+  "src/runtime/executor/ScanMain.ts",
+  "src/runtime/executor/WatchdogMain.ts"
 ]
 /** The entry points of a handler's instance. Every file that they load adds to each cold start, so they share no chunks
  * with the others, and `instanceRuntime` goes into one chunk with all its imports. */

@@ -10,6 +10,7 @@ import { afterAll, assert, beforeAll, it } from "vitest"
 import * as Ports from "../../src/runtime/executor/process/Ports.ts"
 import * as PlainNode from "../apps/PlainNode.ts"
 import { type Answer, LocalCluster, request, type Run, shoal } from "../e2e/LocalCluster.ts"
+import * as Grouping from "../tools/Grouping.ts"
 import * as Conventions from "./differential/Conventions.ts"
 import * as Differences from "./differential/Differences.ts"
 import * as Handlers from "./differential/Handlers.ts"
@@ -140,6 +141,7 @@ const record = async (release: string): Promise<Recording> => {
     const node = cluster.node("n1")
     const groups = Map.groupBy(programs, (_, at) => at % 4).values()
     const output = (await Promise.all(groups.map((group) => deploy(group, node.http, entry)))).join("")
+    if (release === "current") await Grouping.gather(node, shoal)
     const deployed = (await node.json<Array<{ name: string }>>("/system/functions")).map(({ name }) => name)
     const responses = new Map<Program, ReadonlyArray<Answer>>()
     for (const program of programs.filter(({ name }) => deployed.includes(name))) {

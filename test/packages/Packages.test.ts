@@ -6,6 +6,7 @@ import type { AddressInfo } from "node:net"
 import * as Path from "node:path"
 import { afterAll, assert, beforeAll, describe, it } from "vitest"
 import { LocalCluster, shoal } from "../e2e/LocalCluster.ts"
+import * as Grouping from "../tools/Grouping.ts"
 
 const folder = Path.resolve(import.meta.dirname, "../../node_modules/.cache/packages/functions")
 const names = Fs.readdirSync(folder).map((file) => Path.parse(file).name).sort()
@@ -45,6 +46,7 @@ describe("packages", () => {
       `DATABASE=postgres://u:p@127.0.0.1:${gone}/d`
     ])
     assert.strictEqual(code, 0, stderr)
+    await Grouping.gather(cluster.node("n1"), shoal)
   })
 
   afterAll(async () => {

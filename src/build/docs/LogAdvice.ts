@@ -197,6 +197,20 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "Break up long synchronous work, or move it to another thread."
     ],
     [
+      "moved a misbehaving function out of its group",
+      "The function keeps running, in [instances of its own](../functions/groups.md#members-that-move-out). Fix the "
+      + "logged cause and deploy it again, or remove it from the group."
+    ],
+    [
+      "replacing the process of a group",
+      "Its members start again when they are called. If one of them is the cause, another line names it."
+    ],
+    [
+      "a group wrote a line that belongs to no member",
+      "No action is needed, unless the line reports an error. It comes from Node.js, or from a callback that ran "
+      + "[outside its member's context](../functions/groups.md#differences)."
+    ],
+    [
       "not enough capacity to run a function's minimum number of instances",
       "Add nodes or lower the [minimum](../functions/scaling.md#minimum-instances)."
     ],

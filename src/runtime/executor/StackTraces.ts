@@ -8,6 +8,7 @@ import { fileURLToPath, pathToFileURL } from "node:url"
 import { inspect } from "node:util"
 import * as Bounded from "../../library/os/Bounded.ts"
 import * as Control from "./channel/Control.ts"
+import * as FunctionScope from "./guest/FunctionScope.ts"
 import * as SourceMap from "./guest/SourceMap.ts"
 
 interface Map3 {
@@ -79,27 +80,24 @@ interface Bundle {
   readonly known: Map<string, string>
 }
 
-let followed: string | undefined
-let bundle: Bundle | undefined
+/** The bundle is prepared for the first stack trace. */
+const followed = FunctionScope.local((): { make?: (() => Bundle) | undefined; bundle?: Bundle } => ({}))
 
-/** Enables source mapping for the bundle at `path`. */
-export const follow = (path: string): void => {
-  followed = path
+/** Enables source mapping for the bundle at `path`, which stack traces refer to as `url`. */
+export const follow = (path: string, url?: string): void => {
+  followed().make = () => {
+    const escaped = (url ?? pathToFileURL(path).href).replace(/[^\w/:-]/g, "\\$&")
+    return { path, pattern: new RegExp(`${escaped}:(\\d+):(\\d+)`, "g"), known: new Map() }
+  }
 }
 
-const makeBundle = (path: string): Bundle => {
-  const url = pathToFileURL(path).href.replace(/[^\w/:-]/g, "\\$&")
-  return { path, pattern: new RegExp(`${url}:(\\d+):(\\d+)`, "g"), known: new Map() }
-}
+export const isOwnFile = (url: string): boolean => url.startsWith(executorUrl)
 
 const cachePositions = ({ known, path, pattern }: Bundle, stack: string): void => {
   const missing = [...stack.matchAll(pattern)].filter(([text]) => !known.has(text))
   if (missing.length === 0) return
   const sources = sourcesOf(path, missing.map(([, line, column]) => ({ line: Number(line), column: Number(column) })))
-  if (sources === undefined) {
-    bundle = followed = undefined
-    return
-  }
+  if (sources === undefined) return void (followed().make = undefined)
   for (const [index, [text]] of missing.entries()) known.set(text, sources[index] ?? text)
   Bounded.trim(known, maxCached)
 }
@@ -108,8 +106,9 @@ const tidy = (stack: string): string => {
   const own = stack.indexOf(executorUrl)
   const above = own === -1 ? -1 : stack.lastIndexOf("\n    at ", own)
   const kept = above <= 0 || !stack.slice(0, above).includes("\n    at ") ? stack : stack.slice(0, above)
-  if (followed === undefined) return kept
-  bundle ??= makeBundle(followed)
+  const state = followed()
+  if (state.make === undefined) return kept
+  const bundle = state.bundle ??= state.make()
   const { known, pattern } = bundle
   cachePositions(bundle, kept)
   return kept.replace(pattern, (text) => known.get(text) ?? text)

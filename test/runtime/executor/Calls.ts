@@ -5,6 +5,7 @@ import * as Path from "node:path"
 import type * as Executor from "../../../src/platform/functions/protocol/Executor.ts"
 import * as HeaderBlock from "../../../src/platform/functions/protocol/HeaderBlock.ts"
 import type * as Mux from "../../../src/platform/functions/protocol/Mux.ts"
+import * as Grouping from "../../tools/Grouping.ts"
 
 const fixtures = Path.resolve(import.meta.dirname, "../../fixtures/functions")
 
@@ -14,7 +15,8 @@ export const spec = (name: string, changes: Partial<Executor.StartSpec> = {}): E
   bundlePath: Path.join(fixtures, `${name}.js`),
   env: {},
   limits: { memoryMb: 128 },
-  ...changes
+  ...changes,
+  ...Grouping.name !== undefined && { options: { group: Grouping.name, ...changes.options } }
 })
 
 /** Creates a directory for functions that a test generates. */
@@ -28,7 +30,7 @@ export const folder = () => {
       const name = `written-${++written}`
       const bundlePath = Path.join(path, `${name}.mjs`)
       Fs.writeFileSync(bundlePath, code)
-      return { ...spec(name), bundlePath, ...changes }
+      return spec(name, { bundlePath, ...changes })
     },
     remove: () => Fs.rmSync(path, { recursive: true, force: true })
   }

@@ -166,6 +166,11 @@ export interface ExitReason {
   readonly lacksRoom?: boolean
 }
 
+/** The stream errors of a group's member that allow a retry. `unread`: the call has not started and never will.
+ * `displaced`: the process failed because of another member, and the call may have started. */
+export const unread = "unread"
+export const displaced = "displaced"
+
 export interface Instance {
   readonly id: string
   readonly version: string
@@ -189,6 +194,10 @@ export interface Instance {
   readonly costMs?: number
   /** Recent event loop utilization, from 0 to 1. */
   readonly utilization?: number
+  /** True for a member of a group. Stopping it does not stop its process from reading a call. */
+  readonly isShared?: boolean
+  /** Called when a new instance should replace this one, which keeps serving until then. */
+  onSuperseded?: (() => void) | undefined
   /** Called when the instance reports its load. */
   onLoad?: (() => void) | undefined
   /** Sends a call to the instance. This never throws: if the instance has exited, the returned stream fails through
@@ -250,6 +259,9 @@ export interface Executor {
   readonly memory?: Memory
   /** The versions that run outside their group. */
   readonly separations?: ReadonlyArray<Group.Separation>
+  /** The number of instances that share a group's process. They do not count toward `limit`. */
+  readonly members?: number
+  groupListener?: Group.Listener | undefined
   /** Stops all instances and host processes and cleans up after them. */
   close(): Promise<void>
 }

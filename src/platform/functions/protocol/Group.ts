@@ -1,4 +1,4 @@
-/** Describes the members that have left their group's instance. PURE. */
+/** Describes the members that have left their group, and the failures of a group's process. PURE. */
 
 /** Why a member runs in instances of its own.
  * - `blocking`: it blocked the event loop.
@@ -22,3 +22,17 @@ export interface Separation {
 }
 
 export const isFault = (cause: Cause): boolean => cause !== "busy" && cause !== "unshareable"
+
+/** A group's process has stalled or died, and its members start again in a new one. */
+export interface Failure {
+  readonly group: string
+  readonly cause: string
+  readonly members: number
+}
+
+export interface Listener {
+  readonly onSeparation: (separation: Separation) => void
+  readonly onFailure: (failure: Failure) => void
+  /** Receives the output that belongs to no member. */
+  readonly onLine: (group: string, text: string) => void
+}

@@ -10,13 +10,14 @@
  * Invariants: M5 (streams, windows and frames are bounded), F1 (every stream finishes exactly once on each side). */
 import type { Allocator, Release } from "../../../library/os/BufferLease.ts"
 import * as Frame from "./Frame.ts"
-import { type MuxStream, type Role, Stream, type StreamError, type TextMessage, WholeChars } from "./MuxStream.ts"
+import type { MuxStream, Role, StreamError, StreamOwner, TextMessage } from "./MuxStream.ts"
+import { Stream, WholeChars } from "./MuxStream.ts"
 import type { SendScheduler } from "./SendScheduler.ts"
 import { StreamTable } from "./StreamTable.ts"
 import type { WindowTuner } from "./WindowTuner.ts"
 
 export type { Release }
-export { makeNullStream, type MuxStream, type Role, Window } from "./MuxStream.ts"
+export { makeNullStream, type MuxStream, type Role, type StreamOwner, Window } from "./MuxStream.ts"
 
 /** Default limit on concurrent streams per connection. */
 export const MaxStreams = 1024
@@ -129,6 +130,11 @@ export class Mux {
     const stream = new Stream(this, ++this.#lastId, "client")
     this.#streams.add(stream)
     return stream
+  }
+
+  /** Lists an owner's open streams, oldest first. */
+  listStreams(owner: StreamOwner): ReadonlyArray<MuxStream> {
+    return owner.inflight === 0 ? [] : this.#streams.list().filter((stream) => stream.owner === owner)
   }
 
   /** Pings the peer. Returns false if the connection is closed or 64 pings are already pending. */
@@ -261,7 +267,9 @@ export class Mux {
     if (type === Frame.Load) return this.#options.onLoad ? this.#options.onLoad(payload) : this.#break("frame-type")
     const stream = this.#streams.get(id)
     if (stream !== undefined) {
-      const broken = stream.accept(type, payload, release)
+      const broken = stream.owner?.run === undefined
+        ? stream.accept(type, payload, release)
+        : stream.owner.run(() => stream.accept(type, payload, release))
       if (broken !== undefined) this.#break(broken)
       return
     }

@@ -40,6 +40,14 @@ export interface TextMessage {
   readonly data: string
 }
 
+/** One of several parties that share a connection. */
+export interface StreamOwner {
+  /** Counts its open streams. */
+  inflight: number
+  /** Wraps the handling of each frame for its streams. */
+  run?<A>(job: () => A): A
+}
+
 export interface MuxStream {
   readonly id: number
   /** Sends the response head. Only the server calls this, once, before any data. */
@@ -57,6 +65,8 @@ export interface MuxStream {
   cancel(): void
   /** Acknowledges bytes received through `onData`. The peer stops sending once a window is unacknowledged. */
   consumed(bytes: number): void
+  /** Gives an open stream its owner. */
+  assign?(owner: StreamOwner): void
   /** Once true, callbacks no longer fire and writes are dropped. */
   readonly finished: boolean
   /** True once this side has sent its head. */
@@ -108,6 +118,7 @@ export class Stream implements MuxStream {
   onCancel: (() => void) | undefined = undefined
   onWritable: (() => void) | undefined = undefined
   isWhole = false
+  owner: StreamOwner | undefined = undefined
   #finished = false
   #headSent: boolean
   #headReceived: boolean
@@ -143,6 +154,11 @@ export class Stream implements MuxStream {
   /** How much data may be sent right now. */
   get #room(): number {
     return this.#mux.scheduler?.isCongested === true ? Math.min(this.#credit, this.#quantum) : this.#credit
+  }
+
+  assign(owner: StreamOwner): void {
+    this.owner = owner
+    owner.inflight++
   }
 
   head(bytes: Uint8Array): void {
@@ -363,6 +379,7 @@ export class Stream implements MuxStream {
   }
 
   #finish(): void {
+    if (this.owner !== undefined && !this.#finished) this.owner.inflight--
     this.#finished = true
     this.#queue = undefined
     this.#mux.forget(this)

@@ -49,13 +49,19 @@ export class StreamTable<A extends Numbered<A>> {
     this.#size--
   }
 
-  /** Removes and returns all streams, oldest first. */
-  takeAll(): ReadonlyArray<A> {
+  /** Returns all streams, oldest first. */
+  list(): ReadonlyArray<A> {
     const all: Array<A> = []
     for (const first of this.#buckets) for (let one = first; one !== undefined; one = one.nextInBucket) all.push(one)
+    return all.sort((a, b) => a.id - b.id)
+  }
+
+  /** Removes and returns all streams, oldest first. */
+  takeAll(): ReadonlyArray<A> {
+    const all = this.list()
     for (const one of all) one.nextInBucket = undefined
     this.#buckets.fill(undefined)
     this.#size = 0
-    return all.sort((a, b) => a.id - b.id)
+    return all
   }
 }

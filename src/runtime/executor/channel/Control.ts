@@ -6,6 +6,7 @@ import * as Path from "node:path"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as TaskLink from "../../../platform/functions/protocol/TaskLink.ts"
 import type { Mount } from "../../../platform/functions/protocol/Volume.ts"
+import type * as GroupControl from "./GroupControl.ts"
 
 /** Log lines are truncated to this many characters. */
 export const MaxLine = 8192
@@ -60,6 +61,8 @@ export interface Boot {
   readonly nice: number
   /** Whether to spend time and memory on making its first call faster. */
   readonly isWarm: boolean
+  /** Set if it runs a group. */
+  readonly group?: GroupControl.Settings
 }
 
 export interface Spawn extends Boot {
@@ -104,6 +107,8 @@ export interface Line {
   readonly text: string
   readonly at: number
   readonly dropped: number
+  /** In a group, the member that wrote it. */
+  readonly member?: number | undefined
 }
 
 /** A line that Shoal adds to a function's log. */
@@ -137,6 +142,7 @@ export type ToAgent =
   | { readonly _tag: "Finished"; readonly id: number; readonly exit: TaskLink.Exit; readonly wasKilled: boolean }
   /** A running app has data that will be lost with its files. */
   | { readonly _tag: "Unsaved"; readonly id: number; readonly paths: ReadonlyArray<string> }
+  | { readonly _tag: "Report"; readonly id: number; readonly report: GroupControl.Report }
   /** After an uncaught exception, the worker finishes its calls and takes no new ones. */
   | { readonly _tag: "Retired"; readonly id: number; readonly cause: string }
   | {
@@ -176,6 +182,7 @@ export type FromSandbox =
   | { readonly _tag: "Exiting"; readonly code: number }
   /** The function has started a child process. */
   | { readonly _tag: "Spawned" }
+  | { readonly _tag: "Report"; readonly report: GroupControl.Report }
 
 /** The bytes that the node sends to a sandboxed handler. */
 export const commands = { measure: "m", terminate: "t" } as const
@@ -183,7 +190,7 @@ export const commands = { measure: "m", terminate: "t" } as const
 const levels = ["debug", "info", "warn", "error"] as const
 
 const parseLine = (value: object): Line | undefined => {
-  const { at, callId, dropped, level: given, text }: Readonly<Record<string, unknown>> = { ...value }
+  const { at, callId, dropped, level: given, member, text }: Readonly<Record<string, unknown>> = { ...value }
   const level = levels.find((known) => known === given)
   if (level === undefined || typeof text !== "string" || typeof at !== "number" || !Number.isFinite(at)) {
     return undefined
@@ -191,7 +198,8 @@ const parseLine = (value: object): Line | undefined => {
   if (typeof dropped !== "number" || dropped !== dropped >>> 0) return undefined
   // A truncated line is one character longer, because it ends in an ellipsis.
   const cut = text.slice(0, MaxLine + 1)
-  return { at, callId: typeof callId === "string" ? callId.slice(0, 128) : undefined, dropped, level, text: cut }
+  const line = { at, callId: typeof callId === "string" ? callId.slice(0, 128) : undefined, dropped, level, text: cut }
+  return typeof member === "number" ? { ...line, member } : line
 }
 
 /** Validates a worker's message and drops unknown fields. */

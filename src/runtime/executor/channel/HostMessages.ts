@@ -1,27 +1,30 @@
 /** Validates and limits what a function's process sends to the node. The function can write to that channel itself, so
  * it may bypass every check that Shoal's own code makes inside the process.
  *
- * Invariants: F2, M5 (only memory samples and log lines may repeat, and log lines are rate-limited). */
+ * Invariants: F2, M5 (only samples, reports and log lines may repeat, and log lines are rate-limited). */
 import type { Duplex } from "node:stream"
 import * as Control from "./Control.ts"
+import * as GroupControl from "./GroupControl.ts"
 
 /** The node's limits are looser than a process's own, so that lines that arrive in a clump are not lost. */
-const slack = 2
+const usualSlack = 2
+/** Each member of a group has its own limit, and the group may write as much as this many of them. */
+const groupSlack = 20
 /** A line's time may be this far in the past, but not in the future, where it would hide other functions' lines. */
 const maxAgeMs = 60_000
 
 type Message = Control.FromSandbox
 
+const repeatable: ReadonlySet<Message["_tag"]> = new Set(["Child", "Spawned", "Heap", "Report"])
+
 /** Returns a filter for the valid messages of one process. */
-export const limit = (): <M extends Message>(message: M | undefined) => M | undefined => {
+export const limit = (slack = usualSlack): <M extends Message>(message: M | undefined) => M | undefined => {
   const seen = new Set<string>()
   let tokens = slack * Control.LineBurst
   let filledAt = performance.now()
   let dropped = 0
   return (message) => {
-    if (message === undefined || message._tag === "Child" || message._tag === "Spawned" || message._tag === "Heap") {
-      return message
-    }
+    if (message === undefined || repeatable.has(message._tag)) return message
     if (message._tag !== "Line") {
       if (seen.has(message._tag)) return undefined
       seen.add(message._tag)
@@ -41,9 +44,11 @@ export const limit = (): <M extends Message>(message: M | undefined) => M | unde
 
 const isSize = (value: unknown): value is number => Number.isSafeInteger(value) && Number(value) >= 0
 
-const parse = (value: unknown): Control.FromSandbox | undefined => {
+const parse = (value: unknown, isGroup: boolean): Control.FromSandbox | undefined => {
   if (typeof value !== "object" || value === null) return undefined
-  const { _tag, buffers, code, heap }: Readonly<Record<string, unknown>> = { ...value }
+  const { _tag, buffers, code, heap, report: given }: Readonly<Record<string, unknown>> = { ...value }
+  const report = isGroup && _tag === "Report" ? GroupControl.parse(given, Control.MaxMessage) : undefined
+  if (report !== undefined) return { _tag: "Report", report }
   if (_tag === "Heap" && isSize(heap) && isSize(buffers)) return { _tag, heap, buffers }
   if (_tag === "Exiting" && typeof code === "number") return { _tag, code }
   // Process and thread IDs mean nothing outside their sandbox.
@@ -52,9 +57,9 @@ const parse = (value: unknown): Control.FromSandbox | undefined => {
 }
 
 /** Returns the decoder for one sandboxed handler. It yields undefined for a message that must be ignored. */
-export const make = (): (value: unknown) => Control.FromSandbox | undefined => {
-  const admit = limit()
-  return (value) => admit(parse(value))
+export const make = (isGroup = false): (value: unknown) => Control.FromSandbox | undefined => {
+  const admit = limit(isGroup ? groupSlack : usualSlack)
+  return (value) => admit(parse(value, isGroup))
 }
 
 const MiB = 1024 * 1024

@@ -6,6 +6,7 @@ import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import * as HttpText from "../adapters/HttpText.ts"
 import * as StackTraces from "../StackTraces.ts"
 import { type Enqueue, enqueue } from "./Enqueue.ts"
+import * as FunctionScope from "./FunctionScope.ts"
 import * as LogCapture from "./LogCapture.ts"
 import { RequestBody } from "./RequestBody.ts"
 
@@ -88,7 +89,7 @@ export class Call {
   }
 
   end(): void {
-    backgroundWork.delete(this)
+    if (this.#abortReason !== undefined) backgroundWork().delete(this)
     if (!this.stream.finished) this.stream.end(Buffer.from(this.#trailer()))
   }
 
@@ -102,13 +103,13 @@ export class Call {
   }
 
   fail(error: unknown): void {
-    backgroundWork.delete(this)
+    if (this.#abortReason !== undefined) backgroundWork().delete(this)
     this.stream.error("handler-error", StackTraces.describe(error))
   }
 
   #abort(reason: string): void {
     if (this.#abortReason !== undefined) return
-    backgroundWork.set(this, this.#started + this.head.timeoutMs)
+    backgroundWork().set(this, this.#started + this.head.timeoutMs)
     this.#abortReason = new DOMException(reason, "AbortError")
     this.body?.fail(this.#abortReason)
     // Once the response has started, only the gateway knows whether the deadline still applies.
@@ -122,13 +123,13 @@ export class Call {
 }
 
 /** The deadlines of background work: aborted calls that are still running, and `waitUntil` promises. */
-const backgroundWork = new Map<object, number>()
+const backgroundWork = FunctionScope.local(() => new Map<object, number>())
 
 export const hasBackgroundWork = (): boolean => {
   const now = performance.now()
-  for (const [key, until] of backgroundWork) {
+  for (const [key, until] of backgroundWork()) {
     if (until > now) return true
-    backgroundWork.delete(key)
+    backgroundWork().delete(key)
   }
   return false
 }
@@ -166,13 +167,13 @@ class CallContext implements Context {
   readonly waitUntil = (work: Promise<unknown>): void => {
     const { timeoutMs } = this.#call.head
     const key = {}
-    backgroundWork.set(key, performance.now() + timeoutMs)
+    backgroundWork().set(key, performance.now() + timeoutMs)
     const timer = setTimeout(warnUnfinished, timeoutMs, timeoutMs).unref()
     Promise.resolve(work)
       .catch((error: unknown) => console.error("waitUntil:", error))
       .finally(() => {
         clearTimeout(timer)
-        backgroundWork.delete(key)
+        backgroundWork().delete(key)
       })
   }
 }

@@ -1,9 +1,7 @@
 /** Runs a function's handler for each call. Errors are logged and never sent to the client. Invariants: F1 (every
  * stream ends or fails). */
-import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import { Call, type Context } from "./Call.ts"
-import * as CallBatcher from "./CallBatcher.ts"
 import * as LazyRequest from "./LazyRequest.ts"
 import * as LogCapture from "./LogCapture.ts"
 import * as ResponseWriter from "./ResponseWriter.ts"
@@ -13,18 +11,10 @@ export type Handler = (call: Call) => Promise<void>
 
 export type Fetch = (request: Request, context: Context) => unknown
 
-/** Starts buffering the request body and queues the handler. */
-export const call = (
-  handler: Handler,
-  stream: Mux.MuxStream,
-  head: Executor.CallHead,
-  batcher: CallBatcher.CallBatcher
-): void => {
-  const call = new Call(stream, head)
-  batcher.add(() => {
-    if (stream.finished) call.end()
-    else void LogCapture.currentCall.run(call, run, handler, call)
-  })
+/** Runs a call, unless it was canceled while it was queued. */
+export const start = (handler: Handler, call: Call): void => {
+  if (call.stream.finished) call.end()
+  else void LogCapture.currentCall.run(call, run, handler, call)
 }
 
 const run = async (handler: Handler, call: Call): Promise<void> => {
@@ -50,7 +40,7 @@ export const warm = async (): Promise<void> => {
   const handler = fetchStyle(async (request, { signal }) =>
     new Response(signal.aborted ? null : await request.text(), { headers: { a: new URL(request.url).pathname } })
   )
-  call(handler, stream, head, new CallBatcher.CallBatcher(() => {}))
+  start(handler, new Call(stream, head))
   stream.onData?.(Buffer.from("x"))
   stream.onEnd?.(Buffer.alloc(0))
   await promise

@@ -38,11 +38,13 @@ export interface Options extends Control.Boot {
   readonly ownHandles: Dormancy.Handles
 }
 
-const OrphanMs = 1000
+export const orphanMs = 1000
 /** `ListenInterceptor` only pretends to open this port, so every instance can use it. */
 const simulatedPort = "3000"
 
 let bundlePath = ""
+
+export const environmentOf = ({ env }: Control.StartHead): Control.StartHead["env"] => ({ PORT: simulatedPort, ...env })
 
 /** Imports a bundle as an ES module, whatever its file extension. */
 const importModule = (path: string, onSource: Options["onSource"]): Promise<unknown> => {
@@ -77,12 +79,26 @@ const defineModule = (): void => {
   }
 }
 
+/** Adapts the thread's globals to running handlers. */
+export const install = (nice: number, sink: LogCapture.Sink): void => {
+  if (nice > 0) Priority.lower(nice)
+  process.execArgv = [] // A child process must not inherit the host's flags.
+  FetchClasses.hideInternals()
+  StackTraces.install()
+  LogCapture.install(sink)
+  FetchClasses.onLoad(({ Request }) => AbortSignals.install(Request.prototype))
+  LazyRequest.install()
+  LazyResponse.install()
+  CallDepth.install()
+  FetchedResponse.install()
+}
+
 /** Resolves once the worker is ready for a function. */
 export const start = async ({ isWarm, nice, onGraceful, onSource, ownHandles, path, post }: Options): Promise<void> => {
   const server = new InstanceServer({
     load: async (head, stream) => {
       Priority.lower(head.nice)
-      Object.assign(process.env, { PORT: simulatedPort }, head.env)
+      Object.assign(process.env, environmentOf(head))
       bundlePath = head.bundlePath
       StackTraces.follow(bundlePath)
       const finish = head.isCached === true
@@ -96,20 +112,11 @@ export const start = async ({ isWarm, nice, onGraceful, onSource, ownHandles, pa
     hasBackgroundWork: Call.hasBackgroundWork,
     isDormant: () => Dormancy.check(ownHandles),
     // This is a fallback. If the node dies, the host normally exits before this timer fires.
-    onClose: () => setTimeout(() => process.exit(0), OrphanMs)
+    onClose: () => setTimeout(() => process.exit(0), orphanMs)
   })
-  if (nice > 0) Priority.lower(nice)
-  process.execArgv = [] // A child process must not inherit the host's flags.
-  FetchClasses.hideInternals()
-  StackTraces.install()
-  LogCapture.install((line) => post({ _tag: "Line", line }))
+  install(nice, (line) => post({ _tag: "Line", line }))
   Uncaught.install({ failStart: server.failStart, retire: (cause) => post({ _tag: "Retired", cause }) })
-  FetchClasses.onLoad(({ Request }) => AbortSignals.install(Request.prototype))
-  LazyRequest.install()
-  LazyResponse.install()
-  CallDepth.install()
   defineModule()
-  FetchedResponse.install()
   if (isWarm) await warm()
   ListenInterceptor.install()
   Dormancy.install()
@@ -127,7 +134,7 @@ export const start = async ({ isWarm, nice, onGraceful, onSource, ownHandles, pa
 }
 
 /** Loads and compiles the code that a first call is likely to need. */
-const warm = async (): Promise<void> => {
+export const warm = async (): Promise<void> => {
   FetchClasses.load()
   await Handler.warm()
   const nothing: Control.StartHead = { name: "", version: "", bundlePath: "", env: {}, memoryMb: 0, nice: 0 }

@@ -5,6 +5,7 @@
  * instance does open that port, but only on the loopback interface. */
 import * as Net from "node:net"
 import process from "node:process"
+import * as FunctionScope from "./FunctionScope.ts"
 
 type Values = ReadonlyArray<unknown>
 
@@ -15,9 +16,13 @@ interface PendingServer {
   readonly open: () => void
 }
 
-const pending: Array<PendingServer> = []
-let isIntercepting = false
-let onListen: (() => void) | undefined
+interface State {
+  readonly pending: Array<PendingServer>
+  isReleased: boolean
+  onListen?: () => void
+}
+
+const state = FunctionScope.local((): State => ({ pending: [], isReleased: false }))
 /** The instance's own port, and the HTTP server that listens on it. */
 let assigned: { readonly port: number; readonly followsVariable: boolean; server?: Net.Server } | undefined
 const watchers: Array<() => void> = []
@@ -28,7 +33,7 @@ export const opened: Promise<void> = listening.promise
 
 const onOpened = (): void => {
   listening.resolve()
-  onListen?.()
+  state().onListen?.()
 }
 
 /** Only HTTP and HTTPS servers have this property. */
@@ -63,7 +68,7 @@ const simulateListen = (server: Net.Server, port: number, values: Values): void 
 }
 
 export const install = (): void => {
-  isIntercepting = true
+  state().isReleased = false
   const prototype: object = Net.Server.prototype
   const listen: (this: Net.Server, ...values: Values) => Net.Server = Reflect.get(prototype, "listen")
   const listenOrKeep = function(this: Net.Server, ...values: Values): Net.Server {
@@ -77,15 +82,15 @@ export const install = (): void => {
       }
       return listen.call(this, assigned.port, "127.0.0.1", values.find((value) => typeof value === "function"))
     }
-    if (!isIntercepting || port === 0 || !isHttp(this)) return listen.apply(this, [...values])
+    if (state().isReleased || port === 0 || !isHttp(this)) return listen.apply(this, [...values])
     const open = (): void => {
       restore(this)
       this.on("error", (error) => console.error(`the function could not listen on port ${port}: ${error.message}`))
       listen.apply(this, [...values].filter((value) => typeof value !== "function"))
     }
-    pending.push({ server: this, port, open })
+    state().pending.push({ server: this, port, open })
     simulateListen(this, port, values)
-    onListen?.()
+    state().onListen?.()
     for (const watcher of watchers) watcher()
     return this
   }
@@ -97,12 +102,12 @@ export const install = (): void => {
 export const wait = (timeoutMs: number): Promise<undefined> =>
   new Promise((resolve) => {
     if (first() !== undefined) return resolve(undefined)
-    onListen = () => resolve(undefined)
+    const onListen = state().onListen = () => resolve(undefined)
     setTimeout(onListen, timeoutMs).unref()
   })
 
 /** Returns the server on the instance's own port, or else the first one that called `listen`. */
-export const first = (): Net.Server | undefined => assigned?.server ?? pending[0]?.server
+export const first = (): Net.Server | undefined => assigned?.server ?? state().pending[0]?.server
 
 /** Sets the instance's own port. With `followsVariable`, that port also replaces any other value of `PORT`. */
 export const assign = (port: number, { followsVariable }: { readonly followsVariable: boolean }): void => {
@@ -114,13 +119,13 @@ export const watch = (watcher: () => void): void => void watchers.push(watcher)
 
 /** Lists the ports that servers asked for but did not get. */
 export const fixedPorts = (): ReadonlyArray<number> =>
-  pending.filter(({ server }) => server.listening).map(({ port }) => port)
+  state().pending.filter(({ server }) => server.listening).map(({ port }) => port)
 
 export const hasAssigned = (): boolean => assigned?.server !== undefined
 
 /** Stops intercepting `listen` and performs the deferred calls. Used when the function's handler turns out not to be
  * a server. */
 export const release = (): void => {
-  isIntercepting = false
-  for (const { open } of pending.splice(0)) open()
+  state().isReleased = true
+  for (const { open } of state().pending.splice(0)) open()
 }

@@ -8,6 +8,7 @@ import { Console } from "node:console"
 import process from "node:process"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as Control from "../channel/Control.ts"
+import * as FunctionScope from "./FunctionScope.ts"
 import * as StdioCapture from "./StdioCapture.ts"
 
 export const currentCall = new AsyncLocalStorage<{
@@ -30,11 +31,11 @@ export interface OutputState {
 
 const makeState = (): OutputState => ({ indent: "", begun: { 1: "", 2: "" } })
 
-const outside = makeState()
+const outside = FunctionScope.local(makeState)
 
 const currentState = (): OutputState => {
   const call = currentCall.getStore()
-  return call === undefined ? outside : call.printing ??= makeState()
+  return call === undefined ? outside() : call.printing ??= makeState()
 }
 const levels = { 1: "info", 2: "error" } as const
 const maxIndent = 64
@@ -97,7 +98,7 @@ export class Writer {
     if (rest.length > Control.MaxLine) lines.push(rest)
     begun[stream] = rest.length > Control.MaxLine ? "" : rest
     for (const line of lines) this.line(levels[stream], line)
-    if (rest === "" || begun !== outside.begun || this.#flushTimer !== undefined) return
+    if (rest === "" || begun !== outside().begun || this.#flushTimer !== undefined) return
     this.#flushTimer = setTimeout(() => this.#endOutside(), flushDelayMs).unref()
   }
 
@@ -118,20 +119,27 @@ export class Writer {
 
 const loss: typeof Executor.loss = { level: "warn", text: "" }
 
-let writer = new Writer(() => {})
+let sink: Sink = () => {}
+const writer = FunctionScope.local(() => new Writer((line) => sink(line)))
 
 /** Flushes the current call's partial lines. */
 export const end = (): void => {
-  if (currentCall.getStore()?.printing !== undefined) writer.end()
+  if (currentCall.getStore()?.printing !== undefined) writer().end()
+}
+
+/** Sends everything that is pending, before the function stops. */
+export const flush = (): void => {
+  writer().end()
+  writer().reportDropped()
 }
 
 /** Creates a console that logs at `level`. By default, it logs stdout as `info` and stderr as `error`. */
-const consoleOf = (level?: Level): Console => {
+export const consoleOf = (level?: Level): Console => {
   const to = (stream: 1 | 2) => ({
     write: (entry: string): boolean => {
       const { begun, indent } = currentState()
       const text = entry.slice(0, -1)
-      writer.line(
+      writer().line(
         level ?? levels[stream],
         begun[stream] + (indent === "" ? text : indent + text.replaceAll("\n", `\n${indent}`))
       )
@@ -149,7 +157,7 @@ const consoleOf = (level?: Level): Console => {
 /** Checks the rate limit first, to avoid formatting lines that would be dropped. */
 const rateLimit =
   (from: Console, method: "debug" | "error" | "info" | "log" | "warn") => (...values: Array<unknown>): void => {
-    if (writer.admits()) from[method](...values)
+    if (writer().admits()) from[method](...values)
   }
 
 const replaceConsole = (): void => {
@@ -180,7 +188,7 @@ const replaceStreams = (): void => {
   for (const [stream, number] of [[process.stdout, 1], [process.stderr, 2]] as const) {
     const decoder = new TextDecoder()
     stream.write = (chunk: Uint8Array | string, ...rest: ReadonlyArray<unknown>): boolean => {
-      writer.text(number, StdioCapture.decode(decoder, chunk, rest[0]))
+      writer().text(number, StdioCapture.decode(decoder, chunk, rest[0]))
       const done = rest.at(-1)
       if (typeof done === "function") queueMicrotask(() => done())
       return true
@@ -188,15 +196,12 @@ const replaceStreams = (): void => {
   }
 }
 
-/** Redirects this thread's output to `sink`. Set `hasPipes` if another process already captures direct writes to the
+/** Redirects this thread's output to a sink. Set `hasPipes` if another process already captures direct writes to the
  * file descriptors. */
-export const install = (sink: Sink, { hasPipes = false } = {}): void => {
-  writer = new Writer(sink)
+export const install = (to: Sink, { hasPipes = false } = {}): void => {
+  sink = to
   replaceConsole()
   replaceStreams()
-  if (!hasPipes) StdioCapture.install(writer.text)
-  process.on("exit", () => {
-    writer.end()
-    writer.reportDropped()
-  })
+  if (!hasPipes) StdioCapture.install((stream, text) => writer().text(stream, text))
+  process.on("exit", flush)
 }

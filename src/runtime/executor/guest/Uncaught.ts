@@ -18,17 +18,21 @@ export interface Owner {
 
 const isOnly = (event: "unhandledRejection" | "uncaughtException"): boolean => process.listenerCount(event) === 1
 
-export const install = ({ failStart, isRejectionFatal, retire }: Owner): void => {
-  process.on("unhandledRejection", (error) => {
-    if (!isOnly("unhandledRejection") || failStart(error)) return
-    console.error(`unhandled promise rejection: ${StackTraces.describe(error)}`)
-    const call = LogCapture.currentCall.getStore()
-    call?.onLost?.(error)
-    if (call === undefined && isRejectionFatal?.() === true) retire(StackTraces.describe(error))
-  })
-  process.on("uncaughtException", (error) => {
-    if (!isOnly("uncaughtException") || failStart(error)) return
-    LogCapture.currentCall.getStore()?.fail(error)
-    retire(StackTraces.describe(error))
-  })
+export const onRejection = ({ failStart, isRejectionFatal, retire }: Owner, error: unknown): void => {
+  if (failStart(error)) return
+  console.error(`unhandled promise rejection: ${StackTraces.describe(error)}`)
+  const call = LogCapture.currentCall.getStore()
+  call?.onLost?.(error)
+  if (call === undefined && isRejectionFatal?.() === true) retire(StackTraces.describe(error))
+}
+
+export const onException = ({ failStart, retire }: Owner, error: unknown): void => {
+  if (failStart(error)) return
+  LogCapture.currentCall.getStore()?.fail(error)
+  retire(StackTraces.describe(error))
+}
+
+export const install = (owner: Owner): void => {
+  process.on("unhandledRejection", (error) => isOnly("unhandledRejection") && onRejection(owner, error))
+  process.on("uncaughtException", (error) => isOnly("uncaughtException") && onException(owner, error))
 }

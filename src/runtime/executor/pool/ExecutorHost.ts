@@ -299,6 +299,8 @@ export class ExecutorHost implements Host {
       }
       case "Unsaved":
         return this.runtime === "process" ? this.#workers.get(message.id)?.unsaved.resolve(message.paths) : undefined
+      case "Report":
+        return this.#workers.get(message.id)?.onReport?.(message.report)
       case "Retired":
         return this.#workers.get(message.id)?.retire({ kind: "crashed", message: message.cause })
       case "Exit": {

@@ -7,6 +7,7 @@ import * as CallText from "../channel/CallText.ts"
 import * as Control from "../channel/Control.ts"
 import * as LoadMeter from "../guest/LoadMeter.ts"
 import type { ExecutorWorker } from "./ExecutorWorker.ts"
+import { loadError, oversized, startError } from "./StartFailure.ts"
 
 /** A worker that has not sent a load report for this long is either idle or blocked. */
 const SilentMs = 60
@@ -21,6 +22,8 @@ export interface Loading {
 
 let instances = 0
 
+export const nextId = (name: string): string => `${name}-${++instances}`
+
 export class ExecutorInstance implements Executor.Instance {
   readonly id: string
   readonly name: string
@@ -29,7 +32,6 @@ export class ExecutorInstance implements Executor.Instance {
   readonly exited: Promise<Executor.ExitReason>
   readonly #worker: ExecutorWorker
   readonly #spec: Executor.StartSpec
-  readonly #pings = new Set<() => void>()
   #initMs = 0
   #sent = 0
   #report: LoadMeter.Report = { started: 0, costMs: 0, utilization: 0 }
@@ -42,7 +44,7 @@ export class ExecutorInstance implements Executor.Instance {
     readonly spec: Executor.StartSpec
     readonly start: "prewarmed" | "cold"
   }) {
-    this.id = `${made.spec.name}-${++instances}`
+    this.id = nextId(made.spec.name)
     this.name = made.spec.name
     this.version = made.spec.version
     this.start = made.start
@@ -54,7 +56,6 @@ export class ExecutorInstance implements Executor.Instance {
       this.#reportedAt = performance.now()
       this.onLoad?.()
     }
-    void made.worker.exited.then(() => this.#pings.forEach((failed) => failed()))
   }
 
   get initMs(): number {
@@ -105,25 +106,20 @@ export class ExecutorInstance implements Executor.Instance {
     const isCached = compiled !== undefined
     const head: Control.StartHead = { name, version, bundlePath, env, memoryMb, nice, isCached }
     const { promise, reject, resolve } = Promise.withResolvers<Uint8Array | undefined>()
-    const fail = (reason: Executor.StartReason, message: string, exitCode = this.#worker.reason?.exitCode): void =>
-      reject(new Executor.StartError({ reason, message, exitCode }))
     this.#worker.host.lowerPriority(this.#worker, nice)
     const stream = this.#worker.mux.open(Buffer.from(JSON.stringify(head)))
     if (stream === undefined) {
       const ended = this.#worker.reason
-      fail(ended?.kind ?? "capacity", ended?.message ?? "the function's configuration is too large")
+      reject(ended === undefined ? oversized() : startError(ended.kind, ended.message, ended.exitCode))
       return promise
     }
     const timer = setTimeout(
-      () => fail("init-timeout", `${name} did not load within ${timeoutMs} ms`),
+      () => reject(startError("init-timeout", `${name} did not load within ${timeoutMs} ms`)),
       timeoutMs
     )
     stream.onError = (code, message) => {
       clearTimeout(timer)
-      // An instance may blame only itself. A reason such as `capacity` would make the node evict other functions.
-      const isFinished = code === "finished"
-      const claimed = code === "no-handler" || code === "import-failed" ? code : isFinished ? "no-handler" : "crashed"
-      fail(this.#worker.reason?.kind ?? claimed, message.slice(0, Control.MaxMessage), isFinished ? 0 : undefined)
+      reject(loadError(code, message, this.#worker.reason))
     }
     const chunks: Array<Uint8Array> = []
     let room = isCached ? Control.MaxCompiledBytes : 0
@@ -178,17 +174,7 @@ export class ExecutorInstance implements Executor.Instance {
   ping(timeoutMs?: number): Promise<boolean> {
     // HTTP has no ping. `Upstream` detects a hung server by its timeouts instead.
     if (this.#worker.upstream !== undefined) return Promise.resolve(!this.isClosed)
-    const { promise, resolve } = Promise.withResolvers<boolean>()
-    const failed = (): void => settle(false)
-    const timer = timeoutMs === undefined ? undefined : setTimeout(failed, timeoutMs)
-    const settle = (alive: boolean): void => {
-      clearTimeout(timer)
-      this.#pings.delete(failed)
-      resolve(alive)
-    }
-    this.#pings.add(failed)
-    if (!this.#worker.mux.ping(() => settle(true))) settle(false)
-    return promise
+    return this.#worker.ping(timeoutMs)
   }
 
   isIdle(withinMs: number): Promise<boolean> {
@@ -202,22 +188,8 @@ export class ExecutorInstance implements Executor.Instance {
     return this.#ask(Control.isDormant, withinMs)
   }
 
-  #ask(question: string, withinMs: number): Promise<boolean> {
-    const { promise, resolve } = Promise.withResolvers<boolean>()
-    const stream = this.#worker.mux.open(Buffer.from(question))
-    if (stream === undefined) return Promise.resolve(false)
-    const timer = setTimeout(() => {
-      stream.cancel()
-      resolve(false)
-    }, withinMs)
-    const settle = (idle: boolean): void => {
-      clearTimeout(timer)
-      resolve(idle)
-    }
-    stream.onEnd = (trailer) => settle(Buffer.from(trailer).toString() === Control.idle)
-    stream.onError = () => settle(false)
-    stream.end()
-    return promise
+  async #ask(question: string, withinMs: number): Promise<boolean> {
+    return await this.#worker.ask(question, withinMs) === Control.idle
   }
 
   async stop(reason: string): Promise<void> {
@@ -227,7 +199,7 @@ export class ExecutorInstance implements Executor.Instance {
 }
 
 /** Returns a stream that fails asynchronously, so that the caller has time to attach its listeners. */
-const failedStream = (code: string, message: string): Mux.MuxStream => {
+export const failedStream = (code: string, message: string): Mux.MuxStream => {
   const stream = { ...Mux.makeNullStream(), finished: true }
   queueMicrotask(() => stream.onError?.(code, message))
   return stream

@@ -2,19 +2,21 @@
  * supervisor. Both runtimes share the node's limits on memory, instances and concurrent starts.
  *
  * A start waits for memory (`MemoryBudget`), then for a turn on the CPU (`StartQueue`), and then gets a worker from
- * `Spares` or `Hosts`. Invariants: F1, F2, M5. */
+ * `Spares` or `Hosts`. A member of a group starts in one of the processes of `Groups`. Invariants: F1, F2, M5. */
 import * as Os from "node:os"
 import * as Clock from "../../../library/os/Clock.ts"
 import * as Memory from "../../../library/os/Memory.ts"
 import * as Launch from "../../../platform/functions/Launch.ts"
 import * as Lifecycle from "../../../platform/functions/Lifecycle.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import type * as Group from "../../../platform/functions/protocol/Group.ts"
 import * as Control from "../channel/Control.ts"
 import type { Sandboxes } from "../sandbox/Sandboxes.ts"
 import { CompileCache } from "./CompileCache.ts"
 import type { ExecutorHost } from "./ExecutorHost.ts"
 import { ExecutorInstance } from "./ExecutorInstance.ts"
 import type { ExecutorWorker } from "./ExecutorWorker.ts"
+import type { Groups } from "./groups/Groups.ts"
 import * as HealthCheck from "./HealthCheck.ts"
 import * as HostEnvironment from "./HostEnvironment.ts"
 import { Hosts } from "./Hosts.ts"
@@ -75,6 +77,7 @@ export const make = (options: Options = {}): ExecutorPool => new ExecutorPool(op
 
 export class ExecutorPool implements Executor.Executor {
   readonly memory: MemoryBudget
+  groupListener: Group.Listener | undefined
   readonly #settings: Settings
   readonly #clock: Clock.Clock
   readonly #limit: InstanceLimit
@@ -85,6 +88,7 @@ export class ExecutorPool implements Executor.Executor {
   readonly #queue: StartQueue
   readonly #quarantine: Quarantine
   #compileCache: CompileCache | undefined
+  #groups: Groups | undefined
   /** The number of starts that have no worker yet. */
   #acquiring = 0
   #closed = false
@@ -153,11 +157,24 @@ export class ExecutorPool implements Executor.Executor {
   }
 
   get instances(): number {
-    return this.#instances.size + this.#acquiring
+    return this.#running + this.#acquiring
+  }
+
+  /** Counts a group's process as one instance. */
+  get #running(): number {
+    return this.#instances.size + (this.#groups?.processes ?? 0)
+  }
+
+  get members(): number {
+    return this.#groups?.members ?? 0
+  }
+
+  get separations(): ReadonlyArray<Group.Separation> {
+    return this.#groups?.separations ?? []
   }
 
   get limit(): Executor.InstanceLimit {
-    return this.#limit.get(this.#instances.size)
+    return this.#limit.get(this.#running)
   }
 
   get isFull(): boolean {
@@ -171,6 +188,34 @@ export class ExecutorPool implements Executor.Executor {
 
   start(spec: Executor.StartSpec): Promise<Executor.Instance> {
     const began = performance.now()
+    const group = isApp(spec) ? undefined : spec.options?.group
+    return group === undefined ? this.#startAlone(spec, began) : this.#startMember(spec, group, began)
+  }
+
+  async #startMember(spec: Executor.StartSpec, group: string, began: number): Promise<Executor.Instance> {
+    const groups = this.#groups ?? await this.#loadGroups()
+    if (this.#closed) throw closedError()
+    return await groups.start(spec, group, began) ?? this.#startAlone(spec, began)
+  }
+
+  async #loadGroups(): Promise<Groups> {
+    const { Groups } = await import("./groups/Groups.ts")
+    const groups = this.#groups ??= new Groups({
+      ...this.#settings,
+      clock: this.#clock,
+      hosts: this.#hosts,
+      memory: this.memory,
+      locate: (name, path) => this.#locate(name, path),
+      explainAlone: (spec) => this.#sandboxes?.explainOwnSandbox(spec),
+      timesOf: (spec) => this.#timesOf(spec),
+      admit: (spec, member, withinMs) => this.#admit(spec, member, withinMs, (reason) => void member.retire(reason)),
+      listener: () => this.groupListener
+    })
+    this.memory.sizeOfMember = (spec) => groups.sizeOf(spec)
+    return groups
+  }
+
+  #startAlone(spec: Executor.StartSpec, began: number): Promise<Executor.Instance> {
     return this.#queue.admit(spec, () => this.memory.admit(spec, (track) => this.#startInTurn(spec, began, track)))
       .finally(() => this.#spares.replenish())
   }
@@ -179,7 +224,7 @@ export class ExecutorPool implements Executor.Executor {
     const slot = await this.#queue.take(spec)
     try {
       if (this.#closed) throw closedError()
-      if (this.isFull) this.#limit.recheck(this.#instances.size)
+      if (this.isFull) this.#limit.recheck(this.#running)
       if (this.isFull) {
         const { cause, max } = this.limit
         throw startError("capacity", `the node has reached its limit of ${max} instances: ${cause}`)
@@ -200,7 +245,8 @@ export class ExecutorPool implements Executor.Executor {
     this.#closed = true
     this.#queue.close()
     this.#spares.close()
-    await Promise.all([this.#hosts.close(), this.#compileCache?.flush()])
+    const groups = this.#groups?.close()
+    await Promise.all([this.#hosts.close(groups), this.#compileCache?.flush()])
   }
 
   async #start(
@@ -233,17 +279,13 @@ export class ExecutorPool implements Executor.Executor {
     if (spec.signal?.aborted === true) cancel()
     try {
       const { initTimeoutMs, nice } = this.#settings
-      const { health, startupMs: configured } = spec.options ?? {}
+      const { startupMs: configured } = spec.options ?? {}
       const deadline = this.#clock.now() + startupMs
       // An app reports its own startup timeout with a more helpful message, so let that timeout fire first. This one is
       // a fallback for apps whose event loop is blocked.
       const timeoutMs = Math.max(configured ?? initTimeoutMs, isApp(spec) ? startupMs + 1500 : 0)
       this.#save(worker, spec, await instance.init({ began, nice, timeoutMs, compiled: await cached }))
-      if (health !== undefined) {
-        const target = { clock: this.#clock, instance, path: health, hosts: HealthCheck.hostsOf(spec.domains) }
-        await HealthCheck.admit(target, deadline - this.#clock.now())
-        HealthCheck.watch(target, (message) => worker.retire({ kind: "crashed", message }))
-      }
+      await this.#admit(spec, instance, deadline - this.#clock.now(), (reason) => worker.retire(reason))
     } catch (error) {
       if (this.#closed) throw closedError()
       const stopped = instance.stop("the instance failed to start")
@@ -253,6 +295,23 @@ export class ExecutorPool implements Executor.Executor {
       spec.signal?.removeEventListener("abort", cancel)
     }
     return instance
+  }
+
+  /** Waits until an instance passes its health check, if it has one, and keeps checking it. */
+  async #admit(
+    { domains, options }: Executor.StartSpec,
+    instance: Executor.Instance,
+    withinMs: number,
+    retire: (reason: Executor.ExitReason) => void
+  ): Promise<void> {
+    if (options?.health === undefined) return
+    const target = { clock: this.#clock, instance, path: options.health, hosts: HealthCheck.hostsOf(domains) }
+    await HealthCheck.admit(target, withinMs)
+    HealthCheck.watch(target, (message) => retire({ kind: "crashed", message }))
+  }
+
+  #locate(name: string, path: string): string | undefined {
+    return this.#sandboxes === undefined ? path : this.#sandboxes.locate(name, path)
   }
 
   #timesOf(spec: Executor.StartSpec): { readonly startupMs: number; readonly graceMs: number } {
@@ -269,8 +328,7 @@ export class ExecutorPool implements Executor.Executor {
   ): Promise<{ readonly worker: ExecutorWorker; readonly start: "prewarmed" | "cold" }> {
     const { memoryMb } = spec.limits
     const sandboxes = this.#sandboxes
-    const locate = (path: string) => sandboxes === undefined ? path : sandboxes.locate(spec.name, path)
-    const env = HostEnvironment.resolve(spec.env, (text) => warnings.add(text), locate)
+    const env = HostEnvironment.resolve(spec.env, (text) => warnings.add(text), (path) => this.#locate(spec.name, path))
     const isBackground = demandOf(spec) < 0
     const boot = { nice: isBackground || this.#queue.length > 0 ? this.#settings.nice : 0, isWarm: false, isBackground }
     try {
@@ -300,7 +358,7 @@ export class ExecutorPool implements Executor.Executor {
 
   #fitsSpare(spec: Executor.StartSpec, env: Launcher.Environment | undefined): boolean {
     return env === undefined && spec.limits.memoryMb <= this.#settings.spareMemoryMb &&
-      this.#sandboxes?.fitsSpare(spec) === true
+      this.#sandboxes?.explainOwnSandbox(spec) === undefined
   }
 
   #spawnApp(spec: Executor.StartSpec, env: Control.AppSpec["env"] = {}): Promise<ExecutorWorker> {
@@ -329,7 +387,7 @@ export class ExecutorPool implements Executor.Executor {
 
   #log(worker: ExecutorWorker, line: Control.Line): void {
     const instance = this.#instances.get(worker)
-    if (instance === undefined) return
+    if (instance === undefined) return this.#groups?.log(worker, line)
     const { id, name, version } = instance
     const log = { ...line, instance: id, name, version }
     instance.log(log)

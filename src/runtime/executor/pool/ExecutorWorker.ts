@@ -5,6 +5,7 @@ import type * as Executor from "../../../platform/functions/protocol/Executor.ts
 import * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import type { Upstream } from "../adapters/Upstream.ts"
 import * as Control from "../channel/Control.ts"
+import type * as GroupControl from "../channel/GroupControl.ts"
 import { WriteBuffer } from "../channel/WriteBuffer.ts"
 import type { Activity } from "../process/ProcessGroup.ts"
 import type { Launcher } from "./Launcher.ts"
@@ -47,6 +48,9 @@ export class ExecutorWorker {
   /** The kernel's ID for a handler's thread, if known. */
   thread: number | undefined
   onLoad: ((payload: Uint8Array) => void) | undefined
+  onReport: ((report: GroupControl.Report) => void) | undefined
+  /** Called before the worker's calls fail. */
+  onEnding: ((reason: Executor.ExitReason) => void) | undefined
   /** Set if calls go directly to the app's port. `mux` then stays unconnected. */
   upstream: Upstream | undefined
   onListening: (() => void) | undefined
@@ -55,6 +59,7 @@ export class ExecutorWorker {
   readonly #socket: Net.Socket
   readonly #resolve: (reason: Executor.ExitReason) => void
   readonly #retire: (reason: Executor.ExitReason) => void
+  readonly #pings = new Set<() => void>()
   #gone = false
   #timer: NodeJS.Timeout | undefined
   #latePath: string | undefined
@@ -116,7 +121,41 @@ export class ExecutorWorker {
     this.onListening?.()
   }
 
-  #failCalls({ kind, message }: Executor.ExitReason): void {
+  /** See `Executor.Instance.ping`. */
+  ping(timeoutMs?: number): Promise<boolean> {
+    const { promise, resolve } = Promise.withResolvers<boolean>()
+    const failed = (): void => settle(false)
+    const timer = timeoutMs === undefined ? undefined : setTimeout(failed, timeoutMs)
+    const settle = (alive: boolean): void => {
+      clearTimeout(timer)
+      this.#pings.delete(failed)
+      resolve(alive)
+    }
+    this.#pings.add(failed)
+    if (!this.mux.ping(() => settle(true))) settle(false)
+    return promise
+  }
+
+  /** Resolves to the trailer of the response, or to undefined on failure or timeout. */
+  ask(question: string, withinMs: number): Promise<string | undefined> {
+    const { promise, resolve } = Promise.withResolvers<string | undefined>()
+    const stream = this.mux.open(Buffer.from(question))
+    if (stream === undefined) return Promise.resolve(undefined)
+    const timer = setTimeout(() => {
+      stream.cancel()
+      resolve(undefined)
+    }, withinMs)
+    stream.onEnd = (trailer) => resolve(Buffer.from(trailer).toString())
+    stream.onError = () => resolve(undefined)
+    stream.end()
+    return promise.finally(() => clearTimeout(timer))
+  }
+
+  #failCalls(reason: Executor.ExitReason): void {
+    const { kind, message } = reason
+    const { onEnding } = this
+    this.onEnding = undefined
+    onEnding?.(reason)
     this.mux.closeAll(kind, message)
     this.upstream?.close(kind, message)
   }
@@ -156,6 +195,7 @@ export class ExecutorWorker {
     this.reason ??= reason
     this.#failCalls(this.reason)
     this.#socket.destroy()
+    for (const failed of this.#pings) failed()
     this.#resolve(this.reason)
     this.#retire(this.reason)
   }

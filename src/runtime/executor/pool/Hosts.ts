@@ -19,6 +19,14 @@ export interface Options extends Pick<ExecutorHost.Options, "hasKernelKilled" | 
   readonly onExit: (host: ExecutorHost.ExecutorHost, reason: Executor.ExitReason, isShared: boolean) => void
 }
 
+interface Dedicated {
+  readonly env?: Launcher.Environment | undefined
+  /** Absent for a spare or a group. */
+  readonly spec?: Executor.StartSpec
+  /** Creates the launcher on a node without isolation. */
+  readonly bare?: (folder: SocketDirectory, memoryMb: number, boot: Control.Boot) => Launcher.Launcher
+}
+
 export class Hosts {
   readonly #options: Options
   readonly #folder: SocketDirectory
@@ -41,22 +49,26 @@ export class Hosts {
     return [...this.#hosts].flatMap(({ pid }) => pid === undefined ? [] : [pid])
   }
 
-  async close(): Promise<void> {
+  /** The processes of groups stop last, once `unloaded` has resolved. */
+  async close(unloaded?: Promise<void>): Promise<void> {
     this.#closed = true
-    await Promise.all([...this.#hosts].map((host) => host.close({ kind: "stopped", message: "the executor closed" })))
+    await Promise.all([...this.#hosts].map(async (host) => {
+      if ([...host.workers].some(({ onReport }) => onReport !== undefined)) await unloaded
+      await host.close({ kind: "stopped", message: "the executor closed" })
+    }))
     this.#folder.remove()
   }
 
-  /** Spawns a worker in a new host, which is sandboxed if the node isolates functions. A spare has no `spec`. */
+  /** Spawns a worker in a new host, which is sandboxed if the node isolates functions. */
   async spawnAlone(
     memoryMb: number,
     boot: Control.Boot,
-    { env, spec }: { readonly env?: Launcher.Environment | undefined; readonly spec?: Executor.StartSpec } = {}
+    { bare = Launcher.dedicated, env, spec }: Dedicated = {}
   ): Promise<ExecutorWorker> {
     if (this.#closed) throw closedError()
     let launcher: Launcher.Launcher | undefined
     try {
-      launcher = this.#sandboxes?.handler(this.#folder, { memoryMb, boot, spec }) ?? Launcher.dedicated(this.#folder)
+      launcher = this.#sandboxes?.handler(this.#folder, { memoryMb, boot, spec }) ?? bare(this.#folder, memoryMb, boot)
       return spawnDedicated(this.#host(env, "worker", launcher), memoryMb, boot)
     } catch (error) {
       await launcher?.close?.()

@@ -34,8 +34,11 @@ export interface Launcher {
   connect(socket: Net.Socket, path: string): void
   /** Lowers the CPU priority of the whole host, which is about to load a function. */
   lowerPriority?(pid: number, nice: number, warn: Autogroup.Warn): void
-  /** Makes a bundle and its assets available to the host, and returns the path at which the host finds it. */
-  provide?(bundlePath: string): string
+  /** Makes a bundle and its assets available to the host, and returns the path at which the host finds it. Each member
+   * of a group has its own `directory`. */
+  provide?(bundlePath: string, directory?: string): string
+  /** Removes the files of a member that has been unloaded. */
+  withdraw?(directory: string): Promise<void>
   /** Returns what is known about the host's exit besides its status. */
   explainExit?(): Partial<Executor.ExitReason>
   /** Cleans up after the host has exited. */

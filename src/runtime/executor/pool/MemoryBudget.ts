@@ -34,10 +34,12 @@ export interface Resident {
   abort(reason: Executor.ExitReason): void
 }
 
-type Admitted = Executor.Sized & Pick<Executor.StartSpec, "isSuccessor">
+/** The process of a group has a `fixedMb`, because its growth says nothing about the next one. */
+type Sized = Executor.Sized & { readonly fixedMb?: number }
+type Admitted = Sized & Pick<Executor.StartSpec, "isSuccessor">
 
 interface Claim {
-  readonly spec: Executor.Sized
+  readonly spec: Sized
   /** Zero for a command. */
   readonly expectedMb: number
   readonly isGuess: boolean
@@ -66,6 +68,8 @@ export class MemoryBudget implements Executor.Memory {
   freeMb = Infinity
   overdraftMb = 0
   isShared = false
+  /** Returns the memory that a start needs if it joins a group. */
+  sizeOfMember: ((spec: Executor.Sized) => number | undefined) | undefined
   readonly #clock: Clock.Clock
   readonly #read: () => Memory.Reading
   readonly #claims = new Set<Claim>()
@@ -122,7 +126,7 @@ export class MemoryBudget implements Executor.Memory {
   }
 
   expect(spec: Executor.Sized, mb: number): void {
-    if (this.#measuredSize(spec) !== undefined || mb <= 0) return
+    if (spec.options?.group !== undefined || this.#measuredSize(spec) !== undefined || mb <= 0) return
     Bounded.set(this.#versions, spec.version, { mb: Math.ceil(mb), isLowerBound: false }, maxSizes)
   }
 
@@ -159,6 +163,12 @@ export class MemoryBudget implements Executor.Memory {
       this.measure()
       throw this.#refuse(spec, Math.max(1, this.#findMissing(spec)))
     }
+  }
+
+  /** Throws a `capacity` error unless a group's member fits, according to the latest measurement. */
+  require(spec: Admitted): void {
+    const missingMb = this.#findMissing(spec)
+    if (missingMb > 0) throw this.#refuse(spec, missingMb)
   }
 
   /** Watches a command, which starts whether or not it fits. */
@@ -202,14 +212,15 @@ export class MemoryBudget implements Executor.Memory {
     })
   }
 
-  #learn({ expectedMb, spec: { name, version } }: Claim, mb: number): void {
-    if (mb === 0 || expectedMb === 0) return
+  #learn({ expectedMb, spec: { fixedMb, name, version } }: Claim, mb: number): void {
+    if (mb === 0 || expectedMb === 0 || fixedMb !== undefined) return
     Bounded.set(this.#versions, version, { mb, isLowerBound: false }, maxSizes)
     Bounded.set(this.#functions, name, mb, maxSizes)
   }
 
-  #measuredSize({ name, version }: Executor.Sized): number | undefined {
-    return this.#versions.get(version)?.mb ?? this.#functions.get(name)
+  #measuredSize(spec: Sized): number | undefined {
+    return spec.fixedMb ?? this.sizeOfMember?.(spec) ?? this.#versions.get(spec.version)?.mb ??
+      this.#functions.get(spec.name)
   }
 
   /** A version that has not been measured yet needs at least as much as its instances already use. */
@@ -243,7 +254,7 @@ export class MemoryBudget implements Executor.Memory {
 
   #refuse(spec: Executor.Sized, missingMb: number): Executor.StartError {
     const needs = this.#versions.get(spec.version)?.isLowerBound === true ? "at least" : "about"
-    const message = `not enough memory: ${spec.name} needs ${needs} ${this.sizeOf(spec)} MiB, ` +
+    const message = `not enough memory: ${spec.name} needs ${needs} ${Math.ceil(this.sizeOf(spec))} MiB, ` +
       `but only ${Math.max(0, this.freeMb)} of the node's ${this.#read().totalMb} MiB are free`
     return new Executor.StartError({ reason: "capacity", message, missingMb })
   }

@@ -1,12 +1,27 @@
 /** Describes why an instance failed to start. */
 import * as Path from "node:path"
 import * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import * as Control from "../channel/Control.ts"
 import * as NodeCheck from "./NodeCheck.ts"
 
 export const startError = (reason: Executor.StartReason, message: string, exitCode?: number): Executor.StartError =>
   new Executor.StartError({ reason, message, exitCode })
 
 export const closedError = (): Executor.StartError => startError("closed", "the function executor has shut down")
+
+export const oversized = (): Executor.StartError => startError("capacity", "the function's configuration is too large")
+
+/** Converts the error of the stream that loads a function. `ended` is set if the instance has exited. */
+export const loadError = (
+  code: string,
+  message: string,
+  ended: Executor.ExitReason | undefined
+): Executor.StartError => {
+  // An instance may blame only itself. A reason such as `capacity` would make the node evict other functions.
+  const isFinished = code === "finished"
+  const claimed = code === "no-handler" || code === "import-failed" ? code : isFinished ? "no-handler" : "crashed"
+  return startError(ended?.kind ?? claimed, message.slice(0, Control.MaxMessage), isFinished ? 0 : ended?.exitCode)
+}
 
 export const sandboxFailure = (error: unknown): Executor.ExitReason => ({
   kind: "host-crash",

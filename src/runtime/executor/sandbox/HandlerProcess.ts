@@ -1,17 +1,23 @@
-/** Supervises the process of a sandboxed handler. That process has no thread to spare, so this class stands in for its
+/** Supervises the process of a sandboxed handler or of a group. That process has no thread to spare, so this class stands in for its
  * host: it obeys the node's `Control` messages, and reports what a host would. Invariants: F2. */
 import type { ChildProcess } from "node:child_process"
 import type { Duplex } from "node:stream"
 import { setTimeout as sleep } from "node:timers/promises"
+import { fileURLToPath } from "node:url"
 import * as KernelFiles from "../../../library/os/KernelFiles.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import * as Control from "../channel/Control.ts"
 import * as HostMessages from "../channel/HostMessages.ts"
 import * as Autogroup from "../host/Autogroup.ts"
+import * as Limits from "../host/Limits.ts"
 import * as Priority from "../host/Priority.ts"
 import * as Output from "../process/Output.ts"
 import { MemoryMonitor } from "./MemoryMonitor.ts"
 import type { Sandbox } from "./Sandbox.ts"
+
+const main = fileURLToPath(new URL("../SandboxMain.ts", import.meta.url))
+const systemStackKb = Number(/^Max stack size +(\d+)/m.exec(KernelFiles.read("/proc/self/limits"))?.[1] ?? Infinity) /
+  1024
 
 /** How long the pipes of a process that has exited may take to close. */
 const DrainMs = 1000
@@ -22,9 +28,25 @@ const childrenMs = 100
 const maxChildren = 64
 
 type Verdict = Partial<Executor.ExitReason>
+type Enclosure = Pick<Sandbox, "findCommand" | "kill">
+
+export const stdio = ["ignore", "ignore", "pipe", "pipe"] as const
+
+/** Returns the arguments for Node.js. */
+export const argumentsOf = (
+  flags: ReadonlyArray<string>,
+  memoryMb: number,
+  data: Control.SandboxData
+): Array<string> => [
+  ...flags,
+  ...data.group === undefined ? [] : ["--experimental-vm-modules"],
+  ...Limits.toFlags(memoryMb, systemStackKb),
+  main,
+  JSON.stringify(data)
+]
 
 export class HandlerProcess {
-  readonly #sandbox: Sandbox
+  readonly #sandbox: Enclosure
   readonly #child: ChildProcess
   readonly #pipe: Duplex
   readonly #closed: Promise<unknown>
@@ -42,7 +64,7 @@ export class HandlerProcess {
   #verdict: Verdict | undefined
 
   /** The node reads a plain pipe, because an IPC channel would buffer without limit, and throw on malformed input. */
-  constructor(sandbox: Sandbox, child: ChildProcess, report: (message: Control.ToAgent) => void) {
+  constructor(sandbox: Enclosure, child: ChildProcess, report: (message: Control.ToAgent) => void, isGroup = false) {
     this.#sandbox = sandbox
     this.#child = child
     this.#report = report
@@ -56,7 +78,7 @@ export class HandlerProcess {
     child.stderr?.on("error", () => {}).setEncoding("utf8").on("data", (text: string) => {
       this.#errors = (this.#errors + text).slice(-2 * Control.MaxMessage)
     })
-    const parse = HostMessages.make()
+    const parse = HostMessages.make(isGroup)
     Output.readJson(this.#pipe, (value) => {
       const message = parse(value)
       if (message !== undefined) this.#receive(message)
@@ -119,6 +141,7 @@ export class HandlerProcess {
       case "Child":
         return undefined // Child processes end with the sandbox.
       case "Line":
+      case "Report":
       case "Retired":
         return this.#report({ ...message, id: this.#id })
     }

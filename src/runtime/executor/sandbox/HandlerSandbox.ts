@@ -1,27 +1,22 @@
-/** The sandbox of one handler instance, which holds a process with one JavaScript thread.
+/** The sandbox of one handler instance or group, which holds a process with one JavaScript thread.
  *
  * A spare starts before its function is known, and mounts cannot be added later. So it mounts an empty directory, and
  * the node links the function's files into that directory. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
-import { fileURLToPath } from "node:url"
-import * as KernelFiles from "../../../library/os/KernelFiles.ts"
+import * as Directory from "../../../library/os/Directory.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Control from "../channel/Control.ts"
 import * as Autogroup from "../host/Autogroup.ts"
-import * as Limits from "../host/Limits.ts"
 import * as Priority from "../host/Priority.ts"
 import type * as Launcher from "../pool/Launcher.ts"
 import type { SocketDirectory } from "../pool/SocketDirectory.ts"
-import { HandlerProcess } from "./HandlerProcess.ts"
+import { argumentsOf, HandlerProcess, stdio } from "./HandlerProcess.ts"
 import { type Profile, Sandbox } from "./Sandbox.ts"
 import * as Sockets from "./Sockets.ts"
 import * as SystemMounts from "./SystemMounts.ts"
 
-const main = fileURLToPath(new URL("../SandboxMain.ts", import.meta.url))
-const systemStackKb = Number(/^Max stack size +(\d+)/m.exec(KernelFiles.read("/proc/self/limits"))?.[1] ?? Infinity) /
-  1024
 /** Where a handler finds its files. */
 const mountPoint = "/function"
 /** Linking more files than this would stall the gateway, so such a function mounts its directory in a new sandbox. */
@@ -54,16 +49,17 @@ const link = (from: string, to: string): void => {
   }
 }
 
-export const fitsSpare = (profile: Profile, { bundlePath, name }: Executor.StartSpec): boolean => {
+/** Explains why a function's files cannot be added to a running sandbox. Returns undefined if they can. */
+export const explainOwnSandbox = (profile: Profile, { bundlePath, name }: Executor.StartSpec): string | undefined => {
+  if (profile.grants.some((grant) => grant.function === name)) return "it has a granted path"
   const assets = assetsOf(profile, bundlePath)
-  return !profile.grants.some((grant) => grant.function === name) &&
-    (assets === undefined || list(assets) !== undefined)
+  return assets === undefined || list(assets) !== undefined ? undefined : `it has more than ${maxLinks} files`
 }
 
 export interface Options {
   readonly memoryMb: number
   readonly boot: Control.Boot
-  /** Absent for a spare. */
+  /** Absent for a spare or a group. */
   readonly spec?: Executor.StartSpec | undefined
 }
 
@@ -104,10 +100,10 @@ export class HandlerSandbox implements Launcher.Launcher {
     const { boot, memoryMb } = this.#options
     const data: Control.SandboxData = { ...boot, path: this.#socket }
     const child = this.#sandbox.spawn({
-      args: [process.execPath, ...flags, ...Limits.toFlags(memoryMb, systemStackKb), main, JSON.stringify(data)],
+      args: [process.execPath, ...argumentsOf(flags, memoryMb, data)],
       cwd: "/tmp",
       env,
-      stdio: ["ignore", "ignore", "pipe", "pipe"],
+      stdio,
       memoryMb,
       isHost: true
     })
@@ -117,7 +113,12 @@ export class HandlerSandbox implements Launcher.Launcher {
     // The start queue limits how many sandboxes boot at once, so those that calls wait for keep their session's share until
     // they load their function. There is no log for a failure yet, but `lowerPriority` tries again and reports it.
     if (boot.isBackground === true) Autogroup.lower(child.pid, boot.nice, () => {})
-    const { drain, send } = this.#process = new HandlerProcess(this.#sandbox, child, onMessage)
+    const { drain, send } = this.#process = new HandlerProcess(
+      this.#sandbox,
+      child,
+      onMessage,
+      boot.group !== undefined
+    )
     return { child, drain, send }
   }
 
@@ -126,10 +127,11 @@ export class HandlerSandbox implements Launcher.Launcher {
     this.#process?.lowerPriority(nice, warn)
   }
 
-  provide(bundlePath: string): string {
+  provide(bundlePath: string, directory = ""): string {
     const assets = assetsOf(this.#profile, bundlePath)
     const entry = Path.relative(assets ?? Path.dirname(bundlePath), bundlePath)
-    const files = this.#files
+    const files = this.#files && Path.join(this.#files, directory)
+    if (files !== undefined && directory !== "") Fs.mkdirSync(files)
     if (files !== undefined && assets === undefined) link(bundlePath, Path.join(files, entry))
     if (files !== undefined && assets !== undefined) {
       for (const each of list(assets) ?? []) {
@@ -139,7 +141,12 @@ export class HandlerSandbox implements Launcher.Launcher {
         else link(from, to)
       }
     }
-    return Path.join(mountPoint, entry)
+    return Path.join(mountPoint, directory, entry)
+  }
+
+  /** Whatever remains is removed with the sandbox. */
+  async withdraw(directory: string): Promise<void> {
+    if (this.#files !== undefined) await Directory.remove(Path.join(this.#files, directory)).catch(() => {})
   }
 
   explainExit(): Partial<Executor.ExitReason> {

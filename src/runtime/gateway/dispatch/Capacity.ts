@@ -55,7 +55,8 @@ export class Capacity {
     this.#hostCores ??= Os.cpus().length || cores
     // Reduce the spare capacity if the machine is overloaded, for example by other programs.
     const contention = Math.max(1, (Os.loadavg()[0] ?? 0) / this.#hostCores)
-    const { memory, separations = [] } = local.executor
+    const { members = 0, memory } = local.executor
+    const separations = local.executor.separations?.filter(({ version }) => this.#index.versions.has(version)) ?? []
     const { freeMb, totalMb } = memory?.measure() ??
       { freeMb: Os.freemem() / 2 ** 20, totalMb: Os.totalmem() / 2 ** 20 }
     const unstarted = rotations.listUnstarted()
@@ -68,7 +69,7 @@ export class Capacity {
       totalMb,
       sizes: memory?.sizes ?? [],
       instances: pools.reduce((sum, pool) => sum + pool.instances, promised.instances - expired.instances),
-      maxInstances: local.executor.limit.max,
+      maxInstances: local.executor.limit.max + members,
       isFull: draining || (local.executor.isFull && expired.instances === 0) || local.isExecutorDown,
       reserved: this.#reserved,
       pools,

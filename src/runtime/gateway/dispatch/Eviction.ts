@@ -215,12 +215,12 @@ export class Eviction {
 
   /** How far the node would be into its headroom with `addedMb` more in use. */
   #findExcess(addedMb: number): { readonly instances: number; readonly mb: number } {
-    const { limit, memory } = this.#options.executor
+    const { limit, members = 0, memory } = this.#options.executor
     if (memory === undefined) return { instances: -Infinity, mb: 0 }
     this.#totalMb ??= memory.measure().totalMb
     const running = this.#cluster.pools.values().reduce((sum, { slots, starting }) => sum + slots.length + starting, 0)
     return {
-      instances: running - Math.floor(limit.max * (1 - KeepWarm.headroom)),
+      instances: running - members - Math.floor(limit.max * (1 - KeepWarm.headroom)),
       mb: addedMb + this.#totalMb * KeepWarm.headroom - memory.freeMb
     }
   }

@@ -78,6 +78,8 @@ export abstract class InstanceSet {
   readonly #owner: Owner
   protected crashedAt = -Infinity
   readonly #starts = new Map<StartOptions, Promise<Started>>()
+  /** The instances that are waiting for their successor. */
+  readonly #superseded = new Set<Slot>()
   #failures = 0
   protected failedUntil = 0
   /** When the backoff after a capacity error ends. */
@@ -328,10 +330,19 @@ export abstract class InstanceSet {
     KeepWarm.recordStart(this.usage, instance.initMs)
     const slot = new Slot(instance, this.#owner.now())
     this.slots.push(slot)
+    instance.onSuperseded = () => void this.#supersede(slot)
     void instance.exited.then((reason) => this.#onExit(slot, reason))
     void instance.unsaved?.then((paths) => this.#noteUnsaved(paths, false))
     this.#owner.link.notify("started", this.manifest.version)
     this.onReady(instance)
+  }
+
+  /** Moves an instance out of its group's process. If the successor fails to start, the executor asks again. */
+  async #supersede(slot: Slot): Promise<void> {
+    if (this.#superseded.has(slot) || !this.slots.includes(slot) || !this.canStart(true)) return
+    this.#superseded.add(slot)
+    await this.replace(slot)
+    this.#superseded.delete(slot)
   }
 
   #onExit(slot: Slot, reason: Executor.ExitReason): void {

@@ -16,6 +16,7 @@ import * as CallError from "./CallError.ts"
 import type { CallLifecycle } from "./CallLifecycle.ts"
 import * as DispatchState from "./DispatchState.ts"
 import type { Eviction } from "./Eviction.ts"
+import * as GroupLog from "./GroupLog.ts"
 import type { Owner } from "./InstancePool.ts"
 import { LeaseRenewal } from "./LeaseRenewal.ts"
 import * as SessionTag from "./SessionTag.ts"
@@ -69,6 +70,7 @@ export class LocalDispatch implements Owner<Call> {
     this.routes = options.values.view("domain")
     this.volumes = new VolumeGate(options, lifecycle)
     options.values.subscribe<Volume.Location>("volume", (name, location) => this.volumes.update(name, location))
+    this.executor.groupListener = GroupLog.make(options.log)
     const { memory } = this.executor
     if (memory === undefined) return
     memory.listener = { evict: () => eviction.relieve(), report: (event) => this.link.notify("shortage", event) }
@@ -170,7 +172,12 @@ export class LocalDispatch implements Owner<Call> {
     if (error.code === "head-too-large") return this.#lifecycle.fail(call, "bad-reply")
     if (error.code === "capacity") return this.#lifecycle.fail(call, "no-capacity")
     const { health } = slot
-    const isRepeatable = slot.ignored(call.startedAt) || call.dispatchState.idempotent
+    const { idempotent } = call.dispatchState
+    if (slot.instance.isShared === true && (error.code === Executor.unread || error.code === Executor.displaced)) {
+      const mayRetry = !call.replied && (idempotent || error.code === Executor.unread)
+      return mayRetry ? this.#retry(call) : this.#lifecycle.fail(call, "host-crash")
+    }
+    const isRepeatable = idempotent || (slot.ignored(call.startedAt) && slot.instance.isShared !== true)
     if (health._tag === "Killed" && !call.replied && isRepeatable) return this.#retry(call)
     if (CallError.isReason(error.code)) return this.#lifecycle.fail(call, error.code)
     if (health._tag === "Ended") return this.#onExit(call, health.reason)

@@ -30,14 +30,17 @@ export class LogMasks {
     return forms === undefined ? text : Mask.apply(text, forms.keys())
   }
 
-  /** Masks a gateway log entry, whose `cause` and `message` fields may quote a function's error. */
+  /** Masks a gateway log entry, whose `cause` and `message` fields may quote a function's error. An entry about a whole
+   * group may quote any function's. */
   entry(entry: Entry): Entry {
-    const forms = this.#functions.get(String(entry.fields["function"]))
-    if (forms === undefined) return entry
+    const { function: name, group } = entry.fields
+    const isAboutGroup = name === undefined && group !== undefined
+    const forms = isAboutGroup ? this.#listAll() : [...this.#functions.get(String(name))?.keys() ?? []]
+    if (forms.length === 0) return entry
     const fields = { ...entry.fields }
     for (const key of ["cause", "message"]) {
       const text = fields[key]
-      if (typeof text === "string") fields[key] = Mask.apply(text, forms.keys())
+      if (typeof text === "string") fields[key] = Mask.apply(text, forms)
     }
     return { ...entry, fields }
   }
@@ -46,9 +49,13 @@ export class LogMasks {
    * functions are masked. */
   startupResult(result: Link.StartupResult): Link.StartupResult {
     if (result._tag !== "NotStarted") return result
-    const forms = [...this.#functions.values()].flatMap((counts) => [...counts.keys()])
+    const forms = this.#listAll()
     const mask = (text: string): string => Mask.apply(text, forms)
     return { ...result, message: mask(result.message), lines: result.lines.map(mask) }
+  }
+
+  #listAll(): ReadonlyArray<string> {
+    return [...this.#functions.values()].flatMap((counts) => [...counts.keys()])
   }
 
   #count(name: string, forms: ReadonlyArray<string>, change: 1 | -1): void {

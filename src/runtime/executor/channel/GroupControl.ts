@@ -1,0 +1,71 @@
+/** The messages between the node and a group's process, whose members share one connection. PURE.
+ *
+ * A call's head starts with its member's ID, on a line of its own. Every other stream has a `Request` as its head. */
+
+/** The settings of a group's process. */
+export interface Settings {
+  /** The heap and buffers that the members may use together, in MiB. */
+  readonly limitMb: number
+}
+
+/** The head of a stream that is not a call. A `Load` stream gets its response head when the member begins to load, and
+ * ends with the size of its source. */
+export type Request<Start> =
+  | { readonly _tag: "Load"; readonly member: number; readonly start: Start }
+  | { readonly _tag: "Unload"; readonly member: number; readonly graceMs: number }
+  | { readonly _tag: "IsIdle" | "IsDormant"; readonly member: number }
+
+/** The error code of a `Load` stream whose member must run alone. The message says why. */
+export const unshareable = "unshareable"
+export const tooSlow = "too-slow"
+
+/** Members have positive IDs. */
+export const nobody = 0
+
+type Amounts = ReadonlyArray<readonly [member: number, amount: number]>
+
+/** Sent by a group's process to the node. */
+export type Report =
+  /** The member has called `process.exit`, and is unloaded. */
+  | { readonly _tag: "Exited"; readonly member: number; readonly code: number }
+  /** The member has thrown an uncaught exception, and only finishes its calls. */
+  | { readonly _tag: "Threw"; readonly member: number; readonly message: string }
+  | { readonly _tag: "Unshareable"; readonly member: number; readonly message: string }
+  /** The member is to blame if the process dies now. */
+  | { readonly _tag: "Running"; readonly member: number }
+  /** The member keeps delaying the others. */
+  | { readonly _tag: "Blocking"; readonly member: number }
+  /** The process has given up on its event loop. It starts no call after the stream `started`; see `isStarted`. */
+  | { readonly _tag: "Stalled"; readonly member: number; readonly started: number; readonly isOutOfMemory: boolean }
+  /** The busiest members' shares of the last `ms`, and the share of all members. */
+  | { readonly _tag: "Usage"; readonly shares: Amounts; readonly total: number; readonly ms: number }
+  /** The largest members' estimated sizes, and the memory that is in use, in MiB. */
+  | { readonly _tag: "Sizes"; readonly sizes: Amounts; readonly total: number }
+
+/** The most members that a report lists. */
+export const maxListed = 256
+
+/** Compares the low 32 bits of two stream IDs. */
+export const isStarted = (stream: number, started: number): boolean => ((stream - started) | 0) <= 0
+
+const isAmount = (value: unknown): value is number => typeof value === "number" && value >= 0 && value < 2 ** 48
+const isInteger = (value: unknown): value is number => Number.isSafeInteger(value)
+const isAmounts = (value: unknown): value is Amounts =>
+  Array.isArray(value) && value.length <= maxListed &&
+  value.every((pair) => Array.isArray(pair) && isAmount(pair[0]) && isAmount(pair[1]))
+
+/** Validates a report and drops unknown fields. */
+export const parse = (value: unknown, maxMessage: number): Report | undefined => {
+  if (typeof value !== "object" || value === null) return undefined
+  const fields: Readonly<Record<string, unknown>> = { ...value }
+  const { _tag, code, isOutOfMemory, member, message, ms, shares, sizes, started, total } = fields
+  if (_tag === "Usage" && isAmounts(shares) && isAmount(total) && isAmount(ms)) return { _tag, shares, total, ms }
+  if (_tag === "Sizes" && isAmounts(sizes) && isAmount(total)) return { _tag, sizes, total }
+  if (!isInteger(member)) return undefined
+  if (_tag === "Running" || _tag === "Blocking") return { _tag, member }
+  if (_tag === "Exited" && isInteger(code)) return { _tag, member, code }
+  if (_tag === "Stalled" && isInteger(started)) return { _tag, member, started, isOutOfMemory: isOutOfMemory === true }
+  return (_tag === "Threw" || _tag === "Unshareable") && typeof message === "string"
+    ? { _tag, member, message: message.slice(0, maxMessage) }
+    : undefined
+}

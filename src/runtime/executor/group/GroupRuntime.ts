@@ -1,0 +1,67 @@
+/** Prepares a process to run the members of a group, and serves them. Invariants: F2. */
+import { syncBuiltinESMExports } from "node:module"
+import process from "node:process"
+import { Worker } from "node:worker_threads"
+import type * as Control from "../channel/Control.ts"
+import * as GroupControl from "../channel/GroupControl.ts"
+import * as FunctionScope from "../guest/FunctionScope.ts"
+import * as HandlerRuntime from "../guest/HandlerRuntime.ts"
+import * as ListenInterceptor from "../guest/ListenInterceptor.ts"
+import { post } from "../guest/MessagePipe.ts"
+import { Fence } from "./Fence.ts"
+import { GroupServer } from "./GroupServer.ts"
+import * as MemberGlobals from "./MemberGlobals.ts"
+import * as MemberModule from "./MemberModule.ts"
+import * as MemberProcess from "./MemberProcess.ts"
+import * as MemberUrl from "./MemberUrl.ts"
+import * as Ownership from "./Ownership.ts"
+import * as Probe from "./Probe.ts"
+import type * as Watchdog from "./Watchdog.ts"
+
+const retire = (cause: string): void => post({ _tag: "Retired", cause })
+
+const startWatchdog = (workerData: Watchdog.Data, probe: Probe.Probe): void => {
+  Object.defineProperty(globalThis, Symbol.for(Probe.key), { value: probe })
+  const resourceLimits = { maxYoungGenerationSizeMb: 3 }
+  new Worker(new URL("../WatchdogMain.ts", import.meta.url), { workerData, execArgv: [], env: {}, resourceLimits })
+    .on("message", (isMetering: boolean) => probe.meter(isMetering))
+    .on("error", (error: unknown) => retire(`the watchdog failed: ${String(error)}`))
+    .unref()
+}
+
+/** Resolves once the process is ready for its first member. */
+export const start = async ({ nice, path }: Control.SandboxData, settings: GroupControl.Settings): Promise<void> => {
+  const fence = new Fence()
+  const probe = new Probe.Probe()
+  const server = new GroupServer({
+    fence,
+    report: (report) => post({ _tag: "Report", report }),
+    onEnter: (member) => probe.enter(member),
+    onResize: (mb) => probe.resize(mb),
+    // The process leads its own group, which includes the members' child processes.
+    onClose: () => setTimeout(() => process.kill(0, "SIGKILL"), HandlerRuntime.orphanMs)
+  })
+  startWatchdog({ ...settings, fence: fence.buffer, probe: Probe.key }, probe)
+  HandlerRuntime.install(
+    nice,
+    (line) => post({ _tag: "Line", line: { ...line, member: FunctionScope.current()?.id ?? GroupControl.nobody } })
+  )
+  // A module that loaded in a member's scope would belong to that member.
+  await Promise.all([
+    import("../adapters/Listener.ts"),
+    import("../adapters/Lambda.ts"),
+    import("../adapters/Vercel.ts")
+  ])
+  await MemberModule.install()
+  await HandlerRuntime.warm()
+  ListenInterceptor.install()
+  Ownership.install()
+  MemberGlobals.install()
+  MemberProcess.install({
+    findIn: (stack) => server.members.get(MemberUrl.findId(stack) ?? GroupControl.nobody),
+    onOrphan: retire
+  })
+  syncBuiltinESMExports()
+  await server.connection.listen(path)
+  post({ _tag: "Ready" })
+}

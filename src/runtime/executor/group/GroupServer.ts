@@ -1,0 +1,122 @@
+/** Serves the members of a group to the gateway, over one connection.
+ *
+ * Invariants: F1, M5 (the node's memory limits the members, and the connection's stream limit the queued loads). */
+import * as Executor from "../../../platform/functions/protocol/Executor.ts"
+import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
+import * as CallText from "../channel/CallText.ts"
+import * as Control from "../channel/Control.ts"
+import * as GroupControl from "../channel/GroupControl.ts"
+import { Call } from "../guest/Call.ts"
+import * as FunctionScope from "../guest/FunctionScope.ts"
+import * as Handler from "../guest/Handler.ts"
+import * as HandlerDetection from "../guest/HandlerDetection.ts"
+import { NodeConnection } from "../guest/NodeConnection.ts"
+import * as Priority from "../host/Priority.ts"
+import type { Fence } from "./Fence.ts"
+import * as Member from "./Member.ts"
+import * as MemberModule from "./MemberModule.ts"
+
+/** The node hears of an exit or a stall through another pipe. A call must not be retried until it has. */
+const refusalMs = 25
+
+export interface Options {
+  readonly fence: Fence
+  readonly report: (report: GroupControl.Report) => void
+  readonly onEnter: (member: Member.Member) => void
+  /** Called with the estimated size of the code that a member has added or, if negative, released. */
+  readonly onResize: (mb: number) => void
+  readonly onClose: () => void
+}
+
+export class GroupServer implements Member.Group {
+  readonly members = new Map<number, Member.Member>()
+  readonly connection: NodeConnection
+  readonly report: Options["report"]
+  readonly #options: Options
+  readonly #loads: Array<() => void> = []
+  /** The ID of the latest call's stream. */
+  #started = 0
+
+  constructor(options: Options) {
+    this.#options = options
+    this.report = options.report
+    this.connection = new NodeConnection({
+      onOpen: (stream, text) => text.startsWith("{") ? this.#onRequest(stream, text) : this.#onCall(stream, text),
+      onClose: options.onClose,
+      // Nothing that an unloaded member schedules ever runs.
+      schedule: (onPending) => (isWhole) =>
+        Member.current()?.isUnloaded === true
+          ? FunctionScope.run(undefined, () => onPending(isWhole))
+          : onPending(isWhole)
+    })
+  }
+
+  remove(member: Member.Member, message: string): void {
+    this.members.delete(member.id)
+    this.#options.onResize(-member.sizeMb)
+    for (const stream of this.connection.mux?.listStreams(member) ?? []) {
+      if (stream.id <= this.#started) stream.error("crashed", message)
+    }
+  }
+
+  #onCall(stream: Mux.MuxStream, text: string): void {
+    const end = text.indexOf("\n")
+    const member = this.members.get(Number(text.slice(0, end)))
+    const call = new Call(stream, CallText.decode(text.slice(end + 1)))
+    if (member !== undefined) stream.assign?.(member)
+    this.connection.enqueue(() => {
+      const handler = member?.handler
+      if (member === undefined || handler === undefined || !this.#options.fence.pass(stream.id, member.id)) {
+        return void setTimeout(() => stream.error(Executor.unread, "the call did not start"), refusalMs)
+      }
+      this.#started = stream.id
+      this.#options.onEnter(member)
+      member.run(() => Handler.start(handler, call))
+    })
+  }
+
+  #onRequest(stream: Mux.MuxStream, text: string): void {
+    const request: GroupControl.Request<Control.StartHead> = JSON.parse(text)
+    const member = this.members.get(request.member)
+    switch (request._tag) {
+      case "Load":
+        return this.#queueLoad(new Member.Member(request.member, request.start, this, stream), stream)
+      case "Unload":
+        return void Promise.resolve(member?.stop(request.graceMs)).then(() => stream.end())
+      case "IsIdle":
+        return stream.end(Buffer.from(member?.isIdle !== false ? Control.idle : ""))
+      case "IsDormant":
+        return stream.end(Buffer.from(member?.isDormant === true ? Control.idle : ""))
+    }
+  }
+
+  /** Loads one member in each turn of the event loop, so that calls get their turn during a burst of starts. */
+  #queueLoad(member: Member.Member, stream: Mux.MuxStream): void {
+    this.members.set(member.id, member)
+    this.#loads.push(() => void (member.isLoading && member.run(() => this.#load(member, stream))))
+    if (this.#loads.length === 1) setImmediate(this.#loadNext)
+  }
+
+  readonly #loadNext = (): void => {
+    this.#loads.shift()?.()
+    if (this.#loads.length > 0) setImmediate(this.#loadNext)
+  }
+
+  async #load(member: Member.Member, stream: Mux.MuxStream): Promise<void> {
+    try {
+      Priority.lower(member.start.nice)
+      stream.head(new Uint8Array())
+      this.connection.mux?.flush()
+      this.#options.fence.enter(member.id, true)
+      this.#options.onEnter(member)
+      const loading = MemberModule.load(member)
+      this.#options.onResize(member.sizeMb)
+      const handler = await HandlerDetection.find(await loading, member.start)
+      // Wait one event loop turn, so that an unhandled rejection during loading is reported as a startup failure.
+      await new Promise((resolve) => setImmediate(resolve))
+      member.serve(handler)
+    } catch (error) {
+      member.failStart(error)
+    }
+  }
+}

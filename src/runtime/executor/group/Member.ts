@@ -1,0 +1,159 @@
+/** One version of a function in a group's process: its scope, its resources and its life cycle.
+ *
+ * Invariants: F1 (unloading a member fails the calls that it has started). */
+import { EventEmitter } from "node:events"
+import process from "node:process"
+import { setTimeout as sleep } from "node:timers/promises"
+import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
+import type * as Control from "../channel/Control.ts"
+import * as GroupControl from "../channel/GroupControl.ts"
+import * as Call from "../guest/Call.ts"
+import * as FunctionScope from "../guest/FunctionScope.ts"
+import type * as Handler from "../guest/Handler.ts"
+import { failLoad } from "../guest/InstanceServer.ts"
+import * as LogCapture from "../guest/LogCapture.ts"
+import type * as Uncaught from "../guest/Uncaught.ts"
+import { Resources } from "./Resources.ts"
+
+const shutdownEvents = ["SIGTERM", "beforeExit", "exit"]
+const shutdownPollMs = 20
+
+/** Unwinds the stack of a member that has called `process.exit`. */
+class Exit extends Error {}
+
+type State =
+  | { readonly _tag: "Loading"; readonly stream: Mux.MuxStream }
+  | { readonly _tag: "Serving"; readonly handler: Handler.Handler }
+  | { readonly _tag: "Stopping" | "Unloaded" }
+
+export interface Group {
+  readonly report: (report: GroupControl.Report) => void
+  /** Forgets an unloaded member, and fails the calls that it has started. */
+  readonly remove: (member: Member, message: string) => void
+}
+
+export class Member implements FunctionScope.Scope, Mux.StreamOwner, Uncaught.Owner {
+  readonly id: number
+  readonly locals: FunctionScope.Scope["locals"] = new Map()
+  readonly start: Control.StartHead
+  readonly resources = new Resources()
+  /** Holds the listeners that the member adds to `process`. */
+  readonly events = new EventEmitter()
+  inflight = 0
+  /** The estimated memory of the member's code, in MiB. */
+  sizeMb = 0
+  readonly #group: Group
+  #state: State
+
+  constructor(id: number, start: Control.StartHead, group: Group, stream: Mux.MuxStream) {
+    this.id = id
+    this.start = start
+    this.#group = group
+    this.#state = { _tag: "Loading", stream }
+  }
+
+  get isLoading(): boolean {
+    return this.#state._tag === "Loading"
+  }
+
+  get isUnloaded(): boolean {
+    return this.#state._tag === "Unloaded"
+  }
+
+  get handler(): Handler.Handler | undefined {
+    return this.#state._tag === "Serving" ? this.#state.handler : undefined
+  }
+
+  get isIdle(): boolean {
+    return !this.run(Call.hasBackgroundWork)
+  }
+
+  get isDormant(): boolean {
+    return this.isIdle && this.resources.isEmpty && !shutdownEvents.some((event) => this.#listensFor(event))
+  }
+
+  run<A>(job: () => A): A {
+    return FunctionScope.run(this, job)
+  }
+
+  serve(handler: Handler.Handler): void {
+    if (this.#state._tag !== "Loading") return
+    this.#state.stream.end(Buffer.from(String(this.sizeMb)))
+    this.#state = { _tag: "Serving", handler }
+  }
+
+  readonly failStart = (error: unknown): boolean => {
+    if (this.#state._tag !== "Loading") return this.isUnloaded
+    failLoad(this.#state.stream, error)
+    this.unload()
+    return true
+  }
+
+  readonly retire = (message: string): void => this.#group.report({ _tag: "Threw", member: this.id, message })
+
+  /** Asks for an instance of the member's own. A member that is still loading gives up at once. */
+  leave(message: string, code = GroupControl.unshareable): void {
+    if (this.#state._tag === "Serving") this.#group.report({ _tag: "Unshareable", member: this.id, message })
+    if (this.#state._tag !== "Loading") return
+    this.#state.stream.error(code, message)
+    this.unload()
+  }
+
+  /** Implements `process.exit`. */
+  exit(code: number): never {
+    const state = this.#state
+    this.#state = state._tag === "Unloaded" ? state : { _tag: "Stopping" }
+    if (state._tag === "Serving") this.#group.report({ _tag: "Exited", member: this.id, code })
+    if (state._tag === "Loading") state.stream.error("exited", String(code))
+    this.#emitLast("exit", code)
+    this.unload(`it exited with code ${code}`)
+    throw new Exit("the function has exited")
+  }
+
+  /** Runs the member's shutdown listeners, and unloads it once it has nothing left to do. */
+  async stop(graceMs: number): Promise<void> {
+    if (this.#state._tag !== "Serving" || graceMs === 0) return this.unload()
+    this.#state = { _tag: "Stopping" }
+    const deadline = performance.now() + graceMs
+    for (const [event, value] of [["SIGTERM", "SIGTERM"], ["beforeExit", 0]] as const) {
+      if (!this.#listensFor(event)) continue
+      this.#emitLast(event, value)
+      do await sleep(shutdownPollMs)
+      while (!this.isUnloaded && this.resources.isReferenced && performance.now() < deadline)
+    }
+    this.#emitLast("exit", 0)
+    this.unload()
+  }
+
+  unload(message = "the instance stopped"): void {
+    if (this.isUnloaded) return
+    this.run(LogCapture.flush)
+    this.#state = { _tag: "Unloaded" }
+    this.events.removeAllListeners()
+    this.locals.clear()
+    FunctionScope.run(undefined, () => {
+      this.#group.remove(this, message)
+      // The caller may be in the middle of creating a resource.
+      process.nextTick(() => this.resources.close())
+    })
+  }
+
+  #listensFor(event: string): boolean {
+    return this.events.listenerCount(event) > 0
+  }
+
+  #emitLast(event: string, value: unknown): void {
+    const listeners = this.events.rawListeners(event)
+    this.events.removeAllListeners(event)
+    this.run(() => {
+      try {
+        for (const listener of listeners) listener.call(process, value)
+      } catch (error) {
+        if (!(error instanceof Exit)) console.error(`the ${event} listener failed:`, error)
+      }
+    })
+  }
+}
+
+/** Returns the member whose code is running. */
+export const current = (): Member | undefined => FunctionScope.current() as Member | undefined

@@ -1,0 +1,98 @@
+/** Makes `process` act for the running member: its variables, its listeners, its uncaught errors and its exit. */
+import process from "node:process"
+import WorkerThreads from "node:worker_threads"
+import * as FunctionScope from "../guest/FunctionScope.ts"
+import { environmentOf } from "../guest/HandlerRuntime.ts"
+import * as Uncaught from "../guest/Uncaught.ts"
+import * as StackTraces from "../StackTraces.ts"
+import * as Member from "./Member.ts"
+
+type Method = (...values: ReadonlyArray<unknown>) => unknown
+
+const listenerMethods = ("on once off addListener removeListener prependListener prependOnceListener " +
+  "removeAllListeners listeners rawListeners listenerCount").split(" ")
+
+/** Replaces a method of `process` for members. `shared` calls the original. */
+const override = (
+  name: string,
+  method: (member: Member.Member, values: ReadonlyArray<unknown>, shared: () => unknown) => unknown
+): void => {
+  const original: Method = Reflect.get(process, name)
+  Reflect.set(process, name, (...values: ReadonlyArray<unknown>): unknown => {
+    const member = Member.current()
+    const shared = () => original.apply(process, [...values])
+    return member === undefined ? shared() : method(member, values, shared)
+  })
+}
+
+const separateEnvironment = (): void => {
+  const shared = process.env
+  const asText: ProxyHandler<NodeJS.ProcessEnv> = { set: (target, key, value) => Reflect.set(target, key, `${value}`) }
+  const own = FunctionScope.local(() => {
+    const start = Member.current()?.start
+    return { env: start === undefined ? shared : new Proxy({ ...shared, ...environmentOf(start) }, asText) }
+  })
+  Object.defineProperty(process, "env", { get: () => own().env, set: (env) => own().env = env })
+  // A thread would otherwise copy the variables of the process.
+  WorkerThreads.Worker = new Proxy(WorkerThreads.Worker, {
+    construct: (Worker, [file, options], Target) =>
+      Reflect.construct(Worker, [file, { ...options, env: options?.env ?? { ...process.env } }], Target)
+  })
+}
+
+const separateListeners = (): void => {
+  for (const name of listenerMethods) {
+    override(name, ({ events }, values) => {
+      const result: unknown = Reflect.apply(Reflect.get(events, name), events, values)
+      return result === events ? process : result
+    })
+  }
+  override("emit", ({ events }, [event, ...values], shared) => {
+    if (event === "uncaughtException" || event === "unhandledRejection") return shared()
+    const isHandled = events.emit(event as string, ...values)
+    return event === "warning" ? shared() : isHandled
+  })
+}
+
+const separateExit = (): void => {
+  const exit = (member: Member.Member, code: unknown): never => member.exit(Math.trunc(Number(code)) || 0)
+  for (const name of ["exit", "reallyExit"]) override(name, (member, [code]) => exit(member, code))
+  override("abort", (member) => exit(member, 134))
+  override("kill", (member, [pid, signal], shared) => {
+    const isFatal = Number(pid) === process.pid && (signal === "SIGKILL" || signal === 9)
+    return isFatal ? exit(member, 137) : shared()
+  })
+  override("chdir", () => {
+    throw new TypeError("process.chdir() is not supported in a group, whose members share a working directory")
+  })
+}
+
+export interface Options {
+  /** Finds the member that a stack trace belongs to. */
+  readonly findIn: (stack: string) => Member.Member | undefined
+  /** Called for an uncaught exception that belongs to no member. */
+  readonly onOrphan: (description: string) => void
+}
+
+const routeErrors = ({ findIn, onOrphan }: Options): void => {
+  const route = (event: string, handle: typeof Uncaught.onException) => (error: unknown, detail: unknown): void => {
+    const member = Member.current() ?? findIn(StackTraces.describe(error))
+    if (member === undefined) return handle({ failStart: () => false, retire: onOrphan }, error)
+    member.run(() => {
+      try {
+        if (!member.events.emit(event, error, detail)) handle(member, error)
+      } catch (next) {
+        Uncaught.onException(member, next)
+      }
+    })
+  }
+  process.on("uncaughtException", route("uncaughtException", Uncaught.onException))
+  process.on("unhandledRejection", route("unhandledRejection", Uncaught.onRejection))
+}
+
+export const install = (options: Options): void => {
+  routeErrors(options)
+  separateEnvironment()
+  separateListeners()
+  separateExit()
+}

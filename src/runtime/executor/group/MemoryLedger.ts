@@ -1,0 +1,95 @@
+/** Estimates how much memory each member of a group retains, and decides when to measure it. PURE.
+ *
+ * V8's sampling heap profiler finds the live objects that a member's code has allocated. It cannot see buffers, or
+ * objects that Node.js has allocated for a member, such as request bodies. Their growth between two audits is divided
+ * among the members in proportion to their allocations. */
+
+/** An audit is due when memory has grown by this much, or when this much code has been unloaded. */
+const growthMb = 32
+const releasedMb = 8
+/** Growth counts only if it has lasted for this many samples, because most of it is garbage. */
+const troughSamples = 20
+/** Audits take at most this share of the time. */
+const maxShare = 0.1
+/** Unexplained growth of this size is worth measuring every callback for a while. */
+const suspiciousMb = 16
+export const meterMs = 60_000
+
+interface Amounts {
+  readonly heapMb: number
+  readonly buffersMb: number
+}
+
+export type Allocations = ReadonlyArray<Amounts & { readonly member: number }>
+
+export interface Audit extends Amounts {
+  /** The live objects of each member. */
+  readonly sampled: ReadonlyMap<number, number>
+  readonly codeMb: number
+  readonly allocations: Allocations
+}
+
+const sum = (values: Iterable<number>): number => [...values].reduce((total, value) => total + value, 0)
+
+/** Memory whose owner is unknown. */
+class Account {
+  readonly shares = new Map<number, number>()
+  #mb: number | undefined
+
+  /** Returns the growth since the last update. */
+  update(mb: number, weights: ReadonlyArray<readonly [member: number, weight: number]>): number {
+    const grownMb = mb - (this.#mb ?? mb)
+    this.#mb = mb
+    const [held, weight] = [sum(this.shares.values()), sum(weights.map(([, each]) => each))]
+    if (grownMb > 0 && weight > 0) {
+      for (const [id, each] of weights) this.shares.set(id, (this.shares.get(id) ?? 0) + grownMb * each / weight)
+    }
+    for (const [id, share] of this.shares) {
+      const left = grownMb < 0 ? share * Math.max(0, 1 + grownMb / held) : share
+      if (left >= 1) this.shares.set(id, left)
+      else this.shares.delete(id)
+    }
+    return grownMb
+  }
+}
+
+export class MemoryLedger {
+  readonly #limitMb: number
+  readonly #heap = new Account()
+  readonly #buffers = new Account()
+  readonly #recent: Array<number> = []
+  /** The memory in use after the last audit. */
+  #liveMb: number | undefined
+  #notBefore = 0
+
+  constructor(limitMb: number) {
+    this.#limitMb = limitMb
+  }
+
+  /** Records a sample. Returns true if an audit is due. */
+  record(sample: { readonly usedMb: number; readonly releasedMb: number }, now: number): boolean {
+    const liveMb = this.#liveMb
+    if (this.#recent.push(sample.usedMb) > troughSamples) this.#recent.shift()
+    if (liveMb === undefined) return true
+    if (sample.usedMb > Math.max(this.#limitMb, liveMb + growthMb)) return true
+    return now >= this.#notBefore &&
+      (sample.releasedMb >= releasedMb || Math.min(...this.#recent) > liveMb + growthMb ||
+        sample.usedMb > liveMb + 4 * growthMb)
+  }
+
+  /** Returns each member's estimated size, and whether allocations should be measured precisely for a while. */
+  audit(
+    { allocations, buffersMb, codeMb, heapMb, sampled }: Audit,
+    { now, tookMs }: { readonly now: number; readonly tookMs: number }
+  ): { readonly sizes: ReadonlyMap<number, number>; readonly isSuspicious: boolean } {
+    this.#liveMb = heapMb + buffersMb
+    this.#notBefore = now + tookMs / maxShare
+    this.#recent.splice(0, Infinity, this.#liveMb)
+    const unexplainedMb = heapMb - sum(sampled.values()) - codeMb / 2
+    const grownMb = this.#heap.update(unexplainedMb, allocations.map((each) => [each.member, each.heapMb])) +
+      this.#buffers.update(buffersMb, allocations.map((each) => [each.member, each.buffersMb]))
+    const sizes = new Map(sampled)
+    for (const [id, mb] of [...this.#heap.shares, ...this.#buffers.shares]) sizes.set(id, (sizes.get(id) ?? 0) + mb)
+    return { sizes, isSuspicious: grownMb >= suspiciousMb }
+  }
+}

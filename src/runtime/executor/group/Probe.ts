@@ -1,0 +1,98 @@
+/** Answers the watchdog from inside a group's event loop.
+ *
+ * The inspector interrupts the running code to call these functions, even in an endless loop. They must therefore change
+ * no state but their own. */
+import * as AsyncHooks from "node:async_hooks"
+import * as V8 from "node:v8"
+import * as GroupControl from "../channel/GroupControl.ts"
+import * as Member from "./Member.ts"
+import type { Allocations } from "./MemoryLedger.ts"
+import type { Sample } from "./StallDetector.ts"
+
+export const key = "shoal.group.probe"
+const MiB = 1024 * 1024
+const maxMetered = 16_384
+
+export interface Census {
+  readonly heapMb: number
+  readonly buffersMb: number
+  /** The estimated size of all members' code. */
+  readonly codeMb: number
+  readonly allocations: Allocations
+}
+
+export class Probe {
+  #codeMb = 0
+  /** The estimated size of the code that has been unloaded since the last census. */
+  #releasedMb = 0
+  readonly #allocations = new Map<number, { heapMb: number; buffersMb: number }>()
+  /** The member that has been running since `#last` was measured. */
+  #runner = GroupControl.nobody
+  #last = { heapMb: 0, buffersMb: 0 }
+  #isMetering = false
+  #isCharging = false
+  readonly #hook = AsyncHooks.createHook({
+    before: () => this.enter(Member.current()),
+    after: () => this.enter(undefined)
+  })
+
+  sample(): Sample & { readonly releasedMb: number } {
+    const member = Member.current()
+    if (!this.#isMetering) this.#runner = member?.id ?? GroupControl.nobody
+    const { buffersMb, heapMb } = this.#charge()
+    const youngBytes = V8.getHeapSpaceStatistics().find((space) => space.space_name === "new_space")?.space_used_size
+    return {
+      member: member?.id ?? GroupControl.nobody,
+      isLoading: member?.isLoading === true,
+      limitMb: member?.start.memoryMb ?? 0,
+      turn: performance.nodeTiming.uvMetricsInfo.loopCount,
+      usedMb: heapMb + buffersMb - (youngBytes ?? 0) / MiB,
+      releasedMb: this.#releasedMb
+    }
+  }
+
+  /** Call it right after a full garbage collection. */
+  census(): Census {
+    const used = this.#charge()
+    const allocations = [...this.#allocations].map(([member, amounts]) => ({ member, ...amounts }))
+    this.#allocations.clear()
+    this.#releasedMb = 0
+    return { ...used, codeMb: this.#codeMb, allocations }
+  }
+
+  resize(mb: number): void {
+    this.#codeMb += mb
+    if (mb < 0) this.#releasedMb -= mb
+  }
+
+  /** Measures the allocations of every callback. That slows the group down, so it is done only while memory grows. */
+  meter(isMetering: boolean): void {
+    this.#isMetering = isMetering
+    this.#runner = GroupControl.nobody
+    if (isMetering) this.#hook.enable()
+    else this.#hook.disable()
+  }
+
+  enter(member: Member.Member | undefined): void {
+    const id = member?.id ?? GroupControl.nobody
+    if (!this.#isMetering || id === this.#runner) return
+    this.#charge()
+    this.#runner = id
+  }
+
+  #charge(): { readonly heapMb: number; readonly buffersMb: number } {
+    const last = this.#last
+    if (this.#isCharging) return last
+    this.#isCharging = true
+    const { external_memory, used_heap_size } = V8.getHeapStatistics()
+    const now = this.#last = { heapMb: used_heap_size / MiB, buffersMb: external_memory / MiB }
+    if (this.#runner !== GroupControl.nobody && this.#allocations.size < maxMetered) {
+      const amounts = this.#allocations.get(this.#runner) ?? { heapMb: 0, buffersMb: 0 }
+      amounts.heapMb += Math.max(0, now.heapMb - last.heapMb)
+      amounts.buffersMb += Math.max(0, now.buffersMb - last.buffersMb)
+      this.#allocations.set(this.#runner, amounts)
+    }
+    this.#isCharging = false
+    return now
+  }
+}

@@ -1,0 +1,104 @@
+/** Uses samples of a group's event loop to find the members that delay the others, or use most of its time. PURE. */
+import * as GroupControl from "../channel/GroupControl.ts"
+
+/** The time between samples, while any of them finds a member running. */
+export const intervalMs = 50
+/** The group gives up on its event loop after a stall of this length. A load stalls it only once, so it may take longer. */
+export const stallMs = 2000
+export const loadingStallMs = 5000
+/** A member moves out once its recent stalls add up to this. They count for half as much after `halfLifeMs`. */
+const blockingMs = 500
+const halfLifeMs = 10_000
+/** One late sample counts for no more than this, because an overloaded machine delays samples too. */
+const lateMs = 300
+/** The garbage that a member may create in one stall, beyond its memory limit. */
+const slackMb = 96
+const windowSamples = 40
+
+export interface Sample {
+  /** The member that is running. */
+  readonly member: number
+  readonly isLoading: boolean
+  /** That member's memory limit. */
+  readonly limitMb: number
+  /** Counts the iterations of the event loop. */
+  readonly turn: number
+  readonly usedMb: number
+}
+
+/** The watchdog completes a `Stalled` verdict from the `Fence`. */
+export type Verdict =
+  | Extract<GroupControl.Report, { readonly _tag: "Running" | "Blocking" | "Usage" }>
+  | { readonly _tag: "Stalled"; readonly member: number; readonly isOutOfMemory: boolean }
+
+export class StallDetector {
+  readonly #limitMb: number
+  /** The first sample of the current stall, or else the latest sample. */
+  #first: Sample | undefined
+  #stalledMs = 0
+  #suspect = GroupControl.nobody
+  readonly #scores = new Map<number, number>()
+  readonly #counts = new Map<number, number>()
+  #samples = 0
+  #windowMs = 0
+  #wasBusy = false
+
+  constructor(limitMb: number) {
+    this.#limitMb = limitMb
+  }
+
+  /** Whether no recent sample has found a member running. */
+  get isQuiet(): boolean {
+    return !this.#wasBusy && this.#counts.size === 0
+  }
+
+  /** `elapsedMs` is the time since the previous sample, and `delayMs` how long this one took to arrive. */
+  record(sample: Sample, timing: { readonly elapsedMs: number; readonly delayMs: number }): ReadonlyArray<Verdict> {
+    return [...this.#findStall(sample, timing), ...this.#count(sample, timing.elapsedMs)]
+  }
+
+  #findStall(sample: Sample, timing: { readonly elapsedMs: number; readonly delayMs: number }): ReadonlyArray<Verdict> {
+    const { isLoading, member, turn, usedMb } = sample
+    const first = this.#first
+    const isStalled = first !== undefined && first.turn === turn && first.member === member &&
+      member !== GroupControl.nobody
+    const isLate = timing.delayMs >= lateMs && member !== GroupControl.nobody
+    const stalledMs = isStalled || isLate ? Math.min(lateMs, timing.elapsedMs) : 0
+    this.#stalledMs = (isStalled ? this.#stalledMs : 0) + stalledMs
+    if (!isStalled) this.#first = sample
+    const verdicts: Array<Verdict> = []
+    const suspect = isStalled ? member : GroupControl.nobody
+    if (suspect !== this.#suspect) verdicts.push({ _tag: "Running", member: this.#suspect = suspect })
+    if (stalledMs > 0 && !isLoading) {
+      const score = (this.#scores.get(member) ?? 0) + stalledMs
+      this.#scores.set(member, score >= blockingMs ? 0 : score)
+      if (score >= blockingMs) verdicts.push({ _tag: "Blocking", member })
+    }
+    if (!isStalled) return verdicts
+    const grownMb = usedMb - first.usedMb
+    const isOutOfMemory = grownMb > sample.limitMb + slackMb || (usedMb > this.#limitMb && grownMb > slackMb / 4)
+    if (isOutOfMemory || this.#stalledMs >= (isLoading ? loadingStallMs : stallMs)) {
+      verdicts.push({ _tag: "Stalled", member, isOutOfMemory })
+    }
+    return verdicts
+  }
+
+  #count({ isLoading, member }: Sample, elapsedMs: number): ReadonlyArray<Verdict> {
+    if (member !== GroupControl.nobody && !isLoading) this.#counts.set(member, (this.#counts.get(member) ?? 0) + 1)
+    this.#windowMs += elapsedMs
+    if (++this.#samples < windowSamples) return []
+    const shares = [...this.#counts].map(([id, count]) => [id, count / windowSamples] as const)
+    const total = shares.reduce((sum, [, share]) => sum + share, 0)
+    const verdicts: ReadonlyArray<Verdict> = total > 0 || this.#wasBusy
+      ? [{ _tag: "Usage", shares, total, ms: this.#windowMs }]
+      : []
+    for (const [id, score] of this.#scores) {
+      if (score < 1) this.#scores.delete(id)
+      else this.#scores.set(id, score / 2 ** (this.#windowMs / halfLifeMs))
+    }
+    this.#wasBusy = total > 0
+    this.#counts.clear()
+    this.#samples = this.#windowMs = 0
+    return verdicts
+  }
+}

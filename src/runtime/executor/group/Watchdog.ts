@@ -1,0 +1,127 @@
+/** Watches a group's event loop from another thread, and tells the node which member blocks it or fills its memory.
+ *
+ * Invariants: F2, M5 (at most one question is pending). */
+import { Session } from "node:inspector/promises"
+import process from "node:process"
+import { setTimeout as sleep } from "node:timers/promises"
+import * as GroupControl from "../channel/GroupControl.ts"
+import * as MessagePipe from "../guest/MessagePipe.ts"
+import { Fence } from "./Fence.ts"
+import { findId } from "./MemberUrl.ts"
+import * as MemoryLedger from "./MemoryLedger.ts"
+import type * as Probe from "./Probe.ts"
+import * as StallDetector from "./StallDetector.ts"
+
+const quietIntervalMs = 200
+/** The time allowed for a full garbage collection. */
+const collectionMs = 10_000
+const samplingBytes = 512 * 1024
+
+export interface Data extends GroupControl.Settings {
+  readonly fence: SharedArrayBuffer
+  /** The key of the `Probe` in the symbol registry. */
+  readonly probe: string
+}
+
+interface ProfileNode {
+  readonly callFrame: { readonly url: string }
+  readonly selfSize: number
+  readonly children: ReadonlyArray<ProfileNode>
+}
+
+/** Adds each allocation to the innermost member on its stack. */
+const attribute = (node: ProfileNode, sizes: Map<number, number>, outer?: number): Map<number, number> => {
+  const member = findId(node.callFrame.url) ?? outer
+  if (member !== undefined) sizes.set(member, (sizes.get(member) ?? 0) + node.selfSize / 2 ** 20)
+  for (const child of node.children) attribute(child, sizes, member)
+  return sizes
+}
+
+const report = (report: GroupControl.Report): void => MessagePipe.post({ _tag: "Report", report })
+
+export class Watchdog {
+  readonly #data: Data
+  readonly #session = new Session()
+  readonly #fence: Fence
+  readonly #stalls: StallDetector.StallDetector
+  readonly #ledger: MemoryLedger.MemoryLedger
+  readonly #meter: (isMetering: boolean) => void
+  readonly #parent = process.ppid
+  #meterTimer: NodeJS.Timeout | undefined
+  #isClosed = false
+
+  /** `meter` calls `Probe.meter` from the group's event loop. */
+  constructor(data: Data, meter: (isMetering: boolean) => void) {
+    this.#data = data
+    this.#meter = meter
+    this.#fence = new Fence(data.fence)
+    this.#stalls = new StallDetector.StallDetector(data.limitMb)
+    this.#ledger = new MemoryLedger.MemoryLedger(data.limitMb)
+  }
+
+  async run(): Promise<never> {
+    // A blocked event loop cannot notice that the node has died.
+    setInterval(() => process.ppid === this.#parent || process.kill(0, "SIGKILL"), 1000)
+    this.#session.connectToMainThread()
+    await this.#await(this.#session.post("HeapProfiler.startSampling", { samplingInterval: samplingBytes }))
+    let sampledAt = performance.now()
+    while (true) {
+      await sleep(this.#stalls.isQuiet ? quietIntervalMs : StallDetector.intervalMs)
+      const askedAt = performance.now()
+      const sample = await this.#await(this.#ask("sample"))
+      const now = performance.now()
+      const verdicts = this.#stalls.record(sample, { elapsedMs: now - sampledAt, delayMs: now - askedAt })
+      for (const verdict of verdicts) this.#act(verdict)
+      if (this.#ledger.record(sample, now)) await this.#audit()
+      sampledAt = performance.now()
+    }
+  }
+
+  /** Waits for the event loop's thread to answer. Native code, such as `execSync`, cannot be interrupted. Ticks are
+   * counted, because a process that was stopped or starved has not stalled. */
+  #await<A>(answer: Promise<A>, extraMs = 0): Promise<A> {
+    let waitedMs = -extraMs
+    const timer = setInterval(() => {
+      waitedMs += StallDetector.intervalMs
+      if (waitedMs < (this.#fence.isLoading ? StallDetector.loadingStallMs : StallDetector.stallMs)) return
+      this.#act({ _tag: "Stalled", member: GroupControl.nobody, isOutOfMemory: false })
+    }, StallDetector.intervalMs)
+    return answer.finally(() => clearInterval(timer))
+  }
+
+  async #ask<Name extends "sample" | "census">(name: Name): Promise<ReturnType<Probe.Probe[Name]>> {
+    const expression = `this[Symbol.for("${this.#data.probe}")].${name}()`
+    while (true) {
+      const { result } = await this.#session.post("Runtime.evaluate", { expression, returnByValue: true, silent: true })
+      if (result.value !== undefined) return result.value
+      // The interrupted code has used up the stack.
+      await sleep(StallDetector.intervalMs)
+    }
+  }
+
+  #act(verdict: StallDetector.Verdict): void {
+    if (verdict._tag !== "Stalled") return report(verdict)
+    if (this.#isClosed && !verdict.isOutOfMemory) return
+    this.#isClosed = true
+    const { member, stream } = this.#fence.close()
+    // Without a sample, the latest member to be entered is the only suspect.
+    if (verdict.member === GroupControl.nobody) report({ _tag: "Running", member })
+    report({ ...verdict, started: stream })
+  }
+
+  async #audit(): Promise<void> {
+    const began = performance.now()
+    // This also collects the garbage.
+    const { profile } = await this.#await(this.#session.post("HeapProfiler.getSamplingProfile"), collectionMs)
+    const census = await this.#await(this.#ask("census"))
+    const now = performance.now()
+    const audit = { ...census, sampled: attribute(profile.head, new Map()) }
+    const { isSuspicious, sizes } = this.#ledger.audit(audit, { now, tookMs: now - began })
+    const largest = [...sizes].sort((a, b) => b[1] - a[1]).slice(0, GroupControl.maxListed)
+    report({ _tag: "Sizes", sizes: largest, total: census.heapMb + census.buffersMb })
+    if (!isSuspicious) return
+    this.#meter(true)
+    clearTimeout(this.#meterTimer)
+    this.#meterTimer = setTimeout(this.#meter, MemoryLedger.meterMs, false)
+  }
+}

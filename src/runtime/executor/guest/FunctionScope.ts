@@ -1,0 +1,30 @@
+/** Tracks which function the running code belongs to, in a thread that several functions share.
+ *
+ * Outside a group, there is never a scope, and every piece of state has one value. */
+import { AsyncLocalStorage } from "node:async_hooks"
+
+export interface Scope {
+  readonly id: number
+  /** The values of `local` state. */
+  readonly locals: Map<object, { value: unknown }>
+}
+
+const storage = new AsyncLocalStorage<Scope | undefined>()
+
+export const current = (): Scope | undefined => storage.getStore()
+
+/** Runs `job`, and everything that it starts, in a scope or outside all of them. */
+export const run = <A>(scope: Scope | undefined, job: () => A): A => storage.run(scope, job)
+
+/** Returns a getter for state that each scope has its own copy of. The state is created on first use. */
+export const local = <A>(make: () => A): () => A => {
+  let unscoped: { value: A } | undefined
+  const get = (): A => {
+    const scope = current()
+    if (scope === undefined) return (unscoped ??= { value: make() }).value
+    const cell = scope.locals.get(get) ?? { value: make() }
+    scope.locals.set(get, cell)
+    return cell.value as A
+  }
+  return get
+}

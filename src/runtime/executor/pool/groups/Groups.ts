@@ -1,0 +1,280 @@
+/** Starts the members of groups in shared processes, and remembers the versions that must run alone.
+ *
+ * A group has one process for each set of process variables, and more while that one is busy or full. A member does not
+ * wait in the `StartQueue`, because its process loads one member at a time. Invariants: F2, M5. */
+import { availableParallelism } from "node:os"
+import * as Bounded from "../../../../library/os/Bounded.ts"
+import type * as Clock from "../../../../library/os/Clock.ts"
+import * as Lifecycle from "../../../../platform/functions/Lifecycle.ts"
+import type * as Executor from "../../../../platform/functions/protocol/Executor.ts"
+import type * as Group from "../../../../platform/functions/protocol/Group.ts"
+import type * as Control from "../../channel/Control.ts"
+import type { ExecutorWorker } from "../ExecutorWorker.ts"
+import * as HostEnvironment from "../HostEnvironment.ts"
+import type { Hosts } from "../Hosts.ts"
+import type * as Launcher from "../Launcher.ts"
+import type { MemoryBudget } from "../MemoryBudget.ts"
+import { addSyntaxLocation, closedError, isReason, sandboxFailure, startError } from "../StartFailure.ts"
+import { GroupHost } from "./GroupHost.ts"
+import * as GroupPolicy from "./GroupPolicy.ts"
+import * as GroupProcess from "./GroupProcess.ts"
+import type { MemberInstance, Refusal } from "./MemberInstance.ts"
+
+const maxRemembered = 4096
+/** How long a busy version stays outside its group. Any other stays out until the node restarts. */
+const busyMs = 3_600_000
+/** How many processes a member may lose while it loads. */
+const maxAttempts = 3
+/** The lines that explain a failed load arrive through another pipe. */
+const lastLinesMs = 20
+
+export interface Options {
+  readonly clock: Clock.Clock
+  readonly hosts: Hosts
+  readonly memory: MemoryBudget
+  readonly nice: number
+  /** Returns the host's path for a path that a function sees. */
+  readonly locate: (name: string, path: string) => string | undefined
+  /** Explains why a function needs a sandbox of its own, if it does. */
+  readonly explainAlone: (spec: Executor.StartSpec) => string | undefined
+  readonly timesOf: (spec: Executor.StartSpec) => { readonly startupMs: number; readonly graceMs: number }
+  /** Waits until a new member is healthy. */
+  readonly admit: (spec: Executor.StartSpec, member: MemberInstance, withinMs: number) => Promise<void>
+  readonly onLog: (log: Executor.Log) => void
+  readonly listener: () => Group.Listener | undefined
+}
+
+/** A process that is booting or running. */
+interface Entry {
+  readonly group: string
+  /** Identifies the group and the process variables. */
+  readonly key: string
+  readonly ready: Promise<GroupHost>
+  host?: GroupHost
+}
+
+export class Groups {
+  readonly #options: Options
+  readonly #entries = new Set<Entry>()
+  readonly #separations = new Map<string, { readonly separation: Group.Separation; readonly at: number }>()
+  /** The estimated size of each function's latest member. */
+  readonly #sizes = new Map<string, number>()
+  #isClosed = false
+
+  constructor(options: Options) {
+    this.#options = options
+  }
+
+  get processes(): number {
+    return this.#entries.size
+  }
+
+  get members(): number {
+    return this.#entries.values().reduce((sum, { host }) => sum + (host?.size ?? 0), 0)
+  }
+
+  get separations(): ReadonlyArray<Group.Separation> {
+    return [...this.#separations.keys()].flatMap((version) => this.#findSeparation(version) ?? [])
+  }
+
+  /** Returns the memory that a start needs, or undefined if the function runs alone. */
+  sizeOf({ name, options, version }: Executor.Sized): number | undefined {
+    if (options?.group === undefined || this.#findSeparation(version) !== undefined) return undefined
+    const hasHost = this.#entries.values().some((entry) => entry.group === options.group && isAvailable(entry))
+    return (hasHost ? 0 : GroupPolicy.hostMb) + (this.#sizes.get(name) ?? GroupPolicy.unknownMemberMb)
+  }
+
+  /** Resolves to undefined if the function must run alone. Rejects with `StartError`. */
+  async start(spec: Executor.StartSpec, group: string, began: number): Promise<Executor.Instance | undefined> {
+    const reason = this.#findSeparation(spec.version) === undefined ? this.#options.explainAlone(spec) : undefined
+    if (reason !== undefined) this.#separate(spec, "unshareable", reason)
+    for (let attempt = 1; this.#findSeparation(spec.version) === undefined; attempt++) {
+      if (attempt > maxAttempts) throw startError("host-crash", "the group's process failed while it was loading")
+      const outcome = await this.#try(spec, group, began)
+      if (!("_tag" in outcome)) return outcome
+      if (outcome._tag === "Unshareable") this.#separate(spec, outcome.cause, outcome.detail)
+    }
+    return undefined
+  }
+
+  log(worker: ExecutorWorker, line: Control.Line): void {
+    for (const { host } of this.#entries) if (host?.worker === worker) host.log(line)
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true
+    await Promise.all(this.#entries.values().map(({ host }) => host?.stop("the executor closed")))
+  }
+
+  async #try(spec: Executor.StartSpec, group: string, began: number): Promise<MemberInstance | Refusal> {
+    if (this.#isClosed) throw closedError()
+    const warnings: Array<string> = []
+    const locate = (path: string) => this.#options.locate(spec.name, path)
+    const env = HostEnvironment.resolve(spec.env, (text) => warnings.push(text), locate)
+    const key = JSON.stringify([group, env])
+    await this.#makeRoom(spec)
+    const entry = this.#pick(key) ?? this.#boot({ group, key, env })
+    const start = entry.host === undefined ? "cold" : "prewarmed"
+    const host = await entry.ready.catch((reason: unknown) => {
+      if (!isReason(reason) || reason instanceof Error) throw reason
+      // On its own, the function gets a diagnosis of its variables.
+      if (env !== undefined && reason.lacksRoom !== true) return undefined
+      throw startError(
+        this.#isClosed ? "closed" : reason.lacksRoom === true ? "capacity" : "host-crash",
+        reason.message
+      )
+    })
+    if (host === undefined) {
+      return { _tag: "Unshareable", cause: "unshareable", detail: "a group's process cannot start with its variables" }
+    }
+    if (!host.isOpen) return { _tag: "HostLost" }
+    const member = host.add({ spec, start, graceMs: this.#options.timesOf(spec).graceMs })
+    for (const text of warnings) {
+      this.#log(member, { level: "warn", text, at: Date.now(), callId: undefined, dropped: 0 })
+    }
+    return await this.#load(host, member, began) ?? member
+  }
+
+  /** The calls that a stalled process still holds matter less than the members that need its memory. */
+  async #makeRoom(spec: Executor.StartSpec): Promise<void> {
+    const { memory } = this.#options
+    memory.measure()
+    const closed = memory.fits(spec) ? [] : [...this.#entries].flatMap(({ host }) => host?.isOpen === false ? host : [])
+    for (const { worker } of closed) worker.kill({ kind: "host-crash", message: "its successor needed its memory" })
+    if (closed.length > 0) await Promise.all(closed.map(({ worker }) => worker.exited)).then(() => memory.measure())
+    memory.require(spec)
+  }
+
+  async #load(host: GroupHost, member: MemberInstance, began: number): Promise<Refusal | undefined> {
+    const { spec } = member
+    const { admit, clock, nice, timesOf } = this.#options
+    const { startupMs: timeoutMs } = timesOf(spec)
+    const cancel = (): void => void member.stop("the instance's startup was canceled")
+    spec.signal?.addEventListener("abort", cancel)
+    try {
+      const loading = member.init({ began, nice, timeoutMs, bundlePath: provide(host, member) })
+      if (spec.signal?.aborted === true) cancel()
+      const deadline = clock.now() + timeoutMs
+      const refusal = await loading
+      if (refusal !== undefined) {
+        void member.stop("it could not load in this process")
+        return refusal
+      }
+      await admit(spec, member, deadline - clock.now())
+      host.count(member)
+      Bounded.set(this.#sizes, spec.name, member.codeMb, maxRemembered)
+      return undefined
+    } catch (error) {
+      void member.stop("the instance failed to start")
+      await new Promise((resolve) => setTimeout(resolve, lastLinesMs))
+      throw this.#isClosed ? closedError() : await addSyntaxLocation(error, spec)
+    } finally {
+      spec.signal?.removeEventListener("abort", cancel)
+    }
+  }
+
+  /** Prefers the oldest process that is not busy, so that the others empty. Returns undefined to boot another. */
+  #pick(key: string): Entry | undefined {
+    const entries = [...this.#entries].filter((entry) => entry.key === key && isAvailable(entry))
+    const [calmest] = entries.toSorted((a, b) => shareOf(a) - shareOf(b))
+    const calm = entries.find((entry) => shareOf(entry) < GroupPolicy.calmShare)
+    const isSplitting = entries.length < availableParallelism() && entries.some(({ host }) => host?.isSplitting)
+    return calm ?? (isSplitting ? undefined : calmest)
+  }
+
+  #canSplit(key: string): boolean {
+    const entries = [...this.#entries].filter((entry) => entry.key === key && isAvailable(entry))
+    return entries.some((entry) => shareOf(entry) < GroupPolicy.calmShare) ||
+      (entries.length < availableParallelism() && this.#options.memory.measure().freeMb >= 2 * GroupPolicy.hostMb)
+  }
+
+  #boot({ env, group, key }: Pick<Entry, "group" | "key"> & { readonly env: Launcher.Environment | undefined }): Entry {
+    const { hosts, listener, memory, nice } = this.#options
+    const { hardMb, softMb } = GroupPolicy.limitsOf(memory.measure().totalMb)
+    const boot = { nice: 0, isWarm: true, group: { limitMb: softMb } }
+    const sized = {
+      name: `the group ${group}`,
+      version: key,
+      limits: { memoryMb: hardMb },
+      fixedMb: GroupPolicy.hostMb
+    }
+    const ready = memory.admit(sized, async (track) => {
+      const worker = await hosts.spawnAlone(hardMb, boot, { env, bare: GroupProcess.make })
+      const host = entry.host = new GroupHost({
+        worker,
+        softMb,
+        separate: ({ spec }, cause, detail) => this.#separate(spec, cause, detail),
+        canSplit: () => this.#canSplit(key),
+        onFailure: (failure) => listener()?.onFailure({ ...failure, group }),
+        onLine: (member, line) => member === undefined ? listener()?.onLine(group, line.text) : this.#log(member, line)
+      })
+      track(residentOf(host))
+      worker.maxMemoryMb = 2 * hardMb + 256
+      worker.host.assign(worker.id, hardMb)
+      worker.host.lowerPriority(worker, nice)
+      return host
+    })
+    const entry: Entry = { group, key, ready }
+    this.#entries.add(entry)
+    const remove = (): boolean => this.#entries.delete(entry)
+    // Each start that waits for the process reports its failure.
+    ready.then(({ worker }) => worker.exited).then(remove, remove)
+    return entry
+  }
+
+  #findSeparation(version: string): Group.Separation | undefined {
+    const { at = 0, separation } = this.#separations.get(version) ?? {}
+    if (separation?.cause !== "busy" || this.#options.clock.now() - at < busyMs) return separation
+    this.#separations.delete(version)
+    return undefined
+  }
+
+  #separate(spec: Executor.StartSpec, cause: Group.Cause, detail: string): void {
+    const { name, options, version } = spec
+    const earlier = this.#findSeparation(version)
+    // A member that blocks the loop for long may turn out to be filling the heap.
+    const isNew = earlier === undefined || (earlier.cause !== cause && cause !== "busy" && cause !== "unshareable")
+    if (options?.group === undefined || !isNew) return
+    const separation = { name, version, group: options.group, cause, detail }
+    Bounded.set(this.#separations, version, { separation, at: this.#options.clock.now() }, maxRemembered)
+    this.#options.listener()?.onSeparation(separation)
+    const text = `${Lifecycle.warningPrefix}${name} runs outside the group ${options.group}, because ${detail}`
+    spec.onLog?.({ instance: name, name, version, level: "warn", text, at: Date.now(), callId: undefined, dropped: 0 })
+  }
+
+  #log({ id, spec: { name, onLog, version } }: MemberInstance, line: Control.Line): void {
+    const log = { ...line, instance: id, name, version }
+    onLog?.(log)
+    this.#options.onLog(log)
+  }
+}
+
+const isAvailable = ({ host }: Entry): boolean => host === undefined || (host.isOpen && !host.isFull)
+
+const shareOf = ({ host }: Entry): number => host?.share ?? 0
+
+/** The members' code is not growth, which decides what to kill when the node runs out of memory. */
+const residentOf = (host: GroupHost): Parameters<MemoryBudget["follow"]>[1] => ({
+  get memoryMb() {
+    const { memoryMb } = host.worker
+    return Math.max(Math.min(memoryMb, GroupPolicy.hostMb), Math.round(memoryMb - host.codeMb))
+  },
+  get reason() {
+    return host.worker.reason
+  },
+  exited: host.worker.exited,
+  remeasure: () => host.worker.remeasure(),
+  abort: (reason) => host.worker.abort(reason)
+})
+
+/** Returns the path at which the process finds a member's bundle. */
+const provide = ({ worker: { host: { launcher } } }: GroupHost, member: MemberInstance): string => {
+  try {
+    const directory = String(member.member)
+    void member.unloaded.then(() => launcher.withdraw?.(directory))
+    return launcher.provide?.(member.spec.bundlePath, directory) ?? member.spec.bundlePath
+  } catch (error) {
+    // As with any bundle that cannot be read, the gateway then restores the files.
+    throw startError("import-failed", sandboxFailure(error).message)
+  }
+}

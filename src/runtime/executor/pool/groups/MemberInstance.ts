@@ -1,0 +1,255 @@
+/** The node's handle to one member of a group's process.
+ *
+ * Invariants: F1 (a call is reported as `unread` only if the process will never start it). */
+import { setTimeout as sleep } from "node:timers/promises"
+import * as Executor from "../../../../platform/functions/protocol/Executor.ts"
+import type * as Mux from "../../../../platform/functions/protocol/Mux.ts"
+import * as CallText from "../../channel/CallText.ts"
+import * as Control from "../../channel/Control.ts"
+import * as GroupControl from "../../channel/GroupControl.ts"
+import { failedStream, nextId } from "../ExecutorInstance.ts"
+import { loadError, oversized } from "../StartFailure.ts"
+import type { GroupLink } from "./GroupLink.ts"
+import * as GroupPolicy from "./GroupPolicy.ts"
+
+const drainPollMs = 20
+/** How long a draining member may take to say whether it has background work, and to finish that work. */
+const idleWithinMs = 500
+const backgroundMs = 30_000
+/** The cost that is assumed for a member too light to measure, however heavy its neighbors are. */
+const maxLightCostMs = 1
+
+export interface Loading {
+  readonly began: number
+  readonly nice: number
+  readonly timeoutMs: number
+  /** The path at which the process finds the bundle. */
+  readonly bundlePath: string
+}
+
+/** A member that could not load in this process, through no fault of its code. */
+export type Refusal =
+  | { readonly _tag: "Unshareable"; readonly cause: "blocking" | "unshareable"; readonly detail: string }
+  | { readonly _tag: "HostLost" }
+
+export interface Options {
+  readonly link: GroupLink
+  readonly member: number
+  readonly spec: Executor.StartSpec
+  readonly start: Executor.Instance["start"]
+  readonly graceMs: number
+  /** Unloads the member. */
+  readonly unload: (member: MemberInstance, graceMs: number) => Promise<void>
+}
+
+const fail = (stream: Mux.MuxStream, code: string, message: string): void => {
+  if (stream.finished) return
+  stream.cancel()
+  stream.onError?.(code, message)
+}
+
+export class MemberInstance implements Executor.Instance, GroupPolicy.Member {
+  readonly id: string
+  /** Identifies the member within its process. */
+  readonly member: number
+  readonly spec: Executor.StartSpec
+  readonly version: string
+  readonly start: Executor.Instance["start"]
+  readonly isShared = true
+  readonly exited: Promise<Executor.ExitReason>
+  /** Resolves once its code has stopped running. */
+  readonly unloaded: Promise<void>
+  initMs = 0
+  /** The estimated size of its code, and of everything else that it retains. */
+  codeMb = GroupPolicy.unknownMemberMb
+  dataMb = 0
+  share = 0
+  calls = 0
+  onLoad: (() => void) | undefined
+  onSuperseded: (() => void) | undefined
+  readonly #options: Options
+  readonly #link: GroupLink
+  readonly #prefix: string
+  readonly #exit: (reason: Executor.ExitReason) => void
+  /** Owns the calls that are safe to repeat, and the others. */
+  readonly #reads: Mux.StreamOwner = { inflight: 0 }
+  readonly #writes: Mux.StreamOwner = { inflight: 0 }
+  /** The position of its latest call among all calls of the process. */
+  #position = 0
+  #ownCostMs: number | undefined
+  #loading: Mux.MuxStream | undefined
+  #reason: Executor.ExitReason | undefined
+  readonly #unloading = Promise.withResolvers<void>()
+  #isUnloading = false
+
+  constructor(options: Options) {
+    const { promise, resolve } = Promise.withResolvers<Executor.ExitReason>()
+    this.id = nextId(options.spec.name)
+    this.member = options.member
+    this.spec = options.spec
+    this.version = options.spec.version
+    this.start = options.start
+    this.exited = promise
+    this.unloaded = this.#unloading.promise
+    this.#exit = resolve
+    this.#options = options
+    this.#link = options.link
+    this.#prefix = `${options.member}\n`
+  }
+
+  get inflight(): number {
+    return this.#reads.inflight + this.#writes.inflight
+  }
+
+  get isClosed(): boolean {
+    return this.#reason !== undefined
+  }
+
+  get isLoading(): boolean {
+    return this.#loading?.finished === false
+  }
+
+  get isUnloading(): boolean {
+    return this.#isUnloading
+  }
+
+  get backlog(): number {
+    const { inflight } = this
+    return inflight === 0 ? 0 : Math.max(0, Math.min(inflight, this.#link.backlog - this.#link.sent + this.#position))
+  }
+
+  get memoryMb(): number {
+    return this.codeMb + this.dataMb
+  }
+
+  get limitMb(): number {
+    return this.spec.limits.memoryMb
+  }
+
+  get costMs(): number {
+    return this.#ownCostMs ?? Math.min(maxLightCostMs, this.#link.costMs)
+  }
+
+  get utilization(): number {
+    return this.share
+  }
+
+  /** Starts a new window of measurements, after `share` has been updated. */
+  endWindow(ms: number): void {
+    this.#ownCostMs = this.share >= 0.1 && this.calls > 0 ? this.share * ms / this.calls : undefined
+    this.calls = 0
+  }
+
+  /** Loads the bundle. Rejects with `StartError`. */
+  init({ began, bundlePath, nice, timeoutMs }: Loading): Promise<Refusal | undefined> {
+    const { env, limits: { memoryMb }, name, version } = this.spec
+    const { promise, reject, resolve } = Promise.withResolvers<Refusal | undefined>()
+    const start = { name, version, bundlePath, env, memoryMb, nice }
+    const stream = this.#loading = this.#link.open({ _tag: "Load", member: this.member, start })
+    if (stream === undefined && this.#link.worker.mux.closed) return Promise.resolve({ _tag: "HostLost" })
+    if (stream === undefined) return Promise.reject(oversized())
+    let timer: NodeJS.Timeout | undefined
+    // The time behind other members' loads does not count.
+    stream.onHead = () =>
+      timer = setTimeout(() => fail(stream, "timeout", `${name} did not load within ${timeoutMs} ms`), timeoutMs)
+    stream.onEnd = (trailer) => {
+      this.initMs = performance.now() - began
+      this.codeMb = Math.min(memoryMb, Number(Buffer.from(trailer).toString()) || this.codeMb)
+      resolve(undefined)
+    }
+    stream.onError = (code, message) => {
+      if (code === Executor.displaced) resolve({ _tag: "HostLost" })
+      else if (code === GroupControl.tooSlow) resolve({ _tag: "Unshareable", cause: "blocking", detail: message })
+      else if (code === GroupControl.unshareable) resolve({ _tag: "Unshareable", cause: code, detail: message })
+      else if (code === "timeout") reject(new Executor.StartError({ reason: "init-timeout", message }))
+      else if (code === "exited") {
+        const exitCode = Number(message)
+        reject(new Executor.StartError({ reason: "crashed", message: `it exited with code ${exitCode}`, exitCode }))
+      } else reject(loadError(code, message, this.#reason))
+    }
+    stream.end()
+    return promise.finally(() => clearTimeout(timer))
+  }
+
+  call(head: Executor.CallHead): Mux.MuxStream {
+    const link = this.#link
+    if (this.#reason !== undefined) return failedStream(this.#reason.kind, this.#reason.message)
+    const stream = link.worker.mux.open(this.#prefix + CallText.encode(head), head.hasBody === false)
+    if (stream === undefined) {
+      return failedStream("capacity", "the group has too many calls in flight, or the request headers are too large")
+    }
+    stream.assign?.(head.method === "GET" || head.method === "HEAD" ? this.#reads : this.#writes)
+    this.#position = ++link.sent
+    this.calls++
+    if (this.inflight > 1 || this.#ownCostMs !== undefined) link.backlogged.add(this)
+    link.worker.host.launcher.monitor?.wake()
+    return stream
+  }
+
+  async ping(timeoutMs?: number): Promise<boolean> {
+    if (this.isUnloading) return false
+    const timeouts = timeoutMs === undefined ? [] : [sleep(timeoutMs, false, { ref: false })]
+    return await Promise.race([this.#link.ping(), ...timeouts])
+  }
+
+  async isIdle(withinMs: number): Promise<boolean> {
+    return this.inflight === 0 && await this.#ask("IsIdle", withinMs) === Control.idle
+  }
+
+  async isDormant(withinMs: number): Promise<boolean> {
+    return this.inflight === 0 && await this.#ask("IsDormant", withinMs) === Control.idle
+  }
+
+  #ask(_tag: "IsIdle" | "IsDormant", withinMs: number): Promise<string | undefined> {
+    return this.#link.ask({ _tag, member: this.member }, withinMs)
+  }
+
+  stop(message: string): Promise<void> {
+    return this.kill({ kind: "stopped", message })
+  }
+
+  /** Fails the member's calls and unloads it. */
+  kill(reason: Executor.ExitReason, graceMs = this.#options.graceMs): Promise<void> {
+    const { kind, message } = this.close(reason)
+    if (this.#loading !== undefined) fail(this.#loading, kind, message)
+    for (const stream of this.#listStreams(this.#reads, this.#writes)) fail(stream, kind, message)
+    if (!this.#isUnloading) this.#unloading.resolve(this.#options.unload(this, graceMs))
+    this.#isUnloading = true
+    return this.unloaded
+  }
+
+  /** Stops accepting calls. Returns the first reason that was given. */
+  close(reason: Executor.ExitReason): Executor.ExitReason {
+    this.#exit(this.#reason ??= reason)
+    return this.#reason
+  }
+
+  /** Unloads the member once its calls and background work have finished, or after `withinMs`. */
+  async retire(reason: Executor.ExitReason, withinMs = Infinity): Promise<void> {
+    if (this.isClosed) return
+    this.close(reason)
+    let deadline = performance.now() + withinMs
+    const mayWait = (): boolean => !this.isUnloading && performance.now() < deadline
+    while (this.inflight > 0 && mayWait()) await sleep(drainPollMs)
+    deadline = Math.min(deadline, performance.now() + backgroundMs)
+    while (mayWait() && await this.#ask("IsIdle", idleWithinMs) === "") await sleep(idleWithinMs)
+    await this.kill(reason)
+  }
+
+  /** Hands back the calls that a stalled or dead process has not started. A neighbor of the culprit also hands back those
+   * that are safe to repeat, and its load. */
+  handBack({ isCulprit, started }: { readonly isCulprit: boolean; readonly started?: number }): void {
+    const message = "the group's process stopped responding"
+    for (const stream of this.#listStreams(this.#reads, this.#writes)) {
+      if (started !== undefined && !GroupControl.isStarted(stream.id, started)) fail(stream, Executor.unread, message)
+    }
+    if (this.#loading !== undefined) fail(this.#loading, Executor.displaced, message)
+    if (isCulprit) return
+    const lost = started === undefined ? this.#listStreams(this.#reads, this.#writes) : this.#listStreams(this.#reads)
+    for (const stream of lost) fail(stream, Executor.displaced, message)
+  }
+
+  #listStreams(...owners: ReadonlyArray<Mux.StreamOwner>): ReadonlyArray<Mux.MuxStream> {
+    return owners.flatMap((owner) => this.#link.worker.mux.listStreams(owner))
+  }
+}

@@ -1,0 +1,135 @@
+/** A group identifies the member that is busy or misbehaves, and its neighbors carry on. */
+import { assert, describe, it } from "@effect/vitest"
+import * as Executor from "../../../../src/platform/functions/protocol/Executor.ts"
+import { waitUntil } from "../../../tools/Waiting.ts"
+import { evaluate, evaluator, makeFixture, modes, send } from "./Members.ts"
+
+const open = makeFixture()
+
+describe.each(modes)("A misbehaving member, %s isolation", (mode) => {
+  it.each([
+    ["exits", "process.exit(3)", "exit", "crashed"],
+    ["kills its process", `process.kill(process.pid, "SIGKILL")`, "exit", "crashed"],
+    ["throws from a timer", `setTimeout(() => { throw new Error("late") }), sleep(1e6)`, "exception", "handler-error"],
+    [
+      "throws from a microtask",
+      `queueMicrotask(() => { throw new Error("late") }), sleep(1e6)`,
+      "exception",
+      "handler-error"
+    ]
+  ])("runs alone after it %s", async (_, code, cause, error) => {
+    const { causes, failures, pool, start, write } = await open(mode)
+    const spec = write()
+    const [neighbor, member] = [await start(), await pool.start(spec)]
+    const running = evaluate(neighbor, "sleep(200).then(() => calls)")
+    assert.strictEqual((await send(member, code)).error?.code, error)
+    assert.strictEqual((await member.exited).kind, "crashed")
+    assert.strictEqual(await running, 1)
+    assert.deepStrictEqual(causes(), [[spec.version, cause]])
+    const alone = await pool.start(spec)
+    assert.deepStrictEqual([alone.isShared, await evaluate(alone, "calls")], [undefined, 1])
+    assert.deepStrictEqual([await evaluate(neighbor, "calls"), failures], [2, []])
+  })
+
+  it.each([
+    ["objects", "kept.push(new Array(500_000).fill(calls + 0.5)), 0"],
+    ["buffers", "Promise.resolve().then(() => kept.push(Buffer.alloc(4 << 20, 1)))"]
+  ])("is unloaded when it leaks %s", async (_, code) => {
+    const { causes, failures, pool, start, write } = await open(mode)
+    const spec = write(evaluator, { limits: { memoryMb: 32 } })
+    const [neighbor, member] = [await start(), await pool.start(spec)]
+    let calls = 0
+    for (; member.isClosed !== true; calls++) {
+      assert.isBelow(calls, 200)
+      await send(member, code)
+      await evaluate(neighbor, "new Array(10_000).fill(0.5), sleep(50)")
+    }
+    assert.strictEqual((await member.exited).kind, "out-of-memory")
+    assert.deepStrictEqual(causes(), [[spec.version, "memory"]])
+    assert.deepStrictEqual([await evaluate(neighbor, "calls"), failures], [calls + 1, []])
+  })
+
+  it.each([
+    ["a loop", "sleep(20).then(() => spin(Infinity))"],
+    ["native code", `require("child_process").execSync("sleep 600")`]
+  ])("hands back its neighbors' calls when it blocks in %s", async (_, code) => {
+    const { causes, failures, log, pool, start, write } = await open(mode)
+    const spec = write()
+    const [neighbor, member] = [await start(), await pool.start(spec)]
+    const started = ["GET", "POST"].map((method) => send(neighbor, "sleep(1e6)", method))
+    const own = send(member, `console.log("blocking"), ${code}`, "POST")
+    await log.find("blocking")
+    await waitUntil("the loop blocks", async () => !await neighbor.ping(200))
+    const unread = send(neighbor, `console.log("ran")`, "POST")
+    assert.strictEqual((await unread).error?.code, Executor.unread)
+    assert.strictEqual((await started[0])?.error?.code, Executor.displaced)
+    assert.deepStrictEqual(causes(), [[spec.version, "blocking"]])
+    assert.deepStrictEqual([(await neighbor.exited).kind, neighbor.inflight, failures.length], ["stopped", 1, 1])
+    assert.strictEqual(await evaluate(await start(), "calls"), 1)
+    // The gateway ends the remaining calls at their deadlines.
+    await Promise.all([neighbor.stop("timeout"), member.stop("timeout"), own])
+    await waitUntil("the process exits", () => pool.pids.length === 1)
+  })
+
+  it("finishes a long call, and never starts the calls that it handed back", async () => {
+    const { log, start } = await open(mode)
+    const [neighbor, member] = [await start(), await start()]
+    const started = send(neighbor, "sleep(500).then(() => 'finished')", "POST")
+    const own = send(member, `console.log("blocking"), spin(8000), "done"`)
+    await log.find("blocking")
+    assert.strictEqual((await send(neighbor, `console.log("ran")`, "POST")).error?.code, Executor.unread)
+    assert.deepStrictEqual([(await own).body, (await started).body], [`"done"`, `"finished"`])
+    assert.deepStrictEqual(log.seen.map(({ text }) => text), ["blocking"])
+  })
+
+  it("is identified when it fills the heap in one go", async () => {
+    const { causes, pool, start, write } = await open(mode)
+    const spec = write()
+    const [neighbor, member] = [await start(), await pool.start(spec)]
+    const running = send(neighbor, "sleep(1e6)")
+    const filling = await send(member, "for (;;) kept.push(new Array(100_000).fill(0.5))")
+    assert.deepStrictEqual([filling.error?.code, (await running).error?.code], ["out-of-memory", Executor.displaced])
+    assert.deepStrictEqual(causes(), [[spec.version, "memory"]])
+    assert.strictEqual(await evaluate(await start(), "calls"), 1)
+  })
+
+  it.each([["blocking", "spin(400)"], ["busy", "spin(10)"]])("is asked to move when it is %s", async (cause, code) => {
+    const { causes, pool, start, write } = await open(mode)
+    const spec = write()
+    const [neighbor, member] = [await start(), await pool.start(spec)]
+    const asked: Array<Executor.Instance> = []
+    for (const each of [neighbor, member]) each.onSuperseded = () => asked.push(each)
+    while (asked.length === 0) await Promise.all([evaluate(member, code), evaluate(neighbor, "0")])
+    assert.deepStrictEqual([asked[0] === member, causes()], [true, [[spec.version, cause]]])
+    assert.isUndefined((await pool.start(spec)).isShared)
+  })
+
+  it("does not reset its neighbors when it loops forever while loading", async () => {
+    const { causes, failures, pool, start, write } = await open(mode)
+    const neighbor = await start()
+    const spec = write("for (;;);", { options: { group: "g", startupMs: 6000 } })
+    const error = await pool.start(spec).catch((error: Executor.StartError) => error.reason)
+    assert.deepStrictEqual([error, causes()], ["init-timeout", [[spec.version, "blocking"]]])
+    assert.deepStrictEqual([await evaluate(neighbor, "calls"), failures], [1, []])
+  })
+
+  it.each([
+    ["listens on a socket", `(await import("node:net")).createServer().listen(0)`],
+    ["loads a file", `await import(import.meta.url + "?again").catch(() => {})`]
+  ])("starts alone if it %s", async (_, code) => {
+    const { causes, start } = await open(mode)
+    const member = await start(`if (!import.meta.url.endsWith("again")) ${code}\n${evaluator}`)
+    assert.deepStrictEqual([member.isShared, await evaluate(member, "calls")], [undefined, 1])
+    assert.deepStrictEqual(causes(), [[member.version, "unshareable"]])
+  })
+
+  it("is not blamed for a process that was killed from outside", async () => {
+    const { causes, failures, pool, start } = await open(mode)
+    const member = await start()
+    const running = send(member, "sleep(1e6)")
+    await member.ping()
+    process.kill(pool.pids[0] ?? assert.fail(), "SIGKILL")
+    assert.strictEqual((await running).error?.code, Executor.displaced)
+    assert.deepStrictEqual([causes(), failures.length, (await start()).isShared], [[], 1, true])
+  })
+})
