@@ -1,5 +1,8 @@
 /** Checks that a handler cannot tell whether the Fetch API was loaded before it ran, or only when it needed it. */
 import { afterAll, assert, it } from "@effect/vitest"
+import { once } from "node:events"
+import * as Http from "node:http"
+import type { AddressInfo } from "node:net"
 import * as ExecutorPool from "../../../src/runtime/executor/pool/ExecutorPool.ts"
 import * as Calls from "./Calls.ts"
 
@@ -27,9 +30,35 @@ it("serves a simple handler without loading the Fetch API", async () => {
 })
 
 it.each<[string, unknown]>([
+  ["[await request.text(), request.headers.has('a'), request.bodyUsed]", ["1", false, true]],
+  ["Object.fromEntries(new Headers([['A', '1'], ['a', '2']]))", { a: "1, 2" }],
+  [
+    `{
+      const first = new Response('a', { headers: new Headers({ a: '1' }) })
+      return [...new Response(first.body, first).headers.keys()]
+    }`,
+    ["a", "content-type"]
+  ]
+])("does not load it for %s", async (expression, expected) => {
+  assert.deepStrictEqual(await evaluate(expression), [expected, false])
+})
+
+it("keeps the case of header names in a fetch", async () => {
+  await using server = Http.createServer((request, response) => response.end(request.rawHeaders.join()))
+  await once(server.listen(0, "127.0.0.1"), "listening")
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+  const [received] = await evaluate(
+    `(await fetch('${url}', { headers: new Headers({ 'X-Key': '1', A: '2' }) })).text()`
+  )
+  assert.include(received, "X-Key,1,A,2")
+})
+
+it.each<[string, unknown]>([
+  ["[request.headers instanceof Headers, new Headers().constructor === Headers]", [true, true]],
+  ["{ const made = new Headers({ a: '1' }); made.set('b', 2); return [...made] }", [["a", "1"], ["b", "2"]]],
+  ["new (class extends Headers { get(name) { return super.get(name) + '!' } })({ a: '1' }).get('a')", "1!"],
   ["[request instanceof Request, request instanceof Response, request.constructor === Request]", [true, false, true]],
   ["[Response.name, Request.length, Object.keys(Response).sort()]", ["Response", 1, ["error", "json", "redirect"]]],
-  ["[await request.text(), request.headers.has('a'), request.bodyUsed]", ["1", false, true]],
   [
     "{ const keys = []; for (const key in request) keys.push(key); return ['url', 'body'].every((key) => keys.includes(key)) }",
     true

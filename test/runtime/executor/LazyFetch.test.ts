@@ -1,4 +1,4 @@
-/** Differential tests: lazy requests and responses must match the native classes for any sequence of operations. */
+/** Differential tests: lazy requests, responses and headers must match the native classes for any sequence of operations. */
 import { afterAll, assert, describe, it } from "@effect/vitest"
 import { inspect } from "node:util"
 import * as Prng from "../../../src/library/swim/Prng.ts"
@@ -6,10 +6,11 @@ import * as HeaderBlock from "../../../src/platform/functions/protocol/HeaderBlo
 import * as Mux from "../../../src/platform/functions/protocol/Mux.ts"
 import * as AbortSignals from "../../../src/runtime/executor/guest/AbortSignals.ts"
 import { Call } from "../../../src/runtime/executor/guest/Call.ts"
+import * as LazyHeaders from "../../../src/runtime/executor/guest/LazyHeaders.ts"
 import * as LazyRequest from "../../../src/runtime/executor/guest/LazyRequest.ts"
 import * as LazyResponse from "../../../src/runtime/executor/guest/LazyResponse.ts"
 
-const usual = { Request: globalThis.Request, Response: globalThis.Response }
+const usual = { Headers: globalThis.Headers, Request: globalThis.Request, Response: globalThis.Response }
 const usualJson = Object.getOwnPropertyDescriptor(Response, "json")
 AbortSignals.install()
 LazyRequest.install()
@@ -47,6 +48,9 @@ const reads = {
   }
 }
 
+const keptHeaders = new WeakMap<Body, Headers>()
+const readers = new WeakMap<Body, ReadableStreamDefaultReader | undefined>()
+
 const looks = {
   headers: (object: Body) => [...object.headers],
   bodyUsed: (object: Body) => object.bodyUsed,
@@ -57,6 +61,18 @@ const looks = {
     object.headers.delete("b")
     return object.headers.get("X-SET")
   },
+  "change a header that needs conversion": (object: Body) => object.headers.append("X-Padded", " 1 "),
+  "delete the type": (object: Body) => object.headers.delete("content-type"),
+  "print the headers": (object: Body) => inspect(object.headers),
+  "keep the headers": (object: Body) => {
+    const kept = keptHeaders.get(object) ?? object.headers
+    keptHeaders.set(object, kept)
+    kept.append("X-Kept", "1")
+    return [kept === object.headers, [...kept]]
+  },
+  lock: (object: Body) => void readers.set(object, object.body?.getReader()),
+  unlock: (object: Body) => readers.get(object)?.releaseLock(),
+  cancel: (object: Body) => object.body?.cancel(),
   tag: (object: Body) => [Object.prototype.toString.call(object), Object.keys(object), object.constructor.name],
   "send to a thread": (object: Body) => structuredClone(object)
 }
@@ -91,6 +107,13 @@ const ofRequest = {
   print: (request: Request) => inspect(request, { sorted: true })
 }
 
+/** Consumes a response in the same way as `ResponseWriter`. */
+const send = async (response: Response): Promise<unknown> => {
+  const plain = LazyResponse.take(response)
+  if (plain !== undefined) return [plain.status, plain.headers, Buffer.from(plain.text ?? "").toString()]
+  return [response.status, [...response.headers], Buffer.from(await response.bytes()).toString()]
+}
+
 const responseMembers = ["type", "url", "redirected", "status", "ok", "statusText"]
 const ofResponse = {
   ...reads,
@@ -100,11 +123,23 @@ const ofResponse = {
   copy: async (response: Response) => {
     const copy = new Response(response.body, response)
     return [copy.status, [...copy.headers], await copy.text()]
+  },
+  "copy without reading": (response: Response) => {
+    const copy = new Response(response.body, response)
+    copy.headers.set("x-copy", "1")
+    return [copy.body === response.body, copy.bodyUsed, [...copy.headers]]
+  },
+  "send a copy": (response: Response) => send(new Response(response.body, response)),
+  "read into a buffer": async ({ body }: Response) => {
+    const reader = body?.getReader({ mode: "byob" })
+    const chunk = await reader?.read(new Uint8Array(3))
+    reader?.releaseLock()
+    return chunk
   }
 }
 
 /** Applies operations to both in the same order. */
-const compare = async <A extends Body>(
+const compare = async <A>(
   [light, real]: readonly [A, A],
   operations: Readonly<Record<string, (object: A) => unknown>>,
   seed: number
@@ -267,7 +302,10 @@ describe("LazyResponse", () => {
     { headers: { [Symbol("a")]: "1" } },
     { headers: [["a", "1"], ["a", "2"], ["set-cookie", "x"], ["set-cookie", "y"]] },
     { headers: [["a"]] },
-    { headers: new Headers({ a: "1" }) },
+    { headers: new Headers({ B: "2", a: "1" }) },
+    { headers: new usual.Headers({ B: "2", a: "1" }) },
+    { statusText: "" },
+    new Response(null, { status: 202, headers: { a: "1" } }),
     { headers: "a: 1" },
     { headers: { "set-cookie": "x=1", "x-fn": "hello" } },
     Object.create({ status: 201 }),
@@ -290,9 +328,9 @@ describe("LazyResponse", () => {
     let seed = 0
     for (const body of bodies) {
       for (const init of inits) {
-        for (let again = 0; again < 6; again++) {
+        for (let again = 0; again < 12; again++) {
           const light = await outcome(() => construct(Response, [body, init]))
-          const real = await outcome(() => construct(usual.Response, [body, init]))
+          const real = await outcome(() => construct(usual.Response, [body, LazyHeaders.convertOptions(init)]))
           if (light instanceof Response && real instanceof Response) await compare([light, real], ofResponse, seed++)
           else assert.deepStrictEqual(light, real, inspect([body, init]))
         }
@@ -306,7 +344,7 @@ describe("LazyResponse", () => {
     for (const value of data) {
       for (const init of inits) {
         const light = await outcome(() => json([value, init]))
-        const real = await outcome(() => realJson([value, init]))
+        const real = await outcome(() => realJson([value, LazyHeaders.convertOptions(init)]))
         if (light instanceof Response && real instanceof Response) await compare([light, real], ofResponse, seed++)
         else assert.deepStrictEqual(light, real, inspect([value, init]))
       }
@@ -324,16 +362,100 @@ describe("LazyResponse", () => {
         const sent = { status: real.status, headers: [...real.headers], text: real.body === null ? undefined : body }
         assert.deepStrictEqual<unknown>(plain, sent, inspect([body, init]))
         assert.strictEqual(light.bodyUsed, body !== null && body !== undefined)
-        assert.isUndefined(LazyResponse.take(light))
+        assert.strictEqual(LazyResponse.take(light) === undefined, light.bodyUsed)
       }
     }
   })
 
-  it("leaves the fast path once it has been inspected", () => {
-    const response = new Response("a", { headers: { a: "1" } })
-    response.headers.set("a", "2")
+  it("stays on the fast path when middleware copies it and changes its headers", () => {
+    const original = new Response("a", { status: 201, headers: new Headers({ "Content-Type": "a/b" }) })
+    const copy = new Response(original.body, original)
+    copy.headers.set("A", "2")
+    const headers = [["a", "2"], ["content-type", "a/b"]] as const
+    assert.deepStrictEqual(LazyResponse.take(copy), { status: 201, headers, text: "a" })
+    assert.isUndefined(LazyResponse.take(original))
+  })
+
+  it("leaves the fast path once it has been cloned, or has a length", () => {
+    const response = new Response("a")
+    const sized = new Response("a")
+    response.clone()
+    sized.headers.set("Content-Length", "1")
+    assert.isUndefined(LazyResponse.take(sized))
     assert.isUndefined(LazyResponse.take(response))
     assert.isUndefined(LazyResponse.take("text"))
     assert.isUndefined(LazyResponse.take(new (class extends Response {})("a")))
+  })
+})
+
+describe("LazyHeaders", () => {
+  const names = ["a", "A", "b", "X-Key", "x-key", "cookie", "Cookie", "set-cookie", "Set-Cookie", "1", "__proto__"]
+  const values = ["1", "2", "x=1; y", "a,\tb", "ä"]
+  const oddNames = ["", "a b", "ä", "\u212a", "a\n", 1, undefined, Symbol("a")]
+  const oddValues = ["", "", " 1", "1\t", "1\n", "1\r\nb: 2", "\0", "\x01", "€", 1, null, undefined, Symbol("a")]
+
+  /** Each operation is a function of the headers, and of an iterator that was created along with them. */
+  type Operation = (headers: Headers, early: Iterator<unknown>) => unknown
+
+  const generate = (seed: number): { readonly init: unknown; readonly operations: ReadonlyArray<Operation> } => {
+    const random = Prng.make(seed)
+    const pick = <A>(items: ReadonlyArray<A>): A => items[Prng.below(random, items.length)] as A
+    const pair = (): [unknown, unknown] => [
+      pick<unknown>(Prng.below(random, 20) === 0 ? oddNames : names),
+      pick<unknown>(Prng.below(random, 10) === 0 ? oddValues : values)
+    ]
+    const invoke = (method: keyof Headers, given: ReadonlyArray<unknown>): Operation => (headers) =>
+      Reflect.apply(Reflect.get(headers, method), headers, given)
+    const common = (): Operation =>
+      pick<Operation>([
+        ...(["append", "append", "set", "delete", "get", "has"] as const).map((method) => invoke(method, pair())),
+        (headers) => [[...headers], [...headers.keys()], headers.values().toArray(), headers.getSetCookie()],
+        (headers) => [...new Headers(headers)],
+        (headers) => inspect(new Headers(headers)),
+        (headers) => inspect(new Request(origin, { headers }).headers),
+        (headers) => inspect(new Response(new Uint8Array(), { headers }).headers),
+        (headers) => [Object.prototype.toString.call(headers.entries()), headers instanceof usual.Headers],
+        (_, early) => early.next(),
+        (headers) => {
+          const visited: Array<unknown> = []
+          headers.forEach(function(this: unknown, value, name, owner) {
+            visited.push(value, name, owner === headers, this === globalThis)
+            headers.delete("b")
+          })
+          return visited
+        }
+      ])
+    const rare = (): Operation =>
+      pick<Operation>([
+        invoke(pick(["append", "set", "delete", "get", "has", "forEach"]), pair().slice(0, Prng.below(random, 2))),
+        (headers) => inspect(headers),
+        (headers) => structuredClone(headers)
+      ])
+    const pairs = Array.from({ length: Prng.below(random, 5) }, pair)
+    return {
+      init: pick<unknown>([undefined, pairs, pairs, Object.fromEntries(pairs), pick([null, "a", [["a"]], ["ab"]])]),
+      operations: Array.from({ length: 12 }, () => Prng.below(random, 15) === 0 ? rare() : common())
+    }
+  }
+
+  const record = (Class: typeof Headers, seed: number): Promise<unknown> =>
+    outcome(async () => {
+      const { init, operations } = generate(seed)
+      const headers: Headers = Reflect.construct(Class, [init])
+      const early = headers.entries()
+      const outcomes: Array<unknown> = []
+      for (const operation of operations) outcomes.push(await outcome(() => operation(headers, early)))
+      return [outcomes, inspect(headers)]
+    })
+
+  it("matches native headers for any sequence of operations", async () => {
+    for (let seed = 0; seed < 5000; seed++) {
+      assert.deepStrictEqual(await record(Headers, seed), await record(usual.Headers, seed), `seed ${seed}`)
+    }
+  })
+
+  it("lets native headers keep the order and case of their names in a copy", () => {
+    const headers = new usual.Headers({ "X-Key": "1", A: "2" })
+    assert.strictEqual(inspect(new Headers(headers)), "Headers { 'X-Key': '1', A: '2' }")
   })
 })

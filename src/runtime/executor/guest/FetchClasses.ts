@@ -1,6 +1,6 @@
 /** Defers loading Node's `fetch` implementation, which costs as much time and memory as the rest of an instance.
  *
- * Replacing the `Request` and `Response` globals discards Node's only public reference to them, and reading them first
+ * Replacing the globals of its classes discards Node's only public reference to them, and reading them first
  * would load them. A host therefore runs with `--expose-internals`. Without that flag, the classes load immediately. */
 import Module from "node:module"
 import process from "node:process"
@@ -70,7 +70,7 @@ export interface Replacement {
 }
 
 /** Replaces a global class with one that has the same prototype and static members. */
-export const replace = (name: "Request" | "Response", { construct, convert, statics = {} }: Replacement): void => {
+export const replace = (name: keyof Natives, { construct, convert, statics = {} }: Replacement): void => {
   // A bound function is the only kind of constructor whose `prototype` can be added later.
   const target = Object.assign(function() {}.bind(undefined), statics)
   const replacement: Function = loadOnUse(target, Object.keys(statics), {

@@ -5,6 +5,7 @@
  * still be read by name. */
 import process from "node:process"
 import * as FetchClasses from "./FetchClasses.ts"
+import * as LazyHeaders from "./LazyHeaders.ts"
 import * as LazyRequest from "./LazyRequest.ts"
 import * as LogCapture from "./LogCapture.ts"
 
@@ -82,7 +83,7 @@ export const install = (): void => {
   const original = globalThis.fetch
   globalThis.fetch = function fetch(input, init) {
     FetchClasses.flush()
-    return original(LazyRequest.realOf(input), init).then(patchResponse)
+    return original(LazyRequest.realOf(input), LazyHeaders.convertOptions(init)).then(patchResponse)
   }
 }
 

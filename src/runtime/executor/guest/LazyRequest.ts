@@ -6,6 +6,8 @@ import * as HeaderBlock from "../../../platform/functions/protocol/HeaderBlock.t
 import * as AbortSignals from "./AbortSignals.ts"
 import type { Call } from "./Call.ts"
 import * as FetchClasses from "./FetchClasses.ts"
+import { HeaderList } from "./HeaderList.ts"
+import * as LazyHeaders from "./LazyHeaders.ts"
 import * as LazyPrototype from "./LazyPrototype.ts"
 
 /** Only requests with these HTTP methods can be lazy. All others use the native `Request` class, which validates and
@@ -35,15 +37,9 @@ const urlOf = ({ head, origin, url }: Call): string =>
 const hasBody = ({ body, head: { method } }: Call): boolean =>
   body !== undefined && method !== "GET" && method !== "HEAD"
 
-const makeHeaders = ({ head }: Call): Headers => {
-  const headers = new (FetchClasses.load().Headers)()
-  for (const [name, value] of HeaderBlock.toPairs(head.headers)) headers.append(name, value)
-  return headers
-}
-
 const makeReal = (
   call: Call,
-  headers: Headers,
+  headers: Array<HeaderBlock.Pair>,
   body: ReadableStream | Uint8Array<ArrayBuffer> | undefined
 ): Request => {
   const { method } = call.head
@@ -58,6 +54,7 @@ const makeReal = (
 class LazyRequest {
   readonly #call: Call
   readonly #url: string
+  #list: HeaderList | undefined
   #headers: Headers | undefined
   #real: Request | undefined
   /** Whether the body was consumed without creating a real request. */
@@ -74,24 +71,20 @@ class LazyRequest {
   }
 
   static real(this: void, self: LazyRequest): Request {
+    if (self.#real !== undefined) return self.#real
     const call = self.#call
-    const headers = self.#headers
-    if (self.#real === undefined) {
-      const body = self.#isUsed ? new Uint8Array() : hasBody(call) ? call.body?.readable() : undefined
-      self.#real = makeReal(call, headers ?? makeHeaders(call), body)
-      if (self.#isUsed) void self.#real.text()
-    } else if (headers !== undefined) {
-      // The function may have modified its headers since they were copied.
-      const copies = self.#real.headers
-      const names = [...copies.keys()]
-      for (const name of names) copies.delete(name)
-      for (const [name, value] of headers) copies.append(name, value)
-    }
+    const body = self.#isUsed ? new Uint8Array() : hasBody(call) ? call.body?.readable() : undefined
+    self.#real = makeReal(call, self.#list?.toInit() ?? HeaderBlock.toPairs(call.head.headers), body)
+    if (self.#isUsed) void self.#real.text()
+    LazyHeaders.realize(self.#headers)
     return self.#real
   }
 
   static headers(this: void, self: LazyRequest): Headers {
-    return self.#headers ?? self.#real?.headers ?? (self.#headers = makeHeaders(self.#call))
+    if (self.#headers !== undefined) return self.#headers
+    const makeNative = (): Headers => LazyRequest.real(self).headers
+    if (self.#real === undefined) self.#list = HeaderList.from(HeaderBlock.toPairs(self.#call.head.headers))
+    return self.#headers = self.#list === undefined ? makeNative() : LazyHeaders.make(self.#list, makeNative)
   }
 
   static method(this: void, self: LazyRequest): string {
@@ -127,6 +120,7 @@ const makeBodyReader = (
 
 export const install = (): void => {
   isInstalled = true
+  LazyHeaders.install()
   LazyPrototype.install<LazyRequest>(LazyRequest, "Request", {
     of: LazyRequest.of,
     real: LazyRequest.real,
@@ -144,7 +138,9 @@ export const install = (): void => {
       arrayBuffer: makeBodyReader("arrayBuffer", ({ buffer }) => buffer)
     }
   })
-  FetchClasses.replace("Request", { convert: ([input, ...rest]) => [realOf(input), ...rest] })
+  FetchClasses.replace("Request", {
+    convert: (values) => values.length === 0 ? values : [realOf(values[0]), LazyHeaders.convertOptions(values[1])]
+  })
 }
 
 /** Converts a lazy request to a real one, and returns any other value unchanged. */
@@ -157,5 +153,5 @@ export const realOf = <A>(value: A): A | Request => {
 export const make = (call: Call): Request => {
   const light: unknown = isInstalled && commonMethods.has(call.head.method) ? new LazyRequest(call) : undefined
   if (light !== undefined) return light as Request
-  return makeReal(call, makeHeaders(call), hasBody(call) ? call.body?.readable() : undefined)
+  return makeReal(call, HeaderBlock.toPairs(call.head.headers), hasBody(call) ? call.body?.readable() : undefined)
 }

@@ -1,9 +1,12 @@
 /** A lightweight `Response` for text bodies with plain headers.
  *
  * Constructing and streaming a native `Response` would take up most of a short call's time. The native response is
- * therefore created only if the function reads something other than the status. */
+ * therefore created only if the function uses something other than the status, the headers and the body's stream. */
 import * as FetchClasses from "./FetchClasses.ts"
+import { type HeaderList, isPlainObject } from "./HeaderList.ts"
+import * as LazyHeaders from "./LazyHeaders.ts"
 import * as LazyPrototype from "./LazyPrototype.ts"
+import { TextBody } from "./TextBody.ts"
 
 /** Header names are lowercase and sorted, as `Headers` would list them. */
 export interface Plain {
@@ -12,115 +15,123 @@ export interface Plain {
   readonly text: string | undefined
 }
 
-const token = /^[!#$%&'*+\-.^_`|~\dA-Za-z]+$/
-/** Matches Latin-1 text with no line breaks or surrounding whitespace. */
-const fieldValue = /^(?:[!-~\x80-\xff](?:[\t -~\x80-\xff]*[!-~\x80-\xff])?)?$/
-const textType = "text/plain;charset=UTF-8"
-/** A response with this header is never lazy, because `FetchedResponse` must check the header's value. */
-const lengthName = "content-length"
-
-const isPlainObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
-  typeof value === "object" && value !== null && Object.getPrototypeOf(value) === Object.prototype
-  && Object.getOwnPropertySymbols(value).length === 0
-
-/** Normalizes simple headers. Returns undefined if they need validation by the native `Response` class. */
-const headersOf = (given: unknown, type: string | undefined): Array<[string, string]> | undefined => {
-  const pairs: Array<[string, string]> = []
-  let typed = type === undefined
-  if (given !== undefined) {
-    if (!isPlainObject(given)) return undefined
-    for (const name of Object.keys(given)) {
-      const value = given[name]
-      const lower = name.toLowerCase()
-      if (typeof value !== "string" || lower === lengthName || !token.test(name) || !fieldValue.test(value)) {
-        return undefined
-      }
-      for (const [other] of pairs) if (other === lower) return undefined
-      typed ||= lower === "content-type"
-      pairs.push([lower, value])
-    }
-  }
-  if (!typed && type !== undefined) pairs.push(["content-type", type])
-  return pairs.length < 2 ? pairs : pairs.sort(([a], [b]) => a < b ? -1 : 1)
+interface Head {
+  readonly status: number
+  readonly list: HeaderList
 }
 
-const hasBody = (status: number): boolean => status !== 204 && status !== 205 && status !== 304
+const textType = "text/plain;charset=UTF-8"
+
+const allowsBody = (status: number): boolean => status !== 204 && status !== 205 && status !== 304
 
 class LazyResponse {
-  readonly #plain: Plain
+  readonly #status: number
+  readonly #list: HeaderList
+  readonly #body: TextBody | undefined
+  #headers: Headers | undefined
   #real: Response | undefined
-  #isSent = false
 
-  constructor(plain: Plain) {
-    this.#plain = plain
+  constructor({ list, status }: Head, body: TextBody | undefined) {
+    this.#status = status
+    this.#list = list
+    this.#body = body
     LazyPrototype.bind(this)
   }
 
   static of(this: void, value: unknown): LazyResponse | undefined {
-    return typeof value === "object" && value !== null && #plain in value ? value : undefined
+    return typeof value === "object" && value !== null && #status in value ? value : undefined
   }
 
   static real(this: void, self: LazyResponse): Response {
     if (self.#real !== undefined) return self.#real
-    const { headers, status, text } = self.#plain
-    const RealResponse = FetchClasses.load().Response
-    self.#real = new RealResponse(text ?? null, { status, headers: headers.map(([name, value]) => [name, value]) })
-    if (self.#isSent) void self.#real.text() // marks the body as used
+    const init = { status: self.#status, headers: self.#list.toInit() }
+    self.#real = self.#body?.toResponse(init) ?? new (FetchClasses.load().Response)(null, init)
+    LazyHeaders.realize(self.#headers)
     return self.#real
   }
 
   static status(this: void, self: LazyResponse): number {
-    return self.#plain.status
+    return self.#status
   }
 
-  /** Consumes the response and returns its contents. Returns undefined if it was already sent or converted to a real
-   * response. */
+  static headers(this: void, self: LazyResponse): Headers {
+    return self.#headers ??= self.#real?.headers ?? LazyHeaders.make(self.#list, () => LazyResponse.real(self).headers)
+  }
+
+  static body(this: void, self: LazyResponse): ReadableStream | null {
+    return self.#real?.body ?? self.#body?.stream ?? null
+  }
+
+  static bodyUsed(this: void, self: LazyResponse): boolean {
+    return self.#real?.bodyUsed ?? self.#body?.isUsed ?? false
+  }
+
+  /** Consumes the response and returns its contents. Returns undefined if its body is in use, or if it was converted to
+   * a real response. */
   static take(this: void, self: LazyResponse): Plain | undefined {
-    if (self.#real !== undefined || self.#isSent) return undefined
-    self.#isSent = self.#plain.text !== undefined
-    return self.#plain
+    // `FetchedResponse` must check the value of this header.
+    if (self.#real !== undefined || self.#list.has("content-length")) return undefined
+    const text = self.#body?.take()
+    if (self.#body !== undefined && text === undefined) return undefined
+    return { status: self.#status, headers: self.#list.sorted, text }
   }
 }
 
 /** Extracts the status and headers. Returns undefined if the options need validation by the native `Response` class. */
-const settingsOf = (init: unknown, type: string | undefined): Omit<Plain, "text"> | undefined => {
-  if (init !== undefined && !isPlainObject(init)) return undefined
-  const { headers, status = 200, statusText } = init ?? {}
-  if (statusText !== undefined || typeof status !== "number" || !Number.isInteger(status)) return undefined
-  if (status < 200 || status > 599 || (type !== undefined && !hasBody(status))) return undefined
-  const pairs = headersOf(headers, type)
-  return pairs === undefined ? undefined : { status, headers: pairs }
+const headOf = (init: unknown, hasBody: boolean, defaultType?: string): Head | undefined => {
+  if (init !== undefined && !isPlainObject(init) && LazyResponse.of(init) === undefined) return undefined
+  const { headers, status = 200, statusText = "" }: { readonly [Key in keyof ResponseInit]: unknown } = init ?? {}
+  if (statusText !== "" || typeof status !== "number" || !Number.isInteger(status)) return undefined
+  if (status < 200 || status > 599 || (hasBody && !allowsBody(status))) return undefined
+  const list = LazyHeaders.listOf(headers)
+  if (list === undefined) return undefined
+  if (defaultType !== undefined && !list.has("content-type")) list.append("content-type", defaultType)
+  return { status, list }
 }
 
-const tryLazy = ([body, init]: ReadonlyArray<unknown>): LazyResponse | undefined => {
-  if (typeof body !== "string" && body !== null && body !== undefined) return undefined
-  const text = body ?? undefined
-  const settings = settingsOf(init, text === undefined ? undefined : textType)
-  return settings === undefined ? undefined : new LazyResponse({ ...settings, text })
+const tryLazy = ([given, init]: ReadonlyArray<unknown>): LazyResponse | undefined => {
+  const isText = typeof given === "string"
+  const hasBody = given !== null && given !== undefined
+  const body = isText ? new TextBody(given) : hasBody ? TextBody.ofUnread(given) : undefined
+  if (hasBody && body === undefined) return undefined
+  const head = headOf(init, hasBody, isText ? textType : undefined)
+  return head === undefined ? undefined : new LazyResponse(head, body)
 }
 
 let nativeJson: typeof Response.json
 
 /** Replaces `Response.json`, and returns a lazy response where possible. */
 function json(data: unknown, init?: ResponseInit): unknown {
-  const settings = settingsOf(init, "application/json")
+  const head = headOf(init, true, "application/json")
   // Despite its type, `JSON.stringify` can return undefined.
-  const text: string | undefined = settings === undefined ? undefined : JSON.stringify(data)
-  if (settings !== undefined && text !== undefined) return new LazyResponse({ ...settings, text })
+  const text: string | undefined = head === undefined ? undefined : JSON.stringify(data)
+  if (head !== undefined && text !== undefined) return new LazyResponse(head, new TextBody(text))
   FetchClasses.load()
-  return nativeJson(data, init)
+  return nativeJson(data, LazyHeaders.convertOptions(init))
 }
 
 export const install = (): void => {
+  LazyHeaders.install()
   LazyPrototype.install<LazyResponse>(LazyResponse, "Response", {
     of: LazyResponse.of,
     real: LazyResponse.real,
-    getters: { status: LazyResponse.status, ok: (light) => LazyResponse.status(light) < 300 },
+    getters: {
+      status: LazyResponse.status,
+      statusText: () => "",
+      ok: (light) => LazyResponse.status(light) < 300,
+      headers: LazyResponse.headers,
+      body: LazyResponse.body,
+      bodyUsed: LazyResponse.bodyUsed
+    },
     methods: {}
   })
   FetchClasses.onLoad(({ Response }) => nativeJson = Reflect.get(Response, "json"))
   Object.defineProperty(json, "length", { value: 1, configurable: true })
-  FetchClasses.replace("Response", { construct: tryLazy, statics: { json } })
+  FetchClasses.replace("Response", {
+    construct: tryLazy,
+    convert: ([body, init]) => [body, LazyHeaders.convertOptions(init)],
+    statics: { json }
+  })
 }
 
 /** Returns the contents of a response that is still lazy, or undefined for any other value. */
