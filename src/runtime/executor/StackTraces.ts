@@ -80,15 +80,22 @@ interface Bundle {
   readonly known: Map<string, string>
 }
 
-/** The bundle is prepared for the first stack trace. */
-const followed = FunctionScope.local((): { make?: (() => Bundle) | undefined; bundle?: Bundle } => ({}))
+interface Followed {
+  /** Cleared once the bundle turns out to have no source map. */
+  path?: string | undefined
+  fragment?: string
+  /** Prepared for the first stack trace. */
+  bundle?: Bundle
+}
 
-/** Enables source mapping for the bundle at `path`, which stack traces refer to as `url`. */
-export const follow = (path: string, url?: string): void => {
-  followed().make = () => {
-    const escaped = (url ?? pathToFileURL(path).href).replace(/[^\w/:-]/g, "\\$&")
-    return { path, pattern: new RegExp(`${escaped}:(\\d+):(\\d+)`, "g"), known: new Map() }
-  }
+const followed = FunctionScope.local((): Followed => ({}))
+
+/** Enables source mapping for the bundle at `path`. Its URL's `fragment` is removed from stack traces. */
+export const follow = (path: string, fragment = ""): void => void Object.assign(followed(), { path, fragment })
+
+const makeBundle = (path: string): Bundle => {
+  const url = pathToFileURL(path).href.replace(/[^\w/:-]/g, "\\$&")
+  return { path, pattern: new RegExp(`${url}:(\\d+):(\\d+)`, "g"), known: new Map() }
 }
 
 export const isOwnFile = (url: string): boolean => url.startsWith(executorUrl)
@@ -97,7 +104,7 @@ const cachePositions = ({ known, path, pattern }: Bundle, stack: string): void =
   const missing = [...stack.matchAll(pattern)].filter(([text]) => !known.has(text))
   if (missing.length === 0) return
   const sources = sourcesOf(path, missing.map(([, line, column]) => ({ line: Number(line), column: Number(column) })))
-  if (sources === undefined) return void (followed().make = undefined)
+  if (sources === undefined) return void (followed().path = undefined)
   for (const [index, [text]] of missing.entries()) known.set(text, sources[index] ?? text)
   Bounded.trim(known, maxCached)
 }
@@ -107,11 +114,12 @@ const tidy = (stack: string): string => {
   const above = own === -1 ? -1 : stack.lastIndexOf("\n    at ", own)
   const kept = above <= 0 || !stack.slice(0, above).includes("\n    at ") ? stack : stack.slice(0, above)
   const state = followed()
-  if (state.make === undefined) return kept
-  const bundle = state.bundle ??= state.make()
+  const plain = kept.replaceAll(`${state.fragment ?? ""}:`, ":")
+  if (state.path === undefined) return plain
+  const bundle = state.bundle ??= makeBundle(state.path)
   const { known, pattern } = bundle
-  cachePositions(bundle, kept)
-  return kept.replace(pattern, (text) => known.get(text) ?? text)
+  cachePositions(bundle, plain)
+  return plain.replace(pattern, (text) => known.get(text) ?? text)
 }
 
 export const install = (): void => {

@@ -20,7 +20,7 @@ const usage = (problem: string): never => {
   return process.exit(2)
 }
 
-const step = name === "realistic" ? "(gradual|rotate|restart|add|upgrade)" : "(restart|add|upgrade)"
+const step = name === "realistic" ? "(gradual|rotate|restart|add|upgrade|misbehave)" : "(restart|add|upgrade)"
 
 const formats: Readonly<Record<string, RegExp>> = {
   isolation: /^(required|off)$/,

@@ -69,14 +69,14 @@ const readSource = (path: string): string => {
 const compile = (member: Member.Member): Vm.SourceTextModule => {
   const { bundlePath: filename } = member.start
   const url = pathToFileURL(filename).href
-  const identifier = MemberUrl.make(url, member.id)
+  const fragment = MemberUrl.fragmentOf(member.id)
   const source = readSource(filename)
   member.sizeMb = baseMb + sourceFactor * source.length / 2 ** 20
-  StackTraces.follow(filename, identifier)
+  StackTraces.follow(filename, fragment)
   const resolve = (specifier: string): string =>
     /^(?:\.{0,2}\/|[a-z]+:)/.test(specifier) ? new URL(specifier, url).href : resolveBare(specifier, filename)
   return new Vm.SourceTextModule(source, {
-    identifier,
+    identifier: url + fragment,
     initializeImportMeta: (meta) =>
       Object.assign(meta, { url, filename, dirname: Path.dirname(filename), main: false, resolve }),
     importModuleDynamically: (specifier, _, attributes) =>

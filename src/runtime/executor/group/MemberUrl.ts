@@ -1,6 +1,6 @@
 /** Marks the URL of a member's module with the member's ID, which then appears in stack traces and profiles. PURE. */
 
-export const make = (bundleUrl: string, id: number): string => `${bundleUrl}#member-${id}`
+export const fragmentOf = (id: number): string => `#member-${id}`
 
 /** Returns the first member that appears in a URL or a stack trace. */
 export const findId = (text: string): number | undefined => {

@@ -2,6 +2,7 @@
 import * as AsyncHooks from "node:async_hooks"
 import type * as Http from "node:http"
 import process from "node:process"
+import { NodeHttp } from "../../../library/os/NodeHttp.ts"
 import * as FetchClasses from "../guest/FetchClasses.ts"
 import * as FunctionScope from "../guest/FunctionScope.ts"
 import * as Member from "./Member.ts"
@@ -32,7 +33,7 @@ const init = (_id: number, type: string, _trigger: number, resource: object): vo
 
 /** A pooled connection would end with the member that opened it, perhaps during another member's request. */
 const separateHttpAgents = (): void => {
-  const { prototype } = process.getBuiltinModule("node:http").Agent
+  const { prototype } = NodeHttp.Agent
   const addRequest: Method = Reflect.get(prototype, "addRequest")
   const agents = FunctionScope.local(() => new Map<Http.Agent, Http.Agent>())
   const isGlobal = (agent: Http.Agent): boolean =>

@@ -91,7 +91,8 @@ export class Eviction {
 
   /** The instances that run only because nothing needs their room. */
   get expired(): { readonly instances: number; readonly mb: number } {
-    const expired = this.#listIdle().filter(({ isExpired }) => isExpired)
+    const pools = [...this.#cluster.pools.values()].filter(({ slots }) => slots.some(({ isLingering }) => isLingering))
+    const expired = this.#listIdle(pools).filter(({ isExpired }) => isExpired)
     return { instances: expired.length, mb: totalMb(expired) }
   }
 
@@ -236,10 +237,9 @@ export class Eviction {
     }
   }
 
-  #listIdle(): ReadonlyArray<Candidate> {
-    const pools = this.#cluster.pools.values()
+  #listIdle(pools: ReadonlyArray<Pool> = [...this.#cluster.pools.values()]): ReadonlyArray<Candidate> {
     const idle = pools.flatMap((pool) => pool.listEvictable().map((slot) => this.#toCandidate(pool, slot)))
-    return KeepWarm.order([...idle], this.#options.now())
+    return KeepWarm.order(idle, this.#options.now())
   }
 
   #mayTake(candidate: Candidate, need: ReturnType<RoomRequest["need"]>, missingMb: number): boolean {

@@ -5,10 +5,12 @@ import { sum, tally } from "../Figures.ts"
 import * as Fleet from "../Fleet.ts"
 import { Backends } from "./Backends.ts"
 import * as Evictions from "./Evictions.ts"
+import * as Mischief from "./Mischief.ts"
 import * as Project from "./Project.ts"
 import { type Call, checkOrders, Traffic } from "./Traffic.ts"
 
-/** The traffic runs for `warmup` seconds before the first step, and for `settle` seconds after each. */
+/** The traffic runs for `warmup` seconds before the first step, and for `settle` seconds after each. The steps
+ * repeat for at least `minutes`, and `speed` multiplies the rate of calls. */
 export const defaults = {
   steps: "gradual,rotate,restart,add,upgrade",
   nodes: 3,
@@ -16,6 +18,8 @@ export const defaults = {
   group: "",
   warmup: 60,
   settle: 30,
+  minutes: 0,
+  speed: 1,
   driver: "in-place",
   isolation: "required",
   root: 0
@@ -28,6 +32,10 @@ interface Parts {
   readonly backends: Backends
   readonly cluster: Cluster
   readonly traffic: Traffic
+  readonly group: string
+  /** Deploys a new version of the next function. */
+  readonly redeploy: () => Promise<void>
+  readonly problems: Array<string>
 }
 
 const setKey = ({ backends, traffic }: Parts, flags: ReadonlyArray<string> = []): Promise<void> => {
@@ -43,6 +51,7 @@ const perform = async (parts: Parts, step: string): Promise<void> => {
   if (step === "restart") await cluster.restart()
   if (step === "add") await cluster.add()
   if (step === "upgrade") await cluster.upgrade()
+  if (step === "misbehave") parts.problems.push(...await Mischief.run(parts.group, parts.redeploy))
   traffic.revokeOldKeys()
 }
 
@@ -76,13 +85,25 @@ const measure = async (parts: Parts, step: string, settleMs: number): Promise<Re
 
 export const run = async (options: typeof defaults): Promise<boolean> => {
   const steps = options.steps.split(",")
-  const members = Project.plan(options.functions)
+  const members = Project.plan(options.functions).map((_) => ({ ..._, intervalMs: _.intervalMs / options.speed }))
   const backends = new Backends()
   try {
     await backends.start()
     Project.create()
     const cluster = await Cluster.start(options)
-    const parts = { backends, cluster, traffic: new Traffic(cluster, members) }
+    let redeploys = 0
+    const redeploy = async (): Promise<void> => {
+      const member = members[redeploys++ % members.length]
+      if (member !== undefined) await Project.deploy(member, { ...backends.env, BUILD: `${redeploys}` }, options.group)
+    }
+    const parts: Parts = {
+      ...options,
+      backends,
+      cluster,
+      traffic: new Traffic(cluster, members),
+      redeploy,
+      problems: []
+    }
     await setKey(parts)
     await Project.shoal(["secret", "set", "DATABASE_URL"], backends.databaseUrl)
     await Fleet.inTurn(members, (member) => Project.deploy(member, backends.env, options.group))
@@ -90,16 +111,21 @@ export const run = async (options: typeof defaults): Promise<boolean> => {
     parts.traffic.start()
     const warmup = await measure(parts, "warmup", 1000 * options.warmup)
     // Spreading is gradual, so a new node gets twice as long.
-    const measured = await Fleet.inTurn(
-      steps,
-      (step) => measure(parts, step, (step === "add" ? 2000 : 1000) * options.settle)
-    )
+    const runStep = (step: string) => measure(parts, step, (step === "add" ? 2000 : 1000) * options.settle)
+    const measured: Array<ReadonlyArray<Call>> = []
+    const end = performance.now() + 60_000 * options.minutes
+    do measured.push(...await Fleet.inTurn(steps, runStep))
+    while (performance.now() < end)
     // A POST may run again after its step was reported.
     const calls = checkOrders([...warmup, ...measured.flat()], await backends.orders())
     const failed = calls.filter(({ problem }) => problem !== undefined).length
     const posts = calls.filter(({ order }) => order !== undefined).length
     console.log(`of ${members.length} functions, ${failed} of ${calls.length} calls failed (${posts} were POSTs)`)
-    return failed === 0
+    if (!steps.includes("misbehave")) return failed === 0
+    // A POST cannot be repeated if it may have started in a process that died.
+    const crashed = calls.filter(({ order, problem }) => order !== undefined && problem?.includes("host-crash")).length
+    console.log(`${crashed} of those were POSTs beside a crash; ${redeploys} redeploys; ${tally(parts.problems)}`)
+    return failed === crashed && parts.problems.length === 0
   } finally {
     await backends.stop()
   }
