@@ -52,7 +52,7 @@ export const deploy = (
     `${kind}.js`,
     `--name=${name}`,
     ...Object.entries({ ...env, NAME: name }).flatMap((variable) => ["--env", variable.join("=")]),
-    ...group === "" ? [] : ["--group", group],
+    ...group === "" ? [] : ["--group", group, "--runtime", "worker"],
     ...hasSecret ? ["--secret", secret] : [],
     ...kind === "postgres" ? ["--secret", "DATABASE_URL"] : []
   ])
