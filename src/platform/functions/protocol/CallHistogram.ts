@@ -6,6 +6,8 @@ import * as Bounded from "../../../library/os/Bounded.ts"
 const minMs = 0.1
 const log2Growth = Math.log2(1.25)
 const bucketCount = 80
+/** The gateway starts a histogram for each called function every second, and copying is the fastest way to do so. */
+const noCounts: ReadonlyArray<number> = Array.from({ length: bucketCount }, () => 0)
 
 export const maxFunctions = 10_000
 
@@ -97,7 +99,7 @@ export class Histograms {
       errors: 0,
       coldStarts: 0,
       evictions: 0,
-      counts: Array.from({ length: bucketCount }, () => 0)
+      counts: noCounts.slice()
     }
     this.#all.set(name, counted)
     return counted

@@ -52,6 +52,12 @@ export class Balancer {
     this.#options = options
   }
 
+  /** Whether this node or a peer needs more instances than it may run. */
+  get isSaturated(): boolean {
+    for (const { load } of this.reports.values()) if (load?.saturated === true) return true
+    return this.#pool.policy.isSaturated
+  }
+
   report(id: string): ScalingPolicy.Report {
     let report = this.reports.get(id)
     if (report === undefined) this.reports.set(id, report = { load: undefined, at: 0, inflight: 0, others: 0 })
@@ -100,12 +106,10 @@ export class Balancer {
   /** Discards expired state, and scales out if the nodes that run the version are saturated. */
   sweep(now: number): void {
     for (const [id, at] of this.#attempts) if (now - at > attemptMs) this.#attempts.delete(id)
-    let isSaturated = this.#pool.policy.isSaturated
-    for (const [id, { at, inflight, load }] of this.reports) {
+    for (const [id, { at, inflight }] of this.reports) {
       if (inflight === 0 && now - at > attemptMs) this.reports.delete(id)
-      isSaturated ||= load?.saturated === true
     }
-    if (isSaturated && now >= this.#pausedUntil && now - this.calledAt < attemptMs) void this.#scaleOut(now)
+    if (this.isSaturated && now >= this.#pausedUntil && now - this.calledAt < attemptMs) void this.#scaleOut(now)
   }
 
   #listHealthy(): Array<string> {

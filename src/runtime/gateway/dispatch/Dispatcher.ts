@@ -65,6 +65,9 @@ export class Dispatcher implements CallLifecycle {
   readonly stopped: ReadonlyMap<string, string>
   readonly #lookup: RouteLookup
   readonly #options: Options
+  /** The pools that every sweep visits, so that its cost does not grow with the number of lightly used functions. A pool
+   * joins through one of its calls, or in the next sweep of all pools. */
+  readonly #active = new Set<Pool>()
   #sweptAt = 0
   #sweptAllAt = 0
 
@@ -100,6 +103,7 @@ export class Dispatcher implements CallLifecycle {
     const pool = new InstancePool<Call>(manifest, this.local, peers)
     pool.usedAt = this.now()
     this.pools.set(manifest.version, pool)
+    this.#active.add(pool)
     return pool
   }
 
@@ -111,7 +115,7 @@ export class Dispatcher implements CallLifecycle {
   /** Whether any call or instance has a pending timeout. */
   get isBusy(): boolean {
     if (this.calls.size + this.uploads.size > 0) return true
-    for (const pool of this.pools.values()) if (pool.isBusy) return true
+    for (const pool of this.#active) if (pool.isBusy) return true
     return false
   }
 
@@ -217,6 +221,7 @@ export class Dispatcher implements CallLifecycle {
     if (call.slot !== undefined) {
       const checkAt = call.connection === "open" ? this.now() + call.pool.manifest.limits.timeoutMs : call.deadline
       call.slot.scheduleCheck(checkAt)
+      this.#activate(call.pool)
     }
     this.settle(call, "aborted")
   }
@@ -226,7 +231,10 @@ export class Dispatcher implements CallLifecycle {
     const elapsedMs = now - this.#sweptAt
     const late = elapsedMs > lateMs
     this.#sweptAt = now
-    this.calls.forEach((call) => this.#sweepCall(call, now))
+    this.calls.forEach((call) => {
+      this.#sweepCall(call, now)
+      this.#activate(call.pool)
+    })
     this.uploads.sweep(Math.min(elapsedMs, lateMs))
     const sweepsAll = now - this.#sweptAllAt >= restingSweepMs
     if (sweepsAll) {
@@ -236,18 +244,29 @@ export class Dispatcher implements CallLifecycle {
       const isOverlapping = this.moves.warmer.isOverlapping || this.local.executor.memory?.isShared === true
       if (this.eviction.allowsLingering && !isOverlapping) this.eviction.restoreHeadroom()
     }
-    for (const pool of this.pools.values()) {
-      if (!sweepsAll && pool.isResting(now)) continue
-      pool.isStopped = this.stopped.has(pool.manifest.name)
-      if (pool.isPinned) this.sticky.sweep(pool, this, now)
-      pool.sweep(now, late)
-      if (pool.slots.length === 0 && pool.queue.size > 0 && !pool.isSticky) this.#bypassColdStart(pool, now)
-      if (pool.policy.isHot && !pool.isPinned) this.#rebalance(pool, now)
-      if (!this.draining && pool.stage !== "removed" && !pool.isPinned) pool.balancer.sweep(now)
-      if (pool.queue.size > 0) this.#shed(pool, now)
-      const { limits, version } = pool.manifest
-      if (pool.isIdle && (pool.stage === "removed" || now - pool.usedAt > limits.idleMs)) this.pools.delete(version)
-    }
+    for (const pool of sweepsAll ? this.pools.values() : this.#active) this.#sweepPool(pool, now, late)
+  }
+
+  /** Includes a pool in every sweep, if it needs that. */
+  #activate(pool: Pool): void {
+    if (this.#active.has(pool) || pool.isResting) return
+    // A call may outlive its pool.
+    if (this.pools.get(pool.manifest.version) === pool) this.#active.add(pool)
+  }
+
+  #sweepPool(pool: Pool, now: number, late: boolean): void {
+    pool.isStopped = this.stopped.has(pool.manifest.name)
+    if (pool.isPinned) this.sticky.sweep(pool, this, now)
+    pool.sweep(now, late)
+    if (pool.slots.length === 0 && pool.queue.size > 0 && !pool.isSticky) this.#bypassColdStart(pool, now)
+    if (pool.policy.isHot && !pool.isPinned) this.#rebalance(pool, now)
+    if (!this.draining && pool.stage !== "removed" && !pool.isPinned) pool.balancer.sweep(now)
+    if (pool.queue.size > 0) this.#shed(pool, now)
+    const { limits, version } = pool.manifest
+    const isUnused = pool.isIdle && (pool.stage === "removed" || now - pool.usedAt > limits.idleMs)
+    if (isUnused) this.pools.delete(version)
+    if (isUnused || pool.isResting) this.#active.delete(pool)
+    else this.#active.add(pool)
   }
 
   #sweepCall(call: Call, now: number): void {
@@ -339,7 +358,10 @@ export class Dispatcher implements CallLifecycle {
 
   /** Applies a change in the catalog. The instances of a removed version are stopped once idle. */
   updateStages(): void {
-    for (const pool of this.pools.values()) pool.stage = FunctionIndex.stageOf(this.directory, pool.manifest)
+    for (const pool of this.pools.values()) {
+      pool.stage = FunctionIndex.stageOf(this.directory, pool.manifest)
+      if (pool.stage !== "current") this.#active.add(pool)
+    }
   }
 
   step(call: Call, event: DispatchState.Event): void {

@@ -20,8 +20,8 @@ import type { Slot } from "./Slot.ts"
 /** The idle timeout of a replaced version. It is short so that the old code's timers stop soon after a deploy. */
 const replacedIdleMs = 3000
 const busyMs = 500
-/** A pool that has had no call for this long has nothing to scale. */
-const restAfterMs = 3000
+/** Below this utilization, one busy sample cannot make `ScalingPolicy` scale up. */
+const restingUtilization = 0.25
 /** Duplicates a value in `Manifest.defaults`, because importing `Manifest` would slow down this thread's startup. */
 const defaultIdleMs = 300_000
 
@@ -180,12 +180,15 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     return this.starting > 0 || this.queue.size > 0 || this.slots.some(({ isWatched }) => isWatched)
   }
 
-  /** Whether only the idle timeout can change the pool, so that an occasional sweep is enough. */
-  isResting(now: number): boolean {
-    const [slot, another] = this.slots
-    return now - this.usedAt > restAfterMs && now - this.balancer.calledAt > restAfterMs && another === undefined &&
-      this.starting + this.queue.size + this.minimum + this.connections === 0 && !this.isPinned && !this.policy.isHot &&
-      (slot === undefined || (slot.inflight === 0 && !slot.isWatched))
+  /** Whether the pool has nothing to scale, check or stop soon, so that an occasional sweep is enough. It may be running
+   * one call. */
+  get isResting(): boolean {
+    const { policy, slots } = this
+    const [slot] = slots
+    return slots.length <= 1 && this.starting + this.queue.size + this.minimum + this.connections === 0 &&
+      !this.isPinned && !policy.isHot && !this.balancer.isSaturated &&
+      (slot === undefined || (slot.inflight <= 1 && !slot.isWatched && policy.utilization < restingUtilization &&
+        !this.isFinished && this.idleMs > replacedIdleMs))
   }
 
   local(): DispatchState.Local {

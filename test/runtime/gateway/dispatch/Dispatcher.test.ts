@@ -484,4 +484,34 @@ describe("Dispatcher", () => {
     assert.strictEqual(nodes.first.control.count("stopped"), 1)
     assert.strictEqual((await Nodes.call(nodes.first, path)).status, 404)
   })
+
+  it("samples a lightly used instance only occasionally, and scales it up as soon as a burst arrives", async () => {
+    const { handler, held } = holding()
+    await using nodes = await Nodes.simulate({ handler, functions: [Fakes.manifestOf("hello", { instances: 2 })] })
+    const { started } = nodes.first.executor
+    const callOnce = async (): Promise<void> => {
+      const answer = Nodes.call(nodes.first, path)
+      await nodes.clock.until(() => held.length > 0)
+      await nodes.clock.advance(40)
+      for (const stream of held.splice(0)) Fakes.reply(stream, "x")
+      await answer
+    }
+    await callOnce()
+    const load = { samples: 0, utilization: 0.05 }
+    const get = (): number => {
+      load.samples++
+      return load.utilization
+    }
+    Object.defineProperty(Object.assign(started[0] ?? {}, { costMs: 10 }), "utilization", { get })
+    for (let count = 0; count < 50; count++) await callOnce()
+    assert.isAtMost(load.samples, 10)
+
+    load.utilization = 1
+    const answers = Array.from({ length: 20 }, () => Nodes.call(nodes.first, path))
+    await nodes.clock.until(() => held.length === 20)
+    await nodes.clock.advance(240)
+    assert.strictEqual(started.length, 2)
+    for (const stream of held) Fakes.reply(stream, "x")
+    await Promise.all(answers)
+  })
 })
