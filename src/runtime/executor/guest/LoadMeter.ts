@@ -8,6 +8,8 @@ import * as Frame from "../../../platform/functions/protocol/Frame.ts"
 export const SampleMs = 25
 /** The weight of earlier samples is multiplied by this factor whenever a sample is added. */
 const Decay = 0.7
+/** Below this utilization, no scaling decision depends on the exact figures. */
+const lightUtilization = 0.1
 
 export interface Report {
   /** The number of calls started so far, modulo 2^32. */
@@ -24,35 +26,57 @@ export const decode = (bytes: Uint8Array): Report => ({
 
 export class LoadMeter {
   readonly #bytes = new Uint8Array(12)
-  #at = performance.now()
   readonly #activeMs: () => number
+  readonly #now: () => number
+  #at: number
   #active: number
   #started = 0
   #busyMs = 0
   #calls = 0
+  #costMs = 0
+  #utilization = 0
+  #reported = { costMs: 0, utilization: 0 }
 
   /** `activeMs` returns the instance's total busy time. */
-  constructor(activeMs = (): number => performance.eventLoopUtilization().active) {
+  constructor(
+    activeMs = (): number => performance.eventLoopUtilization().active,
+    now = (): number => performance.now()
+  ) {
     this.#activeMs = activeMs
+    this.#now = now
+    this.#at = now()
     this.#active = activeMs()
   }
 
   /** Must be invoked when a call arrives. If the worker has been mostly idle, this discards the busy time since the
    * last sample, so that background work does not count toward the cost of the new call. */
   resume(): void {
-    const pauseMs = performance.now() - this.#at
+    const pauseMs = this.#now() - this.#at
     if (pauseMs < 10 * SampleMs) return
     const active = this.#activeMs()
     if (active - this.#active < pauseMs / 2) this.#active = active
   }
 
-  /** Returns a report if a sample is due or `isNeeded` is set. The returned buffer is reused for the next report. */
+  /** Returns a report if `isNeeded` is set, or if a sample is due and tells the gateway something new. The returned
+   * buffer is reused for the next report. */
   report(started: number, isNeeded: boolean): Uint8Array | undefined {
-    const now = performance.now()
-    if (now - this.#at >= SampleMs && started > this.#started) this.#sample(started, now)
-    else if (!isNeeded) return undefined
+    const now = this.#now()
+    const isDue = now - this.#at >= SampleMs && started > this.#started
+    if (isDue) this.#sample(started, now)
+    if (!isNeeded && (!isDue || this.#isSteady)) return undefined
+    this.#reported = { costMs: this.#costMs, utilization: this.#utilization }
     Frame.writeU32(this.#bytes, 0, started)
+    Frame.writeU32(this.#bytes, 4, Math.ceil(this.#costMs * 1000))
+    Frame.writeU32(this.#bytes, 8, this.#utilization * 1000)
     return this.#bytes
+  }
+
+  /** Whether the load is still light, at about the reported cost. A lightly used worker takes a sample for nearly every
+   * call, and reporting each would double its writes. */
+  get #isSteady(): boolean {
+    const { costMs, utilization } = this.#reported
+    return Math.max(utilization, this.#utilization) < lightUtilization &&
+      this.#costMs < 2 * costMs && costMs < 2 * this.#costMs
   }
 
   #sample(started: number, now: number): void {
@@ -62,9 +86,9 @@ export class LoadMeter {
     if (started > 1) {
       this.#busyMs = this.#busyMs * Decay + busyMs
       this.#calls = this.#calls * Decay + started - this.#started
-      Frame.writeU32(this.#bytes, 4, Math.ceil(this.#busyMs / this.#calls * 1000))
+      this.#costMs = this.#busyMs / this.#calls
     }
-    Frame.writeU32(this.#bytes, 8, busyMs / (now - this.#at) * 1000)
+    this.#utilization = busyMs / (now - this.#at)
     this.#at = now
     this.#active = active
     this.#started = started

@@ -46,18 +46,32 @@ const [active, resting] = [makeGroup(MemoryWatch.intervalMs), makeGroup(restingI
 
 const buffer = Buffer.alloc(128)
 
-/** Returns a text that changes with the size of a process. It is far cheaper to read than the size itself. */
-const readFingerprint = (path: string): string | undefined => {
+/** A process's private memory in pages, which is far cheaper to read than its size. Only `mapped` includes swap. */
+interface Pages {
+  readonly resident: number
+  readonly mapped: number
+}
+
+const readPages = (path: string): Pages | undefined => {
   let descriptor: number | undefined
   try {
     descriptor = Fs.openSync(path, "r")
-    return buffer.toString("latin1", 0, Fs.readSync(descriptor, buffer))
+    const [, resident, shared, , , data] = buffer.toString("latin1", 0, Fs.readSync(descriptor, buffer)).split(" ")
+    return { resident: Number(resident) - Number(shared), mapped: Number(data) }
   } catch {
     return undefined // The process has exited, or the node is out of descriptors for now.
   } finally {
     if (descriptor !== undefined) Fs.closeSync(descriptor)
   }
 }
+
+/** Nearly every call touches a new page, so a change counts only once it adds up to this many. */
+const tolerancePages = 64
+
+const hasChanged = (before: Pages | undefined, after: Pages | undefined): boolean =>
+  before === undefined || after === undefined
+    ? before !== after
+    : Math.max(Math.abs(after.resident - before.resident), Math.abs(after.mapped - before.mapped)) >= tolerancePages
 
 const readBytes = (pid: number): number =>
   KernelFiles.read(`/proc/${pid}/status`).matchAll(/^(?:RssAnon|VmSwap):\s*(\d+)/gm)
@@ -68,7 +82,8 @@ export class MemoryMonitor {
   readonly #watch: MemoryWatch.MemoryWatch
   readonly #path: string
   #group: typeof active | undefined = active
-  #fingerprint: string | undefined
+  /** The pages at the last measurement. */
+  #pages: Pages | undefined
   #bytes: number
   /** The handler's last answer, and the size of its process at that time. */
   #answer: { readonly heap: number; readonly buffers: number; readonly bytes: number }
@@ -95,10 +110,11 @@ export class MemoryMonitor {
   }
 
   check(): void {
-    const [watch, fingerprint] = [this.#watch, readFingerprint(this.#path)]
-    if (fingerprint === this.#fingerprint && watch.over === 0 && !watch.isPending) return this.#move(resting)
+    const watch = this.#watch
+    const pages = readPages(this.#path)
+    if (!hasChanged(this.#pages, pages) && watch.over === 0 && !watch.isPending) return this.#move(resting)
     this.#move(active)
-    this.#fingerprint = fingerprint
+    this.#pages = pages
     this.measure()
     if (watch.isPending) {
       const { buffers, bytes, heap } = this.#answer
