@@ -284,11 +284,13 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     this.#updateConcurrency()
     if (used === 0) this.queueMs /= 2
     const { isOverloaded } = this.policy
+    const { load } = this
     const change = ScalingPolicy.observe(this.policy, {
-      ...this.load,
+      ...load,
       now,
       starting: this.starting,
-      limit: this.canStart() ? this.scaleLimit : count,
+      // The limit matters only if calls are waiting, and on a full node, finding room visits every pool.
+      limit: load.waiting > 0 && this.canStart() ? this.scaleLimit : count,
       utilization: used / Math.max(1, count),
       isCapped: this.#isCapped,
       isCatchingUp: now < this.#owner.catchUpUntil
