@@ -24,6 +24,7 @@ export const clusters: ReadonlyArray<string> = [
   // Every feature, with isolation
   "Features",
   "Isolation",
+  "Groups",
   // Failover
   "Cluster",
   "Frozen",

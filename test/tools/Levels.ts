@@ -46,6 +46,15 @@ const gate = (suite: Suite, ...filter: ReadonlyArray<string>): Suite => ({
 
 const asRoot = (suite: Suite): Suite => ({ ...suite, needsRoot: true })
 
+/** Runs a suite's handlers in a group. */
+const grouped = (name: string, suite: Suite): Suite => ({ ...suite, name, env: { SHOAL_TEST_GROUP: "1" } })
+
+/** The executor's suites for everything that a handler can observe. */
+const handlerSuites = [
+  "adapters/CallSocket adapters/Vercel CallDepth Conformance FetchedResponse Handler HandlerDetection HandlerStyles",
+  "HealthCheck LogCapture Process ScheduledHandler StackTraces"
+].flatMap((line) => line.split(" ")).map((name) => `test/runtime/executor/${name}.io.test.ts`)
+
 /** A bash script that creates namespaces, counted as one test. Without root, it needs a user namespace to do so. */
 const bash = (name: string, ...args: ReadonlyArray<string>): Suite =>
   process.getuid?.() === 0
@@ -86,6 +95,7 @@ const regular: ReadonlyArray<Stage> = [
     lanes: 1,
     suites: [
       asRoot(gate(vitest("io"))),
+      grouped("handlers-grouped", vitest("io", ...handlerSuites, "-t", "^(?!.*(process|command) runtime)")),
       vitest("browser"),
       gate(node("install", "test/install/main.ts"), "--gate"),
       gate(compatFirst("api")),
@@ -111,6 +121,7 @@ const regular: ReadonlyArray<Stage> = [
         name: "packages-isolated",
         env: { SHOAL_TEST_ISOLATION: "1" }
       },
+      grouped("packages-grouped", vitest("packages", "Differential", "Packages.test", "-t", "^(?!differs from)")),
       gate(compat("upgrade-0.6.0", "0.6.0", "upgrade"))
     ]
   }

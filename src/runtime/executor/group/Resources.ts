@@ -9,7 +9,8 @@ interface Timer extends NodeJS.Timeout {
   readonly _destroyed: boolean
   readonly _repeat: number | null
   readonly _idleTimeout: number
-  _onTimeout: () => void
+  /** Null once the timer has been cleared. */
+  _onTimeout: (() => void) | null
 }
 
 /** The native part of a socket, a watcher, a thread or a child process. */
@@ -40,9 +41,10 @@ export const isTracked = (type: string): boolean => type === "Timeout" || handle
 
 /** Node.js keeps one timer for all `fetch` timeouts, and one for the `Date` header. They belong to no member, although
  * some member's request creates them. */
-export const isNodeTimer = (type: string, resource: object): resource is Timer => {
+export const isNodeTimer = (type: string, resource: object): resource is Timer & { _onTimeout: () => void } => {
   if (type !== "Timeout") return false
-  const { _idleTimeout: ms, _onTimeout: { name }, _repeat: repeat } = resource as Timer
+  const { _idleTimeout: ms, _onTimeout: callback, _repeat: repeat } = resource as Timer
+  const name = callback?.name
   return repeat === null && (name === "onTick" ? ms === 499 : name === "resetCache" && ms <= 1000)
 }
 

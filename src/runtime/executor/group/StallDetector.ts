@@ -9,7 +9,7 @@ export const loadingStallMs = 5000
 /** A member moves out once its recent stalls add up to this. They count for half as much after `halfLifeMs`. */
 const blockingMs = 500
 const halfLifeMs = 10_000
-/** One late sample counts for no more than this, because an overloaded machine delays samples too. */
+/** One late sample counts for no more than this, because a garbage collection or a suspended machine delays samples too. */
 const lateMs = 300
 /** The garbage that a member may create in one stall, beyond its memory limit. */
 const slackMb = 96
@@ -25,6 +25,20 @@ export interface Sample {
   readonly turn: number
   readonly usedMb: number
 }
+
+export interface Timing {
+  /** The time since the previous sample. */
+  readonly elapsedMs: number
+  /** How long the sample took to arrive. */
+  readonly delayMs: number
+  /** The part of `elapsedMs` in which the event loop's thread was waiting for a core. */
+  readonly starvedMs: number
+}
+
+/** Returns how much of a period counts toward a stall. Starvation is not a member's fault, but its neighbors must not
+ * wait indefinitely on an overloaded machine either. */
+export const countStalled = (elapsedMs: number, starvedMs: number): number =>
+  Math.max(elapsedMs / 3, elapsedMs - starvedMs)
 
 /** The watchdog completes a `Stalled` verdict from the `Fence`. */
 export type Verdict =
@@ -52,19 +66,19 @@ export class StallDetector {
     return !this.#wasBusy && this.#counts.size === 0
   }
 
-  /** `elapsedMs` is the time since the previous sample, and `delayMs` how long this one took to arrive. */
-  record(sample: Sample, timing: { readonly elapsedMs: number; readonly delayMs: number }): ReadonlyArray<Verdict> {
+  record(sample: Sample, timing: Timing): ReadonlyArray<Verdict> {
     return [...this.#findStall(sample, timing), ...this.#count(sample, timing.elapsedMs)]
   }
 
-  #findStall(sample: Sample, timing: { readonly elapsedMs: number; readonly delayMs: number }): ReadonlyArray<Verdict> {
+  #findStall(sample: Sample, timing: Timing): ReadonlyArray<Verdict> {
     const { isLoading, member, turn, usedMb } = sample
     const first = this.#first
     const isStalled = first !== undefined && first.turn === turn && first.member === member &&
       member !== GroupControl.nobody
-    const isLate = timing.delayMs >= lateMs && member !== GroupControl.nobody
-    const stalledMs = isStalled || isLate ? Math.min(lateMs, timing.elapsedMs) : 0
-    this.#stalledMs = (isStalled ? this.#stalledMs : 0) + stalledMs
+    const isLate = timing.delayMs - timing.starvedMs >= lateMs && member !== GroupControl.nobody
+    const stalledMs = isStalled || isLate ? Math.min(lateMs, timing.elapsedMs - timing.starvedMs) : 0
+    const totalMs = this.#stalledMs + Math.min(lateMs, countStalled(timing.elapsedMs, timing.starvedMs))
+    this.#stalledMs = isStalled ? totalMs : 0
     if (!isStalled) this.#first = sample
     const verdicts: Array<Verdict> = []
     const suspect = isStalled ? member : GroupControl.nobody

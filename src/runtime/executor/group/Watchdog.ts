@@ -4,6 +4,7 @@
 import { Session } from "node:inspector/promises"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
+import * as KernelFiles from "../../../library/os/KernelFiles.ts"
 import * as GroupControl from "../channel/GroupControl.ts"
 import * as MessagePipe from "../guest/MessagePipe.ts"
 import { Fence } from "./Fence.ts"
@@ -37,6 +38,17 @@ const attribute = (node: ProfileNode, sizes: Map<number, number>, outer?: number
   return sizes
 }
 
+/** Returns a function that measures how long the main thread has waited for a core since its last call, on Linux. */
+const measureStarvation = (): () => number => {
+  const read = (): number => Number(KernelFiles.read("/proc/self/schedstat").split(" ")[1] ?? 0) / 1e6
+  let last = read()
+  return () => {
+    const before = last
+    last = read()
+    return last - before
+  }
+}
+
 const report = (report: GroupControl.Report): void => MessagePipe.post({ _tag: "Report", report })
 
 export class Watchdog {
@@ -64,14 +76,15 @@ export class Watchdog {
     setInterval(() => process.ppid === this.#parent || process.kill(0, "SIGKILL"), 1000)
     this.#session.connectToMainThread()
     await this.#await(this.#session.post("HeapProfiler.startSampling", { samplingInterval: samplingBytes }))
+    const starvedMs = measureStarvation()
     let sampledAt = performance.now()
     while (true) {
       await sleep(this.#stalls.isQuiet ? quietIntervalMs : StallDetector.intervalMs)
       const askedAt = performance.now()
       const sample = await this.#await(this.#ask("sample"))
       const now = performance.now()
-      const verdicts = this.#stalls.record(sample, { elapsedMs: now - sampledAt, delayMs: now - askedAt })
-      for (const verdict of verdicts) this.#act(verdict)
+      const timing = { elapsedMs: now - sampledAt, delayMs: now - askedAt, starvedMs: starvedMs() }
+      for (const verdict of this.#stalls.record(sample, timing)) this.#act(verdict)
       if (this.#ledger.record(sample, now)) await this.#audit()
       sampledAt = performance.now()
     }
@@ -81,8 +94,10 @@ export class Watchdog {
    * counted, because a process that was stopped or starved has not stalled. */
   #await<A>(answer: Promise<A>, extraMs = 0): Promise<A> {
     let waitedMs = -extraMs
+    let starvedMs: (() => number) | undefined
     const timer = setInterval(() => {
-      waitedMs += StallDetector.intervalMs
+      starvedMs ??= measureStarvation()
+      waitedMs += StallDetector.countStalled(StallDetector.intervalMs, starvedMs())
       if (waitedMs < (this.#fence.isLoading ? StallDetector.loadingStallMs : StallDetector.stallMs)) return
       this.#act({ _tag: "Stalled", member: GroupControl.nobody, isOutOfMemory: false })
     }, StallDetector.intervalMs)

@@ -3,7 +3,10 @@
  *
  * A function may block its thread until the call times out. To detect this, the pool pings a busy instance before
  * sending it another call. The instance reads messages in order, so until it answers the ping, it cannot have read any
- * later call. No pings are sent in the background. */
+ * later call. No pings are sent in the background.
+ *
+ * A member of a group is never considered stuck. Another copy would start on the same event loop, and the group's own
+ * watchdog finds the member that is blocking it. */
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 
 /** A busy instance that has been silent this long is pinged before its next call. */
@@ -109,7 +112,8 @@ export class Slot {
 
   /** Whether the instance must be pinged before its next call. */
   isQuiet(now: number): boolean {
-    return this.inflight > 0 && this.#health === responsive && now - this.#heardAt > quietMs
+    return this.inflight > 0 && this.#health === responsive && now - this.#heardAt > quietMs &&
+      this.instance.isShared !== true
   }
 
   /** Whether the instance has definitely not read a call that was sent at `sentAt`. */
@@ -122,7 +126,8 @@ export class Slot {
     const health = this.#health
     if (health._tag !== "Pinged" && health._tag !== "Stuck") return "none"
     if (health.isDoomed && this.#silence(now) >= deadMs) return "kill"
-    return health._tag === "Pinged" && this.#silence(now) >= stuckMs ? "reroute" : "none"
+    const isStuck = health._tag === "Pinged" && this.#silence(now) >= stuckMs && this.instance.isShared !== true
+    return isStuck ? "reroute" : "none"
   }
 
   /** Records that the instance must answer a ping. Returns true if none is pending, so that one has to be sent. */

@@ -122,8 +122,10 @@ export const run = async (options: typeof defaults): Promise<boolean> => {
     const posts = calls.filter(({ order }) => order !== undefined).length
     console.log(`of ${members.length} functions, ${failed} of ${calls.length} calls failed (${posts} were POSTs)`)
     if (!steps.includes("misbehave")) return failed === 0
-    // A POST cannot be repeated if it may have started in a process that died.
-    const crashed = calls.filter(({ order, problem }) => order !== undefined && problem?.includes("host-crash")).length
+    // A POST cannot be repeated if it may have started in a process that died or stalled.
+    const crashed = calls.filter(({ order, problem }) =>
+      order !== undefined && /host-crash|timeout/.test(problem ?? "")
+    ).length
     console.log(`${crashed} of those were POSTs beside a crash; ${redeploys} redeploys; ${tally(parts.problems)}`)
     return failed === crashed && parts.problems.length === 0
   } finally {

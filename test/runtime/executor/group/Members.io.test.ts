@@ -121,6 +121,11 @@ describe.each(modes)("Members of a group, %s isolation", (mode) => {
     assert.deepStrictEqual(log.seen, [])
   })
 
+  it("can refresh a timer that they have cleared", async () => {
+    const member = await (await open(mode)).start()
+    assert.strictEqual(await evaluate(member, "{ const timer = setTimeout(sleep, 1); timer.close().refresh() }; 1"), 1)
+  })
+
   it("do not take Node's shared timers with them", async () => {
     const { start } = await open(mode)
     const code = "export default (req, res) => res.end(res.writeHead(200)._header.match(/Date: (.*)/)[1])"

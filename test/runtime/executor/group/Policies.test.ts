@@ -1,0 +1,149 @@
+/** The pure decisions about a group's members. */
+import { assert, describe, it } from "@effect/vitest"
+import * as Prng from "../../../../src/library/swim/Prng.ts"
+import * as GroupControl from "../../../../src/runtime/executor/channel/GroupControl.ts"
+import { Fence } from "../../../../src/runtime/executor/group/Fence.ts"
+import { MemoryLedger } from "../../../../src/runtime/executor/group/MemoryLedger.ts"
+import { type Sample, StallDetector, type Timing } from "../../../../src/runtime/executor/group/StallDetector.ts"
+import * as GroupPolicy from "../../../../src/runtime/executor/pool/groups/GroupPolicy.ts"
+
+describe("StallDetector", () => {
+  /** Returns the time of each verdict's first occurrence. */
+  const watch = (count: number, sampleAt: (index: number) => Partial<Sample & Timing>) => {
+    const detector = new StallDetector(400)
+    const found: Record<string, number> = {}
+    for (let index = 0; index < count; index++) {
+      const usual = { member: 7, isLoading: false, limitMb: 128, turn: 0, usedMb: 10 }
+      const sample = { ...usual, elapsedMs: 50, delayMs: 0, starvedMs: 0, ...sampleAt(index) }
+      for (const verdict of detector.record(sample, sample)) {
+        const isMemory = verdict._tag === "Stalled" && verdict.isOutOfMemory
+        if (verdict._tag !== "Usage") found[`${isMemory ? "Full" : verdict._tag} ${verdict.member}`] ??= 50 * index
+      }
+    }
+    return found
+  }
+
+  it("suspects, then moves, then gives up on a member that never yields", () =>
+    assert.deepStrictEqual(watch(60, () => ({})), { "Running 7": 50, "Blocking 7": 500, "Stalled 7": 2000 }))
+
+  it("gives a load longer, and does not hold it against the member", () =>
+    assert.deepStrictEqual(watch(110, () => ({ isLoading: true })), { "Running 7": 50, "Stalled 7": 5000 }))
+
+  it("ignores a member that is always running, but yields", () =>
+    assert.deepStrictEqual(watch(1000, (turn) => ({ turn })), {}))
+
+  it("forgives rare short stalls", () =>
+    assert.hasAllKeys(watch(20_000, (at) => ({ turn: at % 400 < 3 ? -1 : at })), ["Running 7", "Running 0"]))
+
+  it("does not blame a member for waiting for a core, or for one long pause", () => {
+    assert.notProperty(watch(400, (at) => ({ turn: at >> 3, starvedMs: 49 })), "Blocking 7")
+    assert.deepStrictEqual(watch(9, (turn) => ({ turn, ...turn === 4 && { elapsedMs: 9000, delayMs: 9000 } })), {})
+  })
+
+  it("still gives up on a starved loop that never yields", () =>
+    assert.approximately(watch(200, () => ({ starvedMs: 49 }))["Stalled 7"] ?? 0, 6000, 50))
+
+  it("gives up at once on a stall that fills the heap", () =>
+    assert.strictEqual(watch(10, (at) => ({ usedMb: 10 + 80 * at }))["Full 7"], 150))
+})
+
+describe("MemoryLedger", () => {
+  const empty = { heapMb: 10, buffersMb: 0, codeMb: 0, sampled: new Map<number, number>(), allocations: [] }
+  const when = { now: 0, tookMs: 100 }
+
+  it("audits for lasting growth and unloaded code, but not for garbage, and not too often", () => {
+    const isDue = (usedAt: (index: number) => number, now: number, releasedMb = 0) => {
+      const ledger = new MemoryLedger(400)
+      ledger.audit(empty, when)
+      return Array.from({ length: 50 }, (_, at) => ledger.record({ usedMb: usedAt(at), releasedMb }, now)).includes(
+        true
+      )
+    }
+    assert.deepStrictEqual(
+      [isDue((at) => 10 + at % 10 * 8, 1000), isDue(() => 50, 1000), isDue(() => 10, 1000, 9), isDue(() => 50, 999)],
+      [false, true, true, false]
+    )
+    assert.isTrue(isDue(() => 401, 0))
+  })
+
+  it("divides the growth of buffers by allocation, and takes it back when they are freed", () => {
+    const ledger = new MemoryLedger(400)
+    ledger.audit(empty, when)
+    const allocations = [{ member: 1, heapMb: 0, buffersMb: 90 }, { member: 2, heapMb: 900, buffersMb: 10 }]
+    const grown = ledger.audit({ ...empty, heapMb: 15, sampled: new Map([[3, 5]]), buffersMb: 50, allocations }, when)
+    assert.deepStrictEqual([Object.fromEntries(grown.sizes), grown.isSuspicious], [{ 1: 45, 2: 5, 3: 5 }, true])
+    assert.strictEqual(ledger.audit(empty, when).sizes.size, 0)
+  })
+})
+
+describe("GroupPolicy", () => {
+  const members = (count: number, first: Partial<GroupPolicy.Member>, rest: Partial<GroupPolicy.Member> = {}) =>
+    Array.from({ length: count }, (_, at) => ({
+      ...{ version: `v${at}`, share: 0, calls: 0, memoryMb: 1, limitMb: 128 },
+      ...at === 0 ? first : rest
+    }))
+  const summarize = (relief: GroupPolicy.Relief<GroupPolicy.Member>) =>
+    relief._tag === "None" ? "None" : `${relief._tag} ${relief.members.length} from ${relief.members[0]?.version}`
+  const busy = { total: 0.9, ms: 2000 }
+
+  it("separates a member that dominates, unless its calls are too short for another core to help", () => {
+    assert.strictEqual(
+      summarize(GroupPolicy.relieveLoad(members(9, { share: 0.9, calls: 99 }), busy)),
+      "Separate 1 from v0"
+    )
+    assert.strictEqual(summarize(GroupPolicy.relieveLoad(members(9, { share: 0.9, calls: 40_000 }), busy)), "None")
+  })
+
+  it("splits a group that is evenly busy", () => {
+    const each = { share: 0.09, calls: 100 }
+    assert.strictEqual(summarize(GroupPolicy.relieveLoad(members(10, each, each), busy)), "Split 5 from v1")
+    assert.strictEqual(summarize(GroupPolicy.relieveLoad(members(10, each, each), { ...busy, total: 0.6 })), "None")
+  })
+
+  it("separates a member over its limit, or the one that fills the group, and otherwise splits a full group", () => {
+    const relieve = (memoryMb: number, totalMb: number) =>
+      summarize(GroupPolicy.relieveMemory(members(40, { memoryMb }), { totalMb, softMb: 400 }))
+    assert.deepStrictEqual([relieve(150, 200), relieve(100, 200), relieve(100, 410), relieve(9, 410)], [
+      "Separate 1 from v0",
+      "None",
+      "Separate 1 from v0",
+      "Split 10 from v3"
+    ])
+  })
+})
+
+describe("Fence", () => {
+  it("tells the calls that started from those that never will, across the end of 32 bits", () => {
+    const loop = new Fence()
+    assert.isTrue(loop.pass(2 ** 32 - 1, 1) && loop.pass(2 ** 32 + 1, 2))
+    const { member, stream } = new Fence(loop.buffer).close()
+    assert.deepStrictEqual([member, loop.pass(2 ** 32 + 2, 3)], [2, false])
+    assert.deepStrictEqual([-1, 1, 2].map((id) => GroupControl.isStarted(2 ** 32 + id, stream)), [true, true, false])
+  })
+})
+
+describe("GroupControl", () => {
+  const reports: ReadonlyArray<GroupControl.Report> = [
+    { _tag: "Exited", member: 1, code: -1 },
+    { _tag: "Threw", member: 1, message: "m" },
+    { _tag: "Running", member: 0 },
+    { _tag: "Stalled", member: 1, started: -5, isOutOfMemory: true },
+    { _tag: "Usage", shares: [[1, 0.5]], total: 0.5, ms: 2000 },
+    { _tag: "Sizes", sizes: [[1, 9]], total: 20 }
+  ]
+
+  it("accepts each report, without unknown fields", () =>
+    assert.deepStrictEqual(reports.map((each) => GroupControl.parse({ ...each, id: 9 }, 10)), reports))
+
+  it("never lets a damaged field through", () => {
+    const random = Prng.make(1)
+    const pick = <A>(all: ReadonlyArray<A>): A => all[Prng.below(random, all.length)] as A
+    const junk = [null, {}, "x".repeat(99), [[1]], [["1", 1]], [[1, -1]], NaN, Infinity, Array(300).fill([1, 1])]
+    for (let round = 0; round < 2000; round++) {
+      const report = pick(reports)
+      const [key, value] = [pick(Object.keys(report)), pick(junk)]
+      const parsed = GroupControl.parse({ ...report, [key]: value }, 10)
+      assert.notDeepEqual(Reflect.get(parsed ?? {}, key), value, `round ${round}`)
+    }
+  })
+})
