@@ -158,7 +158,7 @@ export class GroupHost {
     this.share = total
     for (const member of members) member.share = byId.get(member.member) ?? 0
     const relief = GroupPolicy.relieveLoad(members, { ms, total })
-    for (const member of members) member.endWindow(ms)
+    for (const member of members) member.calls = 0
     this.isSplitting = relief._tag === "Split" && this.#options.canSplit()
     if (relief._tag === "None" || (relief._tag === "Split" && !this.isSplitting)) return
     for (const member of relief.members) {

@@ -16,8 +16,8 @@ const drainPollMs = 20
 /** How long a draining member may take to say whether it has background work, and to finish that work. */
 const idleWithinMs = 500
 const backgroundMs = 30_000
-/** The cost that is assumed for a member too light to measure, however heavy its neighbors are. */
-const maxLightCostMs = 1
+/** Every member counts as light, because a heavy one moves out. A neighbor's work must not make it shed calls. */
+const maxCostMs = 1
 
 export interface Loading {
   readonly began: number
@@ -63,6 +63,7 @@ export class MemberInstance implements Executor.Instance, GroupPolicy.Member {
   /** The estimated size of its code, and of everything else that it retains. */
   codeMb = GroupPolicy.unknownMemberMb
   dataMb = 0
+  /** See `GroupPolicy.Member`. */
   share = 0
   calls = 0
   onLoad: (() => void) | undefined
@@ -76,7 +77,6 @@ export class MemberInstance implements Executor.Instance, GroupPolicy.Member {
   readonly #writes: Mux.StreamOwner = { inflight: 0 }
   /** The position of its latest call among all calls of the process. */
   #position = 0
-  #ownCostMs: number | undefined
   #loading: Mux.MuxStream | undefined
   #reason: Executor.ExitReason | undefined
   readonly #unloading = Promise.withResolvers<void>()
@@ -127,17 +127,11 @@ export class MemberInstance implements Executor.Instance, GroupPolicy.Member {
   }
 
   get costMs(): number {
-    return this.#ownCostMs ?? Math.min(maxLightCostMs, this.#link.costMs)
+    return Math.min(maxCostMs, this.#link.costMs)
   }
 
   get utilization(): number {
     return this.share
-  }
-
-  /** Starts a new window of measurements, after `share` has been updated. */
-  endWindow(ms: number): void {
-    this.#ownCostMs = this.share >= 0.1 && this.calls > 0 ? this.share * ms / this.calls : undefined
-    this.calls = 0
   }
 
   /** Loads the bundle. Rejects with `StartError`. */
@@ -181,7 +175,7 @@ export class MemberInstance implements Executor.Instance, GroupPolicy.Member {
     stream.assign?.(head.method === "GET" || head.method === "HEAD" ? this.#reads : this.#writes)
     this.#position = ++link.sent
     this.calls++
-    if (this.inflight > 1 || this.#ownCostMs !== undefined) link.backlogged.add(this)
+    if (this.inflight > 1) link.backlogged.add(this)
     link.worker.host.launcher.monitor?.wake()
     return stream
   }
