@@ -13,43 +13,27 @@ const webGlobals = "fetch console Request Response Headers FormData WebSocket Ev
 /** These keep state by label. */
 const statefulMethods = "count countReset time timeEnd timeLog".split(" ")
 
-interface Slot {
-  readonly owner: object
-  readonly key: string
-  readonly accessor: PropertyDescriptor
-}
+const { defineProperty: define } = Reflect
 
-const slots: Array<Slot> = []
-/** The member's replacements, by slot. */
-const replacements = FunctionScope.local(() => new Map<Slot, unknown>())
+/** The keys that `separate` has been applied to, by owner. */
+const separated = new Map<object, Set<PropertyKey>>()
 
 /** Turns a property into one that each member can replace for itself. */
 const separate = (owner: object, key: string, initial?: () => unknown): void => {
   let shared: unknown = Reflect.get(owner, key)
   let isReplaced = false
-  const accessor: PropertyDescriptor = {
+  const own = FunctionScope.local((): { value?: unknown } => ({}))
+  separated.set(owner, (separated.get(owner) ?? new Set()).add(key))
+  Object.defineProperty(owner, key, {
     configurable: true,
     enumerable: Object.getOwnPropertyDescriptor(owner, key)?.enumerable ?? false,
-    get: () => isReplaced && replacements().has(slot) ? replacements().get(slot) : initial?.() ?? shared,
+    get: () => (isReplaced ? own().value : undefined) ?? initial?.() ?? shared,
     set: (value: unknown) => {
       if (Member.current() === undefined) return void (shared = value)
       isReplaced = true
-      replacements().set(slot, value)
+      own().value = value
     }
-  }
-  const slot: Slot = { owner, key, accessor }
-  slots.push(slot)
-  Object.defineProperty(owner, key, accessor)
-}
-
-/** Takes back the properties that the current member has replaced with `Object.defineProperty`, and keeps its values for
- * it alone. */
-export const reclaim = (): void => {
-  for (const { accessor, key, owner } of slots) {
-    if (Object.getOwnPropertyDescriptor(owner, key)?.get === accessor.get) continue
-    const value: unknown = Reflect.get(owner, key)
-    if (Reflect.defineProperty(owner, key, accessor)) Reflect.set(owner, key, value)
-  }
+  })
 }
 
 /** Starts with the CommonJS variables that bundled packages may use. */
@@ -74,6 +58,39 @@ const separateVariables = (): void => {
   Object.setPrototypeOf(globalThis, new Proxy(Object.getPrototypeOf(globalThis), handler))
 }
 
+/** Returns true if a member's definition of a property has been kept to that member. */
+const keepDefinition = (owner: object, key: PropertyKey, descriptor: PropertyDescriptor): boolean => {
+  const keys = separated.get(owner)
+  const member = keys === undefined ? undefined : Member.current()
+  if (member === undefined) return false
+  if (keys?.has(key) === true) {
+    // A library that saved the accessor restores the original with it.
+    const isRestored = descriptor.get === Object.getOwnPropertyDescriptor(owner, key)?.get
+    return Reflect.set(owner, key, isRestored ? undefined : descriptor.value ?? descriptor.get?.call(owner))
+  }
+  if (owner !== globalThis) return false
+  if (!Object.hasOwn(owner, key)) return define(variables(), key, { ...descriptor, configurable: true })
+  member.leave(`it redefines the global ${String(key)}`)
+  return member.isUnloaded
+}
+
+/** A definition would otherwise replace the accessors above, for every member. */
+const separateDefinitions = (): void => {
+  const { defineProperties, defineProperty } = Object
+  const replacements = {
+    defineProperty: (owner: object, key: PropertyKey, descriptor: PropertyDescriptor): object =>
+      keepDefinition(owner, key, descriptor) ? owner : defineProperty(owner, key, descriptor),
+    defineProperties: (owner: object, all: PropertyDescriptorMap): object => {
+      if (!separated.has(owner)) return defineProperties(owner, all)
+      for (const key of Reflect.ownKeys(all)) replacements.defineProperty(owner, key, Reflect.get(all, key))
+      return owner
+    }
+  }
+  Object.assign(Object, replacements)
+  Reflect.defineProperty = (owner, key, descriptor) =>
+    keepDefinition(owner, key, descriptor) || define(owner, key, descriptor)
+}
+
 export const install = (): void => {
   const ownConsole = FunctionScope.local(() => LogCapture.consoleOf())
   for (const key of Object.keys(console).filter((key) => typeof Reflect.get(console, key) === "function")) {
@@ -86,4 +103,5 @@ export const install = (): void => {
   }
   separate(Error, "prepareStackTrace")
   separateVariables()
+  separateDefinitions()
 }

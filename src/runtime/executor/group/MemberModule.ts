@@ -12,7 +12,6 @@ import * as GroupControl from "../channel/GroupControl.ts"
 import * as FunctionScope from "../guest/FunctionScope.ts"
 import * as StackTraces from "../StackTraces.ts"
 import * as Member from "./Member.ts"
-import * as MemberGlobals from "./MemberGlobals.ts"
 import * as MemberUrl from "./MemberUrl.ts"
 
 /** How long a bundle's top-level code may block the others before it is interrupted. */
@@ -96,15 +95,11 @@ export const load = async (member: Member.Member): Promise<unknown> => {
     throw new Error(loadsFiles)
   })
   try {
-    const evaluated = module.evaluate({ timeout: evaluateMs })
-    MemberGlobals.reclaim()
-    await evaluated
+    await module.evaluate({ timeout: evaluateMs })
   } catch (error) {
     if (Reflect.get(Object(error), "code") !== "ERR_SCRIPT_EXECUTION_TIMEOUT") throw error
     member.leave(`it blocked the event loop for ${evaluateMs / 1000} s while loading`, GroupControl.tooSlow)
     throw error
-  } finally {
-    MemberGlobals.reclaim()
   }
   return module.namespace
 }

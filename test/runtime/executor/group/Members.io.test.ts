@@ -93,6 +93,21 @@ describe.each(modes)("Members of a group, %s isolation", (mode) => {
     assert.deepStrictEqual(log.seen.map(({ text }) => text), ["a hello", "b hello", "hello"])
   })
 
+  it("keep the globals that they define during a call", async () => {
+    const { start } = await open(mode)
+    const [a, b] = [await start(), await start()]
+    await evaluate(a, `Object.defineProperties(globalThis, { db: { get: () => 1 }, fetch: { value: () => 2 } }), 0`)
+    await evaluate(a, `Reflect.defineProperty(console, "log", { value: () => 3 })`)
+    assert.deepStrictEqual(await evaluate(a, "[db, fetch(), console.log()]"), [1, 2, 3])
+    for (const other of [b, await start()]) {
+      assert.deepStrictEqual(await evaluate(other, "[typeof db, fetch.name, console.log()]"), [
+        "undefined",
+        "fetch",
+        null
+      ])
+    }
+  })
+
   it("lose their timers, sockets and children when unloaded, while their neighbors keep theirs", async () => {
     const [{ log, start }, server] = await Promise.all([open(mode), listen()])
     const [leaving, staying] = [await start(), await start()]

@@ -115,6 +115,7 @@ describe.each(modes)("A misbehaving member, %s isolation", (mode) => {
 
   it.each([
     ["listens on a socket", `(await import("node:net")).createServer().listen(0)`],
+    ["redefines a shared global", `Object.defineProperty(globalThis, "escape", { value: String })`],
     ["loads a file", `await import(import.meta.url + "?again").catch(() => {})`]
   ])("starts alone if it %s", async (_, code) => {
     const { causes, start } = await open(mode)
