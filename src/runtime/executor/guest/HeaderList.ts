@@ -98,6 +98,13 @@ export class HeaderList {
     return true
   }
 
+  /** Adds a constant header, which needs no validation, unless the list already has one with that name. */
+  setDefault(key: string, value: string): void {
+    if (this.has(key)) return
+    this.#fields.push({ key, name: key, value })
+    this.#sorted = undefined
+  }
+
   delete(key: string): void {
     this.#fields = this.#fields.filter((field) => field.key !== key)
     this.#sorted = undefined

@@ -85,7 +85,7 @@ const headOf = (init: unknown, hasBody: boolean, defaultType?: string): Head | u
   if (status < 200 || status > 599 || (hasBody && !allowsBody(status))) return undefined
   const list = LazyHeaders.listOf(headers)
   if (list === undefined) return undefined
-  if (defaultType !== undefined && !list.has("content-type")) list.append("content-type", defaultType)
+  if (defaultType !== undefined) list.setDefault("content-type", defaultType)
   return { status, list }
 }
 
