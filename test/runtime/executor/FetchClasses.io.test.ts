@@ -43,8 +43,9 @@ it.each<[string, unknown]>([
   assert.deepStrictEqual(await evaluate(expression), [expected, false])
 })
 
-it("keeps the case of header names in a fetch", async () => {
-  await using server = Http.createServer((request, response) => response.end(request.rawHeaders.join()))
+it("keeps the case of header names in a fetch", async ({ onTestFinished }) => {
+  const server = Http.createServer((request, response) => response.end(request.rawHeaders.join()))
+  onTestFinished(() => void server.close())
   await once(server.listen(0, "127.0.0.1"), "listening")
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
   const [received] = await evaluate(

@@ -70,9 +70,6 @@ const looks = {
     kept.append("X-Kept", "1")
     return [kept === object.headers, [...kept]]
   },
-  lock: (object: Body) => void readers.set(object, object.body?.getReader()),
-  unlock: (object: Body) => readers.get(object)?.releaseLock(),
-  cancel: (object: Body) => object.body?.cancel(),
   tag: (object: Body) => [Object.prototype.toString.call(object), Object.keys(object), object.constructor.name],
   "send to a thread": (object: Body) => structuredClone(object)
 }
@@ -129,6 +126,9 @@ const ofResponse = {
     copy.headers.set("x-copy", "1")
     return [copy.body === response.body, copy.bodyUsed, [...copy.headers]]
   },
+  lock: (object: Body) => void readers.set(object, object.body?.getReader()),
+  unlock: (object: Body) => readers.get(object)?.releaseLock(),
+  cancel: (object: Body) => object.body?.cancel(),
   "send a copy": (response: Response) => send(new Response(response.body, response)),
   "read into a buffer": async ({ body }: Response) => {
     const reader = body?.getReader({ mode: "byob" })
