@@ -8,7 +8,7 @@ if [[ "$*" == starts*file=* || "$*" == *handler=hono* || "${1:-}" == realistic ]
   "$node" -e 'import(process.argv[1]).then(({ modules }) => modules())' "$rig/../packages/Corpus.ts" || exit 2
 fi
 if [[ "${1:-}" == spread ]]; then
-  "$node" -e 'import(process.argv[1]).then(({ install }) => install())' "$rig/../bench/fleet/Workerd.ts" || exit 2
+  "$node" "$(dirname "$0")/WorkerdMain.ts" || exit 2
 fi
 
 # The next release is made from the checkout's package, even if CLI names another.
