@@ -6,13 +6,19 @@
 export interface Settings {
   /** The heap and buffers that the members may use together, in MiB. */
   readonly limitMb: number
+  /** How long the process keeps its `Marker` up to date. */
+  readonly markMs: number
 }
+
+/** Returns the path of the `Marker` of the process that listens on `socketPath`. */
+export const markerOf = (socketPath: string): string => `${socketPath}.marker`
 
 /** The head of a stream that is not a call. A `Load` stream gets its response head when the member begins to load, and
  * ends with the size of its source. */
 export type Request<Start> =
   | { readonly _tag: "Load"; readonly member: number; readonly start: Start }
-  | { readonly _tag: "Unload"; readonly member: number; readonly graceMs: number }
+  /** If `isWeighed` is set, a `Sizes` report follows that shows how much memory the unload has freed. */
+  | { readonly _tag: "Unload"; readonly member: number; readonly graceMs: number; readonly isWeighed: boolean }
   | { readonly _tag: "IsIdle" | "IsDormant"; readonly member: number }
 
 /** The error code of a `Load` stream whose member must run alone. The message says why. */
@@ -39,8 +45,15 @@ export type Report =
   | { readonly _tag: "Stalled"; readonly member: number; readonly started: number; readonly isOutOfMemory: boolean }
   /** The busiest members' shares of the last `ms`, and the share of all members. */
   | { readonly _tag: "Usage"; readonly shares: Amounts; readonly total: number; readonly ms: number }
-  /** The largest members' estimated sizes, and the memory that is in use, in MiB. */
-  | { readonly _tag: "Sizes"; readonly sizes: Amounts; readonly total: number }
+  /** The largest members' sizes, and the memory that is in use, in MiB. `guesses` has their shares of the memory whose
+   * owner is unknown. `weighed` is the latest member that was unloaded with `isWeighed`. */
+  | {
+    readonly _tag: "Sizes"
+    readonly sizes: Amounts
+    readonly guesses: Amounts
+    readonly total: number
+    readonly weighed: number
+  }
 
 /** The most members that a report lists. */
 export const maxListed = 256
@@ -58,9 +71,11 @@ const isAmounts = (value: unknown): value is Amounts =>
 export const parse = (value: unknown, maxMessage: number): Report | undefined => {
   if (typeof value !== "object" || value === null) return undefined
   const fields: Readonly<Record<string, unknown>> = { ...value }
-  const { _tag, code, isOutOfMemory, member, message, ms, shares, sizes, started, total } = fields
+  const { _tag, code, guesses, isOutOfMemory, member, message, ms, shares, sizes, started, total, weighed } = fields
   if (_tag === "Usage" && isAmounts(shares) && isAmount(total) && isAmount(ms)) return { _tag, shares, total, ms }
-  if (_tag === "Sizes" && isAmounts(sizes) && isAmount(total)) return { _tag, sizes, total }
+  if (_tag === "Sizes" && isAmounts(sizes) && isAmounts(guesses) && isAmount(total) && isAmount(weighed)) {
+    return { _tag, sizes, guesses, total, weighed }
+  }
   if (!isInteger(member)) return undefined
   if (_tag === "Running" || _tag === "Blocking") return { _tag, member }
   if (_tag === "Exited" && isInteger(code)) return { _tag, member, code }

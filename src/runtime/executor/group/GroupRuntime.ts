@@ -1,6 +1,7 @@
 /** Prepares a process to run the members of a group, and serves them. Invariants: F2. */
 import { syncBuiltinESMExports } from "node:module"
 import process from "node:process"
+import { setFlagsFromString } from "node:v8"
 import { Worker } from "node:worker_threads"
 import type * as Control from "../channel/Control.ts"
 import * as GroupControl from "../channel/GroupControl.ts"
@@ -10,12 +11,14 @@ import * as ListenInterceptor from "../guest/ListenInterceptor.ts"
 import { post } from "../guest/MessagePipe.ts"
 import { Fence } from "./Fence.ts"
 import { GroupServer } from "./GroupServer.ts"
+import { Marker } from "./Marker.ts"
 import * as MemberGlobals from "./MemberGlobals.ts"
 import * as MemberModule from "./MemberModule.ts"
 import * as MemberProcess from "./MemberProcess.ts"
 import * as MemberUrl from "./MemberUrl.ts"
 import * as Ownership from "./Ownership.ts"
 import * as Probe from "./Probe.ts"
+import * as Subscriptions from "./Subscriptions.ts"
 import type * as Watchdog from "./Watchdog.ts"
 
 const retire = (cause: string): void => post({ _tag: "Retired", cause })
@@ -32,11 +35,16 @@ const startWatchdog = (workerData: Watchdog.Data, probe: Probe.Probe): void => {
 /** Resolves once the process is ready for its first member. */
 export const start = async ({ nice, path }: Control.SandboxData, settings: GroupControl.Settings): Promise<void> => {
   const fence = new Fence()
-  const probe = new Probe.Probe()
+  const marker = new Marker()
+  const probe = new Probe.Probe(marker)
   const server = new GroupServer({
     fence,
     report: (report) => post({ _tag: "Report", report }),
-    onEnter: (member) => probe.enter(member),
+    onEnter: (member) => {
+      probe.enter(member)
+      marker.update(member.id)
+    },
+    onWeighed: (member) => probe.weigh(member),
     onResize: (mb) => probe.resize(mb),
     // The process leads its own group, which includes the members' child processes.
     onClose: () => setTimeout(() => process.kill(0, "SIGKILL"), HandlerRuntime.orphanMs)
@@ -55,13 +63,18 @@ export const start = async ({ nice, path }: Control.SandboxData, settings: Group
   await MemberModule.install()
   await HandlerRuntime.warm()
   ListenInterceptor.install()
-  Ownership.install()
+  if (settings.markMs > 0) marker.start(path, settings.markMs)
+  Ownership.install(({ start }) => retire(`an unloaded version of ${start.name} kept running`))
+  Subscriptions.install()
   MemberGlobals.install()
   MemberProcess.install({
     findIn: (stack) => server.members.get(MemberUrl.findId(stack) ?? GroupControl.nobody),
     onOrphan: retire
   })
   syncBuiltinESMExports()
+  // V8's cache would keep every unloaded module, with its state. The flag is set last, because it also makes V8 reject the
+  // compiled code of Node's built-in modules.
+  setFlagsFromString("--no-compilation-cache")
   await server.connection.listen(path)
   post({ _tag: "Ready" })
 }

@@ -22,7 +22,8 @@ const refusalMs = 25
 export interface Options {
   readonly fence: Fence
   readonly report: (report: GroupControl.Report) => void
-  readonly onEnter: (member: Member.Member) => void
+  readonly onEnter: Member.Group["onEnter"]
+  readonly onWeighed: (member: number) => void
   /** Called with the estimated size of the code that a member has added or, if negative, released. */
   readonly onResize: (mb: number) => void
   readonly onClose: () => void
@@ -32,6 +33,7 @@ export class GroupServer implements Member.Group {
   readonly members = new Map<number, Member.Member>()
   readonly connection: NodeConnection
   readonly report: Options["report"]
+  readonly onEnter: Options["onEnter"]
   readonly #options: Options
   readonly #loads: Array<() => void> = []
   /** The ID of the latest call's stream. */
@@ -40,6 +42,7 @@ export class GroupServer implements Member.Group {
   constructor(options: Options) {
     this.#options = options
     this.report = options.report
+    this.onEnter = options.onEnter
     this.connection = new NodeConnection({
       onOpen: (stream, text) => text.startsWith("{") ? this.#onRequest(stream, text) : this.#onCall(stream, text),
       onClose: options.onClose,
@@ -66,11 +69,10 @@ export class GroupServer implements Member.Group {
     if (member !== undefined) stream.assign?.(member)
     this.connection.enqueue(() => {
       const handler = member?.handler
-      if (member === undefined || handler === undefined || !this.#options.fence.pass(stream.id, member.id)) {
+      if (member === undefined || handler === undefined || !this.#options.fence.pass(stream.id)) {
         return void setTimeout(() => stream.error(Executor.unread, "the call did not start"), refusalMs)
       }
       this.#started = stream.id
-      this.#options.onEnter(member)
       member.run(() => Handler.start(handler, call))
     })
   }
@@ -82,7 +84,10 @@ export class GroupServer implements Member.Group {
       case "Load":
         return this.#queueLoad(new Member.Member(request.member, request.start, this, stream), stream)
       case "Unload":
-        return void Promise.resolve(member?.stop(request.graceMs)).then(() => stream.end())
+        return void Promise.resolve(member?.stop(request.graceMs)).then(() => {
+          if (request.isWeighed) setImmediate(this.#options.onWeighed, request.member)
+          stream.end()
+        })
       case "IsIdle":
         return stream.end(Buffer.from(member?.isIdle !== false ? Control.idle : ""))
       case "IsDormant":
@@ -107,8 +112,7 @@ export class GroupServer implements Member.Group {
       Priority.lower(member.start.nice)
       stream.head(new Uint8Array())
       this.connection.mux?.flush()
-      this.#options.fence.enter(member.id, true)
-      this.#options.onEnter(member)
+      this.#options.fence.noteLoad()
       const loading = MemberModule.load(member)
       this.#options.onResize(member.sizeMb)
       const handler = await HandlerDetection.find(await loading, member.start)

@@ -24,10 +24,13 @@ class Exit extends Error {}
 type State =
   | { readonly _tag: "Loading"; readonly stream: Mux.MuxStream }
   | { readonly _tag: "Serving"; readonly handler: Handler.Handler }
-  | { readonly _tag: "Stopping" | "Unloaded" }
+  | { readonly _tag: "Stopping" }
+  | { readonly _tag: "Unloaded"; readonly at: number }
 
 export interface Group {
   readonly report: (report: GroupControl.Report) => void
+  /** Called before a member's code runs. */
+  readonly onEnter: (member: Member) => void
   /** Forgets an unloaded member, and fails the calls that it has started. */
   readonly remove: (member: Member, message: string) => void
 }
@@ -60,6 +63,11 @@ export class Member implements FunctionScope.Scope, Mux.StreamOwner, Uncaught.Ow
     return this.#state._tag === "Unloaded"
   }
 
+  /** The time since it was unloaded. */
+  get unloadedMs(): number {
+    return this.#state._tag === "Unloaded" ? performance.now() - this.#state.at : 0
+  }
+
   get handler(): Handler.Handler | undefined {
     return this.#state._tag === "Serving" ? this.#state.handler : undefined
   }
@@ -73,6 +81,7 @@ export class Member implements FunctionScope.Scope, Mux.StreamOwner, Uncaught.Ow
   }
 
   run<A>(job: () => A): A {
+    this.#group.onEnter(this)
     return FunctionScope.run(this, job)
   }
 
@@ -97,6 +106,12 @@ export class Member implements FunctionScope.Scope, Mux.StreamOwner, Uncaught.Ow
     if (this.#state._tag !== "Loading") return
     this.#state.stream.error(code, message)
     this.unload()
+  }
+
+  /** Like `leave`, for an operation that must not happen in a group at all. */
+  refuse(message: string): never {
+    this.leave(message)
+    throw new TypeError(`the function is moving out of its group, because ${message}`)
   }
 
   /** Implements `process.exit`. */
@@ -128,7 +143,7 @@ export class Member implements FunctionScope.Scope, Mux.StreamOwner, Uncaught.Ow
   unload(message = "the instance stopped"): void {
     if (this.isUnloaded) return
     this.run(LogCapture.flush)
-    this.#state = { _tag: "Unloaded" }
+    this.#state = { _tag: "Unloaded", at: performance.now() }
     this.events.removeAllListeners()
     this.locals.clear()
     FunctionScope.run(undefined, () => {

@@ -70,8 +70,7 @@ const keepDefinition = (owner: object, key: PropertyKey, descriptor: PropertyDes
   }
   if (owner !== globalThis) return false
   if (!Object.hasOwn(owner, key)) return define(variables(), key, { ...descriptor, configurable: true })
-  member.leave(`it redefines the global ${String(key)}`)
-  return member.isUnloaded
+  return member.refuse(`it redefines the global ${String(key)}`)
 }
 
 /** A definition would otherwise replace the accessors above, for every member. */

@@ -1,5 +1,7 @@
 /** Makes `process` act for the running member: its variables, its listeners, its uncaught errors and its exit. */
+import { readFileSync } from "node:fs"
 import process from "node:process"
+import { parseEnv } from "node:util"
 import WorkerThreads from "node:worker_threads"
 import * as FunctionScope from "../guest/FunctionScope.ts"
 import { environmentOf } from "../guest/HandlerRuntime.ts"
@@ -33,6 +35,10 @@ const separateEnvironment = (): void => {
     return { env: start === undefined ? shared : new Proxy({ ...shared, ...environmentOf(start) }, asText) }
   })
   Object.defineProperty(process, "env", { get: () => own().env, set: (env) => own().env = env })
+  override("loadEnvFile", (_, [path]) => {
+    const variables = parseEnv(readFileSync((path ?? ".env") as string, "utf8"))
+    for (const [name, value] of Object.entries(variables)) process.env[name] ??= value
+  })
   // A thread would otherwise copy the variables of the process.
   WorkerThreads.Worker = new Proxy(WorkerThreads.Worker, {
     construct: (Worker, [file, options], Target) =>

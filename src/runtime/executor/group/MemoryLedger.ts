@@ -2,7 +2,7 @@
  *
  * V8's sampling heap profiler finds the live objects that a member's code has allocated. It cannot see buffers, or
  * objects that Node.js has allocated for a member, such as request bodies. Their growth between two audits is divided
- * among the members in proportion to their allocations. */
+ * among the members in proportion to their allocations. That is only a guess, which the node verifies. */
 
 /** An audit is due when memory has grown by this much, or when this much code has been unloaded. */
 const growthMb = 32
@@ -77,19 +77,19 @@ export class MemoryLedger {
         sample.usedMb > liveMb + 4 * growthMb)
   }
 
-  /** Returns each member's estimated size, and whether allocations should be measured precisely for a while. */
+  /** Returns each member's share of the memory whose owner is unknown, and whether allocations should be measured precisely for a while. */
   audit(
     { allocations, buffersMb, codeMb, heapMb, sampled }: Audit,
     { now, tookMs }: { readonly now: number; readonly tookMs: number }
-  ): { readonly sizes: ReadonlyMap<number, number>; readonly isSuspicious: boolean } {
+  ): { readonly guesses: ReadonlyMap<number, number>; readonly isSuspicious: boolean } {
     this.#liveMb = heapMb + buffersMb
     this.#notBefore = now + tookMs / maxShare
     this.#recent.splice(0, Infinity, this.#liveMb)
     const unexplainedMb = heapMb - sum(sampled.values()) - codeMb / 2
     const grownMb = this.#heap.update(unexplainedMb, allocations.map((each) => [each.member, each.heapMb])) +
       this.#buffers.update(buffersMb, allocations.map((each) => [each.member, each.buffersMb]))
-    const sizes = new Map(sampled)
-    for (const [id, mb] of [...this.#heap.shares, ...this.#buffers.shares]) sizes.set(id, (sizes.get(id) ?? 0) + mb)
-    return { sizes, isSuspicious: grownMb >= suspiciousMb }
+    const guesses = new Map(this.#heap.shares)
+    for (const [id, mb] of this.#buffers.shares) guesses.set(id, (guesses.get(id) ?? 0) + mb)
+    return { guesses, isSuspicious: grownMb >= suspiciousMb }
   }
 }

@@ -10,25 +10,42 @@ import * as Resources from "./Resources.ts"
 
 type Method = (...values: ReadonlyArray<unknown>) => unknown
 
+/** An unloaded member that still starts operations after this long is in a loop, which only the end of its process stops. */
+const lingerMs = 2000
+const maxLateOperations = 20
+
+const nodeTimers = new WeakSet<object>()
+const lateOperations = FunctionScope.local(() => ({ count: 0 }))
+
+/** Returns true if a timer is one of those that Node.js shares, which then runs outside every scope. */
+const release = (timer: Resources.Timer): boolean => {
+  if (!Resources.isNodeTimer(timer)) return nodeTimers.has(timer)
+  const tick = timer._onTimeout
+  timer._onTimeout = () => FunctionScope.run(undefined, tick)
+  nodeTimers.add(timer)
+  return true
+}
+
 const adopt = (member: Member.Member, type: string, resource: object): void => {
-  if (Resources.isNodeTimer(type, resource)) {
-    const tick = resource._onTimeout
-    resource._onTimeout = () => FunctionScope.run(undefined, tick)
-    return
-  }
+  if (type === "Timeout" && release(resource as Resources.Timer)) return
   member.resources.add(type, resource)
   if (member.isUnloaded) process.nextTick(() => member.resources.close())
   // Node.js runs the events of an accepted socket outside every scope.
   else if (type.endsWith("SERVERWRAP")) member.leave("it listens on a socket")
 }
 
-const init = (_id: number, type: string, _trigger: number, resource: object): void => {
-  if (type === "Immediate") {
-    if (Member.current()?.isUnloaded === true) process.nextTick(clearImmediate, resource)
-  } else if (Resources.isTracked(type)) {
-    const member = Member.current()
-    if (member !== undefined) adopt(member, type, resource)
+const watchResources = (onLingering: (member: Member.Member) => void): void => {
+  const init = (_id: number, type: string, _trigger: number, resource: object): void => {
+    const member = type === "TickObject" || type === "PROMISE" ? undefined : Member.current()
+    if (member === undefined) return
+    if (Resources.isTracked(type)) return adopt(member, type, resource)
+    if (!member.isUnloaded) return
+    if (type === "Immediate") process.nextTick(clearImmediate, resource)
+    else if (member.unloadedMs > lingerMs && ++lateOperations().count === maxLateOperations) onLingering(member)
   }
+  // Older versions of Node.js ignore the option, and only run slower.
+  const hook = { init, trackPromises: false }
+  AsyncHooks.createHook(hook).enable()
 }
 
 /** A pooled connection would end with the member that opened it, perhaps during another member's request. */
@@ -56,10 +73,18 @@ const separateFetchAgents = (): void => {
   shared.dispatch = (...values) => own().dispatch(...values)
 }
 
-export const install = (): void => {
-  // Older versions of Node.js ignore the option, and only run slower.
-  const hook = { init, trackPromises: false }
-  AsyncHooks.createHook(hook).enable()
+/** Every member's requests would go through a replacement. */
+const guardHttpAgents = (): void => {
+  for (const module of [NodeHttp, process.getBuiltinModule("node:https")]) {
+    const { globalAgent } = module
+    const set = (): unknown => Member.current()?.refuse("it replaces the global HTTP agent")
+    Object.defineProperty(module, "globalAgent", { get: () => globalAgent, set })
+  }
+}
+
+export const install = (onLingering: (member: Member.Member) => void): void => {
+  watchResources(onLingering)
+  guardHttpAgents()
   separateHttpAgents()
   separateFetchAgents()
 }

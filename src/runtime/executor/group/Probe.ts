@@ -5,6 +5,7 @@
 import * as AsyncHooks from "node:async_hooks"
 import * as V8 from "node:v8"
 import * as GroupControl from "../channel/GroupControl.ts"
+import type { Marker } from "./Marker.ts"
 import * as Member from "./Member.ts"
 import type { Allocations } from "./MemoryLedger.ts"
 import type { Sample } from "./StallDetector.ts"
@@ -29,6 +30,7 @@ export class Probe {
   /** The member that has been running since `#last` was measured. */
   #runner = GroupControl.nobody
   #last = { heapMb: 0, buffersMb: 0 }
+  #weighed = GroupControl.nobody
   #isMetering = false
   #isCharging = false
   readonly #hook = AsyncHooks.createHook({
@@ -36,8 +38,16 @@ export class Probe {
     after: () => this.enter(undefined)
   })
 
-  sample(): Sample & { readonly releasedMb: number } {
+  readonly #marker: Marker
+
+  constructor(marker: Marker) {
+    this.#marker = marker
+  }
+
+  sample(): Sample & { readonly releasedMb: number; readonly weighed: number } {
     const member = Member.current()
+    // An idle event loop runs no hook that would clear the marker.
+    if (member === undefined) this.#marker.update()
     if (!this.#isMetering) this.#runner = member?.id ?? GroupControl.nobody
     const { buffersMb, heapMb } = this.#charge()
     const youngBytes = V8.getHeapSpaceStatistics().find((space) => space.space_name === "new_space")?.space_used_size
@@ -47,17 +57,24 @@ export class Probe {
       limitMb: member?.start.memoryMb ?? 0,
       turn: performance.nodeTiming.uvMetricsInfo.loopCount,
       usedMb: heapMb + buffersMb - (youngBytes ?? 0) / MiB,
-      releasedMb: this.#releasedMb
+      releasedMb: this.#releasedMb,
+      weighed: this.#weighed
     }
   }
 
-  /** Call it right after a full garbage collection. */
-  census(): Census {
+  /** Call it right after a full garbage collection. `weighed` is the value from before that collection. */
+  census(weighed: number): Census {
     const used = this.#charge()
     const allocations = [...this.#allocations].map(([member, amounts]) => ({ member, ...amounts }))
     this.#allocations.clear()
-    this.#releasedMb = 0
+    if (weighed === this.#weighed) this.#releasedMb = 0
     return { ...used, codeMb: this.#codeMb, allocations }
+  }
+
+  /** Makes the next audit due, and lets it say that it follows a member's unload. */
+  weigh(member: number): void {
+    this.#weighed = member
+    this.#releasedMb = Number.MAX_SAFE_INTEGER
   }
 
   resize(mb: number): void {

@@ -5,7 +5,7 @@
  * Invariants: M5 (finished resources are forgotten in proportion to those that are added). */
 import process from "node:process"
 
-interface Timer extends NodeJS.Timeout {
+export interface Timer extends NodeJS.Timeout {
   readonly _destroyed: boolean
   readonly _repeat: number | null
   readonly _idleTimeout: number
@@ -40,12 +40,11 @@ const minPruneSize = 16
 export const isTracked = (type: string): boolean => type === "Timeout" || handleTypes.has(type)
 
 /** Node.js keeps one timer for all `fetch` timeouts, and one for the `Date` header. They belong to no member, although
- * some member's request creates them. */
-export const isNodeTimer = (type: string, resource: object): resource is Timer & { _onTimeout: () => void } => {
-  if (type !== "Timeout") return false
-  const { _idleTimeout: ms, _onTimeout: callback, _repeat: repeat } = resource as Timer
+ * some member's request creates them. Only Node.js itself can create a timer that is unreferenced from the start. */
+export const isNodeTimer = (timer: Timer): timer is Timer & { _onTimeout: () => void } => {
+  const { _idleTimeout: ms, _onTimeout: callback, _repeat: repeat } = timer
   const name = callback?.name
-  return repeat === null && (name === "onTick" ? ms === 499 : name === "resetCache" && ms <= 1000)
+  return repeat === null && (name === "onTick" ? ms === 499 : name === "resetCache" && !timer.hasRef())
 }
 
 /** Referencing a closed handle has no effect. */
@@ -87,7 +86,19 @@ export class Resources {
   readonly #timers = new Set<Timer>()
   /** An open handle is never collected. */
   readonly #handles = new Set<WeakRef<Handle>>()
+  /** By subscriber, and then by source. */
+  readonly #subscriptions = new Map<object, Map<object, () => void>>()
   #pruneSize = minPruneSize
+
+  /** Registers the function that ends a subscription. */
+  defer(subscriber: object, source: object, end: () => void): void {
+    this.#subscriptions.set(subscriber, (this.#subscriptions.get(subscriber) ?? new Map()).set(source, end))
+  }
+
+  cancel(subscriber: object, source: object): void {
+    const sources = this.#subscriptions.get(subscriber)
+    if (sources?.delete(source) === true && sources.size === 0) this.#subscriptions.delete(subscriber)
+  }
 
   add(type: string, resource: object): void {
     // The new resource is still being constructed, and would look finished.
@@ -113,6 +124,8 @@ export class Resources {
     this.#timers.clear()
     this.#handles.clear()
     for (const handle of handles) closeHandle(handle)
+    for (const sources of this.#subscriptions.values()) for (const end of sources.values()) end()
+    this.#subscriptions.clear()
   }
 
   #listHandles(): ReadonlyArray<Handle> {

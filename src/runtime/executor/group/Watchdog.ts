@@ -49,6 +49,9 @@ const measureStarvation = (): () => number => {
   }
 }
 
+const largest = (sizes: ReadonlyMap<number, number>): ReadonlyArray<readonly [number, number]> =>
+  [...sizes].sort((a, b) => b[1] - a[1]).slice(0, GroupControl.maxListed)
+
 const report = (report: GroupControl.Report): void => MessagePipe.post({ _tag: "Report", report })
 
 export class Watchdog {
@@ -60,7 +63,8 @@ export class Watchdog {
   readonly #meter: (isMetering: boolean) => void
   readonly #parent = process.ppid
   #meterTimer: NodeJS.Timeout | undefined
-  #isClosed = false
+  /** The latest `Stalled` verdict. */
+  #stall: string | undefined
 
   /** `meter` calls `Probe.meter` from the group's event loop. */
   constructor(data: Data, meter: (isMetering: boolean) => void) {
@@ -75,18 +79,23 @@ export class Watchdog {
     // A blocked event loop cannot notice that the node has died.
     setInterval(() => process.ppid === this.#parent || process.kill(0, "SIGKILL"), 1000)
     this.#session.connectToMainThread()
-    await this.#await(this.#session.post("HeapProfiler.startSampling", { samplingInterval: samplingBytes }))
+    // A failure ends this thread, which the group reports.
+    void this.#session.post("HeapProfiler.startSampling", { samplingInterval: samplingBytes })
     const starvedMs = measureStarvation()
     let sampledAt = performance.now()
     while (true) {
-      await sleep(this.#stalls.isQuiet ? quietIntervalMs : StallDetector.intervalMs)
       const askedAt = performance.now()
       const sample = await this.#await(this.#ask("sample"))
       const now = performance.now()
       const timing = { elapsedMs: now - sampledAt, delayMs: now - askedAt, starvedMs: starvedMs() }
+      // Native code that has stalled the loop is interrupted as soon as it returns.
+      if (this.#stall !== undefined && timing.delayMs >= StallDetector.stallMs) {
+        this.#act({ _tag: "Stalled", member: sample.member, isOutOfMemory: false })
+      }
       for (const verdict of this.#stalls.record(sample, timing)) this.#act(verdict)
-      if (this.#ledger.record(sample, now)) await this.#audit()
+      if (this.#ledger.record(sample, now)) await this.#audit(sample.weighed)
       sampledAt = performance.now()
+      await sleep(this.#stalls.isQuiet ? quietIntervalMs : StallDetector.intervalMs)
     }
   }
 
@@ -104,8 +113,11 @@ export class Watchdog {
     return answer.finally(() => clearInterval(timer))
   }
 
-  async #ask<Name extends "sample" | "census">(name: Name): Promise<ReturnType<Probe.Probe[Name]>> {
-    const expression = `this[Symbol.for("${this.#data.probe}")].${name}()`
+  async #ask<Name extends "sample" | "census">(
+    name: Name,
+    ...values: Parameters<Probe.Probe[Name]>
+  ): Promise<ReturnType<Probe.Probe[Name]>> {
+    const expression = `this[Symbol.for("${this.#data.probe}")].${name}(${values.join()})`
     while (true) {
       const { result } = await this.#session.post("Runtime.evaluate", { expression, returnByValue: true, silent: true })
       if (result.value !== undefined) return result.value
@@ -116,24 +128,22 @@ export class Watchdog {
 
   #act(verdict: StallDetector.Verdict): void {
     if (verdict._tag !== "Stalled") return report(verdict)
-    if (this.#isClosed && !verdict.isOutOfMemory) return
-    this.#isClosed = true
-    const { member, stream } = this.#fence.close()
-    // Without a sample, the latest member to be entered is the only suspect.
-    if (verdict.member === GroupControl.nobody) report({ _tag: "Running", member })
-    report({ ...verdict, started: stream })
+    // A later verdict may know more than the first.
+    const text = JSON.stringify(verdict)
+    if (text !== this.#stall) report({ ...verdict, started: this.#fence.close() })
+    this.#stall = text
   }
 
-  async #audit(): Promise<void> {
+  async #audit(weighed: number): Promise<void> {
     const began = performance.now()
     // This also collects the garbage.
     const { profile } = await this.#await(this.#session.post("HeapProfiler.getSamplingProfile"), collectionMs)
-    const census = await this.#await(this.#ask("census"))
+    const census = await this.#await(this.#ask("census", weighed))
     const now = performance.now()
     const audit = { ...census, sampled: attribute(profile.head, new Map()) }
-    const { isSuspicious, sizes } = this.#ledger.audit(audit, { now, tookMs: now - began })
-    const largest = [...sizes].sort((a, b) => b[1] - a[1]).slice(0, GroupControl.maxListed)
-    report({ _tag: "Sizes", sizes: largest, total: census.heapMb + census.buffersMb })
+    const { guesses, isSuspicious } = this.#ledger.audit(audit, { now, tookMs: now - began })
+    const total = census.heapMb + census.buffersMb
+    report({ _tag: "Sizes", sizes: largest(audit.sampled), guesses: largest(guesses), total, weighed })
     if (!isSuspicious) return
     this.#meter(true)
     clearTimeout(this.#meterTimer)

@@ -75,6 +75,9 @@ type Track = (worker: Resident) => void
 
 export const make = (options: Options = {}): ExecutorPool => new ExecutorPool(options)
 
+/** Spares are warmed up only while fewer instances are running, since each warmed instance keeps about 6 MB more. */
+const maxWarmedInstances = 8
+
 export class ExecutorPool implements Executor.Executor {
   readonly memory: MemoryBudget
   groupListener: Group.Listener | undefined
@@ -125,7 +128,10 @@ export class ExecutorPool implements Executor.Executor {
       count: options.spares,
       memory: this.memory,
       boot: ({ isUrgent, isWarm }) =>
-        this.#hosts.spawn(this.#settings.spareMemoryMb, { nice: isUrgent ? 0 : this.#settings.nice, isWarm }),
+        this.#hosts.spawn(this.#settings.spareMemoryMb, {
+          nice: isUrgent ? 0 : this.#settings.nice,
+          isWarm: isWarm && this.instances < maxWarmedInstances
+        }),
       isBacklogged: () => this.#queue.length > 0
     })
   }
@@ -206,7 +212,7 @@ export class ExecutorPool implements Executor.Executor {
       hosts: this.#hosts,
       memory: this.memory,
       locate: (name, path) => this.#locate(name, path),
-      explainAlone: (spec) => this.#sandboxes?.explainOwnSandbox(spec),
+      hasGrant: (name) => this.#sandboxes?.hasGrant(name) === true,
       timesOf: (spec) => this.#timesOf(spec),
       admit: (spec, member, withinMs) => this.#admit(spec, member, withinMs, (reason) => void member.retire(reason)),
       listener: () => this.groupListener
@@ -358,7 +364,7 @@ export class ExecutorPool implements Executor.Executor {
 
   #fitsSpare(spec: Executor.StartSpec, env: Launcher.Environment | undefined): boolean {
     return env === undefined && spec.limits.memoryMb <= this.#settings.spareMemoryMb &&
-      this.#sandboxes?.explainOwnSandbox(spec) === undefined
+      this.#sandboxes?.fitsSpare(spec) === true
   }
 
   #spawnApp(spec: Executor.StartSpec, env: Control.AppSpec["env"] = {}): Promise<ExecutorWorker> {

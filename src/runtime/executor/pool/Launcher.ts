@@ -25,6 +25,14 @@ export interface Launched {
   readonly drain?: () => Promise<unknown>
 }
 
+export interface Loan {
+  readonly bundlePath: string
+  /** A name that no other member of the process has. */
+  readonly directory: string
+  /** The files are removed once this has resolved. */
+  readonly until: Promise<void>
+}
+
 export interface Launcher {
   /** Set if the node measures the host's memory itself. See `MemoryMonitor`. */
   readonly monitor?: { wake(): void; measure(): void } | undefined
@@ -34,11 +42,10 @@ export interface Launcher {
   connect(socket: Net.Socket, path: string): void
   /** Lowers the CPU priority of the whole host, which is about to load a function. */
   lowerPriority?(pid: number, nice: number, warn: Autogroup.Warn): void
-  /** Makes a bundle and its assets available to the host, and returns the path at which the host finds it. Each member
-   * of a group has its own `directory`. */
-  provide?(bundlePath: string, directory?: string): string
-  /** Removes the files of a member that has been unloaded. */
-  withdraw?(directory: string): Promise<void>
+  /** Makes a bundle and its assets available to the host, and returns the path at which the host finds it. */
+  provide?(bundlePath: string): string
+  /** Like `provide`, for a member of a group. */
+  lend?(loan: Loan): Promise<string>
   /** Returns what is known about the host's exit besides its status. */
   explainExit?(): Partial<Executor.ExitReason>
   /** Cleans up after the host has exited. */

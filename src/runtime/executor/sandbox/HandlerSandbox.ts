@@ -5,6 +5,7 @@
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
+import { setImmediate as nextTurn } from "node:timers/promises"
 import * as Directory from "../../../library/os/Directory.ts"
 import type * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Control from "../channel/Control.ts"
@@ -49,11 +50,22 @@ const link = (from: string, to: string): void => {
   }
 }
 
-/** Explains why a function's files cannot be added to a running sandbox. Returns undefined if they can. */
-export const explainOwnSandbox = (profile: Profile, { bundlePath, name }: Executor.StartSpec): string | undefined => {
-  if (profile.grants.some((grant) => grant.function === name)) return "it has a granted path"
+export const hasGrant = ({ grants }: Profile, name: string): boolean => grants.some((grant) => grant.function === name)
+
+export const fitsSpare = (profile: Profile, { bundlePath, name }: Executor.StartSpec): boolean => {
   const assets = assetsOf(profile, bundlePath)
-  return assets === undefined || list(assets) !== undefined ? undefined : `it has more than ${maxLinks} files`
+  return !hasGrant(profile, name) && (assets === undefined || list(assets) !== undefined)
+}
+
+/** Links any number of files, without stalling the gateway. */
+const linkTree = async (from: string, to: string): Promise<void> => {
+  await Fs.promises.mkdir(to)
+  const entries = await Fs.promises.readdir(from, { withFileTypes: true })
+  for (const each of entries) {
+    if (each.isDirectory()) await linkTree(Path.join(from, each.name), Path.join(to, each.name))
+    else link(Path.join(from, each.name), Path.join(to, each.name))
+    if (entries.length > maxLinks) await nextTurn()
+  }
 }
 
 export interface Options {
@@ -127,11 +139,10 @@ export class HandlerSandbox implements Launcher.Launcher {
     this.#process?.lowerPriority(nice, warn)
   }
 
-  provide(bundlePath: string, directory = ""): string {
+  provide(bundlePath: string): string {
     const assets = assetsOf(this.#profile, bundlePath)
     const entry = Path.relative(assets ?? Path.dirname(bundlePath), bundlePath)
-    const files = this.#files && Path.join(this.#files, directory)
-    if (files !== undefined && directory !== "") Fs.mkdirSync(files)
+    const files = this.#files
     if (files !== undefined && assets === undefined) link(bundlePath, Path.join(files, entry))
     if (files !== undefined && assets !== undefined) {
       for (const each of list(assets) ?? []) {
@@ -141,12 +152,25 @@ export class HandlerSandbox implements Launcher.Launcher {
         else link(from, to)
       }
     }
-    return Path.join(mountPoint, directory, entry)
+    return Path.join(mountPoint, entry)
   }
 
-  /** Whatever remains is removed with the sandbox. */
-  async withdraw(directory: string): Promise<void> {
-    if (this.#files !== undefined) await Directory.remove(Path.join(this.#files, directory)).catch(() => {})
+  async lend({ bundlePath, directory, until }: Launcher.Loan): Promise<string> {
+    if (this.#files === undefined) throw new Error("the sandbox belongs to one function")
+    const assets = assetsOf(this.#profile, bundlePath)
+    const entry = Path.relative(assets ?? Path.dirname(bundlePath), bundlePath)
+    const files = Path.join(this.#files, directory)
+    try {
+      if (assets !== undefined) await linkTree(assets, files)
+      else {
+        Fs.mkdirSync(files)
+        link(bundlePath, Path.join(files, entry))
+      }
+    } finally {
+      // Whatever remains is removed with the sandbox.
+      until.then(() => Directory.remove(files)).catch(() => {})
+    }
+    return Path.join(mountPoint, directory, entry)
   }
 
   explainExit(): Partial<Executor.ExitReason> {

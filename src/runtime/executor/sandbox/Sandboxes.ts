@@ -21,8 +21,12 @@ export class Sandboxes {
     this.profile = profile
   }
 
-  explainOwnSandbox(spec: Executor.StartSpec): string | undefined {
-    return HandlerSandbox.explainOwnSandbox(this.profile, spec)
+  hasGrant(name: string): boolean {
+    return HandlerSandbox.hasGrant(this.profile, name)
+  }
+
+  fitsSpare(spec: Executor.StartSpec): boolean {
+    return HandlerSandbox.fitsSpare(this.profile, spec)
   }
 
   /** Returns the host's path for a path in a function's sandbox, or undefined if the host shares nothing there. */

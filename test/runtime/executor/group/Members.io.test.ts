@@ -136,6 +136,35 @@ describe.each(modes)("Members of a group, %s isolation", (mode) => {
     assert.deepStrictEqual(log.seen, [])
   })
 
+  it("get only their own diagnostics events, and load variables only for themselves", async () => {
+    const { log, start } = await open(mode)
+    const [a, b] = [await start(), await start()]
+    const channel = `require("diagnostics_channel").channel("test")`
+    await evaluate(a, `${channel}.subscribe(kept[0] = console.log), ${channel}.publish("own")`)
+    await evaluate(b, `${channel}.publish("foreign")`)
+    await evaluate(a, `${channel}.unsubscribe(kept[0]), ${channel}.publish("late"), console.log("end")`)
+    await log.find("end")
+    assert.deepStrictEqual(log.seen.map(({ text }) => text), ["own test", "end"])
+    const load = `require("fs").writeFileSync(kept[1] = "/tmp/env-" + crypto.randomUUID(), "KEY=a"),
+      process.loadEnvFile(kept[1]), require("fs").rmSync(kept[1]), process.env.KEY`
+    assert.deepStrictEqual([await evaluate(a, load), await evaluate(await start(), "process.env.KEY")], ["a", null])
+  })
+
+  it("keep a timer whose callback has the name of one of Node's", async () => {
+    const member = await (await open(mode)).start(evaluator, { env: { WHO: "a" } })
+    const code = "new Promise((done) => setTimeout(function resetCache() { done(process.env.WHO) }, 1))"
+    assert.strictEqual(await evaluate(member, code), "a")
+  })
+
+  it("end with their process if they keep running after they are unloaded", async () => {
+    const { failures, start } = await open(mode)
+    const [neighbor, member] = [await start(), await start(evaluator, { name: "poller" })]
+    await evaluate(member, `void (async () => { for (;;) await require("fs").promises.stat("/") })()`)
+    await member.stop("replaced")
+    assert.strictEqual((await neighbor.exited).kind, "stopped")
+    assert.include(failures[0]?.cause, "an unloaded version of poller kept running")
+  })
+
   it("can refresh a timer that they have cleared", async () => {
     const member = await (await open(mode)).start()
     assert.strictEqual(await evaluate(member, "{ const timer = setTimeout(sleep, 1); timer.close().refresh() }; 1"), 1)
@@ -153,25 +182,27 @@ describe.each(modes)("Members of a group, %s isolation", (mode) => {
   it("are freed when they are unloaded", async () => {
     const { pool, start, write } = await open(mode)
     const observer = await start()
-    const spec = write(`
+    const code = `
+      import { subscribe } from "node:diagnostics_channel"
       import http from "node:http"
       import { env } from "node:process"
       const data = globalThis.cache = Array.from({ length: 50_000 }, (_, i) => i + 0.5)
       const get = fetch
       globalThis.fetch = (...values) => data && get(...values)
       process.on("SIGHUP", () => data)
+      subscribe("undici:request:create", () => data)
       setInterval(() => data, 1000)
       await import("node:os")
-      export default http.createServer((req, res) => res.end(String(data.length))).listen(env.PORT)`)
+      export default http.createServer((req, res) => res.end(String(data.length))).listen(env.PORT)`
     const heapMb = async (rounds: number) => {
       for (let round = 0; round < rounds; round++) {
-        const member = await pool.start(spec)
+        const member = await pool.start(write(`${code} // ${rounds} ${round}`))
         assert.strictEqual((await Calls.call(member, "/")).body, "50000")
         await member.stop("replaced")
       }
-      const count =
-        `require("v8").queryObjects(class {}, { format: "count" }), process.memoryUsage().heapUsed / 2 ** 20`
-      return Number(await evaluate(observer, count))
+      // A heap snapshot would also clear V8's caches.
+      const collect = `require("v8").setFlagsFromString("--expose-gc"), require("vm").runInNewContext("gc(), gc()")`
+      return Number(await evaluate(observer, `${collect}, process.memoryUsage().heapUsed / 2 ** 20`))
     }
     const before = await heapMb(50)
     // The members allocate 120 MiB.

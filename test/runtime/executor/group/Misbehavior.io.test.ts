@@ -34,30 +34,48 @@ describe.each(modes)("A misbehaving member, %s isolation", (mode) => {
   it.each([
     ["objects", "kept.push(new Array(500_000).fill(calls + 0.5)), 0"],
     ["buffers", "Promise.resolve().then(() => kept.push(Buffer.alloc(4 << 20, 1)))"]
-  ])("is unloaded when it leaks %s", async (_, code) => {
-    const { causes, failures, pool, start, write } = await open(mode)
-    const spec = write(evaluator, { limits: { memoryMb: 32 } })
-    const [neighbor, member] = [await start(), await pool.start(spec)]
-    let calls = 0
-    for (; member.isClosed !== true; calls++) {
-      assert.isBelow(calls, 200)
-      await send(member, code)
-      await evaluate(neighbor, "new Array(10_000).fill(0.5), sleep(50)")
+  ])("is the only one blamed when it leaks %s beside a neighbor that allocates more", async (_, code) => {
+    const { causes, failures, pool, write } = await open(mode)
+    const specs = [write(evaluator, { limits: { memoryMb: 32 } }), write(evaluator, { limits: { memoryMb: 32 } })]
+    const members = await Promise.all(specs.map((spec) => pool.start(spec)))
+    for (let calls = 0; causes().length === 0; calls++) {
+      assert.isBelow(calls, 300)
+      for (const [at, spec] of specs.entries()) {
+        if (members[at]?.isClosed === true) members[at] = await pool.start(spec)
+        await send(members[at] ?? assert.fail(), at === 0 ? code : "Buffer.alloc(8 << 20, 1), sleep(50)")
+      }
     }
-    assert.strictEqual((await member.exited).kind, "out-of-memory")
-    assert.deepStrictEqual(causes(), [[spec.version, "memory"]])
-    assert.deepStrictEqual([await evaluate(neighbor, "calls"), failures], [calls + 1, []])
+    assert.deepStrictEqual([causes(), failures], [[[specs[0]?.version, "memory"]], []])
   })
 
   it.each([
-    ["a loop", "sleep(20).then(() => spin(Infinity))"],
-    ["native code", `require("child_process").execSync("sleep 600")`]
-  ])("hands back its neighbors' calls when it blocks in %s", async (_, code) => {
+    ["crashes the process", `process.kill(process.pid, "SIGUSR2"), spin(20)`, "crash"],
+    ["blocks in native code", `require("child_process").execSync("sleep 600")`, "blocking"]
+  ])("is named the second time that it %s, and its neighbor never", async (_, code, cause) => {
+    const { causes, pool, start, write } = await open(mode)
+    const spec = write()
+    for (const expected of [[], [[spec.version, cause]]]) {
+      const [neighbor, member] = [await start(), await pool.start(spec)]
+      void send(member, `sleep(200).then(() => (${code}))`)
+      assert.strictEqual((await send(neighbor, "sleep(1e6)")).error?.code, Executor.displaced)
+      assert.deepStrictEqual(causes(), expected)
+    }
+  })
+
+  it("is named once the native code that stalled the process returns", async () => {
+    const { causes, start } = await open(mode)
+    const member = await start()
+    await send(member, `require("child_process").execSync("sleep 8"), spin(20)`, "POST")
+    await waitUntil("the verdict", () => causes().length > 0)
+    assert.deepStrictEqual(causes(), [[member.version, "blocking"]])
+  })
+
+  it("hands back its neighbors' calls when it loops", async () => {
     const { causes, failures, log, pool, start, write } = await open(mode)
     const spec = write()
     const [neighbor, member] = [await start(), await pool.start(spec)]
     const started = ["GET", "POST"].map((method) => send(neighbor, "sleep(1e6)", method))
-    const own = send(member, `console.log("blocking"), ${code}`, "POST")
+    const own = send(member, `console.log("blocking"), sleep(20).then(() => spin(Infinity))`, "POST")
     await log.find("blocking")
     await waitUntil("the loop blocks", async () => !await neighbor.ping(200))
     const unread = send(neighbor, `console.log("ran")`, "POST")
@@ -116,6 +134,8 @@ describe.each(modes)("A misbehaving member, %s isolation", (mode) => {
   it.each([
     ["listens on a socket", `(await import("node:net")).createServer().listen(0)`],
     ["redefines a shared global", `Object.defineProperty(globalThis, "escape", { value: String })`],
+    ["replaces the global agent", `require("https").globalAgent = new (require("https").Agent)()`],
+    ["installs an async hook", `(await import("node:async_hooks")).createHook({})`],
     ["loads a file", `await import(import.meta.url + "?again").catch(() => {})`]
   ])("starts alone if it %s", async (_, code) => {
     const { causes, start } = await open(mode)

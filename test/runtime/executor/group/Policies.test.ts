@@ -71,19 +71,19 @@ describe("MemoryLedger", () => {
     ledger.audit(empty, when)
     const allocations = [{ member: 1, heapMb: 0, buffersMb: 90 }, { member: 2, heapMb: 900, buffersMb: 10 }]
     const grown = ledger.audit({ ...empty, heapMb: 15, sampled: new Map([[3, 5]]), buffersMb: 50, allocations }, when)
-    assert.deepStrictEqual([Object.fromEntries(grown.sizes), grown.isSuspicious], [{ 1: 45, 2: 5, 3: 5 }, true])
-    assert.strictEqual(ledger.audit(empty, when).sizes.size, 0)
+    assert.deepStrictEqual([Object.fromEntries(grown.guesses), grown.isSuspicious], [{ 1: 45, 2: 5 }, true])
+    assert.strictEqual(ledger.audit(empty, when).guesses.size, 0)
   })
 })
 
 describe("GroupPolicy", () => {
   const members = (count: number, first: Partial<GroupPolicy.Member>, rest: Partial<GroupPolicy.Member> = {}) =>
     Array.from({ length: count }, (_, at) => ({
-      ...{ version: `v${at}`, share: 0, calls: 0, memoryMb: 1, limitMb: 128 },
+      ...{ version: `v${at}`, share: 0, calls: 0, memoryMb: 1, guessedMb: 0, limitMb: 128 },
       ...at === 0 ? first : rest
     }))
   const summarize = (relief: GroupPolicy.Relief<GroupPolicy.Member>) =>
-    relief._tag === "None" ? "None" : `${relief._tag} ${relief.members.length} from ${relief.members[0]?.version}`
+    !("members" in relief) ? relief._tag : `${relief._tag} ${relief.members.length} from ${relief.members[0]?.version}`
   const busy = { total: 0.9, ms: 2000 }
 
   it("separates a member that dominates, unless its calls are too short for another core to help", () => {
@@ -109,15 +109,17 @@ describe("GroupPolicy", () => {
       "Separate 1 from v0",
       "Split 10 from v3"
     ])
+    const guessed = members(40, { memoryMb: 150, guessedMb: 100 })
+    assert.strictEqual(summarize(GroupPolicy.relieveMemory(guessed, { totalMb: 200, softMb: 400 })), "Weigh")
   })
 })
 
 describe("Fence", () => {
   it("tells the calls that started from those that never will, across the end of 32 bits", () => {
     const loop = new Fence()
-    assert.isTrue(loop.pass(2 ** 32 - 1, 1) && loop.pass(2 ** 32 + 1, 2))
-    const { member, stream } = new Fence(loop.buffer).close()
-    assert.deepStrictEqual([member, loop.pass(2 ** 32 + 2, 3)], [2, false])
+    assert.isTrue(loop.pass(2 ** 32 - 1) && loop.pass(2 ** 32 + 1))
+    const stream = new Fence(loop.buffer).close()
+    assert.isFalse(loop.pass(2 ** 32 + 2))
     assert.deepStrictEqual([-1, 1, 2].map((id) => GroupControl.isStarted(2 ** 32 + id, stream)), [true, true, false])
   })
 })
@@ -129,7 +131,7 @@ describe("GroupControl", () => {
     { _tag: "Running", member: 0 },
     { _tag: "Stalled", member: 1, started: -5, isOutOfMemory: true },
     { _tag: "Usage", shares: [[1, 0.5]], total: 0.5, ms: 2000 },
-    { _tag: "Sizes", sizes: [[1, 9]], total: 20 }
+    { _tag: "Sizes", sizes: [[1, 9]], guesses: [], total: 20, weighed: 0 }
   ]
 
   it("accepts each report, without unknown fields", () =>

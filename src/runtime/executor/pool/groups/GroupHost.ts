@@ -2,6 +2,8 @@
  *
  * A process that has stalled keeps the calls that cannot be repeated, in case its event loop recovers. Its members start
  * again in another one. Invariants: F1, F2. */
+import * as Fs from "node:fs"
+import * as Bounded from "../../../../library/os/Bounded.ts"
 import type * as Executor from "../../../../platform/functions/protocol/Executor.ts"
 import type * as Group from "../../../../platform/functions/protocol/Group.ts"
 import type * as Control from "../../channel/Control.ts"
@@ -18,17 +20,38 @@ const unloadMarginMs = 10_000
 const overLimitMs = 1000
 /** An unloaded member's last lines arrive through another pipe. */
 const lateLinesMs = 1000
+/** How long a version that was wrongly suspected of a leak is spared from guesses. */
+const clearedMs = 600_000
+const maxCleared = 256
 
 export interface Options {
   readonly worker: ExecutorWorker
   readonly softMb: number
   /** Makes the member's version run outside the group from now on. */
   readonly separate: (member: MemberInstance, cause: Group.Cause, detail: string) => void
+  /** Called when the process has failed, and no member is known to be the cause. */
+  readonly onMystery: () => void
   /** Whether another process can take some of a busy one's members. */
   readonly canSplit: () => boolean
   /** Called when the members must start again, because the process has failed. */
   readonly onFailure: (failure: Pick<Group.Failure, "cause" | "members">) => void
   readonly onLine: (member: MemberInstance | undefined, line: Control.Line) => void
+}
+
+/** The process can put anything at this path, so it is opened without following a link or waiting for a writer. */
+const readMarker = (path: string): number => {
+  const id = new Uint32Array(1)
+  try {
+    const file = Fs.openSync(path, Fs.constants.O_NOFOLLOW | Fs.constants.O_NONBLOCK)
+    try {
+      Fs.readSync(file, id, 0, id.byteLength, 0)
+    } finally {
+      Fs.closeSync(file)
+    }
+  } catch {
+    // Most processes keep no marker.
+  }
+  return id[0] ?? GroupControl.nobody
 }
 
 export class GroupHost {
@@ -41,6 +64,10 @@ export class GroupHost {
   readonly #link: GroupLink
   readonly #members = new Map<number, MemberInstance>()
   readonly #unloaded = new Map<number, MemberInstance>()
+  /** When each version was found not to be the owner of a leak. */
+  readonly #cleared = new Map<string, number>()
+  /** The member that is being restarted to see how much memory that frees. */
+  #weighing: { readonly member: MemberInstance; readonly detail: string; peakMb: number } | undefined
   #lastId = 0
   #suspect = GroupControl.nobody
   #liveMb = 0
@@ -103,7 +130,8 @@ export class GroupHost {
   async #unload(member: MemberInstance, graceMs: number): Promise<void> {
     const { member: id } = member
     const withinMs = graceMs + (this.#isOpen ? unloadMarginMs : 0) + overLimitMs
-    const isUnloaded = await this.#link.ask({ _tag: "Unload", member: id, graceMs }, withinMs) !== undefined
+    const isWeighed = member === this.#weighing?.member
+    const isUnloaded = await this.#link.ask({ _tag: "Unload", member: id, graceMs, isWeighed }, withinMs) !== undefined
     this.#members.delete(id)
     this.#link.backlogged.delete(member)
     this.#unloaded.set(id, member)
@@ -167,30 +195,62 @@ export class GroupHost {
     }
   }
 
-  #onSizes({ sizes, total }: GroupControl.Report & { readonly _tag: "Sizes" }): void {
+  #onSizes(report: GroupControl.Report & { readonly _tag: "Sizes" }): void {
     const members = this.#listServing()
-    const byId = new Map(sizes)
-    // The memory of the members that are leaving is about to be freed.
-    const leavingMb = sizes.reduce((sum, [id, mb]) => this.#members.get(id)?.isClosed === true ? sum + mb : sum, 0)
-    this.#liveMb = total
-    for (const member of members) member.dataMb = Math.max(0, (byId.get(member.member) ?? 0) - member.codeMb)
-    const relief = GroupPolicy.relieveMemory(members, { totalMb: total - leavingMb, softMb: this.#options.softMb })
-    if (relief._tag === "None") return
-    for (const member of relief.members) {
-      if (relief._tag === "Split") member.onSuperseded?.()
-      else {
-        this.#options.separate(member, relief.cause, relief.detail)
-        void member.retire({ kind: "out-of-memory", message: relief.detail }, overLimitMs)
-      }
+    const [sizes, guesses] = [new Map(report.sizes), new Map(report.guesses)]
+    this.#liveMb = report.total
+    this.#weigh(report)
+    for (const member of members) {
+      const isCleared = performance.now() - (this.#cleared.get(member.version) ?? -Infinity) < clearedMs
+      member.dataMb = Math.max(0, (sizes.get(member.member) ?? 0) - member.codeMb)
+      member.guessedMb = isCleared ? 0 : guesses.get(member.member) ?? 0
     }
+    // The memory of the members that are leaving is about to be freed.
+    const leavingMb = this.#members.values().reduce((sum, each) => each.isClosed ? sum + each.memoryMb : sum, 0)
+    const relief = GroupPolicy.relieveMemory(members, {
+      totalMb: report.total - leavingMb,
+      softMb: this.#options.softMb
+    })
+    if (relief._tag === "Split") { for (const member of relief.members) member.onSuperseded?.() }
+    if (relief._tag === "Separate") { for (const member of relief.members) this.#expel(member, relief.detail) }
+    if (relief._tag !== "Weigh" || this.#weighing !== undefined) return
+    // A process ends with its last member, which has no neighbor to be confused with anyway.
+    if (this.#members.size === 1) return this.#expel(relief.member, relief.detail)
+    this.#weighing = { ...relief, peakMb: report.total }
+    void relief.member.retire({ kind: "stopped", message: "it may be leaking memory" })
   }
 
-  #onStalled({ isOutOfMemory, member: id, started }: GroupControl.Report & { readonly _tag: "Stalled" }): void {
-    const suspect = this.#members.get(this.#suspect)
-    const isSuspected = suspect !== undefined && (suspect.inflight > 0 || suspect.isLoading)
-    const culprit = this.#members.get(id) ?? (id === GroupControl.nobody && isSuspected ? suspect : undefined)
+  #expel(member: MemberInstance, detail: string): void {
+    this.#options.separate(member, "memory", detail)
+    void member.retire({ kind: "out-of-memory", message: detail }, overLimitMs)
+  }
+
+  /** Blames the member that was restarted only if that has freed at least half of its estimated size. */
+  #weigh({ total, weighed }: { readonly total: number; readonly weighed: number }): void {
+    const weighing = this.#weighing
+    if (weighing === undefined) return
+    const { detail, member } = weighing
+    weighing.peakMb = Math.max(weighing.peakMb, total)
+    if (weighed !== member.member) return
+    this.#weighing = undefined
+    if (weighing.peakMb - total < member.memoryMb / 2) {
+      return Bounded.set(this.#cleared, member.version, performance.now(), maxCleared)
+    }
+    this.#options.separate(member, "memory", detail)
+    for (const copy of this.#listServing()) if (copy.version === member.version) copy.onSuperseded?.()
+  }
+
+  /** Finds the member that is to blame for a failure. */
+  #findCulprit(named: number): MemberInstance | undefined {
+    const id = named || readMarker(GroupControl.markerOf(this.worker.host.launcher.socketPath()))
+    if (id === GroupControl.nobody) this.#options.onMystery()
+    this.#suspect = id
+    return this.#members.get(id) ?? this.#unloaded.get(id)
+  }
+
+  #onStalled({ isOutOfMemory, member, started }: GroupControl.Report & { readonly _tag: "Stalled" }): void {
+    const culprit = this.#findCulprit(member)
     const detail = isOutOfMemory ? "it filled the heap" : `it blocked the event loop for over ${stallMs / 1000} s`
-    this.#suspect = culprit?.member ?? GroupControl.nobody
     if (culprit !== undefined) this.#options.separate(culprit, isOutOfMemory ? "memory" : "blocking", detail)
     if (isOutOfMemory) void culprit?.kill({ kind: "out-of-memory", message: detail }, 0)
     const cause = isOutOfMemory ? "its heap was full" : "its event loop was blocked"
@@ -214,7 +274,11 @@ export class GroupHost {
 
   #onEnding(reason: Executor.ExitReason): void {
     const isFailure = reason.kind !== "stopped"
-    const culprit = isFailure ? this.#members.get(this.#suspect) : undefined
+    const culprit = !isFailure
+      ? undefined
+      : this.#isOpen
+      ? this.#findCulprit(this.#suspect)
+      : this.#members.get(this.#suspect)
     const members = [...this.#members.values()]
     if (this.#isOpen && isFailure) this.#options.onFailure({ cause: reason.message, members: members.length })
     if (this.#isOpen && culprit !== undefined) {

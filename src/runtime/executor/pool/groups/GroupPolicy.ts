@@ -27,6 +27,8 @@ export interface Member {
   readonly share: number
   readonly calls: number
   readonly memoryMb: number
+  /** The part of `memoryMb` that is only a guess. */
+  readonly guessedMb: number
   readonly limitMb: number
 }
 
@@ -39,6 +41,8 @@ export type Relief<A> =
     readonly cause: Group.Cause
     readonly detail: string
   }
+  /** This member probably has too much memory. Restarting it shows whether that is true. */
+  | { readonly _tag: "Weigh"; readonly member: A; readonly detail: string }
   /** These members move to another process of the group. */
   | { readonly _tag: "Split"; readonly members: ReadonlyArray<A> }
 
@@ -55,7 +59,7 @@ const half = <A>(members: ReadonlyArray<A>, weigh: (member: A) => number): Reado
 export const relieveLoad = <A extends Member>(
   members: ReadonlyArray<A>,
   { ms, total }: { readonly total: number; readonly ms: number }
-): Relief<A> => {
+): Exclude<Relief<A>, { readonly _tag: "Weigh" }> => {
   if (total < dominantShare) return none
   const isCostly = (some: ReadonlyArray<A>, share: number) => share * ms >= minCostMs * sum(some, ({ calls }) => calls)
   for (const copies of Map.groupBy(members, ({ version }) => version).values()) {
@@ -75,15 +79,18 @@ export const relieveMemory = <A extends Member>(
   { softMb, totalMb }: { readonly totalMb: number; readonly softMb: number }
 ): Relief<A> => {
   const bySize = members.toSorted((a, b) => b.memoryMb - a.memoryMb)
-  const separate = (member: A, limit: string): Relief<A> => {
+  const blame = (member: A, thresholdMb: number, limit: string): Relief<A> => {
     const detail = `it used about ${Math.round(member.memoryMb)} MiB, ${limit}`
-    return { _tag: "Separate", members: [member], cause: "memory", detail }
+    return member.memoryMb - member.guessedMb >= thresholdMb
+      ? { _tag: "Separate", members: [member], cause: "memory", detail }
+      : { _tag: "Weigh", member, detail }
   }
   const over = bySize.find(({ limitMb, memoryMb }) => memoryMb > limitMb + slackMb)
-  if (over !== undefined) return separate(over, `but its limit is ${over.limitMb} MiB`)
+  if (over !== undefined) return blame(over, over.limitMb, `but its limit is ${over.limitMb} MiB`)
   const [largest] = bySize
   if (largest === undefined || totalMb <= softMb) return none
-  return largest.memoryMb >= totalMb / 8 || bySize.length === 1
-    ? separate(largest, `and the group reached its limit of ${softMb} MiB`)
+  const thresholdMb = bySize.length === 1 ? 0 : totalMb / 8
+  return largest.memoryMb >= thresholdMb
+    ? blame(largest, thresholdMb, `and the group reached its limit of ${softMb} MiB`)
     : { _tag: "Split", members: half(half(bySize, (each) => each.memoryMb), (each) => each.memoryMb) }
 }

@@ -1,8 +1,10 @@
 /** Runs a group in a process of its own, on a node without isolation. */
 import { type ChildProcess, spawn } from "node:child_process"
+import { rm } from "node:fs/promises"
 import process from "node:process"
 import type * as Executor from "../../../../platform/functions/protocol/Executor.ts"
 import type * as Control from "../../channel/Control.ts"
+import * as GroupControl from "../../channel/GroupControl.ts"
 import * as Autogroup from "../../host/Autogroup.ts"
 import * as ProcessGroup from "../../process/ProcessGroup.ts"
 import * as HandlerProcess from "../../sandbox/HandlerProcess.ts"
@@ -18,7 +20,7 @@ export const make = (folder: SocketDirectory, memoryMb: number, boot: Control.Bo
   return {
     connect,
     socketPath: () => path,
-    close: kill,
+    close: () => kill().then(() => rm(GroupControl.markerOf(path), { force: true })),
     get monitor() {
       return supervisor?.monitor
     },

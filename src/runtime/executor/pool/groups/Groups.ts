@@ -25,8 +25,11 @@ const maxRemembered = 4096
 const busyMs = 3_600_000
 /** How many processes a member may lose while it loads. */
 const maxAttempts = 3
+/** How long a group keeps its `Marker` after a failure that no member could be blamed for. */
+const markMs = 3_600_000
 /** The lines that explain a failed load arrive through another pipe. */
 const lastLinesMs = 20
+const canceled = "the instance's startup was canceled"
 
 export interface Options {
   readonly clock: Clock.Clock
@@ -35,8 +38,7 @@ export interface Options {
   readonly nice: number
   /** Returns the host's path for a path that a function sees. */
   readonly locate: (name: string, path: string) => string | undefined
-  /** Explains why a function needs a sandbox of its own, if it does. */
-  readonly explainAlone: (spec: Executor.StartSpec) => string | undefined
+  readonly hasGrant: (name: string) => boolean
   readonly timesOf: (spec: Executor.StartSpec) => { readonly startupMs: number; readonly graceMs: number }
   /** Waits until a new member is healthy. */
   readonly admit: (spec: Executor.StartSpec, member: MemberInstance, withinMs: number) => Promise<void>
@@ -59,6 +61,8 @@ export class Groups {
   readonly #separations = new Map<string, { readonly separation: Group.Separation; readonly at: number }>()
   /** The estimated size of each function's latest member. */
   readonly #sizes = new Map<string, number>()
+  /** When each group last failed for an unknown reason. */
+  readonly #mysteries = new Map<string, number>()
   #isClosed = false
 
   constructor(options: Options) {
@@ -86,8 +90,7 @@ export class Groups {
 
   /** Resolves to undefined if the function must run alone. Rejects with `StartError`. */
   async start(spec: Executor.StartSpec, group: string, began: number): Promise<Executor.Instance | undefined> {
-    const reason = this.#findSeparation(spec.version) === undefined ? this.#options.explainAlone(spec) : undefined
-    if (reason !== undefined) this.#separate(spec, "unshareable", reason)
+    if (this.#options.hasGrant(spec.name)) this.#separate(spec, "unshareable", "it has a granted path")
     for (let attempt = 1; this.#findSeparation(spec.version) === undefined; attempt++) {
       if (attempt > maxAttempts) throw startError("host-crash", "the group's process failed while it was loading")
       const outcome = await this.#try(spec, group, began)
@@ -149,13 +152,13 @@ export class Groups {
     const { spec } = member
     const { admit, clock, nice, timesOf } = this.#options
     const { startupMs: timeoutMs } = timesOf(spec)
-    const cancel = (): void => void member.stop("the instance's startup was canceled")
+    const cancel = (): void => void member.stop(canceled)
     spec.signal?.addEventListener("abort", cancel)
     try {
-      const loading = member.init({ began, nice, timeoutMs, bundlePath: provide(host, member) })
-      if (spec.signal?.aborted === true) cancel()
+      const bundlePath = await provide(host, member)
+      if (spec.signal?.aborted === true) throw startError("stopped", canceled)
       const deadline = clock.now() + timeoutMs
-      const refusal = await loading
+      const refusal = await member.init({ began, nice, timeoutMs, bundlePath })
       if (refusal !== undefined) {
         void member.stop("it could not load in this process")
         return refusal
@@ -189,9 +192,10 @@ export class Groups {
   }
 
   #boot({ env, group, key }: Pick<Entry, "group" | "key"> & { readonly env: Launcher.Environment | undefined }): Entry {
-    const { hosts, listener, memory, nice } = this.#options
+    const { clock, hosts, listener, memory, nice } = this.#options
     const { hardMb, softMb } = GroupPolicy.limitsOf(memory.measure().totalMb)
-    const boot = { nice: 0, isWarm: true, group: { limitMb: softMb } }
+    const markedMs = clock.now() - (this.#mysteries.get(group) ?? -Infinity)
+    const boot = { nice: 0, isWarm: true, group: { limitMb: softMb, markMs: Math.max(0, markMs - markedMs) } }
     const sized = {
       name: `the group ${group}`,
       version: key,
@@ -204,6 +208,7 @@ export class Groups {
         worker,
         softMb,
         separate: ({ spec }, cause, detail) => this.#separate(spec, cause, detail),
+        onMystery: () => Bounded.set(this.#mysteries, group, clock.now(), maxRemembered),
         canSplit: () => this.#canSplit(key),
         onFailure: (failure) => listener()?.onFailure({ ...failure, group }),
         onLine: (member, line) => member === undefined ? listener()?.onLine(group, line.text) : this.#log(member, line)
@@ -268,11 +273,10 @@ const residentOf = (host: GroupHost): Parameters<MemoryBudget["follow"]>[1] => (
 })
 
 /** Returns the path at which the process finds a member's bundle. */
-const provide = ({ worker: { host: { launcher } } }: GroupHost, member: MemberInstance): string => {
+const provide = async ({ worker: { host: { launcher } } }: GroupHost, member: MemberInstance): Promise<string> => {
   try {
-    const directory = String(member.member)
-    void member.unloaded.then(() => launcher.withdraw?.(directory))
-    return launcher.provide?.(member.spec.bundlePath, directory) ?? member.spec.bundlePath
+    const { bundlePath } = member.spec
+    return await launcher.lend?.({ bundlePath, directory: String(member.member), until: member.unloaded }) ?? bundlePath
   } catch (error) {
     // As with any bundle that cannot be read, the gateway then restores the files.
     throw startError("import-failed", sandboxFailure(error).message)

@@ -63,6 +63,7 @@ export class MemberInstance implements Executor.Instance, GroupPolicy.Member {
   /** The estimated size of its code, and of everything else that it retains. */
   codeMb = GroupPolicy.unknownMemberMb
   dataMb = 0
+  guessedMb = 0
   /** See `GroupPolicy.Member`. */
   share = 0
   calls = 0
@@ -106,7 +107,7 @@ export class MemberInstance implements Executor.Instance, GroupPolicy.Member {
   }
 
   get isLoading(): boolean {
-    return this.#loading?.finished === false
+    return this.#loading?.finished !== true
   }
 
   get isUnloading(): boolean {
@@ -119,7 +120,7 @@ export class MemberInstance implements Executor.Instance, GroupPolicy.Member {
   }
 
   get memoryMb(): number {
-    return this.codeMb + this.dataMb
+    return this.codeMb + this.dataMb + this.guessedMb
   }
 
   get limitMb(): number {
@@ -139,8 +140,8 @@ export class MemberInstance implements Executor.Instance, GroupPolicy.Member {
     const { env, limits: { memoryMb }, name, version } = this.spec
     const { promise, reject, resolve } = Promise.withResolvers<Refusal | undefined>()
     const start = { name, version, bundlePath, env, memoryMb, nice }
+    if (this.isClosed) return Promise.resolve({ _tag: "HostLost" })
     const stream = this.#loading = this.#link.open({ _tag: "Load", member: this.member, start })
-    if (stream === undefined && this.#link.worker.mux.closed) return Promise.resolve({ _tag: "HostLost" })
     if (stream === undefined) return Promise.reject(oversized())
     let timer: NodeJS.Timeout | undefined
     // The time behind other members' loads does not count.

@@ -1,0 +1,64 @@
+/** Limits a member's subscriptions to its own events, and ends them when it is unloaded. */
+import * as DiagnosticsChannel from "node:diagnostics_channel"
+import { PerformanceObserver } from "node:perf_hooks"
+import process from "node:process"
+import * as FunctionScope from "../guest/FunctionScope.ts"
+import * as Member from "./Member.ts"
+
+type Method = (this: object, ...values: ReadonlyArray<unknown>) => unknown
+type Patch = (member: Member.Member, self: object, values: ReadonlyArray<unknown>, original: Method) => unknown
+
+const patch = (owner: object, name: string, forMember: Patch): void => {
+  const original: Method = Reflect.get(owner, name)
+  Reflect.set(owner, name, function(this: object, ...values: ReadonlyArray<unknown>): unknown {
+    const member = Member.current()
+    return member === undefined ? original.apply(this, [...values]) : forMember(member, this, values, original)
+  })
+}
+
+const invoke = (self: object, name: string, ...values: ReadonlyArray<unknown>): unknown =>
+  Reflect.apply(Reflect.get(self, name), self, values)
+
+/** A channel changes its prototype when it gets its first subscriber, and then repeats the call. */
+const findActivePrototype = (): object => {
+  const channel = DiagnosticsChannel.channel(Symbol())
+  channel.subscribe(() => {})
+  return Object.getPrototypeOf(channel)
+}
+
+const separateChannels = (): void => {
+  const prototype = findActivePrototype()
+  const filters = FunctionScope.local(() => new WeakMap<object, Method>())
+  patch(prototype, "subscribe", (member, channel, [listener], subscribe) => {
+    if (typeof listener !== "function") return subscribe.call(channel, listener)
+    const filter = filters().get(listener) ?? ((...values) => Member.current() === member && listener(...values))
+    filters().set(listener, filter)
+    member.resources.defer(filter, channel, () => invoke(channel, "unsubscribe", filter))
+    return subscribe.call(channel, filter)
+  })
+  patch(prototype, "unsubscribe", (member, channel, [listener], unsubscribe) => {
+    const filter = filters().get(Object(listener))
+    if (filter !== undefined) member.resources.cancel(filter, channel)
+    return unsubscribe.call(channel, filter ?? listener)
+  })
+  patch(prototype, "bindStore", (member, channel, [store, transform], bindStore) => {
+    const own = (data: unknown): unknown =>
+      Member.current() !== member ? undefined : typeof transform === "function" ? transform(data) : data
+    member.resources.defer(Object(store), channel, () => invoke(channel, "unbindStore", store))
+    return bindStore.call(channel, store, own)
+  })
+}
+
+export const install = (): void => {
+  separateChannels()
+  patch(PerformanceObserver.prototype, "observe", (member, observer, values, observe) => {
+    member.resources.defer(observer, observer, () => invoke(observer, "disconnect"))
+    return observe.apply(observer, [...values])
+  })
+  // A hook runs for every member's callbacks.
+  patch(
+    process.getBuiltinModule("node:async_hooks"),
+    "createHook",
+    (member) => member.refuse("it installs an async hook")
+  )
+}
