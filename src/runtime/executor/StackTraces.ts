@@ -104,7 +104,10 @@ const cachePositions = ({ known, path, pattern }: Bundle, stack: string): void =
   const missing = [...stack.matchAll(pattern)].filter(([text]) => !known.has(text))
   if (missing.length === 0) return
   const sources = sourcesOf(path, missing.map(([, line, column]) => ({ line: Number(line), column: Number(column) })))
-  if (sources === undefined) return void (followed().path = undefined)
+  if (sources === undefined) {
+    followed().path = undefined
+    return
+  }
   for (const [index, [text]] of missing.entries()) known.set(text, sources[index] ?? text)
   Bounded.trim(known, maxCached)
 }

@@ -5,7 +5,7 @@
  * Invariants: M5 (finished resources are forgotten in proportion to those that are added). */
 import process from "node:process"
 
-export interface Timer extends NodeJS.Timeout {
+export interface Timer extends Pick<NodeJS.Timeout, "close" | "hasRef"> {
   readonly _destroyed: boolean
   readonly _repeat: number | null
   readonly _idleTimeout: number
@@ -120,7 +120,7 @@ export class Resources {
 
   close(): void {
     const handles = this.#listHandles()
-    for (const timer of this.#timers) clearTimeout(timer)
+    for (const timer of this.#timers) timer.close()
     this.#timers.clear()
     this.#handles.clear()
     for (const handle of handles) closeHandle(handle)

@@ -19,7 +19,7 @@ const listen = async () => {
   server.keepAliveTimeout = 0
   server.on("connection", (socket) => sockets.add(socket.on("close", () => sockets.delete(socket))))
   await once(server.listen(0, "127.0.0.1"), "listening")
-  onTestFinished(() => void server.close().closeAllConnections())
+  onTestFinished(() => server.close().closeAllConnections())
   const { port } = server.address() as Net.AddressInfo
   return { sockets, held, port, url: `http://127.0.0.1:${port}` }
 }

@@ -79,7 +79,12 @@ describe("MemoryLedger", () => {
 describe("GroupPolicy", () => {
   const members = (count: number, first: Partial<GroupPolicy.Member>, rest: Partial<GroupPolicy.Member> = {}) =>
     Array.from({ length: count }, (_, at) => ({
-      ...{ version: `v${at}`, share: 0, calls: 0, memoryMb: 1, guessedMb: 0, limitMb: 128 },
+      version: `v${at}`,
+      share: 0,
+      calls: 0,
+      memoryMb: 1,
+      guessedMb: 0,
+      limitMb: 128,
       ...at === 0 ? first : rest
     }))
   const summarize = (relief: GroupPolicy.Relief<GroupPolicy.Member>) =>
@@ -135,7 +140,7 @@ describe("GroupControl", () => {
   ]
 
   it("accepts each report, without unknown fields", () =>
-    assert.deepStrictEqual(reports.map((each) => GroupControl.parse({ ...each, id: 9 }, 10)), reports))
+    assert.deepStrictEqual(reports.map((each) => GroupControl.parse({ ...each, id: 9 }, 10)), [...reports]))
 
   it("never lets a damaged field through", () => {
     const random = Prng.make(1)

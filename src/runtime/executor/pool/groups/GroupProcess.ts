@@ -12,13 +12,13 @@ import * as Launcher from "../Launcher.ts"
 import type { SocketDirectory } from "../SocketDirectory.ts"
 
 export const make = (folder: SocketDirectory, memoryMb: number, boot: Control.Boot): Launcher.Launcher => {
-  const { connect, socketPath } = Launcher.plain(folder)
-  const path = socketPath()
+  const plain = Launcher.plain(folder)
+  const path = plain.socketPath()
   let child: ChildProcess | undefined
   let supervisor: HandlerProcess.HandlerProcess | undefined
   const kill = async (): Promise<void> => void (child?.pid !== undefined && ProcessGroup.signal(child.pid, "SIGKILL"))
   return {
-    connect,
+    ...plain,
     socketPath: () => path,
     close: () => kill().then(() => rm(GroupControl.markerOf(path), { force: true })),
     get monitor() {

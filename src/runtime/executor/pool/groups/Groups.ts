@@ -106,7 +106,7 @@ export class Groups {
 
   async close(): Promise<void> {
     this.#isClosed = true
-    await Promise.all(this.#entries.values().map(({ host }) => host?.stop("the executor closed")))
+    await Promise.all([...this.#entries].flatMap(({ host }) => host?.stop("the executor closed") ?? []))
   }
 
   async #try(spec: Executor.StartSpec, group: string, began: number): Promise<MemberInstance | Refusal> {
