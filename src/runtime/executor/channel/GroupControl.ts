@@ -6,9 +6,18 @@
 export interface Settings {
   /** The heap and buffers that the members may use together, in MiB. */
   readonly limitMb: number
-  /** How long the process keeps its `Marker` up to date. */
+  /** How long the process's `Marker` follows the running member. */
   readonly markMs: number
 }
+
+/** The contents of a `Marker`, as two 32-bit integers in this order. */
+export interface Marks {
+  readonly member: number
+  /** The stream of the latest call that has started and is not `isRepeatable`. */
+  readonly started: number
+}
+
+export const isRepeatable = (method: string): boolean => method === "GET" || method === "HEAD"
 
 /** Returns the path of the `Marker` of the process that listens on `socketPath`. */
 export const markerOf = (socketPath: string): string => `${socketPath}.marker`
@@ -17,7 +26,7 @@ export const markerOf = (socketPath: string): string => `${socketPath}.marker`
  * ends with the size of its source. */
 export type Request<Start> =
   | { readonly _tag: "Load"; readonly member: number; readonly start: Start }
-  /** If `isWeighed` is set, a `Sizes` report follows that shows how much memory the unload has freed. */
+  /** If `isWeighed` is set, the process then returns its free memory to the system, and sends a `Sizes` report. */
   | { readonly _tag: "Unload"; readonly member: number; readonly graceMs: number; readonly isWeighed: boolean }
   | { readonly _tag: "IsIdle" | "IsDormant"; readonly member: number }
 

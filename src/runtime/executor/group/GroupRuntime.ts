@@ -35,10 +35,11 @@ const startWatchdog = (workerData: Watchdog.Data, probe: Probe.Probe): void => {
 /** Resolves once the process is ready for its first member. */
 export const start = async ({ nice, path }: Control.SandboxData, settings: GroupControl.Settings): Promise<void> => {
   const fence = new Fence()
-  const marker = new Marker()
+  const marker = new Marker(path)
   const probe = new Probe.Probe(marker)
   const server = new GroupServer({
     fence,
+    marker,
     report: (report) => post({ _tag: "Report", report }),
     onEnter: (member) => {
       probe.enter(member)
@@ -63,7 +64,7 @@ export const start = async ({ nice, path }: Control.SandboxData, settings: Group
   await MemberModule.install()
   await HandlerRuntime.warm()
   ListenInterceptor.install()
-  if (settings.markMs > 0) marker.start(path, settings.markMs)
+  if (settings.markMs > 0) marker.follow(settings.markMs)
   Ownership.install(({ start }) => retire(`an unloaded version of ${start.name} kept running`))
   Subscriptions.install()
   MemberGlobals.install()

@@ -5,7 +5,7 @@ import * as Executor from "../../../platform/functions/protocol/Executor.ts"
 import type * as Mux from "../../../platform/functions/protocol/Mux.ts"
 import * as CallText from "../channel/CallText.ts"
 import * as Control from "../channel/Control.ts"
-import type * as GroupControl from "../channel/GroupControl.ts"
+import * as GroupControl from "../channel/GroupControl.ts"
 import { Call } from "../guest/Call.ts"
 import * as FunctionScope from "../guest/FunctionScope.ts"
 import * as Handler from "../guest/Handler.ts"
@@ -13,6 +13,7 @@ import * as HandlerDetection from "../guest/HandlerDetection.ts"
 import { NodeConnection } from "../guest/NodeConnection.ts"
 import * as Priority from "../host/Priority.ts"
 import type { Fence } from "./Fence.ts"
+import type { Marker } from "./Marker.ts"
 import * as Member from "./Member.ts"
 import * as MemberModule from "./MemberModule.ts"
 
@@ -21,6 +22,7 @@ const refusalMs = 25
 
 export interface Options {
   readonly fence: Fence
+  readonly marker: Pick<Marker, "noteWrite">
   readonly report: (report: GroupControl.Report) => void
   readonly onEnter: Member.Group["onEnter"]
   readonly onWeighed: (member: number) => void
@@ -73,6 +75,7 @@ export class GroupServer implements Member.Group {
         return void setTimeout(() => stream.error(Executor.unread, "the call did not start"), refusalMs)
       }
       this.#started = stream.id
+      if (!GroupControl.isRepeatable(call.head.method)) this.#options.marker.noteWrite(stream.id)
       member.run(() => Handler.start(handler, call))
     })
   }

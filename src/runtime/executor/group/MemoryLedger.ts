@@ -4,9 +4,8 @@
  * objects that Node.js has allocated for a member, such as request bodies. Their growth between two audits is divided
  * among the members in proportion to their allocations. That is only a guess, which the node verifies. */
 
-/** An audit is due when memory has grown by this much, or when this much code has been unloaded. */
+/** An audit is due when memory has grown by this much. */
 const growthMb = 32
-const releasedMb = 8
 /** Growth counts only if it has lasted for this many samples, because most of it is garbage. */
 const troughSamples = 20
 /** Audits take at most this share of the time. */
@@ -67,13 +66,13 @@ export class MemoryLedger {
   }
 
   /** Records a sample. Returns true if an audit is due. */
-  record(sample: { readonly usedMb: number; readonly releasedMb: number }, now: number): boolean {
+  record(sample: { readonly usedMb: number }, now: number): boolean {
     const liveMb = this.#liveMb
     if (this.#recent.push(sample.usedMb) > troughSamples) this.#recent.shift()
     if (liveMb === undefined) return true
     if (sample.usedMb > Math.max(this.#limitMb, liveMb + growthMb)) return true
     return now >= this.#notBefore &&
-      (sample.releasedMb >= releasedMb || Math.min(...this.#recent) > liveMb + growthMb ||
+      (Math.min(...this.#recent) > liveMb + growthMb ||
         sample.usedMb > liveMb + 4 * growthMb)
   }
 

@@ -24,8 +24,6 @@ export interface Census {
 
 export class Probe {
   #codeMb = 0
-  /** The estimated size of the code that has been unloaded since the last census. */
-  #releasedMb = 0
   readonly #allocations = new Map<number, { heapMb: number; buffersMb: number }>()
   /** The member that has been running since `#last` was measured. */
   #runner = GroupControl.nobody
@@ -44,7 +42,7 @@ export class Probe {
     this.#marker = marker
   }
 
-  sample(): Sample & { readonly releasedMb: number; readonly weighed: number } {
+  sample(): Sample & { readonly weighed: number } {
     const member = Member.current()
     // An idle event loop runs no hook that would clear the marker.
     if (member === undefined) this.#marker.update()
@@ -57,29 +55,25 @@ export class Probe {
       limitMb: member?.start.memoryMb ?? 0,
       turn: performance.nodeTiming.uvMetricsInfo.loopCount,
       usedMb: heapMb + buffersMb - (youngBytes ?? 0) / MiB,
-      releasedMb: this.#releasedMb,
       weighed: this.#weighed
     }
   }
 
-  /** Call it right after a full garbage collection. `weighed` is the value from before that collection. */
-  census(weighed: number): Census {
+  /** Call it right after a full garbage collection. */
+  census(): Census {
     const used = this.#charge()
     const allocations = [...this.#allocations].map(([member, amounts]) => ({ member, ...amounts }))
     this.#allocations.clear()
-    if (weighed === this.#weighed) this.#releasedMb = 0
     return { ...used, codeMb: this.#codeMb, allocations }
   }
 
   /** Makes the next audit due, and lets it say that it follows a member's unload. */
   weigh(member: number): void {
     this.#weighed = member
-    this.#releasedMb = Number.MAX_SAFE_INTEGER
   }
 
   resize(mb: number): void {
     this.#codeMb += mb
-    if (mb < 0) this.#releasedMb -= mb
   }
 
   /** Measures the allocations of every callback. That slows the group down, so it is done only while memory grows. */

@@ -67,7 +67,7 @@ export class StallDetector {
   }
 
   record(sample: Sample, timing: Timing): ReadonlyArray<Verdict> {
-    return [...this.#findStall(sample, timing), ...this.#count(sample, timing.elapsedMs)]
+    return [...this.#findStall(sample, timing), ...this.#count(sample, timing)]
   }
 
   #findStall(sample: Sample, timing: Timing): ReadonlyArray<Verdict> {
@@ -97,8 +97,10 @@ export class StallDetector {
     return verdicts
   }
 
-  #count({ isLoading, member }: Sample, elapsedMs: number): ReadonlyArray<Verdict> {
-    if (member !== GroupControl.nobody && !isLoading) this.#counts.set(member, (this.#counts.get(member) ?? 0) + 1)
+  #count({ isLoading, member }: Sample, { elapsedMs, starvedMs }: Timing): ReadonlyArray<Verdict> {
+    // Another process would not help a member that is waiting for a core.
+    const weight = Math.max(0, 1 - starvedMs / elapsedMs) || 0
+    if (member !== GroupControl.nobody && !isLoading) this.#counts.set(member, (this.#counts.get(member) ?? 0) + weight)
     this.#windowMs += elapsedMs
     if (++this.#samples < windowSamples) return []
     const shares = [...this.#counts].map(([id, count]) => [id, count / windowSamples] as const)

@@ -62,6 +62,7 @@ export class Watchdog {
   readonly #ledger: MemoryLedger.MemoryLedger
   readonly #meter: (isMetering: boolean) => void
   readonly #parent = process.ppid
+  #weighed = GroupControl.nobody
   #meterTimer: NodeJS.Timeout | undefined
   /** The latest `Stalled` verdict. */
   #stall: string | undefined
@@ -93,7 +94,7 @@ export class Watchdog {
         this.#act({ _tag: "Stalled", member: sample.member, isOutOfMemory: false })
       }
       for (const verdict of this.#stalls.record(sample, timing)) this.#act(verdict)
-      if (this.#ledger.record(sample, now)) await this.#audit(sample.weighed)
+      if (this.#ledger.record(sample, now) || sample.weighed !== this.#weighed) await this.#audit(sample.weighed)
       sampledAt = performance.now()
       await sleep(this.#stalls.isQuiet ? quietIntervalMs : StallDetector.intervalMs)
     }
@@ -114,10 +115,9 @@ export class Watchdog {
   }
 
   async #ask<Name extends "sample" | "census">(
-    name: Name,
-    ...values: Parameters<Probe.Probe[Name]>
+    name: Name
   ): Promise<ReturnType<Probe.Probe[Name]>> {
-    const expression = `this[Symbol.for("${this.#data.probe}")].${name}(${values.join()})`
+    const expression = `this[Symbol.for("${this.#data.probe}")].${name}()`
     while (true) {
       const { result } = await this.#session.post("Runtime.evaluate", { expression, returnByValue: true, silent: true })
       if (result.value !== undefined) return result.value
@@ -136,9 +136,14 @@ export class Watchdog {
 
   async #audit(weighed: number): Promise<void> {
     const began = performance.now()
+    // Only this slower collection returns memory to the system, which the node may be waiting for.
+    if (weighed !== this.#weighed) {
+      await this.#await(this.#session.post("HeapProfiler.collectGarbage"), collectionMs)
+    }
+    this.#weighed = weighed
     // This also collects the garbage.
     const { profile } = await this.#await(this.#session.post("HeapProfiler.getSamplingProfile"), collectionMs)
-    const census = await this.#await(this.#ask("census", weighed))
+    const census = await this.#await(this.#ask("census"))
     const now = performance.now()
     const audit = { ...census, sampled: attribute(profile.head, new Map()) }
     const { guesses, isSuspicious } = this.#ledger.audit(audit, { now, tookMs: now - began })

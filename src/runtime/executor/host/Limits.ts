@@ -15,9 +15,11 @@ export const ofThread = (
   maxYoungGenerationSizeMb: Math.min(192, 24 * Math.ceil(memoryMb / 128))
 })
 
-/** Returns the flags that give a process the same limits, as far as the system's limit on its stack allows. */
-export const toFlags = (memoryMb: number, systemStackKb: number): ReadonlyArray<string> => {
-  const { maxOldGenerationSizeMb, maxYoungGenerationSizeMb } = ofThread(memoryMb)
+/** Returns the flags that give a process the same limits, as far as the system's limit on its stack allows. The
+ * young generation is sized for a limit of `youngForMb`. */
+export const toFlags = (memoryMb: number, systemStackKb: number, youngForMb = memoryMb): ReadonlyArray<string> => {
+  const { maxOldGenerationSizeMb } = ofThread(memoryMb)
+  const { maxYoungGenerationSizeMb } = ofThread(youngForMb)
   return [
     `--max-old-space-size=${maxOldGenerationSizeMb}`,
     `--max-semi-space-size=${maxYoungGenerationSizeMb / 3}`,

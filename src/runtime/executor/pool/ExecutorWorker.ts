@@ -21,6 +21,7 @@ export interface Host {
   serve(id: number): void
   measure(id: number, started: number): void
   activityOf(worker: ExecutorWorker): Activity | undefined
+  kill(reason: Executor.ExitReason): void
   killWorker(id: number, graceMs: number): void
   killGroup(id: number): void
   killFor(worker: ExecutorWorker): void
@@ -49,8 +50,8 @@ export class ExecutorWorker {
   thread: number | undefined
   onLoad: ((payload: Uint8Array) => void) | undefined
   onReport: ((report: GroupControl.Report) => void) | undefined
-  /** Called before the worker's calls fail. */
-  onEnding: ((reason: Executor.ExitReason) => void) | undefined
+  /** Called before the worker's calls fail. Until it `hasExited`, it may still start some. */
+  onEnding: ((reason: Executor.ExitReason, hasExited: boolean) => void) | undefined
   /** Set if calls go directly to the app's port. `mux` then stays unconnected. */
   upstream: Upstream | undefined
   onListening: (() => void) | undefined
@@ -155,7 +156,7 @@ export class ExecutorWorker {
     const { kind, message } = reason
     const { onEnding } = this
     this.onEnding = undefined
-    onEnding?.(reason)
+    onEnding?.(reason, this.#gone)
     this.mux.closeAll(kind, message)
     this.upstream?.close(kind, message)
   }

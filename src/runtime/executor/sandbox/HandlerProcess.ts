@@ -26,6 +26,8 @@ const listenerFailed = 7
 /** These limit the work that a function can cause by reporting child processes. */
 const childrenMs = 100
 const maxChildren = 64
+/** A group's calls create no more short-lived garbage than one handler's, however many members it has. */
+const groupYoungForMb = 128
 
 type Verdict = Partial<Executor.ExitReason>
 type Enclosure = Pick<Sandbox, "findCommand" | "kill">
@@ -40,7 +42,7 @@ export const argumentsOf = (
 ): Array<string> => [
   ...flags,
   ...data.group === undefined ? [] : ["--experimental-vm-modules"],
-  ...Limits.toFlags(memoryMb, systemStackKb),
+  ...Limits.toFlags(memoryMb, systemStackKb, data.group && groupYoungForMb),
   main,
   JSON.stringify(data)
 ]

@@ -144,6 +144,20 @@ describe.each(modes)("A misbehaving member, %s isolation", (mode) => {
     assert.deepStrictEqual(causes(), [[member.version, "unshareable"]])
   })
 
+  it("lets the node tell which calls had started when the process dies", async () => {
+    const { log, pool, start } = await open(mode)
+    const [neighbor, member] = [await start(), await start()]
+    const started = send(neighbor, "sleep(1e6)", "POST")
+    void send(member, `console.log("blocking"), spin(Infinity)`)
+    await log.find("blocking")
+    const unread = send(neighbor, "0", "POST")
+    process.kill(pool.pids[0] ?? assert.fail(), "SIGKILL")
+    assert.deepStrictEqual([(await started).error?.code, (await unread).error?.code], [
+      Executor.displaced,
+      Executor.unread
+    ])
+  })
+
   it("is not blamed for a process that was killed from outside", async () => {
     const { causes, failures, pool, start } = await open(mode)
     const member = await start()

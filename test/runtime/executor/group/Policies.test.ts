@@ -51,17 +51,17 @@ describe("MemoryLedger", () => {
   const empty = { heapMb: 10, buffersMb: 0, codeMb: 0, sampled: new Map<number, number>(), allocations: [] }
   const when = { now: 0, tookMs: 100 }
 
-  it("audits for lasting growth and unloaded code, but not for garbage, and not too often", () => {
-    const isDue = (usedAt: (index: number) => number, now: number, releasedMb = 0) => {
+  it("audits for lasting growth, but not for garbage, and not too often", () => {
+    const isDue = (usedAt: (index: number) => number, now: number) => {
       const ledger = new MemoryLedger(400)
       ledger.audit(empty, when)
-      return Array.from({ length: 50 }, (_, at) => ledger.record({ usedMb: usedAt(at), releasedMb }, now)).includes(
+      return Array.from({ length: 50 }, (_, at) => ledger.record({ usedMb: usedAt(at) }, now)).includes(
         true
       )
     }
     assert.deepStrictEqual(
-      [isDue((at) => 10 + at % 10 * 8, 1000), isDue(() => 50, 1000), isDue(() => 10, 1000, 9), isDue(() => 50, 999)],
-      [false, true, true, false]
+      [isDue((at) => 10 + at % 10 * 8, 1000), isDue(() => 50, 1000), isDue(() => 50, 999)],
+      [false, true, false]
     )
     assert.isTrue(isDue(() => 401, 0))
   })

@@ -3,6 +3,7 @@
  * A process that has stalled keeps the calls that cannot be repeated, in case its event loop recovers. Its members start
  * again in another one. Invariants: F1, F2. */
 import * as Fs from "node:fs"
+import { setTimeout as sleep } from "node:timers/promises"
 import * as Bounded from "../../../../library/os/Bounded.ts"
 import type * as Executor from "../../../../platform/functions/protocol/Executor.ts"
 import type * as Group from "../../../../platform/functions/protocol/Group.ts"
@@ -20,6 +21,9 @@ const unloadMarginMs = 10_000
 const overLimitMs = 1000
 /** An unloaded member's last lines arrive through another pipe. */
 const lateLinesMs = 1000
+/** If the node needs memory, the process returns it whenever this much has been unloaded. That unload waits for it. */
+const releaseMb = 8
+const collectMs = 3000
 /** How long a version that was wrongly suspected of a leak is spared from guesses. */
 const clearedMs = 600_000
 const maxCleared = 256
@@ -31,6 +35,8 @@ export interface Options {
   readonly separate: (member: MemberInstance, cause: Group.Cause, detail: string) => void
   /** Called when the process has failed, and no member is known to be the cause. */
   readonly onMystery: () => void
+  /** Whether the node has no free memory. */
+  readonly isShort: () => boolean
   /** Whether another process can take some of a busy one's members. */
   readonly canSplit: () => boolean
   /** Called when the members must start again, because the process has failed. */
@@ -39,19 +45,19 @@ export interface Options {
 }
 
 /** The process can put anything at this path, so it is opened without following a link or waiting for a writer. */
-const readMarker = (path: string): number => {
-  const id = new Uint32Array(1)
+const readMarker = (path: string): GroupControl.Marks | undefined => {
+  const values = new Uint32Array(2)
+  let file: number | undefined
   try {
-    const file = Fs.openSync(path, Fs.constants.O_NOFOLLOW | Fs.constants.O_NONBLOCK)
-    try {
-      Fs.readSync(file, id, 0, id.byteLength, 0)
-    } finally {
-      Fs.closeSync(file)
-    }
+    file = Fs.openSync(path, Fs.constants.O_NOFOLLOW | Fs.constants.O_NONBLOCK)
+    const isWhole = Fs.readSync(file, values, 0, values.byteLength, 0) === values.byteLength
+    const [member = GroupControl.nobody, started = 0] = values
+    return isWhole ? { member, started } : undefined
   } catch {
-    // Most processes keep no marker.
+    return undefined // The process has removed the file.
+  } finally {
+    if (file !== undefined) Fs.closeSync(file)
   }
-  return id[0] ?? GroupControl.nobody
 }
 
 export class GroupHost {
@@ -60,6 +66,7 @@ export class GroupHost {
   share = 0
   /** True while it is too busy, and some of its members should start in another process. */
   isSplitting = false
+  abortReason: Executor.ExitReason | undefined
   readonly #options: Options
   readonly #link: GroupLink
   readonly #members = new Map<number, MemberInstance>()
@@ -71,6 +78,12 @@ export class GroupHost {
   #lastId = 0
   #suspect = GroupControl.nobody
   #liveMb = 0
+  /** The memory of the members that have been unloaded since the process was last asked to return it. */
+  #releasedMb = 0
+  #isCollecting = false
+  #collected = Promise.withResolvers<void>()
+  /** The `weighed` field of the latest `Sizes` report. */
+  #weighed = GroupControl.nobody
   #codeMb = 0
   #isOpen = true
 
@@ -79,7 +92,7 @@ export class GroupHost {
     this.#options = options
     this.#link = new GroupLink(worker)
     worker.onReport = (report) => this.#receive(report)
-    worker.onEnding = (reason) => this.#onEnding(reason)
+    worker.onEnding = (reason, hasExited) => this.#onEnding(reason, hasExited)
     void worker.retired.then(({ message }) => this.#close(message, undefined))
   }
 
@@ -95,6 +108,12 @@ export class GroupHost {
   /** The estimated size of the members' code. */
   get codeMb(): number {
     return this.#codeMb
+  }
+
+  /** Whether some of its memory is about to be freed. */
+  get isShrinking(): boolean {
+    return this.#isCollecting || this.#weighing !== undefined ||
+      this.#members.values().some((each) => each.isClosed && each.memoryMb >= releaseMb)
   }
 
   get size(): number {
@@ -119,6 +138,12 @@ export class GroupHost {
     if (member !== undefined || id === GroupControl.nobody) this.#options.onLine(member, line)
   }
 
+  /** Kills the process. Its calls fail only once it has exited, when it is known which of them had started. */
+  abort(reason: Executor.ExitReason): void {
+    this.abortReason ??= reason
+    this.worker.host.kill(reason)
+  }
+
   /** Unloads all members, and resolves once the process has exited. */
   async stop(message: string): Promise<void> {
     this.#isOpen = false
@@ -130,14 +155,22 @@ export class GroupHost {
   async #unload(member: MemberInstance, graceMs: number): Promise<void> {
     const { member: id } = member
     const withinMs = graceMs + (this.#isOpen ? unloadMarginMs : 0) + overLimitMs
-    const isWeighed = member === this.#weighing?.member
+    this.#releasedMb += member.memoryMb
+    const isNeeded = this.#isOpen && this.#releasedMb >= releaseMb && this.#options.isShort()
+    const isWeighed = this.#weighing === undefined ? isNeeded : member === this.#weighing.member
+    this.#isCollecting ||= isWeighed
+    if (isWeighed) this.#releasedMb = 0
     const isUnloaded = await this.#link.ask({ _tag: "Unload", member: id, graceMs, isWeighed }, withinMs) !== undefined
     this.#members.delete(id)
     this.#link.backlogged.delete(member)
     this.#unloaded.set(id, member)
     setTimeout(() => this.#unloaded.delete(id), lateLinesMs).unref()
     if (!isUnloaded && this.#isOpen) this.worker.kill({ kind: "host-crash", message: "its process stopped responding" })
-    if (this.#members.size > 0) return
+    if (this.#members.size > 0) {
+      // An eviction that did not wait for its memory would be followed by many more.
+      if (isNeeded) await Promise.race([this.#collected.promise, sleep(collectMs, undefined, { ref: false })])
+      return
+    }
     this.#isOpen = false
     this.worker.kill({ kind: "stopped", message: "the group has no remaining members" })
     await this.worker.exited
@@ -199,6 +232,12 @@ export class GroupHost {
     const members = this.#listServing()
     const [sizes, guesses] = [new Map(report.sizes), new Map(report.guesses)]
     this.#liveMb = report.total
+    if (report.weighed !== this.#weighed) {
+      this.#weighed = report.weighed
+      this.#isCollecting = false
+      this.#collected.resolve()
+      this.#collected = Promise.withResolvers()
+    }
     this.#weigh(report)
     for (const member of members) {
       const isCleared = performance.now() - (this.#cleared.get(member.version) ?? -Infinity) < clearedMs
@@ -240,9 +279,13 @@ export class GroupHost {
     for (const copy of this.#listServing()) if (copy.version === member.version) copy.onSuperseded?.()
   }
 
+  #readMarks(): GroupControl.Marks | undefined {
+    return readMarker(GroupControl.markerOf(this.worker.host.launcher.socketPath()))
+  }
+
   /** Finds the member that is to blame for a failure. */
   #findCulprit(named: number): MemberInstance | undefined {
-    const id = named || readMarker(GroupControl.markerOf(this.worker.host.launcher.socketPath()))
+    const id = named || (this.#readMarks()?.member ?? GroupControl.nobody)
     if (id === GroupControl.nobody) this.#options.onMystery()
     this.#suspect = id
     return this.#members.get(id) ?? this.#unloaded.get(id)
@@ -265,14 +308,18 @@ export class GroupHost {
     const members = [...this.#members.values()]
     this.#options.onFailure({ cause, members: members.length })
     for (const member of members) {
-      if (member.isLoading) member.handBack({ isCulprit: false })
+      member.displace("load")
       void member.retire({ kind: "stopped", message: `the group's process was replaced: ${cause}` })
     }
     if (started === undefined) return
-    for (const member of members) member.handBack({ isCulprit: member.member === this.#suspect, started })
+    for (const member of members) {
+      member.handBackUnread(started, "all")
+      if (member.member !== this.#suspect) member.displace("reads")
+    }
   }
 
-  #onEnding(reason: Executor.ExitReason): void {
+  #onEnding(reason: Executor.ExitReason, hasExited: boolean): void {
+    const marks = hasExited ? this.#readMarks() : undefined
     const isFailure = reason.kind !== "stopped"
     const culprit = !isFailure
       ? undefined
@@ -289,7 +336,8 @@ export class GroupHost {
     this.#isOpen = false
     for (const member of members) {
       member.close(member === culprit || !isFailure ? reason : { kind: "stopped", message: reason.message })
-      member.handBack({ isCulprit: member === culprit || !isFailure })
+      if (marks !== undefined) member.handBackUnread(marks.started, "writes")
+      member.displace(member === culprit || !isFailure ? "load" : "all")
       void member.kill(reason, 0)
     }
   }

@@ -4,7 +4,7 @@
  * wait in the `StartQueue`, because its process loads one member at a time. Invariants: F2, M5. */
 import { availableParallelism } from "node:os"
 import * as Bounded from "../../../../library/os/Bounded.ts"
-import type * as Clock from "../../../../library/os/Clock.ts"
+import * as Clock from "../../../../library/os/Clock.ts"
 import * as Lifecycle from "../../../../platform/functions/Lifecycle.ts"
 import type * as Executor from "../../../../platform/functions/protocol/Executor.ts"
 import type * as Group from "../../../../platform/functions/protocol/Group.ts"
@@ -29,6 +29,9 @@ const maxAttempts = 3
 const markMs = 3_600_000
 /** The lines that explain a failed load arrive through another pipe. */
 const lastLinesMs = 20
+/** How long a start waits for a process to free the memory of its former members. */
+const shrinkMs = 5000
+const shrinkPollMs = 100
 const canceled = "the instance's startup was canceled"
 
 export interface Options {
@@ -140,12 +143,19 @@ export class Groups {
 
   /** The calls that a stalled process still holds matter less than the members that need its memory. */
   async #makeRoom(spec: Executor.StartSpec): Promise<void> {
-    const { memory } = this.#options
+    const { clock, memory } = this.#options
     memory.measure()
     const closed = memory.fits(spec) ? [] : [...this.#entries].flatMap(({ host }) => host?.isOpen === false ? host : [])
     for (const { worker } of closed) worker.kill({ kind: "host-crash", message: "its successor needed its memory" })
     if (closed.length > 0) await Promise.all(closed.map(({ worker }) => worker.exited)).then(() => memory.measure())
-    memory.require(spec)
+    const deadline = clock.now() + shrinkMs
+    const isShrinking = () => this.#entries.values().some(({ host }) => host?.isOpen === true && host.isShrinking)
+    while (!memory.fits(spec) && isShrinking() && clock.now() < deadline) {
+      await Clock.sleep(clock, shrinkPollMs)
+      memory.measure()
+    }
+    // A member is small enough to use part of the safety margin.
+    memory.require({ ...spec, isSuccessor: true })
   }
 
   async #load(host: GroupHost, member: MemberInstance, began: number): Promise<Refusal | undefined> {
@@ -209,6 +219,7 @@ export class Groups {
         softMb,
         separate: ({ spec }, cause, detail) => this.#separate(spec, cause, detail),
         onMystery: () => Bounded.set(this.#mysteries, group, clock.now(), maxRemembered),
+        isShort: () => memory.freeMb < GroupPolicy.hostMb,
         canSplit: () => this.#canSplit(key),
         onFailure: (failure) => listener()?.onFailure({ ...failure, group }),
         onLine: (member, line) => member === undefined ? listener()?.onLine(group, line.text) : this.#log(member, line)
@@ -265,11 +276,11 @@ const residentOf = (host: GroupHost): Parameters<MemoryBudget["follow"]>[1] => (
     return Math.max(Math.min(memoryMb, GroupPolicy.hostMb), Math.round(memoryMb - host.codeMb))
   },
   get reason() {
-    return host.worker.reason
+    return host.abortReason ?? host.worker.reason
   },
   exited: host.worker.exited,
   remeasure: () => host.worker.remeasure(),
-  abort: (reason) => host.worker.abort(reason)
+  abort: (reason) => host.abort(reason)
 })
 
 /** Returns the path at which the process finds a member's bundle. */

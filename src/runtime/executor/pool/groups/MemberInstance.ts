@@ -12,6 +12,7 @@ import { loadError, oversized } from "../StartFailure.ts"
 import type { GroupLink } from "./GroupLink.ts"
 import * as GroupPolicy from "./GroupPolicy.ts"
 
+const lostProcess = "the group's process stopped responding"
 const drainPollMs = 20
 /** How long a draining member may take to say whether it has background work, and to finish that work. */
 const idleWithinMs = 500
@@ -173,7 +174,7 @@ export class MemberInstance implements Executor.Instance, GroupPolicy.Member {
     if (stream === undefined) {
       return failedStream("capacity", "the group has too many calls in flight, or the request headers are too large")
     }
-    stream.assign?.(head.method === "GET" || head.method === "HEAD" ? this.#reads : this.#writes)
+    stream.assign?.(GroupControl.isRepeatable(head.method) ? this.#reads : this.#writes)
     this.#position = ++link.sent
     this.calls++
     if (this.inflight > 1) link.backlogged.add(this)
@@ -231,17 +232,18 @@ export class MemberInstance implements Executor.Instance, GroupPolicy.Member {
     await this.kill(reason)
   }
 
-  /** Hands back the calls that a stalled or dead process has not started. A neighbor of the culprit also hands back those
-   * that are safe to repeat, and its load. */
-  handBack({ isCulprit, started }: { readonly isCulprit: boolean; readonly started?: number }): void {
-    const message = "the group's process stopped responding"
-    for (const stream of this.#listStreams(this.#reads, this.#writes)) {
-      if (started !== undefined && !GroupControl.isStarted(stream.id, started)) fail(stream, Executor.unread, message)
+  /** Hands back the calls after the stream `started`, which the process will never start. */
+  handBackUnread(started: number, scope: "all" | "writes"): void {
+    for (const stream of this.#listStreams(this.#writes, ...scope === "all" ? [this.#reads] : [])) {
+      if (!GroupControl.isStarted(stream.id, started)) fail(stream, Executor.unread, lostProcess)
     }
-    if (this.#loading !== undefined) fail(this.#loading, Executor.displaced, message)
-    if (isCulprit) return
-    const lost = started === undefined ? this.#listStreams(this.#reads, this.#writes) : this.#listStreams(this.#reads)
-    for (const stream of lost) fail(stream, Executor.displaced, message)
+  }
+
+  /** Gives up on the member's load, and on those of its calls that `scope` names, so that they can be retried. */
+  displace(scope: "load" | "reads" | "all"): void {
+    const owners = { load: [], reads: [this.#reads], all: [this.#reads, this.#writes] }[scope]
+    if (this.#loading !== undefined) fail(this.#loading, Executor.displaced, lostProcess)
+    for (const stream of this.#listStreams(...owners)) fail(stream, Executor.displaced, lostProcess)
   }
 
   #listStreams(...owners: ReadonlyArray<Mux.StreamOwner>): ReadonlyArray<Mux.MuxStream> {
