@@ -91,6 +91,14 @@ const entryKey = (entry: Slot): string => {
   ])
 }
 
+/** Chooses between two copies of one write. They differ if an older node has dropped the fields that it does not know. */
+const isFuller = (a: Slot, b: Slot): boolean => {
+  const [first, second] = [entryKey(a), entryKey(b)]
+  // A tombstone has the shortest key, but must win.
+  if (!isEntry(a) || !isEntry(b) || first.length === second.length) return first > second
+  return first.length > second.length
+}
+
 const compareEntries = (a: Slot, b: Slot): number =>
   Stamp.compare(b.stamp, a.stamp) || (versionOf(a) < versionOf(b) ? -1 : 1)
 
@@ -100,7 +108,7 @@ export const slotsOf = (...records: ReadonlyArray<FunctionRecord>): ReadonlyArra
   for (const entry of records.flatMap(({ erased = [], versions }) => [...versions, ...erased])) {
     const known = newest.get(versionOf(entry))
     const order = known === undefined ? 1 : Stamp.compare(entry.stamp, known.stamp)
-    if (known === undefined || order > 0 || (order === 0 && entryKey(entry) > entryKey(known))) {
+    if (known === undefined || order > 0 || (order === 0 && isFuller(entry, known))) {
       newest.set(versionOf(entry), entry)
     }
   }

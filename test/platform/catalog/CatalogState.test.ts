@@ -48,6 +48,19 @@ const union = (records: ReadonlyArray<CatalogState.FunctionRecord>): CatalogStat
 const text = CatalogState.canonical
 
 describe("merging records", () => {
+  it.each([
+    [{ options: { group: "shop" } }, {}],
+    [{ options: { group: "shop", keepPrefix: true } }, { options: { keepPrefix: true } }],
+    [{ limits: { ...Manifest.defaults, maxTimeoutMs: 30_000 } }, {}]
+  ])("keeps the fields that an older node has dropped from its copy (%#)", (full, stripped) => {
+    const copy = (fields: Partial<Manifest.Manifest>) => ({
+      ...deploy(1, stamp(1, 1)),
+      versions: [{ stamp: stamp(1, 1), manifest: { ...manifest(1), ...fields } }]
+    })
+    assert.strictEqual(text(CatalogState.merge(copy(full), copy(stripped))), text(copy(full)))
+    assert.strictEqual(text(CatalogState.merge(copy(stripped), copy(full))), text(copy(full)))
+  })
+
   it.effect.prop("is commutative", [Writes, Writes], ([xs, ys]) =>
     Effect.sync(() => {
       const [a, b] = [union(xs.map(fromWrite)), union(ys.map(fromWrite))]

@@ -8,14 +8,17 @@ export const findObstacle = (options: Options = {}): string | undefined => {
   if (options.processes !== undefined) return "it has background processes"
   if (options.release !== undefined) return "it has a release command"
   if (options.schedules?.some(({ command }) => command !== undefined) === true) return "it has a scheduled command"
-  return options.runtime === "process" ? runsAsProcess : undefined
+  if (options.runtime === "process") return runsAsProcess
+  return options.singleInstance === true ? isSingle : undefined
 }
+
+const isSingle = "it is a single instance, and a neighbor's fault could leave two running"
 
 export const runsAsProcess = "it runs as a process"
 
 /** Formats the error for a function that cannot join its group. `alternative` is a way to make it fit. */
 export const explain = (
-  { alternative, group, name, obstacle }: {
+  { group, name, obstacle, alternative = obstacle === isSingle ? "Remove --single-instance" : undefined }: {
     readonly name: string
     readonly group: string
     readonly obstacle: string

@@ -36,7 +36,7 @@ const startWatchdog = (workerData: Watchdog.Data, probe: Probe.Probe): void => {
 export const start = async ({ nice, path }: Control.SandboxData, settings: GroupControl.Settings): Promise<void> => {
   const fence = new Fence()
   const marker = new Marker(path)
-  const probe = new Probe.Probe(marker)
+  const probe = new Probe.Probe()
   const server = new GroupServer({
     fence,
     marker,
@@ -45,6 +45,7 @@ export const start = async ({ nice, path }: Control.SandboxData, settings: Group
       probe.enter(member)
       marker.update(member.id)
     },
+    measure: (member, job) => probe.measure(member, job),
     onWeighed: (member) => probe.weigh(member),
     onResize: (mb) => probe.resize(mb),
     // The process leads its own group, which includes the members' child processes.

@@ -25,6 +25,7 @@ export interface Options {
   readonly marker: Pick<Marker, "noteWrite">
   readonly report: (report: GroupControl.Report) => void
   readonly onEnter: Member.Group["onEnter"]
+  readonly measure: <A>(member: Member.Member, job: () => A) => A
   readonly onWeighed: (member: number) => void
   /** Called with the estimated size of the code that a member has added or, if negative, released. */
   readonly onResize: (mb: number) => void
@@ -116,7 +117,7 @@ export class GroupServer implements Member.Group {
       stream.head(new Uint8Array())
       this.connection.mux?.flush()
       this.#options.fence.noteLoad()
-      const loading = MemberModule.load(member)
+      const loading = MemberModule.load(member, (evaluate) => this.#options.measure(member, evaluate))
       this.#options.onResize(member.sizeMb)
       const handler = await HandlerDetection.find(await loading, member.start)
       // Wait one event loop turn, so that an unhandled rejection during loading is reported as a startup failure.

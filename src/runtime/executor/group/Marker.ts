@@ -26,7 +26,8 @@ export class Marker {
 
   /** Records the running member for `ms`. */
   follow(ms: number): void {
-    const hook = AsyncHooks.createHook({ before: () => this.update() }).enable()
+    const hook = AsyncHooks.createHook({ before: () => this.update(), after: () => this.update(GroupControl.nobody) })
+      .enable()
     this.#isFollowing = true
     setTimeout(() => {
       hook.disable()

@@ -55,7 +55,12 @@ const separateVariables = (): void => {
         ? Reflect.set(variables(), key, value)
         : Reflect.set(target, key, value, receiver)
   }
-  Object.setPrototypeOf(globalThis, new Proxy(Object.getPrototypeOf(globalThis), handler))
+  // If a member deletes one of these globals, the others inherit it instead.
+  const fallback = Object.create(Object.getPrototypeOf(globalThis))
+  for (const key of separated.get(globalThis) ?? []) {
+    define(fallback, key, { ...Object.getOwnPropertyDescriptor(globalThis, key) })
+  }
+  Object.setPrototypeOf(globalThis, new Proxy(fallback, handler))
 }
 
 /** Returns true if a member's definition of a property has been kept to that member. */
@@ -101,6 +106,8 @@ export const install = (): void => {
     for (const key of ["request", "get"]) separate(module, key)
   }
   separate(Error, "prepareStackTrace")
+  // `MemberProcess` defines this accessor.
+  separated.set(process, new Set(["env"]))
   separateVariables()
   separateDefinitions()
 }

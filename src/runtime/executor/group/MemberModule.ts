@@ -86,8 +86,11 @@ const compile = (member: Member.Member): Vm.SourceTextModule => {
 const resolveBare = (specifier: string, filename: string): string =>
   isBuiltin(specifier) ? `node:${specifier}` : pathToFileURL(Module.createRequire(filename).resolve(specifier)).href
 
-/** Resolves to the bundle's exports. Call it in the member's scope. */
-export const load = async (member: Member.Member): Promise<unknown> => {
+/** Resolves to the bundle's exports. Call it in the member's scope. `measure` wraps the top-level code. */
+export const load = async (
+  member: Member.Member,
+  measure: (evaluate: () => Promise<void>) => Promise<void>
+): Promise<unknown> => {
   const module = compile(member)
   await module.link((specifier) => {
     if (isBuiltin(specifier)) return importBuiltin(specifier)
@@ -95,7 +98,7 @@ export const load = async (member: Member.Member): Promise<unknown> => {
     throw new Error(loadsFiles)
   })
   try {
-    await module.evaluate({ timeout: evaluateMs })
+    await measure(() => module.evaluate({ timeout: evaluateMs }))
   } catch (error) {
     if (Reflect.get(Object(error), "code") !== "ERR_SCRIPT_EXECUTION_TIMEOUT") throw error
     member.leave(`it blocked the event loop for ${evaluateMs / 1000} s while loading`, GroupControl.tooSlow)

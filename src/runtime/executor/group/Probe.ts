@@ -5,7 +5,6 @@
 import * as AsyncHooks from "node:async_hooks"
 import * as V8 from "node:v8"
 import * as GroupControl from "../channel/GroupControl.ts"
-import type { Marker } from "./Marker.ts"
 import * as Member from "./Member.ts"
 import type { Allocations } from "./MemoryLedger.ts"
 import type { Sample } from "./StallDetector.ts"
@@ -36,16 +35,8 @@ export class Probe {
     after: () => this.enter(undefined)
   })
 
-  readonly #marker: Marker
-
-  constructor(marker: Marker) {
-    this.#marker = marker
-  }
-
   sample(): Sample & { readonly weighed: number } {
     const member = Member.current()
-    // An idle event loop runs no hook that would clear the marker.
-    if (member === undefined) this.#marker.update()
     if (!this.#isMetering) this.#runner = member?.id ?? GroupControl.nobody
     const { buffersMb, heapMb } = this.#charge()
     const youngBytes = V8.getHeapSpaceStatistics().find((space) => space.space_name === "new_space")?.space_used_size
@@ -82,6 +73,18 @@ export class Probe {
     this.#runner = GroupControl.nobody
     if (isMetering) this.#hook.enable()
     else this.#hook.disable()
+  }
+
+  /** Charges the allocations of `job` to a member, even while callbacks are not being measured. */
+  measure<A>(member: Member.Member, job: () => A): A {
+    this.#charge()
+    this.#runner = member.id
+    try {
+      return job()
+    } finally {
+      this.#charge()
+      if (!this.#isMetering) this.#runner = GroupControl.nobody
+    }
   }
 
   enter(member: Member.Member | undefined): void {

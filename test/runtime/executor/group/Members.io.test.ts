@@ -210,6 +210,37 @@ describe.each(modes)("Members of a group, %s isolation", (mode) => {
     assert.strictEqual(await evaluate(observer, "calls"), 3)
   })
 
+  it.each(["new Array(2e6).fill(0.5)", "Buffer.alloc(16 << 20, 1)"])(
+    "move to a new process if unloaded versions cannot be freed of %s",
+    async (data) => {
+      const { failures, pool, start } = await open(mode)
+      const neighbor = await start()
+      let isSuperseded = false
+      neighbor.onSuperseded = () => isSuperseded = true
+      const code = `const data = ${data}, { max } = Math\nMath.max = (...all) => data && max(...all)\n${evaluator}`
+      for (let round = 0; !isSuperseded; round++) {
+        assert.isBelow(round, 40)
+        await (await start(code, { name: "wrapper" })).stop("replaced")
+        await evaluate(neighbor, "sleep(500)")
+      }
+      assert.match(failures[0]?.cause ?? "", /^unloaded versions of wrapper still hold \d+ MiB$/)
+      await start()
+      assert.lengthOf(pool.pids, 2)
+    }
+  )
+
+  it("cannot take fetch from each other, or replace each other's variables", async () => {
+    const { start } = await open(mode)
+    const [a, b] = [await start(), await start()]
+    await evaluate(
+      a,
+      `delete globalThis.fetch, globalThis.fetch = () => 1, Object.defineProperty(process, "env", {
+      value: { OWN: "a" } }), 0`
+    )
+    assert.deepStrictEqual(await evaluate(a, "[fetch(), process.env.OWN]"), [1, "a"])
+    assert.deepStrictEqual(await evaluate(b, "[fetch.name, process.env.OWN]"), ["fetch", null])
+  })
+
   it("run their own shutdown listeners", async () => {
     const { log, start } = await open(mode)
     const code = `process.on("SIGTERM", () => setTimeout(() => console.log("closed"), 50))

@@ -86,6 +86,10 @@ export class GroupHost {
   #weighed = GroupControl.nobody
   #codeMb = 0
   #isOpen = true
+  /** True once unloaded members hold so much memory that the others move to a new process. */
+  #isClogged = false
+  /** The names of the latest members to have been unloaded. */
+  readonly #formerNames = new Map<number, string>()
 
   constructor(options: Options) {
     const worker = this.worker = options.worker
@@ -102,7 +106,7 @@ export class GroupHost {
   }
 
   get isFull(): boolean {
-    return Math.max(this.#liveMb, this.#codeMb) > GroupPolicy.fullShare * this.#options.softMb
+    return this.#isClogged || Math.max(this.#liveMb, this.#codeMb) > GroupPolicy.fullShare * this.#options.softMb
   }
 
   /** The estimated size of the members' code. */
@@ -164,6 +168,7 @@ export class GroupHost {
     this.#members.delete(id)
     this.#link.backlogged.delete(member)
     this.#unloaded.set(id, member)
+    Bounded.set(this.#formerNames, id, member.spec.name, GroupControl.maxListed)
     setTimeout(() => this.#unloaded.delete(id), lateLinesMs).unref()
     if (!isUnloaded && this.#isOpen) this.worker.kill({ kind: "host-crash", message: "its process stopped responding" })
     if (this.#members.size > 0) {
@@ -239,6 +244,7 @@ export class GroupHost {
       this.#collected = Promise.withResolvers()
     }
     this.#weigh(report)
+    this.#findStranded([...report.sizes, ...report.guesses])
     for (const member of members) {
       const isCleared = performance.now() - (this.#cleared.get(member.version) ?? -Infinity) < clearedMs
       member.dataMb = Math.max(0, (sizes.get(member.member) ?? 0) - member.codeMb)
@@ -257,6 +263,20 @@ export class GroupHost {
     if (this.#members.size === 1) return this.#expel(relief.member, relief.detail)
     this.#weighing = { ...relief, peakMb: report.total }
     void relief.member.retire({ kind: "stopped", message: "it may be leaking memory" })
+  }
+
+  /** A version that has wrapped a shared function, as graceful-fs does, can never be freed. */
+  #findStranded(sizes: ReadonlyArray<readonly [member: number, mb: number]>): void {
+    const stranded = sizes.filter(([id]) => !this.#members.has(id) && !this.#unloaded.has(id))
+    const mb = Math.round(stranded.reduce((sum, [, each]) => sum + each, 0))
+    // One large size is more likely a wrong guess than a pile of versions.
+    const largestMb = Math.max(0, ...stranded.map(([, each]) => each))
+    if (mb - largestMb < GroupPolicy.maxStrandedMb || this.#isClogged || !this.#isOpen) return
+    this.#isClogged = true
+    const names = new Set(stranded.flatMap(([id, each]) => each < 1 ? [] : this.#formerNames.get(id) ?? []))
+    const cause = `unloaded versions of ${[...names].slice(0, 5).join(", ") || "its members"} still hold ${mb} MiB`
+    this.#options.onFailure({ cause, members: this.#members.size })
+    for (const member of this.#listServing()) member.onSuperseded?.()
   }
 
   #expel(member: MemberInstance, detail: string): void {

@@ -12,6 +12,8 @@ const busyShare = 0.7
 export const calmShare = 0.3
 /** A process takes no more members once they use this share of their limit. */
 export const fullShare = 0.75
+/** A process is replaced once its unloaded members still hold this much. */
+export const maxStrandedMb = 64
 /** Sizes are estimates, so a member may exceed its limit by this much. */
 const slackMb = 16
 
