@@ -85,6 +85,7 @@ describe("the group option", () => {
   it.each<[Options, string]>([
     [{ runtime: "process" }, "runs as a process"],
     [{ static: {} }, "static site"],
+    [{ singleInstance: true }, "Remove --single-instance"],
     [{ runtime: "process", volumes: ["data"] }, "volume"],
     [{ runtime: "process", processes: { worker: { count: 1 } } }, "background processes"],
     [{ runtime: "process", release: { command: "migrate" } }, "release command"],
