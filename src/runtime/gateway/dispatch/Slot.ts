@@ -17,6 +17,8 @@ export const doubtMs = 40
 export const stuckMs = 250
 /** When a ping is unanswered for this long and a call has timed out, the instance is killed. */
 export const deadMs = 1000
+/** The same, for a member of a group. Its process is usually just busy, and restarting the member would add to that. */
+const sharedDeadMs = 30_000
 
 export type Health =
   | { readonly _tag: "Responsive" }
@@ -125,9 +127,9 @@ export class Slot {
   diagnose(now: number): "none" | "reroute" | "kill" {
     const health = this.#health
     if (health._tag !== "Pinged" && health._tag !== "Stuck") return "none"
+    if (this.instance.isShared === true) return health.isDoomed && this.#silence(now) >= sharedDeadMs ? "kill" : "none"
     if (health.isDoomed && this.#silence(now) >= deadMs) return "kill"
-    const isStuck = health._tag === "Pinged" && this.#silence(now) >= stuckMs && this.instance.isShared !== true
-    return isStuck ? "reroute" : "none"
+    return health._tag === "Pinged" && this.#silence(now) >= stuckMs ? "reroute" : "none"
   }
 
   /** Records that the instance must answer a ping. Returns true if none is pending, so that one has to be sent. */

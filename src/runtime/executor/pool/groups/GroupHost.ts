@@ -21,6 +21,8 @@ const unloadMarginMs = 10_000
 const overLimitMs = 1000
 /** An unloaded member's last lines arrive through another pipe. */
 const lateLinesMs = 1000
+/** A stalled process must not take CPU time from its successor, which has every member to load. */
+const stalledNice = 19
 /** If the node needs memory, the process returns it whenever this much has been unloaded. That unload waits for it. */
 const releaseMb = 8
 const collectMs = 3000
@@ -319,6 +321,7 @@ export class GroupHost {
     const cause = isOutOfMemory ? "its heap was full" : "its event loop was blocked"
     this.#close(cause, started)
     if (isOutOfMemory) this.worker.kill({ kind: "out-of-memory", message: cause })
+    else this.worker.host.lowerPriority(this.worker, stalledNice)
   }
 
   /** Lets the members start again elsewhere. With `started`, it does not wait for calls that can be repeated. */
