@@ -103,8 +103,8 @@ const apply = Effect.fnUntraced(function*({ changes: shared, flags, server }: Pl
 
 const isOutage = ({ reason }: CommandError): boolean => reason === "unreachable" || reason === "no-answer"
 
-/** Updates every function that it can, unless the node stops responding. A flag that is invalid for every function is a
- * usage error. */
+/** Updates each function, and continues after a failure unless the node is down. If the flags are invalid for every
+ * function, it fails with a usage error. */
 const applyAll = Effect.fnUntraced(function*(plan: Plan) {
   const { json } = plan.flags
   const { print, printError } = yield* Session

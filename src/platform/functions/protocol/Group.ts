@@ -17,7 +17,7 @@ export interface Separation {
   readonly version: string
   readonly group: string
   readonly cause: Cause
-  /** What the member did, as in "it blocked the event loop for 2 s". It never quotes the function's output. */
+  /** Describes the cause, as in "it blocked the event loop for 2 s". It never quotes the function's output. */
   readonly detail: string
 }
 

@@ -35,7 +35,7 @@ export const unshareable = "unshareable"
 export const tooSlow = "too-slow"
 
 /** Members have positive IDs. */
-export const nobody = 0
+export const noMember = 0
 
 type Amounts = ReadonlyArray<readonly [member: number, amount: number]>
 

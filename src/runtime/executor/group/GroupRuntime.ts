@@ -54,7 +54,7 @@ export const start = async ({ nice, path }: Control.SandboxData, settings: Group
   startWatchdog({ ...settings, fence: fence.buffer, probe: Probe.key }, probe)
   HandlerRuntime.install(
     nice,
-    (line) => post({ _tag: "Line", line: { ...line, member: FunctionScope.current()?.id ?? GroupControl.nobody } })
+    (line) => post({ _tag: "Line", line: { ...line, member: FunctionScope.current()?.id ?? GroupControl.noMember } })
   )
   // A module that loaded in a member's scope would belong to that member.
   await Promise.all([
@@ -70,7 +70,7 @@ export const start = async ({ nice, path }: Control.SandboxData, settings: Group
   Subscriptions.install()
   MemberGlobals.install()
   MemberProcess.install({
-    findIn: (stack) => server.members.get(MemberUrl.findId(stack) ?? GroupControl.nobody),
+    findIn: (stack) => server.members.get(MemberUrl.findId(stack) ?? GroupControl.noMember),
     onOrphan: retire
   })
   syncBuiltinESMExports()

@@ -26,7 +26,7 @@ export class Marker {
 
   /** Records the running member for `ms`. */
   follow(ms: number): void {
-    const hook = AsyncHooks.createHook({ before: () => this.update(), after: () => this.update(GroupControl.nobody) })
+    const hook = AsyncHooks.createHook({ before: () => this.update(), after: () => this.update(GroupControl.noMember) })
       .enable()
     this.#isFollowing = true
     setTimeout(() => {
@@ -38,7 +38,7 @@ export class Marker {
 
   update(member?: number): void {
     if (!this.#isFollowing) return
-    const id = member ?? FunctionScope.current()?.id ?? GroupControl.nobody
+    const id = member ?? FunctionScope.current()?.id ?? GroupControl.noMember
     if (id === this.#values[0]) return
     this.#values[0] = id
     this.#save()

@@ -25,9 +25,9 @@ export class Probe {
   #codeMb = 0
   readonly #allocations = new Map<number, { heapMb: number; buffersMb: number }>()
   /** The member that has been running since `#last` was measured. */
-  #runner = GroupControl.nobody
+  #runner = GroupControl.noMember
   #last = { heapMb: 0, buffersMb: 0 }
-  #weighed = GroupControl.nobody
+  #weighed = GroupControl.noMember
   #isMetering = false
   #isCharging = false
   readonly #hook = AsyncHooks.createHook({
@@ -37,11 +37,11 @@ export class Probe {
 
   sample(): Sample & { readonly weighed: number } {
     const member = Member.current()
-    if (!this.#isMetering) this.#runner = member?.id ?? GroupControl.nobody
+    if (!this.#isMetering) this.#runner = member?.id ?? GroupControl.noMember
     const { buffersMb, heapMb } = this.#charge()
     const youngBytes = V8.getHeapSpaceStatistics().find((space) => space.space_name === "new_space")?.space_used_size
     return {
-      member: member?.id ?? GroupControl.nobody,
+      member: member?.id ?? GroupControl.noMember,
       isLoading: member?.isLoading === true,
       limitMb: member?.start.memoryMb ?? 0,
       turn: performance.nodeTiming.uvMetricsInfo.loopCount,
@@ -70,7 +70,7 @@ export class Probe {
   /** Measures the allocations of every callback. That slows the group down, so it is done only while memory grows. */
   meter(isMetering: boolean): void {
     this.#isMetering = isMetering
-    this.#runner = GroupControl.nobody
+    this.#runner = GroupControl.noMember
     if (isMetering) this.#hook.enable()
     else this.#hook.disable()
   }
@@ -83,12 +83,12 @@ export class Probe {
       return job()
     } finally {
       this.#charge()
-      if (!this.#isMetering) this.#runner = GroupControl.nobody
+      if (!this.#isMetering) this.#runner = GroupControl.noMember
     }
   }
 
   enter(member: Member.Member | undefined): void {
-    const id = member?.id ?? GroupControl.nobody
+    const id = member?.id ?? GroupControl.noMember
     if (!this.#isMetering || id === this.#runner) return
     this.#charge()
     this.#runner = id
@@ -100,7 +100,7 @@ export class Probe {
     this.#isCharging = true
     const { external_memory, used_heap_size } = V8.getHeapStatistics()
     const now = this.#last = { heapMb: used_heap_size / MiB, buffersMb: external_memory / MiB }
-    if (this.#runner !== GroupControl.nobody && this.#allocations.size < maxMetered) {
+    if (this.#runner !== GroupControl.noMember && this.#allocations.size < maxMetered) {
       const amounts = this.#allocations.get(this.#runner) ?? { heapMb: 0, buffersMb: 0 }
       amounts.heapMb += Math.max(0, now.heapMb - last.heapMb)
       amounts.buffersMb += Math.max(0, now.buffersMb - last.buffersMb)

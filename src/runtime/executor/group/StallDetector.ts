@@ -50,7 +50,7 @@ export class StallDetector {
   /** The first sample of the current stall, or else the latest sample. */
   #first: Sample | undefined
   #stalledMs = 0
-  #suspect = GroupControl.nobody
+  #suspect = GroupControl.noMember
   readonly #scores = new Map<number, number>()
   readonly #counts = new Map<number, number>()
   #samples = 0
@@ -74,14 +74,14 @@ export class StallDetector {
     const { isLoading, member, turn, usedMb } = sample
     const first = this.#first
     const isStalled = first !== undefined && first.turn === turn && first.member === member &&
-      member !== GroupControl.nobody
-    const isLate = timing.delayMs - timing.starvedMs >= lateMs && member !== GroupControl.nobody
+      member !== GroupControl.noMember
+    const isLate = timing.delayMs - timing.starvedMs >= lateMs && member !== GroupControl.noMember
     const stalledMs = isStalled || isLate ? Math.min(lateMs, timing.elapsedMs - timing.starvedMs) : 0
     const totalMs = this.#stalledMs + Math.min(lateMs, countStalled(timing.elapsedMs, timing.starvedMs))
     this.#stalledMs = isStalled ? totalMs : 0
     if (!isStalled) this.#first = sample
     const verdicts: Array<Verdict> = []
-    const suspect = isStalled ? member : GroupControl.nobody
+    const suspect = isStalled ? member : GroupControl.noMember
     if (suspect !== this.#suspect) verdicts.push({ _tag: "Running", member: this.#suspect = suspect })
     if (stalledMs > 0 && !isLoading) {
       const score = (this.#scores.get(member) ?? 0) + stalledMs
@@ -100,7 +100,9 @@ export class StallDetector {
   #count({ isLoading, member }: Sample, { elapsedMs, starvedMs }: Timing): ReadonlyArray<Verdict> {
     // Another process would not help a member that is waiting for a core.
     const weight = Math.max(0, 1 - starvedMs / elapsedMs) || 0
-    if (member !== GroupControl.nobody && !isLoading) this.#counts.set(member, (this.#counts.get(member) ?? 0) + weight)
+    if (member !== GroupControl.noMember && !isLoading) {
+      this.#counts.set(member, (this.#counts.get(member) ?? 0) + weight)
+    }
     this.#windowMs += elapsedMs
     if (++this.#samples < windowSamples) return []
     const shares = [...this.#counts].map(([id, count]) => [id, count / windowSamples] as const)

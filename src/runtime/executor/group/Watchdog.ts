@@ -62,7 +62,7 @@ export class Watchdog {
   readonly #ledger: MemoryLedger.MemoryLedger
   readonly #meter: (isMetering: boolean) => void
   readonly #parent = process.ppid
-  #weighed = GroupControl.nobody
+  #weighed = GroupControl.noMember
   #meterTimer: NodeJS.Timeout | undefined
   /** The latest `Stalled` verdict. */
   #stall: string | undefined
@@ -109,7 +109,7 @@ export class Watchdog {
       starvedMs ??= measureStarvation()
       waitedMs += StallDetector.countStalled(StallDetector.intervalMs, starvedMs())
       if (waitedMs < (this.#fence.isLoading ? StallDetector.loadingStallMs : StallDetector.stallMs)) return
-      this.#act({ _tag: "Stalled", member: GroupControl.nobody, isOutOfMemory: false })
+      this.#act({ _tag: "Stalled", member: GroupControl.noMember, isOutOfMemory: false })
     }, StallDetector.intervalMs)
     return answer.finally(() => clearInterval(timer))
   }

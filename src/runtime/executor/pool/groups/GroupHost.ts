@@ -36,7 +36,7 @@ export interface Options {
   /** Makes the member's version run outside the group from now on. */
   readonly separate: (member: MemberInstance, cause: Group.Cause, detail: string) => void
   /** Called when the process has failed, and no member is known to be the cause. */
-  readonly onMystery: () => void
+  readonly onUnexplainedFailure: () => void
   /** Whether the node has no free memory. */
   readonly isShort: () => boolean
   /** Whether another process can take some of a busy one's members. */
@@ -53,7 +53,7 @@ const readMarker = (path: string): GroupControl.Marks | undefined => {
   try {
     file = Fs.openSync(path, Fs.constants.O_NOFOLLOW | Fs.constants.O_NONBLOCK)
     const isWhole = Fs.readSync(file, values, 0, values.byteLength, 0) === values.byteLength
-    const [member = GroupControl.nobody, started = 0] = values
+    const [member = GroupControl.noMember, started = 0] = values
     return isWhole ? { member, started } : undefined
   } catch {
     return undefined // The process has removed the file.
@@ -78,14 +78,14 @@ export class GroupHost {
   /** The member that is being restarted to see how much memory that frees. */
   #weighing: { readonly member: MemberInstance; readonly detail: string; peakMb: number } | undefined
   #lastId = 0
-  #suspect = GroupControl.nobody
+  #suspect = GroupControl.noMember
   #liveMb = 0
   /** The memory of the members that have been unloaded since the process was last asked to return it. */
   #releasedMb = 0
   #isCollecting = false
   #collected = Promise.withResolvers<void>()
   /** The `weighed` field of the latest `Sizes` report. */
-  #weighed = GroupControl.nobody
+  #weighed = GroupControl.noMember
   #codeMb = 0
   #isOpen = true
   /** True once unloaded members hold so much memory that the others move to a new process. */
@@ -139,9 +139,9 @@ export class GroupHost {
     void member.exited.then(() => this.#codeMb -= member.codeMb)
   }
 
-  log({ member: id = GroupControl.nobody, ...line }: Control.Line): void {
+  log({ member: id = GroupControl.noMember, ...line }: Control.Line): void {
     const member = this.#members.get(id) ?? this.#unloaded.get(id)
-    if (member !== undefined || id === GroupControl.nobody) this.#options.onLine(member, line)
+    if (member !== undefined || id === GroupControl.noMember) this.#options.onLine(member, line)
   }
 
   /** Kills the process. Its calls fail only once it has exited, when it is known which of them had started. */
@@ -307,8 +307,8 @@ export class GroupHost {
 
   /** Finds the member that is to blame for a failure. */
   #findCulprit(named: number): MemberInstance | undefined {
-    const id = named || (this.#readMarks()?.member ?? GroupControl.nobody)
-    if (id === GroupControl.nobody) this.#options.onMystery()
+    const id = named || (this.#readMarks()?.member ?? GroupControl.noMember)
+    if (id === GroupControl.noMember) this.#options.onUnexplainedFailure()
     this.#suspect = id
     return this.#members.get(id) ?? this.#unloaded.get(id)
   }

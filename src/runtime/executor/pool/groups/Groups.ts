@@ -65,7 +65,7 @@ export class Groups {
   /** The estimated size of each function's latest member. */
   readonly #sizes = new Map<string, number>()
   /** When each group last failed for an unknown reason. */
-  readonly #mysteries = new Map<string, number>()
+  readonly #unexplainedFailures = new Map<string, number>()
   #isClosed = false
 
   constructor(options: Options) {
@@ -204,7 +204,7 @@ export class Groups {
   #boot({ env, group, key }: Pick<Entry, "group" | "key"> & { readonly env: Launcher.Environment | undefined }): Entry {
     const { clock, hosts, listener, memory, nice } = this.#options
     const { hardMb, softMb } = GroupPolicy.limitsOf(memory.measure().totalMb)
-    const markedMs = clock.now() - (this.#mysteries.get(group) ?? -Infinity)
+    const markedMs = clock.now() - (this.#unexplainedFailures.get(group) ?? -Infinity)
     const boot = { nice: 0, isWarm: true, group: { limitMb: softMb, markMs: Math.max(0, markMs - markedMs) } }
     const sized = {
       name: `the group ${group}`,
@@ -218,7 +218,7 @@ export class Groups {
         worker,
         softMb,
         separate: ({ spec }, cause, detail) => this.#separate(spec, cause, detail),
-        onMystery: () => Bounded.set(this.#mysteries, group, clock.now(), maxRemembered),
+        onUnexplainedFailure: () => Bounded.set(this.#unexplainedFailures, group, clock.now(), maxRemembered),
         isShort: () => memory.freeMb < GroupPolicy.hostMb,
         canSplit: () => this.#canSplit(key),
         onFailure: (failure) => listener()?.onFailure({ ...failure, group }),
