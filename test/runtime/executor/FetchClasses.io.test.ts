@@ -54,7 +54,33 @@ it("keeps the case of header names in a fetch", async ({ onTestFinished }) => {
   assert.include(received, "X-Key,1,A,2")
 })
 
+it("keeps the case of header names in a WebSocket handshake", async ({ onTestFinished }) => {
+  const server = Http.createServer()
+  onTestFinished(() => void server.close())
+  await once(server.listen(0, "127.0.0.1"), "listening")
+  const url = `ws://127.0.0.1:${(server.address() as AddressInfo).port}`
+  const result = evaluate(
+    `new Promise((resolve) => {
+      const socket = new WebSocket('${url}', { headers: new Headers({ 'X-Key': '1' }) })
+      socket.onerror = () => resolve([socket instanceof WebSocket, socket.constructor === WebSocket, WebSocket.CLOSED])
+    })`
+  )
+  const [request, socket] = await once(server, "upgrade")
+  socket.destroy()
+  assert.include(request.rawHeaders, "X-Key")
+  assert.deepStrictEqual((await result)[0], [true, true, 3])
+})
+
 it.each<[string, unknown]>([
+  ["[new Headers(), request.headers].map((h) => Object.getPrototypeOf(h) === Headers.prototype)", [true, true]],
+  ["Object.freeze(new Headers({ a: '1' })) instanceof Headers", true],
+  [
+    `{
+      const made = Object.assign(new Headers({ a: '1' }), { *[Symbol.iterator]() { yield ['b', '2'] } })
+      return [new Headers(made), new Response(null, { headers: made }).headers].map((copy) => [...copy])
+    }`,
+    [[["b", "2"]], [["b", "2"]]]
+  ],
   ["[request.headers instanceof Headers, new Headers().constructor === Headers]", [true, true]],
   ["{ const made = new Headers({ a: '1' }); made.set('b', 2); return [...made] }", [["a", "1"], ["b", "2"]]],
   ["new (class extends Headers { get(name) { return super.get(name) + '!' } })({ a: '1' }).get('a')", "1!"],

@@ -429,7 +429,8 @@ describe("LazyHeaders", () => {
       pick<Operation>([
         invoke(pick(["append", "set", "delete", "get", "has", "forEach"]), pair().slice(0, Prng.below(random, 2))),
         (headers) => inspect(headers),
-        (headers) => structuredClone(headers)
+        // The message depends on the kind of object.
+        (headers) => Promise.try(() => structuredClone(headers)).catch((error: Error) => error.name)
       ])
     const pairs = Array.from({ length: Prng.below(random, 5) }, pair)
     return {

@@ -5,7 +5,7 @@
 import Module from "node:module"
 import process from "node:process"
 
-export type Natives = Pick<typeof globalThis, "Headers" | "Request" | "Response">
+export type Natives = Pick<typeof globalThis, "Headers" | "Request" | "Response" | "WebSocket">
 
 const undici = "internal/deps/undici/undici"
 const isDeferrable = Module.isBuiltin(undici)
@@ -14,8 +14,8 @@ let natives: Natives | undefined
 
 export const load = (): Natives => {
   if (natives !== undefined) return natives
-  const { Headers, Request, Response } = isDeferrable ? process.getBuiltinModule(undici) as Natives : globalThis
-  natives = { Headers, Request, Response }
+  const source = isDeferrable ? process.getBuiltinModule(undici) as Natives : globalThis
+  natives = { Headers: source.Headers, Request: source.Request, Response: source.Response, WebSocket: source.WebSocket }
   for (const hook of hooks.splice(0)) hook(natives)
   return natives
 }
@@ -84,6 +84,7 @@ export const replace = (name: keyof Natives, { construct, convert, statics = {} 
   })
   onLoad(({ [name]: Native }) => {
     Object.defineProperties(target, Object.getOwnPropertyDescriptors(Object.assign(Native, statics)))
+    Object.setPrototypeOf(target, Object.getPrototypeOf(Native))
     Object.defineProperty(Native.prototype, "constructor", { value: replacement, configurable: true, writable: true })
   })
   // Redefining the property would read it first.

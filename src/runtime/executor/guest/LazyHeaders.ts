@@ -9,14 +9,31 @@ import * as LazyPrototype from "./LazyPrototype.ts"
 
 let isInstalled = false
 
-class LazyHeaders {
+/** Gives an instance the native prototype when its prototype is first read. */
+const withNativePrototype: ProxyHandler<object> = {
+  getPrototypeOf: (target) => {
+    if (Object.getPrototypeOf(target) === LazyHeaders.prototype) {
+      Reflect.setPrototypeOf(target, FetchClasses.load().Headers.prototype)
+    }
+    return Object.getPrototypeOf(target)
+  }
+}
+
+/** Makes the instances of a subclass proxies, on which it can still define private fields. */
+class Proxied {
+  constructor() {
+    return new Proxy(this, withNativePrototype)
+  }
+}
+
+class LazyHeaders extends Proxied {
   #state: HeaderList | Headers
   readonly #makeReal: (list: HeaderList) => Headers
 
   constructor(list: HeaderList, makeReal: (list: HeaderList) => Headers) {
+    super()
     this.#state = list
     this.#makeReal = makeReal
-    LazyPrototype.bind(this)
   }
 
   static of(this: void, value: unknown): LazyHeaders | undefined {
@@ -48,20 +65,27 @@ export const realize = (headers: Headers | undefined): void => {
   if (light !== undefined) LazyHeaders.real(light)
 }
 
+/** Returns lazy headers whose fields can be read directly, because they have no iterator of their own. */
+const unmodified = (init: unknown): LazyHeaders | undefined => {
+  const light = LazyHeaders.of(init)
+  return light === undefined || Object.hasOwn(light, Symbol.iterator) ? undefined : light
+}
+
 /** Copies any kind of headers into a new list. Returns undefined if the native class has to read them. */
 export const listOf = (init: unknown): HeaderList | undefined => {
   const light = LazyHeaders.of(init)
-  return light === undefined ? HeaderList.from(init) : LazyHeaders.list(light)?.copy()
+  if (light === undefined) return HeaderList.from(init)
+  return unmodified(light) === undefined ? undefined : LazyHeaders.list(light)?.copy()
 }
 
 /** Node.js can only iterate lazy headers, which would lose the order and case of their names. */
 const toNativeInit = (init: unknown): unknown => {
-  const light = LazyHeaders.of(init)
+  const light = unmodified(init)
   return light === undefined ? init : LazyHeaders.list(light)?.toInit() ?? LazyHeaders.real(light)
 }
 
-/** Prepares the options of `fetch`, `Request` or `Response` for Node.js. They cannot be copied, because they may be a
- * request or response, whose members are inherited. */
+/** Prepares the options of `fetch`, `Request`, `Response` or `WebSocket` for Node.js. They cannot be copied, because
+ * they may be a request or response, whose members are inherited. */
 export const convertOptions = <A>(options: A): A => {
   if (typeof options !== "object" || options === null) return options
   if (LazyHeaders.of(Reflect.get(options, "headers")) === undefined) return options
@@ -157,4 +181,7 @@ export const install = (): void => {
     }
   })
   FetchClasses.replace("Headers", { construct: tryLazy, convert: ([init]) => [toNativeInit(init)] })
+  FetchClasses.replace("WebSocket", {
+    convert: (values) => values.map((value, index) => index === 1 ? convertOptions(value) : value)
+  })
 }

@@ -1,7 +1,8 @@
 /** Patches a Fetch API class so that its members also work on lazy objects.
  *
- * A lazy object is a cheap stand-in for a native `Request`, `Response` or `Headers`. It inherits the native prototype but lacks
- * the internal state, so each patched member delegates to a real object that is created on demand. */
+ * A lazy object is a cheap stand-in for a native `Request`, `Response` or `Headers`. It inherits the native
+ * prototype but lacks the internal state, so each patched member delegates to a real object that is created on
+ * demand. */
 import { markAsUncloneable } from "node:worker_threads"
 import * as FetchClasses from "./FetchClasses.ts"
 
