@@ -10,13 +10,15 @@ interface Misfit {
   readonly call?: string
   /** Whether it must be moved out of the group. */
   readonly leaves: boolean
+  /** Whether one of its calls may stall or end the group's process. */
+  readonly crashes?: boolean
 }
 
 const misfits: ReadonlyArray<Misfit> = [
   { name: "load-loop", top: "for (;;);", leaves: true },
-  { name: "call-loop", call: "await 0; for (;;);", leaves: true },
-  { name: "fill", call: "for (;;) kept.push(new Array(1e5).fill(0.5))", leaves: true },
-  { name: "leak", call: "kept.push(new Array(5e5).fill(0.5), Buffer.alloc(4 << 20, 1))", leaves: true },
+  { name: "call-loop", call: "await 0; for (;;);", leaves: true, crashes: true },
+  { name: "fill", call: "for (;;) kept.push(new Array(1e5).fill(0.5))", leaves: true, crashes: true },
+  { name: "leak", call: "kept.push(new Array(5e5).fill(0.5), Buffer.alloc(4 << 20, 1))", leaves: true, crashes: true },
   { name: "exit", call: "process.exit(1)", leaves: true },
   { name: "throw", call: "setTimeout(() => { throw new Error('late') })", leaves: true },
   { name: "patch", top: "fetch = () => { throw new Error('patched') }; console.log = () => {}", leaves: false },
@@ -24,7 +26,14 @@ const misfits: ReadonlyArray<Misfit> = [
 ]
 
 const maxCalls = 100
+/** The longest time that a neighbor's call is expected to run. */
+const callMs = 1000
 let round = 0
+const crashPeriods: Array<{ readonly from: number; readonly to: number }> = []
+
+/** Whether a call that was sent at this time may have been running when a member crashed or stalled the process. */
+export const isBesideCrash = (sentAt: number): boolean =>
+  crashPeriods.some(({ from, to }) => sentAt >= from - callMs && sentAt <= to)
 
 const countMoves = (name: string): number =>
   Fs.readFileSync(`${Fleet.scratch}/n0.log`, "utf8").split("\n").filter((line) =>
@@ -35,14 +44,16 @@ const countMoves = (name: string): number =>
 export const run = async (group: string, between: () => Promise<void>): Promise<ReadonlyArray<string>> => {
   const problems: Array<string> = []
   round++
-  for (const { call = "", leaves, name, top = "" } of misfits) {
+  for (const { call = "", crashes, leaves, name, top = "" } of misfits) {
     const before = countMoves(name)
     const code = `const kept = []; ${top}\nexport default async () => { ${call}; return new Response("${round}") }`
     const { status } = await Fleet.deploy(`bad-${name}`, code, { group })
+    const from = performance.now()
     for (let calls = 0; status === 200 && calls < (leaves ? maxCalls : 1) && countMoves(name) === before; calls++) {
       await Fleet.request(0, `/function/bad-${name}`, "")
       await sleep(100)
     }
+    if (crashes === true) crashPeriods.push({ from, to: performance.now() })
     if (countMoves(name) > before !== leaves) problems.push(`${name} ${leaves ? "stayed in" : "left"} the group`)
     await between()
   }

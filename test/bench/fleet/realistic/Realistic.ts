@@ -123,8 +123,8 @@ export const run = async (options: typeof defaults): Promise<boolean> => {
     console.log(`of ${members.length} functions, ${failed} of ${calls.length} calls failed (${posts} were POSTs)`)
     if (!steps.includes("misbehave")) return failed === 0
     // A POST cannot be repeated if it may have started in a process that died or stalled.
-    const crashed = calls.filter(({ order, problem }) =>
-      order !== undefined && /host-crash|timeout/.test(problem ?? "")
+    const crashed = calls.filter(({ order, problem, sentAt }) =>
+      order !== undefined && Mischief.isBesideCrash(sentAt) && /host-crash|timeout/.test(problem ?? "")
     ).length
     console.log(`${crashed} of those were POSTs beside a crash; ${redeploys} redeploys; ${tally(parts.problems)}`)
     return failed === crashed && parts.problems.length === 0

@@ -9,6 +9,7 @@ export interface Call {
   readonly name: string
   /** The ID of the order, if the call was a POST. */
   readonly order: number | undefined
+  readonly sentAt: number
   readonly hasWaited: boolean
   readonly problem: string | undefined
 }
@@ -78,6 +79,7 @@ export class Traffic {
     const count = this.#counts.get(name) ?? 0
     this.#counts.set(name, count + 1)
     const isPost = count % 3 === 1
+    const sentAt = performance.now()
     const reply = await this.#cluster.call(
       name,
       isPost
@@ -93,6 +95,7 @@ export class Traffic {
       : hasSecret && key < oldestValidKey
       ? "used a revoked key"
       : undefined
-    return { name, order: isPost ? id : undefined, hasWaited: "x-shoal-start-wait" in reply.headers, problem }
+    const hasWaited = "x-shoal-start-wait" in reply.headers
+    return { name, order: isPost ? id : undefined, sentAt, hasWaited, problem }
   }
 }
